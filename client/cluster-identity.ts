@@ -1,4 +1,5 @@
 import { setMaxListeners } from 'node:events';
+import { FEATURE_LEVEL } from '../src/wire/feature-levels.ts';
 import type { Success } from '../src/wire/reply.ts';
 import type { ClientError } from './errors.ts';
 
@@ -12,7 +13,7 @@ interface Told {
 }
 
 /** The highest level of the cluster that makes a difference to this client. */
-const HIGHEST_USED = 4;
+const HIGHEST_USED = Math.max(FEATURE_LEVEL.sessionAck, FEATURE_LEVEL.listByAge);
 
 /**
  * The cluster that a client uses. Between two connections, another cluster may have taken its place at the same

@@ -1,3 +1,4 @@
+import { FEATURE_LEVEL } from '../src/wire/feature-levels.ts';
 import { IndexedQueue } from '../src/wire/indexed-queue.ts';
 import type { Success } from '../src/wire/reply.ts';
 import { Call } from './call.ts';
@@ -11,12 +12,8 @@ import { performance } from './timers.ts';
  */
 const WINDOW = 1_024;
 
-/**
- * From this level on, the cluster forgets the results that the client has received. Each change could say which they are, but
- * it is shorter to say so once for several.
- */
-const FORGETS = 4;
-const SEVERAL = 8;
+/** Replies are acknowledged in batches, which keeps most requests shorter. */
+const ACK_BATCH_SIZE = 8;
 
 /** The answers to `session` from a node whose stage has no sessions. Changes are then sent without a number. */
 const WITHOUT_SESSIONS: ReadonlySet<string> = new Set(['WRONG_STAGE', 'UNKNOWN_OP', 'BAD_REQUEST']);
@@ -123,9 +120,10 @@ export class Session {
     this.#seq += 1;
     this.#usedAt = performance.now();
     const answered = (this.#numbered.size > 0 ? this.#numbered.firstIndex : this.#seq) - 1;
-    const mustTell = this.#cluster.level >= FORGETS && answered - this.#answered >= SEVERAL;
-    if (mustTell) this.#answered = answered;
-    call.once = { session, seq: this.#seq, ...(mustTell && { answered }) };
+    const shouldAck =
+      this.#cluster.level >= FEATURE_LEVEL.sessionAck && answered - this.#answered >= ACK_BATCH_SIZE;
+    if (shouldAck) this.#answered = answered;
+    call.once = { session, seq: this.#seq, ...(shouldAck && { answered }) };
     this.#numbered.set(this.#seq, call);
   }
 

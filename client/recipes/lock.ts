@@ -1,4 +1,5 @@
 import { hostname } from 'node:os';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { LONGEST_TIMER } from '../../src/wire/limits.ts';
 import { excerpt } from '../../src/wire/text.ts';
@@ -172,9 +173,6 @@ function heldBy(place: Place): Held {
   };
 }
 
-/** From this level on, every node can list keys by their age. */
-const BY_AGE = 4;
-
 /** Seconds after which a place in the queue ends when its client is gone. */
 export const TTL = 10;
 
@@ -273,7 +271,7 @@ export class Queue {
     where: { readonly since: number } | { readonly before: number },
     options: CallOptions,
   ): Promise<{ places: Entry[]; rev: number }> {
-    if (this.#context.clusterLevel < BY_AGE) {
+    if (this.#context.clusterLevel < FEATURE_LEVEL.listByAge) {
       const { entries, rev } = await this.#all(options);
       if ('since' in where) return { places: entries.sort(byCreation), rev };
       const earlier = entries.filter(({ create }) => create < where.before);

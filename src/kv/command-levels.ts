@@ -1,11 +1,11 @@
 import type { Configuration } from '../raft/configuration.ts';
 import { isCount } from '../raft/log.ts';
-import { type LoggedFields, ROLE_LIMITS, TEXT_LEASES } from '../wire/fields.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
+import { type LoggedFields, ROLE_LIMITS } from '../wire/fields.ts';
 import { CONDITION, KEY_OPS } from '../wire/key-ops.ts';
 import { type ChangeRequest, ONCE_FIELDS, OPS, type Op, type RequestOf } from '../wire/ops.ts';
 import { shortened } from '../wire/text.ts';
 import type { RefusedLogins } from './access-log.ts';
-import { QUICK_HASHES } from './digest.ts';
 
 /** Advances the cluster time, in milliseconds, and ends expired leases and sessions. */
 export interface TimeCommand {
@@ -61,6 +61,8 @@ export function loginField(op: string): 'by' | 'login' {
   return op === 'add' ? 'login' : 'by';
 }
 
+const { upgrades, logins, auditLog, batchedExpiry } = FEATURE_LEVEL;
+
 /** The level of each field of a command, that of the command itself under `op`. */
 type LevelsOf<Content extends { readonly op: string }> = {
   readonly [Op in Content['op']]: {
@@ -77,14 +79,11 @@ type LevelsOf<Content extends { readonly op: string }> = {
  * release. A new meaning of an old field needs a field of its own that says so.
  */
 const OWN_COMMANDS: LevelsOf<TimeCommand | UpgradeCommand | RefusedCommand | Configuration> = {
-  time: { op: 1, at: 1, epoch: 4, most: 4 },
-  refused: { op: 4, logins: 4, at: 4, epoch: 4 },
-  upgrade: { op: 2, level: 2, version: 2 },
+  time: { op: 1, at: 1, epoch: auditLog, most: batchedExpiry },
+  refused: { op: auditLog, logins: auditLog, at: auditLog, epoch: auditLog },
+  upgrade: { op: upgrades, level: upgrades, version: upgrades },
   configure: { op: 1, nodes: 1, voters: 1, old: 1, instances: 1, origin: 1 },
 };
-
-/** The level from which on the log has the time of day, and the names in certificates. Snapshots then have them, too. */
-export const DATED = OWN_COMMANDS.time.epoch;
 
 /** The level of a command or field that this version of the program does not know. */
 const UNKNOWN = Number.POSITIVE_INFINITY;
@@ -99,7 +98,16 @@ const keyOpTables: ReadonlyMap<unknown, Table> = new Map(
 const changeTables: ReadonlyMap<unknown, Table> = new Map(
   Object.entries<Op>(OPS).flatMap(([op, spec]) =>
     spec.kind === 'change'
-      ? [[op, levelsOfOp(spec).set('at', 1).set(loginField(op), 3).set('epoch', DATED).set('who', DATED)]]
+      ? [
+          [
+            op,
+            levelsOfOp(spec)
+              .set('at', 1)
+              .set(loginField(op), logins)
+              .set('epoch', auditLog)
+              .set('who', auditLog),
+          ],
+        ]
       : [],
   ),
 );
@@ -127,7 +135,7 @@ export function isCommand(command: unknown): command is Command {
 
 /** The highest level that this version of the program knows. */
 export const LEVEL = Math.max(
-  QUICK_HASHES,
+  ...Object.values(FEATURE_LEVEL),
   ...[conditionTable, ...keyOpTables.values(), ...commandTables.values()].flatMap(table => [
     ...table.values(),
   ]),
@@ -247,7 +255,7 @@ function levelOfKeyOp(content: unknown): number {
 
 /** Earlier versions know the field, but no lease whose number is text. */
 function levelOfLease(content: unknown): number {
-  return typeof content === 'string' ? TEXT_LEASES : 1;
+  return typeof content === 'string' ? FEATURE_LEVEL.stringLeaseIds : 1;
 }
 
 function levelOfLimits(content: unknown): number {

@@ -1,14 +1,8 @@
 import type { Entry } from './history.ts';
 
 /**
- * The level of the cluster from which on long texts have another hash, which is computed in a fifth of the time. Earlier
- * versions compute the hash of each character after the one before.
- */
-export const QUICK_HASHES = 6;
-
-/**
  * The hash of a key with its entry. `owner`: the id of the user who wrote it last, or 0. `isQuick`: whether a long value has
- * the hash of `QUICK_HASHES`.
+ * the hash of `FEATURE_LEVEL.fastHash`.
  */
 export function hashOf(
   key: string,
@@ -88,7 +82,7 @@ export function hashOfNumbers(...numbers: readonly number[]): Hash {
   return { high, low };
 }
 
-/** The hash of a text. `isQuick`: whether a long text has the hash of `QUICK_HASHES`. */
+/** The hash of a text. `isQuick`: whether a long text has the hash of `FEATURE_LEVEL.fastHash`. */
 export function hashOfText(text: string, isQuick = false): Hash {
   if (isQuick && isLong(text)) return quickHashOf(text);
   const { high, low } = hashAfter(0x9e3779b9 ^ text.length, 0x85ebca6b, text);
@@ -171,7 +165,7 @@ function mixed(bits: number): number {
 /**
  * A hash of a JSON value that does not depend on the order of the fields. It distinguishes a repeated request from another
  * request with the same number. The fields in `except` are ignored. `isQuick`: whether long texts have the hash of
- * `QUICK_HASHES`.
+ * `FEATURE_LEVEL.fastHash`.
  */
 export function fingerprintOf(value: unknown, except?: ReadonlySet<string>, isQuick = false): Hash {
   if (typeof value === 'string') return hashOfBoth(STRING, hashOfText(value, isQuick));

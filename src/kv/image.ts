@@ -1,8 +1,8 @@
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import type { Outcome } from '../wire/reply.ts';
 import type { Rights, User } from './access.ts';
 import { AccessLog } from './access-log.ts';
-import { DATED } from './command-levels.ts';
 import {
   type Attribution,
   type Entry,
@@ -20,7 +20,7 @@ import { Store } from './store.ts';
  *
  * 1. The head, `{rev, keys, hash, time, leases, sessions}`. `leases` and `sessions` are the last numbers in use. If the level
  *    is above 1, the head also has a `level`. After the first complete backup it has the time of the last one, `backedUp`. From
- *    level 6 on, `quickAfter` is the revision after which long values have another hash (see `QUICK_HASHES`).
+ *    level 6 on, `quickAfter` is the revision after which long values have another hash (see `FEATURE_LEVEL.fastHash`).
  * 2. Each lease, `{lease: [id, ttl, deadline]}`, and each session, `{session: [id, ttl, used, floor]}`. If they have an owner,
  *    the id of that user follows at the end of the list. If there are users or roles: `{access: [last, on]}` with the last
  *    number of a user or login, then each role, `{role: {name, …}}`, and each user, `{user: {name, …}}`.
@@ -36,7 +36,7 @@ import { Store } from './store.ts';
  *
  * `isDated`: whether to include them. A backup has them at any level.
  */
-export function* imageOf(store: Store, isDated = store.level >= DATED): Generator<unknown> {
+export function* imageOf(store: Store, isDated = store.level >= FEATURE_LEVEL.auditLog): Generator<unknown> {
   const { rev, time, hash, leases, sessions, access, history, level, epoch, accessLog, backedUp } = store;
   const totals = { rev, keys: store.size, hash, time, leases: leases.last, sessions: sessions.last };
   yield {

@@ -1,10 +1,11 @@
-import { type LeaseId, TEXT_LEASES } from '../wire/fields.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
+import type { LeaseId } from '../wire/fields.ts';
 import { NEW_CLUSTER } from '../wire/limits.ts';
 import { KeyOrder, shortened, utf8Bytes } from '../wire/text.ts';
 import { Access } from './access.ts';
 import { AccessLog } from './access-log.ts';
 import { BTree, type Tree, TreeBuilder } from './b-tree.ts';
-import { Digest, type Hash, hashOf, hashOfNumbers, isLong, QUICK_HASHES } from './digest.ts';
+import { Digest, type Hash, hashOf, hashOfNumbers, isLong } from './digest.ts';
 import {
   type Attribution,
   DEFAULT_HISTORY,
@@ -41,8 +42,6 @@ const KEY_BYTES = 160;
 const LEASE_BYTES = 200;
 /** Milliseconds to which the time of day of a revision is known. */
 export const GRAIN = 100;
-/** The level from which keys have owners. */
-const OWNERS_LEVEL = 4;
 /** Tells `editRange` what to do with a key. */
 const DELETE = { delete: true };
 const DELETE_AND_STOP = { delete: true, break: true };
@@ -83,7 +82,7 @@ export class Store {
   #attributedTo: number | undefined;
   #attributedIn: Access | undefined;
   #level: number;
-  /** Long values that were written after this revision have the hash of `QUICK_HASHES`. */
+  /** Long values that were written after this revision have the hash of `FEATURE_LEVEL.fastHash`. */
   #quickAfter: number;
   /** Whether a key has such a hash, or had one. */
   #hasQuickHashes: boolean;
@@ -210,18 +209,18 @@ export class Store {
     if (this.hasQuickHashes) this.#quickAfter = Math.min(this.#quickAfter, this.#rev);
   }
 
-  /** Whether long texts that come now have the hash of `QUICK_HASHES`. */
+  /** Whether long texts that come now have the hash of `FEATURE_LEVEL.fastHash`. */
   get hasQuickHashes(): boolean {
-    return this.#level >= QUICK_HASHES;
+    return this.#level >= FEATURE_LEVEL.fastHash;
   }
 
-  /** The revision after which long values have the hash of `QUICK_HASHES`; infinite before that level. */
+  /** The revision after which long values have the hash of `FEATURE_LEVEL.fastHash`; infinite before that level. */
   get quickAfter(): number {
     return this.#quickAfter;
   }
 
   /**
-   * The revision of the latest change of rights. It is replicated state from the level of `QUICK_HASHES` on. Some nodes do not
+   * The revision of the latest change of rights. It is replicated state from the level of `FEATURE_LEVEL.fastHash` on. Some nodes do not
    * know of changes from long before, so all count them as made when the cluster reached that level.
    */
   get rightsRev(): number {
@@ -235,9 +234,9 @@ export class Store {
   lower(): void {
     const needed = [
       this.access.level,
-      this.holdings.hasKeys ? OWNERS_LEVEL : 1,
-      this.leases.hasText ? TEXT_LEASES : 1,
-      this.#hasQuickHashes ? QUICK_HASHES : 1,
+      this.holdings.hasKeys ? FEATURE_LEVEL.keyOwners : 1,
+      this.leases.hasText ? FEATURE_LEVEL.stringLeaseIds : 1,
+      this.#hasQuickHashes ? FEATURE_LEVEL.fastHash : 1,
     ];
     this.#level = Math.min(this.#level, Math.max(...needed));
     if (!this.hasQuickHashes) this.#quickAfter = Number.POSITIVE_INFINITY;
@@ -290,7 +289,7 @@ export class Store {
    */
   put(key: string, value: string, lease?: LeaseId, by = 0): Entry {
     const rev = this.next;
-    const owner = this.#level < OWNERS_LEVEL ? 0 : by;
+    const owner = this.#level < FEATURE_LEVEL.keyOwners ? 0 : by;
     let before: HashedEntry | undefined;
     let after: HashedEntry | undefined;
     // Most changes are to existing keys. One search of the tree finds the key and replaces its entry.
@@ -485,7 +484,7 @@ export class Store {
     this.#restored = undefined;
   }
 
-  /** Restores the revision after which long values have the hash of `QUICK_HASHES`, before the keys. */
+  /** Restores the revision after which long values have the hash of `FEATURE_LEVEL.fastHash`, before the keys. */
   restoreQuickAfter(rev: number): void {
     this.#quickAfter = rev;
   }

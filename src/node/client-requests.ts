@@ -1,5 +1,4 @@
 import { Access } from '../kv/access.ts';
-import { DATED } from '../kv/command-levels.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Client, Identity, Responder, Service, Vitals } from '../ports/requests.ts';
 import { noLeader, shuttingDown } from '../replica/leadership.ts';
@@ -12,6 +11,7 @@ import type { LineServer } from '../server/server.ts';
 import { answerAboutNode, type NodeStatus, pong } from '../server/status.ts';
 import { nodeName } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { LIMITS } from '../wire/limits.ts';
 import { OPS, type Request, type RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOf } from '../wire/reply.ts';
@@ -189,7 +189,7 @@ export class ClientRequests implements Service {
    * not know it.
    */
   #certifiedName({ identity, login }: Responder): string | undefined {
-    if ((this.#node.replica?.store.level ?? 0) < DATED) return undefined;
+    if ((this.#node.replica?.store.level ?? 0) < FEATURE_LEVEL.auditLog) return undefined;
     if (identity?.node !== undefined) return nodeName(identity.node);
     return login === undefined ? identity?.user?.slice(0, LIMITS.name) : undefined;
   }

@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DISK, removeIfThere } from '../disk/file-system.ts';
 import { OWNER } from '../kv/access.ts';
-import { DATED } from '../kv/command-levels.ts';
 import { tell } from '../ports/events.ts';
 import { nodeName } from '../wire/address.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { type Outcome, outcomeOf } from '../wire/reply.ts';
 import { checkRequest } from '../wire/request.ts';
 import type { RaftNode } from './raft-node.ts';
@@ -55,7 +55,7 @@ export function resetUser(node: RaftNode, id: string, data: string): () => void 
       const request = checkRequest(JSON.parse(text), node.stage);
       // Among the changes, the node stands for its owner. Members of an earlier version do not know the field.
       const level = node.replica?.store.level ?? 0;
-      const who = level < DATED ? undefined : nodeName(id);
+      const who = level < FEATURE_LEVEL.auditLog ? undefined : nodeName(id);
       node.requests.execute(request, { deadline: performance.now() + TIMEOUT, login: OWNER, who, answer });
     } catch (error) {
       answer(outcomeOf(error));

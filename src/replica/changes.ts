@@ -1,7 +1,6 @@
 import { diskFull } from '../disk/disk-errors.ts';
 import {
   type Command,
-  DATED,
   isCommand,
   LEVEL,
   levelOf,
@@ -18,6 +17,7 @@ import type { Core } from '../raft/core.ts';
 import type { Entry, Proposal } from '../raft/log.ts';
 import type { State } from '../raft/state.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { IndexedQueue } from '../wire/indexed-queue.ts';
 import { type Condition, type KeyOp, operationsOf } from '../wire/key-ops.ts';
 import { addsData, type ChangeRequest } from '../wire/ops.ts';
@@ -346,7 +346,7 @@ export class Changes {
     // Once there are users, every member knows the field.
     if (login !== undefined && store.access.last > 0)
       Object.assign(command, { [loginField(request.op)]: login });
-    if (who !== undefined && store.level >= DATED) Object.assign(command, { who });
+    if (who !== undefined && store.level >= FEATURE_LEVEL.auditLog) Object.assign(command, { who });
     // Not `{ ...command, at }`, which would have a hidden class of its own each time.
     return needsTime(request) ? Object.assign(command, { at }) : command;
   }

@@ -3,6 +3,7 @@ import { LEVEL, type LevelHold, levelOf, type UpgradeCommand } from '../kv/comma
 import type { Forwarding } from '../peers/forwarding.ts';
 import type { Responder } from '../ports/requests.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { ChangeRequest, RequestOf } from '../wire/ops.ts';
 import { failed } from '../wire/reply.ts';
 import { VERSION } from '../wire/version.ts';
@@ -10,9 +11,6 @@ import type { ReplicaContext } from './context.ts';
 import type { Reads } from './reads.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'levelOf' | 'holds' | 'transport'>;
-
-/** The first level whose programs know `hold-level`. */
-const FIRST_LEVEL_WITH_HOLDS = 4;
 
 /**
  * The level of the cluster decides which commands its log may have (see `command-levels.ts`). During an upgrade, nodes of
@@ -159,8 +157,8 @@ export class ClusterLevel {
    */
   #takesHolds(id: string): boolean {
     const { state, levelOf: known, transport } = this.#context;
-    const usual = id === state.leader || transport.isUp(id) ? FIRST_LEVEL_WITH_HOLDS : 0;
-    return (known(id) ?? usual) >= FIRST_LEVEL_WITH_HOLDS;
+    const usual = id === state.leader || transport.isUp(id) ? FEATURE_LEVEL.holdLevel : 0;
+    return (known(id) ?? usual) >= FEATURE_LEVEL.holdLevel;
   }
 
   /** Why the level cannot be released through this leader, which runs an earlier version; undefined if it can. */

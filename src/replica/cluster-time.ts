@@ -1,5 +1,5 @@
-import { DATED } from '../kv/command-levels.ts';
 import { GRAIN } from '../kv/store.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { ReplicaContext } from './context.ts';
 
 /** Milliseconds between two time entries while there are leases. A new leader loses at most this much time. */
@@ -107,7 +107,7 @@ export class ClusterTime {
    */
   timeOfDay(at: number): TimeOfDay | undefined {
     const { store, state, clock } = this.#context;
-    if (store.level < DATED) return undefined;
+    if (store.level < FEATURE_LEVEL.auditLog) return undefined;
     if (this.#toldIn !== state.term) {
       this.#toldIn = state.term;
       this.#toldAt = Number.NEGATIVE_INFINITY;

@@ -1,5 +1,6 @@
 import type { RefusedCommand, TimeCommand } from '../kv/command-levels.ts';
 import type { Position } from '../raft/log.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { ClusterLevel } from './cluster-level.ts';
 import type { ClusterTime } from './cluster-time.ts';
 import type { ReplicaContext } from './context.ts';
@@ -8,11 +9,10 @@ import type { RefusedLoginReports } from './refused-logins.ts';
 /** Roughly the bytes of such an entry. */
 const BYTES = 64;
 /**
- * Leases and keys that one entry of the log removes, from this level of the cluster on. It takes about 6 ms, and other
+ * Leases and keys that one entry of the log removes. It takes about 6 ms, and other
  * changes come between two such entries.
  */
-const PORTION = 512;
-const PORTIONS = 4;
+const MAX_EXPIRIES_PER_ENTRY = 512;
 
 type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'storage' | 'scheduleTurn'>;
 
@@ -54,7 +54,8 @@ export class LeaderEntries {
   }
 
   #timeCommand(at: number): TimeCommand {
-    const portion = this.#context.store.level < PORTIONS ? {} : { most: PORTION };
+    const portion =
+      this.#context.store.level < FEATURE_LEVEL.batchedExpiry ? {} : { most: MAX_EXPIRIES_PER_ENTRY };
     return { op: 'time', at, ...this.#time.timeOfDay(at), ...portion };
   }
 }

@@ -1,5 +1,6 @@
 import type { RefusedLogins } from '../kv/access-log.ts';
-import { DATED, type RefusedCommand } from '../kv/command-levels.ts';
+import type { RefusedCommand } from '../kv/command-levels.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { ReplicaContext } from './context.ts';
 
 /** Milliseconds between two reports, so that a flood of guesses neither fills the log nor keeps the nodes busy. */
@@ -29,7 +30,7 @@ export class RefusedLoginReports {
 
   /** Takes what is to be reported now; undefined if there is nothing, or if the last report was a moment ago. */
   #take(): RefusedLogins | undefined {
-    if (this.#refused.size === 0 || this.#context.store.level < DATED) return undefined;
+    if (this.#refused.size === 0 || this.#context.store.level < FEATURE_LEVEL.auditLog) return undefined;
     const now = this.#context.clock.now();
     if (now - this.#reportedAt < INTERVAL) return undefined;
     this.#reportedAt = now;

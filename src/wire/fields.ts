@@ -229,8 +229,6 @@ export const positive = integer('a positive integer', 1, LIMITS.integer);
  * everywhere, since a number of JSON is not precise enough.
  */
 export type LeaseId = number | string;
-/** The level of the cluster from which the number of a lease can be text. */
-export const TEXT_LEASES = 5;
 
 /** Lease numbers in their order: those that are text are the largest. */
 export function compareLeases(one: LeaseId, other: LeaseId): number {

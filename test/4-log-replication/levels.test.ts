@@ -1,9 +1,10 @@
 import { expect } from 'chai';
 import { type Command, LEVEL, levelOf } from '../../src/kv/command-levels.ts';
 import { apply } from '../../src/kv/commands.ts';
-import { hashOfText, QUICK_HASHES } from '../../src/kv/digest.ts';
+import { hashOfText } from '../../src/kv/digest.ts';
 import { ImageReader, imageOf } from '../../src/kv/image.ts';
 import { Store } from '../../src/kv/store.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { KeyOp } from '../../src/wire/key-ops.ts';
 
 function levelOfText(text: string): number {
@@ -63,7 +64,7 @@ describe('levels: which version knows which command', () => {
     const [long, other] = ['x'.repeat(5_000), `${'x'.repeat(4_999)}y`];
     const first = { op: 'set', key: '/a', value: long } as const;
     send(first);
-    apply(store, { op: 'upgrade', level: QUICK_HASHES, version: '' });
+    apply(store, { op: 'upgrade', level: FEATURE_LEVEL.fastHash, version: '' });
     send({ op: 'set', key: '/b', value: long });
     send({ op: 'remove', key: '/a', if: [{ value: 'x' }] }); // refused
     const copy = restored(store);
@@ -80,12 +81,12 @@ describe('levels: which version knows which command', () => {
     }
     expect(copy.hash).to.equal(store.hash);
     store.lower();
-    expect([store.level, restored(store).hash]).to.deep.equal([QUICK_HASHES, store.hash]);
+    expect([store.level, restored(store).hash]).to.deep.equal([FEATURE_LEVEL.fastHash, store.hash]);
   });
 
   it('a store without long values can leave the level of their hashes', () => {
     const store = new Store();
-    apply(store, { op: 'upgrade', level: QUICK_HASHES, version: '' });
+    apply(store, { op: 'upgrade', level: FEATURE_LEVEL.fastHash, version: '' });
     apply(store, { op: 'set', key: '/a', value: 'short' });
     store.lower();
     expect([store.level, restored(store).hash]).to.deep.equal([1, store.hash]);

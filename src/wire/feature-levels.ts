@@ -1,0 +1,32 @@
+/**
+ * The feature level from which each behaviour of a cluster applies. The cluster's level is the highest one that every
+ * member supports, so old and new nodes apply the same log in the same way during a rolling upgrade.
+ *
+ * A change to replicated state (what a command does, what a client session retains, how the state is hashed) needs an
+ * entry here, one above the level of the last release. Released entries never change. The operations and fields of
+ * requests state their own levels in the operation table (`ops.ts`, `key-ops.ts`).
+ */
+export const FEATURE_LEVEL = {
+  /** The log can raise the cluster's level. */
+  upgrades: 2,
+  /** Commands carry the login of their user. */
+  logins: 3,
+  /** The log and snapshots carry the time of day, certificate names and failed logins. */
+  auditLog: 4,
+  /** One `time` command expires a bounded number of leases and keys. */
+  batchedExpiry: 4,
+  /** Nodes support `hold-level`. */
+  holdLevel: 4,
+  /** Each key belongs to the user who wrote it last, and counts against that user's quota. */
+  keyOwners: 4,
+  /** `list` can order keys by their create revision. */
+  listByAge: 4,
+  /** A client acknowledges replies with `answered`, and its session drops them. */
+  sessionAck: 4,
+  /** A lease id above 2^53 is a string. */
+  stringLeaseIds: 5,
+  /** Long values use a faster hash function. */
+  fastHash: 6,
+  /** Client sessions retain the code and details of an error, but not its message. */
+  errorCodes: 7,
+} as const;
