@@ -17,8 +17,8 @@ export const status = clientVerb({
   about: 'shows every member, and says in words what is wrong',
   usage: 'status [--watch]',
   details: `Asks one node for the members, and then each member for its status. REACHABLE shows which members answer this machine. Exits with 0
-if the cluster works (a member leads, and a majority of the voters answers it), with 1 if it does not, and with 3 if the first node
-does not answer.
+if the cluster works (a member leads, a majority of the voters answers it, and writes are committed), with 1 if it does not, and with 3
+if the first node does not answer.
 
 With --json it prints only the reply of the first node, and exits with 0 if there is one.
 
@@ -211,8 +211,8 @@ function hiddenLeader({ leader }: StatusReply, seen: readonly Seen[]): string | 
 }
 
 /**
- * Whether the cluster works, as seen from this machine: there is a leader that hears a majority, and a majority
- * answers. A second cluster with data at the addresses of the members needs a decision, so it counts as a fault.
+ * Whether the cluster works, as seen from this machine: there is a leader that hears a majority and can commit,
+ * and a majority answers. A second cluster with data at the addresses of the members needs a decision, so it counts as a fault.
  */
 export function isAtWork(asked: StatusReply, seen: readonly Seen[]): boolean {
   if (asked.role === 'single') return true;
@@ -220,8 +220,42 @@ export function isAtWork(asked: StatusReply, seen: readonly Seen[]): boolean {
   const here = present(asked, seen);
   const { needed, answering } = votersIn(seen, here);
   const leader = leaderOf(here);
+  if (isCommitStalled(leader ?? asked)) return false;
   if (leader === undefined) return hiddenLeader(asked, seen) !== undefined && answering >= needed;
-  return hearsMajority(leader) && (answering >= needed || hearsUnseen(leader, seen));
+  return spareVoters(leader, here) >= 0 && (answering >= needed || hearsUnseen(leader, seen));
+}
+
+function isCommitStalled({ stalled }: StatusReply): boolean {
+  return stalled?.includes('commit') === true;
+}
+
+/**
+ * The voters that respond to the leader, but store nothing. A leader of an earlier version does not notice that, so what
+ * the members say of their own disks counts too.
+ */
+function stuckVoters({ members }: StatusReply, here: readonly Present[]): string[] {
+  const hasStalledDisk = (id: string) =>
+    here.some(({ status }) => status.node === id && status.stalled?.includes('disk'));
+  return members
+    .filter(
+      ({ id, role, active, stuck }) => role === 'voter' && active !== false && (stuck || hasStalledDisk(id)),
+    )
+    .map(({ id }) => id);
+}
+
+/** How many more voters may fail before writes stop. Below 0 they have stopped. */
+function spareVoters(leader: StatusReply, here: readonly Present[]): number {
+  return tolerableFailures(leader.members) - stuckVoters(leader, here).length;
+}
+
+/** What stuck voters mean for writes, unless a notice of the leader says so. */
+function stuckQuorum(here: readonly Present[], leader: StatusReply | undefined): string[] {
+  if (leader === undefined || isCommitStalled(leader)) return [];
+  const stuck = stuckVoters(leader, here);
+  const spare = spareVoters(leader, here);
+  if (stuck.length === 0 || spare > 0) return [];
+  const subject = `${stuck.join(', ')} ${stuck.length === 1 ? 'does' : 'do'} not count towards the majority`;
+  return [`${subject}${spare === 0 ? LAST_FAILURE : ': the cluster cannot commit writes'}.`];
 }
 
 /** The members that belong to another cluster, and have data of it. */
@@ -254,6 +288,7 @@ export function findings(asked: StatusReply, seen: readonly Seen[]): string[] {
     ...quorum(asked, seen, here, leader),
     ...(hidden === undefined ? leadership(here, leader) : []),
     ...unheard(here, leader),
+    ...stuckQuorum(here, leader),
     ...divergence(here),
   ];
   for (const { id, lag = 0 } of leader?.members ?? []) {
@@ -407,6 +442,7 @@ function quorum(
   if (answering === voters) return [];
   const answer = `${answering} of ${count(voters, 'voter')} ${answering === 1 ? 'answers' : 'answer'}`;
   if (answering < needed && leader !== undefined && hearsUnseen(leader, seen)) {
+    if (isCommitStalled(leader)) return [`Only ${answer} from here.`];
     return [
       `Only ${answer} from here; ${leader.node} leads and has heard a majority lately, so writes go on.`,
     ];
@@ -416,7 +452,8 @@ function quorum(
       `Only ${answer}, and ${needed} are needed: no writes and no linearizable reads until more are back. If they are lost for good, see raftline recover --help.`,
     ];
   }
-  return [`${answer}${answering === needed ? LAST_FAILURE : ''}.`];
+  const isLastFailure = answering === needed && (leader === undefined || !isCommitStalled(leader));
+  return [`${answer}${isLastFailure ? LAST_FAILURE : ''}.`];
 }
 
 /** How a cluster goes on whose last copies are too few to elect a leader. */
@@ -442,10 +479,6 @@ function hearsUnseen({ node, members }: StatusReply, seen: readonly Seen[]): boo
   const voters = members.filter(({ role }) => role === 'voter');
   const heard = voters.filter(({ id, active }) => id === node || (active === true && !ended.has(id)));
   return heard.length >= majorityOf(voters.length);
-}
-
-function hearsMajority(leader: StatusReply): boolean {
-  return tolerableFailures(leader.members) >= 0;
 }
 
 /** Members that answer this machine, but not their leader. The network between them is broken. */

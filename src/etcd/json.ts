@@ -1,6 +1,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { refuseOtherProtocols } from '../server/other-protocols.ts';
+import { unreadyReason } from '../server/readiness.ts';
 import type { Http2Connection, LineServer } from '../server/server.ts';
 import { GRPC_STATUS } from '../wire/grpc-status.ts';
 import type { Callers } from './callers.ts';
@@ -84,9 +85,10 @@ export class JsonServer {
     if (request.headers.origin !== undefined) refuse(request, response, fromPage());
     else if (path === '/version') answer(request, response, 200, VERSIONS);
     else if (path === '/health') {
-      const hasLeader = this.#requests.status.leader !== null;
-      const health = { health: String(hasLeader), reason: hasLeader ? '' : 'this node knows no leader' };
-      answer(request, response, hasLeader ? 200 : 503, health);
+      const { status } = this.#requests;
+      const reason = status.leader === null ? 'this node knows no leader' : unreadyReason(status);
+      const isReady = reason === undefined;
+      answer(request, response, isReady ? 200 : 503, { health: String(isReady), reason: reason ?? '' });
     } else if (endpoint === undefined) refuse(request, response, new EtcdError('NOT_FOUND', 'Not Found'));
     else if (request.method !== 'POST') {
       refuse(request, response, new EtcdError('UNIMPLEMENTED', 'Method Not Allowed'));

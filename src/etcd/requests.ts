@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { Client, Identity } from '../ports/requests.ts';
 import { PendingRequest } from '../server/pending-request.ts';
+import { localStatus } from '../server/readiness.ts';
 import type { LineServer } from '../server/server.ts';
 import { type Failure, RaftlineError } from '../wire/errors.ts';
 import { OPS, type Request } from '../wire/ops.ts';
@@ -123,13 +124,7 @@ export class Requests implements EtcdNode {
 
   /** The status of this node. It is asked for as a node, so that it needs no login. */
   get status(): Status {
-    let status: Outcome | undefined;
-    const answer = (outcome: Outcome) => {
-      status = outcome;
-    };
-    const deadline = Number.POSITIVE_INFINITY;
-    this.server.service.execute({ op: 'status' }, { deadline, identity: { node: '' }, answer });
-    return status as unknown as Status;
+    return localStatus(this.server.service);
   }
 
   /** Answers the requests whose deadline has passed. */

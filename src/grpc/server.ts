@@ -22,6 +22,7 @@ import descriptor, {
 } from 'protobufjs/ext/descriptor/index.js';
 import { ALWAYS_ANSWERED } from '../server/client-limits.ts';
 import { openPort } from '../server/open-port.ts';
+import { localStatus, unreadyReason } from '../server/readiness.ts';
 import type { Gate, Http2Connection, LineServer } from '../server/server.ts';
 import type { Address } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
@@ -315,7 +316,7 @@ const [KV, CLUSTER] = CLIENT_SERVICES;
 
 /**
  * The standard health service (grpc.health.v1). The server itself and `Cluster` are healthy as long as they accept
- * calls. `Kv` is healthy while this node knows a leader, so that a load balancer chooses nodes that can answer.
+ * calls. `Kv` is healthy while this node is ready, so that a load balancer chooses nodes that can answer.
  */
 class Health {
   readonly #server: LineServer;
@@ -334,8 +335,7 @@ class Health {
   /** Called regularly. */
   check(): void {
     if (this.#isOver) return;
-    const answer = (outcome: { readonly [field: string]: unknown }) => this.#tell(outcome.leader != null);
-    this.#server.service.execute({ op: 'hello' }, { deadline: this.#server.now(), answer });
+    this.#tell(unreadyReason(localStatus(this.#server.service)) === undefined);
   }
 
   #tell(isServing: boolean): void {

@@ -1,16 +1,21 @@
+import type { StatsFs } from 'node:fs';
 import { statfs } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
 import { onEvents } from '../ports/events.ts';
 import type { Meter, Vitals } from '../ports/requests.ts';
 import type { LineServer } from '../server/server.ts';
 import type { Outcome } from '../wire/reply.ts';
-import type { Status } from '../wire/status.ts';
+import { STALLS, type Status } from '../wire/status.ts';
 
 /**
  * The buckets of the histograms, in seconds. A read from memory takes less than the first. A change takes one or two
  * syncs.
  */
 const LATENCIES = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
+
+/** A disk that hangs must not hold up the metrics that report it. */
+const STATFS_TIMEOUT_MS = 1_000;
 
 /** Values that are read from `status` and from the server when the metrics are requested. */
 const GAUGES: Readonly<
@@ -75,11 +80,15 @@ export class Metrics implements Meter {
   readonly #info: Gauge;
   readonly #lag: Gauge;
   readonly #active: Gauge;
+  readonly #stuck: Gauge;
+  readonly #stalled: Gauge;
   readonly #connected: Gauge;
   readonly #certificates: Gauge;
   readonly #free: Gauge;
   readonly #size: Gauge;
   readonly #data: string | undefined;
+  /** The call of `statfs` that is under way. Scrapes share it, so that a hung disk blocks only one thread of the pool. */
+  #statfs: Promise<StatsFs | undefined> | undefined;
   readonly #requests: Counter;
   /**
    * The number of replies since the metrics were last requested, by operation and error code. This is ten times as fast
@@ -112,6 +121,16 @@ export class Metrics implements Meter {
       ['member'],
     );
     this.#active = gauge('raftline_member_active', 'On the leader: 1 if the member answers', ['member']);
+    this.#stuck = gauge(
+      'raftline_member_stuck',
+      'On the leader: 1 if the member responds, but stores none of the entries that it lacks',
+      ['member'],
+    );
+    this.#stalled = gauge(
+      'raftline_stalled',
+      '1 if this has made no progress for several seconds: disk, apply, replication or commit',
+      ['kind'],
+    );
     this.#connected = gauge('raftline_member_connected', '1 if this node has a connection to the member', [
       'member',
     ]);
@@ -166,12 +185,14 @@ export class Metrics implements Meter {
       this.#requests.inc({ op, code }, count);
     }
     this.#answers.clear();
-    const { node, version, cluster, stage, role, members } = status;
-    for (const each of [this.#info, this.#lag, this.#active]) each.reset();
+    const { node, version, cluster, stage, role, members, stalled = [] } = status;
+    for (const each of [this.#info, this.#lag, this.#active, this.#stuck]) each.reset();
     this.#info.set({ node, version, cluster: cluster ?? '', stage }, 1);
-    for (const { id: member, lag, active } of role === 'leader' ? members : []) {
+    for (const kind of STALLS) this.#stalled.set({ kind }, Number(stalled.includes(kind)));
+    for (const { id: member, lag, active, stuck = false } of role === 'leader' ? members : []) {
       if (lag !== undefined) this.#lag.set({ member }, lag);
       this.#active.set({ member }, Number(active !== false));
+      this.#stuck.set({ member }, Number(stuck));
     }
     this.#warn(server);
     await this.#lookAtDisk();
@@ -190,10 +211,19 @@ export class Metrics implements Meter {
 
   async #lookAtDisk(): Promise<void> {
     // A stage without data, or a disk that does not answer, has no numbers.
-    const disk = this.#data === undefined ? undefined : await statfs(this.#data).catch(() => undefined);
+    const disk = this.#data === undefined ? undefined : await this.#readDiskStats(this.#data);
     const bytesOf = (blocks = Number.NaN) => blocks * (disk?.bsize ?? 1);
     this.#free.set(bytesOf(disk?.bavail));
     this.#size.set(bytesOf(disk?.blocks));
+  }
+
+  #readDiskStats(path: string): Promise<StatsFs | undefined> {
+    this.#statfs ??= statfs(path)
+      .catch(() => undefined)
+      .finally(() => {
+        this.#statfs = undefined;
+      });
+    return Promise.race([this.#statfs, sleep(STATFS_TIMEOUT_MS, undefined, { ref: false })]);
   }
 
   close(): void {

@@ -2,17 +2,14 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { isIP, type Socket } from 'node:net';
 import { openPort } from '../server/open-port.ts';
 import { refuseOtherProtocols } from '../server/other-protocols.ts';
+import { localStatus, unreadyReason } from '../server/readiness.ts';
 import type { Gate, Http2Connection, LineServer } from '../server/server.ts';
 import { type Address, isLoopback } from '../wire/address.ts';
-import type { Outcome } from '../wire/reply.ts';
-import { type Status, tolerableFailures } from '../wire/status.ts';
 import { type KeyPath, Keys } from './keys.ts';
 import { Metrics } from './metrics.ts';
 
 /** Milliseconds that a client has to send a request. */
 const REQUEST_TIMEOUT = 30_000;
-/** A node counts as ready while it has at most this many entries to apply, which takes only a moment. */
-const FAR_BEHIND = 10_000;
 
 const INDEX = `/livez           200 while this process works
 /readyz          200 while this node can serve requests; otherwise 503 and the reason
@@ -110,11 +107,11 @@ export class HttpListener implements Gate {
       case '/livez':
         return reply(response, 200, 'ok\n');
       case '/readyz': {
-        const obstacle = obstacleOf(this.#status);
-        return reply(response, obstacle === undefined ? 200 : 503, `${obstacle ?? 'ok'}\n`);
+        const reason = unreadyReason(localStatus(this.#server.service));
+        return reply(response, reason === undefined ? 200 : 503, `${reason ?? 'ok'}\n`);
       }
       case '/metrics': {
-        const text = await this.#metrics.text(this.#status, this.#server);
+        const text = await this.#metrics.text(localStatus(this.#server.service), this.#server);
         return reply(response, 200, text, this.#metrics.contentType);
       }
       default:
@@ -133,19 +130,6 @@ export class HttpListener implements Gate {
     if (!isFromHere || 'encrypted' in socket || service.isGuarded) return false;
     const host = (headers.host ?? 'localhost').replace(/:\d+$/, '').replace(/^\[(.*)\]$/, '$1');
     return !isLoopback(host) && isIP(host) === 0;
-  }
-
-  /** The current status. The request is sent as a node, so that it needs no login. */
-  get #status(): Status {
-    let status: Outcome | undefined;
-    const answer = (outcome: Outcome) => {
-      status = outcome;
-    };
-    this.#server.service.execute(
-      { op: 'status' },
-      { deadline: Number.POSITIVE_INFINITY, identity: { node: '' }, answer },
-    );
-    return status as unknown as Status;
   }
 
   sweep(): void {
@@ -177,16 +161,4 @@ function reply(
     'cache-control': 'no-store',
   });
   response.end(body);
-}
-
-/** Why a node is not ready, as text; undefined when it is ready. */
-export function obstacleOf(status: Status): string | undefined {
-  const { node, role, removed, leader, members, commit, applied, notice } = status;
-  if (role === 'single') return undefined;
-  if (removed === true) return `${node} was removed from its cluster`;
-  if (role === 'uninitialised') return notice ?? `${node} waits for a cluster`;
-  if (leader === null) return `${node} knows no leader`;
-  if (role === 'leader' && tolerableFailures(members) < 0) return `${node} leads, but hears no majority`;
-  if (commit - applied > FAR_BEHIND) return `${node} has ${commit - applied} entries to apply`;
-  return undefined;
 }

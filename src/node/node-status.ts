@@ -48,6 +48,7 @@ export function newcomerStatus(
     removed: undefined,
     lost: newcomer?.isLost === true ? true : undefined,
     notice: newcomer?.notice,
+    stalled: undefined,
     leader: null,
     ...EMPTY_LOG,
     keys: 0,
@@ -88,11 +89,13 @@ export function memberStatus(
           replica.store.access.isOn && !server.security.provesNodes && unprovenNodes(id),
           isDiskFull && diskFullNotice(id),
           replica.isFallingBehind ? usedUpMemoryOf(id) : replica.fullOf && fullMemoryOf(id, replica.fullOf),
+          ...replica.health.notices,
         ),
     ...replica.status,
     members: replica.members.map(member => {
       const etcd = member.id === id ? self.etcd : peers.etcdOf(member.id);
-      return etcd === undefined ? member : { ...member, etcd };
+      const stuck = replica.health.isStuck(member.id);
+      return { ...member, ...(stuck && { stuck }), ...(etcd !== undefined && { etcd }) };
     }),
   };
 }

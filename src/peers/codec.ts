@@ -22,7 +22,7 @@ export const SHAPES: {
   'append-refused': { numbers: ['term', 'prevIndex', 'hint', 'hintTerm'] },
   heartbeat: {
     numbers: ['term', 'commit', 'round'],
-    optional: { at: 'number', hash: 'string', most: 'boolean' },
+    optional: { at: 'number', hash: 'string', most: 'boolean', stalled: 'boolean', stuck: 'boolean' },
   },
   'heartbeat-answer': {
     numbers: ['term', 'round'],

@@ -62,6 +62,10 @@ export interface Heartbeat extends Termed, Partial<StateNote> {
   readonly type: 'heartbeat';
   readonly commit: number;
   readonly round: number;
+  /** The leader cannot commit. Like `stuck`, this is only for health checks: Raft ignores it, and earlier versions omit it. */
+  readonly stalled?: boolean;
+  /** The leader has seen no progress from the receiver for several seconds. */
+  readonly stuck?: boolean;
 }
 
 export interface HeartbeatAnswer extends Termed, Partial<Omit<StateNote, 'most'>> {

@@ -30,6 +30,7 @@ import { Compaction, type CompactionLimits } from './compaction.ts';
 import { Consistency } from './consistency.ts';
 import type { Holds, ReplicaContext } from './context.ts';
 import { fillingOf, isMemoryFull } from './full-memory.ts';
+import { Health } from './health.ts';
 import { IncomingSnapshot } from './incoming-snapshot.ts';
 import { LeaderEntries } from './leader-entries.ts';
 import { leaderOf, leaderTimeoutOf } from './leadership.ts';
@@ -57,7 +58,7 @@ export interface RaftStage {
 
 /** The fields of `status` that depend only on the replica. */
 type ReplicaStatus = { readonly rev: number } & LogStatus &
-  Pick<Given<Status>, 'leader' | 'keys' | 'bytes' | 'watches'>;
+  Pick<Given<Status>, 'leader' | 'stalled' | 'keys' | 'bytes' | 'watches'>;
 
 export interface ReplicaOptions extends Partial<Admission> {
   readonly id: string;
@@ -105,6 +106,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   readonly core: Core;
   readonly store: Store;
   readonly requests: RequestRouter;
+  readonly health: Health;
   readonly #state: State;
   readonly #storage: Storage<Store>;
   readonly #clock: Clock;
@@ -135,6 +137,8 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   #done = 0;
   /** Votes and acknowledgements that wait until their batch is durable, oldest first. */
   readonly #held: { readonly mark: number; readonly messages: readonly Envelope[] }[] = [];
+  /** The marks of the last batch that was passed to the storage, and of the last that is durable. */
+  #written = 0;
   #durable = 0;
   /** The leader as of the last turn, and whether it was this node and accepted changes. */
   #last: { readonly term: number; readonly leader: string | null; readonly accepts: boolean } | undefined;
@@ -199,6 +203,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     };
     this.#forwarding = new Forwarding(transport, service, clock, firstNumber, leaderTimeout / 2);
     this.#cluster = new ClusterStatus(context);
+    this.health = new Health(context);
     this.#time = new ClusterTime(context);
     this.#level = new ClusterLevel(context);
     this.#changes = new Changes(context, this.#forwarding, this.#time, this.#level);
@@ -244,6 +249,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     else if (!this.#isStopped && !(hasData(message) && this.#memory.isUsedUp)) {
       this.core.step(from, message);
       if (isHeartbeat(message) && message.at !== undefined) this.#consistency.onNote(from, message);
+      if (message.type === 'heartbeat') this.health.onHeartbeat(message);
       if (message.type === 'heartbeat-answer' && message.refused !== undefined)
         this.#refusedLogins.receive(message.refused);
       this.#scheduleTurn();
@@ -293,6 +299,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#send(ready.messages);
     const isNews = vote !== undefined || begins !== undefined || commit !== undefined;
     if (isNews || entries.length > 0) this.#storage.write({ mark, vote, begins, entries, commit });
+    this.#written = mark;
     if (ready.answers.length > 0) {
       this.#held.push({ mark, messages: ready.answers });
       this.#sendDurable();
@@ -335,7 +342,9 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   #annotated(to: string, message: Message): Message {
     if (!isHeartbeat(message)) return message;
     const noted = this.#consistency.annotate(to, message);
-    return noted.type === 'heartbeat-answer' ? this.#refusedLogins.annotate(noted) : noted;
+    return noted.type === 'heartbeat-answer'
+      ? this.#refusedLogins.annotate(noted)
+      : this.health.annotate(to, noted);
   }
 
   /** Sends a batch of entries from the disk. The core asks for more in the next turn. */
@@ -433,6 +442,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#compaction.sweep();
     this.#transfers.sweep();
     this.#consistency.sweep();
+    this.health.sample(this.#durable, this.#written);
     this.#forwarding.sweep(this.#state.leader);
     this.#checkMembers();
   }
@@ -510,6 +520,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     const { rev, hash, size: keys, bytes } = this.store;
     return {
       rev,
+      stalled: this.health.stalls,
       leader: leaderOf(this.#state),
       term,
       commit,

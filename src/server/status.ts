@@ -23,6 +23,7 @@ export const WITHOUT_LOG: Omit<
   removed: undefined,
   lost: undefined,
   notice: undefined,
+  stalled: undefined,
   ...EMPTY_LOG,
   watches: 0,
 };

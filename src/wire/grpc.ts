@@ -213,6 +213,7 @@ const MISSING_WHEN_UNSET: ReadonlySet<string> = new Set([
   'LeaseReply.ttl',
   'LeaseReply.ttls',
   'LeasesReply.keys',
+  'StatusReply.stalled',
 ]);
 /** Messages with several variants. A line has no field for the variant: each variant has a field that the others lack. */
 const UNTAGGED: ReadonlyMap<string, readonly (readonly [field: string, variant: string])[]> = new Map([

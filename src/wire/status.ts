@@ -3,6 +3,13 @@ import type { NodeAddress } from './address.ts';
 /** What a node is in its cluster: `single` before stage 2, `uninitialised` while it belongs to no cluster. */
 export type Role = 'single' | 'uninitialised' | 'learner' | 'follower' | 'candidate' | 'leader';
 
+/**
+ * What can make no progress although a node responds. `disk`: its writes do not become durable. `apply`: it does not apply
+ * committed entries. `replication`: its leader sees no progress from it. `commit`: its leader cannot complete writes.
+ */
+export const STALLS = ['disk', 'apply', 'replication', 'commit'] as const;
+export type Stall = (typeof STALLS)[number];
+
 /** A member of the cluster, as seen by the node that answers. */
 export interface MemberStatus extends NodeAddress {
   readonly role: 'voter' | 'learner';
@@ -12,6 +19,8 @@ export interface MemberStatus extends NodeAddress {
   readonly lag?: number;
   /** Only from the leader: whether it has heard from the member recently. */
   readonly active?: boolean;
+  /** Only from the leader: set while the member responds, but stores none of the entries that it lacks. */
+  readonly stuck?: boolean;
   /** Only from the leader, while the member is connected: the highest log format level that its version supports. */
   readonly level?: number;
   /** Where it answers the clients of etcd, as `http://10.0.0.1:2379`; if it does, and this node knows it. */
@@ -49,6 +58,8 @@ export interface Status {
   readonly lost?: boolean;
   /** What a person has to do about this node, in words: it was removed, or its disk is full, for example. */
   readonly notice?: string;
+  /** Set while something has made no progress for several seconds. `notice` has the details. */
+  readonly stalled?: readonly Stall[];
   readonly leader: NodeAddress | null;
   readonly term: number;
   readonly commit: number;

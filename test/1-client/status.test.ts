@@ -69,6 +69,37 @@ describe('the output of raftline status', () => {
     ]);
   });
 
+  it('status fails when the leader cannot commit, even if the leader hides its status', () => {
+    const notice = 'the cluster cannot commit writes';
+    const leader = statusOf('n1', { stalled: ['commit'], notice });
+    expect(isAtWork(n2, seen({ n1: leader, n2, n3 }))).to.equal(false);
+    expect(findings(n2, seen({ n1: leader, n2, n3 }))).to.deep.equal([`${notice}.`]);
+    const follower = statusOf('n2', { stalled: ['commit'], notice });
+    const hidden = seen({ n1: 'log in first', n2: follower, n3 }).map(each =>
+      each.status === undefined ? { ...each, isUp: true as const } : each,
+    );
+    expect(isAtWork(follower, hidden)).to.equal(false);
+  });
+
+  it('a stuck voter does not count towards the majority', () => {
+    const members = n1.members.map(member => (member.id === 'n3' ? { ...member, stuck: true } : member));
+    const leader = statusOf('n1', { members });
+    const statuses = seen({ n1: leader, n2, n3 });
+    expect(isAtWork(leader, statuses)).to.equal(true);
+    expect(findings(leader, statuses)).to.deep.equal([
+      'n3 does not count towards the majority: one more failure, and writes stop.',
+    ]);
+  });
+
+  it('status fails when most disks are stalled, although a leader of an earlier version reports nothing', () => {
+    const stalled = (id: string) => statusOf(id, { stalled: ['disk'] });
+    const statuses = seen({ n1, n2: stalled('n2'), n3: stalled('n3') });
+    expect(isAtWork(n1, statuses)).to.equal(false);
+    expect(findings(n1, statuses)).to.deep.equal([
+      'n2, n3 do not count towards the majority: the cluster cannot commit writes.',
+    ]);
+  });
+
   it('status names what is refused while the level is held', () => {
     const hold = { since: Date.UTC(2026, 11, 24, 2, 10), refused: ['add', 'set-role limits'] };
     const statuses = seen({ n1, n2: statusOf('n2', { level: 3, hold }), n3 });

@@ -9,6 +9,7 @@ const CALM: NodeStatus = {
   ...EMPTY_LOG,
   ...{ rev: 0, node: 'n1', address: 'n1:7001', cluster: 'c', instance: 'i', origin: 'o', level: 1 },
   hold: undefined,
+  stalled: undefined,
   ...{ stage: 8, role: 'follower', removed: undefined, lost: undefined, notice: undefined, leader: null },
   ...{ keys: 0, bytes: 0, watches: 0, members },
 };

@@ -1,0 +1,198 @@
+import type { Heartbeat } from '../raft/messages.ts';
+import type { Progress } from '../raft/progress.ts';
+import type { Stall } from '../wire/status.ts';
+import type { ReplicaContext } from './context.ts';
+import { LatencyTimer, MemberTimer } from './stall-timers.ts';
+
+/** Work that has waited this long is stalled. It is the default timeout of a request, so writes fail from here on. */
+const STALL_TIMEOUT_MS = 5_000;
+/** The most that one sample adds to a timer. A process that was paused or starved must not blame its peers or its disk. */
+const MAX_SAMPLE_MS = 250;
+/** How long the leader must call this node stuck. After an outage its first heartbeats do, until it has had a response. */
+const CONFIRMATION_MS = 1_000;
+
+type Context = Pick<
+  ReplicaContext,
+  'state' | 'storage' | 'clock' | 'memory' | 'leaderTimeout' | 'hasHeartbeats'
+>;
+
+/**
+ * Derives the health of a node from progress. Heartbeats do not touch the disk or the log, so a cluster in which every
+ * node responds may still be unable to commit.
+ *
+ * Each node times its own disk and its own state machine. The leader also times its commits and each member, and passes
+ * the results on in its heartbeats, so that a follower knows when its clients' requests would fail. Only work that is
+ * waiting is timed, so an idle cluster is healthy. Indexes are sampled a few times a second, which costs a request nothing.
+ * The results are only reported: Raft never acts on them.
+ */
+export class Health {
+  readonly #context: Context;
+  readonly #timeoutMs: number;
+  #sampledAt: number;
+  readonly #disk: LatencyTimer;
+  #applied = 0;
+  #applyWaitedMs = 0;
+  /** At the leader: the timers of its term. */
+  #leading: LeaderTimers | undefined;
+  /** At a follower: the last heartbeat of its leader, and for how long the heartbeats have called it stuck. */
+  #heartbeat: Heartbeat | undefined;
+  #calledStuckMs = 0;
+
+  constructor(context: Context) {
+    this.#context = context;
+    // Nodes that are far apart have a longer election timeout, and need longer for everything else too.
+    this.#timeoutMs = Math.max(STALL_TIMEOUT_MS, context.leaderTimeout);
+    this.#sampledAt = context.clock.now();
+    this.#disk = new LatencyTimer(this.#timeoutMs);
+  }
+
+  /** Called regularly with the marks of the last durable batch and of the last batch that was passed to the storage. */
+  sample(durableMark: number, writtenMark: number): void {
+    const { state, clock } = this.#context;
+    const now = clock.now();
+    const elapsedMs = Math.min(now - this.#sampledAt, MAX_SAMPLE_MS);
+    this.#sampledAt = now;
+    this.#disk.sample(elapsedMs, durableMark, writtenMark);
+    const isApplyWaiting = state.applied === this.#applied && state.applied < state.commit;
+    this.#applyWaitedMs = isApplyWaiting ? this.#applyWaitedMs + elapsedMs : 0;
+    this.#applied = state.applied;
+    // A stalled disk explains the leader's report, which lasts a moment longer than the stall.
+    const isCalledStuck = this.#leaderReport?.stuck === true && !this.#disk.isStalled;
+    this.#calledStuckMs = isCalledStuck ? this.#calledStuckMs + elapsedMs : 0;
+    if (state.role === 'leader') this.#sampleAsLeader(elapsedMs);
+  }
+
+  #sampleAsLeader(elapsedMs: number): void {
+    const { state, hasHeartbeats } = this.#context;
+    const { id, term, log, applied, durable, progress, quorum } = state;
+    this.#leading = this.#leaderTimers ?? {
+      term,
+      commits: new LatencyTimer(this.#timeoutMs),
+      members: new WeakMap(),
+      awaitedVoters: [],
+    };
+    const { commits, members } = this.#leading;
+    // A client gets its reply when the entry is applied.
+    commits.sample(elapsedMs, applied, log.last.index);
+    const { overdue } = commits;
+    if (overdue !== undefined) {
+      const lacks = (voter: string) => (voter === id ? durable : (progress.get(voter)?.match ?? 0)) < overdue;
+      this.#leading.awaitedVoters = state.commit < overdue ? [...quorum.voters].filter(lacks) : [];
+    }
+    // Without heartbeats, a member that is stuck cannot be told from one that is down.
+    if (!hasHeartbeats) return;
+    for (const member of progress.values()) {
+      const timer = members.get(member) ?? new MemberTimer(this.#timeoutMs);
+      members.set(member, timer);
+      timer.sample(elapsedMs, member, log.last.index);
+    }
+  }
+
+  get #leaderTimers(): LeaderTimers | undefined {
+    const { role, term } = this.#context.state;
+    return role === 'leader' && this.#leading?.term === term ? this.#leading : undefined;
+  }
+
+  #timerOf(member: string): MemberTimer | undefined {
+    const progress = this.#context.state.progress.get(member);
+    return progress && this.#leaderTimers?.members.get(progress);
+  }
+
+  get #leaderReport(): Heartbeat | undefined {
+    const { leader, term } = this.#context.state;
+    return leader !== null && this.#heartbeat?.term === term ? this.#heartbeat : undefined;
+  }
+
+  /** At a follower: takes note of what a heartbeat reports. */
+  onHeartbeat(heartbeat: Heartbeat): void {
+    if (heartbeat.term === this.#context.state.term) this.#heartbeat = heartbeat;
+  }
+
+  /** At the leader: adds what a member cannot find out by itself. The heartbeats of a healthy cluster are unchanged. */
+  annotate(to: string, heartbeat: Heartbeat): Heartbeat {
+    const timer = this.#timerOf(to);
+    const stuck = timer !== undefined && (timer.isStuck || timer.isSilent);
+    const stalled = this.#isCommitStalled;
+    if (!stuck && !stalled) return heartbeat;
+    return { ...heartbeat, ...(stalled && { stalled }), ...(stuck && { stuck }) };
+  }
+
+  /** At the leader: whether a member responds to heartbeats, but does not catch up. */
+  isStuck(member: string): boolean {
+    const { isActive, wasActive } = this.#context.state.progress.get(member) ?? {};
+    return (isActive === true || wasActive === true) && this.#timerOf(member)?.isStuck === true;
+  }
+
+  get #isCommitStalled(): boolean {
+    const timers = this.#leaderTimers;
+    if (timers === undefined) return this.#leaderReport?.stalled === true;
+    // A leader with a full disk rejects writes, even if the others have committed all that it has.
+    return timers.commits.isStalled || (this.#disk.isStalled && this.#context.storage.isFull);
+  }
+
+  /** What makes no progress, causes before their effects; undefined while all is well. */
+  get stalls(): readonly Stall[] | undefined {
+    const stalls: Stall[] = [];
+    if (this.#disk.isStalled) stalls.push('disk');
+    if (this.#applyWaitedMs >= this.#timeoutMs) stalls.push('apply');
+    if (this.#calledStuckMs >= CONFIRMATION_MS && this.#leaderReport?.stuck === true)
+      stalls.push('replication');
+    if (this.#isCommitStalled) stalls.push('commit');
+    return stalls.length === 0 ? undefined : stalls;
+  }
+
+  /** The stalls as notices for the operator. A text stays the same while its stall lasts, so that it is logged once. */
+  get notices(): readonly string[] {
+    const { id, peers } = this.#context.state;
+    const stuck = peers.filter(member => this.isStuck(member));
+    return [
+      ...(this.stalls ?? []).flatMap(stall => this.#describe(stall) ?? []),
+      ...stuck.map(
+        member =>
+          `${member} responds to its leader ${id}, but has stored nothing new for over ${this.#timeout}: check the log, disk and memory of ${member}`,
+      ),
+    ];
+  }
+
+  get #timeout(): string {
+    return `${this.#timeoutMs / 1_000} s`;
+  }
+
+  /** Undefined if another notice gives the cause. */
+  #describe(stall: Stall): string | undefined {
+    const { state, storage, memory } = this.#context;
+    const { id, leader } = state;
+    switch (stall) {
+      case 'disk':
+        if (storage.isFull) return undefined;
+        return `the disk of ${id} is stalled: a write has waited over ${this.#timeout} for fsync, so check that disk`;
+      case 'apply':
+        return `${id} has committed entries, but has applied none for over ${this.#timeout}: restart it if this lasts`;
+      case 'replication':
+        if (memory.isUsedUp) return undefined;
+        return `${id} hears its leader ${leader}, but ${leader} has seen no progress from it for over ${this.#timeout}: check the network between them`;
+      case 'commit':
+        return `the cluster cannot commit writes: ${this.#commitStallCause}`;
+    }
+  }
+
+  get #commitStallCause(): string {
+    const { state, storage } = this.#context;
+    const { id, leader } = state;
+    const timers = this.#leaderTimers;
+    if (timers === undefined) return `see the status or the log of its leader ${leader}`;
+    if (storage.isFull) return `the disk of its leader ${id} is full`;
+    if (timers.awaitedVoters.length === 0)
+      return `its leader ${id} takes over ${this.#timeout} to apply them`;
+    return `its leader ${id} has waited over ${this.#timeout} for ${timers.awaitedVoters.join(', ')} to store them`;
+  }
+}
+
+interface LeaderTimers {
+  readonly term: number;
+  readonly commits: LatencyTimer;
+  /** By `Progress`, so that a member which is removed and added again gets a new timer. */
+  readonly members: WeakMap<Progress, MemberTimer>;
+  /** The voters that lacked the last overdue entry; empty if it was committed, and only not applied. */
+  awaitedVoters: readonly string[];
+}

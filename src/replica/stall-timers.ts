@@ -1,0 +1,91 @@
+import type { Progress } from '../raft/progress.ts';
+
+/** How often the transfer of a snapshot may start over and still count as progress. */
+const MAX_SNAPSHOT_RESTARTS = 2;
+
+/**
+ * Samples the latency of a queue whose items are numbered, such as writes that wait for an fsync. It follows the newest
+ * item until that is done, and then the newest again. So a queue that moves, but too slowly, counts as stalled too.
+ */
+export class LatencyTimer {
+  readonly #timeoutMs: number;
+  #awaited = 0;
+  #waitedMs = 0;
+  #isStalled = false;
+
+  constructor(timeoutMs: number) {
+    this.#timeoutMs = timeoutMs;
+  }
+
+  /** True from the timeout on, until the queue is empty or an item is done in time. */
+  get isStalled(): boolean {
+    return this.#isStalled;
+  }
+
+  /** The item that has exceeded the timeout and is not done yet, if there is one. */
+  get overdue(): number | undefined {
+    return this.#waitedMs >= this.#timeoutMs ? this.#awaited : undefined;
+  }
+
+  /** `done` and `last` are the numbers of the last finished item and of the newest item. */
+  sample(elapsedMs: number, done: number, last: number): void {
+    if (done < this.#awaited) {
+      this.#waitedMs += elapsedMs;
+      this.#isStalled ||= this.overdue !== undefined;
+      return;
+    }
+    this.#isStalled = this.overdue !== undefined && done < last;
+    this.#awaited = last;
+    this.#waitedMs = 0;
+  }
+}
+
+/** At the leader: measures for how long a member has been silent, and for how long it has stored nothing that it lacks. */
+export class MemberTimer {
+  readonly #timeoutMs: number;
+  #silentMs = 0;
+  #stuckMs = 0;
+  #match = 0;
+  /** The bytes of a snapshot that the member had at the last sample, and the most that it has had since `match` rose. */
+  #offset = 0;
+  #maxOffset = 0;
+  #snapshotRestarts = 0;
+
+  constructor(timeoutMs: number) {
+    this.#timeoutMs = timeoutMs;
+  }
+
+  get isSilent(): boolean {
+    return this.#silentMs >= this.#timeoutMs;
+  }
+
+  /** The member responds to heartbeats, but does not catch up. */
+  get isStuck(): boolean {
+    return this.#stuckMs >= this.#timeoutMs;
+  }
+
+  sample(elapsedMs: number, progress: Progress, lastIndex: number): void {
+    const isActive = progress.isActive || progress.wasActive;
+    this.#silentMs = isActive ? 0 : this.#silentMs + elapsedMs;
+    if (this.#hasAdvanced(progress) || progress.match >= lastIndex || this.isSilent) this.#stuckMs = 0;
+    // A short silence only pauses the timer: a message that can never be delivered may break the connection again and again.
+    else if (isActive) this.#stuckMs += elapsedMs;
+  }
+
+  #hasAdvanced({ match, mode, pendingSnapshot }: Progress): boolean {
+    const previous = this.#offset;
+    const offset = mode === 'snapshot' ? (pendingSnapshot?.offset ?? 0) : previous;
+    this.#offset = offset;
+    if (match > this.#match) {
+      this.#match = match;
+      this.#offset = 0;
+      this.#maxOffset = 0;
+      this.#snapshotRestarts = 0;
+      return true;
+    }
+    if (offset < previous) this.#snapshotRestarts += 1;
+    const baseline = this.#snapshotRestarts > MAX_SNAPSHOT_RESTARTS ? this.#maxOffset : previous;
+    this.#maxOffset = Math.max(this.#maxOffset, offset);
+    return offset > baseline;
+  }
+}

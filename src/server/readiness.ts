@@ -1,0 +1,40 @@
+import type { Service } from '../ports/requests.ts';
+import type { Outcome } from '../wire/reply.ts';
+import { type Stall, type Status, tolerableFailures } from '../wire/status.ts';
+
+/** A node is ready while it has at most this many entries to apply, which takes only a moment. */
+const MAX_APPLY_BACKLOG = 10_000;
+
+/** Health checks need no login, so they get these short reasons instead of the `notice` of the node. */
+const STALL_REASONS: Readonly<Record<Stall, (node: string) => string>> = {
+  disk: node => `the disk of ${node} is stalled or full`,
+  apply: node => `${node} does not apply committed entries`,
+  replication: node => `replication to ${node} makes no progress`,
+  commit: () => 'the cluster cannot commit writes',
+};
+
+/** The current status of this node. The request is sent as a node, so that it needs no login. */
+export function localStatus(service: Service): Status {
+  let status: Outcome | undefined;
+  const answer = (outcome: Outcome) => {
+    status = outcome;
+  };
+  service.execute({ op: 'status' }, { deadline: Number.POSITIVE_INFINITY, identity: { node: '' }, answer });
+  return status as unknown as Status;
+}
+
+/**
+ * Why clients should not be sent to a node; undefined when it is ready. The health checks of all protocols share this
+ * definition. The cause may lie with other nodes, so it is no reason to restart this one.
+ */
+export function unreadyReason(status: Status): string | undefined {
+  const { node, role, removed, leader, members, commit, applied, notice, stalled } = status;
+  if (role === 'single') return undefined;
+  if (removed === true) return `${node} was removed from its cluster`;
+  if (role === 'uninitialised') return notice ?? `${node} waits for a cluster`;
+  if (leader === null) return `${node} knows no leader`;
+  if (role === 'leader' && tolerableFailures(members) < 0) return `${node} leads, but hears no majority`;
+  if (stalled !== undefined) return stalled.map(stall => STALL_REASONS[stall](node)).join('; ');
+  if (commit - applied > MAX_APPLY_BACKLOG) return `${node} has ${commit - applied} entries to apply`;
+  return undefined;
+}
