@@ -165,7 +165,7 @@ export function authOf(node: EtcdNode) {
     if (!service.isGuarded || service.identify === undefined) throw refusal('notEnabled');
     const { rev } = await node.send({ op: 'ping' }, call);
     const basic = `Basic ${Buffer.from(`${name}:${password}`).toString('base64')}`;
-    const found = await service.identify(basic, call.identity.address ?? '');
+    const found = await call.connection.identify(basic);
     if ('code' in found && found.code !== 'UNAUTHENTICATED') throw errorOf(found);
     const login = 'code' in found ? undefined : found.login;
     const token = login === undefined ? undefined : service.tokenOf?.(login, password);

@@ -68,13 +68,10 @@ export class Callers {
   }
 
   async #identify(connection: Http2Connection, token: string): Promise<Identity> {
-    const { service } = this.#node.server;
-    const authorization = `Bearer ${token.replace(/^Bearer +/i, '')}`;
-    const found = (await service.identify?.(authorization, connection.identity.address ?? '')) ?? {};
-    if ('code' in found) throw found.code === 'UNAUTHENTICATED' ? invalidToken() : errorOf(found);
-    const identity = { ...connection.identity, ...found };
+    const identity = await connection.identify(`Bearer ${token.replace(/^Bearer +/i, '')}`);
+    if ('code' in identity) throw identity.code === 'UNAUTHENTICATED' ? invalidToken() : errorOf(identity);
     // Without access control a token means nothing, but it may later.
-    if (found.login !== undefined) this.#known.set(connection, { token, identity });
+    if (identity.login !== undefined) this.#known.set(connection, { token, identity });
     return identity;
   }
 }

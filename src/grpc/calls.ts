@@ -82,18 +82,18 @@ function serveCall(
     pending.request = request;
     pending.deadline = server.now() + Math.min(timeoutOf(request), patience);
     const [authorization] = metadata.get('authorization');
-    if (authorization === undefined || service.identify === undefined) {
+    if (authorization === undefined || connection === undefined) {
       connection?.called(pending.identity);
       server.serve(request, pending);
       return;
     }
-    const identified = service.identify(String(authorization), pending.identity.address ?? '');
-    void identified
+    void connection
+      .identify(String(authorization))
       .then(found => {
         if ('code' in found) pending.answer(failed(found));
         else {
-          pending.identity = { ...pending.identity, ...found };
-          connection?.called(pending.identity);
+          pending.identity = found;
+          connection.called(pending.identity);
           server.serve(request, pending);
         }
       })

@@ -159,13 +159,12 @@ export class Keys {
     connection: Http2Connection,
   ): Promise<Outcome> {
     const { socket, identity } = connection;
-    const { extraConnections, service } = this.#server;
+    const { extraConnections } = this.#server;
     if (extraConnections.has(socket)) return failed(extraConnections.refusal);
     const { fields, wait, waitTimeout, wantsBytes } = readKeyUrl(below, path, query);
     const { authorization } = headers;
-    const found = authorization && (await service.identify?.(authorization, identity.address ?? ''));
-    if (found && 'code' in found) return failed(found);
-    const asker = { ...identity, ...(found || {}) };
+    const asker = authorization ? await connection.identify(authorization) : identity;
+    if ('code' in asker) return failed(asker);
     connection.caller = asker;
     if (wait !== undefined) {
       const { key, prefix } = fields;

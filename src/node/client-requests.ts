@@ -237,22 +237,28 @@ export class ClientRequests implements Service {
    * The login of a user, or the failure. A new user or password may not have reached this node yet. So before a
    * refusal, the node catches up with the leader, and checks again if the users have changed.
    */
-  async #loginOf(user: string, password: string, address: string): Promise<number | Failure> {
+  async #loginOf(
+    user: string,
+    password: string,
+    address: string,
+    isTrusted = false,
+  ): Promise<number | Failure> {
     const access = this.#access;
-    const login = await this.#logins.logIn(user, password, address);
+    const login = await this.#logins.logIn(user, password, address, isTrusted);
     if (typeof login === 'number' || login.retry) return login;
     const lag = await this.catchUp();
     if (lag !== undefined) return lag;
-    return this.#access === access ? login : this.#logins.logIn(user, password, address);
+    return this.#access === access ? login : this.#logins.logIn(user, password, address, isTrusted);
   }
 
-  async identify(authorization: string, address: string): Promise<Identity | Failure> {
+  async identify(authorization: string, address: string, isRepeat = false): Promise<Identity | Failure> {
     const [, token] = /^Bearer +(\S+)$/i.exec(authorization) ?? [];
     const credentials =
       token === undefined ? basicCredentials(authorization) : await this.#credentialsIn(token);
     if ('code' in credentials) return this.#access.isOn ? credentials : {};
     const { user, password } = credentials;
-    const login = await this.#loginOf(user, password, address);
+    // Only somebody who has the hash can make a token, and could guess without this node.
+    const login = await this.#loginOf(user, password, address, isRepeat || token !== undefined);
     if (typeof login === 'number') return { login };
     // Without access control, a wrong password has no effect, as on lines.
     if (!this.#access.isOn) return {};

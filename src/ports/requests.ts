@@ -58,9 +58,10 @@ export interface Service {
   catchUp?(): Promise<Failure | undefined>;
   /**
    * Checks the `authorization` of a gRPC call or an HTTP request ("Basic …", or "Bearer …" with a token), and resolves
-   * with the identity of its user, or with the failure. Missing in stages without access control.
+   * with the identity of its user, or with the failure. Missing in stages without access control. `isRepeat`: the same
+   * `authorization` was just accepted on this connection, so it is not throttled as a guess.
    */
-  identify?(authorization: string, address: string): Promise<Identity | Failure>;
+  identify?(authorization: string, address: string, isRepeat?: boolean): Promise<Identity | Failure>;
   /**
    * A token that every node accepts in place of a user and a password, until the login ends; undefined when it has.
    * `password` is the one that the client has just logged in with.

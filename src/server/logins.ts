@@ -2,6 +2,8 @@ import { createHmac, randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
 import type { Access } from '../kv/access.ts';
 import { tell } from '../ports/events.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { boundedByHeap } from './heap.ts';
+import { PasswordCache } from './password-cache.ts';
 
 /** The cost of a new hash: 16 MiB, and about 0.2 s of a processor (the least that OWASP advises for scrypt). */
 const COST = 'ln=14,r=8,p=5';
@@ -21,6 +23,9 @@ const MANY = 20;
 /** The most waiting attempts: from one address, and from all addresses. */
 const MOST_OF_ADDRESS = 32;
 const MOST_WAITING = 1_024;
+/** The memory of an attempt that shares a pending check, and of all such attempts. It outlasts their connections. */
+const JOINED_ATTEMPT_BYTES = 8_192;
+const MAX_JOINED_BYTES = 268_435_456;
 
 /** An attempt to log in. */
 interface Attempt {
@@ -28,6 +33,8 @@ interface Attempt {
   readonly source: string;
   readonly password: string;
   readonly hash: string;
+  /** Whether the password is in the cache by now, which saves the hash. */
+  readonly isCached: () => boolean;
   /** Undefined: the password could not be checked, for example because there was too little memory. */
   readonly done: (isRight: boolean | undefined) => void;
 }
@@ -46,24 +53,24 @@ const BUSY = failure('BUSY', 'the node has too many passwords to check; try agai
  * time, because the same few threads sync the log to disk.
  *
  * Addresses take turns. After a wrong password, the next attempt of this user from this address has to wait. Right
- * passwords are remembered as fingerprints, with a key that only this process has. So a user who has logged in since
- * the node started never waits, and a thousand clients of one user can connect at once.
+ * passwords are cached as fingerprints, with a key that only this process has. So a thousand clients of one user can
+ * connect at once. While somebody guesses, the `PasswordCache` sends right passwords through the queue, too.
  */
 export class Logins {
   readonly #access: () => Access | undefined;
   readonly #key = randomBytes(32);
   /** Used for users who do not exist or have no password, so that their check takes the same time. */
   readonly #dummyHash = `$scrypt$${COST}$${randomBytes(SALT_BYTES).toString('base64')}$`;
-  /** The fingerprint of the right password of each login. */
-  readonly #right = new Map<number, Buffer>();
+  readonly #cache = new PasswordCache();
   /** Waiting attempts by address. The address whose turn is next comes first. */
   readonly #waiting = new Map<string, Attempt[]>();
   #waitingCount = 0;
+  #joinedCount = 0;
   /**
-   * Checks by address, user and password: the pending ones, and the latest wrong ones. So a program that keeps sending
-   * an old password costs one hash, not one for each attempt.
+   * Checks by address, user and password: the pending ones, and `false` for the latest wrong ones. So a program that
+   * keeps sending an old password costs one hash, not one for each attempt.
    */
-  readonly #checks = new Map<string, Promise<boolean | undefined>>();
+  readonly #checks = new Map<string, Promise<boolean | undefined> | false>();
   readonly #wrong = new Map<string, Wrong>();
   #isChecking = false;
   #timer: NodeJS.Timeout | undefined;
@@ -74,50 +81,62 @@ export class Logins {
     this.#access = access;
   }
 
-  /** Resolves with the login of a user, or with a failure. The failure does not reveal whether the user exists. */
-  async logIn(name: string, password: string, from: string): Promise<number | Failure> {
+  /**
+   * Resolves with the login of a user, or with a failure. The failure does not reveal whether the user exists.
+   * `isTrusted`: the password is no guess, since it comes from a token or was just accepted on the same connection.
+   */
+  async logIn(name: string, password: string, from: string, isTrusted = false): Promise<number | Failure> {
     const address = networkOf(from);
     const user = this.#access()?.user(name);
     const fingerprint = createHmac('sha256', this.#key).update(password).digest();
-    const known = user === undefined ? undefined : this.#right.get(user.login);
-    if (user !== undefined && known !== undefined && timingSafeEqual(known, fingerprint)) return user.login;
-    const hash = user?.hash || this.#dummyHash;
-    const isRight = await this.#check(name, password, hash, address, fingerprint.toString('base64'));
+    const isCached = () => user !== undefined && this.#cache.has(user.login, fingerprint);
+    if (user !== undefined) {
+      const isHit = isTrusted
+        ? isCached()
+        : this.#cache.lookUp(user.login, fingerprint, address, performance.now());
+      if (isHit) return user.login;
+    }
+    const attempt = { source: `${address} ${name}`, password, hash: user?.hash || this.#dummyHash, isCached };
+    const isRight = await this.#check(attempt, address, fingerprint.toString('base64'));
     if (isRight === undefined) return BUSY;
     if (!isRight || user === undefined) return REFUSED;
-    if (this.#right.size >= MOST_REMEMBERED) this.#right.clear();
-    this.#right.set(user.login, fingerprint);
+    this.#cache.add(user.login, fingerprint, address);
     return user.login;
   }
 
   /** Resolves with undefined when the password cannot be checked now. */
-  #check(
-    name: string,
-    password: string,
-    hash: string,
-    address: string,
-    fingerprint: string,
-  ): Promise<boolean | undefined> {
-    const source = `${address} ${name}`;
-    const id = `${source} ${hash} ${fingerprint}`;
+  #check(attempt: Omit<Attempt, 'done'>, address: string, fingerprint: string): Promise<boolean | undefined> {
+    const id = `${attempt.source} ${attempt.hash} ${fingerprint}`;
     const known = this.#checks.get(id);
-    if (known !== undefined) return later(known);
+    if (known === false) return later(false);
     const tries = this.#waiting.get(address) ?? [];
-    const isFull = this.#waitingCount >= MOST_WAITING && !this.#makeRoom(tries.length);
-    if (tries.length >= MOST_OF_ADDRESS || isFull) return later(undefined);
+    // A full queue also rejects a password that is pending. Otherwise a guess that escapes BUSY would be a hit.
+    if (tries.length >= MOST_OF_ADDRESS) return later(undefined);
+    if (this.#waitingCount >= MOST_WAITING && !this.#makeRoom(tries.length)) return later(undefined);
+    if (known !== undefined) return later(this.#join(known));
     const check = new Promise<boolean | undefined>(done => {
-      tries.push({ source, password, hash, done });
+      tries.push({ ...attempt, done });
     });
     this.#waiting.set(address, tries);
     this.#waitingCount += 1;
     this.#checks.set(id, check);
     void check.then(isRight => {
+      if (isRight === false) this.#checks.set(id, false);
+      else this.#checks.delete(id);
       const [oldest = ''] = this.#checks.keys();
-      if (isRight !== false) this.#checks.delete(id);
-      else if (this.#checks.size > MOST_REMEMBERED) this.#checks.delete(oldest);
+      if (this.#checks.size > MOST_REMEMBERED) this.#checks.delete(oldest);
     });
     void this.#checkNext();
     return check;
+  }
+
+  /** Shares the result of a pending check; undefined if too many attempts do so already. */
+  async #join(check: Promise<boolean | undefined>): Promise<boolean | undefined> {
+    if (this.#joinedCount * JOINED_ATTEMPT_BYTES >= boundedByHeap(MAX_JOINED_BYTES)) return undefined;
+    this.#joinedCount += 1;
+    const isRight = await check;
+    this.#joinedCount -= 1;
+    return isRight;
   }
 
   /**
@@ -141,11 +160,11 @@ export class Logins {
     const next = this.#take();
     if (next === undefined) return;
     this.#isChecking = true;
-    const { password, hash, source, done } = next;
-    const isRight = await matches(password, hash).catch(() => undefined);
+    const { password, hash, source, isCached, done } = next;
+    const isRight = await (isCached() || matches(password, hash).catch(() => undefined));
     this.#isChecking = false;
-    if (isRight) this.#wrong.delete(source);
-    else if (isRight === false) this.#noteWrong(source);
+    // A right password does not reset the wait: it may come from another client at the address of a guesser.
+    if (isRight === false) this.#noteWrong(source);
     done(isRight);
     void this.#checkNext();
   }

@@ -389,10 +389,13 @@ export class Http2Connection implements Recipient, ConnectedClient {
   caller: Identity;
   /** The calls that watch. */
   readonly receivers = new Set<Client>();
+  readonly #service: Service;
   readonly #backlog: Backlog;
   readonly #extraConnections: ExtraConnections;
   #isPeer = false;
   #unread = 0;
+  /** The `authorization` of the latest call, if it was accepted. */
+  #accepted: string | undefined;
 
   constructor(socket: Socket, protocol: 'grpc' | 'http', server: LineServer) {
     this.socket = socket;
@@ -400,9 +403,22 @@ export class Http2Connection implements Recipient, ConnectedClient {
     this.record = new ClientRecord(server.now());
     this.identity = server.security.identityOf(socket);
     this.caller = this.identity;
+    this.#service = server.service;
     this.#backlog = server.backlog;
     this.#extraConnections = server.extraConnections;
     socket.on('close', () => this.#backlog.count(this, 0));
+  }
+
+  /** Checks the `authorization` of a call, and resolves with the identity of its caller, or with the failure. */
+  async identify(authorization: string): Promise<Identity | Failure> {
+    const isRepeat = authorization === this.#accepted;
+    // A proxy may send guesses over the connection of a legitimate client. They must not be compared with its password.
+    if (!isRepeat) this.#accepted = undefined;
+    const found =
+      (await this.#service.identify?.(authorization, this.identity.address ?? '', isRepeat)) ?? {};
+    if ('code' in found) return found;
+    if (found.login !== undefined) this.#accepted = authorization;
+    return { ...this.identity, ...found };
   }
 
   /** Notes who makes a call, for the list of clients. */

@@ -4,6 +4,7 @@ import { type NodeEvent, onEvents } from '../../src/ports/events.ts';
 import { timeoutOf } from '../../src/ports/requests.ts';
 import { credentialsIn, tokenOf } from '../../src/server/login-token.ts';
 import { hashOf, Logins } from '../../src/server/logins.ts';
+import { PasswordCache } from '../../src/server/password-cache.ts';
 import { long } from '../shared/long.ts';
 import { cheapHash } from '../shared/passwords.ts';
 
@@ -52,7 +53,7 @@ describe('logins', () => {
     expect(new Set(all)).to.deep.equal(new Set([login]));
   });
 
-  it('wrong passwords from one network delay no other network, and no user who has logged in before', async () => {
+  it('wrong passwords from one network delay no other network', async () => {
     const logins = new Logins(() => access);
     await logins.logIn('app', 'app', '2001:db8::1');
     let guesses = 0;
@@ -61,7 +62,7 @@ describe('logins', () => {
       guesses += 1;
       return answer;
     });
-    expect(await logins.logIn('app', 'app', '2001:db8::1')).to.equal(login);
+    expect(await logins.logIn('app', 'app', '2001:db9::1')).to.equal(login);
     expect(guesses, 'at once').to.equal(0);
     expect(await logins.logIn('other', 'other', '10.0.0.2')).to.equal(access.user('other')?.login);
     expect(guesses, 'in its turn').to.be.below(5);
@@ -78,6 +79,51 @@ describe('logins', () => {
         void logins.logIn('app', `guess ${guess}`, `2001:db8:0:${network}::1`);
     }
     expect(await logins.logIn('other', 'other', '10.0.0.2')).to.equal(access.user('other')?.login);
+  });
+
+  it('a right password among many guesses is not recognised, although its user has logged in before', async () => {
+    const logins = new Logins(() => access);
+    await logins.logIn('app', 'app', '10.0.0.1');
+    for (let guess = 0; guess < 100; guess += 1) void logins.logIn('app', `guess ${guess}`, '10.0.0.1');
+    expect(await logins.logIn('app', 'app', '10.0.0.1')).to.include({ code: 'BUSY' });
+    expect(await logins.logIn('app', 'app', '10.0.0.1', true), 'from a token').to.equal(login);
+  });
+
+  it('a guess is not recognised by a pending login with the same password', async () => {
+    const logins = new Logins(() => access);
+    const guess = (n: number) => void logins.logIn('app', `guess ${n}`, '10.0.0.1');
+    guess(0);
+    const legitimate = logins.logIn('app', 'app', '10.0.0.1');
+    for (let n = 1; n < 100; n += 1) guess(n);
+    expect(await logins.logIn('app', 'app', '10.0.0.1')).to.include({ code: 'BUSY' });
+    expect(await legitimate).to.equal(login);
+  });
+
+  it('clients that repeat an outdated password delay nobody, not even at their own address', async () => {
+    const logins = new Logins(() => access);
+    await logins.logIn('app', 'app', '10.0.0.1');
+    let rejected = 0;
+    for (let n = 0; n < 3_000; n += 1) {
+      void logins.logIn('app', 'outdated', `10.0.1.${n % 200}`).then(() => {
+        rejected += 1;
+      });
+    }
+    const all = Array.from({ length: 1_000 }, (_, n) => logins.logIn('app', 'app', `10.0.1.${n % 250}`));
+    expect(new Set(await Promise.all(all))).to.deep.equal(new Set([login]));
+    expect(rejected).to.equal(0);
+  });
+
+  it('guesses from many addresses share a limit, which spares the addresses that the user has logged in from', () => {
+    const cache = new PasswordCache();
+    const fingerprint = (n: number) => Buffer.alloc(32, n);
+    const right = fingerprint(255);
+    cache.add(1, right, 'known');
+    for (let n = 0; n < 99; n += 1) cache.lookUp(1, fingerprint(n), `address ${n}`, 0);
+    expect(cache.lookUp(1, right, 'early', 0)).to.equal(true);
+    cache.lookUp(1, fingerprint(99), 'address 99', 0);
+    const hits = ['late', 'early', 'known'].map(address => cache.lookUp(1, right, address, 0));
+    expect(hits).to.deep.equal([false, true, true]);
+    expect(cache.lookUp(1, right, 'late', 1_000), 'a second later').to.equal(true);
   });
 
   long.it('repeated wrong passwords are reported with their address, but without the user', async () => {

@@ -1,0 +1,96 @@
+import { timingSafeEqual } from 'node:crypto';
+
+/** The most entries of each table below. */
+const MAX_ENTRIES = 10_000;
+
+/** How many new wrong passwords may be compared at once, and after how many milliseconds one more may. */
+interface GuessRate {
+  readonly burst: number;
+  readonly intervalMs: number;
+}
+
+/** For one user from one address. */
+const RATE_PER_ADDRESS: GuessRate = { burst: 10, intervalMs: 10_000 };
+/** For one user from all addresses from which that user has not logged in. */
+const RATE_PER_USER: GuessRate = { burst: 100, intervalMs: 1_000 };
+
+/**
+ * The fingerprints of passwords that were verified, so that further logins need no slow hash.
+ *
+ * A lookup is itself a password check: a client that gets no immediate reply knows that its guess was wrong. So misses
+ * are rate-limited, and beyond the limit the cache is not consulted, whether the password is right or wrong. A wrong
+ * password counts only the first time, since repeating it reveals nothing. So clients with an outdated password slow
+ * down nobody else, however many they are and however often they retry.
+ */
+export class PasswordCache {
+  readonly #fingerprints = new Map<number, Buffer>();
+  /** Each entry is a login, and an address from which its password has come. */
+  readonly #knownSources = new Set<string>();
+  /** Each entry is a login, and the fingerprint of a wrong password. */
+  readonly #misses = new Set<string>();
+  readonly #perAddress = new LeakyBuckets(RATE_PER_ADDRESS);
+  readonly #perUser = new LeakyBuckets(RATE_PER_USER);
+
+  /** Records a verified password. */
+  add(login: number, fingerprint: Buffer, address: string): void {
+    if (this.#fingerprints.size >= MAX_ENTRIES) this.#fingerprints.clear();
+    this.#fingerprints.set(login, fingerprint);
+    addBounded(this.#knownSources, `${login} ${address}`);
+  }
+
+  /** Whether this is the verified password. The caller must limit how often a client can make it ask. */
+  has(login: number, fingerprint: Buffer): boolean {
+    const known = this.#fingerprints.get(login);
+    return known !== undefined && timingSafeEqual(known, fingerprint);
+  }
+
+  /** Like `has`, but false for every password while too many wrong ones have come. `now`: monotonic milliseconds. */
+  lookUp(login: number, fingerprint: Buffer, address: string, now: number): boolean {
+    if (!this.#fingerprints.has(login)) return false;
+    const source = `${login} ${address}`;
+    const isNewSource = !this.#knownSources.has(source);
+    if (this.#perAddress.isFull(source, now)) return false;
+    if (isNewSource && this.#perUser.isFull(`${login}`, now)) return false;
+    if (this.has(login, fingerprint)) {
+      if (isNewSource) addBounded(this.#knownSources, source);
+      return true;
+    }
+    const miss = `${login} ${fingerprint.toString('base64')}`;
+    if (this.#misses.has(miss)) return false;
+    addBounded(this.#misses, miss);
+    this.#perAddress.add(source, now);
+    if (isNewSource) this.#perUser.add(`${login}`, now);
+    return false;
+  }
+}
+
+function addBounded(set: Set<string>, entry: string): void {
+  if (set.size >= MAX_ENTRIES) set.clear();
+  set.add(entry);
+}
+
+/** One leaky bucket for each key, stored as the time at which it will be empty. */
+class LeakyBuckets {
+  readonly #rate: GuessRate;
+  readonly #emptyAt = new Map<string, number>();
+
+  constructor(rate: GuessRate) {
+    this.#rate = rate;
+  }
+
+  isFull(key: string, now: number): boolean {
+    const { burst, intervalMs } = this.#rate;
+    return (this.#emptyAt.get(key) ?? now) - now > (burst - 1) * intervalMs;
+  }
+
+  add(key: string, now: number): void {
+    const emptyAt = Math.max(now, this.#emptyAt.get(key) ?? now) + this.#rate.intervalMs;
+    // Deleted first, so that the least recently used bucket comes first in the map.
+    this.#emptyAt.delete(key);
+    this.#emptyAt.set(key, emptyAt);
+    for (const [oldest, time] of this.#emptyAt) {
+      if (time > now && this.#emptyAt.size <= MAX_ENTRIES) break;
+      this.#emptyAt.delete(oldest);
+    }
+  }
+}
