@@ -1,6 +1,6 @@
 import { isAscii } from 'node:buffer';
 import { crc32 } from 'node:zlib';
-import { type Entry, isCount, type Position } from '../raft/log.ts';
+import { type Entry, isCount, type Position, type Proposal } from '../raft/log.ts';
 import { LONG_TEXT, longJson } from '../wire/text.ts';
 import { damaged } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
@@ -81,8 +81,36 @@ export function parseJson(json: string): unknown {
  * the same text.
  */
 export function entryLine(entry: Entry): string {
-  entry.line ??= encodeRecord([entry.index, entry.term, entry.command], entry.size >= LONG_TEXT);
+  const { index, term, bytes } = entry;
+  entry.line ??=
+    bytes === undefined
+      ? encodeRecord([index, term, entry.command], entry.size >= LONG_TEXT)
+      : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length - 1).toString();
   return entry.line;
+}
+
+/**
+ * Encodes a command as the entry at a position. Batches and memory limits count `size`, so it is measured and not
+ * estimated: escapes and multibyte characters make a record several times as long as its strings.
+ */
+export function encodeProposal(index: number, term: number, command: object): Proposal {
+  if (hasLongValue(command)) {
+    const bytes = longRecord({ index, term, command });
+    return { command, size: bytes.length - 1, line: undefined, bytes };
+  }
+  const line = encodeRecord([index, term, command]);
+  return { command, size: Buffer.byteLength(line), line, bytes: undefined };
+}
+
+/** Only selects the faster of two encoders, which produce the same record. */
+function hasLongValue({
+  value,
+  then,
+}: {
+  readonly value?: string;
+  readonly then?: readonly object[];
+}): boolean {
+  return value === undefined ? then?.some(hasLongValue) === true : value.length >= LONG_TEXT;
 }
 
 /** The records of consecutive entries. */
@@ -121,7 +149,7 @@ export function entryBytes(entry: Entry): Uint8Array {
   return entry.bytes;
 }
 
-function longRecord({ index, term, command }: Entry): Buffer {
+function longRecord({ index, term, command }: Omit<Entry, 'size'>): Buffer {
   const bytes = encodeLong([index, term, command], PREFIX_LENGTH);
   bytes.write(`${hexOf(crc32(bytes.subarray(PREFIX_LENGTH, -1)))} `, 'latin1');
   return bytes;
@@ -132,7 +160,10 @@ function longRecord({ index, term, command }: Entry): Buffer {
  * newline, if it is long and has only ASCII. The entry then keeps the bytes for the log.
  */
 export function parseEntry(line: string, bytes?: Buffer): Entry | undefined {
-  const entry = entryOf(bytes === undefined ? decodeRecord(line) : decodeLong(bytes), line.length);
+  const entry =
+    bytes === undefined
+      ? entryOf(decodeRecord(line), Buffer.byteLength(line))
+      : entryOf(decodeLong(bytes), line.length);
   if (entry === undefined) return undefined;
   if (bytes === undefined) entry.line = line;
   // A small part would keep all that has arrived with it in memory.

@@ -1,14 +1,16 @@
 import { sendSoon } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
 import type { Frame } from '../ports/transport.ts';
+import { jsonBytesOf, utf8Bytes } from '../wire/text.ts';
 
-/**
- * The most characters that may wait for a node that is slow to read. Further messages are dropped. The node asks again
- * for what it misses.
- */
-const MOST_WAITING = 16_777_216;
-/** The most characters that are sent together, unless a single message is larger. */
-const MOST_TOGETHER = 1_048_576;
+/** Bytes that may wait for a slow node. Further messages are dropped, and Raft sends again what is missing. */
+const MAX_WAITING_BYTES = 16_777_216;
+/** Nothing resends a forwarded request or its reply, so these are dropped later. */
+const MAX_WAITING_BYTES_FOR_FORWARDS = 134_217_728;
+/** Bytes that are sent together, unless a single message is larger. Over gRPC they must fit in one message. */
+const MAX_BATCH_BYTES = 1_048_576;
+/** An upper estimate for the header of a frame that has lines. */
+const HEADER_BYTES = 256;
 
 /** The most milliseconds for which news wait for the next entries. */
 const NEWS_WAIT = 2;
@@ -33,7 +35,7 @@ export class Outbox<Encoded> {
   #size = 0;
   /** What is to be sent together, while the connection is not ready. */
   #early: { readonly messages: Encoded[]; readonly size: number }[] = [];
-  /** Characters that are queued, or written but not yet sent. */
+  /** Bytes that are queued, or written but not yet sent. */
   #waiting = 0;
   #isFlushPlanned = false;
   /** News that wait for the next entries. */
@@ -62,7 +64,8 @@ export class Outbox<Encoded> {
 
   /** Queues a frame; false if the other node reads too slowly, or if the transport cannot encode the frame. */
   send(frame: Frame): boolean {
-    if (this.#waiting > MOST_WAITING) return false;
+    const isForward = frame.header.type === 'forward' || frame.header.type === 'forwarded';
+    if (this.#waiting > (isForward ? MAX_WAITING_BYTES_FOR_FORWARDS : MAX_WAITING_BYTES)) return false;
     if (frame.brings === 'news') {
       this.#hold(frame);
       return true;
@@ -103,8 +106,8 @@ export class Outbox<Encoded> {
       log('a message that the schema has no place for: %s', error);
       return false;
     }
-    const size = sizeOf(frame);
-    if (this.#size > 0 && this.#size + size > MOST_TOGETHER) this.#flush();
+    const size = frameBytes(frame, message);
+    if (this.#size > 0 && this.#size + size > MAX_BATCH_BYTES) this.#flush();
     this.#queue.push(message);
     this.#size += size;
     this.#waiting += size;
@@ -137,8 +140,9 @@ export class Outbox<Encoded> {
   }
 }
 
-/** The approximate size of a frame. Nearly all of it is in the lines. */
-function sizeOf(frame: Frame): number {
-  const size = frame.text?.length ?? frame.size;
-  return 64 + (size ?? frame.lines.reduce((sum, line) => sum + line.length, 0));
+/** The bytes of a frame. One without lines has its payload in the header, such as a forwarded request. */
+function frameBytes(frame: Frame, encoded: unknown): number {
+  if (frame.size !== undefined) return HEADER_BYTES + frame.size;
+  if (typeof encoded === 'string') return utf8Bytes(encoded);
+  return frame.lines.reduce((sum, line) => sum + utf8Bytes(line), jsonBytesOf(frame.header));
 }

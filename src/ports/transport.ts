@@ -28,7 +28,7 @@ export interface Frame {
   readonly text?: string;
   /** Each line with its newline, as bytes, if some are long. Then `lines` is only made for a transport that reads it. */
   readonly bytes?: readonly Uint8Array[];
-  /** Roughly the characters of all lines, if the sender knows them. */
+  /** The bytes of all lines, if the sender knows them. */
   readonly size?: number;
   /** `entries`: clients wait for them. `news`: only the commit index, which the next entries bring, too. */
   readonly brings?: 'entries' | 'news';

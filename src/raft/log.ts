@@ -4,7 +4,7 @@ export interface Entry {
   readonly term: number;
   /** The command. `null` stands for the no-op. */
   readonly command: unknown;
-  /** Roughly its bytes in the log and on the wire. Batches and windows are limited by this size. */
+  /** The bytes of its record in the log and on the wire. Batches and windows are limited by this size. */
   readonly size: number;
   /** The entry as a line of the log file. It is made when first needed, and then used unchanged on every node. */
   line?: string | undefined;
@@ -25,11 +25,8 @@ export interface Position {
   readonly term: number;
 }
 
-/** A command for the log, and roughly its bytes there. */
-export interface Proposal {
-  readonly command: unknown;
-  readonly size: number;
-}
+/** A command for the log with its size, and with its record if that is already encoded. */
+export type Proposal = Omit<Entry, keyof Position>;
 
 /** The first entry of each elected leader. When it is committed, everything before it is committed, too (§8). */
 export const NO_OP: Proposal = { command: null, size: 32 };

@@ -1,4 +1,5 @@
 import { diskFull } from '../disk/disk-errors.ts';
+import { encodeProposal } from '../disk/record.ts';
 import {
   type Command,
   isCommand,
@@ -19,7 +20,6 @@ import type { State } from '../raft/state.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { IndexedQueue } from '../wire/indexed-queue.ts';
-import { type Condition, type KeyOp, operationsOf } from '../wire/key-ops.ts';
 import { addsData, type ChangeRequest } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { entryOf } from '../wire/text.ts';
@@ -251,9 +251,6 @@ export class Changes {
     if (this.#context.storage.isFull) return diskFull("the leader's disk");
     if (this.#isMemoryFull && addsData(request)) return fullMemory(this.#context.store, this.#context.memory);
     if (!this.#state.hasQuorum) return noQuorum();
-    if (this.#uncommitted + sizeOf(request) > this.#mostUncommitted) {
-      return failure('BUSY', 'too many changes are under way at the leader; try again in a moment');
-    }
     return undefined;
   }
 
@@ -279,28 +276,40 @@ export class Changes {
     if (!this.#time.canTell) return;
     this.#due = [];
     const at = this.#time.now();
-    const accepted: Waiting<ChangeRequest>[] = [];
+    const first = state.log.last.index + 1;
     const proposals: Proposal[] = [];
-    for (const waiting of due) {
-      const { request, responder } = waiting;
-      if (this.#level.allows(request)) {
-        accepted.push(waiting);
-        const command = this.#commandOf(request, responder, at);
-        // Asked only for a change that goes into the log, since the answer counts as written.
-        if (proposals.length === 0) Object.assign(command, this.#time.timeOfDay(at));
-        proposals.push({ command, size: sizeOf(request) });
-      } else responder.answer(failed(this.#level.refusal(request)));
+    const rejected: [Responder, Failure][] = [];
+    const accepted: Proposed[] = [];
+    for (const { request, responder, until } of due) {
+      const rejection = this.#checkProposal(request);
+      if (rejection !== undefined) {
+        rejected.push([responder, rejection]);
+        continue;
+      }
+      const command = this.#commandOf(request, responder, at);
+      // Asked only for a change that goes into the log, since the answer counts as written.
+      if (proposals.length === 0) Object.assign(command, this.#time.timeOfDay(at));
+      const proposal = encodeProposal(first + proposals.length, state.term, command);
+      proposals.push(proposal);
+      accepted.push({ responder, until, term: state.term, size: proposal.size });
+      this.#uncommitted += proposal.size;
     }
-    if (accepted.length === 0) return;
-    const first = this.#core.propose(proposals);
+    // The records contain their indexes. So nobody gets a reply, which could append to the log, before they are in it.
+    if (proposals.length > 0) this.#core.propose(proposals);
     let index = first;
-    for (const { responder, until } of accepted) {
+    for (const proposed of accepted) {
       this.#answerUnknown(index, 'the leader changed');
-      const size = proposals[index - first]?.size ?? 0;
-      this.#proposed.set(index, { responder, until, term: state.term, size });
-      this.#uncommitted += size;
+      this.#proposed.set(index, proposed);
       index += 1;
     }
+    for (const [responder, rejection] of rejected) responder.answer(failed(rejection));
+  }
+
+  /** Why a write cannot enter the log in this turn; undefined if it can. */
+  #checkProposal(request: ChangeRequest): Failure | undefined {
+    if (!this.#level.allows(request)) return this.#level.refusal(request);
+    if (this.#uncommitted < this.#mostUncommitted) return undefined;
+    return failure('BUSY', 'the leader has too many uncommitted writes; retry in a moment');
   }
 
   /** Applies an entry, and answers its client. False when the entry takes longer: call again in a later turn. */
@@ -436,19 +445,4 @@ export class Changes {
     for (const { responder } of waiting) responder.answer(failed(shuttingDown()));
     for (const [index] of this.#proposed) this.#answerUnknown(index, 'this node shut down');
   }
-}
-
-/** Roughly the bytes of a change in the log. */
-function sizeOf(request: ChangeRequest): number {
-  if (request.op !== 'txn') return sizeOfOp(request);
-  return operationsOf(request).reduce((size, op) => size + sizeOfOp(op), 64 + sizeOfConditions(request.if));
-}
-
-function sizeOfOp(op: KeyOp | Exclude<ChangeRequest, { op: 'txn' }>): number {
-  const conditions = 'if' in op ? sizeOfConditions(op.if) : 0;
-  return 64 + conditions + ('value' in op ? op.key.length + op.value.length : 0);
-}
-
-function sizeOfConditions(conditions: readonly Condition[] | undefined): number {
-  return conditions === undefined ? 0 : conditions.length * 100;
 }

@@ -145,5 +145,5 @@ export class IncomingSnapshot {
 }
 
 function sizeOf(lines: readonly string[]): number {
-  return lines.reduce((sum, line) => sum + line.length, 0);
+  return lines.reduce((sum, line) => sum + Buffer.byteLength(line), 0);
 }

@@ -1,3 +1,4 @@
+import { encodeProposal } from '../disk/record.ts';
 import type { RefusedCommand, TimeCommand } from '../kv/command-levels.ts';
 import type { Position } from '../raft/log.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
@@ -6,8 +7,6 @@ import type { ClusterTime } from './cluster-time.ts';
 import type { ReplicaContext } from './context.ts';
 import type { RefusedLoginReports } from './refused-logins.ts';
 
-/** Roughly the bytes of such an entry. */
-const BYTES = 64;
 /**
  * Leases and keys that one entry of the log removes. It takes about 6 ms, and other
  * changes come between two such entries.
@@ -42,7 +41,7 @@ export class LeaderEntries {
     const upgrade = this.#time.canTell ? this.#level.raise() : undefined;
     const command = upgrade ?? (at === undefined ? this.#reportOfLogins() : this.#timeCommand(at));
     if (command === undefined) return;
-    const first = core.propose([{ command, size: BYTES }]);
+    const first = core.propose([encodeProposal(state.log.last.index + 1, state.term, command)]);
     this.#last = { index: first, term: state.term };
     scheduleTurn();
   }

@@ -80,13 +80,13 @@ export class Replication {
     if (role !== 'leader') throw new Error(`broken invariant: ${this.#state.id} proposes and does not lead`);
     const first = log.last.index + 1;
     const entries = proposals.map(
-      ({ command, size }, at): Entry => ({
+      ({ command, size, line, bytes }, at): Entry => ({
         index: first + at,
         term,
         command,
         size,
-        line: undefined,
-        bytes: undefined,
+        line,
+        bytes,
       }),
     );
     this.#state.append(entries);
