@@ -1,10 +1,11 @@
 /**
  * Records a release for `released.test.ts`, with the real programs of the release:
  *
- *     node dist/test/released/record.js FOLDER NAME
+ *     node dist/test/released/record.js FOLDER NAME [PROGRAM…]
  *
  * FOLDER is a clone of the release that is built. In `test/released/NAME/programs` are programs and scripts written
- * for the release. This adds their output, a small data directory, a backup, and the content of both.
+ * for the release. This adds their output, a small data directory, a backup, and the content of both. With PROGRAM, it
+ * only records the output of these programs, which were added later.
  */
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -12,7 +13,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { freePort } from '../shared/free-ports.ts';
 import { contentOf, fill, ReleasedNode, run, withClient, withFolder } from './release.ts';
 
-const [folder, name] = process.argv.slice(2);
+const [folder, name, ...added] = process.argv.slice(2);
 if (folder === undefined || name === undefined) {
   console.error('record: give the clone of the release, and the name of its folder in test/released');
   process.exit(2);
@@ -34,7 +35,8 @@ async function recordPrograms(data: string): Promise<void> {
   cpSync(join(release, 'programs'), programs, { recursive: true });
   const node = await startNode(data);
   try {
-    for (const file of readdirSync(programs).filter(each => /\.(js|sh)$/.test(each))) {
+    const files = added.length > 0 ? added : readdirSync(programs).filter(each => /\.(js|sh)$/.test(each));
+    for (const file of files) {
       const first = await run(join(programs, file), program, node.address);
       const second = await run(join(programs, file), program, node.address);
       if (first.status !== 0) throw new Error(`${file} ended with ${first.status}: ${first.out}${first.err}`);
@@ -72,6 +74,8 @@ async function recordLevels(): Promise<void> {
 }
 
 mkdirSync(join(release, 'programs'), { recursive: true });
-await recordLevels();
 await withFolder(data => recordPrograms(join(data, 'n1')));
-await withFolder(data => recordData(join(data, 'n1')));
+if (added.length === 0) {
+  await recordLevels();
+  await withFolder(data => recordData(join(data, 'n1')));
+}
