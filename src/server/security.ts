@@ -3,11 +3,10 @@ import type { Socket } from 'node:net';
 import type { Identity } from '../ports/requests.ts';
 import type { Frame } from '../ports/transport.ts';
 import { isLoopback, isNodeId } from '../wire/address.ts';
-import { failure, refuse } from '../wire/errors.ts';
-import { type NamedFile, refuseFile } from '../wire/pem.ts';
+import { failure } from '../wire/errors.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
-import { decodeTextFile } from '../wire/text-file.ts';
 import { CredentialFiles } from './credential-files.ts';
+import { parseSecretFile } from './secret-file.ts';
 import { certifiedBy, Tls, type TlsOptions } from './tls.ts';
 
 /** How nodes prove who they are, and how connections are protected. */
@@ -71,9 +70,6 @@ export class Security {
 /** The default: all connections are without TLS, and nodes need no proof. */
 export const OPEN = new Security('');
 
-/** The shortest secret, in characters. A shorter one could be guessed from a recorded handshake. */
-const SHORTEST = 16;
-
 /** A statement as JSON, and the proof that its author knows the secret of the cluster. */
 export interface Signed {
   readonly statement: string;
@@ -91,7 +87,7 @@ class Secret {
   /** Throws BAD_REQUEST when the file cannot be used. */
   constructor(node: string, path: string) {
     this.#files = new CredentialFiles(node, [path], files => {
-      this.#lines = files.flatMap(secretsIn);
+      this.#lines = files.flatMap(parseSecretFile);
     });
   }
 
@@ -118,26 +114,6 @@ class Secret {
     });
     return isOurs ? (JSON.parse(statement) as Readonly<Record<string, unknown>>) : undefined;
   }
-}
-
-/** The secrets in a file: its lines that are neither empty nor comments. */
-function secretsIn({ name, content }: NamedFile): readonly string[] {
-  const rule = `a secret is a line of at least ${SHORTEST} characters; openssl rand -hex 32 creates a good one`;
-  const secrets: string[] = [];
-  for (const [at, line] of decodeTextFile(content, name)
-    .split(/\r\n?|\n/)
-    .entries()) {
-    const secret = line.trim();
-    if (secret === '' || secret.startsWith('#')) continue;
-    const place = `${name}, line ${at + 1},`;
-    // Everybody knows the first line of a PEM file.
-    if (secret.startsWith('-----'))
-      refuse('BAD_REQUEST', `${place} belongs to a key or a certificate: ${rule}`);
-    if (secret.length < SHORTEST) refuse('BAD_REQUEST', `${place} is too short: ${rule}`);
-    secrets.push(secret);
-  }
-  if (secrets.length === 0) refuseFile(name, `it has no secret; ${rule}`);
-  return secrets;
 }
 
 function macOf(secret: string, statement: string): Buffer {

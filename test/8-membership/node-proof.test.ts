@@ -101,11 +101,8 @@ describe('nodes that prove their identity', () => {
       '-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIA',
       ', line 1, belongs to a key or a certificate',
     ],
-    [
-      'bytes that are no text',
-      Buffer.from(`${SECRET}\nschlüssel dieses clusters`, 'latin1'),
-      ', line 2, has bytes that are not UTF-8',
-    ],
+    ['only a ruler', `#${'-'.repeat(40)}\n`, ' cannot be used: it has no secret'],
+    ['too few random bytes', Buffer.from([0xff, 0x01, 0x9c, 0x41]), ', line 1, is too short'],
   ] as const)
     it(`a secret file with ${title} is refused`, () => {
       const file = certificates.path('wrong');

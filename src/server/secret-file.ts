@@ -1,0 +1,73 @@
+/**
+ * Parses the file of the cluster secret.
+ *
+ * During a rolling upgrade, nodes of earlier releases read the same file, so the secrets must be those that they
+ * derive. 0.3.0 reads text and skips comments. 0.2.0 decodes any bytes as UTF-8, with U+FFFD for invalid sequences,
+ * and has no comments. A file that 0.3.0 accepts is read as it does, and other files as 0.2.0 does, except that a
+ * comment, which could be guessed, never becomes a secret.
+ */
+import { RaftlineError, refuse } from '../wire/errors.ts';
+import { type NamedFile, refuseFile } from '../wire/pem.ts';
+import { decodeTextFile } from '../wire/text-file.ts';
+
+/** A shorter secret could be guessed from a recorded handshake. */
+const MIN_SECRET_CHARS = 16;
+/** Tells a generated password from a ruler such as `#---------------`. */
+const MIN_DISTINCT_CHARS = 6;
+/** About half of all random bytes are invalid UTF-8 or control characters. Text in Latin-1 has far fewer. */
+const MIN_UNPRINTABLE_RATIO = 0.25;
+
+const HINT = `a secret is a line of at least ${MIN_SECRET_CHARS} characters; openssl rand -hex 32 creates a good one`;
+
+/** Returns the secrets in the order of their lines. Throws BAD_REQUEST if the file has none, or an unsafe one. */
+export function parseSecretFile({ name, content }: NamedFile): readonly string[] {
+  const text = tryDecodeText(content);
+  const bytes = Buffer.from(content);
+  const lines = (text?.split(/\r\n?|\n/) ?? bytes.toString().split('\n')).map(line => line.trim());
+
+  if (text === undefined && looksBinary(bytes.toString()) && !lines.some(isProseComment)) {
+    const secrets = lines.filter(line => line !== '');
+    if (secrets.every(({ length }) => length >= MIN_SECRET_CHARS)) return secrets;
+    // Line feeds among the random bytes have left a short line. No earlier release accepts such a file.
+    if (bytes.length >= MIN_SECRET_CHARS) return [bytes.toString('base64')];
+  }
+
+  const secrets: string[] = [];
+  for (const [index, line] of lines.entries()) {
+    if (line === '' || line.startsWith('#')) continue;
+    const position = `${name}, line ${index + 1},`;
+    // Everybody knows the first line of a PEM file.
+    if (line.startsWith('-----'))
+      refuse('BAD_REQUEST', `${position} belongs to a key or a certificate: ${HINT}`);
+    if (line.length < MIN_SECRET_CHARS) refuse('BAD_REQUEST', `${position} is too short: ${HINT}`);
+    secrets.push(line);
+  }
+  if (secrets.length > 0) return secrets;
+
+  // Next to another secret, such a line may be a revoked secret that was commented out.
+  const generated = lines.filter(looksGenerated);
+  if (generated.length === 0) refuseFile(name, `it has no secret; ${HINT}`);
+  return generated;
+}
+
+function tryDecodeText(content: Uint8Array): string | undefined {
+  try {
+    return decodeTextFile(content, '');
+  } catch (error) {
+    if (error instanceof RaftlineError) return undefined;
+    throw error;
+  }
+}
+
+function looksBinary(decoded: string): boolean {
+  const unprintable = decoded.match(/[\ufffd\p{Cc}]/gu)?.length ?? 0;
+  return unprintable >= decoded.length * MIN_UNPRINTABLE_RATIO;
+}
+
+function isProseComment(line: string): boolean {
+  return line.startsWith('# ') && !looksBinary(line);
+}
+
+function looksGenerated(line: string): boolean {
+  return line.length >= MIN_SECRET_CHARS && !/\s/.test(line) && new Set(line).size >= MIN_DISTINCT_CHARS;
+}
