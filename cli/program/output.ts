@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { ClientError } from '../../client/errors.ts';
 import { type ErrorCode, isSystemError, RaftlineError, systemWords } from '../../src/wire/errors.ts';
-import { shortened, visible } from '../../src/wire/text.ts';
+import { escapeControls, shortened, visible } from '../../src/wire/text.ts';
 import { type Call, UsageError, type Verb } from './verb.ts';
 
 /*
@@ -12,11 +12,12 @@ import { type Call, UsageError, type Verb } from './verb.ts';
 /**
  * A name or value as one line. Plain text stays unchanged, and other text is quoted as in JSON. Text that begins with a
  * quote is always quoted, so that each line has one meaning. Text with a space at its end is quoted, too, since the
- * space would not be seen.
+ * space would not be seen. Invisible characters are escaped only for a terminal: a program needs the text itself.
  */
 export function quoted(text: string): string {
-  const isPlain = visible(text) === text && text !== '' && text.trim() === text && !text.startsWith('"');
-  return isPlain ? text : visible(JSON.stringify(text));
+  const escaped = process.stdout.isTTY ? visible : escapeControls;
+  const isPlain = escaped(text) === text && text !== '' && text.trim() === text && !text.startsWith('"');
+  return isPlain ? text : escaped(JSON.stringify(text));
 }
 
 /** Prints a line, and waits if the reader of the output is slow. */

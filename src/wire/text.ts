@@ -25,11 +25,21 @@ export function shortened(text: string, max = 60): string {
  * without width. So a key can neither begin a new line nor look like another key.
  */
 export function visible(text: string): string {
-  return text.replace(HIDDEN, character => {
-    const short: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
-    const units = Array.from({ length: character.length }, (_, at) => character.charCodeAt(at));
-    return short[character] ?? units.map(unit => `\\u${unit.toString(16).padStart(4, '0')}`).join('');
-  });
+  return text.replace(HIDDEN, escapeCharacter);
+}
+
+/**
+ * Escapes only what would break a line or a field. Joiners and direction marks, which Persian, Hebrew and emoji need,
+ * stay as they are.
+ */
+export function escapeControls(text: string): string {
+  return text.replace(/[\p{Cc}\p{Cs}\p{Zl}\p{Zp}]/gu, escapeCharacter);
+}
+
+function escapeCharacter(character: string): string {
+  const short: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
+  const units = Array.from({ length: character.length }, (_, at) => character.charCodeAt(at));
+  return short[character] ?? units.map(unit => `\\u${unit.toString(16).padStart(4, '0')}`).join('');
 }
 
 /** Control and format characters, separators of lines, and the letters that have no width or no ink. */
