@@ -32,7 +32,7 @@ as .DS_Store are ignored.
 Everything is read and checked first. If something is invalid, for example a picture or a damaged line, nothing is written,
 and the message names it. Keys that already have their value are not written again, so watches report nothing. The
 others are written ${LIMITS.operations} at a time, each batch in one revision. Keys that had a lease are skipped, since nothing would ever remove
-them. A source without keys is an error.
+them. An input of zero bytes is an error, since the command before it may have failed; --allow-empty accepts it.
 
 PREFIX is put before each key. After a name comes a slash: /copy and app/db are /copy/app/db. With --prune, keys below PREFIX
 that are not in the DIRECTORY or the configuration file are removed, except those with a lease.
@@ -57,6 +57,7 @@ in the cluster, and its value in the source.
     prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },
     compare: { type: 'boolean', about: 'print what would change, and write nothing' },
     yes: { type: 'boolean', about: 'allow --prune for the whole store, as with the prefix /' },
+    'allow-empty': { type: 'boolean', about: 'accept an input of zero bytes' },
     ...PROGRESS_FLAG,
     json: {
       type: 'boolean',
@@ -73,8 +74,16 @@ in the cluster, and its value in the source.
     const source = await unwritten(openSource(from, flags.prefix as string | undefined, formatIn(call)));
     try {
       const prefix = prunedPrefix(source, call);
+      if (source.isZeroBytes && !flags['allow-empty'])
+        throw new UsageError(
+          `import: ${source.name} is empty; check the command that should have written it, or add --allow-empty`,
+        );
       const survey = await unwritten(surveyOf(source, prefix !== undefined, progress));
       const gone = prefix === undefined ? [] : await keysWithout(survey.keys, prefix, client);
+      if (survey.count === 0 && gone.length > 0)
+        throw new UsageError(
+          `import: ${quoted(source.name)} has no files or settings, and --prune would remove all keys below ${quoted(prefix ?? '')}`,
+        );
       if (flags.compare) return await compareAll(wanted(source, survey), gone, client, call, survey.count);
       const done = await writeAll(wanted(source, survey), gone, client, progress, survey.count);
       progress.end();
@@ -129,7 +138,7 @@ interface Survey {
   readonly repeated: ReadonlyMap<string, number>;
 }
 
-/** Reads the whole source. Throws if it has no keys, or something that cannot be written. */
+/** Reads the whole source. Throws if it has something that cannot be written. */
 async function surveyOf(source: Source, needsKeys: boolean, progress: Progress): Promise<Survey> {
   const keys = new Set<string>();
   const faults: string[] = [];
@@ -150,7 +159,6 @@ async function surveyOf(source: Source, needsKeys: boolean, progress: Progress):
     throw new UsageError(
       `import: ${namesOf(faults)}; move files that are not configuration out of ${source.name}`,
     );
-  if (found === 0) throw new UsageError(`import: ${noKeys(source, leased)}`);
   const marks = repeats.found();
   const repeated = new Map<string, number>();
   let at = 0;
@@ -160,14 +168,6 @@ async function surveyOf(source: Source, needsKeys: boolean, progress: Progress):
       at += 1;
     }
   return { count: found, leased, keys, repeated };
-}
-
-function noKeys({ name, prefix }: Source, leased: number): string {
-  if (leased > 0)
-    return `all ${count(leased, 'key')} of ${quoted(name)} have a lease, and would never be removed`;
-  if (name === 'standard input')
-    return 'standard input has no keys; check the command that should print them';
-  return `${quoted(name)} has no ${prefix === undefined ? 'keys' : 'files or settings'}`;
 }
 
 /** Finds keys that are there several times. Of each key it keeps 8 bytes, since a source can have many millions. */

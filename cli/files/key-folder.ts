@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer';
 import { lstatSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { makeDirectory } from '../../src/disk/file-system.ts';
@@ -42,13 +43,23 @@ export function* filesIn(folder: string): Generator<FoundFile> {
     else if (!what.isFile()) yield refused(`${quoted(file)} is not a file`);
     else {
       try {
-        yield { path, value: decodeTextFile(readFileSync(file), quoted(file)) };
+        yield { path, value: readValue(file) };
       } catch (error) {
         if (!(error instanceof RaftlineError)) throw error;
         yield refused(error.message);
       }
     }
   }
+}
+
+/**
+ * Reads the value that a file stands for. UTF-8 keeps its byte-order mark, so that an export gives the same bytes.
+ * UTF-16 is converted, and loses it.
+ */
+function readValue(file: string): string {
+  const bytes = readFileSync(file);
+  const text = decodeTextFile(bytes, quoted(file));
+  return isUtf8(bytes) ? bytes.toString() : text;
 }
 
 /** The first few faults as text, and the number of the others. */
@@ -131,7 +142,7 @@ export function writeFolder(
 /** Whether a file has this text, in whichever encoding. Such a file is left as it was saved. */
 function hasText(file: string, text: string): boolean {
   try {
-    return decodeTextFile(readFileSync(file), file) === text;
+    return readValue(file) === text;
   } catch (error) {
     if (error instanceof RaftlineError) return false;
     throw error;

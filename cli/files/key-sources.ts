@@ -38,6 +38,8 @@ export interface Source {
   readonly name: string;
   /** The prefix below which the source has all keys, so that others can be removed; undefined for an export. */
   readonly prefix: string | undefined;
+  /** True for a file or pipe without any content, which is what a failed command leaves. */
+  readonly isZeroBytes: boolean;
   read(): AsyncIterable<Item>;
   close(): Promise<void>;
 }
@@ -60,7 +62,11 @@ const LONGEST = 2 * LIMITS.line;
 const ETCD = /^\s*\{[^[\]]*"header"\s*:\s*\{[^[\]]*"kvs"\s*:\s*\[/;
 /** An answer of etcd that has no keys. */
 const ETCD_NOTHING =
-  /^\s*\{\s*"header"\s*:\s*\{\s*"cluster_id"[^{}[\]]*\}(?:\s*,\s*"(?:count|more)"\s*:\s*[\w"]+)*\s*\}\s*$/;
+  /^\s*\{\s*"header"\s*:\s*\{\s*(?:"(?:cluster_id|member_id|revision|raft_term)"\s*:\s*[\w"]+\s*,?\s*)*\}(?:\s*,\s*"(?:count|more)"\s*:\s*[\w"]+)*\s*\}\s*$/;
+/** An empty list, or the start of a list of objects. */
+const JSON_LIST = /^\[\s*(?:\]\s*$|\{\s*")/;
+/** Base64 that a tool has broken into lines, usually of 60, 64 or 76 characters. */
+const WRAPPED = /^[^\r\n]{60,}\r?\n./;
 const END_OF_ETCD = /^\s*\](?:\s*,\s*"\w+"\s*:\s*[\w"]+)*\s*\}\s*$/;
 
 /**
@@ -94,7 +100,13 @@ export async function openSource(
     for await (const { place, ...item } of items)
       yield checked({ ...item, key: keyBelow(above, item.key) }, place);
   }
-  return { name, prefix: isSettings ? above : undefined, read, close: () => input.close() };
+  const isZeroBytes = await isEmpty(bytes());
+  return { name, prefix: isSettings ? above : undefined, isZeroBytes, read, close: () => input.close() };
+}
+
+async function isEmpty(chunks: AsyncIterable<Buffer>): Promise<boolean> {
+  for await (const chunk of chunks) if (chunk.length > 0) return false;
+  return true;
 }
 
 async function* unzippedFile(input: RepeatableInput, name: string): AsyncGenerator<Buffer> {
@@ -112,6 +124,7 @@ function folderSource(folder: string, prefix: string): Source {
   return {
     name: folder,
     prefix,
+    isZeroBytes: false,
     async *read() {
       for (const { path, ...item } of filesIn(folder)) yield checked({ ...item, key: prefix + path }, path);
     },
@@ -143,8 +156,8 @@ async function shapeOf(
 ): Promise<Shape> {
   if (format !== undefined && format !== 'raftline') return format;
   const byName = format === undefined ? settingFormatOf(from) : undefined;
-  if (byName !== undefined) return byName;
   const beginning = await beginningOf(text());
+  if (byName !== undefined && !(await isExport(beginning, text(), byName))) return byName;
   if (beginning === '') return 'lines';
   if (BACKUP.test(beginning)) {
     const file = from === '-' ? 'FILE' : quoted(from);
@@ -168,6 +181,30 @@ async function shapeOf(
   return 'json';
 }
 
+/** Whether a file that is named like a configuration file holds an export, as after `raftline export > prod.env`. */
+async function isExport(
+  beginning: string,
+  text: AsyncIterable<string>,
+  byName: SettingFormat,
+): Promise<boolean> {
+  if ([BACKUP, ETCD, ETCD_NOTHING, JSON_LIST].some(pattern => pattern.test(beginning))) return true;
+  if (!beginning.startsWith('{')) return false;
+  let objects = 0;
+  try {
+    for await (const object of jsonObjects(text, LONGEST)) {
+      objects += 1;
+      if (objects > 1) return true;
+      const { key, value, lease: _, ...others } = (parsed(object.text) ?? {}) as Record<string, unknown>;
+      if (typeof key !== 'string' || typeof value !== 'string') return false;
+      // One JSON object is also valid YAML, whose other settings must not be dropped.
+      if (byName !== 'yaml' || Object.keys(others).length === 0) return true;
+    }
+  } catch (error) {
+    if (!(error instanceof UsageError)) throw error;
+  }
+  return false;
+}
+
 /** The first characters of a text after white space. */
 async function beginningOf(text: AsyncIterable<string>): Promise<string> {
   let beginning = '';
@@ -180,24 +217,38 @@ async function beginningOf(text: AsyncIterable<string>): Promise<string> {
 
 /**
  * Whether a list is from Consul, whose values are base64, or has the objects of `raftline export`, whose values are
- * texts. Consul gives each key `flags`. Without them, texts such as `3` cannot be base64. If all could be, there are two
- * meanings, and the user has to choose.
+ * plain strings. Consul gives each key `flags`, but scripts leave them out. Then the list is from Consul if every value
+ * is the base64 of text. Values such as `true` and `8080` are base64 too, of other bytes: if the list has nothing else,
+ * the user has to choose.
  */
 async function shapeOfList(text: AsyncIterable<string>): Promise<'objects' | 'consul'> {
-  let isDecodable = false;
+  let isEncoded = false;
+  let isAmbiguous = false;
   for await (const object of jsonObjects(text, LONGEST)) {
     const item = parsed(object.text) as Record<string, unknown> | undefined;
     if (item === undefined) continue; // it is refused when it is read
-    if ('flags' in item || 'Flags' in item) return 'consul';
-    const value = item.value ?? item.Value ?? '';
-    if (typeof value !== 'string') return 'objects';
-    if (Buffer.from(value, 'base64').toString('base64') !== value) return 'objects';
-    if (value !== '') isDecodable ||= decoded(value) !== undefined;
+    if ('flags' in item || 'Flags' in item || 'Key' in item) return 'consul';
+    const { value = null } = item;
+    if (value === '') continue;
+    if (value !== null) {
+      if (typeof value !== 'string' || 'lease' in item) return 'objects';
+      const unwrapped = value.replace(/\r?\n/g, '');
+      const bytes = decoded(unwrapped);
+      if (bytes.toString('base64') !== unwrapped) return 'objects';
+      if (unwrapped === value || WRAPPED.test(value)) isAmbiguous ||= !isUtf8(bytes);
+      // A word with a newline, as `echo` writes it, is more likely than the base64 of unprintable bytes.
+      else if (!isPrintable(bytes)) return 'objects';
+    }
+    isEncoded = true;
   }
-  if (!isDecodable) return 'objects';
+  if (!isAmbiguous) return isEncoded ? 'consul' : 'objects';
   throw new UsageError(
     'import: the values of this list can be texts, or base64 as from Consul: say --format raftline or --format consul',
   );
+}
+
+function isPrintable(bytes: Buffer): boolean {
+  return bytes.length > 0 && isUtf8(bytes) && !/[^\P{Cc}\t\r\n]/u.test(bytes.toString());
 }
 
 function parsed(text: string): unknown {

@@ -39,7 +39,9 @@ value did not end with one, or if the value of a new key is a single line.
       await runEditor(file);
       const bytes = await readFile(file);
       isKept = true;
-      const text = ownLineEnds(decodeTextFile(bytes, file), before);
+      // A byte-order mark that the editor adds is dropped, but one that the value had is a part of it.
+      const mark = before.startsWith('\ufeff') && bytes.toString().startsWith('\ufeff') ? '\ufeff' : '';
+      const text = mark + ownLineEnds(decodeTextFile(bytes, file), before);
       const isLine = before === '' && text.indexOf('\n') === text.length - 1;
       const edited = isOpen || isLine ? text.replace(/\n$/, '') : text;
       const isSame = edited === before || bytes.equals(shown);

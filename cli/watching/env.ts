@@ -31,7 +31,7 @@ becomes PORT. COMMAND gets these variables in addition to the existing ones, and
 with the status of COMMAND. Without a COMMAND it prints the variables, quoted for a shell.
 
 If there is no such key, COMMAND is not run, and the exit status is 1. It is 2 if a key such as /app/path would replace PATH,
-HOME or SHELL by accident. A key that is named PATH, in capitals, does replace it.
+HOME or SHELL by accident. A key that is named PATH, in capitals, does replace it. --json prints all such keys.
 
 With --watch, COMMAND is restarted when one of its variables has changed: it gets SIGTERM, and SIGKILL if it has not ended after
 ${STOP_TIMEOUT / 1000} seconds. While no node answers, or the keys are wrong, it continues with the variables that it has. If it runs on several machines, --splay keeps them from
@@ -58,7 +58,9 @@ restarting all at once: each waits for a random part of that TIME.
     if (call.flags.splay !== undefined) throw new UsageError('env: --splay is for --watch');
     const entries: Entry[] = [];
     for await (const entry of client.list(prefix, { values: true })) entries.push(entry);
-    const variables = variablesOf(entries, prefix);
+    const isJson = call.flags.json === true && !hasCommand;
+    // JSON is data for a program, and replaces no variable of a shell.
+    const variables = variablesOf(entries, prefix, isJson ? new Set() : OF_THE_SYSTEM);
     if (entries.length === 0) return sayNo(call, noKeys(prefix, client));
     if (!hasCommand) return printVariables(variables, call);
     // The connection is not needed any more, and the command may run for long.
@@ -139,10 +141,10 @@ async function isToldToEndDuringStop(command: Command): Promise<boolean> {
 }
 
 /** The variables for keys. Throws if a key cannot be one, or two keys would have the same name. */
-function variablesOf(entries: readonly Entry[], prefix: string): Variables {
+function variablesOf(entries: readonly Entry[], prefix: string, reserved = OF_THE_SYSTEM): Variables {
   const variables = new Map<string, Entry>();
   for (const entry of entries) {
-    const name = nameOf(entry.key.slice(prefix.length), entry);
+    const name = nameOf(entry.key.slice(prefix.length), entry, reserved);
     const other = variables.get(name);
     if (other !== undefined)
       throw new UsageError(
@@ -154,7 +156,7 @@ function variablesOf(entries: readonly Entry[], prefix: string): Variables {
 }
 
 /** The name of the variable for a key. It is made from the part of the key after the prefix. */
-function nameOf(rest: string, { key, value }: Entry): string {
+function nameOf(rest: string, { key, value }: Entry, reserved: ReadonlySet<string>): string {
   const own = rest.replace(/^\/+/, '');
   const name = own
     .toUpperCase()
@@ -164,7 +166,7 @@ function nameOf(rest: string, { key, value }: Entry): string {
     throw new UsageError(
       `env: ${quoted(key)} has no characters after the prefix for a name: use a shorter prefix`,
     );
-  if (OF_THE_SYSTEM.has(name) && own !== name)
+  if (reserved.has(name) && own !== name)
     throw new UsageError(
       `env: ${quoted(key)} would replace ${name}, which every command needs: rename the key, or name it ${name} if that is meant`,
     );

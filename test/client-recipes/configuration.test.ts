@@ -94,13 +94,16 @@ describe('managing configuration from the command line', function () {
       expect(statSync(at('two', 'db.yaml'), { bigint: true }).mtimeNs).to.equal(mtimeNs);
     });
 
-    it('a file in any encoding is imported as its text, and export does not rewrite it', async () => {
+    it('a file in UTF-8 keeps its byte-order mark, one in UTF-16 is converted, and export rewrites neither', async () => {
       write('saved/a', Buffer.from('\ufeffgrün\r\n'));
       write('saved/b', Buffer.from('\ufeffgrün', 'utf16le'));
       write('saved/.DS_Store', Buffer.from([0, 0, 0, 1, 0xff]));
       write('saved/._a', Buffer.from([0, 5, 0x16, 7, 0xff]));
       expect((await run('import', at('saved'), '--prefix', '/saved/')).out).to.equal('2 keys imported\n');
-      expect((await contentOf('/saved/')).map(({ value }) => value)).to.deep.equal(['grün\r\n', 'grün']);
+      expect((await contentOf('/saved/')).map(({ value }) => value)).to.deep.equal([
+        '\ufeffgrün\r\n',
+        'grün',
+      ]);
       const out = await run('export', '/saved/', '--to', at('saved'), '--prune');
       expect(out).to.deep.equal({ status: 0, out: '0 files written, 2 files unchanged\n', err: '' });
       expect(readdirSync(at('saved'))).to.have.length(4);
@@ -246,16 +249,32 @@ describe('managing configuration from the command line', function () {
         expect((await client.get('/list/replicas')).value).to.equal('3');
         expect((await client.get('/list/country')).value).to.equal('US');
       }
-      const either = write('either.json', JSON.stringify([{ key: '/list/a', value: base64('pg') }]));
+      const either = write('either.json', JSON.stringify([{ key: '/list/a', value: '8080' }]));
       const refused = await run('import', either);
       expect(refused).to.include({ status: 2, out: '' });
       expect(refused.err).to.include('say --format raftline or --format consul; nothing was written');
       for (const [format, value] of [
-        ['raftline', base64('pg')],
-        ['consul', 'pg'],
+        ['raftline', '8080'],
+        ['consul', 'data:application/octet-stream;base64,8080'],
       ] as const) {
         await run('import', either, '--format', format);
         expect((await client.get('/list/a')).value).to.equal(value);
+      }
+    });
+
+    it('a list of words that end with a newline is not taken for base64', async () => {
+      const list = ['prod\n', 'DEV1\n'].map(value => ({ key: `/words/${value.trim()}`, value }));
+      expect((await run('import', write('words.json', JSON.stringify(list)))).status).to.equal(0);
+      expect((await contentOf('/words/')).map(({ value }) => value)).to.deep.equal(['DEV1\n', 'prod\n']);
+    });
+
+    it('YAML in the syntax of JSON is not taken for an export', async () => {
+      for (const [text, keys] of [
+        ['{"key":"a","value":"b","port":80}', ['/flow/key', '/flow/port', '/flow/value']],
+        ['{key: a, value: b} # flow style', ['/flow/key', '/flow/value']],
+      ] as const) {
+        await run('import', write('flow.yaml', text), '--prefix', '/flow/', '--prune');
+        expect(await all(client.list('/flow/'))).to.deep.equal(keys);
       }
     });
 
@@ -300,15 +319,34 @@ describe('managing configuration from the command line', function () {
       }
     });
 
-    it('an import without a key fails, since the command before it may have failed', async () => {
-      for (const input of ['', '[]', '\n', '{"header":{"cluster_id":1,"revision":2},"count":0}']) {
-        const { status, err } = await pipe(input, 'import');
-        expect(status, input).to.equal(2);
-        expect(err).to.include('standard input has no keys');
+    it('an input of zero bytes is an error without --allow-empty, but an export without keys is not', async () => {
+      for (const content of ['', gzipSync('')]) {
+        const refused = await run('import', write('zero.ndjson', content));
+        expect(refused.status).to.equal(2);
+        expect(refused.err).to.include('zero.ndjson is empty').and.include('--allow-empty');
+        expect((await run('import', at('zero.ndjson'), '--allow-empty')).out).to.equal('0 keys imported\n');
       }
-      const leased = await pipe('{"key":"/leased","value":"","lease":7}', 'import');
-      expect(leased.status).to.equal(2);
-      expect(leased.err).to.include('have a lease');
+      expect((await pipe('', 'import')).err).to.include('standard input is empty');
+      const leased = '{"key":"/leased","value":"","lease":7}';
+      for (const text of ['[]', '\n', '{"header":{"cluster_id":1,"revision":2},"count":0}', leased])
+        expect(await run('import', write('none.json', text))).to.include({
+          status: 0,
+          out: '0 keys imported\n',
+        });
+    });
+
+    it('--allow-empty does not let an empty file prune every key', async () => {
+      await client.set('/emptied/a', '1');
+      const ran = await run(
+        'import',
+        write('zero.env', ''),
+        '--prefix',
+        '/emptied/',
+        '--prune',
+        '--allow-empty',
+      );
+      expect(ran.status).to.equal(2);
+      expect(await all(client.list('/emptied/'))).to.deep.equal(['/emptied/a']);
     });
 
     it('import puts one slash between a prefix and a key, unless the prefix ends in the middle of a name', async () => {
@@ -534,6 +572,8 @@ describe('managing configuration from the command line', function () {
     expect(ran).to.include({ status: 2, out: '' });
     expect(ran.err).to.include('/accident/path would replace PATH');
     expect((await run('env', '/accident/')).status).to.equal(2);
+    expect((await run('env', '/accident/', '--json', '--', 'true')).status).to.equal(2);
+    expect((await run('env', '/accident/', '--json')).out).to.equal('{"PATH":"/data"}\n');
     await client.set('/meant/PATH', '/bin');
     await client.set('/meant/log/path', '/log');
     expect((await run('env', '/meant/')).out).to.equal('PATH=/bin\nLOG_PATH=/log\n');
