@@ -55,6 +55,7 @@ import type {
   RemoveReply,
   SetReply,
   StatusReply,
+  TxnReply,
   TxnReplyTo,
   WatchUpdate,
 } from './results.ts';
@@ -181,7 +182,7 @@ export class Client implements StoreMethods {
    * Writes one key, and resolves once a majority of the cluster has stored it. With conditions (`if`) that do not hold
    * it rejects with CONFLICT, and nothing is written.
    */
-  set(key: string, value: string, options: SetOptions = {}): Promise<SetReply> {
+  set(key: string, value: string, options: SetOptions<LeaseId> = {}): Promise<SetReply> {
     const { if: conditions, prev, lease, keep, ttl, ...rest } = options;
     const fields = { key, value, if: conditions, prev, lease, keep };
     if (ttl !== undefined) return setForTime(this.#context, fields, ttl, rest);
@@ -189,7 +190,11 @@ export class Client implements StoreMethods {
   }
 
   /** Writes a key that does not exist yet. False if it exists: then nothing is written. */
-  async create(key: string, value: string, options: Omit<SetOptions, 'if' | 'prev'> = {}): Promise<boolean> {
+  async create(
+    key: string,
+    value: string,
+    options: Omit<SetOptions<LeaseId>, 'if' | 'prev'> = {},
+  ): Promise<boolean> {
     checkOptions('create', options);
     try {
       await this.set(key, value, { ...options, if: { absent: true } });
@@ -267,8 +272,12 @@ export class Client implements StoreMethods {
    * Carries out several operations in one revision: those of `then` when all conditions hold, otherwise those of
    * `else`. Which of the two is `succeeded` in the reply; `results` has one result for each operation, with its type.
    */
-  txn<const Asked extends Txn>(transaction: Asked, options?: CallOptions): Promise<TxnReplyTo<Asked>> {
-    return this.request('txn', { ...(transaction as Txn) }, options) as Promise<TxnReplyTo<Asked>>;
+  txn<const Asked extends Txn>(transaction: Asked, options?: CallOptions): Promise<TxnReplyTo<Asked>>;
+  // With a second overload, a test double or a subclass may return a plain `TxnReply`. The type parameter is repeated so
+  // that the parameters of such a function are still inferred.
+  txn<const Asked extends Txn>(transaction: Asked, options?: CallOptions): Promise<TxnReply>;
+  txn(transaction: Txn, options?: CallOptions): Promise<TxnReply> {
+    return this.request('txn', { ...transaction }, options) as Promise<TxnReply>;
   }
 
   /**
@@ -305,7 +314,8 @@ export class Client implements StoreMethods {
   ): AsyncGenerator<WatchUpdate, void, void> {
     checkOptions('watch', options);
     const target = typeof what === 'string' ? { prefix: what } : { key: what.key };
-    return this.#untilClosed(watch(this.#context, target, options));
+    const timesOut = () => this.#root.hasExplicitTimeout;
+    return this.#untilClosed(watch(this.#context, target, options, { timesOut }));
   }
 
   /**
@@ -351,7 +361,7 @@ export class Client implements StoreMethods {
 
   /** Iterates over changes of the cluster's leader and members, as seen by one node, until the signal is aborted. */
   watchCluster({ signal }: { readonly signal?: AbortSignal } = {}): AsyncGenerator<ClusterEvent, void, void> {
-    return this.#untilClosed(watchCluster(this.#context, signal));
+    return this.#untilClosed(watchCluster(this.#context, signal, this.#root.hasExplicitTimeout));
   }
 
   /** Ends an iteration without an error when the client is closed meanwhile. */
@@ -372,7 +382,7 @@ export class Client implements StoreMethods {
    * reads are synchronous and cost no request. Await `ready` before the first read.
    */
   cached(prefix: string): Cached {
-    return new Cached(this.#context, prefix);
+    return new Cached(this.#context, prefix, this.#root.hasExplicitTimeout);
   }
 
   /**
@@ -463,7 +473,7 @@ export class Client implements StoreMethods {
    */
   async elect(name: string, value: string, options: KeepOptions = {}): Promise<Leadership> {
     checkOptions('elect', options);
-    return elect(this.#context, name, value, options);
+    return elect(this.#context, name, value, options, this.#root.hasExplicitTimeout);
   }
 
   /**
@@ -515,12 +525,12 @@ export class Client implements StoreMethods {
    */
   async register(service: string, instance: Instance, options: KeepOptions = {}): Promise<Registration> {
     checkOptions('register', options);
-    return Registration.register(this.#context, service, instance, options);
+    return Registration.register(this.#context, service, instance, options, this.#root.hasExplicitTimeout);
   }
 
   /** The registered instances of a service, as a list that is kept up to date. Await `ready` before the first read. */
   services(service: string): Services {
-    return new Services(this.#context, service);
+    return new Services(this.#context, service, this.#root.hasExplicitTimeout);
   }
 
   /** The names of all services that have a registered instance, in order, each with the number of its instances. */

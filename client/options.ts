@@ -3,6 +3,13 @@ import type { Condition } from '../src/wire/key-ops.ts';
 import { excerpt } from '../src/wire/text.ts';
 import { localError } from './errors.ts';
 
+/**
+ * The type of a field that programs for 0.2.0 read as one type, while programs for 0.3.0 assign a wider one. No other
+ * type allows both. The nodes validate these fields.
+ */
+// biome-ignore lint/suspicious/noExplicitAny: see above
+type Unchecked = any;
+
 /** Certificates and a key in PEM format: their text, not the names of files. */
 export interface TlsOptions {
   /** The authority that has signed the certificates of the nodes. Default: the authorities that Node.js trusts. */
@@ -12,6 +19,9 @@ export interface TlsOptions {
   /** The key of `cert`. */
   readonly key?: string | Uint8Array;
 }
+
+/** `false`, typed so that `options.tls?.ca` compiles. */
+type NoTls = false & { readonly [Name in keyof TlsOptions]?: never };
 
 export interface ClientOptions {
   /**
@@ -29,8 +39,12 @@ export interface ClientOptions {
    * `RAFTLINE_TLS_CA`, `RAFTLINE_TLS_CERT` and `RAFTLINE_TLS_KEY` name, which are read again for each connection. False:
    * no TLS, whatever these variables say, for a program that uses two clusters.
    */
-  readonly tls?: TlsOptions | false;
-  /** Milliseconds that a request may take, retries included. Each request can set its own. Default: 5,000, and 60,000 for `set-user`. */
+  readonly tls?: TlsOptions | NoTls;
+  /**
+   * Milliseconds that a request may take, retries included. Each request can set its own. Default: 5,000, and 60,000 for
+   * `set-user`. If it is set, `watch`, `watchCluster`, `register`, `elect` and the `ready` of a cache or of services also
+   * reject when no node answers at their start. Without it they keep waiting.
+   */
   readonly timeout?: number;
   /**
    * Resolves a host name to IP addresses. Default: the system's resolver. A name may have several addresses: each is
@@ -82,13 +96,14 @@ export interface ChangeOptions extends CallOptions {
   readonly if?: Condition | readonly Condition[];
 }
 
-export interface SetOptions extends ChangeOptions {
+/** `Id` is the type of `lease`: a number, and beyond 2^53 its digits as a string. */
+export interface SetOptions<Id extends LeaseId = Unchecked> extends ChangeOptions {
   /** True: the reply has the entry that was there before, as `prev`. */
   readonly prev?: boolean;
   /** Seconds after which the cluster removes the key, unless it is written again. Not together with `lease`. */
   readonly ttl?: number;
   /** The id of a lease. The key is removed when the lease ends. Without it, the key belongs to no lease any more. */
-  readonly lease?: LeaseId;
+  readonly lease?: Id;
   /**
    * What stays as it is: the `value` (then the given one must be empty), the `lease`, or `both`. The key must exist.
    */
@@ -154,28 +169,47 @@ export interface RemoveOptions extends ChangeOptions {
   readonly prev?: boolean;
 }
 
+/** The fields of `get`, `set`, `remove` and `list`. */
+type BasicField =
+  | 'key'
+  | 'value'
+  | 'if'
+  | 'lease'
+  | 'prev'
+  | 'prefix'
+  | 'depth'
+  | 'values'
+  | 'limit'
+  | 'after';
+
+/**
+ * An operation that 0.2.0 did not have. A program that has ruled out three of the four basic operations reads the fields
+ * of the fourth, so these must be readable here too.
+ */
+type Extended<Op> = Op & { readonly [Name in Exclude<BasicField, keyof Op>]?: Unchecked };
+
 /** One operation of a `txn`. */
 export type TxnOp =
   | { readonly op: 'get'; readonly key: string }
-  | ({ readonly op: 'range'; readonly key: string } & RangeFields)
-  | ({ readonly op: 'txn' } & Txn)
+  | Extended<{ readonly op: 'range'; readonly key: string } & RangeFields>
+  | Extended<NestedTxn>
   | {
       readonly op: 'set';
       readonly key: string;
       readonly value: string;
       readonly if?: Condition | readonly Condition[];
-      readonly lease?: LeaseId;
+      readonly lease?: SetOptions['lease'];
       readonly prev?: boolean;
       readonly keep?: SetOptions['keep'];
     }
-  | {
+  | Extended<{
       readonly op: 'add';
       readonly key: string;
       readonly by: number;
       readonly if?: Condition | readonly Condition[];
       readonly prev?: boolean;
       readonly ttl?: number;
-    }
+    }>
   | {
       readonly op: 'remove';
       readonly key: string;
@@ -206,6 +240,10 @@ export interface Txn {
   readonly then: readonly TxnOp[];
   /** Carried out when a condition does not hold; at most 128 operations. */
   readonly else?: readonly TxnOp[];
+}
+
+interface NestedTxn extends Txn {
+  readonly op: 'txn';
 }
 
 export interface WatchOptions {

@@ -52,6 +52,11 @@ export class Root implements ClientContext {
     });
   }
 
+  /** Whether the program has set `timeout`, which then also limits the wait for a watch or a registration to start. */
+  get hasExplicitTimeout(): boolean {
+    return this.#chosenTimeout !== undefined;
+  }
+
   get address(): string {
     return `${this.#scheme}${this.#exchange.address}`;
   }

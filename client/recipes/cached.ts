@@ -21,29 +21,27 @@ export interface CacheChange {
  */
 export class Cached {
   readonly prefix: string;
-  /**
-   * Resolves when all entries are loaded, however long that takes. Rejects when a node refuses the watch, or the cache is
-   * closed before.
-   */
-  readonly ready: Promise<void>;
   /** Resolves when the cache is no longer kept up to date: it was closed, or `failure` says why. */
   readonly ended: Promise<void>;
+  readonly #ready: Promise<void>;
   readonly #entries = new Map<string, Entry>();
   readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
   readonly #stop = new AbortController();
   #rev = 0;
   #isCurrent = false;
+  #isAwaited = false;
   #failure: Error | undefined;
 
-  constructor(context: ClientContext, prefix: string) {
+  /** `timesOut`: whether the timeout of the client limits the wait for `ready`. */
+  constructor(context: ClientContext, prefix: string, timesOut = false) {
     this.prefix = prefix;
     const forget = context.endOnClose(async () => this.close());
     let end = () => {};
     this.ended = new Promise(resolve => {
       end = resolve;
     });
-    this.ready = new Promise((resolve, reject) => {
-      this.#follow(context, resolve)
+    this.#ready = new Promise((resolve, reject) => {
+      this.#follow(context, resolve, () => timesOut && this.#isAwaited)
         .catch(error => {
           const isClosed = this.#stop.signal.aborted;
           if (!isClosed) this.#fail(error, context);
@@ -55,7 +53,17 @@ export class Cached {
         });
     });
     // The program need not wait for it, since `failure` has the error, too.
-    this.ready.catch(() => {});
+    this.#ready.catch(() => {});
+  }
+
+  /**
+   * Resolves when all entries are loaded. Rejects when a node refuses the watch, or the cache is closed before. If the
+   * client has an explicit `timeout`, it also rejects when no node answers in that time, and the cache ends. A cache
+   * whose `ready` is never used keeps trying, since nobody would handle that error.
+   */
+  get ready(): Promise<void> {
+    this.#isAwaited = true;
+    return this.#ready;
   }
 
   #fail(error: Error, { failFast }: ClientContext): void {
@@ -64,13 +72,13 @@ export class Cached {
     if (!failFast) warn(`${excerpt(this.prefix)} is not kept up to date in memory: ${error.message}`);
   }
 
-  async #follow(context: ClientContext, ready: () => void): Promise<void> {
+  async #follow(context: ClientContext, ready: () => void, timesOut: () => boolean): Promise<void> {
     const { signal } = this.#stop;
-    const current = (isCurrent: boolean) => {
+    const onCurrent = (isCurrent: boolean) => {
       this.#isCurrent = isCurrent;
     };
     const target = { prefix: this.prefix };
-    for await (const update of watch(context, target, { initial: true, signal }, current)) {
+    for await (const update of watch(context, target, { initial: true, signal }, { onCurrent, timesOut })) {
       const changes =
         update.type === 'reset'
           ? this.#reset(update)

@@ -83,15 +83,16 @@ export async function outlasting<T>(
 
 /**
  * Begins something that lasts, such as a registration. It waits for the store as long as that takes, unless the client
- * fails fast.
+ * fails fast. With `timesOut`, it rejects when a request has used up the timeout of the client.
  */
 export function beginning<T>(
   context: ClientContext,
   what: string,
   signal: AbortSignal | undefined,
   work: () => Promise<T>,
+  timesOut = false,
 ): Promise<T> {
-  return context.failFast ? work() : outlasting(signal, work, new WaitNotice(context, what));
+  return context.failFast || timesOut ? work() : outlasting(signal, work, new WaitNotice(context, what));
 }
 
 /** Calls every listener. An error of one is reported to the program like any other, but nobody else misses the news. */

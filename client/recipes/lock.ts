@@ -95,14 +95,14 @@ export async function elect(
   name: string,
   value: string,
   options: KeepOptions = {},
+  timesOut = false,
 ): Promise<Leadership> {
   const queue = new Queue(context, directoryOf(ELECTIONS, name));
   const what = `the election ${excerpt(name)}`;
   // A candidate has no limit for the wait. Options may be shared with those of a lock.
   const { wait: _, ...rest }: LockOptions = options;
-  const place = await beginning(context, `a candidate in ${what}`, rest.signal, () =>
-    turnIn(queue, what, value, rest),
-  );
+  const campaign = () => turnIn(queue, what, value, rest);
+  const place = await beginning(context, `a candidate in ${what}`, rest.signal, campaign, timesOut);
   return Object.assign(heldBy(place), { name, value, resign: () => place.release() });
 }
 

@@ -29,12 +29,12 @@ export class Services {
   readonly service: string;
   readonly #cache: Cached;
 
-  constructor(context: ClientContext, service: string) {
+  constructor(context: ClientContext, service: string, timesOut = false) {
     this.service = service;
-    this.#cache = new Cached(context, directoryOf(service));
+    this.#cache = new Cached(context, directoryOf(service), timesOut);
   }
 
-  /** Resolves when the list is loaded, however long that takes. */
+  /** Resolves when the list is loaded. Rejects as `ready` of a cache does. */
   get ready(): Promise<void> {
     return this.#cache.ready;
   }
@@ -173,6 +173,7 @@ export class Registration {
     service: string,
     { id, address, meta }: Instance,
     { ttl = TTL, signal }: KeepOptions = {},
+    timesOut = false,
   ): Promise<Registration> {
     const instance = { id, address, ...(meta !== undefined && { meta }) };
     keyOf(service, id);
@@ -182,7 +183,7 @@ export class Registration {
       // still valid.
       const stopped = anyOf(signal, registration.#stop.signal);
       const what = `the registration of ${excerpt(`${service}/${id}`)}`;
-      await beginning(context, what, stopped, () => registration.#enter({}, stopped));
+      await beginning(context, what, stopped, () => registration.#enter({}, stopped), timesOut);
     } catch (error) {
       const isClosed = registration.#stop.signal.aborted && signal?.aborted !== true;
       void registration.withdraw();

@@ -24,21 +24,26 @@ const MOST_WAITING = 4_194_304;
 /** A stream that lasted for this many milliseconds counts as a success, and resets the count of failures. */
 const LASTING = 1_000;
 
+/** How a watch reports to the recipe that uses it. */
+interface WatchHooks {
+  /** Receives whether the reader has everything that the node knew when the stream started; false without a stream. */
+  readonly onCurrent?: (isCurrent: boolean) => void;
+  /** Whether to throw, instead of retrying, when no node has accepted the watch within the timeout of the client. */
+  readonly timesOut?: () => boolean;
+}
+
 /**
  * Yields each revision that changes the target, once, complete and in order. When the connection, the node or the
  * leader is lost, a new stream continues after the last revision.
  *
  * If the cluster no longer has the next revision, a `reset` with all current entries comes instead. The same happens
  * when another cluster answers, since the earlier revisions are invalid there.
- *
- * `current` is told whether the reader has got everything that the node knew when its stream began. It is false while
- * there is no stream.
  */
 export async function* watch(
   context: ClientContext,
   target: Target,
   { from, initial = false, prev, who, progress, signal }: WatchOptions = {},
-  current: (isCurrent: boolean) => void = () => {},
+  { onCurrent, timesOut }: WatchHooks = {},
 ): AsyncGenerator<WatchUpdate, void, void> {
   if (initial && from !== undefined) {
     const words = '"initial" begins with what is there now, and "from" with a revision: give one of the two';
@@ -47,7 +52,7 @@ export async function* watch(
   let next = from;
   let mustReset = initial;
   let { clusterReplaced } = context;
-  const retries = new WatchRetries(context, excerpt('key' in target ? target.key : target.prefix));
+  const retries = new WatchRetries(context, excerpt('key' in target ? target.key : target.prefix), timesOut);
   const known = new ResetFilter();
   for (;;) {
     try {
@@ -79,11 +84,11 @@ export async function* watch(
           if (events.length > 0 || progress)
             yield { type: 'events', rev: push.rev, ...attributionOf(push), events } satisfies EventsUpdate;
         }
-        if (next > latest) current(true);
+        if (next > latest) onCurrent?.(true);
       }
-      current(false);
+      onCurrent?.(false);
     } catch (error) {
-      current(false);
+      onCurrent?.(false);
       if (clusterReplaced.aborted && !signal?.aborted) continue;
       mustReset = (await retries.afterError(error, signal)) || mustReset;
     }
@@ -94,8 +99,9 @@ export async function* watch(
 export async function* watchCluster(
   context: ClientContext,
   signal: AbortSignal | undefined,
+  timesOut = false,
 ): AsyncGenerator<ClusterEvent, void, void> {
-  const retries = new WatchRetries(context, 'the cluster');
+  const retries = new WatchRetries(context, 'the cluster', () => timesOut);
   /** The last event of each type. Each new stream begins with the current state, which may already be known. */
   const told = new Map<string, string>();
   for (;;) {
@@ -169,12 +175,13 @@ export async function* follow(
 
 /**
  * Decides whether a watch continues after an error. It survives all temporary errors, also before it has begun, unless
- * the client fails fast.
+ * the client fails fast or the start times out.
  */
 class WatchRetries {
   /** Milliseconds that a node may be behind the revisions that the watch knows. */
   readonly #limit: number;
   readonly #failFast: boolean;
+  readonly #timesOut: () => boolean;
   readonly #notice: WaitNotice;
   /** Whether a node has ever accepted the watch. */
   #hasBegun = false;
@@ -184,9 +191,10 @@ class WatchRetries {
   /** When the nodes began to answer that a revision does not exist yet. */
   #aheadSince: number | undefined;
 
-  constructor(context: ClientContext, what: string) {
+  constructor(context: ClientContext, what: string, timesOut: () => boolean = () => false) {
     this.#limit = context.timeout;
     this.#failFast = context.failFast;
+    this.#timesOut = timesOut;
     this.#notice = new WaitNotice(context, `the watch of ${what}`);
   }
 
@@ -222,7 +230,8 @@ class WatchRetries {
    * connection, or have the programs of a node that has gone.
    */
   #mayContinue(error: ClientError): boolean {
-    return this.#hasBegun ? error.retry || isOutOfRoom(error) : error.retry && !this.#failFast;
+    if (this.#hasBegun) return error.retry || isOutOfRoom(error);
+    return error.retry && !this.#failFast && !this.#timesOut();
   }
 }
 

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import type { ClientError } from '../../client/client.ts';
 import { slowness } from '../../sim/patience.ts';
 import { eventually } from '../shared/cluster.ts';
+import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { RealCluster } from './real-cluster.ts';
 
@@ -17,53 +18,57 @@ describe('a client that starts before its cluster', function () {
   before(() => process.on('warning', hear));
   after(() => process.off('warning', hear));
 
-  it('caches, watches, services, registrations, candidates and work for one instance wait for the cluster, with a warning', async () => {
-    await real.client().set('/early/level', 'debug');
-    await Promise.all(real.cluster.nodes.map(node => node.kill()));
-    const client = real.client(undefined, { timeout: shortTimeout() });
-    const cache = client.cached('/early/');
-    const services = client.services('early');
-    const update = client.watch('/early/w').next();
-    const registration = client.register('early', { id: 'one', address: '10.0.0.1:80' });
-    const leadership = client.elect('early', 'me');
-    const work = client.once('early', 'run', () => {});
-    const refused = await failureOf<ClientError>(client.get('/early/level'));
-    expect(refused, 'a single request still has its time').to.include({ code: 'NODE_UNREACHABLE' });
-    for (const what of [
-      'the watch of "/early/"',
-      'the watch of "/early/w"',
-      'the watch of "/services/early/"',
-      'the registration of "early/one"',
-      'a candidate in the election "early"',
-      'the work "once/early/run"',
-    ]) {
-      const words = `RaftlineWarning: ${what} waits for the store: no node answers: `;
-      await eventually(`${what} says that it waits`, () => warnings.some(one => one.startsWith(words)));
-    }
-    expect(cache.isCurrent).to.equal(false);
+  long.it(
+    'without a timeout, caches, watches, services, registrations, candidates and work for one instance wait for the cluster, with a warning',
+    async () => {
+      await real.client().set('/early/level', 'debug');
+      await Promise.all(real.cluster.nodes.map(node => node.kill()));
+      const client = real.client();
+      const cache = client.cached('/early/');
+      const loaded = cache.ready;
+      const services = client.services('early');
+      const update = client.watch('/early/w').next();
+      const registration = client.register('early', { id: 'one', address: '10.0.0.1:80' });
+      const leadership = client.elect('early', 'me');
+      const work = client.once('early', 'run', () => {});
+      const refused = await failureOf<ClientError>(client.get('/early/level'));
+      expect(refused, 'a single request still has its time').to.include({ code: 'NODE_UNREACHABLE' });
+      for (const what of [
+        'the watch of "/early/"',
+        'the watch of "/early/w"',
+        'the watch of "/services/early/"',
+        'the registration of "early/one"',
+        'a candidate in the election "early"',
+        'the work "once/early/run"',
+      ]) {
+        const words = `RaftlineWarning: ${what} waits for the store: no node answers: `;
+        await eventually(`${what} says that it waits`, () => warnings.some(one => one.startsWith(words)));
+      }
+      expect(cache.isCurrent).to.equal(false);
 
-    await Promise.all(real.cluster.nodes.map(node => node.start()));
-    await cache.ready;
-    expect(cache.get('/early/level')).to.equal('debug');
-    expect(cache.isCurrent).to.equal(true);
-    expect((await registration).isThere).to.equal(true);
-    expect((await leadership).isHeld).to.equal(true);
-    expect(await work).to.equal(true);
-    await eventually('the instance is found', () => services.list().length === 1);
-    const writer = real.client();
-    let isHeard = false;
-    void update.then(() => {
-      isHeard = true;
-    });
-    await eventually('the watch has begun', async () => {
-      await writer.set('/early/w', '1');
-      return isHeard;
-    });
-  });
+      await Promise.all(real.cluster.nodes.map(node => node.start()));
+      await loaded;
+      expect(cache.get('/early/level')).to.equal('debug');
+      expect(cache.isCurrent).to.equal(true);
+      expect((await registration).isThere).to.equal(true);
+      expect((await leadership).isHeld).to.equal(true);
+      expect(await work).to.equal(true);
+      await eventually('the instance is found', () => services.list().length === 1);
+      const writer = real.client();
+      let isHeard = false;
+      void update.then(() => {
+        isHeard = true;
+      });
+      await eventually('the watch has begun', async () => {
+        await writer.set('/early/w', '1');
+        return isHeard;
+      });
+    },
+  );
 
   it('a call that waits for the cluster ends when it is aborted or the client is closed', async () => {
     await Promise.all(real.cluster.nodes.map(node => node.kill()));
-    const client = real.client(undefined, { timeout: shortTimeout() });
+    const client = real.client();
     const stop = new AbortController();
     const interrupted = client.watch('/a', { signal: stop.signal }).next();
     const candidate = client.elect('a', 'me', { signal: stop.signal });
@@ -78,6 +83,29 @@ describe('a client that starts before its cluster', function () {
     await client.close();
     expect(await ended).to.deep.equal({ value: undefined, done: true });
     for (const failure of await failures) expect(failure).to.include({ code: 'SHUTTING_DOWN' });
+  });
+
+  it('an explicit timeout ends the wait of a caller, but settings, lead, once and a cache that nobody awaits keep trying', async () => {
+    await real.client().set('/late/size', '7');
+    await Promise.all(real.cluster.nodes.map(node => node.kill()));
+    const client = real.client(undefined, { timeout: shortTimeout() }).namespace('/late/');
+    const cache = client.cached('');
+    const settings = client.settings('/', { size: 1 });
+    const work = [client.lead('a', 'me', async () => true), client.once('a', 'run', () => {})];
+    const calls = [
+      client.cached('/a').ready,
+      client.services('a').ready,
+      client.watch('/a').next(),
+      client.watchCluster().next(),
+      client.register('a', { id: 'a', address: 'a' }),
+      client.elect('a', 'me'),
+    ];
+    for (const failure of await Promise.all(calls.map(call => failureOf<ClientError>(call))))
+      expect(failure).to.include({ code: 'NODE_UNREACHABLE' });
+
+    await Promise.all(real.cluster.nodes.map(node => node.start()));
+    expect(await Promise.all(work)).to.deep.equal([true, true]);
+    await eventually('both are loaded', () => cache.get('size') === '7' && settings.size === 7);
   });
 
   it('with failFast, no call waits for the cluster', async () => {
