@@ -368,12 +368,14 @@ async function test(words, flags) {
 async function check() {
   await tool('@biomejs/biome/bin/biome', 'ci', '.');
   // What the compiler does not check: the direction of imports, whether proto/ and PROTOCOL.md describe every operation,
-  // whether an older node could get a command that it does not know, and whether each planted bug still has its place.
+  // whether an older node could get a command that it does not know, whether the simulator generates every command, and
+  // whether each planted bug still has its place.
   await tool(
     'mocha/bin/mocha.js',
     'dist/test/repository/layers.test.js',
     'dist/test/3-protobuf/parity.test.js',
     'dist/test/released/levels.test.js',
+    'dist/test/simulation/generator.test.js',
     'dist/test/simulation/planted.test.js',
   );
 }

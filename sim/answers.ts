@@ -1,8 +1,8 @@
-import { isDeepStrictEqual } from 'node:util';
-import type { ChangeRequest, Request, RequestOf } from '../src/wire/ops.ts';
+import { type ChangeRequest, isOfKind, OPS, type Request } from '../src/wire/ops.ts';
 import type { Outcome, Success } from '../src/wire/reply.ts';
 import { type Ledger, markOf } from './ledger.ts';
-import type { Told } from './model.ts';
+import { type KeyRead, MAX_PAYLOAD_BYTES, readKeys } from './model/reads.ts';
+import { abbreviate, matches } from './model/replies.ts';
 import { FAULT, violated } from './violation.ts';
 
 /** Errors that only the store returns. Each proves that the change was in the log. */
@@ -12,6 +12,10 @@ const OF_THE_STORE: ReadonlySet<string> = new Set([
   'SESSION_EXPIRED',
   'BAD_REQUEST',
   'TOO_LARGE',
+  'KEY_NOT_FOUND',
+  'LEASE_EXISTS',
+  'FUTURE_REV',
+  'LIMIT_REACHED',
 ]);
 
 /**
@@ -39,22 +43,11 @@ export class Answers {
   judge(node: string, request: Request, outcome: Outcome, floor: number): number {
     if (!outcome.ok && outcome.error.code === 'INTERNAL')
       violated(FAULT, `${node}: ${outcome.error.message}`);
-    switch (request.op) {
-      case 'get':
-      case 'list':
-        return outcome.ok ? this.#judgeRead(node, request, outcome, floor) : 0;
-      case 'set':
-      case 'add':
-      case 'remove':
-      case 'txn':
-      case 'grant':
-      case 'renew':
-      case 'revoke':
-      case 'session':
-        return this.#judgeChange(node, request, outcome, floor);
-      default:
-        return 0;
-    }
+    // The operation that only the next version has.
+    if (!Object.hasOwn(OPS, request.op)) return 0;
+    if (isOfKind(request, 'change')) return this.#judgeChange(node, request, outcome, floor);
+    const readsKeys = request.op === 'get' || request.op === 'list' || request.op === 'range';
+    return readsKeys && outcome.ok ? this.#judgeRead(node, request, outcome, floor) : 0;
   }
 
   /** Called when a reply has reached its client. */
@@ -62,19 +55,14 @@ export class Answers {
     this.#shown = Math.max(this.#shown, rev);
   }
 
-  #judgeRead(
-    node: string,
-    request: RequestOf<'get'> | RequestOf<'list'>,
-    outcome: Success,
-    floor: number,
-  ): number {
+  #judgeRead(node: string, request: KeyRead, outcome: Success, floor: number): number {
     const { model } = this.#ledger;
     const { rev } = outcome;
     if (rev > model.rev)
       violated('nothing is shown before it is committed', `${node} shows revision ${rev} of ${model.rev}`);
-    const expected = this.#expected(request, rev);
-    if (!holds(outcome, expected)) {
-      const words = `${node} at ${rev}: ${JSON.stringify(outcome)}, not ${JSON.stringify(expected)}`;
+    const expected = { fields: readKeys(model.keys, request, rev, MAX_PAYLOAD_BYTES) };
+    if (!matches(outcome, expected)) {
+      const words = `${node} at ${rev}: ${abbreviate(request)} got ${abbreviate(outcome)}, not ${abbreviate(expected)}`;
       violated('a read shows the store as it was', words);
     }
     if (request.read === 'stale') return 0;
@@ -87,13 +75,6 @@ export class Answers {
     return rev;
   }
 
-  /** The right reply to a read at a revision. */
-  #expected(request: RequestOf<'get'> | RequestOf<'list'>, rev: number): Told['fields'] {
-    const { model } = this.#ledger;
-    if (request.op === 'get') return { lease: undefined, ...model.at(request.key, rev) };
-    return { keys: model.keys(request.prefix ?? '', rev), next: null };
-  }
-
   #judgeChange(node: string, request: ChangeRequest, outcome: Outcome, floor: number): number {
     const mark = markOf(request);
     if (!outcome.ok && outcome.error.code === 'UNAUTHENTICATED') {
@@ -101,61 +82,42 @@ export class Answers {
       if (mark !== undefined && request.session === undefined) this.#ledger.deny(mark);
       return 0;
     }
-    if (!outcome.ok && !OF_THE_STORE.has(outcome.error.code)) {
+    if (!outcome.ok && (!OF_THE_STORE.has(outcome.error.code) || outcome.error.retry)) {
       // A change in a session may be sent several times, and another attempt may have been applied.
       const isFinal = outcome.error.definite && request.session === undefined;
       if (isFinal && mark !== undefined) this.#ledger.forbid(mark, outcome.error.code);
       return 0;
     }
-    if (mark === undefined) return this.#judgeOpening(node, request, outcome, floor);
-    const all = this.#ledger.allOf(mark);
-    if (all.length === 0) {
+    const name = mark ?? abbreviate(request);
+    const candidates = this.#ledger.candidatesFor(request);
+    if (candidates.length === 0) {
       violated(
         'nothing is acknowledged before it is committed',
-        `${node} answered ${mark}: ${JSON.stringify(outcome)}`,
+        `${node} answered ${name}: ${abbreviate(outcome)}`,
       );
     }
-    const fitting = all.filter(({ effect }) => fits(outcome, effect.told));
-    const entries = all.map(({ index, effect }) => `entry ${index} did ${JSON.stringify(effect)}`).join('; ');
-    if (fitting.length === 0) {
+    const matching = candidates.filter(({ effect }) => matches(outcome, effect.reply));
+    if (matching.length === 0) {
+      const entries = candidates.map(({ index, effect }) => `entry ${index} did ${abbreviate(effect)}`);
       violated(
         'the applied state is a function of the log alone',
-        `${node} answered ${mark}: ${JSON.stringify(outcome)}, but ${entries}`,
+        `${node} answered ${name}: ${abbreviate(outcome)}, but ${entries.join('; ')}`,
       );
     }
-    const rev = Math.max(...fitting.map(({ effect }) => effect.rev));
+    if (mark === undefined && outcome.ok) this.#checkAssignedId(node, request, outcome);
+    const rev = Math.max(...matching.map(({ effect }) => effect.rev));
     if (rev < floor) {
-      const words = `${mark} took effect at revision ${rev}, when ${floor} had been shown before`;
+      const words = `${name} took effect at revision ${rev}, when ${floor} had been shown before`;
       violated('linearizable changes', words);
     }
     return rev;
   }
 
-  /** Checks a new lease or session. It was requested without a session, so only its own number identifies it. */
-  #judgeOpening(node: string, request: ChangeRequest, outcome: Outcome, floor: number): number {
-    if (!outcome.ok || (request.op !== 'grant' && request.op !== 'session')) return 0;
-    const what = request.op === 'grant' ? `lease ${outcome.lease}` : `session ${outcome.session}`;
-    const effect = this.#ledger.openedAs(what);
-    if (effect === undefined || !fits(outcome, effect.told) || outcome.ttl !== request.ttl) {
-      violated('nothing is acknowledged before it is committed', `${node}: ${JSON.stringify(outcome)}`);
-    }
-    if (this.#given.has(what)) violated('a number is given once', `${node} gave ${what} again`);
-    this.#given.add(what);
-    if (effect.rev < floor)
-      violated(
-        'linearizable changes',
-        `${what} at revision ${effect.rev}, when ${floor} had been shown before`,
-      );
-    return effect.rev;
+  /** Requests for a lease or a session can have equal payloads. Each must still get an id of its own. */
+  #checkAssignedId(node: string, request: ChangeRequest, outcome: Success): void {
+    if (request.op !== 'session' && (request.op !== 'grant' || request.lease !== undefined)) return;
+    const id = request.op === 'grant' ? `lease ${outcome.lease}` : `session ${outcome.session}`;
+    if (this.#given.has(id)) violated('a number is given once', `${node} gave ${id} again`);
+    this.#given.add(id);
   }
-}
-
-function fits(outcome: Outcome, { code, fields }: Told): boolean {
-  if (outcome.ok) return code === undefined && holds(outcome, fields);
-  return outcome.error.code === code && holds(outcome.error, fields);
-}
-
-/** Whether a reply has all expected fields. */
-function holds(found: Readonly<Record<string, unknown>>, expected: Told['fields']): boolean {
-  return Object.keys(expected).every(name => isDeepStrictEqual(found[name], expected[name]));
 }

@@ -41,7 +41,7 @@ export class History {
     const done = ledger.doneOf(mark);
     if (done === undefined) return { ...operation, result: { kind: 'failed' } };
     const { effect, at: returned } = done;
-    const { code, fields } = effect.told;
+    const { code, fields } = effect.reply;
     if (code === 'CONFLICT') return { ...operation, returned, result: { kind: 'conflict' } };
     if (code !== undefined) return { ...operation, result: { kind: 'failed' } };
     const { op } = operation.action;

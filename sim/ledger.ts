@@ -1,6 +1,9 @@
 import { entryLine } from '../src/disk/record.ts';
+import type { Command } from '../src/kv/command-levels.ts';
 import type { Entry } from '../src/raft/log.ts';
-import { type Command, type Effect, Model } from './model.ts';
+import type { Condition } from '../src/wire/key-ops.ts';
+import type { ChangeRequest } from '../src/wire/ops.ts';
+import { type Effect, Model, payloadOf } from './model.ts';
 import { violated } from './violation.ts';
 
 /** A committed entry: its term, the checksum of its record, and the term of the first node that knew of the commit. */
@@ -36,8 +39,8 @@ export class Ledger {
   readonly #begun = new Map<number, number>();
   /** The effects of each change. A change in a session can have several entries. */
   readonly #done = new Map<string, Done[]>();
-  /** Granted leases and sessions. They are known by their own numbers, since their requests have no mark. */
-  readonly #opened = new Map<string, Effect>();
+  /** The effects of the writes that have no mark, by their payload. */
+  readonly #unmarked = new Map<string, Done[]>();
   /** Changes that were denied, because the user had no right to them. */
   readonly #denied = new Set<string>();
   /** Changes that were answered with a definite error, so they must never happen. */
@@ -65,9 +68,10 @@ export class Ledger {
     return this.#done.get(mark) ?? [];
   }
 
-  /** The effect that granted a lease or opened a session, for example `lease 5`. */
-  openedAs(what: string): Effect | undefined {
-    return this.#opened.get(what);
+  /** The effects of all entries that a write may be: those with its mark, or else those with its payload. */
+  candidatesFor(write: ChangeRequest): readonly Done[] {
+    const mark = markOf(write);
+    return mark === undefined ? (this.#unmarked.get(payloadOf(write)) ?? []) : this.allOf(mark);
   }
 
   /** Records a definite error: the change must never be committed. */
@@ -111,21 +115,25 @@ export class Ledger {
 
   #apply({ index, term }: Entry, command: Command): void {
     const begun = (this.#begun.get(placeOf(index, term)) ?? this.#options.now()) / 1_000;
-    const effect = this.model.change(command, begun);
+    // `put` exists only in the next version, as another name for `set`.
+    const isPut = (command.op as string) === 'put';
+    const effect = this.model.apply(isPut ? ({ ...command, op: 'set' } as Command) : command, begun);
     this.#checkEnded(begun);
-    const { lease, session } = effect.told.fields;
-    if (command.op === 'grant' && lease !== undefined) this.#opened.set(`lease ${lease}`, effect);
-    if (command.op === 'session' && session !== undefined) this.#opened.set(`session ${session}`, effect);
+    if (command.op === 'time' || command.op === 'upgrade' || command.op === 'refused') return;
     const mark = markOf(command);
     if (mark !== undefined) this.#note(mark, index, effect, command.session !== undefined);
+    else {
+      const done = { index, effect, at: this.#options.now() };
+      this.#unmarked.set(payloadOf(command), [...this.candidatesFor(command), done]);
+    }
   }
 
   /** Checks that no lease or session ended early, whatever the clocks of the leaders showed. */
   #checkEnded(now: number): void {
-    for (const { what, ttl, trulySince } of this.model.ended) {
-      const lived = now - trulySince;
+    for (const { name, ttl, trulyRenewedAt } of this.model.expired) {
+      const lived = now - trulyRenewedAt;
       if (lived * this.#options.fastest >= ttl * 1_000) continue;
-      violated('nothing ends before its time', `${what} of ${ttl} s ended after ${lived.toFixed(0)} ms`);
+      violated('nothing ends before its time', `${name} of ${ttl} s ended after ${lived.toFixed(0)} ms`);
     }
   }
 
@@ -144,9 +152,9 @@ export class Ledger {
   }
 }
 
-function checkDenied(mark: string, { told }: Effect): void {
-  if (told.code !== 'UNAUTHENTICATED')
-    violated('what is denied is not done', `${mark} was denied, and came to ${JSON.stringify(told)}`);
+function checkDenied(mark: string, { reply }: Effect): void {
+  if (reply.code !== 'UNAUTHENTICATED')
+    violated('what is denied is not done', `${mark} was denied, and came to ${JSON.stringify(reply)}`);
 }
 
 /** Other entries are no-ops or configurations. */
@@ -159,6 +167,13 @@ function placeOf(index: number, term: number): number {
   return index * 2 ** 20 + term;
 }
 
+interface Markable {
+  readonly op: string;
+  readonly session?: number;
+  readonly seq?: number;
+  readonly if?: readonly Condition[];
+}
+
 /** The prefix of keys that never exist. A condition that such a key is absent always holds, so it can identify a change. */
 const MARK = 'mark ';
 
@@ -168,7 +183,7 @@ export function marked(mark: string): { readonly key: string; readonly absent: t
 }
 
 /** The mark that identifies a change: its number in a session, or its condition. Undefined if it has neither. */
-export function markOf({ session, seq, if: conditions }: Command): string | undefined {
+export function markOf({ session, seq, if: conditions }: Markable): string | undefined {
   if (session !== undefined) return `session ${session} seq ${seq}`;
   for (const { key } of conditions ?? []) if (key?.startsWith(MARK)) return key.slice(MARK.length);
   return undefined;

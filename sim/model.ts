@@ -1,388 +1,329 @@
-import { compareLeases, type LeaseId } from '../src/wire/fields.ts';
-import type { Condition } from '../src/wire/key-ops.ts';
-
-/** A key as a read shows it. */
-export interface Seen {
-  readonly value: string | null;
-  readonly create: number;
-  readonly mod: number;
-  readonly version: number;
-  readonly lease?: LeaseId;
-}
-
-/** An operation on keys, alone or in a transaction. */
-export interface KeyStep {
-  readonly op: string;
-  readonly key?: string;
-  readonly prefix?: string;
-  readonly value?: string;
-  /** In an `add`, the number to add. In a `range`, its order. In a command, the login of the user. */
-  readonly by?: number | string;
-  readonly ttl?: number;
-  readonly lease?: LeaseId;
-  readonly prev?: boolean;
-  readonly if?: readonly Condition[];
-}
-
-/** A command in an entry of the log. */
-export interface Command extends KeyStep {
-  readonly then?: readonly KeyStep[];
-  readonly else?: readonly KeyStep[];
-  readonly session?: number;
-  readonly seq?: number;
-  readonly answered?: number;
-  readonly at?: number;
-  readonly epoch?: number;
-  readonly most?: number;
-  readonly login?: number;
-  readonly user?: string;
-  readonly hash?: string;
-  readonly on?: boolean;
-}
-
-/** The right reply to a change: these fields, and the code if it is an error. */
-export interface Told {
-  readonly code?: string;
-  readonly fields: Readonly<Record<string, unknown>>;
-}
+import type { Command } from '../src/kv/command-levels.ts';
+import type { LeaseId } from '../src/wire/fields.ts';
+import type { KeyOp } from '../src/wire/key-ops.ts';
+import type { ChangeRequest, ReadRequest, RequestOf } from '../src/wire/ops.ts';
+import { type AccountChange, Accounts, type Login } from './model/accounts.ts';
+import { compareLeaseIds } from './model/conditions.ts';
+import { execute } from './model/key-writes.ts';
+import { type KeyEntry, VersionedKeys } from './model/keys.ts';
+import { MAX_PAYLOAD_BYTES, readKeys } from './model/reads.ts';
+import { atIndex, type ExpectedReply, type Fields, Rejection, replyOf } from './model/replies.ts';
+import { type Expiring, ReplyCache } from './model/sessions.ts';
 
 /** The effect of a command. */
 export interface Effect {
-  readonly told: Told;
+  readonly reply: ExpectedReply;
   /** The revision afterwards. */
   readonly rev: number;
-  /** The session had already applied this command, so it had no effect. */
-  readonly isRepeated: boolean;
 }
 
-/** The change of one key in a revision. */
-export interface Change {
-  readonly key: string;
-  readonly seen: Seen;
-  readonly before: Seen;
-}
+/** The reads that the model can answer. It does not record dates and authors, which `changes` reports. */
+export type ModelRead = Exclude<ReadRequest, { op: 'changes' }>;
 
-/** A lease or a session: its lifetime, and the true time when it was last renewed. */
-interface Living {
-  readonly ttl: number;
-  since: number;
-  trulySince: number;
-}
+/** How long leases and sessions outlive their ttl. */
+const EXPIRY_GRACE_MS = 250;
+const DEFAULT_SESSION_TTL_SECONDS = 3_600;
+const DEFAULT_PAGE_LIMIT = 1_000;
+/** The feature levels from which keys count towards quotas, and from which changes of rights are tracked for `seen`. */
+const FEATURE_LEVEL = { keyOwners: 4, seen: 6 };
+/** Fields that a node adds to a request or takes from it on its way into the log. */
+const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login'];
 
-interface Session extends Living {
-  readonly results: Map<number, { readonly payload: string; readonly told: Told }>;
-  floor: number;
+/** What a write does, as a string: equal for a request, its log entry and all its retries. */
+export function payloadOf(write: ChangeRequest): string {
+  // The hash of a password has a random salt. Only in an `add`, `by` is no login.
+  const ignored = [...ENVELOPE_FIELDS, 'session', 'seq', 'answered', 'hash', write.op === 'add' ? '' : 'by'];
+  return JSON.stringify(Object.entries(write).filter(([name]) => !ignored.includes(name)));
 }
-
-/** A lease or a session that has expired. */
-export interface Ended {
-  readonly what: string;
-  readonly ttl: number;
-  readonly trulySince: number;
-}
-
-export const ABSENT: Seen = { value: null, create: 0, mod: 0, version: 0 };
-/** Milliseconds that leases and sessions last longer than their lifetime. */
-const SLACK = 250;
-const MOST_RESULTS = 1_024;
-const SESSION_TTL = 3_600;
 
 /**
- * A second, simple implementation of the store, written from the line protocol. It keeps its whole history. The simulator
- * compares the real store with it.
+ * A second implementation of the store, which follows PROTOCOL.md and shares only types with `src`. It prefers
+ * simplicity to speed: it keeps every version of every key, and recounts what the real store tracks incrementally.
  */
 export class Model {
-  #rev = 0;
-  #time = 0;
-  readonly #versions = new Map<string, { readonly rev: number; readonly seen: Seen }[]>();
-  /** The changes of each revision. Those of revision n are at n - 1. */
-  readonly #revisions: (readonly Change[])[] = [];
-  /** The keys that the current command has changed. */
-  #draft = new Map<string, Seen>();
-  readonly leases = new Map<LeaseId, Living>();
-  readonly sessions = new Map<number, Session>();
-  /** The users, each with the logins that belong to them. All users have all rights. */
-  readonly users = new Map<string, { readonly id: number; readonly login: number }>();
-  #lastLogin = 0;
-  #isGuarded = false;
+  readonly keys = new VersionedKeys();
+  readonly leases = new Map<LeaseId, Expiring>();
+  readonly sessions = new Map<number, Expiring & { readonly cache: ReplyCache }>();
+  accounts = new Accounts();
+  level = 1;
+  /** The cluster time in milliseconds. */
+  time = 0;
+  /** The highest revision that was compacted on request. */
+  compacted = 0;
+  /** The leases and sessions that expired at the last command. */
+  expired: (Expiring & { readonly name: string })[] = [];
   #lastLease = 0;
   #lastSession = 0;
-  /** The true time in milliseconds when the leader appended the current command. */
+  #rightsRev = 0;
   #trueTime = 0;
-  /** The leases and sessions that expired at the last command. */
-  ended: Ended[] = [];
 
   get rev(): number {
-    return this.#rev;
+    return this.keys.rev;
   }
 
-  get time(): number {
-    return this.#time;
-  }
-
-  /** A key at a revision. */
-  at(key: string, rev = this.#rev): Seen {
-    return this.#versions.get(key)?.findLast(version => version.rev <= rev)?.seen ?? ABSENT;
-  }
-
-  /** The keys with a prefix that exist at a revision, in order. */
-  keys(prefix: string, rev = this.#rev): string[] {
-    const names = [...this.#versions.keys()].filter(key => key.startsWith(prefix));
-    return names.filter(key => this.at(key, rev).value !== null).sort();
-  }
-
-  /** The changes of a revision, in the order of the keys. */
-  changesOf(rev: number): readonly Change[] {
-    return this.#revisions[rev - 1] ?? [];
-  }
-
-  /** Applies the next command, which the leader appended at `trueTime`. */
-  change(command: Command, trueTime: number): Effect {
-    this.ended = [];
+  /** Applies the next command, which the leader appended at `trueTime` milliseconds of the simulation. */
+  apply(command: Command, trueTime = 0): Effect {
+    this.expired = [];
     this.#trueTime = trueTime;
-    if (command.op === 'upgrade') return this.#effect({ fields: {} });
-    if (command.at !== undefined) this.#time = Math.max(this.#time, command.at);
-    if (command.op === 'time') {
-      this.#endWhatIsDue(command.most);
-      return this.#effect({ fields: {} });
+    if (command.op !== 'upgrade') this.time = Math.max(this.time, command.at ?? 0);
+    if (command.op === 'upgrade') this.#upgrade(command.level);
+    else if (command.op === 'time') this.#expire(command.most);
+    else if (command.op !== 'refused') {
+      const reply = this.#applyOnce(command, command.op === 'add' ? command.login : command.by);
+      return { reply, rev: this.rev };
     }
-    const { session, seq } = command;
-    const by = command.op === 'add' ? command.login : command.by;
-    // 0 is the owner of the cluster.
-    const isKnown = by === 0 || [...this.users.values()].some(({ id, login }) => by === id || by === login);
-    if (this.#isGuarded && !isKnown) return this.#effect({ code: 'UNAUTHENTICATED', fields: {} });
-    return session === undefined || seq === undefined
-      ? this.#effect(this.#carryOut(command))
-      : this.#once(command, session, seq);
+    return { reply: { fields: { rev: this.rev } }, rev: this.rev };
   }
 
-  #effect(told: Told, isRepeated = false): Effect {
-    return { told, rev: this.#rev, isRepeated };
+  /** The reply to a read of the current state, at a node that retains all history that was not compacted. */
+  read(request: ModelRead, login: Login): ExpectedReply {
+    return replyOf(() => {
+      this.accounts.authorize(login, request);
+      return { rev: this.rev, ...this.#read(request, login) };
+    });
   }
 
-  #once(command: Command, id: number, seq: number): Effect {
+  #read(request: ModelRead, login: Login): Fields {
+    if (request.op === 'leases') return this.#listLeases(request, login);
+    if (request.op === 'users' || request.op === 'roles') return this.#listAccounts(request);
+    const { rev, compacted } = this;
+    if (request.op === 'range' && request.rev !== undefined) {
+      if (request.rev > rev) throw new Rejection('FUTURE_REV');
+      if (request.rev < compacted) throw new Rejection('COMPACTED', { compacted });
+    }
+    return readKeys(this.keys, request, rev, MAX_PAYLOAD_BYTES);
+  }
+
+  #listLeases(
+    { lease: id, from = 0, limit = DEFAULT_PAGE_LIMIT }: RequestOf<'leases'>,
+    login: Login,
+  ): Fields {
+    const describe = ([lease, { ttl, renewedAt }]: [LeaseId, Expiring]): Fields => {
+      const left = Math.max(0, Math.ceil((renewedAt + ttl * 1_000 - this.time) / 1_000));
+      return { lease, ttl, left, keys: this.#keysOf(lease).length };
+    };
+    if (id === undefined) {
+      const all = [...this.leases].filter(([lease]) => compareLeaseIds(lease, from) >= 0);
+      all.sort(([a], [b]) => compareLeaseIds(a, b));
+      return { leases: all.slice(0, limit).map(describe), next: all[limit]?.[0] ?? null };
+    }
+    const lease = this.leases.get(id);
+    const readsAllKeys = this.#rejectionOf({ op: 'list' }, login) === undefined;
+    if (lease === undefined || !(readsAllKeys || this.accounts.canUse(login, lease.owner)))
+      return { leases: [], next: null };
+    const keys = this.#keysOf(id).map(({ key }) => key);
+    return { leases: [describe([id, lease])], next: null, ...(keys.length > 0 && { keys }) };
+  }
+
+  #listAccounts(request: RequestOf<'users'> | RequestOf<'roles'>): Fields {
+    const { op, after = '', limit = DEFAULT_PAGE_LIMIT } = request;
+    const names = [...this.accounts[op].keys()].filter(name => name > after).sort();
+    const page = names.slice(0, limit).map(name => {
+      const user = this.accounts.users.get(name);
+      if (request.op === 'roles' || user === undefined)
+        return { role: name, ...this.accounts.roles.get(name) };
+      const { id, roles, all, login } = user;
+      const usage = request.usage && {
+        ...this.keys.usageOf(id),
+        leases: countOwned(this.leases, id),
+        sessions: countOwned(this.sessions, id),
+      };
+      return { user: name, roles, all, password: login > 0, ...usage };
+    });
+    return { [op]: page, next: names.length > limit ? names[limit - 1] : null };
+  }
+
+  #upgrade(level: number): void {
+    if (this.level < FEATURE_LEVEL.seen && level >= FEATURE_LEVEL.seen) this.#rightsRev = this.rev;
+    this.level = Math.max(this.level, level);
+  }
+
+  /** Applies a write, unless its session has applied it before. */
+  #applyOnce(write: ChangeRequest, login: Login): ExpectedReply {
+    const { session: id, seq, answered = 0 } = write;
+    const rejection = this.#rejectionOf(write, login);
+    if (id === undefined || seq === undefined || rejection?.code === 'UNAUTHENTICATED')
+      return rejection ?? this.#applyAtomically(write, login);
     const session = this.sessions.get(id);
-    if (session === undefined) return this.#effect({ code: 'SESSION_EXPIRED', fields: {} });
-    this.#begin(session);
-    const {
-      at: _at,
-      epoch: _epoch,
-      login: _login,
-      session: _session,
-      seq: _seq,
-      answered = 0,
-      by,
-      ...rest
-    } = command;
-    const payload = JSON.stringify(command.op === 'add' ? { ...rest, by } : rest);
-    if (answered > session.floor) {
-      session.floor = answered;
-      for (const old of [...session.results.keys()]) if (old <= answered) session.results.delete(old);
-    }
-    const known = session.results.get(seq);
-    if (known !== undefined) {
-      if (known.payload === payload) return this.#effect(known.told, true);
-      return this.#effect({ code: 'BAD_REQUEST', fields: {} }, true);
-    }
-    if (seq <= session.floor) return this.#effect({ code: 'SESSION_EXPIRED', fields: {} }, true);
-    const told = this.#carryOut(command);
-    session.results.set(seq, { payload, told });
-    if (session.results.size > MOST_RESULTS) {
-      session.floor = Math.min(...session.results.keys());
-      session.results.delete(session.floor);
-    }
-    return this.#effect(told);
+    if (session === undefined || !this.accounts.canUse(login, session.owner))
+      return { code: 'SESSION_EXPIRED', fields: {} };
+    const { cache } = session;
+    const payload = payloadOf(write);
+    cache.evictThrough(answered);
+    const cached = cache.replay(seq, payload);
+    // A write that the user may not make is not cached: it can succeed once the user has the right.
+    if (cached === undefined && rejection !== undefined) return rejection;
+    this.#renew(session);
+    if (cached !== undefined) return cached;
+    const reply = this.#applyAtomically(write, login);
+    cache.add(seq, payload, reply);
+    return reply;
   }
 
-  /** Renews a lease or a session. */
-  #begin(living: Living): void {
-    living.since = this.#time;
-    living.trulySince = this.#trueTime;
+  /** The error for a request that needs a right that the user lacks, or names the lease of another user. */
+  #rejectionOf(request: ChangeRequest | ReadRequest, login: Login): ExpectedReply | undefined {
+    const checkLeases = (op: ChangeRequest | ReadRequest | KeyOp): void => {
+      if (op.op === 'txn') {
+        for (const branch of [op.then, op.else ?? []])
+          for (const [index, inner] of branch.entries()) atIndex(index, () => checkLeases(inner));
+      } else if (op.op !== 'grant' && 'lease' in op && op.lease !== undefined) {
+        const lease = this.leases.get(op.lease);
+        if (lease !== undefined && !this.accounts.canUse(login, lease.owner))
+          throw new Rejection('LEASE_NOT_FOUND', { lease: op.lease });
+      }
+    };
+    const reply = replyOf(() => {
+      this.accounts.authorize(login, request);
+      checkLeases(request);
+      return {};
+    });
+    return reply.code === undefined ? undefined : reply;
   }
 
-  #carryOut(command: Command): Told {
-    switch (command.op) {
-      case 'put': // an operation that only the next version has: another name for set
+  #applyAtomically(write: ChangeRequest, login: Login): ExpectedReply {
+    const lastLease = this.#lastLease;
+    const leases = new Set(this.leases.keys());
+    const reply = replyOf(() => {
+      const fields = this.#execute(write, login);
+      if (this.keys.hasUncommitted) this.keys.commit();
+      return { rev: this.rev, ...fields };
+    });
+    if (reply.code === undefined) return reply;
+    this.keys.rollback();
+    this.#lastLease = lastLease;
+    for (const id of this.leases.keys()) if (!leases.has(id)) this.leases.delete(id);
+    return reply;
+  }
+
+  #execute(write: ChangeRequest, login: Login): Fields {
+    switch (write.op) {
       case 'set':
       case 'add':
       case 'remove':
-        return this.#whole(this.#step(command));
       case 'txn':
-        return this.#transact(command);
-      case 'set-user':
-      case 'remove-user':
-      case 'access':
-        return this.#changeUsers(command);
+        return this.#writeKeys(write, login);
+      case 'grant':
+        return { lease: this.#grant(write.ttl, login, write.lease), ttl: write.ttl };
+      case 'renew':
+        return this.#renewLeases(write, login);
+      case 'revoke':
+        return { lease: write.lease, ttl: this.#lease(write.lease).ttl, removed: this.#revoke(write.lease) };
+      case 'session':
+        return this.#openSession(write.ttl ?? DEFAULT_SESSION_TTL_SECONDS, login);
+      case 'compact':
+        if (write.rev > this.rev) throw new Rejection('FUTURE_REV');
+        this.compacted = Math.max(this.compacted, write.rev);
+        return {};
+      case 'note-backup':
+        return {};
       default:
-        return this.#ofTime(command);
+        return this.#changeAccounts(write, login);
     }
   }
 
-  #changeUsers({ op, user = '', on }: Command): Told {
-    const known = this.users.get(user);
-    if (op === 'access') this.#isGuarded = on === true;
-    else if (op === 'set-user') {
-      const id = known?.id ?? this.#nextLogin();
-      this.users.set(user, { id, login: this.#nextLogin() });
-    } else if (!this.users.delete(user)) return { code: 'BAD_REQUEST', fields: {} };
-    this.#commit();
-    return { fields: { rev: this.#rev } };
+  #writeKeys(op: KeyOp, login: Login): Fields {
+    const { keys } = this;
+    const owner = this.level >= FEATURE_LEVEL.keyOwners ? this.accounts.userOf(login)?.id : undefined;
+    const hasLease = (id: LeaseId): boolean => this.leases.has(id);
+    const context = { keys, owner, hasLease, grant: (ttl: number) => this.#grant(ttl, login) };
+    if (owner === undefined) return execute(context, op);
+    const before = keys.usageOf(owner);
+    const fields = execute(context, op);
+    const after = keys.usageOf(owner);
+    for (const resource of ['keys', 'bytes'] as const)
+      if (after[resource] > before[resource]) this.accounts.checkQuota(login, resource, after[resource]);
+    return fields;
   }
 
-  #nextLogin(): number {
-    this.#lastLogin += 1;
-    return this.#lastLogin;
+  #changeAccounts(change: AccountChange, login: Login): Fields {
+    if ('seen' in change && change.seen !== undefined && change.seen < this.#rightsRev)
+      throw new Rejection('CONFLICT', { rev: this.#rightsRev });
+    this.accounts = this.accounts.with(change, login);
+    this.keys.commit();
+    this.#rightsRev = this.rev;
+    return change.op === 'set-user' ? { password: this.accounts.users.get(change.user)?.login !== 0 } : {};
   }
 
-  /** Applies a change completely or not at all, and returns the reply with the new revision. */
-  #whole(told: Told): Told {
-    if (told.code !== undefined) this.#draft.clear();
-    else if (this.#draft.size > 0) this.#commit();
-    return told.code === undefined ? { fields: { ...told.fields, rev: this.#rev } } : told;
+  #openSession(ttl: number, login: Login): Fields {
+    const session = this.#newExpiring(ttl, login);
+    this.accounts.checkQuota(login, 'sessions', countOwned(this.sessions, session.owner) + 1);
+    this.#lastSession += 1;
+    this.sessions.set(this.#lastSession, { ...session, cache: new ReplyCache() });
+    return { session: this.#lastSession, ttl };
   }
 
-  #commit(): void {
-    const rev = this.#rev + 1;
-    const changes = [...this.#draft].map(([key, seen]) => ({ key, seen, before: this.at(key) }));
-    this.#draft = new Map();
-    this.#rev = rev;
-    for (const { key, seen } of changes) {
-      const versions = this.#versions.get(key) ?? [];
-      versions.push({ rev, seen });
-      this.#versions.set(key, versions);
+  #grant(ttl: number, login: Login, chosen?: LeaseId): LeaseId {
+    if (chosen !== undefined && this.leases.has(chosen))
+      throw new Rejection('LEASE_EXISTS', { lease: chosen });
+    const lease = this.#newExpiring(ttl, login);
+    this.accounts.checkQuota(login, 'leases', countOwned(this.leases, lease.owner) + 1);
+    if (chosen === undefined) {
+      do this.#lastLease += 1;
+      while (this.leases.has(this.#lastLease));
     }
-    this.#revisions.push(changes.sort((a, b) => (a.key < b.key ? -1 : 1)));
+    this.leases.set(chosen ?? this.#lastLease, lease);
+    return chosen ?? this.#lastLease;
   }
 
-  #now(key: string): Seen {
-    return this.#draft.get(key) ?? this.at(key);
+  #renewLeases({ lease: id, leases: ids = [] }: RequestOf<'renew'>, login: Login): Fields {
+    if (id !== undefined) return { lease: id, ttl: this.#renew(this.#lease(id)) };
+    const ttls = ids.map(each => {
+      const lease = this.leases.get(each);
+      return lease !== undefined && this.accounts.canUse(login, lease.owner) ? this.#renew(lease) : 0;
+    });
+    return { ttls };
   }
 
-  #transact(command: Command): Told {
-    const last = this.#lastLease;
-    const succeeded = this.#conflict(command.if, undefined) === undefined;
-    const results: object[] = [];
-    for (const [index, step] of (succeeded ? command.then : command.else)?.entries() ?? []) {
-      const { code, fields } = this.#step(step);
-      if (code !== undefined) {
-        for (; this.#lastLease > last; this.#lastLease -= 1) this.leases.delete(this.#lastLease);
-        return this.#whole({ code, fields: { ...fields, index } });
-      }
-      results.push(fields);
-    }
-    return this.#whole({ fields: { succeeded, results } });
-  }
-
-  #step(step: KeyStep): Told {
-    const { op, key = '', prefix, value = '', lease, prev } = step;
-    const conflict = this.#conflict(step.if, key);
-    if (conflict !== undefined) return { code: 'CONFLICT', fields: conflict };
-    const before = this.#now(key);
-    if (op === 'get') return { fields: { key, ...before } };
-    if (op === 'remove') {
-      const keys = prefix === undefined ? [key] : this.#present(prefix);
-      const doomed = keys.filter(name => this.#now(name).value !== null);
-      for (const name of doomed) this.#draft.set(name, ABSENT);
-      return { fields: { removed: doomed.length } };
-    }
-    if (op === 'add') return this.#add(key, before, step);
-    if (lease !== undefined && !this.leases.has(lease)) return { code: 'LEASE_NOT_FOUND', fields: {} };
-    const mod = this.#rev + 1;
-    const create = before.value === null ? mod : before.create;
-    const revisions = { value, create, mod, version: before.version + 1 };
-    this.#draft.set(key, lease === undefined ? revisions : { ...revisions, lease });
-    if (!prev) return { fields: { mod } };
-    return { fields: { mod, prev: before.value === null ? null : before } };
-  }
-
-  #add(key: string, before: Seen, { by = 0, ttl, prev }: KeyStep): Told {
-    if (!/^(0|-?[1-9]\d*)$/.test(before.value ?? '0')) return { code: 'BAD_REQUEST', fields: { key } };
-    // Beyond the range of a client's integers, the sum needs more digits than a number has.
-    const sum = BigInt(before.value ?? 0) + BigInt(by);
-    if (sum > Number.MAX_SAFE_INTEGER || sum < Number.MIN_SAFE_INTEGER)
-      return { code: 'TOO_LARGE', fields: { key } };
-    const mod = this.#rev + 1;
-    const isNew = before.value === null;
-    const lease = isNew && ttl !== undefined ? this.#grant(ttl) : before.lease;
-    const seen = { value: `${sum}`, create: isNew ? mod : before.create, mod, version: before.version + 1 };
-    this.#draft.set(key, lease === undefined ? seen : { ...seen, lease });
-    return { fields: { mod, value: seen.value, ...(prev && { prev: isNew ? null : before }) } };
-  }
-
-  #grant(ttl: number): number {
-    this.#lastLease += 1;
-    this.leases.set(this.#lastLease, { ttl, since: this.#time, trulySince: this.#trueTime });
-    return this.#lastLease;
-  }
-
-  /** The keys with a prefix that exist during the current command. */
-  #present(prefix: string): string[] {
-    const names = new Set([...this.#draft.keys(), ...this.keys(prefix)]);
-    return [...names].filter(key => key.startsWith(prefix) && this.#now(key).value !== null);
-  }
-
-  /** The fields of a CONFLICT, for the first condition that does not hold. */
-  #conflict(
-    conditions: readonly Condition[] | undefined,
-    own: string | undefined,
-  ): { readonly key: string; readonly mod: number } | undefined {
-    for (const condition of conditions ?? []) {
-      const key = condition.key ?? own ?? '';
-      const subject = this.#now(key);
-      const isMet =
-        (condition.mod === undefined || condition.mod === subject.mod) &&
-        (condition.create === undefined || condition.create === subject.create) &&
-        (condition.version === undefined || condition.version === subject.version) &&
-        (condition.value === undefined || condition.value === subject.value) &&
-        (condition.absent === undefined || subject.value === null) &&
-        (condition.exists === undefined || subject.value !== null);
-      if (!isMet) return { key, mod: subject.mod };
-    }
-    return undefined;
-  }
-
-  #ofTime({ op, ttl = SESSION_TTL, lease = 0 }: Command): Told {
-    const rev = this.#rev;
-    const living = { ttl, since: this.#time, trulySince: this.#trueTime };
-    if (op === 'session') {
-      this.#lastSession += 1;
-      this.sessions.set(this.#lastSession, { ...living, results: new Map(), floor: 0 });
-      return { fields: { rev, session: this.#lastSession, ttl } };
-    }
-    if (op === 'grant') return { fields: { rev, lease: this.#grant(ttl), ttl } };
-    const known = this.leases.get(lease);
-    if (known === undefined) return { code: 'LEASE_NOT_FOUND', fields: {} };
-    if (op === 'renew') this.#begin(known);
-    else if (op === 'revoke') this.#endLease(lease);
-    else throw new Error(`the model knows no ${op}`);
-    return { fields: { rev: this.#rev, lease, ttl: known.ttl } };
-  }
-
-  #endLease(id: LeaseId): void {
-    for (const key of this.keys('')) if (this.at(key).lease === id) this.#draft.set(key, ABSENT);
-    if (this.#draft.size > 0) this.#commit();
+  /** Removes a lease and its keys. Returns the number of keys. */
+  #revoke(id: LeaseId): number {
+    const entries = this.#keysOf(id);
+    for (const { key } of entries) this.keys.remove(key);
+    if (entries.length > 0) this.keys.commit();
     this.leases.delete(id);
+    return entries.length;
   }
 
-  /** Ends all expired leases and sessions, in the order in which they expired, with their keys. */
-  #endWhatIsDue(most = Number.POSITIVE_INFINITY): void {
-    let left = most;
-    const isDue = ({ since, ttl }: Living) => since + ttl * 1_000 + SLACK <= this.#time;
-    const due = [...this.leases].filter(([, lease]) => isDue(lease));
-    const deadline = ({ since, ttl }: Living) => since + ttl * 1_000;
-    for (const [id, lease] of due.sort(
-      ([a, one], [b, two]) => deadline(one) - deadline(two) || compareLeases(a, b),
-    )) {
-      if (left <= 0) return;
-      left -= 1 + this.keys('').filter(key => this.at(key).lease === id).length;
-      this.ended.push({ what: `lease ${id}`, ...lease });
-      this.#endLease(id);
+  /** Expires leases in the order of their deadlines, and then sessions. `budget` counts leases and their keys. */
+  #expire(budget = Number.POSITIVE_INFINITY): void {
+    const deadline = ({ renewedAt, ttl }: Expiring): number => renewedAt + ttl * 1_000 + EXPIRY_GRACE_MS;
+    const due = [...this.leases].filter(([, lease]) => deadline(lease) <= this.time);
+    due.sort(([idA, a], [idB, b]) => deadline(a) - deadline(b) || compareLeaseIds(idA, idB));
+    let spent = 0;
+    for (const [id, lease] of due) {
+      if (spent >= budget) return;
+      spent += 1 + this.#revoke(id);
+      this.expired.push({ name: `lease ${id}`, ...lease });
     }
     for (const [id, session] of this.sessions) {
-      if (!isDue(session)) continue;
-      const { ttl, trulySince } = session;
-      this.ended.push({ what: `session ${id}`, ttl, trulySince });
+      if (deadline(session) > this.time) continue;
       this.sessions.delete(id);
+      this.expired.push({ name: `session ${id}`, ...session });
     }
   }
+
+  #lease(id: LeaseId): Expiring {
+    const lease = this.leases.get(id);
+    if (lease === undefined) throw new Rejection('LEASE_NOT_FOUND', { lease: id });
+    return lease;
+  }
+
+  #keysOf(id: LeaseId): KeyEntry[] {
+    return this.keys.select({}).filter(({ lease }) => lease === id);
+  }
+
+  #newExpiring(ttl: number, login: Login): Expiring {
+    const owner = this.accounts.userOf(login)?.id;
+    return { ttl, owner, renewedAt: this.time, trulyRenewedAt: this.#trueTime };
+  }
+
+  /** Restarts the ttl of a lease or a session, and returns it. */
+  #renew(expiring: Expiring): number {
+    expiring.renewedAt = this.time;
+    expiring.trulyRenewedAt = this.#trueTime;
+    return expiring.ttl;
+  }
+}
+
+function countOwned(items: ReadonlyMap<unknown, Expiring>, user: number | undefined): number {
+  return [...items.values()].filter(({ owner }) => owner === user).length;
 }

@@ -1,45 +1,53 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { Ledger } from './ledger.ts';
-import { ABSENT } from './model.ts';
-import type { SimNode } from './sim-node.ts';
+import { OWNER } from '../src/kv/access.ts';
+import { readStore } from '../src/kv/queries.ts';
+import type { Store } from '../src/kv/store.ts';
+import { compareLeaseIds } from './model/conditions.ts';
+import { abbreviate } from './model/replies.ts';
+import type { Model } from './model.ts';
 import { violated } from './violation.ts';
 
-/** Checks that a node that has applied all entries has the same keys, leases and sessions as the model. */
-export function checkState({ id, raft, replica }: SimNode, { model, last }: Ledger): void {
-  if (replica === undefined || raft?.state.applied !== last) return;
-  const { store } = replica;
-  const expect = (what: string, found: unknown, expected: unknown) => {
-    if (isDeepStrictEqual(found, expected)) return;
-    const words = `${what} at ${id}: ${JSON.stringify(found)}, not ${JSON.stringify(expected)}`;
-    violated('the applied state is a function of the log alone', words);
+/** Checks that a store has the same keys, leases, sessions, accounts and quota usage as the model. */
+export function checkState(name: string, store: Store, model: Model): void {
+  const expect = (what: string, actual: unknown, expected: unknown): void => {
+    if (isDeepStrictEqual(actual, expected)) return;
+    const message = `${what} at ${name}: ${abbreviate(actual)}, not ${abbreviate(expected)}`;
+    violated('the applied state is a function of the log alone', message);
   };
-  expect('revision and time', [store.rev, store.time], [model.rev, model.time]);
-  const keys = [...store.entries('')];
+  expect(
+    'revision, time and level',
+    [store.rev, store.time, store.level],
+    [model.rev, model.time, model.level],
+  );
   expect(
     'the keys',
-    keys.map(([key]) => key),
-    model.keys(''),
+    [...store.entries('')].map(([key, entry]) => ({ key, ...entry })),
+    model.keys.select({}),
   );
-  for (const [key, entry] of keys) expect(key, { ...ABSENT, ...entry }, model.at(key));
-  const leases = [...store.leases.entries(0)].map(({ id: lease, ttl, deadline }) => [lease, ttl, deadline]);
-  const expected = [...model.leases].map(([lease, { ttl, since }]) => [lease, ttl, since + ttl * 1_000]);
-  expect('the leases', leases, expected);
-  const sessions = [...store.sessions.entries()].map(({ id: session, ttl, used, results, floor }) => [
-    session,
-    ttl,
-    used,
-    results.length,
-    floor,
-  ]);
-  const known = [...model.sessions].map(([session, { ttl, since, results, floor }]) => [
-    session,
-    ttl,
-    since,
-    results.size,
-    floor,
-  ]);
-  expect('the sessions', sessions, known);
-  const users = [...store.access.users()].map(([name, { id: user, login }]) => [name, user, login]);
-  const numbers = [...model.users].map(([name, { id: user, login }]) => [name, user, login]);
-  expect('the users', users, numbers.sort());
+  expect(
+    'the leases',
+    [...store.leases.entries(0)].map(({ id, ttl, deadline, user }) => [id, ttl, deadline, user]),
+    [...model.leases]
+      .sort(([a], [b]) => compareLeaseIds(a, b))
+      .map(([id, { ttl, renewedAt, owner }]) => [id, ttl, renewedAt + ttl * 1_000, owner]),
+  );
+  expect(
+    'the sessions',
+    [...store.sessions.entries()].map(({ id, ttl, used, user, floor, results }) => {
+      return [id, ttl, used, user, floor, results.length];
+    }),
+    [...model.sessions].map(([id, { ttl, renewedAt, owner, cache }]) => {
+      return [id, ttl, renewedAt, owner, cache.floor, cache.replies.size];
+    }),
+  );
+  expect('access control', store.access.isOn, model.accounts.isOn);
+  expect(
+    'the logins',
+    [...store.access.users()].map(([user, { id, login }]) => [user, id, login]),
+    [...model.accounts.users].map(([user, { id, login }]) => [user, id, login]).sort(),
+  );
+  for (const request of [{ op: 'users', usage: true }, { op: 'roles' }] as const) {
+    const { fields } = model.read(request, OWNER);
+    expect(`the ${request.op}`, readStore(store, request, OWNER), { ok: true, ...fields });
+  }
 }

@@ -5,7 +5,8 @@ import type { Outcome } from '../src/wire/reply.ts';
 import type { Surroundings } from './attempt.ts';
 import { MS } from './event-loop.ts';
 import type { Ledger } from './ledger.ts';
-import type { Change, Seen } from './model.ts';
+import { compareStrings, type KeyChange, type KeyState } from './model/keys.ts';
+import { abbreviate } from './model/replies.ts';
 import type { SimNode } from './sim-node.ts';
 import { violated } from './violation.ts';
 
@@ -144,9 +145,9 @@ export class SimWatcher {
     if (events !== undefined) {
       if (rev <= told) violated('a watch repeats nothing', `${name} is told of ${rev} after ${told}`);
       const expected = this.#expected(rev);
-      const found = [...events].sort((a, b) => (a.key < b.key ? -1 : 1));
+      const found = [...events].sort((a, b) => compareStrings(a.key, b.key));
       if (!isDeepStrictEqual(found, expected)) {
-        const words = `${name} is told of ${rev}: ${JSON.stringify(found)}, not ${JSON.stringify(expected)}`;
+        const words = `${name} is told of ${rev}: ${abbreviate(found)}, not ${abbreviate(expected)}`;
         violated('a watch tells each revision whole', words);
       }
       this.events += 1;
@@ -165,7 +166,7 @@ export class SimWatcher {
 
   #expected(rev: number): object[] {
     const { ledger, prefix } = this.#options;
-    return ledger.model
+    return ledger.model.keys
       .changesOf(rev)
       .filter(({ key }) => key.startsWith(prefix))
       .map(eventOf);
@@ -173,17 +174,17 @@ export class SimWatcher {
 }
 
 /** The event for a change, in a watch with `prev`. */
-function eventOf({ key, seen, before }: Change): object {
+function eventOf({ key, after, before }: KeyChange): object {
   const prev = before.value === null ? null : before;
-  return seen.value === null
+  return after.value === null
     ? { type: 'remove', key, prev }
-    : ({ type: 'set', key, ...seen, prev } satisfies Event);
+    : ({ type: 'set', key, ...after, prev } satisfies Event);
 }
 
-interface Event extends Seen {
+interface Event extends KeyState {
   readonly type: 'set';
   readonly key: string;
-  readonly prev: Seen | null;
+  readonly prev: KeyState | null;
 }
 
 interface ConnectionEvents {

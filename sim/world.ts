@@ -346,7 +346,10 @@ export class World {
   finalChecks(): void {
     this.#guard(() => {
       this.invariants.checkAllDurable();
-      for (const node of this.nodes) checkState(node, this.ledger);
+      for (const { id, raft, replica } of this.nodes) {
+        const isCaughtUp = replica !== undefined && raft?.state.applied === this.ledger.last;
+        if (isCaughtUp) checkState(id, replica.store, this.ledger.model);
+      }
       for (const client of this.#inOrder) client.check();
       this.searched = this.history.check(this.ledger);
     });

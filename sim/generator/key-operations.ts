@@ -1,0 +1,303 @@
+import { levelOf } from '../../src/kv/command-levels.ts';
+import type { LeaseId } from '../../src/wire/fields.ts';
+import type { Condition, KeyOp } from '../../src/wire/key-ops.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
+import type { Dice } from '../core/dice.ts';
+import type { Model } from '../model.ts';
+
+type OpOf<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
+
+/** Few enough that operations collide. The last ones sort differently by code point and by UTF-16 unit. */
+const NAMES = ['a', 'a/', 'a/1', 'a/2', 'a/2/x', 'a0', 'b/1', 'b/2', 'b/"\\\n', 'n', 'é', '\ufffd', '😀'];
+const PREFIXES = ['', 'a', 'a/', 'a/', 'a/2', 'b/', 'b/', 'bulk/', '😀'];
+const BOUNDS = ['a', 'a/', 'a/1\0', 'a0', 'b/', 'b0', 'bulk/', 'bulk0', 'z', '\ufffd', '😁'];
+const SHORT_VALUES = ['', 'x', 'y', 'é', '\ufffd', '😀', '"\\\n\0\u2028', '-0', '07', '1.5', ' 1', '1e3'];
+const EXTREME_INTEGERS = [LIMITS.integer, -LIMITS.integer, LIMITS.integer - 1];
+const DATA_URL_HEADER = 'data:application/octet-stream;base64,';
+const BULK_KEYS = 3_000;
+/** A transaction takes two levels of JSON, and a condition of its innermost operation two more. */
+const MAX_TXN_DEPTH = Math.floor((LIMITS.nesting - 3) / 2);
+
+/** Spreads into an object: the fields with a probability, and otherwise nothing. */
+export function sometimes<const T extends object>(
+  rng: Dice,
+  probability: number,
+  fields: () => T,
+): T | undefined {
+  return rng.chance(probability) ? fields() : undefined;
+}
+
+/** Calls one of the functions, each in proportion to its weight. */
+export function weighted<T>(rng: Dice, choices: readonly (readonly [weight: number, make: () => T])[]): T {
+  let remaining = rng.next() * choices.reduce((sum, [weight]) => sum + weight, 0);
+  for (const [weight, make] of choices) {
+    remaining -= weight;
+    if (remaining < 0) return make();
+  }
+  throw new Error('no choice has a weight');
+}
+
+export function listOf<T>(length: number, make: () => T): T[] {
+  return Array.from({ length }, make);
+}
+
+/**
+ * Generates operations on keys, with their conditions. It takes operands from the model, so that conditions hold about as
+ * often as they fail. It writes only keys that start with `root`, or sort after it.
+ */
+export class KeyOperations {
+  /** The number of values that may still be large. A request has room for one. */
+  largeValues = 0;
+  readonly #rng: Dice;
+  readonly #model: Model;
+  readonly #root: string;
+
+  constructor(rng: Dice, model: Model, root: string) {
+    this.#rng = rng;
+    this.#model = model;
+    this.#root = root;
+  }
+
+  key(): string {
+    if (this.#rng.chance(0.01)) return `${this.#root}a/`.padEnd(LIMITS.key, 'k');
+    return this.#root + this.#rng.pick(NAMES);
+  }
+
+  prefix(): string {
+    return this.#root + this.#rng.pick(PREFIXES);
+  }
+
+  /** Mostly a recent revision. It may lie in the future. */
+  revision(): number {
+    const rng = this.#rng;
+    return rng.chance(0.05) ? 0 : Math.max(0, this.#model.rev + 1 - rng.around(rng.pick([2, 30])));
+  }
+
+  /** Mostly a lease that exists. */
+  lease(): LeaseId {
+    const ids = [...this.#model.leases.keys()];
+    return ids.length > 0 && this.#rng.chance(0.9) ? this.#rng.pick(ids) : this.newLease();
+  }
+
+  /** An id that a client may choose. Some lie just ahead of the ids that the store assigns. */
+  newLease(): LeaseId {
+    const rng = this.#rng;
+    if (rng.chance(0.3))
+      return rng.pick([LIMITS.integer, `${2n ** 53n}`, `${10n ** 16n}`, `${2n ** 63n - 1n}`]);
+    const assigned = [...this.#model.leases.keys()].map(Number).filter(id => id < LIMITS.integer);
+    return Math.max(0, ...assigned) + rng.between(1, 2);
+  }
+
+  ttl(): number {
+    return this.#rng.chance(0.02) ? LIMITS.ttl : this.#rng.between(1, 8);
+  }
+
+  set(): OpOf<'set'> {
+    const rng = this.#rng;
+    const key = this.key();
+    const keep = rng.chance(0.15) ? rng.pick(['value', 'lease', 'both'] as const) : undefined;
+    return {
+      op: 'set',
+      key,
+      value: keep === 'value' || keep === 'both' ? '' : this.#value(),
+      ...(keep && { keep }),
+      ...sometimes(rng, keep === 'lease' || keep === 'both' ? 0 : 0.25, () => ({ lease: this.lease() })),
+      ...this.#writeOptions(key),
+    };
+  }
+
+  /** A `set` whose condition is much larger than its value. */
+  compareAndSet(): OpOf<'set'> {
+    const condition = { key: this.key(), value: this.#value() };
+    return { op: 'set', key: this.key(), value: 'x', if: [condition] };
+  }
+
+  add(): OpOf<'add'> {
+    const rng = this.#rng;
+    const key = rng.chance(0.5) ? `${this.#root}a/count/${rng.below(3)}` : this.key();
+    const by = rng.chance(0.1) ? rng.pick(EXTREME_INTEGERS) : rng.between(-2, 5);
+    return {
+      op: 'add',
+      key,
+      by,
+      ...sometimes(rng, 0.5, () => ({ ttl: this.ttl() })),
+      ...this.#writeOptions(key),
+    };
+  }
+
+  remove(): OpOf<'remove'> {
+    if (this.#rng.chance(0.7)) {
+      const key = this.key();
+      return { op: 'remove', key, ...this.#writeOptions(key) };
+    }
+    const keys = this.#rng.chance(0.5) ? { prefix: this.prefix() } : this.#bounds();
+    return { op: 'remove', ...keys, ...this.#writeOptions(undefined) };
+  }
+
+  list(): OpOf<'list'> {
+    const rng = this.#rng;
+    return {
+      op: 'list',
+      ...sometimes(rng, 0.9, () => ({ prefix: this.prefix() })),
+      ...sometimes(rng, 0.4, () => ({ depth: rng.between(1, 3) })),
+      ...sometimes(rng, 0.5, () => ({ values: rng.chance(0.8) })),
+      ...sometimes(rng, 0.4, () => ({ limit: rng.pick([1, 2, 5, LIMITS.list]) })),
+      ...sometimes(rng, 0.3, () => ({ after: this.key() })),
+    };
+  }
+
+  range(): OpOf<'range'> {
+    const rng = this.#rng;
+    return {
+      op: 'range',
+      ...(rng.chance(0.85) ? this.#bounds() : { key: this.key() }),
+      ...sometimes(rng, 0.4, () => ({ limit: rng.pick([1, 2, 5, LIMITS.integer]) })),
+      ...sometimes(rng, 0.6, () => ({ by: rng.pick(['key', 'version', 'create', 'mod', 'value'] as const) })),
+      ...sometimes(rng, 0.5, () => ({ desc: rng.chance(0.8) })),
+      ...sometimes(rng, 0.25, () => ({ only: rng.pick(['keys', 'count'] as const) })),
+      ...sometimes(rng, 0.12, () => ({ minMod: this.#revisionOfKey('mod') })),
+      ...sometimes(rng, 0.12, () => ({ maxMod: this.#revisionOfKey('mod') })),
+      ...sometimes(rng, 0.12, () => ({ minCreate: this.#revisionOfKey('create') })),
+      ...sometimes(rng, 0.12, () => ({ maxCreate: this.#revisionOfKey('create') })),
+    };
+  }
+
+  txn(depth = 1): OpOf<'txn'> {
+    const rng = this.#rng;
+    const operations = (): KeyOp[] => listOf(rng.between(0, 4), () => this.#operation(depth));
+    return {
+      op: 'txn',
+      ...sometimes(rng, 0.6, () => ({ if: listOf(rng.pick([1, 1, 2]), () => this.#txnCondition()) })),
+      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+      then: operations(),
+      ...sometimes(rng, 0.7, () => ({ else: operations() })),
+    };
+  }
+
+  /** A transaction with as many conditions and operations as the protocol allows. It fills a range with many keys. */
+  widestTxn(): OpOf<'txn'> {
+    const rng = this.#rng;
+    const lease = sometimes(rng, 0.5, () => ({ lease: this.lease() }));
+    const first = rng.below(BULK_KEYS);
+    const sets = Array.from({ length: LIMITS.operations }, (_, at): KeyOp => {
+      return { op: 'set', key: `${this.#root}bulk/${(first + at) % BULK_KEYS}`, value: `${at}`, ...lease };
+    });
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    return { op: 'txn', if: listOf(LIMITS.conditions, () => this.#txnCondition()), then: sets, else: sets };
+  }
+
+  /** Transactions within each other, as deep as the protocol allows. */
+  deepestTxn(depth = 1): OpOf<'txn'> {
+    const inner = depth === MAX_TXN_DEPTH ? this.set() : this.deepestTxn(depth + 1);
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    return { op: 'txn', then: [this.#operation(MAX_TXN_DEPTH), inner] };
+  }
+
+  /** Repeats `make` until the feature level allows its result. `asCommand` embeds the result in a command. */
+  allowed<T>(make: () => T, asCommand: (part: T) => unknown = part => part): T {
+    const { largeValues } = this;
+    for (;;) {
+      const part = make();
+      if (levelOf(asCommand(part)) <= this.#model.level) return part;
+      this.largeValues = largeValues;
+    }
+  }
+
+  #operation(depth: number): KeyOp {
+    const make = (): KeyOp =>
+      weighted<KeyOp>(this.#rng, [
+        [8, () => this.set()],
+        [2, () => this.add()],
+        [2, () => this.remove()],
+        [2, () => ({ op: 'get', key: this.key() })],
+        [2, () => this.list()],
+        [3, () => this.range()],
+        [depth < 3 ? 2 : 0, () => this.txn(depth + 1)],
+      ]);
+    return this.allowed(make, op => ({ op: 'txn', else: [op] }));
+  }
+
+  #bounds(): { readonly key: string; readonly to: string } {
+    const rng = this.#rng;
+    // A few ranges end before they start.
+    const start = rng.below(BOUNDS.length - 2);
+    const end = rng.chance(0.1) ? rng.pick(BOUNDS) : rng.pick(BOUNDS.slice(start + 1));
+    return { key: this.#root + BOUNDS[start], to: rng.chance(0.15) ? '' : this.#root + end };
+  }
+
+  #writeOptions(ownKey: string | undefined): { readonly if?: readonly Condition[]; readonly prev?: boolean } {
+    const rng = this.#rng;
+    const condition = (): Condition => {
+      if (ownKey !== undefined && rng.chance(0.7)) return this.#tests(ownKey);
+      const key = this.key();
+      return { key, ...this.#tests(key) };
+    };
+    return {
+      ...sometimes(rng, 0.25, () => ({ if: listOf(rng.pick([1, 1, 2]), condition) })),
+      ...sometimes(rng, 0.3, () => ({ prev: rng.chance(0.8) })),
+    };
+  }
+
+  #txnCondition(): Condition {
+    const make = (): Condition => {
+      const keys = this.#rng.chance(0.3) ? this.#bounds() : { key: this.key() };
+      return { ...keys, ...this.#tests(this.#model.keys.select(keys)[0]?.key ?? keys.key) };
+    };
+    return this.allowed(make, condition => ({ op: 'txn', if: [condition] }));
+  }
+
+  /** The tests of a condition, with operands at or next to those of the key. */
+  #tests(key: string): Condition {
+    const rng = this.#rng;
+    const { value, mod, create, version, lease = 0 } = this.#model.keys.get(key);
+    const near = (number: number): number => Math.max(0, number + rng.pick([0, 0, 0, 1, -1]));
+    const isCopyable = value !== null && value.length < 5_000 && this.largeValues === 0;
+    const test = (): Condition =>
+      weighted<Condition>(rng, [
+        [2, () => ({ mod: near(mod) })],
+        [2, () => ({ create: near(create) })],
+        [2, () => ({ version: near(version) })],
+        [3, () => ({ value: isCopyable && rng.chance(0.6) ? value : this.#value() })],
+        [2, () => ({ lease: rng.chance(0.6) ? lease : this.lease() })],
+        [1, () => ({ absent: true })],
+        [2, () => ({ exists: true })],
+      ]);
+    return {
+      ...test(),
+      ...sometimes(rng, 0.15, test),
+      ...sometimes(rng, 0.4, () => ({ is: rng.pick(['=', '!=', '<', '>'] as const) })),
+    };
+  }
+
+  #revisionOfKey(field: 'mod' | 'create'): number {
+    return this.#model.keys.get(this.key())[field] || this.revision();
+  }
+
+  #value(): string {
+    const rng = this.#rng;
+    if (this.largeValues > 0) {
+      this.largeValues -= 1;
+      return this.#largeValue();
+    }
+    return weighted(rng, [
+      [8, () => rng.pick(SHORT_VALUES)],
+      [5, () => `${rng.between(-5, 50)}`],
+      [1, () => `${BigInt(rng.pick(EXTREME_INTEGERS)) + BigInt(rng.below(2))}`],
+      [
+        2,
+        () => DATA_URL_HEADER + Buffer.from(listOf(rng.below(20), () => rng.below(256))).toString('base64'),
+      ],
+      [5, () => `${rng.below(1_000)} ${'v'.repeat(rng.below(60))}`],
+      [0.5, () => rng.pick(['w', 'é']).repeat(rng.between(500, 5_000))],
+    ]);
+  }
+
+  /** Up to the limit in bytes of JSON. Values differ only at their end, which makes them expensive to compare. */
+  #largeValue(): string {
+    const rng = this.#rng;
+    const bytes = rng.pick([70_000, 400_000, 700_000, LIMITS.value, LIMITS.value]);
+    const unit = rng.pick(['x', 'x', 'x', '€', '"']);
+    const unitBytes = Buffer.byteLength(JSON.stringify(unit)) - 2;
+    return `${unit.repeat(Math.floor((bytes - 1) / unitBytes))}${rng.below(10)}`;
+  }
+}

@@ -1,0 +1,120 @@
+import { type Command, LEVEL, levelOf, loginField } from '../../src/kv/command-levels.ts';
+import { needsTime } from '../../src/kv/commands.ts';
+import type { ChangeRequest } from '../../src/wire/ops.ts';
+import type { Dice } from '../core/dice.ts';
+import type { Login } from '../model/accounts.ts';
+import type { Model } from '../model.ts';
+import { listOf, sometimes, weighted } from './key-operations.ts';
+import { type GeneratorOptions, RequestGenerator } from './requests.ts';
+
+export interface LogOptions extends GeneratorOptions {
+  /** The feature level to which the log upgrades, step by step. */
+  readonly level: number;
+}
+
+const EPOCH_MS = Date.UTC(2026, 0, 1);
+const MAX_RETRYABLE_WRITES = 16;
+
+/**
+ * Generates the commands of a log without a cluster: the writes of clients, with their retries, and everything that a
+ * leader adds. The caller applies each command to the model before it asks for the next.
+ */
+export class LogGenerator {
+  readonly requests: RequestGenerator;
+  readonly #rng: Dice;
+  readonly #model: Model;
+  readonly #level: number;
+  readonly #retryable: { readonly write: ChangeRequest; readonly login: Login }[] = [];
+  readonly #lastSeq = new Map<number, number>();
+
+  constructor(rng: Dice, model: Model, options: LogOptions) {
+    this.requests = new RequestGenerator(rng, model, options);
+    this.#rng = rng;
+    this.#model = model;
+    this.#level = Math.min(options.level, LEVEL);
+  }
+
+  next(): Command {
+    const rng = this.#rng;
+    const { level } = this.#model;
+    if (level < this.#level && rng.chance(0.1))
+      return { op: 'upgrade', level: rng.between(Math.max(2, level), this.#level), version: '1.0.0' };
+    const command = weighted<Command>(rng, [
+      [80, () => this.#write()],
+      [this.#retryable.length > 0 ? 8 : 0, () => this.#retry()],
+      [8, () => this.#timeEntry()],
+      [0.5, () => this.#rejectedLogins()],
+    ]);
+    return levelOf(command) <= level ? command : this.next();
+  }
+
+  #write(): Command {
+    const rng = this.#rng;
+    const write = this.requests.write();
+    const login = this.requests.login(write);
+    if (rng.chance(0.6)) return this.#asCommand(write, login);
+    const user = this.#model.accounts.userOf(login)?.id;
+    const own = [...this.#model.sessions].filter(([, { owner }]) => owner === user || rng.chance(0.1));
+    if (own.length === 0 && rng.chance(0.9)) return this.#asCommand({ op: 'session', ttl: 10 }, login);
+    const session = own.length === 0 ? rng.between(1, 20) : rng.pick(own)[0];
+    // Some numbers are skipped and arrive late, and some are used twice.
+    const last = this.#lastSeq.get(session) ?? 0;
+    const seq = Math.max(1, last + rng.pick([1, 1, 1, 1, 1, 1, 3, 0, -1]));
+    this.#lastSeq.set(session, Math.max(last, seq));
+    const answered = sometimes(rng, seq > 1 ? 0.2 : 0, () => ({
+      answered: Math.max(1, seq - rng.between(1, 4)),
+    }));
+    const once = { ...write, session, seq, ...answered };
+    this.#retryable.push({ write: once, login });
+    if (this.#retryable.length > MAX_RETRYABLE_WRITES) this.#retryable.shift();
+    return this.#asCommand(once, login);
+  }
+
+  #retry(): Command {
+    const { write, login } = this.#rng.pick(this.#retryable);
+    return this.#asCommand(write, this.#rng.chance(0.8) ? login : this.requests.login(write));
+  }
+
+  #asCommand(write: ChangeRequest, login: Login): Command {
+    const rng = this.#rng;
+    const { accounts } = this.#model;
+    return {
+      ...write,
+      ...(login !== undefined && accounts.users.size > 0 && { [loginField(write.op)]: login }),
+      ...sometimes(rng, 0.1, () => ({ who: 'certificate.example' })),
+      ...sometimes(rng, needsTime(write) ? 1 : 0.3, () => this.#timestamp()),
+    } as Command;
+  }
+
+  /** A third of these come at the very millisecond when a lease or a session expires, or one before. */
+  #timeEntry(): Command {
+    const rng = this.#rng;
+    const { leases, sessions, time } = this.#model;
+    const deadlines = [...leases.values(), ...sessions.values()]
+      .map(({ renewedAt, ttl }) => renewedAt + ttl * 1_000 + 250)
+      .filter(at => at > time && at < time + 3_000);
+    const isAtDeadline = deadlines.length > 0 && rng.chance(0.33);
+    return {
+      op: 'time',
+      ...this.#timestamp(),
+      at: isAtDeadline ? rng.pick(deadlines) - rng.below(2) : time + rng.around(400),
+      ...sometimes(rng, 0.4, () => ({ most: rng.pick([1, 2, 3, 512]) })),
+    };
+  }
+
+  #rejectedLogins(): Command {
+    const rng = this.#rng;
+    const logins = listOf(
+      rng.between(1, 3),
+      () => [rng.pick(['', 'ann']), rng.between(1, 9), '192.0.2.1'] as const,
+    );
+    return { op: 'refused', logins, ...this.#timestamp() };
+  }
+
+  /** The time of a new leader can be slightly behind. */
+  #timestamp(): { readonly at: number; readonly epoch?: number } {
+    const rng = this.#rng;
+    const at = Math.max(0, this.#model.time + rng.pick([0, 0, -20, rng.below(60)]));
+    return { at, ...sometimes(rng, 0.1, () => ({ epoch: EPOCH_MS + rng.below(5_000) })) };
+  }
+}

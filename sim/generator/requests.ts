@@ -1,0 +1,203 @@
+import type { RoleLimits } from '../../src/wire/fields.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
+import type { ChangeRequest, RequestOf } from '../../src/wire/ops.ts';
+import type { Dice } from '../core/dice.ts';
+import type { Login } from '../model/accounts.ts';
+import type { KeyRead } from '../model/reads.ts';
+import type { Model, ModelRead } from '../model.ts';
+import { KeyOperations, listOf, sometimes, weighted } from './key-operations.ts';
+
+export interface GeneratorOptions {
+  /** Only keys from this prefix on are written. */
+  readonly root: string;
+  /** The share of writes that have a large value or condition. */
+  readonly largeShare?: number;
+  /** The share of writes that set as many keys as a transaction can. */
+  readonly bulkShare?: number;
+  /** Set if another client relies on access control staying on. */
+  readonly keepsAccessOn?: boolean;
+}
+
+const USERS = ['ann', 'bob', 'c'.repeat(LIMITS.name)];
+const ROLES = ['dev', 'ops', 'web'];
+/** The user whom the generator mostly leaves with all rights, since access control needs one. */
+const ADMIN = 'admin';
+const MAX_BATCHED_RENEWALS = 1_000;
+
+/** Generates valid requests of every kind that the feature level of the model allows. */
+export class RequestGenerator {
+  readonly #rng: Dice;
+  readonly #model: Model;
+  readonly #options: GeneratorOptions;
+  readonly #keys: KeyOperations;
+
+  constructor(rng: Dice, model: Model, options: GeneratorOptions) {
+    this.#rng = rng;
+    this.#model = model;
+    this.#options = options;
+    this.#keys = new KeyOperations(rng, model, options.root);
+  }
+
+  /** Any write, without the fields of a session. */
+  write(): ChangeRequest {
+    const rng = this.#rng;
+    const keys = this.#keys;
+    const { largeShare = 0, bulkShare = 0 } = this.#options;
+    if (rng.chance(largeShare)) return this.largeWrite(0.2);
+    if (rng.chance(bulkShare)) return keys.allowed(() => keys.widestTxn());
+    return keys.allowed(() =>
+      weighted<ChangeRequest>(rng, [
+        [24, () => keys.set()],
+        [6, () => keys.add()],
+        [6, () => keys.remove()],
+        [24, () => keys.txn()],
+        [0.5, () => keys.deepestTxn()],
+        [7, () => ({ op: 'grant', ttl: keys.ttl(), ...sometimes(rng, 0.4, () => this.#chosenLease()) })],
+        [3, () => ({ op: 'renew', lease: keys.lease() })],
+        [3, () => this.#batchedRenewal()],
+        [2, () => ({ op: 'revoke', lease: keys.lease() })],
+        [3, () => ({ op: 'session', ...sometimes(rng, 0.9, () => ({ ttl: keys.ttl() })) })],
+        [1, () => ({ op: 'compact', rev: keys.revision() })],
+        [1, () => ({ op: 'note-backup' })],
+        [this.#model.accounts.users.size < USERS.length ? 30 : 10, () => this.#accountChange()],
+      ]),
+    );
+  }
+
+  /** A write with a string of up to 1 MB. With probability `conditionShare` the string is in a condition of a `set`. */
+  largeWrite(conditionShare: number): ChangeRequest {
+    const rng = this.#rng;
+    const keys = this.#keys;
+    const make = (): ChangeRequest => {
+      keys.largeValues = 1;
+      if (rng.chance(conditionShare)) return keys.compareAndSet();
+      return rng.chance(0.7) ? keys.set() : keys.txn();
+    };
+    let write = keys.allowed(make);
+    while (Buffer.byteLength(JSON.stringify(write)) > LIMITS.line - 1_000) write = keys.allowed(make);
+    keys.largeValues = 0;
+    return write;
+  }
+
+  keyRead(): KeyRead {
+    const rng = this.#rng;
+    const keys = this.#keys;
+    const listByAge = (): KeyRead => {
+      const { after: _after, ...list } = keys.list();
+      return { ...list, ...(rng.chance(0.5) ? { since: keys.revision() } : { before: keys.revision() }) };
+    };
+    return weighted<KeyRead>(rng, [
+      [1, () => ({ op: 'get', key: keys.key() })],
+      [2, () => keys.list()],
+      [1, listByAge],
+      [2, () => keys.range()],
+      [2, () => ({ ...keys.range(), rev: keys.revision() })],
+    ]);
+  }
+
+  read(): ModelRead {
+    const rng = this.#rng;
+    const keys = this.#keys;
+    const limit = sometimes(rng, 0.5, () => ({ limit: rng.between(1, 3) }));
+    const after = (names: readonly string[]) => sometimes(rng, 0.3, () => ({ after: rng.pick(names) }));
+    return weighted<ModelRead>(rng, [
+      [8, () => this.keyRead()],
+      [1, () => ({ op: 'leases', lease: keys.lease() })],
+      [1, () => ({ op: 'leases', ...limit, ...sometimes(rng, 0.5, () => ({ from: keys.lease() })) })],
+      [1, () => ({ op: 'users', usage: rng.chance(0.8), ...limit, ...after(USERS) })],
+      [1, () => ({ op: 'roles', ...limit, ...after(ROLES) })],
+    ]);
+  }
+
+  /** The login for a request: mostly that of a user with fewer rights than the owner, and sometimes one that has ended. */
+  login(request: ChangeRequest | ModelRead): Login {
+    const rng = this.#rng;
+    const users = [...this.#model.accounts.users.values()];
+    const needsAdmin = /user|role|access|compact/.test(request.op);
+    if (users.length === 0 || rng.chance(needsAdmin ? 0.7 : 0.2)) return 0;
+    const { id, login } = rng.pick(users);
+    if (rng.chance(0.03)) return rng.chance(0.5) ? undefined : rng.between(1, id + login);
+    return login > 0 && rng.chance(0.7) ? login : id;
+  }
+
+  #chosenLease(): Pick<RequestOf<'grant'>, 'lease'> {
+    return { lease: this.#rng.chance(0.2) ? this.#keys.lease() : this.#keys.newLease() };
+  }
+
+  #batchedRenewal(): ChangeRequest {
+    const count = this.#rng.chance(0.02) ? MAX_BATCHED_RENEWALS : this.#rng.between(0, 4);
+    return { op: 'renew', leases: listOf(count, () => this.#keys.lease()) };
+  }
+
+  #accountChange(): ChangeRequest {
+    const rng = this.#rng;
+    const { isOn, users, roles } = this.#model.accounts;
+    const hasAdmin = users.get(ADMIN)?.all === true;
+    return weighted<ChangeRequest>(rng, [
+      [
+        hasAdmin ? 0 : 8,
+        () => ({ op: 'set-user', user: ADMIN, all: true, ...sometimes(rng, 0.8, () => this.#hash()) }),
+      ],
+      [roles.size > 0 ? 8 : 1, () => this.#setUser()],
+      [1, () => ({ op: 'remove-user', user: rng.pick([...USERS, ADMIN]) })],
+      [8, () => this.#setRole()],
+      [0.7, () => ({ op: 'remove-role', role: rng.pick(ROLES) })],
+      [
+        isOn ? 1 : 6,
+        () => ({ op: 'access', on: this.#options.keepsAccessOn === true || rng.chance(isOn ? 0.3 : 0.9) }),
+      ],
+    ]);
+  }
+
+  #setUser(): ChangeRequest {
+    const rng = this.#rng;
+    const known = [...this.#model.accounts.roles.keys()];
+    const roles = (): string[] => rng.shuffled(rng.chance(0.9) ? known : ROLES).slice(0, rng.between(1, 3));
+    return {
+      op: 'set-user',
+      user: rng.chance(0.05) ? ADMIN : rng.pick(USERS),
+      ...sometimes(rng, 0.4, () => this.#hash()),
+      ...sometimes(rng, 0.85, () => ({ roles: roles() })),
+      ...sometimes(rng, 0.15, () => ({ all: rng.chance(0.5) })),
+      ...sometimes(rng, 0.2, () => ({ seen: this.#keys.revision() })),
+    };
+  }
+
+  #setRole(): ChangeRequest {
+    const rng = this.#rng;
+    const prefix = (): string => (rng.chance(0.5) ? rng.pick(['', this.#options.root]) : this.#keys.prefix());
+    const prefixes = (): string[] => listOf(rng.chance(0.02) ? LIMITS.conditions : rng.between(0, 3), prefix);
+    const rights = () => ({
+      ...sometimes(rng, 0.6, () => ({ read: prefixes() })),
+      ...sometimes(rng, 0.9, () => ({ write: prefixes() })),
+      ...sometimes(rng, 0.15, () => ({ cluster: rng.chance(0.7) })),
+      ...sometimes(rng, 0.2, () => ({ backup: rng.chance(0.7) })),
+      ...sometimes(rng, 0.1, () => ({ all: rng.chance(0.5) })),
+    });
+    return {
+      op: 'set-role',
+      role: rng.pick(ROLES),
+      ...sometimes(rng, 0.75, rights),
+      ...sometimes(rng, 0.6, () => ({ limits: this.#limits() })),
+      ...sometimes(rng, 0.2, () => ({ seen: this.#keys.revision() })),
+    };
+  }
+
+  /** Quotas that are low enough to be reached. 0 removes one. */
+  #limits(): RoleLimits {
+    const rng = this.#rng;
+    return {
+      ...sometimes(rng, 0.5, () => ({ keys: rng.between(0, 5) })),
+      ...sometimes(rng, 0.4, () => ({ bytes: rng.pick([0, rng.between(10, 150), LIMITS.value]) })),
+      ...sometimes(rng, 0.5, () => ({ leases: rng.between(0, 2) })),
+      ...sometimes(rng, 0.5, () => ({ sessions: rng.between(0, 2) })),
+      ...sometimes(rng, 0.15, () => ({ watches: rng.between(0, 3) })),
+      ...sometimes(rng, 0.15, () => ({ rate: rng.pick([0, 5, LIMITS.integer]) })),
+    };
+  }
+
+  #hash(): { readonly hash: string } {
+    const salt = `${this.#rng.below(1_000_000)}`.padStart(22, 'a');
+    return { hash: `$scrypt$ln=10,r=8,p=1$${salt}$${'b'.repeat(43)}` };
+  }
+}

@@ -1,0 +1,199 @@
+import type { RoleLimits } from '../../src/wire/fields.ts';
+import type { KeyOp } from '../../src/wire/key-ops.ts';
+import type { ChangeRequest, ReadRequest, RequestOf } from '../../src/wire/ops.ts';
+import { compareStrings, type Selector } from './keys.ts';
+import { Rejection } from './replies.ts';
+
+export type AccountChange = Extract<
+  ChangeRequest,
+  { op: 'set-user' | 'remove-user' | 'set-role' | 'remove-role' | 'access' }
+>;
+
+/** The login of a command; undefined if nobody has logged in. */
+export type Login = number | undefined;
+
+export interface ModelUser {
+  readonly name: string;
+  readonly id: number;
+  /** The login of the current password; 0 without a password. */
+  readonly login: number;
+  readonly roles: readonly string[];
+  readonly all: boolean;
+}
+
+interface ModelRole {
+  readonly read: readonly string[];
+  readonly write: readonly string[];
+  readonly cluster: boolean;
+  readonly backup?: true;
+  readonly all: boolean;
+  readonly limits?: RoleLimits;
+}
+
+/** The login of the owner of the data directory, who has all rights and is no user. */
+const OWNER_LOGIN = 0;
+const NO_RIGHTS: ModelRole = { read: [], write: [], cluster: false, all: false };
+
+/** Users, roles, and what they allow. */
+export class Accounts {
+  isOn = false;
+  users = new Map<string, ModelUser>();
+  roles = new Map<string, ModelRole>();
+  #lastNumber = 0;
+
+  /** The accounts after a change. These stay as they are. */
+  with(change: AccountChange, login: Login): Accounts {
+    const next = new Accounts();
+    next.isOn = this.isOn;
+    next.users = new Map(this.users);
+    next.roles = new Map(this.roles);
+    next.#lastNumber = this.#lastNumber;
+    next.#apply(change);
+    const canManage = (user: ModelUser): boolean =>
+      next.#hasAll(user) && (user.login > 0 || user.id === login);
+    if (next.isOn && ![...next.users.values()].some(canManage)) throw new Rejection('BAD_REQUEST');
+    return next;
+  }
+
+  /** A user logs in with a password, or with a certificate, whose login is the id of the user. */
+  userOf(login: Login): ModelUser | undefined {
+    if (login === OWNER_LOGIN) return undefined;
+    return [...this.users.values()].find(user => user.id === login || user.login === login);
+  }
+
+  /** Whether a lease or a session of the user `owner` exists for a login. */
+  canUse(login: Login, owner: number | undefined): boolean {
+    return this.#isUnrestricted(login) || (owner !== undefined && this.userOf(login)?.id === owner);
+  }
+
+  /** Rejects a write that leaves a user with `amount` of a resource, if that is more than all the user's roles allow. */
+  checkQuota(login: Login, resource: keyof RoleLimits, amount: number): void {
+    const user = this.userOf(login);
+    if (!this.isOn || user === undefined) return;
+    const limits = user.roles.map(role => this.roles.get(role)?.limits?.[resource] ?? 0);
+    const limit = Math.max(0, ...limits);
+    if (limit === 0 || amount <= limit) return;
+    const role = user.roles[limits.indexOf(limit)];
+    throw new Rejection('LIMIT_REACHED', { user: user.name, role, resource, limit });
+  }
+
+  /** Rejects a request with UNAUTHENTICATED or DENIED, unless its login has every right that it needs. */
+  authorize(login: Login, request: ChangeRequest | ReadRequest | KeyOp): void {
+    if (this.#isUnrestricted(login)) return;
+    const user = this.userOf(login);
+    if (user === undefined) throw new Rejection('UNAUTHENTICATED');
+    const roles = user.roles.map(name => this.roles.get(name) ?? NO_RIGHTS);
+    const demand = (right: string, isGranted: boolean): void => {
+      if (!isGranted) throw new Rejection('DENIED', { user: user.name, right });
+    };
+    const demandKeys = (right: 'read' | 'write', keys: Selector): void => {
+      const prefixes = roles.flatMap(({ read, write }) => (right === 'read' ? [...read, ...write] : write));
+      demand(
+        right,
+        prefixes.some(prefix => covers(prefix, keys)),
+      );
+    };
+    switch (request.op) {
+      case 'grant':
+      case 'renew':
+      case 'revoke':
+      case 'session':
+        return;
+      case 'leases':
+        if (request.lease === undefined) demandKeys('read', { prefix: '' });
+        return;
+      case 'get':
+      case 'list':
+      case 'range':
+        demandKeys('read', request);
+        return;
+      case 'set':
+      case 'add':
+      case 'remove':
+        demandKeys('write', request);
+        for (const { key = request.key } of request.if ?? []) demandKeys('read', { key });
+        return;
+      case 'txn':
+        for (const condition of request.if ?? []) demandKeys('read', condition);
+        for (const op of [...request.then, ...(request.else ?? [])]) this.authorize(login, op);
+        return;
+      case 'note-backup':
+        demand(
+          'backup',
+          roles.some(({ backup }) => backup),
+        );
+        return;
+      default:
+        demand('all', false);
+    }
+  }
+
+  #isUnrestricted(login: Login): boolean {
+    if (!this.isOn || login === OWNER_LOGIN) return true;
+    const user = this.userOf(login);
+    return user !== undefined && this.#hasAll(user);
+  }
+
+  #hasAll({ all, roles }: ModelUser): boolean {
+    return all || roles.some(role => this.roles.get(role)?.all);
+  }
+
+  #apply(change: AccountChange): void {
+    switch (change.op) {
+      case 'access':
+        this.isOn = change.on;
+        return;
+      case 'set-user':
+        this.#setUser(change);
+        return;
+      case 'remove-user':
+        if (!this.users.delete(change.user)) throw new Rejection('BAD_REQUEST', { field: 'user' });
+        return;
+      case 'set-role':
+        this.#setRole(change);
+        return;
+      case 'remove-role':
+        if (!this.roles.delete(change.role)) throw new Rejection('BAD_REQUEST', { field: 'role' });
+        for (const [name, user] of this.users)
+          this.users.set(name, { ...user, roles: user.roles.filter(role => role !== change.role) });
+    }
+  }
+
+  #setUser({ user: name, hash, roles, all }: RequestOf<'set-user'>): void {
+    if (roles?.some(role => !this.roles.has(role))) throw new Rejection('BAD_REQUEST', { field: 'role' });
+    const user = this.users.get(name) ?? { name, id: this.#nextNumber(), login: 0, roles: [], all: false };
+    this.users.set(name, {
+      ...user,
+      ...(hash !== undefined && { login: this.#nextNumber() }),
+      ...((roles ?? all) !== undefined && { roles: roles ?? [], all: all ?? false }),
+    });
+  }
+
+  #setRole({ role, read = [], write = [], cluster, backup, all, limits }: RequestOf<'set-role'>): void {
+    const { limits: oldLimits, ...oldRights } = this.roles.get(role) ?? NO_RIGHTS;
+    const namesRights = read.length > 0 || write.length > 0 || (cluster ?? backup ?? all) !== undefined;
+    const rights =
+      limits !== undefined && !namesRights
+        ? oldRights
+        : { read, write, cluster: cluster === true, all: all === true, ...(backup && { backup }) };
+    const remaining = Object.entries({ ...oldLimits, ...limits }).filter(([, limit]) => limit !== 0);
+    this.roles.set(role, {
+      ...rights,
+      ...(remaining.length > 0 && { limits: Object.fromEntries(remaining) }),
+    });
+  }
+
+  #nextNumber(): number {
+    this.#lastNumber += 1;
+    return this.#lastNumber;
+  }
+}
+
+/** Whether every key that could be selected starts with a prefix. */
+function covers(granted: string, { key, to, prefix = '' }: Selector): boolean {
+  if (!(key ?? prefix).startsWith(granted)) return false;
+  if (to === undefined || granted === '') return true;
+  const points = [...granted];
+  const last = points.pop()?.codePointAt(0) ?? 0;
+  return to !== '' && compareStrings(to, points.join('') + String.fromCodePoint(last + 1)) <= 0;
+}

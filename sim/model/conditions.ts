@@ -1,0 +1,39 @@
+import type { LeaseId } from '../../src/wire/fields.ts';
+import type { Condition } from '../../src/wire/key-ops.ts';
+import { ABSENT, compareStrings, type KeyState, type VersionedKeys } from './keys.ts';
+import { Rejection } from './replies.ts';
+
+export function compareLeaseIds(a: LeaseId, b: LeaseId): number {
+  return Number(BigInt(a) - BigInt(b));
+}
+
+/** Rejects an operation with CONFLICT at its first false condition. `ownKey` is the key of the operation. */
+export function checkConditions(
+  keys: VersionedKeys,
+  conditions: readonly Condition[] = [],
+  ownKey = '',
+): void {
+  for (const condition of conditions) {
+    const key = condition.key ?? ownKey;
+    const state = keys.get(key);
+    if (!holds(condition, state)) throw new Rejection('CONFLICT', { key, mod: state.mod });
+  }
+}
+
+/** Whether a condition of a transaction holds for every key of its range. An empty range counts as one absent key. */
+export function holdsForAll(keys: VersionedKeys, condition: Condition, rev: number): boolean {
+  const entries = keys.select(condition, rev);
+  return (entries.length === 0 ? [ABSENT] : entries).every(state => holds(condition, state));
+}
+
+function holds(condition: Condition, state: KeyState): boolean {
+  const { is = '=', absent, exists, value, lease } = condition;
+  if (state.value === null ? exists || value !== undefined : absent) return false;
+  const differences = (['mod', 'create', 'version'] as const).flatMap(name => {
+    const operand = condition[name];
+    return operand === undefined ? [] : [state[name] - operand];
+  });
+  if (lease !== undefined) differences.push(compareLeaseIds(state.lease ?? 0, lease));
+  if (value !== undefined) differences.push(compareStrings(state.value ?? '', value));
+  return differences.every(sign => ({ '=': sign === 0, '!=': sign !== 0, '<': sign < 0, '>': sign > 0 })[is]);
+}

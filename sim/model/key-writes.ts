@@ -1,0 +1,96 @@
+import type { LeaseId } from '../../src/wire/fields.ts';
+import type { Branches, KeyOp } from '../../src/wire/key-ops.ts';
+import { checkConditions, holdsForAll } from './conditions.ts';
+import type { KeyState, VersionedKeys } from './keys.ts';
+import { firstPage, itemBytes, MAX_PAYLOAD_BYTES, readKeys } from './reads.ts';
+import { atIndex, type Fields, Rejection } from './replies.ts';
+
+type OpOf<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
+
+/** What the operations of one command work on. */
+export interface WriteContext {
+  readonly keys: VersionedKeys;
+  /** The id of the user who will own the written keys. */
+  readonly owner: number | undefined;
+  readonly hasLease: (id: LeaseId) => boolean;
+  readonly grant: (ttl: number) => LeaseId;
+}
+
+/** Executes an operation on keys, and returns its result. The caller commits its writes or rolls them back. */
+export function execute(context: WriteContext, op: KeyOp, maxBytes = MAX_PAYLOAD_BYTES): Fields {
+  const { keys } = context;
+  switch (op.op) {
+    case 'get':
+    case 'list':
+      return readKeys(keys, op, keys.rev + 1, maxBytes);
+    case 'range':
+      // In a transaction a range is never cut: one that does not fit fails the transaction.
+      return readKeys(keys, op, keys.rev + 1, Number.POSITIVE_INFINITY);
+    case 'set':
+      return set(context, op);
+    case 'add':
+      return add(context, op);
+    case 'remove':
+      return remove(context, op, maxBytes);
+    case 'txn':
+      return transact(context, op, maxBytes);
+  }
+}
+
+function set({ keys, owner, hasLease }: WriteContext, op: OpOf<'set'>): Fields {
+  const { key, keep, lease } = op;
+  checkConditions(keys, op.if, key);
+  if (lease !== undefined && !hasLease(lease)) throw new Rejection('LEASE_NOT_FOUND', { lease });
+  const before = keys.get(key);
+  if (keep !== undefined && before.value === null) throw new Rejection('KEY_NOT_FOUND', { key });
+  const value = keep === 'value' || keep === 'both' ? (before.value ?? '') : op.value;
+  const { mod } = keys.put(key, value, keep === 'lease' || keep === 'both' ? before.lease : lease, owner);
+  return { mod, ...previous(op, before) };
+}
+
+function add({ keys, owner, grant }: WriteContext, op: OpOf<'add'>): Fields {
+  const { key, by, ttl } = op;
+  checkConditions(keys, op.if, key);
+  const before = keys.get(key);
+  const digits = before.value ?? '0';
+  if (!/^(0|-?[1-9]\d{0,15})$/.test(digits) || !isSafe(BigInt(digits)))
+    throw new Rejection('BAD_REQUEST', { field: 'key', key });
+  const sum = BigInt(digits) + BigInt(by);
+  if (!isSafe(sum)) throw new Rejection('TOO_LARGE', { field: 'by', key });
+  const lease = before.value === null && ttl !== undefined ? grant(ttl) : before.lease;
+  const { mod, value } = keys.put(key, `${sum}`, lease, owner);
+  return { mod, value, ...previous(op, before) };
+}
+
+function isSafe(integer: bigint): boolean {
+  return -(2n ** 53n) < integer && integer < 2n ** 53n;
+}
+
+function previous({ prev }: { readonly prev?: boolean }, before: KeyState): Fields {
+  return prev ? { prev: before.value === null ? null : before } : {};
+}
+
+function remove({ keys }: WriteContext, op: OpOf<'remove'>, maxBytes: number): Fields {
+  checkConditions(keys, op.if, op.key);
+  const entries = keys.select(op);
+  if (op.prev && firstPage(entries, maxBytes, itemBytes).length < entries.length)
+    throw new Rejection('TOO_LARGE');
+  for (const { key } of entries) keys.remove(key);
+  return { removed: entries.length, ...(op.prev && entries.length > 0 && { entries }) };
+}
+
+function transact(context: WriteContext, txn: Branches, maxBytes: number): Fields {
+  const { keys } = context;
+  // The conditions of nested transactions also see the last committed revision.
+  const succeeded = (txn.if ?? []).every(condition => holdsForAll(keys, condition, keys.rev));
+  let remaining = maxBytes;
+  const results = (succeeded ? txn.then : (txn.else ?? [])).map((op, index) =>
+    atIndex(index, () => {
+      const result = execute(context, op, remaining);
+      remaining -= itemBytes(result);
+      if (remaining < 0) throw new Rejection('TOO_LARGE');
+      return result;
+    }),
+  );
+  return { succeeded, results };
+}

@@ -1,0 +1,146 @@
+import type { LeaseId } from '../../src/wire/fields.ts';
+
+/** A key as a read shows it. */
+export interface KeyState {
+  readonly value: string | null;
+  readonly create: number;
+  readonly mod: number;
+  readonly version: number;
+  readonly lease?: LeaseId;
+}
+
+export interface KeyEntry extends KeyState {
+  readonly key: string;
+}
+
+export const ABSENT: KeyState = { value: null, create: 0, mod: 0, version: 0 };
+
+/** The change of one key in a revision. */
+export interface KeyChange {
+  readonly key: string;
+  readonly after: KeyState;
+  readonly before: KeyState;
+}
+
+/** How a request names keys: one `key`, those from `key` up to `to`, or those with a `prefix`. */
+export interface Selector {
+  readonly key?: string | undefined;
+  readonly to?: string | undefined;
+  readonly prefix?: string | undefined;
+}
+
+interface Version {
+  readonly rev: number;
+  readonly state: KeyState;
+  /** The id of the user who wrote it. */
+  readonly owner: number | undefined;
+}
+
+/** Compares by code point. JavaScript's `<` compares UTF-16 units, which puts emoji before U+FFFD. */
+export function compareStrings(a: string, b: string): number {
+  if (a === b) return 0;
+  let at = 0;
+  while (a.charCodeAt(at) === b.charCodeAt(at)) at += 1;
+  return (a.codePointAt(at) ?? -1) - (b.codePointAt(at) ?? -1);
+}
+
+/** Every version of every key. Writes belong to the next revision until they are committed or rolled back. */
+export class VersionedKeys {
+  readonly #versions = new Map<string, Version[]>();
+  /** All keys that ever existed, in order. */
+  readonly #names: string[] = [];
+  /** The changes of revision n are at n - 1. */
+  readonly #revisions: (readonly KeyChange[])[] = [];
+  readonly #uncommitted = new Set<string>();
+
+  get rev(): number {
+    return this.#revisions.length;
+  }
+
+  get hasUncommitted(): boolean {
+    return this.#uncommitted.size > 0;
+  }
+
+  /** A key at a revision. By default this includes uncommitted writes. */
+  get(key: string, rev = this.rev + 1): KeyState {
+    return this.#versions.get(key)?.findLast(version => version.rev <= rev)?.state ?? ABSENT;
+  }
+
+  /** The selected keys that exist at a revision, in order. */
+  select({ key, to, prefix = '' }: Selector, rev = this.rev + 1): KeyEntry[] {
+    const isSelected = (name: string): boolean => {
+      if (key === undefined) return name.startsWith(prefix);
+      return to === undefined ? name === key : to === '' || compareStrings(name, to) < 0;
+    };
+    const entries: KeyEntry[] = [];
+    for (let at = this.#indexOf(key ?? prefix); ; at += 1) {
+      const name = this.#names[at];
+      if (name === undefined || !isSelected(name)) return entries;
+      const state = this.get(name, rev);
+      if (state.value !== null) entries.push({ key: name, ...state });
+    }
+  }
+
+  /** The keys that a user was the last to write, and the bytes of their names and values. */
+  usageOf(user: number): { readonly keys: number; readonly bytes: number } {
+    const usage = { keys: 0, bytes: 0 };
+    for (const [key, versions] of this.#versions) {
+      const latest = versions.at(-1);
+      if (latest?.owner !== user) continue;
+      usage.keys += 1;
+      usage.bytes += Buffer.byteLength(key) + Buffer.byteLength(latest.state.value ?? '');
+    }
+    return usage;
+  }
+
+  /** The changes of a revision, in the order of the keys. */
+  changesOf(rev: number): readonly KeyChange[] {
+    return this.#revisions[rev - 1] ?? [];
+  }
+
+  put(key: string, value: string, lease: LeaseId | undefined, owner: number | undefined): KeyState {
+    const { create, version } = this.get(key);
+    const mod = this.rev + 1;
+    const state = { value, create: create || mod, mod, version: version + 1 };
+    this.#write(key, lease === undefined ? state : { ...state, lease }, owner);
+    return state;
+  }
+
+  remove(key: string): void {
+    this.#write(key, ABSENT, undefined);
+  }
+
+  commit(): void {
+    const keys = [...this.#uncommitted].sort(compareStrings);
+    this.#uncommitted.clear();
+    this.#revisions.push(keys.map(key => ({ key, after: this.get(key), before: this.get(key, this.rev) })));
+  }
+
+  rollback(): void {
+    for (const key of this.#uncommitted) this.#versions.get(key)?.pop();
+    this.#uncommitted.clear();
+  }
+
+  #write(key: string, state: KeyState, owner: number | undefined): void {
+    let versions = this.#versions.get(key);
+    if (versions === undefined) {
+      versions = [];
+      this.#versions.set(key, versions);
+      this.#names.splice(this.#indexOf(key), 0, key);
+    }
+    if (this.#uncommitted.has(key)) versions.pop();
+    versions.push({ rev: this.rev + 1, state, owner });
+    this.#uncommitted.add(key);
+  }
+
+  /** The index of the first name that is not before `key`. */
+  #indexOf(key: string): number {
+    let [low, high] = [0, this.#names.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (compareStrings(this.#names[middle] ?? '', key) < 0) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+}

@@ -1,0 +1,63 @@
+import type { ExpectedReply } from './replies.ts';
+
+const MAX_REPLIES = 1_024;
+const MAX_REPLY_CHARACTERS = 8_388_608;
+/** An upper bound for the part of a reply that the model does not know, such as the message of an error. */
+const UNKNOWN_CHARACTERS = 1_000;
+
+/** What leases and sessions have in common. */
+export interface Expiring {
+  readonly ttl: number;
+  /** The id of the user who opened it. */
+  readonly owner: number | undefined;
+  /** When it was last renewed: in cluster time, and in the true time of the simulation. */
+  renewedAt: number;
+  trulyRenewedAt: number;
+}
+
+interface CachedReply {
+  /** The request without the fields that may differ in a retry. */
+  readonly payload: string;
+  readonly characters: number;
+  reply: ExpectedReply;
+}
+
+/** The replies that a client session has cached, by `seq`. */
+export class ReplyCache {
+  readonly replies = new Map<number, CachedReply>();
+  /** Every `seq` up to this one is evicted. */
+  floor = 0;
+
+  evictThrough(seq: number): void {
+    if (seq <= this.floor) return;
+    this.floor = seq;
+    for (const cached of this.replies.keys()) if (cached <= seq) this.replies.delete(cached);
+  }
+
+  /** The reply to a `seq` that was used before; undefined for a new one. */
+  replay(seq: number, payload: string): ExpectedReply | undefined {
+    const cached = this.replies.get(seq);
+    if (cached === undefined) return seq <= this.floor ? { code: 'SESSION_EXPIRED', fields: {} } : undefined;
+    return cached.payload === payload ? cached.reply : { code: 'BAD_REQUEST', fields: { field: 'seq' } };
+  }
+
+  add(seq: number, payload: string, reply: ExpectedReply): void {
+    const characters = JSON.stringify(reply.fields).length + UNKNOWN_CHARACTERS;
+    this.replies.set(seq, { payload, characters, reply });
+    if (this.replies.size > MAX_REPLIES) this.evictThrough(Math.min(...this.replies.keys()));
+    let total = 0;
+    for (const cached of this.replies.values()) total += cached.characters;
+    if (total <= MAX_REPLY_CHARACTERS) return;
+    // Which replies are dropped depends on the length of error messages, so the model accepts it of any.
+    for (const cached of this.replies.values()) cached.reply = droppable(cached.reply);
+  }
+}
+
+/** A reply of which the session may retain only that its write was applied. */
+function droppable(reply: ExpectedReply): ExpectedReply {
+  if (reply.code !== undefined) return reply;
+  return {
+    ...reply,
+    alternative: { code: 'SESSION_EXPIRED', fields: { done: true, rev: reply.fields.rev } },
+  };
+}
