@@ -60,9 +60,9 @@ const BEGINNING = 4_096;
 const LONGEST = 2 * LIMITS.line;
 /** `etcdctl -w json` prints a header and the keys. Both are searched for before the first list. */
 const ETCD = /^\s*\{[^[\]]*"header"\s*:\s*\{[^[\]]*"kvs"\s*:\s*\[/;
-/** An answer of etcd that has no keys. */
+/** An answer of etcd that has no keys. `jq -S` puts its count first. */
 const ETCD_NOTHING =
-  /^\s*\{\s*"header"\s*:\s*\{\s*(?:"(?:cluster_id|member_id|revision|raft_term)"\s*:\s*[\w"]+\s*,?\s*)*\}(?:\s*,\s*"(?:count|more)"\s*:\s*[\w"]+)*\s*\}\s*$/;
+  /^\s*\{\s*(?:"count"\s*:\s*"?0"?\s*,\s*)?"header"\s*:\s*\{\s*(?:"(?:cluster_id|member_id|revision|raft_term)"\s*:\s*[\w"]+\s*,?\s*)*\}(?:\s*,\s*"(?:count|more)"\s*:\s*[\w"]+)*\s*\}\s*$/;
 /** An empty list, or the start of a list of objects. */
 const JSON_LIST = /^\[\s*(?:\]\s*$|\{\s*")/;
 /** Base64 that a tool has broken into lines, usually of 60, 64 or 76 characters. */

@@ -328,7 +328,8 @@ describe('managing configuration from the command line', function () {
       }
       expect((await pipe('', 'import')).err).to.include('standard input is empty');
       const leased = '{"key":"/leased","value":"","lease":7}';
-      for (const text of ['[]', '\n', '{"header":{"cluster_id":1,"revision":2},"count":0}', leased])
+      const sorted = '{"count":0,"header":{"revision":2}}';
+      for (const text of ['[]', '\n', sorted, '{"header":{"cluster_id":1,"revision":2},"count":0}', leased])
         expect(await run('import', write('none.json', text))).to.include({
           status: 0,
           out: '0 keys imported\n',
