@@ -49,6 +49,7 @@ const sources = [
   'test',
   'bench',
   'compat',
+  'tools',
 ];
 const stamp = at('dist', '.built');
 /**
@@ -419,6 +420,7 @@ const usage = `usage: node scripts/raftline.mjs COMMAND
   learn [EXERCISE] [FLAGS]  exercises: write the rules of Raft, and find bugs; see learn --help
   sim [FLAGS]               simulated clusters under random faults; see sim --help
   chaos [FLAGS]             real clusters under random faults; see chaos --help
+  mutate [TARGET…] [FLAGS]  mutation testing of Raft and the state machine; see mutate --help
   site [--serve]            the page with the sandbox, the tour and the simulator, as static files in site/
   client [--branch NAME]    packs the client library alone; with --branch, also as a branch that npm can install
   build [--force]           compiles what has changed`;
@@ -446,6 +448,9 @@ const FLAGS = [
   'list',
   'etcd',
   'checkout',
+  'sample',
+  'survivors',
+  'file',
 ];
 
 const [command, ...rest] = process.argv.slice(2);
@@ -465,6 +470,7 @@ const commands = {
   learn: () => becomeTool(at('dist/learn/main.js'), rest),
   sim: () => becomeTool(at('dist/sim/main.js'), rest),
   chaos: () => becomeTool(at('dist/test/chaos/main.js'), rest),
+  mutate: () => becomeTool(at('dist/tools/mutation/main.js'), rest),
   site: () => site(rest),
   client: () => client(rest),
   build: () => {},

@@ -15,6 +15,7 @@ const FOLDERS = [
   'test',
   'bench',
   'compat',
+  'tools',
 ];
 
 /**
@@ -134,9 +135,11 @@ function mayImport(file: string, imported: string): boolean {
     case 'learn':
       return ['learn', 'sim', 'cli', 'lab', 'src'].includes(to);
     case 'bench':
-      return !['test', 'web', 'sim', 'compat'].includes(to);
+      return !['test', 'web', 'sim', 'compat', 'tools'].includes(to);
     case 'compat':
       return ['compat', 'bench', 'lab', 'cli', 'client'].includes(to) || imported.startsWith('src/wire/');
+    case 'tools':
+      return to === 'tools';
     default:
       return from === 'test';
   }

@@ -1,0 +1,100 @@
+/**
+ * Compiles all mutants of a module into one copy of it, each behind a switch (mutant schemata). The tests are then loaded
+ * once, and a mutant costs no more than the tests that it runs.
+ */
+import { type AnyNode, parse } from 'acorn';
+import { DELETED, replacementsFor } from './operators.ts';
+
+const SWITCHES_URL = new URL('switches.js', import.meta.url).href;
+
+export interface Mutant {
+  /** The number that activates it. */
+  readonly id: number;
+  /** The function and the change. It is unique in its file, and does not depend on line numbers. */
+  readonly name: string;
+  /** The position in the compiled file, counted from 0. */
+  readonly line: number;
+  readonly column: number;
+}
+
+export interface Instrumented {
+  readonly code: string;
+  readonly mutants: readonly Mutant[];
+}
+
+/** Code outside functions and classes runs before a mutant can be activated, so it is left as it is. */
+export function instrument(source: string, firstId: number): Instrumented {
+  const mutants: Mutant[] = [];
+  const occurrences = new Map<string, number>();
+
+  function register(node: AnyNode, scope: string, replacement: string): number {
+    const original = oneLine(source.slice(node.start, node.end));
+    const change = `${scope}: ${original} → ${replacement === DELETED ? '(deleted)' : oneLine(replacement)}`;
+    const occurrence = (occurrences.get(change) ?? 0) + 1;
+    occurrences.set(change, occurrence);
+    const id = firstId + mutants.length;
+    const { line = 1, column = 0 } = node.loc?.start ?? {};
+    mutants.push({
+      id,
+      name: occurrence === 1 ? change : `${change} (${occurrence})`,
+      line: line - 1,
+      column,
+    });
+    return id;
+  }
+
+  function rewrite(node: AnyNode, parent: AnyNode, path: readonly string[], isDeferred: boolean): string {
+    const replacements = isDeferred ? replacementsFor(node, parent, source) : [];
+    const ids = replacements.map(replacement => register(node, path.join('.'), replacement));
+    const name = nameOf(node, isDeferred, source);
+    const innerPath = name === undefined ? path : [...path, name];
+    let code = '';
+    let position = node.start;
+    for (const child of childrenOf(node)) {
+      // The key and the value of a shorthand property overlap.
+      if (child.start < position) continue;
+      code +=
+        source.slice(position, child.start) + rewrite(child, node, innerPath, isDeferred || defers(node));
+      position = child.end;
+    }
+    code += source.slice(position, node.end);
+    if (ids.length === 0) return code;
+    const isMutated = `$reach(${ids[0]}, ${ids.length})`;
+    if (replacements[0] === DELETED) return `{ if (!${isMutated}) ${code} }`;
+    const choices = replacements.map((replacement, at) => `$isActive(${ids[at]}) ? (${replacement}) : `);
+    return `(${isMutated} ? ${choices.join('')}undefined : (${code}))`;
+  }
+
+  const program = parse(source, {
+    ecmaVersion: 'latest',
+    sourceType: 'module',
+    locations: true,
+    preserveParens: true,
+  });
+  const imports = `import { reach as $reach, isActive as $isActive } from ${JSON.stringify(SWITCHES_URL)};`;
+  return { code: imports + rewrite(program, program, [], false), mutants };
+}
+
+/** Whether the code inside a node runs later than the loading of the module. */
+function defers(node: AnyNode): boolean {
+  return node.type.includes('Function') || (node.type === 'PropertyDefinition' && !node.static);
+}
+
+/** The name that a node contributes to the names of the mutants inside it. Local variables contribute none. */
+function nameOf(node: AnyNode, isDeferred: boolean, source: string): string | undefined {
+  if (isDeferred) return undefined;
+  const name = 'key' in node ? node.key : 'id' in node ? node.id : undefined;
+  return name ? source.slice(name.start, name.end) : undefined;
+}
+
+/** The children in source order. Of two that start together, the longer one comes first. */
+function childrenOf(node: AnyNode): AnyNode[] {
+  return Object.values(node)
+    .flat()
+    .filter((value): value is AnyNode => typeof value?.type === 'string')
+    .sort((a, b) => a.start - b.start || b.end - a.end);
+}
+
+function oneLine(code: string): string {
+  return code.replaceAll(/\s+/g, ' ');
+}

@@ -1,0 +1,171 @@
+/** `npm run mutate`: measures how many injected one-line bugs the tests detect. CONTRIBUTING.md describes the method. */
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { prepare, ROOT, type SourceMutant, TARGETS, type Target } from './targets.ts';
+import { TestRunner, type Verdict } from './test-runner.ts';
+
+const USAGE = `usage: npm run mutate -- [raft] [state] [FLAGS]
+
+Injects small bugs (mutants) into the Raft code and the state machine, one at a time, and prints those that no test detects.
+Exits with 1 if a score is below its target: ${TARGETS.map(({ name, minPercent }) => `${name} ${minPercent}%`).join(', ')}.
+
+  --sample N [--seed N]   a random sample of N mutants of each target (default: all mutants; seed 1)
+  --file TEXT             only the files with this text in their path
+  --survivors             only the survivors of the previous run; exits with 1 if one still survives
+  --help                  shows this help`;
+
+const EQUIVALENTS_FILE = 'tools/mutation/equivalent.json';
+const PROGRESS_INTERVAL = 250;
+
+interface Options {
+  readonly sample: number | undefined;
+  readonly seed: number;
+  readonly file: string;
+  readonly survivors: boolean;
+}
+
+class UsageError extends Error {}
+
+const print = (line: string) => process.stdout.write(`${line}\n`);
+const keyOf = ({ file, name }: SourceMutant) => `${file} ${name}`;
+const survivorsFile = ({ name }: Target) => join(ROOT, '.raftline', 'mutation', `${name}-survivors.json`);
+
+/** The keys of the mutants that cannot change behaviour. The file gives the reason for each. */
+function readEquivalents({ sources }: Target): Set<string> {
+  const files: Record<string, object> = JSON.parse(readFileSync(join(ROOT, EQUIVALENTS_FILE), 'utf8'));
+  return new Set(
+    Object.entries(files)
+      .filter(([file]) => sources.test(file))
+      .flatMap(([file, reasons]) => Object.keys(reasons).map(name => `${file} ${name}`)),
+  );
+}
+
+function select(target: Target, all: readonly SourceMutant[], options: Options): SourceMutant[] {
+  let mutants = all.filter(({ file }) => file.includes(options.file));
+  if (options.survivors) {
+    const path = survivorsFile(target);
+    if (!existsSync(path)) throw new UsageError(`--survivors needs an earlier run of ${target.name}`);
+    const keys = new Set<string>(JSON.parse(readFileSync(path, 'utf8')));
+    mutants = mutants.filter(mutant => keys.has(keyOf(mutant)));
+  }
+  // Ranking by a hash keeps most of a sample the same when the code changes.
+  return mutants
+    .map(mutant => ({
+      mutant,
+      rank: createHash('sha256')
+        .update(`${options.seed} ${keyOf(mutant)}`)
+        .digest(),
+    }))
+    .sort((a, b) => a.rank.compare(b.rank))
+    .slice(0, options.sample)
+    .map(({ mutant }) => mutant)
+    .sort((a, b) => a.id - b.id);
+}
+
+/** Returns whether the target is met, or undefined if the options select none of its mutants. */
+async function mutate(target: Target, options: Options): Promise<boolean | undefined> {
+  const { mutants: all, setup } = prepare(target);
+  const equivalents = readEquivalents(target);
+  const allKeys = new Set(all.map(keyOf));
+  for (const key of equivalents) if (!allKeys.has(key)) print(`stale entry in ${EQUIVALENTS_FILE}: ${key}`);
+  const mutants = select(target, all, options);
+  if (mutants.length === 0) return undefined;
+
+  const counts: Record<Verdict | 'equivalent', number> = {
+    killed: 0,
+    endless: 0,
+    survived: 0,
+    unreached: 0,
+    equivalent: 0,
+  };
+  const survivors: string[] = [];
+  let isListCorrect = true;
+  const runner = new TestRunner(setup);
+  try {
+    print(`${target.name}: ${mutants.length} of ${all.length} mutants, ${await runner.profile()} tests`);
+    for (const [done, mutant] of mutants.entries()) {
+      if (done > 0 && done % PROGRESS_INTERVAL === 0) print(`${target.name}: ${done} mutants done`);
+      const isEquivalent = equivalents.has(keyOf(mutant));
+      if (isEquivalent && options.survivors) continue;
+      const verdict = await runner.judge(mutant.id);
+      const isAlive = verdict === 'survived' || verdict === 'unreached';
+      const description = `${mutant.file}:${mutant.line} ${mutant.name}`;
+      counts[isAlive && isEquivalent ? 'equivalent' : verdict] += 1;
+      if (isAlive && !isEquivalent) {
+        survivors.push(keyOf(mutant));
+        print(`${verdict} ${description}`);
+      } else if (!isAlive && isEquivalent) {
+        isListCorrect = false;
+        print(`killed, but listed in ${EQUIVALENTS_FILE}: ${description}`);
+      }
+    }
+  } finally {
+    await runner.close();
+  }
+  mkdirSync(dirname(survivorsFile(target)), { recursive: true });
+  writeFileSync(survivorsFile(target), JSON.stringify(survivors, undefined, 2));
+
+  const summary = Object.entries(counts).map(([verdict, count]) => `${count} ${verdict}`);
+  print(`${target.name}: ${summary.join(', ')}`);
+  if (options.survivors) return survivors.length === 0;
+  const detected = counts.killed + counts.endless;
+  const total = detected + survivors.length;
+  const percent = total === 0 ? 100 : (100 * detected) / total;
+  print(
+    `${target.name}: score ${percent.toFixed(1)}% (${detected} of ${total}), target ${target.minPercent}%`,
+  );
+  return percent >= target.minPercent && isListCorrect;
+}
+
+function positiveInteger(flag: string, value: string): number {
+  if (!/^[1-9]\d*$/.test(value)) throw new UsageError(`--${flag} takes a positive integer, not "${value}"`);
+  return Number(value);
+}
+
+function targetNamed(name: string): Target {
+  const target = TARGETS.find(target => target.name === name);
+  if (target === undefined) throw new UsageError(`unknown target "${name}"`);
+  return target;
+}
+
+async function main(): Promise<number> {
+  const { values, positionals } = parseArgs({
+    allowPositionals: true,
+    options: {
+      sample: { type: 'string' },
+      seed: { type: 'string', default: '1' },
+      file: { type: 'string', default: '' },
+      survivors: { type: 'boolean', default: false },
+      help: { type: 'boolean', default: false },
+    },
+  });
+  if (values.help) {
+    print(USAGE);
+    return 0;
+  }
+  const options: Options = {
+    sample: values.sample === undefined ? undefined : positiveInteger('sample', values.sample),
+    seed: positiveInteger('seed', values.seed),
+    file: values.file,
+    survivors: values.survivors,
+  };
+  const results: (boolean | undefined)[] = [];
+  for (const target of positionals.length > 0 ? positionals.map(targetNamed) : TARGETS)
+    results.push(await mutate(target, options));
+  if (results.every(result => result === undefined)) {
+    if (!options.survivors) throw new UsageError(`no mutated file has "${options.file}" in its path`);
+    print('no survivors are left');
+  }
+  return results.includes(false) ? 1 : 0;
+}
+
+try {
+  process.exitCode = await main();
+} catch (error) {
+  const { code, message } = error as NodeJS.ErrnoException;
+  const isUsage = error instanceof UsageError || code?.startsWith('ERR_PARSE_ARGS');
+  process.stderr.write(`mutate: ${message}\n${isUsage ? `${USAGE}\n` : ''}`);
+  process.exitCode = 2;
+}

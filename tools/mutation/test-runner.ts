@@ -1,0 +1,108 @@
+/** Decides whether the tests kill a mutant. It runs only the tests that reach it, and stops at the first failure. */
+import { once } from 'node:events';
+import { Worker } from 'node:worker_threads';
+import type { Profile, Setup, Trial, TrialResult } from './worker.ts';
+
+/** A mutant is endless if a test takes this many times its usual steps, and `MIN_STEP_LIMIT` more. */
+const STEP_LIMIT_FACTOR = 20;
+const MIN_STEP_LIMIT = 500_000;
+/** For loops that take no steps, or ever slower ones. It is CPU time, which does not grow with the load of the machine. */
+const MAX_TRIAL_CPU_MICROS = 120_000_000;
+const CPU_CHECK_INTERVAL_MS = 1_000;
+const MAX_HEAP_MB = 2_048;
+
+/** `endless`: a test ran out of steps, CPU time or memory. `unreached`: no test executes the mutated code. */
+export type Verdict = 'killed' | 'endless' | 'survived' | 'unreached';
+
+export class TestRunner {
+  readonly #setup: Setup;
+  #worker: Worker | undefined;
+  /** Cheapest first. */
+  #profiles: Profile[] = [];
+  /** The test that killed the previous mutant. It often kills the next one too, which is in the same function. */
+  #lastKiller: Profile | undefined;
+
+  constructor(setup: Setup) {
+    this.#setup = setup;
+  }
+
+  /** Runs every test once without a mutant, to record its coverage and cost. Returns the number of usable tests. */
+  async profile(): Promise<number> {
+    const profiles = await this.#request<Profile[]>('profile');
+    this.#profiles = profiles.filter(({ steps }) => steps > 0).sort((a, b) => a.cpuMicros - b.cpuMicros);
+    if (this.#profiles.length === 0) throw new Error('no test reaches the instrumented code');
+    return this.#profiles.length;
+  }
+
+  async judge(mutant: number): Promise<Verdict> {
+    const reaching = this.#profiles.filter(({ reached }) => reached.has(mutant));
+    if (reaching.length === 0) return 'unreached';
+    const tests = this.#inOrder(reaching).map(({ index, steps }) => ({
+      index,
+      maxSteps: steps * STEP_LIMIT_FACTOR + MIN_STEP_LIMIT,
+    }));
+    let result = await this.#runTrial({ mutant, tests });
+    if (result?.outcome === 'contaminated') {
+      await this.close();
+      result = await this.#runTrial({ mutant, tests });
+      // The thread was new, so the damage is the work of this mutant.
+      if (result?.outcome === 'contaminated') await this.close();
+    }
+    if (result === undefined || result.outcome === 'endless') return 'endless';
+    if (result.outcome === 'survived') return 'survived';
+    const { index } = result;
+    this.#lastKiller = reaching.find(profile => profile.index === index);
+    return 'killed';
+  }
+
+  async close(): Promise<void> {
+    const worker = this.#worker;
+    this.#worker = undefined;
+    await worker?.terminate();
+  }
+
+  /** Moves the last killer forward, behind the cheapest tests that together cost as much as it does. */
+  #inOrder(tests: readonly Profile[]): readonly Profile[] {
+    const favourite = this.#lastKiller;
+    if (favourite === undefined || !tests.includes(favourite)) return tests;
+    const others = tests.filter(test => test !== favourite);
+    let position = 0;
+    for (let cost = 0; position < others.length; position += 1) {
+      cost += others[position]?.cpuMicros ?? 0;
+      if (cost > favourite.cpuMicros) break;
+    }
+    return others.toSpliced(position, 0, favourite);
+  }
+
+  /** Returns undefined if the trial runs out of CPU time or memory. */
+  async #runTrial(trial: Trial): Promise<TrialResult | undefined> {
+    const abort = new AbortController();
+    const before = process.cpuUsage();
+    const watchdog = setInterval(() => {
+      if (process.cpuUsage(before).user > MAX_TRIAL_CPU_MICROS) abort.abort();
+    }, CPU_CHECK_INTERVAL_MS);
+    try {
+      return await this.#request<TrialResult>(trial, abort.signal);
+    } catch (error) {
+      const isOutOfMemory = (error as NodeJS.ErrnoException).code === 'ERR_WORKER_OUT_OF_MEMORY';
+      if (!isOutOfMemory && !abort.signal.aborted) throw error;
+      await this.close();
+      return undefined;
+    } finally {
+      clearInterval(watchdog);
+    }
+  }
+
+  async #request<Reply>(request: 'profile' | Trial, signal?: AbortSignal): Promise<Reply> {
+    this.#worker ??= new Worker(new URL('worker.js', import.meta.url), {
+      workerData: this.#setup,
+      env: { ...process.env, RAFTLINE_TEST: '', UPDATE_SCENARIOS: '', ...this.#setup.env },
+      // Without --enable-source-maps, which makes every failure slow.
+      execArgv: [],
+      resourceLimits: { maxOldGenerationSizeMb: MAX_HEAP_MB },
+    });
+    this.#worker.postMessage(request);
+    const [reply] = await once(this.#worker, 'message', { signal });
+    return reply;
+  }
+}
