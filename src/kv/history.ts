@@ -76,13 +76,14 @@ const PIECE = 32;
 /** A revision with more characters than this is removed alone, before the rest of its piece. */
 const LARGE = 65_536;
 /** Roughly the memory of an event without its key and its values, in characters. */
-const EVENT_CHARACTERS = 64;
+export const EVENT_CHARACTERS = 64;
 
 /** Consecutive revisions, and the characters of each. It is compact, since there are many and they stay for long. */
 interface Piece {
   /** A revision with one event is stored as that event. Most revisions have only one. */
   readonly revisions: (Revision | KeyEvent)[];
-  readonly characters: number[];
+  /** For each revision, the value of `#added` after it. */
+  readonly offsets: number[];
   readonly attributions: Attribution[];
   /** The time of the last of them. */
   time: number;
@@ -102,8 +103,15 @@ export class History {
   #last = 0;
   #compacted = 0;
   #inherited = 0;
-  #characters = 0;
-  #told = Number.POSITIVE_INFINITY;
+  /** The characters of all revisions that were ever added, and of those that were removed. */
+  #added = 0;
+  #removed = 0;
+  /** See `settle`. */
+  #dispatched = Number.POSITIVE_INFINITY;
+  #delivered = Number.POSITIVE_INFINITY;
+  /** The largest revision that watches still need. */
+  #largestRev = 0;
+  #largestCharacters = 0;
   /** Revisions up to this one are to be removed, even if the limits allow them. */
   #unwanted = 0;
   /** The time of the last revision. */
@@ -122,8 +130,12 @@ export class History {
     this.#last = from.#last;
     this.#compacted = from.#compacted;
     this.#inherited = from.#inherited;
-    this.#characters = from.#characters;
-    this.#told = from.#told;
+    this.#added = from.#added;
+    this.#removed = from.#removed;
+    this.#dispatched = from.#dispatched;
+    this.#delivered = from.#delivered;
+    this.#largestRev = from.#largestRev;
+    this.#largestCharacters = from.#largestCharacters;
     this.#unwanted = from.#unwanted;
     this.#time = from.#time;
     this.#attribution = from.#attribution;
@@ -136,7 +148,22 @@ export class History {
 
   /** Roughly the characters that the history takes. */
   get characters(): number {
-    return this.#characters;
+    return this.#added - this.#removed;
+  }
+
+  /** The characters of all revisions that were ever added. */
+  get added(): number {
+    return this.#added;
+  }
+
+  /** The characters of the retained revisions after this one. */
+  charactersAfter(rev: number): number {
+    if (rev >= this.#last) return 0;
+    return rev <= this.#compacted ? this.characters : this.#added - this.#offsetOf(rev);
+  }
+
+  #offsetOf(rev: number): number {
+    return this.#piece(rev).offsets[(rev - this.#first) % PIECE] ?? this.#added;
   }
 
   /** Sets new limits. */
@@ -147,15 +174,17 @@ export class History {
   }
 
   /**
-   * Says up to which revision all watches have been served. Later revisions stay even beyond the bound for characters,
-   * up to twice that bound.
+   * Records how far the watches are: those that are up to date have every revision through `dispatched`, and those
+   * that are catching up have every revision through `delivered`. Later revisions are retained up to twice the limits,
+   * plus one revision of any size.
    */
-  settle(told: number): void {
-    this.#told = told;
+  settle(dispatched: number, delivered = dispatched): void {
+    this.#dispatched = dispatched;
+    this.#delivered = delivered;
     this.#compact();
   }
 
-  /** Removes all revisions up to this one, those that watches still need as soon as they have been sent. */
+  /** Removes all revisions up to this one, each as soon as it has been dispatched to the watches. */
   forget(rev: number): void {
     this.#unwanted = Math.max(rev, this.#unwanted);
     this.#compact();
@@ -256,15 +285,19 @@ export class History {
     }
     let piece = this.#pieces.at(-1);
     if (piece === undefined || piece.revisions.length === PIECE) {
-      piece = { revisions: [], characters: [], attributions: [], time };
+      piece = { revisions: [], offsets: [], attributions: [], time };
       this.#pieces.push(piece);
     }
     const [event] = revision;
     piece.revisions.push(event !== undefined && revision.length === 1 ? event : revision);
-    piece.characters.push(characters);
+    this.#added += characters;
+    piece.offsets.push(this.#added);
     piece.attributions.push(attribution);
     piece.time = time;
-    this.#characters += characters;
+    if (characters >= this.#largestNeeded) {
+      this.#largestRev = this.#last;
+      this.#largestCharacters = characters;
+    }
     this.#compact();
   }
 
@@ -282,27 +315,32 @@ export class History {
     this.#first = rev + 1;
     this.#last = rev;
     this.#compacted = rev;
-    this.#characters = 0;
+    this.#removed = this.#added;
   }
 
-  /** Whether there are too many revisions, and the first is old enough to be removed. */
-  get #isTooMany(): boolean {
-    const { revisions, time } = this.#bounds;
-    if (this.#last - this.#compacted <= revisions) return false;
+  /** The characters of the largest revision that watches need, or 0 once it is delivered or removed. */
+  get #largestNeeded(): number {
+    return this.#largestRev > Math.max(this.#compacted, this.#delivered) ? this.#largestCharacters : 0;
+  }
+
+  get #shouldRemoveOldest(): boolean {
+    if (this.#compacted < Math.min(this.#unwanted, this.#dispatched)) return true;
+    const { revisions, characters, time } = this.#bounds;
+    const count = this.#last - this.#compacted;
+    const isNeeded = this.#compacted >= this.#delivered;
+    if (isNeeded && count <= 1) return false;
+    if (this.characters > (isNeeded ? 2 * characters + this.#largestNeeded : characters)) return true;
+    if (count <= (isNeeded ? 2 * revisions : revisions)) return false;
     return time === undefined || (this.#pieces[0]?.time ?? 0) + time < this.#time;
   }
 
   #compact(): void {
-    const { characters } = this.#bounds;
-    while (this.#isTooMany || this.#characters > characters || this.#compacted < this.#unwanted) {
-      const isUntold = this.#compacted >= this.#told && !this.#isTooMany;
-      if (isUntold && (this.#characters <= 2 * characters || this.#last - this.#compacted === 1)) return;
+    while (this.#shouldRemoveOldest) {
       this.#compacted += 1;
-      const { characters: sizes, attributions } = this.#piece(this.#compacted);
-      const at = (this.#compacted - this.#first) % PIECE;
-      const size = sizes[at] ?? 0;
-      this.#oldest = attributions[at] ?? UNATTRIBUTED;
-      this.#characters -= size;
+      const size = this.#offsetOf(this.#compacted) - this.#removed;
+      this.#removed += size;
+      this.#oldest =
+        this.#piece(this.#compacted).attributions[(this.#compacted - this.#first) % PIECE] ?? UNATTRIBUTED;
       if (this.#compacted - this.#first + 1 < PIECE) {
         if (size > LARGE) this.#empty(this.#compacted);
         continue;
@@ -321,8 +359,8 @@ export class History {
   }
 }
 
-function copyOf({ revisions, characters, attributions, time }: Piece): Piece {
-  return { revisions: [...revisions], characters: [...characters], attributions: [...attributions], time };
+function copyOf({ revisions, offsets, attributions, time }: Piece): Piece {
+  return { revisions: [...revisions], offsets: [...offsets], attributions: [...attributions], time };
 }
 
 function isRevision(kept: Revision | KeyEvent): kept is Revision {

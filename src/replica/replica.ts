@@ -372,7 +372,8 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     const end = this.#clock.now() + TIME_SLICE;
     for (let isLate = false; this.#done < this.#committed.length; ) {
       const entry = this.#committed[this.#done] as Entry;
-      if (isLate || !this.#watches.keepUp() || !this.#changes.apply(entry)) {
+      if (!isLate && !this.#watches.keepUp()) return; // the watches schedule the next turn
+      if (isLate || !this.#changes.apply(entry)) {
         this.#scheduleTurn();
         return;
       }

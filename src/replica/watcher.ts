@@ -53,8 +53,10 @@ export class Watcher {
   isReplaying = true;
   /** The notification of `next`, while it is being serialised. */
   notification: SharedNotification | undefined;
-  /** Characters of events that it has not got since it fell behind. */
+  /** Characters of the events for it that were applied while it was behind, since it last got one. */
   owed = 0;
+  /** When it last fell behind. */
+  behindSince = 0;
   /** When it last got something. */
   toldAt: number;
   /**

@@ -1,5 +1,5 @@
 import { type Access, limitReached } from '../kv/access.ts';
-import type { KeyEvent, Revision } from '../kv/history.ts';
+import { EVENT_CHARACTERS, type KeyEvent, type Revision } from '../kv/history.ts';
 import type { Work } from '../kv/store.ts';
 import { TIME_SLICE } from '../ports/clock.ts';
 import { type Client, type ClientListener, Notification, type Responder } from '../ports/requests.ts';
@@ -11,6 +11,7 @@ import type { ReplicaContext } from './context.ts';
 import { EventTexts, MOST_TOLD } from './event-texts.ts';
 import { noLeader } from './leadership.ts';
 import type { Reads } from './reads.ts';
+import { PAUSE_CHECK_INTERVAL_MS, WatchPacing } from './watch-pacing.ts';
 import {
   type ClusterWatcher,
   type Selection,
@@ -23,8 +24,14 @@ import {
 /** Watches that one connection may have. */
 const MOST_WATCHES = 10_000;
 
-/** Characters of events that a slow watcher may be behind before it is closed. */
-const MOST_OWED = 8_388_608;
+/** A client that is behind and has read nothing for this long is stalled: the history retains nothing extra for it. */
+const STALL_TIMEOUT_MS = 3_000;
+/** A stalled watcher is closed once this many characters of events wait for it. */
+const MAX_OWED_CHARACTERS = 8_388_608;
+/** Characters of applied revisions that may wait for dispatch before the next entry is applied. */
+const MAX_UNDISPATCHED_CHARACTERS = 262_144;
+/** Characters of revisions that a reading client may be behind before the node pauses for it (see `WatchPacing`). */
+const MAX_LAG_CHARACTERS = 2_097_152;
 /** Milliseconds without events after which a watcher gets the current revision. */
 const PROGRESS = 10_000;
 /** Milliseconds between two checks for such watchers. */
@@ -34,7 +41,7 @@ const STRIDE = 64;
 /** Milliseconds after which an unused long text is removed. */
 const KEPT = 5_000;
 
-type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats'>;
+type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats' | 'scheduleTurn'>;
 
 /** The watches of one connection. */
 interface Audience extends ClientListener {
@@ -56,12 +63,13 @@ interface Question {
  * Watches. Each node sends the events of the revisions that it has applied, so it never sends an uncommitted change.
  *
  * The events are sent in turns of their own, for a few milliseconds each, so that they do not delay the applying of
- * entries. Watchers that are up to date get one revision after the other. It is serialised once for all watchers of
- * the same keys.
+ * entries; if they pile up, the next entry waits (see `keepUp`). Watchers that are up to date get one revision after
+ * the other. It is serialised once for all watchers of the same keys.
  *
  * A watcher falls behind when its client reads slowly, or when it begins at an earlier revision. Then it reads the
- * history by itself, as fast as its client reads. So no watcher needs a buffer of its own. A watcher that is too far
- * behind is closed, and its client is told where to continue.
+ * history by itself, as fast as its client reads. So no watcher needs a buffer of its own. While its client reads,
+ * the history retains more for it, and the node may pause for it. A watcher that stalls or loses its next revision is
+ * closed, and its client is told where to continue.
  */
 export class Watches {
   readonly #context: Context;
@@ -72,6 +80,12 @@ export class Watches {
   readonly #texts = new EventTexts();
   readonly #clusterWatchers = new Set<ClusterWatcher>();
   readonly #behind = new Set<Watcher>();
+  readonly #pacing = new WatchPacing();
+  /** The revision that the slowest watcher with pause credit has reached. */
+  #pacedRev = Number.POSITIVE_INFINITY;
+  #isPauseCheckDue = false;
+  /** When `keepUp` has used the time slice of the current turn; undefined until it dispatches. */
+  #dispatchDeadline: number | undefined;
   #questions: Question[] = [];
   #count = 0;
   /** How many watches each user has. */
@@ -279,25 +293,88 @@ export class Watches {
   /** Called after each turn, in which entries may have been applied. */
   turned(): void {
     const { store } = this.#context;
-    if (this.#count === 0) {
-      this.#access = store.access;
-      this.#told = store.rev;
-      this.#telling = undefined;
-      store.history.settle(store.rev);
-    } else if (this.#told < store.rev) this.#wake();
+    this.#dispatchDeadline = undefined;
+    if (this.#count === 0) this.#skipToLatest();
+    else if (this.#told < store.rev) this.#wake();
+  }
+
+  /** Without watches there is nothing to dispatch or retain. */
+  #skipToLatest(): void {
+    const { store } = this.#context;
+    this.#access = store.access;
+    this.#told = store.rev;
+    this.#telling = undefined;
+    store.history.settle(store.rev);
   }
 
   /**
-   * Called before an entry is applied. The history must not lose revisions before the watchers got them. If many are
-   * waiting, this sends some of them. False when that was not enough: then the next entry has to wait for a later
-   * turn.
+   * Called before an entry is applied, so that applying does not outrun the watches. Returns false if the entry has to
+   * wait; a later turn is then scheduled.
    */
   keepUp(): boolean {
+    const { store, clock, scheduleTurn } = this.#context;
+    if (this.#pacing.isPaused) this.#pacing.resume(clock.now());
+    if (this.#count === 0) {
+      this.#skipToLatest();
+      return true;
+    }
+    if (this.#isLagging(this.#told, MAX_UNDISPATCHED_CHARACTERS)) {
+      this.#dispatchDeadline ??= clock.now() + TIME_SLICE;
+      if (!this.#withinTimeSlice(() => this.#tellNext(), this.#dispatchDeadline)) {
+        this.#dispatchDeadline = undefined;
+        scheduleTurn();
+        return false;
+      }
+      if (this.#behind.size === 0) store.history.settle(this.#told);
+      else this.#wake();
+    }
+    return !this.#pauseForReaders();
+  }
+
+  /** Whether the revisions after this one exceed `maxCharacters`, or a quarter of the history's limits. */
+  #isLagging(rev: number, maxCharacters: number): boolean {
     const { history } = this.#context.store;
-    if (history.last - this.#told < history.bounds.revisions / 2) return true;
-    if (this.#count > 0) return this.#withinTimeSlice(() => this.#tellNext());
-    this.#told = history.last;
+    const { revisions, characters } = history.bounds;
+    if (history.last - rev > revisions / 4) return true;
+    return history.charactersAfter(rev) > Math.min(maxCharacters, characters / 4);
+  }
+
+  /** Pauses the applying of entries if a client that reads is far behind. Returns whether it has. */
+  #pauseForReaders(): boolean {
+    if (!this.#isLagging(this.#pacedRev, MAX_LAG_CHARACTERS)) return false;
+    const { core, store, clock, scheduleTurn } = this.#context;
+    if (!this.#pacing.pause(core.state, store.history.added, clock.now())) return false;
+    if (!this.#isPauseCheckDue) {
+      this.#isPauseCheckDue = true;
+      // A timer, since spinning would take the processor from a client on the same machine.
+      clock.after(PAUSE_CHECK_INTERVAL_MS, () => {
+        this.#isPauseCheckDue = false;
+        this.#settle();
+        scheduleTurn();
+      });
+    }
     return true;
+  }
+
+  /** Works out how far the watchers that are behind have got, for the history and for pauses. */
+  #settle(): void {
+    const { store, clock } = this.#context;
+    const now = clock.now();
+    let delivered = this.#told - (this.#telling === undefined ? 0 : 1);
+    this.#pacedRev = Number.POSITIVE_INFINITY;
+    for (const watcher of this.#behind) {
+      const rev = watcher.next - 1;
+      if (rev < store.history.compacted || this.#isStalled(watcher, now)) continue;
+      delivered = Math.min(delivered, rev);
+      // The past that a watcher has asked for is no lag.
+      if (this.#pacing.hasCredit(watcher.client))
+        this.#pacedRev = Math.min(this.#pacedRev, Math.max(rev, watcher.pastEnd));
+    }
+    store.history.settle(this.#told, delivered);
+  }
+
+  #isStalled({ client, behindSince }: Watcher, now: number): boolean {
+    return now - Math.max(behindSince, this.#pacing.lastReadAt(client)) > STALL_TIMEOUT_MS && client.isFull;
   }
 
   /** Sends events to all watches of the cluster. */
@@ -330,17 +407,16 @@ export class Watches {
   /** Sends events for a few milliseconds, and continues in a later turn. */
   #run(): void {
     const isLevelDone = this.#withinTimeSlice(() => this.#tellNext());
-    this.#context.store.history.settle(this.#told);
     const isBehindDone = this.#withinTimeSlice(() => this.#catchUpNext());
+    this.#settle();
     this.#tellProgress();
     if (!isLevelDone || !isBehindDone) this.#continueSoon();
   }
 
   /** Repeats a step until it returns false. Returns false when the time of this turn was over before. */
-  #withinTimeSlice(step: () => boolean): boolean {
+  #withinTimeSlice(step: () => boolean, end = this.#context.clock.now() + TIME_SLICE): boolean {
     this.#checkRights();
     const { clock } = this.#context;
-    const end = clock.now() + TIME_SLICE;
     while (step()) if (clock.now() >= end) return false;
     return true;
   }
@@ -382,32 +458,34 @@ export class Watches {
       return;
     }
     for (const [group, events] of yield* this.#groups.concernedBy(revision)) {
-      const news = (yield* this.#notificationFor(group, rev, events)) ?? tooLarge(rev);
+      const characters = charactersOf(events, group.selection.prev);
+      let news: Notification | Failure | undefined;
       for (const watcher of group.watchers) {
-        this.#tell(watcher, rev, news);
+        // A revision is serialised only once a watcher can take it.
+        if (this.#isReadyFor(watcher, rev))
+          news ??= (yield* this.#notificationFor(group, rev, events)) ?? tooLarge(rev);
+        if (news !== undefined && group.watchers.has(watcher) && this.#isReadyFor(watcher, rev)) {
+          if (news instanceof Notification) watcher.tell(news, this.#context.clock.now());
+          else this.#close(watcher, news);
+        } else if (watcher.next <= rev && !watcher.isReplaying) watcher.owed += characters;
         yield;
       }
     }
   }
 
-  #tell(watcher: Watcher, rev: number, news: Notification | Failure): void {
-    if (watcher.next > rev || watcher.isReplaying) return;
-    if (!watcher.isBehind && watcher.client.isFull) {
-      watcher.next = rev;
-      this.#fallBehind(watcher);
-    }
-    if (!watcher.isBehind) {
-      if (news instanceof Notification) watcher.tell(news, this.#context.clock.now());
-      else this.#close(watcher, news);
-      return;
-    }
-    watcher.owed += owedFor(news);
-    if (watcher.owed > MOST_OWED) this.#close(watcher, tooSlow(watcher.next));
+  /** Whether a watcher is up to date and can take this revision. If its client is full, it falls behind. */
+  #isReadyFor(watcher: Watcher, rev: number): boolean {
+    if (watcher.isBehind || watcher.next > rev) return false;
+    if (!watcher.client.isFull) return true;
+    watcher.next = rev;
+    this.#fallBehind(watcher);
+    return false;
   }
 
   /** From now on the watcher reads the history by itself. */
   #fallBehind(watcher: Watcher): void {
     watcher.isBehind = true;
+    watcher.behindSince = this.#context.clock.now();
     this.#behind.add(watcher);
   }
 
@@ -420,7 +498,11 @@ export class Watches {
     }
     const { done, value } = this.#round.next();
     if (done === true) this.#round = undefined;
-    else if (this.#catchUp(value)) this.#mayMove = true;
+    else if (this.#catchUp(value)) {
+      this.#mayMove = true;
+      // Other watches of its connection go first next time. Otherwise this one could take all the capacity.
+      if (this.#behind.delete(value)) this.#behind.add(value);
+    }
     return true;
   }
 
@@ -446,10 +528,12 @@ export class Watches {
       watcher.notification = undefined;
       watcher.next += 1;
       if (news === undefined) continue;
-      watcher.owed = Math.max(0, watcher.owed - owedFor(news));
+      watcher.owed = 0;
       if (news instanceof Notification) {
+        const now = clock.now();
         watcher.lastTold = watcher.next - 1;
-        watcher.tell(news, clock.now());
+        watcher.tell(news, now);
+        this.#pacing.recordRead(watcher.client, news.size, now);
       } else {
         this.#close(watcher, news);
         return true;
@@ -553,6 +637,11 @@ export class Watches {
     const removal = this.#removal;
     if (removal !== undefined) for (const client of [...this.#audiences.keys()]) this.#end(client, removal);
     const now = this.#context.clock.now();
+    for (const watcher of this.#behind) {
+      if (watcher.owed > MAX_OWED_CHARACTERS && this.#isStalled(watcher, now))
+        this.#close(watcher, tooSlow(watcher.next));
+    }
+    if (this.#count > 0) this.#settle();
     for (const [group, { neededAt }] of this.#long) if (now - neededAt > KEPT) this.#long.delete(group);
     if (now - this.#lookedAt < LOOK || this.#telling !== undefined) return;
     this.#lookedAt = now;
@@ -580,9 +669,15 @@ function compacted(rev: number): Failure {
   return failure('COMPACTED', words, { compacted: rev });
 }
 
-/** How much a revision adds to what a slow watcher is behind. A single revision never exceeds the limit. */
-function owedFor(news: Notification | Failure): number {
-  return news instanceof Notification ? Math.min(news.size, MOST_OWED / 2) : 0;
+/** How much these events add to what a watcher is owed. A single revision never exceeds the limit. */
+function charactersOf(events: readonly KeyEvent[], withPrev: boolean): number {
+  let characters = 0;
+  for (const { key, entry, prev } of events) {
+    characters += EVENT_CHARACTERS + key.length + (entry?.value.length ?? 0);
+    if (withPrev) characters += prev?.value.length ?? 0;
+    if (characters >= MAX_OWED_CHARACTERS / 2) return MAX_OWED_CHARACTERS / 2;
+  }
+  return characters;
 }
 
 /** The same code as `compacted`, since the client has to do the same. */

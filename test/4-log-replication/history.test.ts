@@ -34,18 +34,36 @@ describe('the history of revisions', () => {
     expect(history.at(102)?.[0]?.key).to.equal('/b');
   });
 
-  it('revisions that watches still need are kept up to twice the limit', () => {
+  it('revisions that watches still need are kept up to twice the limit, plus one of any size', () => {
     const history = new History({ revisions: 1_000, characters: 10_000 });
     history.add([event('/a')]);
     history.settle(1);
     for (const size of [9_000, 50_000]) history.add([event('/a', 'x'.repeat(size))]);
-    expect([history.compacted, history.last]).to.deep.equal([2, 3]);
+    expect([history.compacted, history.last]).to.deep.equal([1, 3]);
     history.settle(3);
     expect(history.compacted).to.equal(3);
     for (let rev = 4; rev <= 100; rev += 1) history.add([event('/a', 'x'.repeat(900))]);
-    expect(history.last - history.compacted).to.be.within(18, 21);
+    expect(history.last - history.compacted).to.be.within(19, 22);
     history.settle(100);
     expect(history.last - history.compacted).to.be.within(9, 11);
+  });
+
+  it('a watch that is catching up extends both limits, but does not delay an explicit compaction', () => {
+    const history = new History({ revisions: 10, characters: 10_000 });
+    history.settle(Number.POSITIVE_INFINITY, 0);
+    for (let rev = 1; rev <= 25; rev += 1) history.add([event('/a')]);
+    expect(history.compacted).to.equal(5);
+    history.forget(8);
+    expect(history.compacted).to.equal(8);
+    history.settle(25);
+    expect(history.compacted).to.equal(15);
+  });
+
+  it('the latest revision is retained until it is dispatched, even behind a larger one', () => {
+    const history = new History({ revisions: 10, characters: 10_000 });
+    history.settle(0);
+    for (const size of [90_000, 50_000]) history.add([event('/a', 'x'.repeat(size))]);
+    expect(history.at(2)).to.have.length(1);
   });
 
   it('revisions that nobody wants are removed within the limits, after watches have got them', () => {

@@ -6,6 +6,7 @@ import { Store } from '../../src/kv/store.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Client, ClientListener, Notification } from '../../src/ports/requests.ts';
 import type { ReplicaContext } from '../../src/replica/context.ts';
+import { MAX_APPLY_DELAY_MS, MAX_PAUSE_MS } from '../../src/replica/watch-pacing.ts';
 import { WatchGroups } from '../../src/replica/watcher.ts';
 import { Watches } from '../../src/replica/watches.ts';
 import type { WatchRequest } from '../../src/wire/ops.ts';
@@ -96,7 +97,11 @@ class Scene {
   readonly watches: Watches;
   isConfirmed = true;
   hasHeartbeats = true;
-  readonly core = { state: { id: 'n1', role: 'follower' }, membership: { isRemoved: false } };
+  readonly scheduleTurn = () => {};
+  readonly core = {
+    state: { id: 'n1', role: 'follower', commit: 0, applied: 0 },
+    membership: { isRemoved: false },
+  };
 
   constructor(history = { revisions: 1_000, characters: 100_000_000 }) {
     this.store = new Store(undefined, history);
@@ -253,7 +258,8 @@ describe('watches', () => {
     expect(whole.lines[1]?.events).to.have.length(5_000);
     expect(prefix.lines.map(({ rev, events }) => [rev, events.length])).to.deep.equal([[5_002, 1_111]]);
     expect(prefix.lines[0]?.events[0]).to.deep.include({ type: 'remove', key: '/big/1' });
-    expect(late.closed).to.include({ code: 'SLOW_CONSUMER', resume: 5_002 });
+    expect(late.revs).to.deep.equal(whole.revs);
+    expect(scene.store.history.characters).to.be.at.most(200_000);
   });
 
   it('watches that resume together before a large removal share its text', () => {
@@ -317,7 +323,7 @@ describe('watches', () => {
     expect(slow.revs).to.deep.equal(quick.revs);
   });
 
-  it('a watch with too much unsent data ends with SLOW_CONSUMER and the revision at which to resume', () => {
+  it('a stalled watch with too much unsent data ends with SLOW_CONSUMER and the revision at which to resume', () => {
     const scene = new Scene();
     const [quick, slow] = [new Reader(), new Reader(1)];
     for (const reader of [quick, slow]) scene.ask(reader, all);
@@ -325,6 +331,10 @@ describe('watches', () => {
       scene.set('/a', 'x'.repeat(500_000));
       scene.hands.run();
     }
+    scene.watches.sweep();
+    expect(slow.closed, 'a short hiccup is no stall').to.equal(undefined);
+    scene.hands.time += 4_000;
+    scene.watches.sweep();
     expect(slow.revs).to.deep.equal([1]);
     expect(slow.closed).to.include({ code: 'SLOW_CONSUMER', resume: 2 });
     expect(slow.closed).to.have.all.keys('code', 'message', 'resume');
@@ -563,6 +573,149 @@ describe('watches', () => {
     expect(refused).to.have.property('error').that.includes({ code: 'BUSY', retry: true });
     scene.ask(reader, { op: 'unwatch', watch: 7 });
     expect(scene.ask(reader, all)).to.include({ ok: true, watch: 10_001 });
+  });
+});
+
+describe('watches of a saturated node', () => {
+  const HISTORY = { revisions: 10_000, characters: 2_000_000 };
+  const VALUE = 'x'.repeat(20_000);
+
+  /** A client that takes one notification at a time, each this many milliseconds of the scene's clock. */
+  class TimedReader extends Reader {
+    readonly received: number[] = [];
+    readonly #interval: number;
+    #readAt = 0;
+
+    constructor(interval: number) {
+      super(1);
+      this.#interval = interval;
+    }
+
+    override push(notification: Notification, watch?: number): void {
+      if (notification.revision === undefined) super.push(notification, watch);
+      else {
+        this.received.push(notification.revision.rev);
+        this.room -= 1;
+      }
+    }
+
+    poll(now: number): void {
+      if (now - this.#readAt < this.#interval) return;
+      this.#readAt = now;
+      this.read(1);
+    }
+  }
+
+  /**
+   * Applies writes as a replica does: up to 30 in a turn, each taking 0.5 ms, and clients read only between turns.
+   * `writers`: how many entries are committed and not applied. Returns how long the node paused, and the most that the
+   * history held.
+   */
+  function saturate(scene: Scene, readers: readonly TimedReader[], lastRev: number, writers = 30) {
+    const { hands, store, watches } = scene;
+    const { state } = scene.core;
+    const result = { pausedMs: 0, maxCharacters: 0 };
+    while (store.rev < lastRev) {
+      const before = store.rev;
+      state.commit = Math.min(before + writers, lastRev);
+      while (store.rev < Math.min(before + 30, state.commit) && watches.keepUp()) {
+        apply(store, { op: 'set', key: `/${store.rev % 10}`, value: VALUE });
+        state.applied = store.rev;
+        hands.time += 0.5;
+        result.maxCharacters = Math.max(result.maxCharacters, store.history.characters);
+      }
+      if (store.rev === before) {
+        hands.time += 0.25;
+        result.pausedMs += 0.25;
+      }
+      watches.turned();
+      for (const reader of readers) reader.poll(hands.time);
+      hands.run();
+      watches.sweep();
+    }
+    return result;
+  }
+
+  function sceneWith(readers: readonly TimedReader[]): Scene {
+    const scene = new Scene(HISTORY);
+    for (const reader of readers) scene.ask(reader, all);
+    scene.hands.run();
+    return scene;
+  }
+
+  it('applying waits for dispatch by bytes, so events never pile up', () => {
+    const reader = new TimedReader(0);
+    const scene = sceneWith([reader]);
+    reader.room = Number.POSITIVE_INFINITY;
+    for (let rev = 1; rev <= 300; rev += 1) {
+      expect(scene.watches.keepUp()).to.equal(true);
+      apply(scene.store, { op: 'set', key: '/a', value: VALUE });
+      expect(rev - reader.received.length).to.be.at.most(15);
+    }
+  });
+
+  it('a prompt client gets every event, although it can take only one per turn', () => {
+    const [prompt, deaf] = [new TimedReader(1), new TimedReader(Number.POSITIVE_INFINITY)];
+    const scene = sceneWith([prompt, deaf]);
+    saturate(scene, [prompt, deaf], 600);
+    expect(prompt.closed).to.equal(undefined);
+    expect(prompt.received.length, 'it is never far behind').to.be.greaterThan(550);
+    prompt.read(Number.POSITIVE_INFINITY);
+    scene.hands.run();
+    expect(prompt.received).to.deep.equal(Array.from({ length: 600 }, (_, at) => at + 1));
+  });
+
+  it('a client that does not read causes no pause, and the history stays bounded', () => {
+    const deaf = new TimedReader(Number.POSITIVE_INFINITY);
+    const scene = sceneWith([deaf]);
+    const { pausedMs, maxCharacters } = saturate(scene, [deaf], 600);
+    scene.hands.time += 4_000;
+    scene.watches.sweep();
+    expect(pausedMs).to.equal(0);
+    expect(maxCharacters).to.be.at.most(2 * HISTORY.characters + 2 * VALUE.length);
+    expect(deaf.closed).to.include({ code: 'SLOW_CONSUMER', resume: 2 });
+    expect(scene.store.history.characters).to.be.at.most(HISTORY.characters);
+  });
+
+  it('a client that stops reading causes at most one short pause', () => {
+    const reader = new TimedReader(1);
+    const scene = sceneWith([reader]);
+    saturate(scene, [reader], 100);
+    expect(saturate(scene, [], 400).pausedMs).to.be.within(1, MAX_PAUSE_MS + 1);
+  });
+
+  it('a slow client earns few pauses, and ends with SLOW_CONSUMER', () => {
+    const slow = new TimedReader(100);
+    const scene = sceneWith([slow]);
+    const { pausedMs } = saturate(scene, [slow], 600);
+    expect(pausedMs / scene.hands.time).to.be.below(0.1);
+    expect(slow.closed).to.include({ code: 'SLOW_CONSUMER' });
+  });
+
+  it('however many clients are behind, the node applies 4 MB a second', () => {
+    const readers = Array.from({ length: 20 }, (_, at) => new TimedReader(6 + at / 4));
+    const scene = sceneWith(readers);
+    const { pausedMs } = saturate(scene, readers, 200);
+    expect(pausedMs).to.be.within(1, (200 * VALUE.length) / 4_000 + MAX_PAUSE_MS);
+  });
+
+  it('pauses hold back a backlog of committed entries only for a limited time', () => {
+    const reader = new TimedReader(2.5);
+    const scene = sceneWith([reader]);
+    const { pausedMs } = saturate(scene, [reader], 1_200, 1_200);
+    expect(pausedMs).to.be.within(MAX_APPLY_DELAY_MS / 2, MAX_APPLY_DELAY_MS);
+  });
+
+  it('the watches of one connection share its capacity', () => {
+    const scene = new Scene();
+    const reader = new Reader(0);
+    for (let count = 0; count < 2; count += 1) scene.ask(reader, all);
+    for (let rev = 1; rev <= 10; rev += 1) scene.set('/a');
+    for (let count = 0; count < 4; count += 1) {
+      reader.read(1);
+      scene.hands.run();
+    }
+    expect(reader.lines.map(({ watch }) => watch)).to.have.members([1, 1, 2, 2]);
   });
 });
 

@@ -161,6 +161,10 @@ describe('watches of real nodes', function () {
     let last = 0;
     for (let n = 0; n < values; n += 1) last = await set([leader], '/a', value);
     expect(await eventsUpTo(quick, last)).to.have.length(values + 1);
+    await eventually(
+      'the stalled watch is closed',
+      async () => (await ask(id, { op: 'status' })).watches === 1,
+    );
     // What has reached this end of the connection is no longer the node's: the rest goes on, and the watch does not.
     deaf.socket.resume();
     const seen: Reply[] = [];

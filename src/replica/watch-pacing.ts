@@ -1,0 +1,92 @@
+import type { Client } from '../ports/requests.ts';
+import type { State } from '../raft/state.ts';
+
+/** A client earns one millisecond of pause for this many characters that it reads (8 MB/s). */
+const READ_CHARACTERS_PER_MS = 8_192;
+/** The node allows one millisecond of pause for this many characters that it applies (4 MB/s). */
+const APPLIED_CHARACTERS_PER_MS = 4_096;
+/** What a notification counts beyond its text, since a client spends time on each one. */
+const NOTIFICATION_OVERHEAD_CHARACTERS = 256;
+/** The most pause that a client, or the node, can save up. */
+export const MAX_PAUSE_MS = 100;
+/** How often a pause checks whether it is over. Time beyond that went to other work, and does not count as pause. */
+export const PAUSE_CHECK_INTERVAL_MS = 1;
+/** How long pauses may hold back the entries that were committed when the first of them began. */
+export const MAX_APPLY_DELAY_MS = 1_500;
+
+interface Reader {
+  /** When the client last had capacity for a notification. */
+  readonly readAt: number;
+  /** The value of `#pausedMs` at which its credit is used up. */
+  readonly creditUntil: number;
+}
+
+/**
+ * Flow control between applying entries and the clients that have fallen behind on their watches.
+ *
+ * A client can read only one socket buffer or HTTP/2 window per event-loop iteration of the node, and a saturated node
+ * applies far more than that in one iteration. So even the fastest client falls behind until the history has lost its
+ * next revision, unless the node pauses between entries.
+ *
+ * A client earns these pauses by reading: one that reads nothing earns none, and a slow one earns few. However many
+ * clients there are, the node keeps a minimum rate of writes, and no entry waits long enough for its request to time
+ * out.
+ */
+export class WatchPacing {
+  readonly #readers = new WeakMap<Client, Reader>();
+  /** The total duration of all pauses. */
+  #pausedMs = 0;
+  /** The pause that all clients together can still get, and the characters that were applied when it was updated. */
+  #budgetMs = MAX_PAUSE_MS;
+  #appliedCharacters = 0;
+  /** When the current pause began. */
+  #pausedAt: number | undefined;
+  /** The commit index up to which pauses hold entries back, and since when. */
+  #backlog = { commit: 0, since: 0 };
+
+  get isPaused(): boolean {
+    return this.#pausedAt !== undefined;
+  }
+
+  /** Records that a client which is behind had capacity for a notification. */
+  recordRead(client: Client, characters: number, now: number): void {
+    const saved = Math.max(0, (this.#readers.get(client)?.creditUntil ?? 0) - this.#pausedMs);
+    const earned = (characters + NOTIFICATION_OVERHEAD_CHARACTERS) / READ_CHARACTERS_PER_MS;
+    const creditUntil = this.#pausedMs + Math.min(saved + earned, MAX_PAUSE_MS);
+    this.#readers.set(client, { readAt: now, creditUntil });
+  }
+
+  lastReadAt(client: Client): number {
+    return this.#readers.get(client)?.readAt ?? Number.NEGATIVE_INFINITY;
+  }
+
+  hasCredit(client: Client): boolean {
+    return (this.#readers.get(client)?.creditUntil ?? 0) > this.#pausedMs;
+  }
+
+  /**
+   * Begins a pause, unless writes have waited enough. `appliedCharacters`: a running total of the revisions that were
+   * applied.
+   */
+  pause(
+    { commit, applied }: Pick<State, 'commit' | 'applied'>,
+    appliedCharacters: number,
+    now: number,
+  ): boolean {
+    const earned = Math.max(0, appliedCharacters - this.#appliedCharacters) / APPLIED_CHARACTERS_PER_MS;
+    this.#appliedCharacters = appliedCharacters;
+    this.#budgetMs = Math.min(this.#budgetMs + earned, MAX_PAUSE_MS);
+    if (applied >= this.#backlog.commit) this.#backlog = { commit, since: now };
+    if (this.#budgetMs <= 0 || now - this.#backlog.since >= MAX_APPLY_DELAY_MS) return false;
+    this.#pausedAt = now;
+    return true;
+  }
+
+  /** Ends the current pause. */
+  resume(now: number): void {
+    const elapsed = Math.min(now - (this.#pausedAt ?? now), PAUSE_CHECK_INTERVAL_MS);
+    this.#pausedAt = undefined;
+    this.#pausedMs += elapsed;
+    this.#budgetMs -= elapsed;
+  }
+}
