@@ -1,7 +1,71 @@
-# Alerts for Prometheus: name this file under rule_files in prometheus.yml. Give each cluster its own job.
+# Alerts for Prometheus: name this file under rule_files in prometheus.yml. Give each cluster its own job,
+# with raftline in its name.
 groups:
   - name: raftline
     rules:
+      - alert: RaftlineClusterDown
+        # The first part finds a job of any name, or without targets, for a day after its last scrape.
+        expr: >-
+          (group by (job) (last_over_time(raftline_info[1d])) unless group by (job) (raftline_info))
+          or max by (job) (up{job=~".*raftline.*"}) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'No node of {{ $labels.job }} can be scraped'
+          description: Start the nodes, or repair the network between Prometheus and them.
+
+      - alert: RaftlineNoLeader
+        expr: max by (job) (raftline_has_leader) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.job }} has no leader, so writes and linearizable reads fail'
+          description: Run raftline status. A majority of the voters must run and reach each other.
+
+      - alert: RaftlineCommitsStalled
+        expr: max by (job) (raftline_stalled{kind="commit"}) == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.job }} has a leader, but cannot commit writes'
+          description: Run raftline status, which names the nodes that the leader waits for. Check their disks.
+
+      - alert: RaftlineNodeStalled
+        expr: raftline_stalled{kind=~"disk|apply"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} makes no progress: {{ $labels.kind }}'
+          description: Its disk hangs or is full, or it does not apply committed entries. Its log says which.
+
+      - alert: RaftlineMemberStuck
+        expr: max by (job, member) (raftline_member_stuck) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.member }} responds to the leader of {{ $labels.job }}, but does not catch up'
+          description: It does not count towards the majority. Read its log, and do not restart another node meanwhile.
+
+      - alert: RaftlineMemberUnresponsive
+        # A frozen process keeps its connections. For a member without any, RaftlineMemberAway fires.
+        expr: >-
+          max by (job, member) (raftline_member_active) == 0
+          unless max by (job, member) (raftline_member_connected) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.member }} does not respond to the leader of {{ $labels.job }}'
+          description: Its process is frozen, or the network between it and the leader drops packets.
+
+      - alert: RaftlineNeedsAttention
+        # A rolling upgrade has a notice too, until its last node is upgraded.
+        expr: raftline_needs_attention == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has a problem that an operator has to solve'
+          description: raftline status and the log of the node say what to do.
+
       - alert: RaftlineMemberAway
         # Every node that is left has lost its connection to the member.
         expr: max by (job, member) (raftline_member_connected) == 0

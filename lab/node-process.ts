@@ -65,6 +65,7 @@ export class NodeProcess implements LabNode {
   #guard: ChildProcess | undefined;
   #look: Look | undefined;
   #etcdAddress: string | undefined;
+  #httpAddress: string | undefined;
 
   constructor({ id, address }: NodeAddress, options: ProcessOptions) {
     this.id = id;
@@ -90,6 +91,11 @@ export class NodeProcess implements LabNode {
   /** Where it answers the clients of etcd, if it does. */
   get etcdAddress(): string | undefined {
     return this.#etcdAddress;
+  }
+
+  /** The address of its port for HTTP, if it has one. */
+  get httpAddress(): string | undefined {
+    return this.#httpAddress;
   }
 
   /** The last lines of its standard error. */
@@ -143,6 +149,7 @@ export class NodeProcess implements LabNode {
       output?.on('data', (line: string) => {
         if (!line.includes(' listens on ')) return;
         this.#etcdAddress = /for clients of etcd on (\S+)/.exec(line)?.[1];
+        this.#httpAddress = /for HTTP on ([^\s,]+)/.exec(line)?.[1];
         resolve(true);
       });
       child.on('close', () => resolve(false));

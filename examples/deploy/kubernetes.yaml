@@ -51,6 +51,8 @@ spec:
   replicas: 3
   # They need each other to become ready, so they start together. Upgrades still go one by one.
   podManagementPolicy: Parallel
+  # A restarted node that cannot catch up turns unready within this time, which stops the rollout.
+  minReadySeconds: 30
   selector:
     matchLabels: { app: raftline }
   template:

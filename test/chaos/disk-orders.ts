@@ -2,6 +2,8 @@
 export interface DiskOrders {
   /** Milliseconds by which every sync is delayed. */
   readonly delay?: number;
+  /** No asynchronous sync ends until the next order. */
+  readonly stalled?: boolean;
   /** Every sync fails, as after an I/O error. */
   readonly failing?: boolean;
   /** The disk lies: an asynchronous sync succeeds at once, but is never made. */

@@ -17,6 +17,8 @@ let points = 0;
 let syncs = 0;
 /** Whether a write was cut short since the disk became full. */
 let isShort = false;
+/** The ends of the syncs that wait while the disk is stalled. */
+const stalledSyncs: (() => void)[] = [];
 
 const out = (path: string | undefined) => (path === undefined ? undefined : real.openSync(path, 'a'));
 const pointsFile = out(setup.points);
@@ -130,7 +132,8 @@ function asyncSync(name: 'fsync' | 'fdatasync') {
         done(isFailing ? failure('EIO', name) : error);
       };
       const { delay = 0 } = orders;
-      if (delay > 0) setTimeout(ended, delay);
+      if (orders.stalled) stalledSyncs.push(ended);
+      else if (delay > 0) setTimeout(ended, delay);
       else ended();
     });
   };
@@ -202,6 +205,7 @@ if (setup.control !== undefined) {
       orders = JSON.parse(line) as DiskOrders;
       isShort = false;
       if (orders.powerCut !== undefined) crash(orders.powerCut, orders.isAllLost);
+      if (!orders.stalled) for (const end of stalledSyncs.splice(0)) end();
       socket.write('done\n');
     }
   });

@@ -1,4 +1,4 @@
-import { appendFileSync, rmSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Cluster } from '../../lab/cluster.ts';
 import { describeExit } from '../../lab/commands.ts';
@@ -33,6 +33,8 @@ export interface WorldOptions {
   readonly heap?: number;
   /** Flags of `serve` for every node. */
   readonly flags?: readonly string[];
+  /** The program that the nodes run; by default that of this package. */
+  readonly program?: string;
   /** Whether each node records the events for an audit of durability. */
   readonly isTraced?: boolean;
 }
@@ -58,6 +60,7 @@ export class World {
   readonly disks: Disks;
   /** The first members. They are the voters again after each episode. */
   readonly founders: readonly string[];
+  readonly #folder: string;
   readonly #members = new Members(this);
   /** Whether a fault has changed the members. */
   #isChanged: boolean;
@@ -73,6 +76,7 @@ export class World {
     this.cluster = cluster;
     this.verdicts = options.verdicts;
     this.disks = disks;
+    this.#folder = options.folder;
     this.founders = cluster.ids.slice(0, options.nodes);
     this.#isChanged = cluster.ids.length > options.nodes;
     this.#mayEnd = mayEnd;
@@ -88,6 +92,7 @@ export class World {
       smallDisk,
       heap,
       flags = [],
+      program,
       isTraced = false,
     } = options;
     const disks = await Disks.open(
@@ -106,6 +111,7 @@ export class World {
       waiting: spares,
       data: folder,
       flags,
+      ...(program !== undefined && { program }),
       onEnd,
       onLine: ({ id }, line) =>
         appendFileSync(join(folder, `${id}.log`), `${new Date().toISOString()} ${line}\n`),
@@ -270,6 +276,12 @@ export class World {
         error instanceof StartFailure && error.exit?.status === 1 && error.message.includes(path);
       this.check(name, isRight, `${id}: ${(error as Error).message}`);
     }
+  }
+
+  /** The lines that a node has logged during the whole run, each after its time. */
+  logOf(id: string): string[] {
+    const path = join(this.#folder, `${id}.log`);
+    return existsSync(path) ? readFileSync(path, 'utf8').split('\n') : [];
   }
 
   hasSaid(id: string, words: string): boolean {

@@ -9,6 +9,8 @@ import { expect } from 'chai';
 import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { Security } from '../../src/server/security.ts';
 import { parseAddress } from '../../src/wire/address.ts';
+import { Verdicts } from '../chaos/verdicts.ts';
+import { World } from '../chaos/world.ts';
 import { eventually } from '../shared/cluster.ts';
 import { freePorts } from '../shared/free-ports.ts';
 import { issue } from '../shared/issuer.ts';
@@ -52,23 +54,34 @@ function metric(text: string, series: string): number | undefined {
 
 /**
  * The alerts that fire when Prometheus gets these metrics of all nodes for a while. In a test of promtool, time begins in
- * 1970. So all times in the metrics are moved, and have the same distance from the end.
+ * 1970. So all times in the metrics are moved, and have the same distance from the end. `upMinutes`: after this time no
+ * node can be scraped any more.
  */
-function expectAlerts(folder: string, scrapes: readonly string[], alerts: readonly string[]): void {
+function expectAlerts(
+  folder: string,
+  scrapes: readonly string[],
+  alerts: readonly string[],
+  { upMinutes = HOURS * 60 } = {},
+): void {
   const now = Date.now() / 1_000;
   const series = scrapes.flatMap((text, node) =>
     text.split('\n').flatMap(line => {
       const [, name = '', labels = '', value = ''] = /^(raftline_\w+)(?:\{(.*)\})? (\S+)$/.exec(line) ?? [];
       if (name === '' || !Number.isFinite(Number(value))) return [];
       const moved = name.endsWith('_timestamp_seconds') ? Number(value) - now + HOURS * 3_600 : Number(value);
-      const all = [...(labels === '' ? [] : [labels]), 'job="raftline"', `instance="n${node + 1}"`].join(',');
-      return [{ series: `${name}{${all}}`, values: `${moved.toFixed(3)}+0x${HOURS * 60}` }];
+      const all = [...(labels === '' ? [] : [labels]), 'job="config"', `instance="n${node + 1}"`].join(',');
+      return [{ series: `${name}{${all}}`, values: `${moved.toFixed(3)}+0x${upMinutes} stale` }];
     }),
   );
   expect(series).to.have.length.above(20);
+  evaluateRules(folder, series, alerts);
+}
+
+/** Checks which alerts fire at the end, with these series in the notation of promtool. */
+function evaluateRules(folder: string, series: readonly object[], alerts: readonly string[]): void {
   const file = join(folder, 'alerts-test.yaml');
   const firing = {
-    expr: 'count by (alertname) (ALERTS{alertstate="firing"})',
+    expr: 'group by (alertname) (ALERTS{alertstate="firing"})',
     eval_time: `${HOURS}h`,
     exp_samples: alerts.map(name => ({ labels: `{alertname="${name}"}`, value: 1 })),
   };
@@ -136,7 +149,7 @@ long.describe('examples/alerts.yaml', function () {
   it('promtool accepts the rules', () => {
     const { status, stdout, stderr } = spawnSync('promtool', ['check', 'rules', RULES], { encoding: 'utf8' });
     expect(status, `${stdout}${stderr}`).to.equal(0);
-    expect(readFileSync(RULES, 'utf8').match(/- alert:/g)).to.have.length(5);
+    expect(readFileSync(RULES, 'utf8').match(/- alert:/g)).to.have.length(12);
   });
 
   it('a healthy cluster fires no alert, and a member that is away fires one', async () => {
@@ -161,6 +174,72 @@ long.describe('examples/alerts.yaml', function () {
     expectAlerts(folder, texts, ['RaftlineMemberAway', ...alertsOfThisDisk()]);
   });
 
+  it('a cluster whose nodes are all down fires one alert', async () => {
+    const texts = await scrapeAll(await startAll(3));
+    expectAlerts(folder, texts, ['RaftlineClusterDown'], { upMinutes: 10 });
+  });
+
+  it('a job that was never up fires an alert only if it is named after raftline', () => {
+    const down = (job: string) => [{ series: `up{job="${job}",instance="n1"}`, values: `0x${HOURS * 60}` }];
+    evaluateRules(folder, down('raftline-prod'), ['RaftlineClusterDown']);
+    evaluateRules(folder, down('web'), []);
+  });
+
+  describe('with faults in a cluster of processes', () => {
+    let world: World;
+
+    beforeEach(async () => {
+      const flags = ['--http', '127.0.0.1:0', '--election-timeout', '2000'];
+      world = await World.start({ stage: 8, nodes: 3, folder, verdicts: new Verdicts(), flags });
+      await backUp(world.node('n1'));
+    });
+    afterEach(() => world.stop(true));
+
+    async function findFollowers(): Promise<[string, string]> {
+      const leader = await world.cluster.leader(60_000);
+      return world.ids.filter(id => id !== leader?.id) as [string, string];
+    }
+
+    /** Sends writes until the running nodes have these samples, and checks the alerts that their metrics fire then. */
+    async function expectAlertsOnce(samples: readonly string[], alerts: readonly string[]): Promise<void> {
+      const nodes = world.cluster.nodes.filter(({ state }) => state === 'running');
+      let texts: string[] = [];
+      const isShown = await world.until(async () => {
+        await world.ask(nodes[0]?.id ?? '', { op: 'set', key: '/probe', value: '', timeout: 300 });
+        texts = await Promise.all(nodes.map(({ httpAddress = '' }) => scrape(httpAddress)));
+        const lines = texts.join('').split('\n');
+        return samples.every(sample => lines.includes(sample));
+      }, 90_000);
+      expect(isShown, `the metrics have ${samples.join(', ')}`).to.equal(true);
+      expectAlerts(folder, texts, [...alerts, ...alertsOfThisDisk()]);
+    }
+
+    it('a follower that is frozen fires one alert', async () => {
+      const [frozen] = await findFollowers();
+      world.node(frozen).pause();
+      const samples = [`raftline_member_active{member="${frozen}"} 0`];
+      await expectAlertsOnce(samples, ['RaftlineMemberUnresponsive']);
+    });
+
+    it('a cluster without a leader fires an alert', async () => {
+      await Promise.all((await findFollowers()).map(id => world.node(id).kill()));
+      await expectAlertsOnce(['raftline_has_leader 0'], ['RaftlineNoLeader', 'RaftlineMemberAway']);
+    });
+
+    it('stalled disks fire the alerts for their nodes, and for commits once no majority is left', async () => {
+      const alerts = ['RaftlineNodeStalled', 'RaftlineMemberStuck', 'RaftlineNeedsAttention'];
+      const [first, second] = await findFollowers();
+      await world.disks.order(first, { stalled: true });
+      await expectAlertsOnce(
+        [`raftline_member_stuck{member="${first}"} 1`, 'raftline_stalled{kind="disk"} 1'],
+        alerts,
+      );
+      await world.disks.order(second, { stalled: true });
+      await expectAlertsOnce(['raftline_stalled{kind="commit"} 1'], [...alerts, 'RaftlineCommitsStalled']);
+      await Promise.all([first, second].map(id => world.disks.order(id, {})));
+    });
+  });
+
   it('a cluster without a complete backup fires one alert, and a backup that broke off does not count', async () => {
     const [node] = (await startAll(1)) as [RunningNode];
     let text = '';
@@ -174,7 +253,7 @@ long.describe('examples/alerts.yaml', function () {
     expectAlerts(folder, [text], ['RaftlineBackupMissing', ...alertsOfThisDisk()]);
   });
 
-  it('a certificate that ends soon fires one alert', async () => {
+  it('a certificate that ends soon fires its alert, and the node needs attention', async () => {
     const authority = await issue('authority', { isAuthority: true, to: 300 });
     const own = await issue('n1', { issuer: authority, nodes: ['n1'], to: 5 });
     const files = { cert: own.cert, key: own.key, ca: authority.cert };
@@ -194,7 +273,11 @@ long.describe('examples/alerts.yaml', function () {
     expect({ status, err }).to.deep.equal({ status: 0, err: '' });
     text = await scrape(node.httpAddress ?? '', authority.cert);
     expect(text).to.match(/^raftline_certificate_expiry_timestamp_seconds\{certificate="authority",/m);
-    expectAlerts(folder, [text], ['RaftlineCertificateEnds', ...alertsOfThisDisk()]);
+    expectAlerts(
+      folder,
+      [text],
+      ['RaftlineCertificateEnds', 'RaftlineNeedsAttention', ...alertsOfThisDisk()],
+    );
   });
 
   /** Starts a node in a process of its own, and resolves with its addresses. `script` can prepare its data directory. */
@@ -254,6 +337,8 @@ long.describe('examples/alerts.yaml', function () {
       if (!ok) break; // the memory is full
     }
     await client.close();
-    expectAlerts(folder, [text], ['RaftlineHeapNearlyFull', ...alertsOfThisDisk()]);
+    // The last value may have filled the memory.
+    const ifFull = metric(text, 'raftline_needs_attention') === 1 ? ['RaftlineNeedsAttention'] : [];
+    expectAlerts(folder, [text], ['RaftlineHeapNearlyFull', ...ifFull, ...alertsOfThisDisk()]);
   });
 });
