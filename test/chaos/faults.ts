@@ -1,11 +1,19 @@
 import { diskFaults } from './faults/disks.ts';
 import type { Fault } from './faults/fault.ts';
 import { fileFaults } from './faults/files.ts';
+import { lastingFaults } from './faults/lasting.ts';
 import { memberFaults } from './faults/members.ts';
 import { networkFaults } from './faults/network.ts';
 import { processFaults } from './faults/processes.ts';
 
-const ALL = { ...processFaults, ...networkFaults, ...diskFaults, ...fileFaults, ...memberFaults };
+const ALL = {
+  ...processFaults,
+  ...networkFaults,
+  ...diskFaults,
+  ...fileFaults,
+  ...memberFaults,
+  ...lastingFaults,
+};
 
 export type FaultKind = keyof typeof ALL;
 

@@ -26,7 +26,8 @@ const USAGE = `usage: npm run chaos -- [FLAGS]
 
 Runs a cluster of real nodes with clients, and makes faults happen: nodes are killed, links are cut, disks fail. At the
 end it checks that no acknowledged change is lost, that the history of each key is linearizable, and that service was
-back within 3 s of each repair.
+back within 3 s of each repair. When writes fail or a member makes no progress for 10 s, status, the log and the metrics
+must say why.
 
   --minutes N        how long faults happen (default 2)
   --seed N           the same faults at the same times as in the run that printed this seed

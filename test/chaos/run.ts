@@ -123,9 +123,11 @@ export function runStorm(options: RunOptions, kinds: readonly FaultKind[], lengt
     // From stage 8 on, spare nodes can be added to the cluster.
     const spares = stage < 8 ? 0 : nodes < 5 ? 1 : 2;
     const ids = Array.from({ length: nodes + spares }, (_, at) => `n${at + 1}`);
+    // The health checks read the probes and the metrics.
+    const flags = [...flagsOf(options, length), '--http', '127.0.0.1:0'];
     const schedule = drawSchedule({ seed, length, ids, kinds });
     const { outcome, findings } = await trial(
-      { stage, nodes, spares, folder, verdicts, smallDisk, heap, flags: flagsOf(options, length) },
+      { stage, nodes, spares, folder, verdicts, smallDisk, heap, flags },
       seed,
       (world, clients) => storm(world, clients, schedule, length, say),
     );

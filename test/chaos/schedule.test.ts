@@ -61,6 +61,13 @@ describe('the fault schedule of a chaos run', () => {
     }
   });
 
+  it('a fault whose reports are checked happens alone', () => {
+    const lasting = draw(6).filter(({ faults }) =>
+      faults.some(({ kind }) => FAULTS[kind].cause !== undefined),
+    );
+    expect(new Set(lasting.map(({ faults }) => faults.length))).to.deep.equal(new Set([1]));
+  });
+
   it('a single node gets no fault that needs a second node', () => {
     expect(kindsFor(6, 1)).to.include('kill').and.to.not.include('partition');
   });
@@ -68,7 +75,7 @@ describe('the fault schedule of a chaos run', () => {
   it('a schedule lasts as long as requested', () => {
     const last = ({ after, hold }: { after: number; hold: number }) => after + hold;
     const length = draw(4).reduce((sum, { faults, quiet }) => sum + quiet + Math.max(...faults.map(last)), 0);
-    expect(length).to.be.within(600_000, 610_000);
+    expect(length).to.be.within(600_000, 614_000);
   });
 });
 

@@ -1,6 +1,7 @@
 import { Random } from '../shared/random.ts';
 import type { Plan } from './faults/fault.ts';
 import { FAULTS, type FaultKind } from './faults.ts';
+import { REPORT_WITHIN_MS } from './health.ts';
 
 /** A fault with its times in milliseconds: when it begins in its episode, and how long it lasts. */
 export interface Planned extends Plan {
@@ -37,25 +38,37 @@ export function drawSchedule({ seed, length, ids, kinds }: ScheduleOptions): Epi
     const count = dice.pick([1, 1, 2, 2, 3]);
     const faults = Array.from({ length: count }, (): Planned => {
       const kind = draw();
+      if (isLasting(kind)) return { kind, after: 0, hold: REPORT_WITHIN_MS, ...FAULTS[kind].draw(dice, ids) };
       const isAlone = count === 1;
       const after = isAlone ? 0 : dice.below(800);
       const hold = isAlone ? 1_000 + dice.below(4_000) : 500 + dice.below(2_500);
       return { kind, after, hold, ...FAULTS[kind].draw(dice, ids) };
     });
-    const quiet = 1_500 + dice.below(2_000);
-    episodes.push({ faults, quiet });
-    left -= quiet + Math.max(...faults.map(({ after, hold }) => after + hold));
+    // What the nodes report can only be checked if it has one cause.
+    const groups = faults.some(({ kind }) => isLasting(kind)) ? faults.map(fault => [fault]) : [faults];
+    for (const group of groups) {
+      if (left <= 0) break;
+      const quiet = 1_500 + dice.below(2_000);
+      episodes.push({ faults: group, quiet });
+      left -= quiet + Math.max(...group.map(({ after, hold }) => after + hold));
+    }
   }
   return episodes;
+}
+
+function isLasting(kind: FaultKind): boolean {
+  return FAULTS[kind].cause !== undefined;
 }
 
 /** The most links that are named. Of more links, only the number is shown. */
 const MOST_NAMED = 4;
 
 /** A fault in a few words. */
-export function describePlan({ kind, on = [], links = [], swapLeaderWith }: Planned): string {
+export function describePlan({ kind, on = [], links = [], swapLeaderWith, sparesLeader }: Planned): string {
   const names = links.map(link => link.join('→')).join(' ');
   const where = links.length > MOST_NAMED ? `(${links.length} links)` : names;
   const part = swapLeaderWith === undefined ? '' : `with the leader in place of ${swapLeaderWith}`;
-  return [kind, on.length > 1 ? '' : on.join(''), where, part].filter(part => part !== '').join(' ');
+  return [kind, on.length > 1 ? '' : on.join(''), where, part, sparesLeader ? 'except the leader' : '']
+    .filter(part => part !== '')
+    .join(' ');
 }

@@ -40,6 +40,10 @@ export class Service {
     return Math.max(this.#longest, performance.now() - this.#last);
   }
 
+  get msSinceLastWrite(): number {
+    return performance.now() - this.#last;
+  }
+
   /** The longest time without an acknowledged change since the last call, in milliseconds. */
   takeLongest(): number {
     const now = performance.now();

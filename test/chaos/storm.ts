@@ -1,6 +1,7 @@
 import { pause } from './caller.ts';
 import type { Heal } from './faults/fault.ts';
 import { FAULTS } from './faults.ts';
+import { checkStallsEnd } from './health.ts';
 import { describePlan, type Episode, type Planned } from './schedule.ts';
 import type { Trial } from './trial.ts';
 import type { World } from './world.ts';
@@ -39,16 +40,22 @@ export async function storm(
       isSafe && faults.length === 1 && faults.every(({ kind }) => FAULTS[kind].leavesMajority);
     trial.disturb();
     if (leavesMajority) trial.beginFault();
-    await Promise.all(faults.map(fault => runFault(world, fault, counts)));
+    await Promise.all(faults.map(fault => runFault(world, trial, fault, counts)));
     if (leavesMajority) trial.endFault(words);
     await trial.recover(words);
     await world.settleMembers();
+    await checkStallsEnd(world, words);
     await pause(quiet);
   }
   return counts;
 }
 
-async function runFault(world: World, fault: Planned, counts: Record<string, FaultCount>): Promise<void> {
+async function runFault(
+  world: World,
+  trial: Trial,
+  fault: Planned,
+  counts: Record<string, FaultCount>,
+): Promise<void> {
   const { kind, after, hold } = fault;
   const count = counts[kind] ?? { begun: 0, skipped: 0 };
   counts[kind] = count;
@@ -61,6 +68,7 @@ async function runFault(world: World, fault: Planned, counts: Record<string, Fau
     return;
   }
   count.begun += 1;
-  await pause(hold);
+  const { cause } = FAULTS[kind];
+  await (cause === undefined ? pause(hold) : trial.checkReports(cause));
   await heal();
 }

@@ -14,6 +14,7 @@ import {
   checkTold,
 } from './checks.ts';
 import { type ClientOptions, contender, inserter, remover } from './clients.ts';
+import { checkFaultIsReported } from './health.ts';
 import { History, resultOf, saveLines } from './history.ts';
 import { Keys } from './keys.ts';
 import { lessee } from './lessee.ts';
@@ -118,6 +119,11 @@ export class Trial {
       const waited = longestWait(before, waitsOf(this.#world.cluster.nodes));
       return Math.max(waited, this.#service.stalled - stalled);
     };
+  }
+
+  /** Called during a lasting fault: checks that the nodes report it with this cause. */
+  checkReports(cause: RegExp): Promise<void> {
+    return checkFaultIsReported(this.#world, cause, () => this.#service.msSinceLastWrite);
   }
 
   /** Called before an episode of faults. */

@@ -8,6 +8,8 @@ export const LEADER: Target = 'leader';
 /** What is decided at random about a fault. */
 export interface Plan {
   readonly on?: readonly Target[];
+  /** The node that leads when the fault begins is left out of `on`. */
+  readonly sparesLeader?: boolean;
   readonly links?: readonly Way[];
   /** When the fault begins, this node and the leader change places in `links`. So the fault affects the leader. */
   readonly swapLeaderWith?: string;
@@ -29,6 +31,11 @@ export interface Fault {
   readonly begin: (world: World, plan: Plan) => Promise<Heal | undefined> | Heal | undefined;
   /** A majority of the nodes still works during this fault, so service must be back before the fault ends. */
   readonly leavesMajority?: boolean;
+  /**
+   * What `status` and the log must say about this fault. A fault that has it happens alone, and lasts until that was
+   * checked.
+   */
+  readonly cause?: RegExp;
   /** The first stage, and the lowest number of nodes, that this fault needs. */
   readonly stage?: number;
   readonly nodes?: number;
