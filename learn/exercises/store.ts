@@ -34,10 +34,8 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     story:
       'Two programs read a key at revision 41, and both want to change it. Both send "if":{"mod":41}. The first one succeeds, and the key is at 42 from then on. The second one has to be refused, or the first change is lost and nobody notices.',
     file: 'src/kv/conditions.ts',
-    rule: '`condition.mod` is the revision at which the writer has read the key, and `mod` the one at which it is now. If they differ, return what is wrong in words, such as "is at 42, not 41". A condition without `mod` does not compare them.',
-    code: `  if (condition.mod !== undefined && !passes(mod - condition.mod, is)) {
-    return \`is at \${mod}, \${unlike(is)}\${condition.mod}\`;
-  }`,
+    rule: '`condition.mod` is the revision at which the writer has read the key, and `mod` the one at which it is now. If they differ, return the name of the test that failed, "mod". A condition without `mod` does not compare them.',
+    code: `  if (condition.mod !== undefined && !passes(mod - condition.mod, is)) return 'mod';`,
     hole: '',
     trials: [{ file: '0-kv/store', titles: ['behaves like a plain map'] }],
     hints: [

@@ -105,8 +105,8 @@ export const APPLICATION_PLANTS: readonly Plant[] = [
   {
     name: 'a failed transaction is applied in part',
     file: 'src/kv/transaction.js',
-    find: 'yield* takeBack(store, last);\n        return failed(failure);',
-    replace: 'if (store.hasChanged)\n            store.commit();\n        return failed(failure);',
+    find: 'yield* takeBack(store, last);\n        return rejected;',
+    replace: 'if (store.hasChanged)\n            store.commit();\n        return rejected;',
     caughtBy: 'a transaction is applied completely or not at all',
   },
   {

@@ -2,6 +2,8 @@ import { type Failure, failure } from '../wire/errors.ts';
 import type { RoleLimits } from '../wire/fields.ts';
 import { type Branches, type Condition, KEY_OPS } from '../wire/key-ops.ts';
 import { type ChangeRequest, OPS, type Request, type RequestOf, type Right } from '../wire/ops.ts';
+import { type Facts, type Rejection, rejection } from '../wire/rejection.ts';
+import { failureOf } from '../wire/rejection-messages.ts';
 import { shortened } from '../wire/text.ts';
 import { BTree, type Tree } from './b-tree.ts';
 import { Digest, fingerprintOf, hashOfNumbers } from './digest.ts';
@@ -232,12 +234,12 @@ export class Access {
   }
 
   /** The new `Access` after a change that a login requests, or the reason why the change is refused. */
-  changed(request: AccessRequest, login: number | undefined): Access | Failure {
+  changed(request: AccessRequest, login: number | undefined): Access | Rejection {
     const next = new Access(this);
     return next.#apply(request) ?? (next.#isOn ? next.#lockOut(login) : undefined) ?? next;
   }
 
-  #apply(request: AccessRequest): Failure | undefined {
+  #apply(request: AccessRequest): Rejection | undefined {
     switch (request.op) {
       case 'set-user':
         return this.#setUser(request);
@@ -250,7 +252,7 @@ export class Access {
       case 'set-role': {
         const { role } = request;
         const before = this.#roles.get(role);
-        if (before === undefined && this.#roles.size >= MOST_ROLES) return tooMany('roles', MOST_ROLES);
+        if (before === undefined && this.#roles.size >= MOST_ROLES) return clusterFull('roles', MOST_ROLES);
         this.restoreRole(role, changedRole(before, request));
         return undefined;
       }
@@ -271,11 +273,11 @@ export class Access {
     }
   }
 
-  #setUser({ user: name, hash, roles, all }: RequestOf<'set-user'>): Failure | undefined {
+  #setUser({ user: name, hash, roles, all }: RequestOf<'set-user'>): Rejection | undefined {
     const unknown = roles?.find(role => !this.#roles.has(role));
     if (unknown !== undefined) return absent('role', unknown);
     const before = this.#users.get(name);
-    if (before === undefined && this.#users.size >= MOST_USERS) return tooMany('users', MOST_USERS);
+    if (before === undefined && this.#users.size >= MOST_USERS) return clusterFull('users', MOST_USERS);
     const id = before?.id ?? this.#next();
     const login = hash === undefined ? (before?.login ?? 0) : this.#next();
     const isSame = roles === undefined && all === undefined;
@@ -295,17 +297,13 @@ export class Access {
   }
 
   /** The failure if nobody could manage users after this change. The login can come from a certificate, too. */
-  #lockOut(login: number | undefined): Failure | undefined {
+  #lockOut(login: number | undefined): Rejection | undefined {
     if (login !== undefined && login !== OWNER && this.rightsOf(login)?.all === true) return undefined;
     for (const [, { hash, roles, all }] of this.#users.entries()) {
       const mayAll = all || roles.some(role => this.#roles.get(role)?.all === true);
       if (mayAll && hash !== '') return undefined;
     }
-    const words =
-      'access control needs a user with all rights and a password: otherwise nobody could manage it';
-    const remedy =
-      'create one with raftline user set NAME --all, or turn access control off with raftline access off';
-    return failure('BAD_REQUEST', `${words}; ${remedy}`);
+    return rejection('BAD_REQUEST', 'noAdministrator', {});
   }
 
   /** Replaces or removes a user. Also called when the state is restored from a snapshot. */
@@ -451,29 +449,25 @@ function covers({ read, write }: Rights, right: 'read' | 'write', target: KeyTar
   return write.some(isCovered) || (right === 'read' && read.some(isCovered));
 }
 
-/** How each limit is named in its error, and what the user can do. */
-const LIMIT_WORDS: Readonly<Record<keyof RoleLimits, readonly [what: string, remedy: string]>> = {
-  keys: ['keys', 'remove some'],
-  bytes: ['bytes of keys and values', 'remove some keys'],
-  leases: ['leases', 'revoke some'],
-  sessions: ['sessions', 'wait until some end, or send changes without one'],
-  watches: ['watches at a node', 'end some'],
-  rate: ['requests a second at a node', 'wait a moment'],
-};
-
-/** The error for a user who has reached a limit. `access` names the user. */
-export function limitReached(
+/** The rejection for a user who has reached a limit. `access` names the user. */
+export function quotaExceeded(
   access: Access,
   login: number | undefined,
   resource: keyof RoleLimits,
+): Rejection {
+  const { most = 0, role = '' } = access.limitsOf(login)?.[resource] ?? {};
+  const facts = { user: access.nameOf(login) ?? '', role, resource, limit: most };
+  return rejection('LIMIT_REACHED', 'quotaExceeded', facts, facts);
+}
+
+/** The error for a limit that each node enforces by itself. */
+export function limitReached(
+  access: Access,
+  login: number | undefined,
+  resource: 'watches' | 'rate',
   details: { readonly retry?: true; readonly wait?: number } = {},
 ): Failure {
-  const { most = 0, role = '' } = access.limitsOf(login)?.[resource] ?? {};
-  const user = access.nameOf(login) ?? '';
-  const [what, remedy] = LIMIT_WORDS[resource];
-  const words = `role ${role} allows ${user} at most ${most} ${what}: ${remedy}, or let an administrator raise the limit`;
-  const command = `raftline role set ${role} --max-${resource} …`;
-  return failure('LIMIT_REACHED', `${words} (${command})`, { user, role, resource, limit: most, ...details });
+  return { ...failureOf(quotaExceeded(access, login, resource)), ...details };
 }
 
 function denied(user: string, op: string, missing: Missing): Failure {
@@ -499,10 +493,11 @@ function notLoggedIn(hadLogin: boolean): Failure {
   return failure('UNAUTHENTICATED', `${why}: ${remedy}`);
 }
 
-function absent(what: 'user' | 'role', name: string): Failure {
-  return failure('BAD_REQUEST', `there is no ${what} ${name}; raftline ${what}s lists them`, { field: what });
+function absent(kind: 'user' | 'role', name: string): Rejection {
+  return rejection('BAD_REQUEST', 'unknownAccount', { kind, name }, { field: kind });
 }
 
-function tooMany(what: string, most: number): Failure {
-  return failure('BUSY', `there are ${most} ${what} already; remove some`, { limit: most });
+/** The rejection when the whole cluster has the maximum number of something. */
+export function clusterFull(resource: Facts['clusterFull']['resource'], limit: number): Rejection {
+  return rejection('BUSY', 'clusterFull', { resource, limit }, { limit });
 }

@@ -1,9 +1,12 @@
-import { type Failure, failure } from '../wire/errors.ts';
+import { ERRORS, type Failure, failure } from '../wire/errors.ts';
 import { type Branches, operationsOf } from '../wire/key-ops.ts';
+import { LIMITS } from '../wire/limits.ts';
 import { type ChangeRequest, type KeyChange, OPS, type RequestOf } from '../wire/ops.ts';
+import { type Applied, rejection } from '../wire/rejection.ts';
+import { render } from '../wire/rejection-messages.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { LONG_TEXT } from '../wire/text.ts';
-import { Access, type AccessRequest, limitReached } from './access.ts';
+import { Access, type AccessRequest, clusterFull, quotaExceeded } from './access.ts';
 import {
   type Command,
   loginField,
@@ -14,18 +17,13 @@ import {
 import { fingerprintOf, type Hash } from './digest.ts';
 import { add, excessOf, remove, removeAll, removesMany, set } from './key-changes.ts';
 import { type KeyRange, rangeOf } from './key-range.ts';
-import { endLease, foreignLease, grant, renew, revoke, tooMany } from './lease-changes.ts';
+import { endLease, foreignLease, grant, renew, revoke } from './lease-changes.ts';
+import { retainedForm } from './legacy-messages.ts';
 import type { RememberedResult, Result, Session } from './sessions.ts';
-import { Store, type Work } from './store.ts';
-import { rangesIn, transact } from './transaction.ts';
-
-/** Runs all steps at once. */
-function finish<Result>(work: Work<Result>): Result {
-  for (;;) {
-    const { done, value } = work.next();
-    if (done === true) return value;
-  }
-}
+import type { Work } from './store.ts';
+import { Store } from './store.ts';
+import { processesValues, rangesIn, transact } from './transaction.ts';
+import { finish } from './work.ts';
 
 /**
  * Fields that are ignored when a repeated change is compared with the first one. They do not say what the change does. The
@@ -40,8 +38,6 @@ const NOT_PAYLOAD_WITH = {
 const SESSION_TTL = 3_600;
 /** The most sessions at a time. It is fixed for the same reason as the most leases (see `lease-changes.ts`). */
 const MOST_SESSIONS = 100_000;
-const SESSIONS_END =
-  'each ends its ttl after its last use: try again later, open them with a shorter ttl, or send changes without one';
 /** Leases that one step ends. */
 const STRIDE = 256;
 /**
@@ -63,7 +59,8 @@ function mayGrant(op: { readonly op: string; readonly ttl?: number }): boolean {
 
 /**
  * Carries out one command. The outcome and the store afterwards are functions of the store before and the command
- * alone, so replicas that apply the same commands in the same order stay equal.
+ * alone, so replicas that apply the same commands in the same order stay equal. The exception is the message of an
+ * error: `render` adds it on the way out, and the state never contains it.
  */
 export function apply(store: Store, command: Command): Outcome {
   if (command.op === 'upgrade') {
@@ -77,7 +74,7 @@ export function apply(store: Store, command: Command): Outcome {
     return { ok: true, rev: store.rev };
   }
   const attempt = attemptOf(store, command);
-  if (attempt === undefined) return change(store, command);
+  if (attempt === undefined) return render(change(store, command));
   return 'ok' in attempt ? attempt : remember(store, attempt, change(store, command));
 }
 
@@ -100,7 +97,7 @@ function* applyInSteps(store: Store, command: LongCommand): Work<Outcome> {
   begin(store, command);
   if (command.op === 'time') return yield* endWhatIsDue(store, command.most);
   const attempt = attemptOf(store, command);
-  if (attempt === undefined) return yield* longChange(store, command);
+  if (attempt === undefined) return render(yield* longChange(store, command));
   return 'ok' in attempt ? attempt : remember(store, attempt, yield* longChange(store, command));
 }
 
@@ -130,7 +127,7 @@ function isLong(store: Store, command: LongCommand): boolean {
     case 'remove':
       return store.countUpTo(rangeOf(command), MANY) === MANY;
     case 'txn':
-      return concernsMany(store, command);
+      return processesValues(command) || concernsMany(store, command);
     case 'revoke':
       return (leases.get(command.lease)?.keys ?? 0) >= MANY;
     case 'time': {
@@ -143,6 +140,8 @@ function isLong(store: Store, command: LongCommand): boolean {
 
 /** Whether the operations and conditions of a transaction remove or read many keys. */
 function concernsMany(store: Store, txn: Branches): boolean {
+  // The ranges may also cover the keys that the transaction creates, which the store cannot count yet.
+  if (operationsOf(txn).length > 2 * LIMITS.operations) return true;
   let left = MANY;
   for (const range of [...rangesIn(txn), ...removalsIn(txn)]) {
     left -= store.countUpTo(range, left);
@@ -196,7 +195,7 @@ function attemptOf(store: Store, command: Change): Attempt | Outcome | undefined
   const known = session.resultOf(seq);
   if (known !== undefined) {
     sessions.use(session, store.time);
-    return isRepeated(store, command, known) ? known.outcome : otherPayload(id, seq);
+    return isRepeated(store, command, known) ? render(known.outcome) : otherPayload(id, seq);
   }
   if (seq <= session.floor) {
     sessions.use(session, store.time);
@@ -222,23 +221,24 @@ function refusalOf(store: Store, command: Change): Failure | undefined {
   return undefined;
 }
 
-/**
- * Remembers the outcome of a change of a session. From then on the outcome is a part of the state, and of the hash, with
- * the words of its error. So the errors of changes keep their words: other nodes may run another version.
- */
-function remember(store: Store, { session, seq, command }: Attempt, outcome: Outcome): Outcome {
-  const { sessions, time } = store;
-  // A temporary error is not remembered: the change was not applied, and may succeed when it is sent again.
-  if (!outcome.ok && outcome.error.retry) sessions.use(session, time);
-  else sessions.remember(session, seq, resultOf(store, command, outcome), time);
-  return outcome;
+/** Retains the result of a write in its session, and returns the reply. From then on the state hash covers the result. */
+function remember(store: Store, { session, seq, command }: Attempt, applied: Applied): Outcome {
+  const { sessions, time, level } = store;
+  // A temporary error is not retained: the write was not applied, and may succeed when it is retried.
+  if (!applied.ok && ERRORS[applied.code].retry) {
+    sessions.use(session, time);
+    return render(applied);
+  }
+  const retained = applied.ok ? applied : retainedForm(applied, level);
+  sessions.remember(session, seq, resultOf(store, command, retained), time, level);
+  return render(retained);
 }
 
 /**
  * The result to remember. Mostly the client confirms it soon, and its fingerprint is never needed. So that is computed later,
  * unless the change would take much memory until then. The store has just hashed a long value, and `hashOfText` still knows it.
  */
-function resultOf({ hasQuickHashes }: Store, command: Change, outcome: Outcome): Result {
+function resultOf({ hasQuickHashes }: Store, command: Change, outcome: Result['outcome']): Result {
   const fingerprint = () => payloadHashOf(command, hasQuickHashes);
   return { fingerprint: isSmall(command) ? fingerprint : fingerprint(), outcome };
 }
@@ -271,7 +271,7 @@ function otherPayload(session: number, seq: number): Outcome {
 function change(
   store: Store,
   command: Exclude<Command, LongCommand | UpgradeCommand | RefusedCommand> | KeyChange,
-): Outcome {
+): Applied {
   switch (command.op) {
     case 'set':
     case 'add':
@@ -284,7 +284,7 @@ function change(
       if (over !== undefined) {
         store.rollback();
         store.leases.takeBack(last);
-        return failed(over);
+        return over;
       }
       if (store.hasChanged) store.commit();
       return outcome;
@@ -310,16 +310,13 @@ function change(
 }
 
 /** The outcome does not depend on the history, since nodes may keep different amounts. */
-function compact(store: Store, { rev }: RequestOf<'compact'>): Outcome {
-  if (rev > store.rev) {
-    const words = `revision ${rev} does not exist yet, the latest is ${store.rev}; compact up to that one`;
-    return failed(failure('FUTURE_REV', words, { rev }));
-  }
+function compact(store: Store, { rev }: RequestOf<'compact'>): Applied {
+  if (rev > store.rev) return rejection('FUTURE_REV', 'futureRevision', { rev, latest: store.rev }, { rev });
   store.history.forget(rev);
   return { ok: true, rev: store.rev };
 }
 
-function keyChange(store: Store, command: KeyChange | RequestOf<'add'>, login: number | undefined): Outcome {
+function keyChange(store: Store, command: KeyChange | RequestOf<'add'>, login: number | undefined): Applied {
   switch (command.op) {
     case 'set':
       return set(store, command, login);
@@ -330,14 +327,13 @@ function keyChange(store: Store, command: KeyChange | RequestOf<'add'>, login: n
   }
 }
 
-function changeAccess(store: Store, command: AccessRequest & By): Outcome {
+function changeAccess(store: Store, command: AccessRequest & By): Applied {
   const { rightsRev } = store;
   if ('seen' in command && command.seen !== undefined && command.seen < rightsRev) {
-    const words = `users or roles have changed after revision ${command.seen}`;
-    return failed(failure('CONFLICT', `${words}; read them again and decide anew`, { rev: rightsRev }));
+    return rejection('CONFLICT', 'accessChanged', { seen: command.seen }, { rev: rightsRev });
   }
   const next = store.access.changed(command, command.by);
-  if (!(next instanceof Access)) return failed(next);
+  if (!(next instanceof Access)) return next;
   store.access = next;
   // The change has its own revision. The new rights are valid from that revision on.
   const rev = store.commit();
@@ -346,7 +342,7 @@ function changeAccess(store: Store, command: AccessRequest & By): Outcome {
   return { ok: true, rev, password: next.user(command.user)?.hash !== '' };
 }
 
-function* longChange(store: Store, command: Exclude<LongCommand, TimeCommand>): Work<Outcome> {
+function* longChange(store: Store, command: Exclude<LongCommand, TimeCommand>): Work<Applied> {
   switch (command.op) {
     case 'remove': {
       const outcome = yield* removeAll(store, command);
@@ -360,11 +356,11 @@ function* longChange(store: Store, command: Exclude<LongCommand, TimeCommand>): 
   }
 }
 
-function openSession(store: Store, { ttl = SESSION_TTL, by }: RequestOf<'session'> & By): Outcome {
-  if (store.sessions.size >= MOST_SESSIONS) return tooMany('sessions', MOST_SESSIONS, SESSIONS_END);
+function openSession(store: Store, { ttl = SESSION_TTL, by }: RequestOf<'session'> & By): Applied {
+  if (store.sessions.size >= MOST_SESSIONS) return clusterFull('sessions', MOST_SESSIONS);
   const user = store.access.idOf(by);
   const { most = Number.POSITIVE_INFINITY } = store.access.limitsOf(by)?.sessions ?? {};
-  if (store.holdings.of(user).sessions >= most) return failed(limitReached(store.access, by, 'sessions'));
+  if (store.holdings.of(user).sessions >= most) return quotaExceeded(store.access, by, 'sessions');
   const { id } = store.sessions.open(ttl, store.time, user);
   return { ok: true, rev: store.rev, session: id, ttl };
 }

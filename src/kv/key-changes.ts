@@ -1,9 +1,7 @@
-import { type Failure, failure } from '../wire/errors.ts';
 import type { SingleOp } from '../wire/key-ops.ts';
 import { LIMITS } from '../wire/limits.ts';
-import { failed, type Outcome } from '../wire/reply.ts';
-import { shortened } from '../wire/text.ts';
-import { limitReached } from './access.ts';
+import { type Applied, type Rejection, rejection } from '../wire/rejection.ts';
+import { quotaExceeded } from './access.ts';
 import { conflict } from './conditions.ts';
 import { rangeOf } from './key-range.ts';
 import { leaseNotFound, newLease } from './lease-changes.ts';
@@ -26,16 +24,14 @@ export function removesMany({ key, to }: Omit<OpOf<'remove'>, 'op'>): boolean {
  * rolls it back. An operation that fails has changed nothing. `login` belongs to the user who asked for the change.
  */
 
-export function set(store: Store, op: OpOf<'set'>, login: number | undefined): Outcome {
+export function set(store: Store, op: OpOf<'set'>, login: number | undefined): Applied {
   const { key, lease, prev, keep } = op;
   const conflicting = conflict(store, op.if, key);
-  if (conflicting) return failed(conflicting);
-  if (lease !== undefined && store.leases.get(lease) === undefined) return failed(leaseNotFound(lease));
+  if (conflicting) return conflicting;
+  if (lease !== undefined && store.leases.get(lease) === undefined) return leaseNotFound(lease);
   const found = prev || keep !== undefined ? store.get(key) : undefined;
-  if (keep !== undefined && found === undefined) {
-    const words = `${shortened(key)} does not exist, so there is no ${keep === 'lease' ? 'lease' : 'value'} to keep; set it without "keep"`;
-    return failed(failure('KEY_NOT_FOUND', words, { key }));
-  }
+  if (keep !== undefined && found === undefined)
+    return rejection('KEY_NOT_FOUND', 'nothingToKeep', { key, keep }, { key });
   const value = keep === undefined || keep === 'lease' ? op.value : (found?.value ?? '');
   const holder = keep === undefined || keep === 'value' ? lease : found?.lease;
   const { mod } = store.put(key, value, holder, store.access.idOf(login));
@@ -46,21 +42,16 @@ export function set(store: Store, op: OpOf<'set'>, login: number | undefined): O
  * Adds to the number in a key. The key keeps its lease, so a count begins again when the time is over that its first
  * `add` has set, however often others add to it.
  */
-export function add(store: Store, op: OpOf<'add'>, login: number | undefined): Outcome {
+export function add(store: Store, op: OpOf<'add'>, login: number | undefined): Applied {
   const { key, by, ttl, prev } = op;
   const conflicting = conflict(store, op.if, key);
-  if (conflicting) return failed(conflicting);
+  if (conflicting) return conflicting;
   const before = store.get(key);
   const number = before === undefined ? 0 : integerIn(before.value);
-  if (number === undefined) {
-    const words = `${shortened(key)} holds no integer, so nothing can be added to it; set it to one first`;
-    return failed(failure('BAD_REQUEST', words, { field: 'key', key }));
-  }
+  if (number === undefined) return rejection('BAD_REQUEST', 'notAnInteger', { key }, { field: 'key', key });
   const sum = number + by;
-  if (!Number.isSafeInteger(sum)) {
-    const words = `${shortened(key)} would leave the range of integers, ±(2^53-1); add less, or set it anew`;
-    return failed(failure('TOO_LARGE', words, { field: 'by', key, limit: LIMITS.integer }));
-  }
+  if (!Number.isSafeInteger(sum))
+    return rejection('TOO_LARGE', 'integerOverflow', { key }, { field: 'by', key, limit: LIMITS.integer });
   const lease = before === undefined && ttl !== undefined ? newLease(store, ttl, login) : before?.lease;
   if (typeof lease === 'object') return lease;
   const { mod, value } = store.put(key, String(sum), lease, store.access.idOf(login));
@@ -75,10 +66,10 @@ function integerIn(value: string): number | undefined {
 }
 
 /** Removes one key. */
-export function remove(store: Store, op: OpOf<'remove'>): Outcome {
+export function remove(store: Store, op: OpOf<'remove'>): Applied {
   const { key = '', prev } = op;
   const conflicting = conflict(store, op.if, key);
-  if (conflicting) return failed(conflicting);
+  if (conflicting) return conflicting;
   const before = prev ? store.get(key) : undefined;
   return removed(store, store.delete(key) ? 1 : 0, before && [{ key, ...before }]);
 }
@@ -87,17 +78,13 @@ export function remove(store: Store, op: OpOf<'remove'>): Outcome {
  * Removes all keys of a range, or with a prefix. If the reply has to have them and they take more than `room` bytes, the
  * operation fails.
  */
-export function* removeAll(store: Store, op: OpOf<'remove'>, room = PAGE_BYTES): Work<Outcome> {
+export function* removeAll(store: Store, op: OpOf<'remove'>, room = PAGE_BYTES): Work<Applied> {
   const conflicting = conflict(store, op.if, undefined);
-  if (conflicting) return failed(conflicting);
+  if (conflicting) return conflicting;
   const range = rangeOf(op);
   const before = op.prev ? entriesWithin(store, range, room) : [];
-  if (before === undefined) {
-    const words = `the removed keys take more than ${room} bytes, so they do not fit the reply, and nothing was done`;
-    return failed(
-      failure('TOO_LARGE', `${words}; remove fewer at a time, or without "prev"`, { limit: room }),
-    );
-  }
+  if (before === undefined)
+    return rejection('TOO_LARGE', 'removedKeysTooLarge', { limit: room }, { limit: room });
   let count = 0;
   for (let some = STRIDE; some === STRIDE; count += some) {
     some = store.deleteFirst(range, STRIDE);
@@ -107,7 +94,7 @@ export function* removeAll(store: Store, op: OpOf<'remove'>, room = PAGE_BYTES):
 }
 
 /** The outcome of a removal. It has entries only if there are any, since gRPC cannot tell an empty list from none. */
-function removed(store: Store, count: number, entries: readonly FoundEntry[] = []): Outcome {
+function removed(store: Store, count: number, entries: readonly FoundEntry[] = []): Applied {
   const rev = count > 0 ? store.next : store.rev;
   return entries.length === 0
     ? { ok: true, rev, removed: count }
@@ -119,7 +106,7 @@ function removed(store: Store, count: number, entries: readonly FoundEntry[] = [
  * more than a role allows. A change that does not make it more is always allowed, even if the limit was lowered since.
  * Undefined for a user without limits.
  */
-export function excessOf(store: Store, login: number | undefined): (() => Failure | undefined) | undefined {
+export function excessOf(store: Store, login: number | undefined): (() => Rejection | undefined) | undefined {
   const { access } = store;
   const limits = access.limitsOf(login);
   if (limits === undefined) return undefined;
@@ -130,6 +117,6 @@ export function excessOf(store: Store, login: number | undefined): (() => Failur
     const isOver = (resource: 'keys' | 'bytes') =>
       after[resource] > Math.max(before[resource], limits[resource]?.most ?? Number.POSITIVE_INFINITY);
     const resource = (['keys', 'bytes'] as const).find(isOver);
-    return resource && limitReached(access, login, resource);
+    return resource && quotaExceeded(access, login, resource);
   };
 }

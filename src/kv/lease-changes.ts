@@ -1,8 +1,8 @@
 import { type Failure, failure } from '../wire/errors.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import type { RequestOf } from '../wire/ops.ts';
-import { failed, type Outcome } from '../wire/reply.ts';
-import { limitReached } from './access.ts';
+import { type Applied, type Rejection, rejection } from '../wire/rejection.ts';
+import { clusterFull, quotaExceeded } from './access.ts';
 import type { Store, Work } from './store.ts';
 
 /**
@@ -27,11 +27,9 @@ export function foreignLease(store: Store, change: object, login: number | undef
   return failure('LEASE_NOT_FOUND', words, { lease: lease.id });
 }
 
-export function grant(store: Store, { ttl, lease: chosen, by }: RequestOf<'grant'> & By): Outcome {
-  if (chosen !== undefined && store.leases.get(chosen) !== undefined) {
-    const words = `there is a lease ${chosen} already; choose another number, or leave it out`;
-    return failed(failure('LEASE_EXISTS', words, { lease: chosen }));
-  }
+export function grant(store: Store, { ttl, lease: chosen, by }: RequestOf<'grant'> & By): Applied {
+  if (chosen !== undefined && store.leases.get(chosen) !== undefined)
+    return rejection('LEASE_EXISTS', 'leaseExists', { lease: chosen }, { lease: chosen });
   const id = newLease(store, ttl, by, chosen);
   return typeof id === 'object' ? id : { ok: true, rev: store.rev, lease: id, ttl };
 }
@@ -42,17 +40,16 @@ export function newLease(
   ttl: number,
   login: number | undefined,
   chosen?: LeaseId,
-): LeaseId | Outcome {
-  if (store.leases.size >= MOST_LEASES)
-    return tooMany('leases', MOST_LEASES, 'revoke some, or wait until some end');
+): LeaseId | Rejection {
+  if (store.leases.size >= MOST_LEASES) return clusterFull('leases', MOST_LEASES);
   const user = store.access.idOf(login);
   const { most = Number.POSITIVE_INFINITY } = store.access.limitsOf(login)?.leases ?? {};
-  if (store.holdings.of(user).leases >= most) return failed(limitReached(store.access, login, 'leases'));
+  if (store.holdings.of(user).leases >= most) return quotaExceeded(store.access, login, 'leases');
   return store.leases.grant(ttl, store.time, user, chosen).id;
 }
 
 /** Renews one lease, or several. Of several, those that do not exist are no error: their ttl is 0. */
-export function renew(store: Store, { lease: id, leases, by }: RequestOf<'renew'> & By): Outcome {
+export function renew(store: Store, { lease: id, leases, by }: RequestOf<'renew'> & By): Applied {
   const { rev, time, access } = store;
   if (id === undefined) {
     const ttls = (leases ?? []).map(each => {
@@ -62,13 +59,13 @@ export function renew(store: Store, { lease: id, leases, by }: RequestOf<'renew'
     return { ok: true, rev, ttls };
   }
   const lease = store.leases.renew(id, time);
-  if (lease === undefined) return failed(leaseNotFound(id));
+  if (lease === undefined) return leaseNotFound(id);
   return { ok: true, rev, lease: id, ttl: lease.ttl };
 }
 
-export function* revoke(store: Store, { lease: id }: RequestOf<'revoke'>): Work<Outcome> {
+export function* revoke(store: Store, { lease: id }: RequestOf<'revoke'>): Work<Applied> {
   const lease = store.leases.get(id);
-  if (lease === undefined) return failed(leaseNotFound(id));
+  if (lease === undefined) return leaseNotFound(id);
   yield* endLease(store, id);
   return { ok: true, rev: store.rev, lease: id, ttl: lease.ttl, removed: lease.keys };
 }
@@ -80,11 +77,6 @@ export function* endLease(store: Store, id: LeaseId): Work<void> {
   store.leases.end(id);
 }
 
-export function tooMany(what: string, most: number, advice: string): Outcome {
-  return failed(failure('BUSY', `there are ${most} ${what} already; ${advice}`, { limit: most }));
-}
-
-export function leaseNotFound(lease: LeaseId): Failure {
-  const words = `there is no lease ${lease}: it has ended, or was never granted; ask for another with op grant`;
-  return failure('LEASE_NOT_FOUND', words, { lease });
+export function leaseNotFound(lease: LeaseId): Rejection {
+  return rejection('LEASE_NOT_FOUND', 'leaseNotFound', { lease }, { lease });
 }

@@ -1,33 +1,40 @@
 import { type Failure, failure } from '../wire/errors.ts';
 import { byCodePoint } from '../wire/text.ts';
+import { BTree } from './b-tree.ts';
 import type { Entry } from './history.ts';
 import type { KeyRange } from './key-range.ts';
-import type { Store } from './store.ts';
+import type { Store, Work } from './store.ts';
+import type { WorkMeter } from './work.ts';
 
 /** The keys of a range as they were at an earlier revision: those of now, without what has happened since. */
 export class PastKeys {
   readonly #store: Store;
   readonly #range: KeyRange;
-  /** The keys that have changed since, in order, each with its entry at that revision. */
-  readonly #changed: readonly (readonly [key: string, entry: Entry | undefined])[];
+  /** The keys that have changed since, each with its entry at that revision. */
+  readonly #changed = new BTree<string, Entry | undefined>(undefined, byCodePoint);
+  /** How many more keys the range had then. */
+  #surplus = 0;
 
-  private constructor(store: Store, range: KeyRange, rev: number) {
+  private constructor(store: Store, range: KeyRange) {
     this.#store = store;
     this.#range = range;
-    const { from, to } = range;
-    const changed = new Map<string, Entry | undefined>();
-    for (let at = rev + 1; at <= store.rev; at += 1) {
-      for (const { key, prev } of store.history.at(at) ?? []) {
-        const isInside = byCodePoint(key, from) >= 0 && (to === undefined || byCodePoint(key, to) < 0);
+  }
+
+  *#readHistoryAfter(rev: number, meter: WorkMeter): Work<void> {
+    const { from, to } = this.#range;
+    for (let at = rev + 1; at <= this.#store.rev; at += 1) {
+      for (const { key, entry, prev } of this.#store.history.at(at) ?? []) {
+        if (meter.endsStep(1, key.length)) yield;
+        if (byCodePoint(key, from) < 0 || (to !== undefined && byCodePoint(key, to) >= 0)) continue;
         // The first change of a key tells what the key was before.
-        if (isInside && !changed.has(key)) changed.set(key, prev);
+        this.#changed.setIfNotPresent(key, prev);
+        this.#surplus += Number(prev !== undefined) - Number(entry !== undefined);
       }
     }
-    this.#changed = [...changed].sort(([a], [b]) => byCodePoint(a, b));
   }
 
   /** The keys at a revision, or why this node does not know them. */
-  static at(store: Store, range: KeyRange, rev: number): PastKeys | Failure {
+  static *at(store: Store, range: KeyRange, rev: number, meter: WorkMeter): Work<PastKeys | Failure> {
     const { compacted } = store.history;
     if (rev > store.rev) {
       const words = `the store is at revision ${store.rev}; ask for this one at most`;
@@ -37,32 +44,33 @@ export class PastKeys {
       const words = `the keys of revision ${rev} are forgotten: the oldest revision that is left is ${compacted}`;
       return failure('COMPACTED', `${words}; start the nodes with a longer --history-time`, { compacted });
     }
-    return new PastKeys(store, range, rev);
+    const keys = new PastKeys(store, range);
+    yield* keys.#readHistoryAfter(rev, meter);
+    return keys;
   }
 
   /** Keys and entries in order, or with the last one first. */
   *entries(isReversed: boolean): Generator<readonly [string, Entry]> {
-    const changed = isReversed ? [...this.#changed].reverse() : this.#changed;
-    let next = 0;
+    const changed = isReversed ? this.#changed.entriesReversed() : this.#changed.entries();
+    let past = changed.next();
     for (const present of this.#store.within(this.#range, isReversed)) {
       let hasChanged = false;
-      for (let past = changed[next]; past !== undefined; past = changed[next]) {
-        const [key, entry] = past;
+      for (; past.done !== true; past = changed.next()) {
+        const [key, entry] = past.value;
         const order = byCodePoint(key, present[0]);
         if (isReversed ? order < 0 : order > 0) break;
         hasChanged = order === 0;
-        next += 1;
         if (entry !== undefined) yield [key, entry];
       }
       if (!hasChanged) yield present;
     }
-    for (const [key, entry] of changed.slice(next)) if (entry !== undefined) yield [key, entry];
+    for (; past.done !== true; past = changed.next()) {
+      const [key, entry] = past.value;
+      if (entry !== undefined) yield [key, entry];
+    }
   }
 
   get count(): number {
-    let count = this.#store.count(this.#range);
-    for (const [key, entry] of this.#changed)
-      count += Number(entry !== undefined) - Number(this.#store.get(key) !== undefined);
-    return count;
+    return this.#store.count(this.#range) + this.#surplus;
   }
 }

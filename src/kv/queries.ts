@@ -2,13 +2,14 @@ import { failure } from '../wire/errors.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { ReadRequest, RequestOf } from '../wire/ops.ts';
-import { failed, type Outcome } from '../wire/reply.ts';
-import { afterPrefix, byCodePoint, jsonBytes, jsonBytesOf } from '../wire/text.ts';
+import { failed, type Outcome, type Success } from '../wire/reply.ts';
+import { afterPrefix, byCodePoint, jsonBytes, jsonBytesOf, LONG_TEXT } from '../wire/text.ts';
 import { changes } from './change-list.ts';
 import type { Entry } from './history.ts';
 import type { Lease } from './leases.ts';
 import { range } from './ranges.ts';
-import type { Store } from './store.ts';
+import type { Store, Work } from './store.ts';
+import { finish } from './work.ts';
 
 const ABSENT = { value: null, create: 0, mod: 0, version: 0 };
 
@@ -38,7 +39,7 @@ export function readStore(store: Store, query: ReadRequest, login?: number, room
         ? list(store, query, room)
         : listByAge(store, query);
     case 'range':
-      return range(store, query, room);
+      return finish(range(store, query, room));
     case 'leases':
       return query.lease === undefined
         ? leases(store, query)
@@ -49,6 +50,17 @@ export function readStore(store: Store, query: ReadRequest, login?: number, room
     case 'roles':
       return accounts(store, query);
   }
+}
+
+/** A `range` in steps, since it may scan any number of keys. The store must not change between two steps. */
+export function* readRangeInSteps(
+  store: Store,
+  query: RequestOf<'range'>,
+  login?: number,
+  room = PAGE_BYTES,
+): Work<Outcome> {
+  const refusal = store.access.refusal(login, query);
+  return refusal === undefined ? yield* range(store, query, room) : failed(refusal);
 }
 
 /**
@@ -68,7 +80,7 @@ export function readLocally(store: Store, query: ReadRequest): Outcome {
  * A transaction answers with this, too, and with `list`. A session remembers such answers, and they count for the hash of the
  * state. So a new field in them needs a new level of the cluster. One that only `readStore` adds does not.
  */
-export function get(store: Store, key: string): Outcome {
+export function get(store: Store, key: string): Success {
   const entry = store.get(key);
   const { value, create, mod, version } = entry ?? ABSENT;
   const { rev } = store;
@@ -77,7 +89,7 @@ export function get(store: Store, key: string): Outcome {
 }
 
 /** A page of at most `room` bytes. It has at least one item, if there is any. */
-export function list(store: Store, query: RequestOf<'list'>, room = PAGE_BYTES): Outcome {
+export function list(store: Store, query: RequestOf<'list'>, room = PAGE_BYTES): Success {
   return pageOf(store, query, names(store, query), room);
 }
 
@@ -107,14 +119,14 @@ function pageOf(
   { limit = LIMITS.listDefault, values = false }: RequestOf<'list'>,
   all: Iterable<[string, Entry | undefined]>,
   room: number,
-): Outcome {
+): Success {
   const items: unknown[] = [];
   let next: string | null = null;
   let last = '';
   let left = room;
   for (const [name, entry] of all) {
     const item = values ? { key: name, ...(entry ?? ABSENT) } : name;
-    left -= jsonBytes(name) + 1 + (values ? ENTRY_BYTES + jsonBytes(entry?.value ?? '') : 0);
+    left -= jsonBytes(name) + 1 + (values ? ENTRY_BYTES + valueBytesOf(entry) : 0);
     // A page has at least one item. Otherwise the next page would begin at the same key.
     if (items.length === limit || (left < 0 && items.length > 0)) {
       next = last;
@@ -124,6 +136,20 @@ function pageOf(
     last = name;
   }
   return { ok: true, rev: store.rev, [values ? 'entries' : 'keys']: items, next };
+}
+
+/**
+ * A page ends at the first value that does not fit, after measuring it. A transaction can have thousands of lists that
+ * end at the same value, so a long one is measured only once.
+ */
+const longValueBytes = new WeakMap<Entry, number>();
+
+/** The bytes of a value as JSON. */
+function valueBytesOf(entry: Entry | undefined): number {
+  if (entry === undefined || entry.value.length < LONG_TEXT) return jsonBytes(entry?.value ?? '');
+  const bytes = longValueBytes.get(entry) ?? jsonBytes(entry.value);
+  longValueBytes.set(entry, bytes);
+  return bytes;
 }
 
 function leases(store: Store, { from = 0, limit = LIMITS.listDefault }: RequestOf<'leases'>): Outcome {

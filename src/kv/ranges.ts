@@ -1,18 +1,25 @@
-import { type Failure, failure } from '../wire/errors.ts';
 import type { SingleOp } from '../wire/key-ops.ts';
 import type { RequestOf } from '../wire/ops.ts';
+import { type Applied, type Rejection, rejection } from '../wire/rejection.ts';
+import { render } from '../wire/rejection-messages.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { byCodePoint, jsonBytesOf, mostJsonBytesOf } from '../wire/text.ts';
+import { BTree } from './b-tree.ts';
 import type { Entry } from './history.ts';
 import { type KeyRange, rangeOf } from './key-range.ts';
 import { PastKeys } from './past-keys.ts';
-import type { Store } from './store.ts';
+import type { Store, Work } from './store.ts';
+import { WorkMeter } from './work.ts';
 
 type RangeQuery = Extract<SingleOp, { op: 'range' }>;
 type Asked = Omit<RangeQuery, 'op'>;
 
-/** The most keys that `range` sorts, since others wait meanwhile. Their own order needs no sorting. */
-const MOST_SORTED = 65_536;
+/** The most keys that `range` sorts. Their own order needs no sorting. */
+const MAX_SORTED_KEYS = 65_536;
+/** No entry of a reply is shorter. */
+const MIN_ENTRY_BYTES = 48;
+/** Placing a key in a sorted selection takes about as long as visiting this many keys. */
+const SORTING_COST = 4;
 
 type Found = readonly [key: string, entry: Entry];
 
@@ -38,20 +45,26 @@ interface Keys {
  * Answers a `range`: its keys in the order that it asks for, and the number of all keys in the range. What has no room is
  * left out, and `more` says so.
  */
-export function range(store: Store, query: RequestOf<'range'>, room: number): Outcome {
+export function* range(store: Store, query: RequestOf<'range'>, room: number): Work<Outcome> {
   const { rev } = query;
   const all = rangeOf(query);
+  const meter = new WorkMeter();
   const keys =
-    rev === undefined || rev === store.rev ? presentKeys(store, all) : PastKeys.at(store, all, rev);
-  return 'code' in keys ? failed(keys) : pageOfRange(store, keys, query, room).outcome;
+    rev === undefined || rev === store.rev
+      ? presentKeys(store, all)
+      : yield* PastKeys.at(store, all, rev, meter);
+  if ('code' in keys) return failed(keys);
+  const page = yield* pageOfRange(keys, query, room, meter);
+  return render('code' in page ? page : resultOf(store, keys, query, page));
 }
 
 /** The same in a transaction. What has no room is an error there: nobody could ask for the rest in the same revision. */
-export function wholeRange(store: Store, query: RangeQuery, room: number): Outcome {
-  const { outcome, isFull } = pageOfRange(store, presentKeys(store, rangeOf(query)), query, room);
-  if (!isFull) return outcome;
-  const words = `the keys of this range take more than the ${room} bytes that are left for the results, and nothing was done`;
-  return failed(failure('TOO_LARGE', `${words}; ask for less, or with a limit`, { limit: room }));
+export function* wholeRange(store: Store, query: RangeQuery, room: number, meter: WorkMeter): Work<Applied> {
+  const keys = presentKeys(store, rangeOf(query));
+  const page = yield* pageOfRange(keys, query, room, meter);
+  if ('code' in page) return page;
+  if (page.isFull) return rejection('TOO_LARGE', 'rangeTooLarge', { limit: room }, { limit: room });
+  return resultOf(store, keys, query, page);
 }
 
 function presentKeys(store: Store, all: KeyRange): Keys {
@@ -63,22 +76,31 @@ function presentKeys(store: Store, all: KeyRange): Keys {
   };
 }
 
-function pageOfRange(
-  { rev }: Store,
-  keys: Keys,
-  query: Asked,
-  room: number,
-): { readonly outcome: Outcome; readonly isFull: boolean } {
-  const { only, limit } = query;
-  if (only === 'count') {
-    const outcome = { ok: true, rev, entries: [], count: keys.count, more: false } as const;
-    return { outcome, isFull: false };
+function* pageOfRange(keys: Keys, query: Asked, room: number, meter: WorkMeter): Work<Page | Rejection> {
+  const { only, limit = Number.POSITIVE_INFINITY, by = 'key', desc = false } = query;
+  if (only === 'count') return { entries: [], more: false, isFull: false };
+  const options = { limit, room, isBare: only === 'keys' };
+  if (by === 'key' && !isFiltered(query)) return pageOf(keys.entries(desc), options);
+  const exceeded = meter.chargeKeys(keys.count);
+  if (exceeded !== undefined) return exceeded;
+  // One key more than the page can hold shows that there are more. A page can always hold one.
+  const needed = Math.min(limit, Math.floor(room / MIN_ENTRY_BYTES) + 1) + 1;
+  if (by === 'key') return pageOf(yield* firstMatches(keys.entries(desc), query, needed, meter), options);
+  const matches = yield* firstMatches(keys.entries(false), query, MAX_SORTED_KEYS + 1, meter);
+  if (matches.length > MAX_SORTED_KEYS) {
+    const details = { field: 'by', limit: MAX_SORTED_KEYS };
+    return rejection('TOO_LARGE', 'tooManyKeysToSort', { by, limit: MAX_SORTED_KEYS }, details);
   }
-  const found = foundBy(keys, query);
-  if ('code' in found) return { outcome: failed(found), isFull: false };
-  const { entries, more, isFull } = pageOf(found, { limit, room, isBare: only === 'keys' });
-  const isAll = !more && !isFiltered(query);
-  return { outcome: { ok: true, rev, entries, count: isAll ? entries.length : keys.count, more }, isFull };
+  const characters = by === 'value' ? matches.reduce((sum, [, { value }]) => sum + value.length, 0) : 0;
+  return (
+    meter.chargeCharacters(characters) ??
+    pageOf(yield* firstSorted(matches, by, desc, needed, meter), options)
+  );
+}
+
+function resultOf({ rev }: Store, keys: Keys, query: Asked, { entries, more }: Page): Applied {
+  const isAll = !more && !isFiltered(query) && query.only !== 'count';
+  return { ok: true, rev, entries, count: isAll ? entries.length : keys.count, more };
 }
 
 /** All keys of a range as entries; undefined if they take more than `room` bytes. */
@@ -121,35 +143,45 @@ function isFiltered({ minMod, maxMod, minCreate, maxCreate }: Asked): boolean {
   return (minMod ?? maxMod ?? minCreate ?? maxCreate) !== undefined;
 }
 
-/** The keys that a query asks for, in its order. */
-function foundBy(keys: Keys, query: Asked): Iterable<Found> | Failure {
-  const { by = 'key', desc = false } = query;
-  const isByKey = by === 'key';
-  const inOrder = keys.entries(isByKey && desc);
-  const matching = isFiltered(query) ? matchesIn(inOrder, query) : inOrder;
-  if (isByKey) return matching;
-  const found: Found[] = [];
-  for (const each of matching) {
-    if (found.length === MOST_SORTED) {
-      const words = `a range is sorted by ${by} if it has at most ${MOST_SORTED} keys, and this one has more`;
-      return failure('TOO_LARGE', `${words}; ask for a smaller one`, { field: 'by', limit: MOST_SORTED });
-    }
-    found.push(each);
-  }
-  const order = by === 'value' ? byValue : (a: Found, b: Found) => a[1][by] - b[1][by];
-  // Sorting is stable: keys that are equal in this stay in their own order.
-  return found.sort(desc ? (a, b) => order(b, a) : order);
-}
-
-function byValue([, one]: Found, [, other]: Found): number {
-  return byCodePoint(one.value, other.value);
-}
-
-function* matchesIn(found: Iterable<Found>, query: Asked): Generator<Found> {
+/** The first `count` keys that pass the filters of a query. */
+function* firstMatches(keys: Iterable<Found>, query: Asked, count: number, meter: WorkMeter): Work<Found[]> {
   const { minMod = 0, minCreate = 0 } = query;
   const { maxMod = Number.POSITIVE_INFINITY, maxCreate = Number.POSITIVE_INFINITY } = query;
-  for (const each of found) {
+  const matches: Found[] = [];
+  for (const each of keys) {
     const { mod, create } = each[1];
-    if (mod >= minMod && mod <= maxMod && create >= minCreate && create <= maxCreate) yield each;
+    if (mod >= minMod && mod <= maxMod && create >= minCreate && create <= maxCreate) matches.push(each);
+    if (matches.length === count) break;
+    if (meter.endsStep(1, each[0].length)) yield;
   }
+  return matches;
+}
+
+/**
+ * The first `count` keys in the order of a field. Keys that are equal in it stay in their own order. Unlike `sort`, inserting
+ * into a tree can pause between two keys, and most keys take one comparison if `count` is small.
+ */
+function* firstSorted(
+  keys: readonly Found[],
+  by: Exclude<Asked['by'], 'key' | undefined>,
+  isDescending: boolean,
+  count: number,
+  meter: WorkMeter,
+): Work<Found[]> {
+  const compare = (a: number, b: number): number => {
+    const one = (keys[a] as Found)[1];
+    const other = (keys[b] as Found)[1];
+    const order = by === 'value' ? byCodePoint(one.value, other.value) : one[by] - other[by];
+    return (isDescending ? -order : order) || a - b;
+  };
+  const selected = new BTree<number, undefined>(undefined, compare);
+  for (const [index, [, { value }]] of keys.entries()) {
+    const last = selected.size === count ? selected.maxKey() : undefined;
+    if (last === undefined || compare(index, last) < 0) {
+      selected.set(index, undefined);
+      if (last !== undefined) selected.delete(last);
+    }
+    if (meter.endsStep(SORTING_COST, by === 'value' ? SORTING_COST * value.length : 0)) yield;
+  }
+  return selected.keysArray().map(index => keys[index] as Found);
 }

@@ -1,22 +1,25 @@
-import { failure } from '../wire/errors.ts';
-import { encodeReply, failed, type Outcome } from '../wire/reply.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
+import { type Rejection, rejection } from '../wire/rejection.ts';
+import { encodeReply, type Outcome, type Success } from '../wire/reply.ts';
 import { LONG_TEXT } from '../wire/text.ts';
 import { BTree, Deadlines, isDue, type Tree } from './b-tree.ts';
 import { type Digest, type Hash, hashOfBoth, hashOfNumbers, hashOfText } from './digest.ts';
 import type { Holdings } from './holdings.ts';
 import { LateDigest, type LateItem } from './late-digest.ts';
+import { retainedForm } from './legacy-messages.ts';
 
 /** The outcome of a change, and the fingerprint that identifies the change. */
 export interface Result {
   /** A function computes it when it is first needed. */
   readonly fingerprint: Hash | (() => Hash);
-  readonly outcome: Outcome;
+  /** An error has a message only if it was retained below `FEATURE_LEVEL.errorCodes`. */
+  readonly outcome: Outcome | Rejection;
 }
 
 /** A result that a session remembers. */
 export class RememberedResult implements Result, LateItem {
   readonly seq: number;
-  readonly outcome: Outcome;
+  readonly outcome: Result['outcome'];
   /** Characters of the outcome. */
   readonly characters: number;
   isCounted = false;
@@ -31,6 +34,11 @@ export class RememberedResult implements Result, LateItem {
     this.characters = textOf(outcome).length;
     this.#session = session;
     this.#fingerprint = fingerprint;
+  }
+
+  /** Its characters if it is a large success, which can be evicted; otherwise 0. */
+  get evictable(): number {
+    return this.outcome.ok && this.characters > SHORT ? this.characters : 0;
   }
 
   get fingerprint(): Hash {
@@ -48,8 +56,8 @@ export class RememberedResult implements Result, LateItem {
 }
 
 /** The outcome as `JSON.stringify` has it, in half the time. */
-function textOf(outcome: Outcome): string {
-  return encodeReply(undefined, outcome);
+function textOf(outcome: Result['outcome']): string {
+  return encodeReply(undefined, outcome as Outcome);
 }
 
 /** The fields of a session without its results. */
@@ -72,7 +80,8 @@ export class Session implements LateItem {
   #used: number;
   /** No result up to this `seq` is left. Changes up to it are refused, since they may have been applied. */
   #floor: number;
-  #characters: number;
+  #characters = 0;
+  #evictable = 0;
   #hash: Hash | undefined;
   isCounted = false;
   isGone = false;
@@ -81,7 +90,6 @@ export class Session implements LateItem {
     owner: object,
     { id, ttl, used, floor, user }: SessionFields,
     results: RememberedResult[] = [],
-    characters = 0,
   ) {
     this.owner = owner;
     this.id = id;
@@ -90,12 +98,13 @@ export class Session implements LateItem {
     this.#used = used;
     this.#floor = floor;
     this.#results = results;
-    this.#characters = characters;
   }
 
   /** A copy that can be changed. */
   copyFor(owner: object): Session {
-    const copy = new Session(owner, this, this.#results.slice(), this.#characters);
+    const copy = new Session(owner, this, this.#results.slice());
+    copy.#characters = this.#characters;
+    copy.#evictable = this.#evictable;
     copy.isCounted = this.isCounted;
     copy.#hash = this.#hash;
     return copy;
@@ -112,6 +121,11 @@ export class Session implements LateItem {
   /** The characters of all remembered outcomes. */
   get characters(): number {
     return this.#characters;
+  }
+
+  /** The characters of the outcomes that can be evicted. */
+  get evictable(): number {
+    return this.#evictable;
   }
 
   /** Roughly the bytes of memory that the session takes. */
@@ -148,10 +162,10 @@ export class Session implements LateItem {
     const before = this.#results[place];
     if (before?.seq === seq) {
       this.#results[place] = remembered;
-      this.#characters -= before.characters;
+      this.#count(before, -1);
     } else if (place === this.#results.length) this.#results.push(remembered);
     else this.#results.splice(place, 0, remembered);
-    this.#characters += remembered.characters;
+    this.#count(remembered, 1);
     return remembered;
   }
 
@@ -159,7 +173,7 @@ export class Session implements LateItem {
   forgetOldest(): RememberedResult {
     const oldest = this.#results.shift();
     if (oldest === undefined) throw new Error(`broken invariant: session ${this.id} has no result`);
-    this.#characters -= oldest.characters;
+    this.#count(oldest, -1);
     this.#floor = oldest.seq;
     return oldest;
   }
@@ -168,10 +182,15 @@ export class Session implements LateItem {
   forgetThrough(seq: number): RememberedResult[] {
     const place = this.#placeOf(seq);
     const forgotten = this.#results.splice(0, this.#results[place]?.seq === seq ? place + 1 : place);
-    for (const { characters } of forgotten) this.#characters -= characters;
+    for (const result of forgotten) this.#count(result, -1);
     this.#floor = seq;
     this.#hash = undefined;
     return forgotten;
+  }
+
+  #count({ characters, evictable }: RememberedResult, sign: 1 | -1): void {
+    this.#characters += sign * characters;
+    this.#evictable += sign * evictable;
   }
 
   /** The position of the result with this `seq`, or the position where it would be inserted. */
@@ -193,6 +212,11 @@ export class Session implements LateItem {
 const MOST_RESULTS = 1_024;
 /** The most characters of all results. Without this limit, large results could fill the memory of every node. */
 const MOST_CHARACTERS = 8_388_608;
+/**
+ * The characters of evictable results in all sessions together. Results share their strings with the store, so the memory
+ * limit does not bound them, but a snapshot spells out each one.
+ */
+export const MAX_EVICTABLE_CHARACTERS = 2 ** 29;
 /** Results with at most this many characters are not shortened. */
 const SHORT = 512;
 /** Roughly the bytes of memory that a session takes, and each of its results, without the characters of the outcomes. */
@@ -213,6 +237,9 @@ export class Sessions {
   readonly #holdings: Holdings;
   #last: number;
   #bytes: number;
+  /** The characters of all evictable results, and the sessions that have some, by the time of their last use. */
+  #evictable: number;
+  readonly #evictionOrder: Deadlines;
   /** Identifies the sessions that no copy shares. Only they may be changed in place. */
   #owner: object = {};
 
@@ -224,6 +251,8 @@ export class Sessions {
     this.#digest = new LateDigest(from === undefined ? undefined : from.#digest);
     this.#last = from === undefined ? 0 : from.#last;
     this.#bytes = from === undefined ? 0 : from.#bytes;
+    this.#evictable = from === undefined ? 0 : from.#evictable;
+    this.#evictionOrder = new Deadlines(from === undefined ? undefined : from.#evictionOrder);
     if (from !== undefined) from.#owner = {};
   }
 
@@ -267,8 +296,7 @@ export class Sessions {
   #begin(fields: SessionFields): Session {
     const session = new Session(this.#owner, fields);
     this.#sessions.set(session.id, session);
-    this.#bytes += session.bytes;
-    this.#digest.add(session);
+    this.#include(session);
     this.#deadlines.add(deadlineOf(session), session.id);
     if (session.user !== undefined) this.#holdings.add(session.user, 'sessions', 1);
     return session;
@@ -277,9 +305,24 @@ export class Sessions {
   /** Records a use of a session, which extends its life. */
   use(session: Session, now: number): void {
     const own = this.#own(session);
-    this.#digest.remove(own);
+    this.#exclude(own);
     own.use(now);
-    this.#digest.add(own);
+    this.#include(own);
+  }
+
+  /** Adds a session to the digest and the totals. While it changes, it is excluded from them. */
+  #include(session: Session): void {
+    this.#digest.add(session);
+    this.#bytes += session.bytes;
+    this.#evictable += session.evictable;
+    if (session.evictable > 0) this.#evictionOrder.add(session.used, session.id);
+  }
+
+  #exclude(session: Session): void {
+    this.#digest.remove(session);
+    this.#bytes -= session.bytes;
+    this.#evictable -= session.evictable;
+    if (session.evictable > 0) this.#evictionOrder.delete(session.used, session.id);
   }
 
   /** Returns a session for changes. If a copy shares it, this is a new object. */
@@ -291,18 +334,26 @@ export class Sessions {
   }
 
   /**
-   * Remembers the outcome of a change, and records the use. If there are too many results, the oldest are removed. If they are
-   * too large, the oldest are shortened: the session only remembers that these changes were applied.
+   * Retains the outcome of a write, and records the use. If there are too many results, the oldest are removed. If they are
+   * too large, the oldest are evicted: the session only retains that these writes were applied.
    */
-  remember(session: Session, seq: number, result: Result, now: number): void {
+  remember(session: Session, seq: number, result: Result, now: number, level: number): void {
+    // A total from before the limit need not shrink at once, which could take long. It only cannot grow.
+    const maxEvictable = Math.max(MAX_EVICTABLE_CHARACTERS, this.#evictable);
     const own = this.#own(session);
-    this.#bytes -= own.bytes;
-    const remembered = own.keep(seq, result);
-    this.#digest.add(remembered, remembered.characters >= LONG_TEXT);
+    this.#exclude(own);
+    this.#keep(own, seq, result);
     if (own.results.length > MOST_RESULTS) this.#digest.remove(own.forgetOldest());
-    if (own.characters > MOST_CHARACTERS) this.#shorten(own);
-    this.#bytes += own.bytes;
-    this.use(own, now);
+    if (own.characters > MOST_CHARACTERS) this.#evict(own, MOST_CHARACTERS, level);
+    own.use(now);
+    this.#include(own);
+    if (level < FEATURE_LEVEL.boundedSessionResults) return;
+    while (this.#evictable > maxEvictable) this.#evictLeastRecentlyUsed(level);
+  }
+
+  #keep(session: Session, seq: number, result: Result): void {
+    const remembered = session.keep(seq, result);
+    this.#digest.add(remembered, remembered.characters >= LONG_TEXT);
   }
 
   /**
@@ -312,25 +363,29 @@ export class Sessions {
   forgetThrough(session: Session, seq: number): Session {
     if (seq <= session.floor) return session;
     const own = this.#own(session);
-    this.#bytes -= own.bytes;
-    this.#digest.remove(own);
+    this.#exclude(own);
     for (const forgotten of own.forgetThrough(seq)) this.#digest.remove(forgotten);
-    this.#digest.add(own);
-    this.#bytes += own.bytes;
+    this.#include(own);
     return own;
   }
 
-  /**
-   * Shortens the results of a session, the oldest first, until they fit. A session that is restored from an image fits
-   * already, so it is not shortened again, and stays equal on every node.
-   */
-  #shorten(session: Session): void {
-    const long = session.results.filter(({ outcome, characters }) => outcome.ok && characters > SHORT);
-    for (const remembered of long) {
-      if (session.characters <= MOST_CHARACTERS) return;
+  /** Evicts the large results of a session, the oldest first, until it has at most `maxCharacters`. */
+  #evict(session: Session, maxCharacters: number, level: number): void {
+    for (const remembered of session.results.filter(({ evictable }) => evictable > 0)) {
+      if (session.characters <= maxCharacters) return;
       this.#digest.remove(remembered);
-      this.#digest.add(session.keep(remembered.seq, carriedOut(session.id, remembered)));
+      this.#keep(session, remembered.seq, evictedResult(session.id, remembered, level));
     }
+  }
+
+  #evictLeastRecentlyUsed(level: number): void {
+    const [[, id] = [0, 0]] = this.#evictionOrder.due(Number.POSITIVE_INFINITY, 1);
+    const session = this.#sessions.get(id);
+    if (session === undefined) throw new Error('broken invariant: no session has a result to evict');
+    const own = this.#own(session);
+    this.#exclude(own);
+    this.#evict(own, 0, level);
+    this.#include(own);
   }
 
   /** Whether at least this many sessions must be checked now. */
@@ -357,8 +412,7 @@ export class Sessions {
 
   #forget(session: Session): void {
     for (const result of session.results) this.#digest.remove(result);
-    this.#digest.remove(session);
-    this.#bytes -= session.bytes;
+    this.#exclude(session);
     this.#sessions.delete(session.id);
     if (session.user !== undefined) this.#holdings.add(session.user, 'sessions', -1);
   }
@@ -374,7 +428,9 @@ export class Sessions {
     const session = this.#sessions.get(id);
     if (session === undefined) throw new Error(`there is no session ${id} for this result`);
     if (session.resultOf(seq) !== undefined) throw new Error(`result ${seq} of session ${id} appears twice`);
-    this.remember(session, seq, result, session.used);
+    this.#exclude(session);
+    this.#keep(session, seq, result);
+    this.#include(session);
   }
 
   /** Restores the last number from an image. */
@@ -383,20 +439,16 @@ export class Sessions {
   }
 }
 
-/**
- * The result for a change whose reply was too large to be remembered. Its message is a part of the state and of the hash. So
- * it must never change: nodes with an earlier version use the same text.
- */
-function carriedOut(session: number, { seq, fingerprint, outcome }: RememberedResult): Result {
-  const { rev } = outcome as Extract<Outcome, { ok: true }>;
-  const words = `${seq} of session ${session} was carried out, at revision ${rev}, and its answer was too large to be remembered`;
+/** What replaces a result that is too large to retain. */
+function evictedResult(
+  session: number,
+  { seq, fingerprint, outcome }: RememberedResult,
+  level: number,
+): Result {
+  const { rev } = outcome as Success;
   const details = { definite: false, done: true, rev };
-  const short = failure(
-    'SESSION_EXPIRED',
-    `${words}; it was not carried out again: read what you need`,
-    details,
-  );
-  return { fingerprint, outcome: failed(short) };
+  const evicted = rejection('SESSION_EXPIRED', 'resultEvicted', { session, seq, rev }, details);
+  return { fingerprint, outcome: retainedForm(evicted, level) };
 }
 
 function deadlineOf({ used, ttl }: Session): number {

@@ -22,7 +22,7 @@ import type { KeyRange } from './key-range.ts';
 import { Leases } from './leases.ts';
 import { Sessions } from './sessions.ts';
 
-/** Work that may take long, in steps of less than a millisecond. Other requests can be handled between two steps. */
+/** Work that may take long, in steps of about a millisecond. Other requests can be handled between two steps. */
 export type Work<Result> = Generator<void, Result, void>;
 
 /** An entry with its hash, which is needed when the entry is replaced or removed. */
@@ -93,8 +93,8 @@ export class Store {
   /** Of these steps: how many set a key, and their characters in the history. So `commit` need not count them again. */
   #sets = 0;
   #stepCharacters = 0;
-  /** The owner of the key before each of these steps. */
-  #owners: number[] = [];
+  /** What each of these steps replaced. A rollback puts it back without hashing it again. */
+  #replaced: (HashedEntry | undefined)[] = [];
 
   /** Without `from`, this is empty. With it, this is an independent copy, made in O(1). */
   constructor(
@@ -229,7 +229,8 @@ export class Store {
 
   /**
    * Lowers the level as far as the content allows, so that earlier versions can read the store. This is for a copy that
-   * leaves the cluster: the nodes of a cluster never lower their level.
+   * leaves the cluster: the nodes of a cluster never lower their level. Retained results need no level here, since earlier
+   * versions hash them in any form, and a restore ends all sessions.
    */
   lower(): void {
     const needed = [
@@ -305,7 +306,7 @@ export class Store {
       this.#tree.set(key, after);
     }
     this.#account(key, before, after);
-    this.#note({ key, entry: after.entry, prev: before?.entry }, before === undefined ? 0 : before.owner);
+    this.#note({ key, entry: after.entry, prev: before?.entry }, before);
     return after.entry;
   }
 
@@ -314,7 +315,7 @@ export class Store {
     const before = this.#tree.get(key);
     if (before === undefined) return false;
     this.#place(key, before, undefined);
-    this.#note({ key, entry: undefined, prev: before.entry }, before.owner);
+    this.#note({ key, entry: undefined, prev: before.entry }, before);
     return true;
   }
 
@@ -328,7 +329,7 @@ export class Store {
     if (last === undefined || this.#order.compare(from, last) > 0) return 0;
     this.#tree.editRange(from, last, to === undefined, (key, before) => {
       this.#account(key, before, undefined);
-      this.#note({ key, entry: undefined, prev: before.entry }, before.owner);
+      this.#note({ key, entry: undefined, prev: before.entry }, before);
       count += 1;
       return count === most ? DELETE_AND_STOP : DELETE;
     });
@@ -350,7 +351,7 @@ export class Store {
       next += 1;
       this.#digest.toggle(before);
       this.#count(key, before, -1);
-      this.#note({ key, entry: undefined, prev: before.entry }, before.owner);
+      this.#note({ key, entry: undefined, prev: before.entry }, before);
       return DELETE;
     };
     // The keys of a lease are mostly neighbours. If many other keys are between them, a new search finds the next one.
@@ -379,8 +380,8 @@ export class Store {
   }
 
   /** Adds a step. Most changes have only one, and a list of one item takes the least memory. */
-  #note(step: KeyEvent, ownerBefore: number): void {
-    this.#owners[this.#steps.length] = ownerBefore;
+  #note(step: KeyEvent, replaced: HashedEntry | undefined): void {
+    this.#replaced[this.#steps.length] = replaced;
     if (this.#steps.length === 0) this.#steps = [step];
     else this.#steps.push(step);
     if (step.entry !== undefined) this.#sets += 1;
@@ -449,7 +450,8 @@ export class Store {
     this.#steps = [];
     this.#sets = 0;
     this.#stepCharacters = 0;
-    if (this.#owners.length > STRIDE) this.#owners = [];
+    // Most writes have one step and reuse the array.
+    if (this.#replaced.length > 1) this.#replaced = [];
   }
 
   /** Undoes the latest steps of the current change, at most `most` of them, and returns their number. */
@@ -458,9 +460,7 @@ export class Store {
     for (; count < most; count += 1) {
       const step = this.#steps.pop();
       if (step === undefined) break;
-      const { key, prev } = step;
-      const owner = this.#owners[this.#steps.length] ?? 0;
-      this.#place(key, this.#tree.get(key), prev && this.#hashed(key, prev, owner));
+      this.#place(step.key, this.#tree.get(step.key), this.#replaced[this.#steps.length]);
     }
     if (this.#steps.length === 0) this.#begin();
     return count;

@@ -52,7 +52,7 @@ export const raftCodec: Codec<NodeMessage> = {
     // Without entries, it mostly tells the commit index.
     if (entries.length === 0) return { header, lines: [], brings: 'news' };
     if (hasLong(entries)) return new LongFrame(header, entries);
-    return { header, ...recordsOf(entries), brings: 'entries' };
+    return { header, ...recordsOf(entries), size: bytesOf(entries), brings: 'entries' };
   },
 
   decode(header, lines, bytes = []) {
@@ -105,8 +105,12 @@ class LongFrame implements Frame {
   }
 
   get size(): number {
-    return this.#entries.reduce((sum, { size }) => sum + size, 0);
+    return bytesOf(this.#entries);
   }
+}
+
+function bytesOf(entries: readonly Entry[]): number {
+  return entries.reduce((sum, { size }) => sum + size, 0);
 }
 
 function validEntry(line: string, bytes: Buffer | undefined, index: number): Entry {

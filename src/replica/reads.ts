@@ -16,6 +16,7 @@ import {
   untilOf,
   type Waiting,
 } from './leadership.ts';
+import { RangeReads } from './range-reads.ts';
 
 /** Milliseconds after which a follower asks its leader again, since the question or its answer may be lost. */
 const READ_TIMEOUT = 500;
@@ -68,6 +69,9 @@ export class Reads {
   /** Reads that can be answered now. */
   #answerable: PendingRead[] = [];
   #isAnswering = false;
+  /** Milliseconds that stale reads have taken since the last turn. */
+  #staleReadMs = 0;
+  readonly #ranges: RangeReads;
   #revisionWaits: RevisionWait[] = [];
   /** The number of the latest question, and when it was asked. */
   #number: number;
@@ -81,12 +85,12 @@ export class Reads {
     this.#core = context.core;
     this.#state = context.state;
     this.#number = firstNumber;
+    this.#ranges = new RangeReads(context);
   }
 
   read(request: ReadRequest, responder: Responder): void {
-    const { store } = this.#context;
     if (request.read === 'stale') {
-      responder.answer(readStore(store, request, responder.login, responder.room));
+      this.#readStale(request, responder);
       return;
     }
     if (request.forward === false && this.#state.role !== 'leader') {
@@ -94,6 +98,28 @@ export class Reads {
       return;
     }
     this.#wait(request, responder);
+  }
+
+  /**
+   * A stale read is answered at once, unless stale reads have used up their time slice: one packet can bring hundreds of
+   * expensive ones. Then it is queued, and so are later ones, which keeps the order of a connection.
+   */
+  #readStale(request: ReadRequest, responder: Responder): void {
+    const { clock } = this.#context;
+    if (this.#isAnswering || this.#staleReadMs >= TIME_SLICE) {
+      this.#answerable.push({ request, responder, until: responder.deadline });
+      this.#answerSoon();
+    } else if (request.op === 'get') this.#answer(request, responder);
+    else {
+      const start = clock.now();
+      this.#answer(request, responder);
+      this.#staleReadMs += clock.now() - start;
+    }
+  }
+
+  #answer(request: ReadRequest, responder: Responder): void {
+    if (request.op === 'range') this.#ranges.answer(request, responder);
+    else responder.answer(readStore(this.#context.store, request, responder.login, responder.room));
   }
 
   /**
@@ -129,6 +155,7 @@ export class Reads {
 
   /** Asks the leader for an index for the reads of this turn, or again if an answer may be lost. */
   ask(): void {
+    this.#staleReadMs = 0;
     if (this.#reads.length > 0) {
       this.#batches.push({ reads: this.#reads, first: 0, index: undefined });
       this.#reads = [];
@@ -173,26 +200,27 @@ export class Reads {
   /** Answers reads for a few milliseconds, and continues in a later turn, so that long lists do not delay heartbeats. */
   #answerSome(): void {
     if (this.#isAnswering) return;
-    const { clock, store } = this.#context;
+    const { clock } = this.#context;
     const end = clock.now() + TIME_SLICE;
     for (let count = 0; count < this.#answerable.length; count += 1) {
       const read = this.#answerable[count];
       if (read?.request.op === 'confirm') read.request.run();
-      else if (read !== undefined) {
-        const { login, room } = read.responder;
-        read.responder.answer(readStore(store, read.request, login, room));
-      }
+      else if (read !== undefined) this.#answer(read.request, read.responder);
       if (clock.now() < end) continue;
       this.#answerable = this.#answerable.slice(count + 1);
-      if (this.#answerable.length === 0) return;
-      this.#isAnswering = true;
-      clock.soon(() => {
-        this.#isAnswering = false;
-        this.#answerSome();
-      });
+      if (this.#answerable.length > 0) this.#answerSoon();
       return;
     }
     this.#answerable = [];
+  }
+
+  #answerSoon(): void {
+    if (this.#isAnswering) return;
+    this.#isAnswering = true;
+    this.#context.clock.soon(() => {
+      this.#isAnswering = false;
+      this.#answerSome();
+    });
   }
 
   /** Fails reads that have waited too long, and asks the leader again if its answer may be lost. */
@@ -219,5 +247,6 @@ export class Reads {
     this.#batches = [];
     this.#answerable = [];
     for (const { responder } of waiting) responder.answer(failed(shuttingDown()));
+    this.#ranges.shutDown();
   }
 }

@@ -29,4 +29,8 @@ export const FEATURE_LEVEL = {
   fastHash: 6,
   /** Client sessions retain the code and details of an error, but not its message. */
   errorCodes: 7,
+  /** The work of a transaction is bounded (see `kv/work.ts`). */
+  boundedTransactions: 7,
+  /** The large results that all client sessions retain together are bounded. */
+  boundedSessionResults: 7,
 } as const;

@@ -181,12 +181,27 @@ export function mostJsonBytesOf(content: unknown): number {
  */
 export function byCodePoint(a: string, b: string): number {
   const length = Math.min(a.length, b.length);
-  for (let at = 0; at < length; at += 1) {
+  for (let at = length > MIN_BLOCK ? skipEqualBlocks(a, b, length) : 0; at < length; at += 1) {
     const x = a.charCodeAt(at);
     const y = b.charCodeAt(at);
     if (x !== y) return isSurrogate(x) === isSurrogate(y) ? x - y : isSurrogate(x) ? 1 : -1;
   }
   return a.length - b.length;
+}
+
+/** Comparing fewer characters one by one is as fast as slicing them. */
+const MIN_BLOCK = 64;
+
+/**
+ * The length of a common prefix of two strings that ends within `MIN_BLOCK` characters of their first difference. `===`
+ * compares whole blocks in native code, about a hundred times as fast as a loop over characters.
+ */
+function skipEqualBlocks(a: string, b: string, length: number): number {
+  let at = 0;
+  for (let block = 65_536; block >= MIN_BLOCK; block /= 4) {
+    while (at + block <= length && a.slice(at, at + block) === b.slice(at, at + block)) at += block;
+  }
+  return at;
 }
 
 /** A surrogate is half of a code point above U+FFFF, so it sorts after all other units. */

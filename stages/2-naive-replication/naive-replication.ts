@@ -3,6 +3,7 @@ import { conflict } from '../../src/kv/conditions.ts';
 import type { Store } from '../../src/kv/store.ts';
 import { failure } from '../../src/wire/errors.ts';
 import type { KeyChange } from '../../src/wire/ops.ts';
+import { render } from '../../src/wire/rejection-messages.ts';
 import { failed, type Outcome } from '../../src/wire/reply.ts';
 
 /** A change from the leader, and the answer of a follower that has written it. */
@@ -53,7 +54,7 @@ export class NaiveReplication {
   propose(command: KeyChange, answer: (outcome: Outcome) => void): number | undefined {
     const conflicting = conflict(this.#store, command.if, command.key);
     if (conflicting) {
-      answer(failed(conflicting));
+      answer(render(conflicting));
       return undefined;
     }
     const { if: checked, ...unconditional } = command;

@@ -181,7 +181,7 @@ describe('the client', () => {
     expect(error).to.include({ code: 'CONFLICT', definite: true, retry: false, op: 'set' });
     expect(error.failure).to.include({ key: '/app/db', mod: 1 });
     expect(error.address).to.equal(node.address);
-    expect(error.message).to.include('/app/db is at 1, not 41');
+    expect(error.message).to.include('/app/db has mod revision 1, expected 41');
     expect(JSON.parse(error.line ?? '').error.code).to.equal('CONFLICT');
   });
 

@@ -66,7 +66,7 @@ describe('the client over gRPC', function () {
     });
     const { status, err } = await run('set', '/app/db', 'x', '--if-mod', '99');
     expect(status).to.equal(1);
-    expect(err).to.contain('read it again and decide anew');
+    expect(err).to.contain('condition failed');
     expect((await run('status')).out).to.contain('n1');
     expect(JSON.parse((await run('get', '/app/db', '--json')).out)).to.include({ ok: true, value: 'pg' });
   });

@@ -55,7 +55,7 @@ describe('the gRPC services for clients', () => {
     expect(code).to.equal(status.ABORTED);
     expect(reply.error).to.deep.equal({
       code: 'CONFLICT',
-      message: '/ü is at 0, not 41; read it again and decide anew',
+      message: 'condition failed: /ü has mod revision 0, expected 41',
       definite: true,
       retry: false,
       key: '/ü',

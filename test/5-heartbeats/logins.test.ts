@@ -12,7 +12,7 @@ import { cheapHash } from '../shared/passwords.ts';
 function accessFor(...names: readonly string[]): Access {
   return names.reduce((access, user) => {
     const next = access.changed({ op: 'set-user', user, hash: cheapHash(user) }, undefined);
-    if (!(next instanceof Access)) throw new Error(next.message);
+    if (!(next instanceof Access)) throw new Error(next.reason);
     return next;
   }, new Access());
 }

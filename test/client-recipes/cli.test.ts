@@ -74,7 +74,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       await run(['set', '/add/a', 'text']);
       const text = await run(['add', '/add/a']);
       expect(text).to.include({ status: 2, out: '' });
-      expect(text.err).to.include('/add/a holds no integer');
+      expect(text.err).to.include('cannot add to /add/a: its value is not an integer');
     });
   });
 

@@ -49,7 +49,7 @@ export function counters({ connect, room }: Subject, stage: number): void {
       for (const value of ['pg', '', ' 1', '1\n', '+1', '007', '1.5', '1e3', '0x10', '-0', `${MOST + 1}`]) {
         await client.ask({ op: 'set', key, value });
         const error = expectRefusal(await client.ask({ op: 'add', key, by: 1 }), 'BAD_REQUEST');
-        expect(error.message, value).to.contain(`${key} holds no integer`);
+        expect(error.message, value).to.contain(`cannot add to ${key}: its value is not an integer`);
         expect(await client.ask({ op: 'get', key }), value).to.include({ value });
       }
     });

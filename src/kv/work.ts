@@ -1,0 +1,60 @@
+import { type Rejection, rejection } from '../wire/rejection.ts';
+import type { Work } from './store.ts';
+
+/** Runs all steps at once. */
+export function finish<Result>(work: Work<Result>): Result {
+  for (;;) {
+    const { done, value } = work.next();
+    if (done === true) return value;
+  }
+}
+
+/** Keys that the filtered or sorted ranges of a transaction may scan in total, including keys that it creates. */
+export const MAX_SCANNED_KEYS = 2 ** 21;
+/** Characters of stored values that a transaction may sort, compare or hash in total. */
+export const MAX_VALUE_CHARACTERS = 2 ** 32;
+
+/** A step visits this many keys, or does other work that takes as long. */
+const KEYS_PER_STEP = 1_024;
+/** Comparing this many characters takes about as long as visiting a key. */
+const CHARACTERS_PER_KEY = 2_048;
+
+/**
+ * Counts the work of one request, to divide it into steps and to bound it. The charges depend only on the request and the
+ * state, never on time or on an algorithm. So all nodes and all versions reject the same transactions.
+ */
+export class WorkMeter {
+  readonly #isBounded: boolean;
+  #scannedKeys = 0;
+  #valueCharacters = 0;
+  #stepKeys = 0;
+
+  /** Reads are not bounded, and neither are transactions below `FEATURE_LEVEL.boundedTransactions`. */
+  constructor(isBounded = false) {
+    this.#isBounded = isBounded;
+  }
+
+  /** Charges for keys that are about to be scanned, and returns a rejection if they exceed the bound. */
+  chargeKeys(keys: number): Rejection | undefined {
+    this.#scannedKeys += keys;
+    if (!this.#isBounded || this.#scannedKeys <= MAX_SCANNED_KEYS) return undefined;
+    const limit = MAX_SCANNED_KEYS;
+    return rejection('TOO_LARGE', 'tooManyKeysScanned', { limit }, { limit });
+  }
+
+  /** Charges for characters of stored values, and returns a rejection if they exceed the bound. */
+  chargeCharacters(characters: number): Rejection | undefined {
+    this.#valueCharacters += characters;
+    if (!this.#isBounded || this.#valueCharacters <= MAX_VALUE_CHARACTERS) return undefined;
+    const limit = MAX_VALUE_CHARACTERS;
+    return rejection('TOO_LARGE', 'tooMuchValueWork', { limit }, { limit });
+  }
+
+  /** Records work that was done. True when it completes a step, and the caller should yield. */
+  endsStep(keys: number, characters = 0): boolean {
+    this.#stepKeys += keys + characters / CHARACTERS_PER_KEY;
+    if (this.#stepKeys < KEYS_PER_STEP) return false;
+    this.#stepKeys = 0;
+    return true;
+  }
+}

@@ -1,0 +1,74 @@
+import { readRangeInSteps } from '../kv/queries.ts';
+import type { Work } from '../kv/store.ts';
+import { Store } from '../kv/store.ts';
+import { TIME_SLICE } from '../ports/clock.ts';
+import type { Responder } from '../ports/requests.ts';
+import type { RequestOf } from '../wire/ops.ts';
+import { failed, type Outcome } from '../wire/reply.ts';
+import type { ReplicaContext } from './context.ts';
+import { shuttingDown } from './leadership.ts';
+
+type Context = Pick<ReplicaContext, 'store' | 'clock'>;
+
+interface LongRead {
+  readonly store: Store;
+  readonly work: Work<Outcome>;
+  readonly responder: Responder;
+}
+
+/**
+ * Answers `range` requests. One that filters, sorts or reads a past revision can take seconds, which would delay heartbeats
+ * and cause an election. So it runs in time slices on a copy of the store, while writes and other reads continue.
+ */
+export class RangeReads {
+  readonly #context: Context;
+  readonly #queue: LongRead[] = [];
+  #isScheduled = false;
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  /** Replies, now or later, with the keys as they are at this moment. */
+  answer(request: RequestOf<'range'>, responder: Responder): void {
+    const readFrom = (store: Store) => readRangeInSteps(store, request, responder.login, responder.room);
+    const live = this.#context.store;
+    // Most ranges take one step, and need no copy. The others start over.
+    const { done, value } = readFrom(live).next();
+    if (done === true) {
+      responder.answer(value);
+      return;
+    }
+    const latest = this.#queue.at(-1)?.store;
+    const isCurrent = latest?.rev === live.rev && latest.access === live.access;
+    const store = isCurrent ? latest : new Store(live);
+    this.#queue.push({ store, work: readFrom(store), responder });
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || this.#queue.length === 0) return;
+    this.#isScheduled = true;
+    this.#context.clock.soon(() => {
+      this.#isScheduled = false;
+      this.#runSlice();
+      this.#schedule();
+    });
+  }
+
+  #runSlice(): void {
+    const { clock } = this.#context;
+    const end = clock.now() + TIME_SLICE;
+    for (let read = this.#queue[0]; read !== undefined && clock.now() < end; read = this.#queue[0]) {
+      // After the deadline, the connection has replied with a timeout.
+      const step = read.responder.deadline > clock.now() ? read.work.next() : undefined;
+      if (step !== undefined && step.done !== true) continue;
+      this.#queue.shift();
+      if (step !== undefined) read.responder.answer(step.value);
+    }
+  }
+
+  shutDown(): void {
+    for (const { responder } of this.#queue.splice(0)) responder.answer(failed(shuttingDown()));
+  }
+}

@@ -1,0 +1,94 @@
+import { type Failure, failure } from './errors.ts';
+import type { RoleLimits } from './fields.ts';
+import type { Comparison } from './key-ops.ts';
+import type { Messages, Reason, Rejection } from './rejection.ts';
+import { failed, type Outcome } from './reply.ts';
+import { shortened } from './text.ts';
+
+const FIELD_NAMES = { mod: 'mod revision', create: 'create revision', version: 'version', lease: 'lease' };
+
+const EXPECTED: Readonly<Record<Comparison, string>> = {
+  '=': '',
+  '!=': 'anything but ',
+  '<': 'less than ',
+  '>': 'greater than ',
+};
+
+const VALUE_MISMATCHES: Readonly<Record<Comparison, string>> = {
+  '=': 'differs from',
+  '!=': 'equals',
+  '<': 'is not less than',
+  '>': 'is not greater than',
+};
+
+const QUOTAS: Readonly<Record<keyof RoleLimits, readonly [unit: string, hint: string]>> = {
+  keys: ['keys', 'remove some keys'],
+  bytes: ['bytes of keys and values', 'remove some keys'],
+  leases: ['leases', 'revoke some leases'],
+  sessions: ['sessions', 'wait for some to expire, write without a session'],
+  watches: ['watches per node', 'cancel some watches'],
+  rate: ['requests per second per node', 'retry later'],
+};
+
+const CLUSTER_FULL_HINTS = {
+  leases: 'revoke some, or wait for some to expire',
+  sessions: 'retry when some have expired, open sessions with a shorter ttl, or write without a session',
+  users: 'remove unused users',
+  roles: 'remove unused roles',
+};
+
+/** The messages for the rejections of the state machine. They are not replicated state, and may be reworded freely. */
+export const MESSAGES: Messages = {
+  comparisonFailed: ({ key, field, actual, is, expected }) =>
+    `condition failed: ${shortened(key)} has ${FIELD_NAMES[field]} ${actual}, expected ${EXPECTED[is]}${expected}`,
+  valueMismatch: ({ key, is }) =>
+    `condition failed: the value of ${shortened(key)} ${VALUE_MISMATCHES[is]} the given value`,
+  keyExists: ({ key, mod }) => `condition failed: ${shortened(key)} already exists (mod revision ${mod})`,
+  keyAbsent: ({ key }) => `condition failed: ${shortened(key)} does not exist`,
+  nothingToKeep: ({ key, keep }) =>
+    `cannot keep the ${keep === 'both' ? 'value and lease' : keep} of ${shortened(key)}: the key does not exist; set it without "keep"`,
+  notAnInteger: ({ key }) => `cannot add to ${shortened(key)}: its value is not an integer`,
+  integerOverflow: ({ key }) => `cannot add to ${shortened(key)}: the sum would be outside ±(2^53-1)`,
+  removedKeysTooLarge: ({ limit }) =>
+    `nothing was removed: the previous values exceed the ${limit} bytes available in the reply; remove fewer keys at a time, or omit "prev"`,
+  rangeTooLarge: ({ limit }) =>
+    `transaction rejected: a range exceeds the ${limit} bytes left for results; narrow the range, or set a limit`,
+  resultsTooLarge: ({ index, limit }) =>
+    `transaction rejected: its results exceed ${limit} bytes at operation ${index}; read less in one transaction`,
+  tooManyKeysInRanges: ({ limit }) =>
+    `transaction rejected: its ranges cover more than ${limit} keys in total; split it, or narrow the ranges`,
+  tooManyKeysToSort: ({ by, limit }) => `cannot sort more than ${limit} keys by ${by}; narrow the range`,
+  tooManyKeysScanned: ({ limit }) =>
+    `transaction rejected: it filters or sorts more than ${limit} keys in total; split it, or narrow the ranges`,
+  tooMuchValueWork: () =>
+    'transaction rejected: it sorts, compares or keeps too many large values; split it into smaller transactions',
+  leaseExists: ({ lease }) => `lease ${lease} already exists; choose another id, or omit it`,
+  leaseNotFound: ({ lease }) =>
+    `lease ${lease} not found: it has expired, was revoked, or was never granted; grant a new lease`,
+  futureRevision: ({ rev, latest }) =>
+    `cannot compact up to revision ${rev}: the latest revision is ${latest}`,
+  accessChanged: ({ seen }) =>
+    `users or roles have changed since revision ${seen}; read them again and retry`,
+  unknownAccount: ({ kind, name }) => `${kind} ${name} does not exist; raftline ${kind}s lists all ${kind}s`,
+  noAdministrator: () =>
+    'access control requires a user with all permissions and a password; create one with raftline user set NAME --all, or disable access control with raftline access off',
+  quotaExceeded: ({ user, role, resource, limit }) => {
+    const [unit, hint] = QUOTAS[resource];
+    const command = `raftline role set ${role} --max-${resource} …`;
+    return `quota exceeded: role ${role} limits ${user} to ${limit} ${unit}; ${hint}, or ask an administrator to raise the limit (${command})`;
+  },
+  clusterFull: ({ resource, limit }) =>
+    `the cluster has reached its limit of ${limit} ${resource}; ${CLUSTER_FULL_HINTS[resource]}`,
+  resultEvicted: ({ session, seq, rev }) =>
+    `write ${seq} of session ${session} was applied at revision ${rev} and was not repeated, but its result was too large to retain; read the keys again`,
+};
+
+/** The `error` of the reply for a rejection. */
+export function failureOf<R extends Reason>({ code, reason, facts, details }: Rejection<R>): Failure {
+  return failure(code, MESSAGES[reason](facts), details);
+}
+
+/** The reply for a result of the state machine. */
+export function render(result: Outcome | Rejection): Outcome {
+  return result.ok || 'error' in result ? result : failed(failureOf(result));
+}

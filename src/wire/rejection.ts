@@ -1,0 +1,67 @@
+import type { ErrorCode } from './errors.ts';
+import type { LeaseId, RoleLimits } from './fields.ts';
+import type { Comparison } from './key-ops.ts';
+import type { Success } from './reply.ts';
+
+/** The facts about each reason for which the state machine rejects a request. A message is rendered from them. */
+export interface Facts {
+  comparisonFailed: {
+    key: string;
+    field: 'mod' | 'create' | 'version' | 'lease';
+    actual: LeaseId;
+    is: Comparison;
+    expected: LeaseId;
+  };
+  valueMismatch: { key: string; is: Comparison };
+  keyExists: { key: string; mod: number };
+  keyAbsent: { key: string };
+  nothingToKeep: { key: string; keep: 'value' | 'lease' | 'both' };
+  notAnInteger: { key: string };
+  integerOverflow: { key: string };
+  removedKeysTooLarge: { limit: number };
+  rangeTooLarge: { limit: number };
+  resultsTooLarge: { index: number; limit: number };
+  tooManyKeysInRanges: { limit: number };
+  tooManyKeysToSort: { by: string; limit: number };
+  tooManyKeysScanned: { limit: number };
+  tooMuchValueWork: { limit: number };
+  leaseExists: { lease: LeaseId };
+  leaseNotFound: { lease: LeaseId };
+  futureRevision: { rev: number; latest: number };
+  accessChanged: { seen: number };
+  unknownAccount: { kind: 'user' | 'role'; name: string };
+  noAdministrator: Record<string, never>;
+  quotaExceeded: { user: string; role: string; resource: keyof RoleLimits; limit: number };
+  clusterFull: { resource: 'leases' | 'sessions' | 'users' | 'roles'; limit: number };
+  resultEvicted: { session: number; seq: number; rev: number };
+}
+
+export type Reason = keyof Facts;
+
+/**
+ * An error of the state machine, without a message. From `FEATURE_LEVEL.errorCodes` on, client sessions retain and hash
+ * this form. So the names and the order of its fields, reasons and facts are replicated state, and its wording is not.
+ */
+export interface Rejection<R extends Reason = Reason> {
+  readonly ok: false;
+  readonly code: ErrorCode;
+  readonly reason: R;
+  readonly facts: Readonly<Facts[R]>;
+  /** The fields that the reply's `error` has besides its code and message. */
+  readonly details: Readonly<Record<string, unknown>>;
+}
+
+/** What the state machine returns for a command. */
+export type Applied = Success | Rejection;
+
+/** A function for each reason that writes its message. */
+export type Messages<R extends Reason = Reason> = { [Name in R]: (facts: Readonly<Facts[Name]>) => string };
+
+export function rejection<R extends Reason>(
+  code: ErrorCode,
+  reason: R,
+  facts: Facts[R],
+  details: Rejection['details'] = {},
+): Rejection<R> {
+  return { ok: false, code, reason, facts, details };
+}
