@@ -110,7 +110,7 @@ function readLimits({ flags }: Call): CompactionLimits | undefined {
   };
 }
 
-const { revisions, characters, stored } = DEFAULT_HISTORY;
+const { revisions, characters } = DEFAULT_HISTORY;
 
 /** How much history a node keeps for watches. */
 const HISTORY_FLAGS: Readonly<Record<string, Flag>> = {
@@ -140,8 +140,7 @@ export function readHistory({ flags }: Call): HistoryBounds | undefined {
   return {
     revisions: Number(most ?? revisions),
     characters: Number(size ?? characters),
-    // A history that is bounded by age or size has to survive a restart.
-    ...(time === undefined ? size === undefined && { stored } : { time: Number(time) }),
+    ...(time !== undefined && { time: Number(time) }),
   };
 }
 

@@ -24,6 +24,8 @@ export interface JournalOptions {
   readonly segmentBytes?: number;
   /** Bytes after which the vote file is replaced. */
   readonly voteFileBytes?: number;
+  /** The most characters of history that are loaded from a snapshot; all by default. */
+  readonly maxHistoryCharacters?: number;
   readonly files?: FileSystem;
   readonly clock?: Clock;
   /** Called with a failure after which the node must stop. By default it prints the error and ends the process. */
@@ -157,7 +159,9 @@ class Opening {
     } else {
       directory.check(found, node, cluster);
     }
-    const start = findStart(this.#files, directory);
+    const start = findStart(this.#files, directory, {
+      maxHistoryCharacters: this.#options.maxHistoryCharacters,
+    });
     const { replay, snapshot, vote } = start;
     if (found !== undefined && found.instance === undefined) directory.writeIdentity({ ...found, instance });
     const storage = this.#start(start, release);
@@ -254,6 +258,7 @@ class Opening {
         directory: directory.snapshots,
         latest: snapshot && { ...positionOf(snapshot.head), bytes: snapshot.bytes, hash: snapshot.hash },
         previous,
+        maxHistoryCharacters: this.#options.maxHistoryCharacters,
         fatal,
         warn: this.#warn,
       }),

@@ -70,7 +70,7 @@ export function findLog(files: FileSystem, directory: DataDirectory, options: Re
   const { snapshots, unfinished } = listSnapshots(files, directory.snapshots);
   const faults: (SnapshotFault & NamedSnapshot)[] = [];
   for (const [at, named] of snapshots.entries()) {
-    const file = loadNamed(files, named);
+    const file = loadNamed(files, named, options);
     if ('fault' in file) {
       faults.push({ ...named, ...file.fault });
       continue;
@@ -85,8 +85,12 @@ export function findLog(files: FileSystem, directory: DataDirectory, options: Re
 }
 
 /** Loads a snapshot, and checks that its content matches its file name. */
-function loadNamed(files: FileSystem, { index, term, path }: NamedSnapshot): SnapshotFile {
-  const file = loadSnapshot(files, path);
+function loadNamed(
+  files: FileSystem,
+  { index, term, path }: NamedSnapshot,
+  options: ReplayOptions,
+): SnapshotFile {
+  const file = loadSnapshot(files, path, options.maxHistoryCharacters);
   if ('fault' in file) return file;
   const { head } = file.loaded;
   if (head.index === index && head.term === term) return file;
@@ -125,6 +129,8 @@ interface ReplayOptions {
   readonly keepsCommands?: boolean;
   /** Only the log before this place is read. By default it is read to its end. */
   readonly until?: LogPlace;
+  /** The most characters of history that are loaded from the snapshot; all by default. */
+  readonly maxHistoryCharacters?: number | undefined;
 }
 
 /** A place in the log: a segment, and a byte in it. */

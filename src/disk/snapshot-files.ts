@@ -26,6 +26,8 @@ import { type LoadedSnapshot, SnapshotReader, SnapshotSource } from './snapshot-
 const RENAME_INTERVAL = 100;
 
 interface SnapshotFilesParts {
+  /** The most characters of history that are loaded from a leader's snapshot; all by default. */
+  readonly maxHistoryCharacters?: number | undefined;
   readonly files: FileSystem;
   readonly spare: SpareDescriptor;
   readonly clock: Clock;
@@ -209,7 +211,8 @@ export class SnapshotFiles implements Snapshots<Store> {
     const path = `${this.#path(position)}.incoming.tmp`;
     const file = this.#create(path);
     if (file === undefined) return undefined;
-    this.#incoming = new IncomingSnapshot(file, position, hash, done => this.#syncAhead(file, done));
+    const image = new ImageReader(this.#parts.maxHistoryCharacters);
+    this.#incoming = new IncomingSnapshot(file, position, hash, image, done => this.#syncAhead(file, done));
     return this.#incoming;
   }
 
@@ -364,11 +367,18 @@ class IncomingSnapshot {
   readonly hash: string;
   /** Whether the snapshot is complete and is being made durable. It can then no longer be discarded. */
   isSaving = false;
-  readonly #reader = new SnapshotReader(new ImageReader(), { isExact: false });
+  readonly #reader: SnapshotReader<Store>;
   readonly #syncAhead: (done: () => void) => void;
   #isSyncing = false;
 
-  constructor(file: AppendFile, position: Position, hash: string, syncAhead: (done: () => void) => void) {
+  constructor(
+    file: AppendFile,
+    position: Position,
+    hash: string,
+    image: ImageReader,
+    syncAhead: (done: () => void) => void,
+  ) {
+    this.#reader = new SnapshotReader(image, { isExact: false });
     this.file = file;
     this.position = position;
     this.hash = hash;

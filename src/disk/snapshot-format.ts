@@ -226,21 +226,30 @@ export type SnapshotFile =
   | { readonly loaded: LoadedSnapshot; readonly bytes: number }
   | { readonly fault: SnapshotFault };
 
-/** Reads a snapshot file and checks it. Throws only for a file that a later version wrote. */
-export function loadSnapshot(files: FileSystem, path: string): SnapshotFile {
+/**
+ * Reads a snapshot file and checks it. Throws only for a file that a later version wrote. `maxHistoryCharacters`: see
+ * `ImageReader`.
+ */
+export function loadSnapshot(files: FileSystem, path: string, maxHistoryCharacters?: number): SnapshotFile {
   const fd = files.open(path, 'r');
   try {
-    const file = loadFrom(files, fd, path, false);
-    return 'loaded' in file ? file : loadFrom(files, fd, path, true);
+    const file = loadFrom(files, fd, path, false, maxHistoryCharacters);
+    return 'loaded' in file ? file : loadFrom(files, fd, path, true, maxHistoryCharacters);
   } finally {
     files.close(fd);
   }
 }
 
 /** `isExact`: a fault names the line that is damaged. */
-function loadFrom(files: FileSystem, fd: number, path: string, isExact: boolean): SnapshotFile {
+function loadFrom(
+  files: FileSystem,
+  fd: number,
+  path: string,
+  isExact: boolean,
+  maxHistoryCharacters: number | undefined,
+): SnapshotFile {
   const records = new RecordReader(files, fd, 0, READ_SIZE);
-  const reader = new SnapshotReader(new ImageReader(), { isExact });
+  const reader = new SnapshotReader(new ImageReader(maxHistoryCharacters), { isExact });
   for (let lines = records.nextLines(); lines !== undefined; lines = records.nextLines()) {
     const fault = faultOf(path, { lines, offset: records.offset }, reader);
     if (fault !== undefined) return { fault };

@@ -55,19 +55,15 @@ export interface HistoryBounds {
   readonly characters: number;
   /** Milliseconds of cluster time: younger revisions stay although there are more than `revisions`. */
   readonly time?: number;
-  /** The most characters of the history that an image of the store includes. */
-  readonly stored?: number;
 }
 
 export const UNBOUNDED_HISTORY: HistoryBounds = {
   revisions: Number.POSITIVE_INFINITY,
   characters: Number.POSITIVE_INFINITY,
 };
-/** Only a small part goes into an image. Otherwise the snapshots of a small store would consist mostly of history. */
 export const DEFAULT_HISTORY = {
   revisions: 10_000,
   characters: 67_108_864,
-  stored: 2_097_152,
 } as const satisfies HistoryBounds;
 export const NO_HISTORY: HistoryBounds = { revisions: 0, characters: 0 };
 
@@ -252,21 +248,6 @@ export class History {
     return piece;
   }
 
-  /** An image of the store includes the revisions after this one. */
-  get stored(): number {
-    const { stored } = this.#bounds;
-    if (stored === undefined) return this.#compacted;
-    let size = 0;
-    for (let rev = this.#last; rev > this.#compacted; rev -= 1) {
-      for (const { key, entry, prev } of this.at(rev) ?? []) {
-        // An image also contains the previous value of each key.
-        size += EVENT_CHARACTERS + key.length + (entry?.value.length ?? 0) + (prev?.value.length ?? 0);
-        if (size > stored) return rev;
-      }
-    }
-    return this.#compacted;
-  }
-
   /**
    * Adds the next revision. `time` is the cluster time of the change, and `characters` the sum of `charactersOf` for its events.
    */
@@ -302,10 +283,18 @@ export class History {
   }
 
   /** The characters that an event of the next revision takes. */
-  charactersOf({ key, entry, prev }: KeyEvent): number {
-    // The previous value takes no memory if an earlier revision in the history already has it.
-    const before = prev === undefined || prev.mod > this.#compacted ? 0 : prev.value.length;
-    return EVENT_CHARACTERS + key.length + (entry?.value.length ?? 0) + before;
+  charactersOf(event: KeyEvent): number {
+    return (
+      EVENT_CHARACTERS + event.key.length + (event.entry?.value.length ?? 0) + this.prevCharactersOf(event)
+    );
+  }
+
+  /**
+   * The part of `charactersOf` for the previous value: nothing if an earlier revision in the history has that value. It
+   * stays uncounted when that revision is removed, so the history can hold up to its limit again in such values.
+   */
+  prevCharactersOf({ prev }: KeyEvent): number {
+    return prev === undefined || prev.mod > this.#compacted ? 0 : prev.value.length;
   }
 
   /** Removes everything, and continues after a revision, which was made at this date. */

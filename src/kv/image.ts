@@ -28,11 +28,13 @@ import { Store } from './store.ts';
  *    of the fingerprint of the change.
  * 4. Each key, `[key, value, create, mod, version]`, and its lease if it has one. If a user owns the key, the list ends with
  *    the lease, or 0, and the id of that user.
- * 5. The history for watches, or the latest part of it: `{history: rev}` with the revision before it, then for each
+ * 5. The whole history: `{history: rev}` with the revision before it, then for each
  *    revision `{revision: rev}` and its events, `{set: [key, …]}` or `{removed: key}`, each followed by `{prev: […]}` if
  *    the key was there before. From level 4 on, `history` also has the `epoch` (see `Dated`), the `date` of that
  *    revision, the last revision of an earlier cluster (`inherited`), and who has changed which rights (see `AccessLog`). A revision then has its `date`
  *    and its `user` if one of them differs from the revision before. Earlier versions ignore these fields.
+ *    From level 7 on, no value is written twice: `{set: key}` refers to the present entry of the key, and `{prev: true}`
+ *    to the entry of the key's last event in the image.
  *
  * `isDated`: whether to include them. A backup has them at any level.
  */
@@ -59,18 +61,20 @@ export function* imageOf(store: Store, isDated = store.level >= FEATURE_LEVEL.au
   for (const [key, entry, owner] of store.ownedEntries())
     yield owner === 0 ? [key, ...listOf(entry)] : [key, ...listOf({ lease: 0, ...entry }), owner];
   // In an earlier version, watches can begin wherever the history does.
-  const stored = isDated ? history.stored : Math.max(history.stored, history.inherited);
+  const stored = isDated ? history.compacted : Math.max(history.compacted, history.inherited);
   const { date } = history.attributionOf(stored);
   const inherited = history.inherited > 0 ? history.inherited : undefined;
   yield isDated ? { history: stored, epoch, date, inherited, access: accessLog } : { history: stored };
+  const hasReferences = level >= FEATURE_LEVEL.errorCodes;
   let before = UNATTRIBUTED;
   for (let at = stored + 1; at <= history.last; at += 1) {
     const attribution = history.attributionOf(at);
     yield isDated && attribution !== before ? { revision: at, ...attribution } : { revision: at };
     before = attribution;
     for (const { key, entry, prev } of history.at(at) ?? []) {
-      yield entry === undefined ? { removed: key } : { set: [key, ...listOf(entry)] };
-      if (prev !== undefined) yield { prev: listOf(prev) };
+      if (entry === undefined) yield { removed: key };
+      else yield { set: hasReferences && store.get(key) === entry ? key : [key, ...listOf(entry)] };
+      if (prev !== undefined) yield { prev: hasReferences && prev.mod > stored ? true : listOf(prev) };
     }
   }
 }
@@ -106,8 +110,12 @@ interface HistoryHead {
 
 /** Builds a state from its image. Throws where the values are no image; what is wrong with one value shows at once. */
 export class ImageReader {
-  /** The store keeps the whole history of the image. The caller can set limits later. */
-  readonly #store = new Store(undefined, UNBOUNDED_HISTORY);
+  readonly #store: Store;
+  /**
+   * Characters of previous values that may still go uncounted. The writer's history did not count them either (see
+   * `History.prevCharactersOf`), so counting them here would shorten a full history with each restart.
+   */
+  #uncounted: number;
   #head: Head | undefined;
   /** The events of the revision that is being read, and when it was made. */
   #revision: KeyEvent[] | undefined;
@@ -118,6 +126,15 @@ export class ImageReader {
   readonly #latest = new Map<string, Entry>();
   /** The state of the key of the last event, before that event. */
   #before: Entry | undefined;
+
+  /**
+   * `maxHistoryCharacters`: the oldest revisions beyond this are dropped while reading, since the writer may have had
+   * more memory. The caller can set the other limits of the history later.
+   */
+  constructor(maxHistoryCharacters = Number.POSITIVE_INFINITY) {
+    this.#store = new Store(undefined, { ...UNBOUNDED_HISTORY, characters: maxHistoryCharacters });
+    this.#uncounted = maxHistoryCharacters;
+  }
 
   take(record: unknown): void {
     if (this.#head === undefined) {
@@ -209,11 +226,8 @@ export class ImageReader {
   #takeEvent(name: string | undefined, content: unknown): void {
     const last = this.#revision?.at(-1);
     if (name === 'set') {
-      const record = Array.isArray(content) ? (content as readonly unknown[]) : [];
-      const entry = entryOf(record);
-      const key = record[0] as string;
-      if (typeof entry.lease === 'string') this.#store.leases.noteText();
-      const known = shared(this.#store.get(key), entry);
+      const [key, known] = this.#setOf(content);
+      if (typeof known.lease === 'string') this.#store.leases.noteText();
       this.#before = this.#latest.get(key);
       this.#latest.set(key, known);
       this.#revision?.push({ key, entry: known, prev: undefined });
@@ -221,11 +235,27 @@ export class ImageReader {
       this.#before = this.#latest.get(content);
       this.#latest.delete(content);
       this.#revision?.push({ key: content, entry: undefined, prev: undefined });
+    } else if (name === 'prev' && content === true && last !== undefined && this.#before !== undefined) {
+      this.#revision?.splice(-1, 1, { ...last, prev: this.#before });
     } else if (name === 'prev' && Array.isArray(content) && last !== undefined) {
       const prev = entryOf([last.key, ...content]);
       if (typeof prev.lease === 'string') this.#store.leases.noteText();
       this.#revision?.splice(-1, 1, { ...last, prev: shared(this.#before, prev) });
     } else throw new Error('this record does not belong to a snapshot');
+  }
+
+  /** The key and the entry of a `set` record. */
+  #setOf(content: unknown): readonly [key: string, entry: Entry] {
+    if (typeof content === 'string') {
+      const present = this.#store.get(content);
+      if (present === undefined)
+        throw new Error('this record refers to a key that the snapshot does not have');
+      return [content, present];
+    }
+    const record = Array.isArray(content) ? (content as readonly unknown[]) : [];
+    const entry = entryOf(record);
+    const key = record[0] as string;
+    return [key, shared(this.#store.get(key), entry)];
   }
 
   #beginRevision(rev: number): void {
@@ -242,7 +272,13 @@ export class ImageReader {
     const { time = 0 } = this.#head ?? {};
     // The cluster time of a revision is not in the image. If its date is missing as well, it gets the time of the image.
     const at = date === undefined || epoch === undefined ? time : Math.min(time, date - epoch);
-    history.add(this.#revision, at, undefined, this.#attribution);
+    let characters = 0;
+    for (const event of this.#revision) {
+      const uncounted = Math.min(history.prevCharactersOf(event), this.#uncounted);
+      this.#uncounted -= uncounted;
+      characters += history.charactersOf(event) - uncounted;
+    }
+    history.add(this.#revision, at, characters, this.#attribution);
     this.#revision = undefined;
   }
 

@@ -152,10 +152,9 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
   if (nodes !== undefined && !nodes.some(node => node.id === id)) {
     refuse('BAD_REQUEST', `${id} is not in --nodes ${nodes.map(node => node.id).join(', ')}`);
   }
-  const journal = await openJournal(data, {
-    node: id,
-    ...(nodes === undefined ? {} : { cluster: clusterOf(nodes) }),
-  });
+  const bounds = boundsOf(options, stage);
+  const identity = { node: id, ...(nodes === undefined ? {} : { cluster: clusterOf(nodes) }) };
+  const journal = await openJournal(data, identity, { maxHistoryCharacters: bounds.history.characters });
   try {
     const { snapshot, vote } = journal.recovered;
     if (snapshot !== undefined && stage.number < OPS.snapshot.stage) {
@@ -176,7 +175,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
         ...ports,
         security,
         peerProxy,
-        ...boundsOf(options, stage),
+        ...bounds,
         holdsLevel: options.holdsLevel,
         server: () => server,
         memory: new Heap(),

@@ -1,4 +1,3 @@
-import { DEFAULT_HISTORY } from '../kv/history.ts';
 import { imageOf } from '../kv/image.ts';
 import { Store } from '../kv/store.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -44,11 +43,8 @@ export const LEAST_BYTES = 16_777_216;
  * bytes of a snapshot between two, and it costs a few hundredths.
  */
 const LOG_PER_SNAPSHOT = 16;
-/**
- * Bytes of entries between two snapshots, at most, unless the store is very large: a start has to read them. The snapshot of
- * a small store is mostly history, and this leaves room for twice as much of it.
- */
-export const MOST_BYTES = 2 * LOG_PER_SNAPSHOT * DEFAULT_HISTORY.stored;
+/** Bytes of entries between two snapshots, at most, unless the snapshot is large: a start has to read them. */
+export const MOST_BYTES = 67_108_864;
 /**
  * With large values, the snapshot itself soon has more bytes than that. Then there are this many times its bytes of entries
  * before the next one, up to a limit. Otherwise the disk would mostly write snapshots.

@@ -3,7 +3,7 @@ import type { Command } from '../../src/kv/command-levels.ts';
 import { apply } from '../../src/kv/commands.ts';
 import { ImageReader, imageOf } from '../../src/kv/image.ts';
 import { Store } from '../../src/kv/store.ts';
-import { MOST_BYTES } from '../../src/replica/compaction.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { withSeed } from '../shared/random.ts';
 
 /** A key that comes and goes in one revision. */
@@ -50,17 +50,36 @@ describe('the image of a store, as in snapshots and backups', () => {
     expect(read(records).hash).to.equal(hash);
   });
 
-  it('an image contains a limited part of the history, and always the latest revision', () => {
-    const store = new Store(undefined, { revisions: 1_000, characters: 1_000_000, stored: 10_000 });
-    for (let rev = 1; rev <= 100; rev += 1) {
-      store.put('/a', `${rev}`.padEnd(900));
-      store.commit();
-    }
-    const { history } = read(lines(store));
-    expect(history.last).to.equal(100);
-    expect(history.last - history.compacted, 'each value twice, as it was before and after').to.equal(5);
-    expect(history.at(100)).to.deep.equal(store.history.at(100));
-    expect(store.history.compacted).to.equal(0);
+  for (const level of [FEATURE_LEVEL.errorCodes - 1, FEATURE_LEVEL.errorCodes]) {
+    it(`at level ${level}, an image restores the whole history, even one that is at its size limit`, () =>
+      withSeed(random => {
+        const bounds = { revisions: 150, characters: random.pick([5_000, 20_000, 1_000_000]) };
+        let store = new Store(undefined, bounds);
+        store.raise(level);
+        for (let restart = 0; restart < 8; restart += 1) {
+          for (let change = random.below(120); change > 0; change -= 1) {
+            const key = `/${random.below(3)}/${random.below(10)}`;
+            if (random.chance(0.05)) apply(store, { op: 'remove', prefix: key.slice(0, 3) });
+            else if (random.chance(0.03)) apply(store, MOMENT);
+            else if (random.chance(0.1)) apply(store, { op: 'remove', key });
+            else apply(store, { op: 'set', key, value: String(change).padEnd(random.below(600)) });
+          }
+          if (random.chance(0.2)) store.succeed();
+          const restored = read(lines(store), bounds.characters);
+          restored.history.limit(bounds);
+          expect(revisionsOf(restored)).to.deep.equal(revisionsOf(store));
+          store = restored;
+        }
+      }));
+  }
+
+  it('a node with less memory than the writer of an image loads only the latest history', () => {
+    const store = new Store();
+    for (let rev = 1; rev <= 1_000; rev += 1)
+      apply(store, { op: 'set', key: '/a', value: `${rev}`.padEnd(934) });
+    const { history } = read(lines(store), 10_000);
+    expect([history.compacted, history.last]).to.deep.equal([990, 1_000]);
+    expect(history.at(991)).to.deep.equal(store.history.at(991));
   });
 
   it('an image contains the time of the last complete backup', () => {
@@ -71,17 +90,21 @@ describe('the image of a store, as in snapshots and backups', () => {
     expect(read(lines(store)).backedUp).to.equal(1_700_000_005_000);
   });
 
-  it('the snapshot of a small store is small beside the log between two, however often its keys change', () => {
+  it('an image has each value once, unless earlier versions must be able to read it', () => {
     const store = new Store();
-    for (let change = 0; change < 10_000; change += 1) {
-      store.put(`/k/${change % 1_000}`, String(change).padEnd(1_000, 'x'));
-      store.commit();
-    }
-    let bytes = 0;
-    for (const record of imageOf(store)) bytes += JSON.stringify(record).length;
-    expect(bytes)
-      .to.be.greaterThan(1_000_000)
-      .and.lessThan(MOST_BYTES / 16);
+    store.raise(FEATURE_LEVEL.errorCodes - 1);
+    for (const value of ['first', 'second', 'third']) apply(store, { op: 'set', key: '/a', value });
+    const values = () => JSON.stringify(lines(store)).match(/first|second|third/g);
+    expect(values()).to.have.length(6);
+    store.raise(FEATURE_LEVEL.errorCodes);
+    expect(values()).to.have.members(['first', 'second', 'third']);
+  });
+
+  it('an image with a reference to a missing value is rejected', () => {
+    const store = new Store();
+    apply(store, { op: 'set', key: '/a', value: 'x' });
+    expect(() => read([...lines(store), { set: '/b' }])).to.throw('refers to a key');
+    expect(() => read([...lines(store), { prev: true }])).to.throw('does not belong');
   });
 
   it('an image contains leases, sessions with their results, cluster time and the history', () => {
@@ -224,8 +247,13 @@ function lines(store: Store): unknown[] {
   return [...imageOf(store)].map(record => JSON.parse(JSON.stringify(record)) as unknown);
 }
 
-function read(records: readonly unknown[]): Store {
-  const reader = new ImageReader();
+function revisionsOf({ history }: Store): unknown[] {
+  const { compacted, last } = history;
+  return [compacted, ...Array.from({ length: last - compacted }, (_, at) => history.at(compacted + 1 + at))];
+}
+
+function read(records: readonly unknown[], maxHistoryCharacters?: number): Store {
+  const reader = new ImageReader(maxHistoryCharacters);
   for (const record of records) reader.take(record);
   return reader.finish();
 }
