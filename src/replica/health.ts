@@ -170,7 +170,7 @@ export class Health {
         return `${id} has committed entries, but has applied none for over ${this.#timeout}: restart it if this lasts`;
       case 'replication':
         if (memory.isUsedUp) return undefined;
-        return `${id} hears its leader ${leader}, but ${leader} has seen no progress from it for over ${this.#timeout}: check the network between them`;
+        return `${id} hears its leader ${leader}, but ${leader} has seen no progress from it for over ${this.#timeout}: check its disk, and the network between them`;
       case 'commit':
         return `the cluster cannot commit writes: ${this.#commitStallCause}`;
     }

@@ -1,15 +1,20 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Client, credentials } from '@grpc/grpc-js';
 import { expect } from 'chai';
+import { service as healthService } from 'grpc-health-check';
 import { DIST, makeVariant, type Patch } from '../../sim/variants.ts';
 import { STAGES } from '../../stages/stages.ts';
+import { freePort } from '../shared/free-ports.ts';
 import { long } from '../shared/long.ts';
 import { lastingFaults } from './faults/lasting.ts';
 import { checkFaultIsReported, checkStallsEnd, HEALTH_CHECKS } from './health.ts';
 import { Service } from './service.ts';
 import { Verdicts } from './verdicts.ts';
 import { World } from './world.ts';
+
+const stage = STAGES.at(-1)?.number ?? 0;
 
 /** A node that never notices a stall. */
 const SILENT: Patch = {
@@ -18,7 +23,22 @@ const SILENT: Patch = {
   replace: 'const STALL_TIMEOUT_MS = Infinity;',
 };
 
-long.describe('health checks on real processes, with fsync stalled on both followers', function () {
+/** The status that the gRPC health service reports for a service. */
+function grpcHealth(client: Client, service: string): Promise<string> {
+  const { Check } = healthService;
+  if (Check === undefined) throw new Error('the health service has no Check');
+  return new Promise((resolve, reject) => {
+    client.makeUnaryRequest(
+      Check.path,
+      Check.requestSerialize,
+      Check.responseDeserialize,
+      { service },
+      (error, reply) => (error === null ? resolve((reply as { status: string }).status) : reject(error)),
+    );
+  });
+}
+
+long.describe('health checks on real processes whose fsync stalls', function () {
   this.timeout(180_000);
   const variant = join(DIST, 'silent', `${process.pid}`);
   let folder: string;
@@ -36,7 +56,6 @@ long.describe('health checks on real processes, with fsync stalled on both follo
     afterRepair?: (world: World) => Promise<void>,
   ): Promise<Verdicts> {
     const verdicts = new Verdicts();
-    const stage = STAGES.at(-1)?.number ?? 0;
     const flags = ['--http', '127.0.0.1:0', '--election-timeout', '1000'];
     const world = await World.start({
       stage,
@@ -71,6 +90,38 @@ long.describe('health checks on real processes, with fsync stalled on both follo
     });
     expect(verdicts.all.flatMap(({ failures }) => failures)).to.deep.equal([]);
     expect(verdicts.all.map(({ name }) => name)).to.include.members(Object.values(HEALTH_CHECKS));
+  });
+
+  it('gRPC and the port for etcd report the stall too, and its end', async () => {
+    const grpcAddress = `127.0.0.1:${await freePort()}`;
+    const flags = ['--grpc-listen', grpcAddress, '--etcd', '127.0.0.1:0'];
+    const world = await World.start({ stage, nodes: 1, folder, verdicts: new Verdicts(), flags });
+    const client = new Client(`dns:${grpcAddress}`, credentials.createInsecure(), {
+      'grpc.enable_http_proxy': 0,
+    });
+    const etcd = `http://${world.node('n1').etcdAddress}`;
+    const becomes = (status: string) =>
+      world.until(async () => (await grpcHealth(client, 'raftline.v1.Kv')) === status, 60_000);
+    try {
+      expect(await becomes('SERVING')).to.equal(true);
+      await world.disks.order('n1', { stalled: true });
+      await world.ask('n1', { op: 'set', key: '/a', value: '1', timeout: 300 });
+      expect(await becomes('NOT_SERVING')).to.equal(true);
+      expect(await grpcHealth(client, '')).to.equal('SERVING');
+      const health = await fetch(`${etcd}/health`);
+      expect(health.status).to.equal(503);
+      expect(await health.text())
+        .to.contain('"health":"false"')
+        .and.to.contain('the disk of n1 is stalled');
+      const status = await fetch(`${etcd}/v3/maintenance/status`, { method: 'POST', body: '{}' });
+      expect(await status.text()).to.match(/"errors":\["the disk of n1 is stalled/);
+      await world.disks.order('n1', {});
+      expect(await becomes('SERVING')).to.equal(true);
+      expect((await fetch(`${etcd}/health`)).status).to.equal(200);
+    } finally {
+      client.close();
+      await world.stop(true);
+    }
   });
 
   it('the checks catch nodes that stay silent', async () => {
