@@ -5,6 +5,7 @@ import { CORE_SCENARIOS } from './scenarios/core.ts';
 import { DISK_SCENARIOS } from './scenarios/disks.ts';
 import { MEMBER_SCENARIOS } from './scenarios/members.ts';
 import { SNAPSHOT_SCENARIOS } from './scenarios/snapshots.ts';
+import { STORE_SCENARIOS } from './scenarios/store.ts';
 import { VERSION_SCENARIOS } from './scenarios/versions.ts';
 import type { Violation } from './violation.ts';
 import type { World } from './world.ts';
@@ -16,6 +17,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...SNAPSHOT_SCENARIOS,
   ...MEMBER_SCENARIOS,
   ...APPLICATION_SCENARIOS,
+  ...STORE_SCENARIOS,
   ...VERSION_SCENARIOS,
 ];
 

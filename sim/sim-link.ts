@@ -9,6 +9,7 @@ import type { Outcome } from '../src/wire/reply.ts';
 import type { Timeline } from './core/timeline.ts';
 import { MS } from './event-loop.ts';
 import type { SimRoad } from './sim-road.ts';
+import { messageOf, violated } from './violation.ts';
 
 /** One end of a link: a process, or nothing while its machine is down. */
 export interface LinkEnd {
@@ -58,6 +59,19 @@ export const simCodec: typeof raftCodec = {
   },
   decode: (header, lines) => contents.get(header) ?? raftCodec.decode(header, lines),
 };
+
+/** Reads a frame with the limits of a real node, which closes the connection if a frame exceeds them. */
+function readFrame(text: string): Frame | undefined {
+  const reader = new FrameReader();
+  try {
+    return text.split('\n').reduce<Frame | undefined>((_, line) => reader.add(line), undefined);
+  } catch (error) {
+    violated(
+      'a frame is within the limits of its receiver',
+      `${text.length} characters: ${messageOf(error)}`,
+    );
+  }
+}
 
 /** The link of a process to another node. It reconnects when its connection breaks. The network below it may be cut. */
 export class SimLink implements PeerLink {
@@ -213,8 +227,7 @@ export class SimLink implements PeerLink {
     if (to?.isRunning !== true) return;
     const session = isLate ? to.sessionOf(from.id) : this.#session;
     to.arrive(() => {
-      const reader = new FrameReader();
-      const frame = text.split('\n').reduce<Frame | undefined>((_, line) => reader.add(line), undefined);
+      const frame = readFrame(text);
       if (frame === undefined || session === undefined) return;
       const message = raftCodec.decode(frame.header, frame.lines);
       contents.set(frame.header, message);

@@ -10,6 +10,8 @@ import { World } from './world.ts';
 /** Milliseconds with faults, and the milliseconds that the cluster has to recover afterwards. */
 const STORMY = 60_000;
 const RECOVERY = 10_000;
+/** The random client deletes ranges without an end, so its keys come after those of all other clients. */
+const RANDOM_ROOT = '/z/';
 
 export interface SimulateOptions {
   /** Milliseconds with faults; a minute by default. */
@@ -81,12 +83,20 @@ export function simulate(seed: number, { duration = STORMY, trace, watch }: Simu
   for (let client = 1; client <= ordered; client += 1) world.addOrderedClient(`o${client}`);
   const watchers = dice.between(0, 3);
   for (let watcher = 1; watcher <= watchers; watcher += 1) {
-    world.addWatcher(`w${watcher}`, dice.pick(['/', '/t/', '/l/', '/a']));
+    world.addWatcher(`w${watcher}`, dice.pick(['/', '/t/', '/l/', '/a', RANDOM_ROOT]));
   }
-  if (dice.chance(0.3)) world.addLeavingUser('u');
+  const hasLeavingUser = dice.chance(0.3);
+  if (hasLeavingUser) world.addLeavingUser('u');
   const storm = new Storm(world, dice.fork());
   const operator = dice.chance(0.5) ? new Operator(world, dice.fork()) : undefined;
   const upgrades = dice.chance(0.3) ? new Upgrades(world, dice.fork()) : undefined;
+  world.addRandomClient({
+    root: RANDOM_ROOT,
+    keepsAccessOn: hasLeavingUser,
+    intervalMs: dice.pick([60, 150]),
+    bulkShare: dice.chance(0.1) ? 0.02 : 0,
+    burstsPerMinute: dice.chance(0.12) ? 1 : 0,
+  });
   const isStanding = world.run(duration);
   operator?.end();
   upgrades?.end();

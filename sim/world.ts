@@ -19,6 +19,7 @@ import { Machines } from './machines.ts';
 import { OrderedClient, OrderedConnection } from './ordered-client.ts';
 import { nextVersion, THIS_VERSION } from './programs.ts';
 import { Promises } from './promises.ts';
+import { RandomClient, type RandomClientOptions } from './random-client.ts';
 import { checkState } from './same-state.ts';
 import { type Habits, SimClient, type SimClientOptions } from './sim-client.ts';
 import type { NodeEvents, SimNode } from './sim-node.ts';
@@ -283,6 +284,11 @@ export class World {
     this.#clients.push(new AppClient(this.#clientOptions(name, habits)).attempts);
   }
 
+  /** Adds a client that sends every kind of request. */
+  addRandomClient(options: RandomClientOptions): void {
+    this.#clients.push(new RandomClient(this.#surroundings(), this.ledger.model, options).attempts);
+  }
+
   /** Adds a user who is removed while changes are pending. */
   addLeavingUser(name: string): void {
     this.#clients.push(new LeavingUser(this.#surroundings(), name).attempts);
@@ -391,7 +397,7 @@ export class World {
       // An exception that is not caught ends the process.
       if (codeOf(error) === 'EIO') this.onFatal(node, error as Error);
       else if ((error as Error).name === 'Outdated') this.onOutdated(node, error as Error);
-      else this.fail(thrownAt(node.id, error));
+      else this.fail(error instanceof Violation ? error : thrownAt(node.id, error));
     },
     onFatal: (node, error) => {
       this.report(`${node.id} cannot go on: ${error.message}`);

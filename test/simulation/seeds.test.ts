@@ -5,12 +5,12 @@ import type { Result } from '../../sim/worker.ts';
 import { ALL } from '../shared/long.ts';
 
 /** How many worlds are simulated, and the seconds of storms in each. They are the same worlds on every machine. */
-const SEEDS = ALL ? 6 : 2;
+const SEEDS = ALL ? 60 : 2;
 const STORMS = ALL ? 60 : 20;
 
 describe('random simulations', () => {
   it('simulated clusters keep every invariant through random faults, and recover', async function () {
-    this.timeout(300_000).slow(60_000);
+    this.timeout(ALL ? 1_500_000 : 300_000).slow(60_000);
     const summary = new Summary();
     const onResult = (result: Result) => {
       summary.add(result);

@@ -1,0 +1,95 @@
+import { levelOf } from '../src/kv/command-levels.ts';
+import type { ChangeRequest } from '../src/wire/ops.ts';
+import { Attempts, type End, type Surroundings } from './attempt.ts';
+import { MS } from './event-loop.ts';
+import { type GeneratorOptions, RequestGenerator } from './generator/requests.ts';
+import type { Login } from './model/accounts.ts';
+import type { Model } from './model.ts';
+
+export interface RandomClientOptions extends GeneratorOptions {
+  /** The mean time between two requests. */
+  readonly intervalMs: number;
+  /** The number of times that it sends many large writes at once, in each minute. */
+  readonly burstsPerMinute: number;
+}
+
+const MAX_PENDING_REQUESTS = 4;
+const MAX_ATTEMPTS = 4;
+/** These writes are larger than one frame together, so the leader must split them. */
+const WRITES_PER_BURST = 18;
+
+/**
+ * A client that sends every kind of request, as different users, with and without sessions. It has no expectations of
+ * its own: `Answers` compares each reply with the model.
+ */
+export class RandomClient {
+  readonly attempts: Attempts;
+  readonly #world: Surroundings;
+  readonly #model: Model;
+  readonly #generator: RequestGenerator;
+  /** The latest session that it opened with each login. */
+  readonly #sessions = new Map<Login, { readonly id: number; lastSeq: number }>();
+
+  constructor(world: Surroundings, model: Model, options: RandomClientOptions) {
+    this.#world = world;
+    this.#model = model;
+    this.#generator = new RequestGenerator(world.dice.fork(), model, options);
+    this.attempts = new Attempts(world);
+    this.attempts.repeat(options.intervalMs * MS, () => {
+      if (this.attempts.size < MAX_PENDING_REQUESTS) this.#sendNext();
+    });
+    for (let count = 0; count < options.burstsPerMinute; count += 1)
+      world.timeline.after(world.dice.between(2_000, 60_000) * MS, () => this.#sendBurst());
+  }
+
+  #sendNext(): void {
+    const { dice } = this.#world;
+    const generator = this.#generator;
+    const timeout = dice.pick([300, 1_000, 3_000]);
+    if (dice.chance(0.15)) {
+      const read = { ...generator.keyRead(), timeout, ...(dice.chance(0.3) && { read: 'stale' as const }) };
+      this.attempts.send(read, () => {}, { login: generator.login(read) });
+      return;
+    }
+    const write = { ...generator.write(), timeout };
+    const login = generator.login(write);
+    const session = this.#sessions.get(login);
+    if (session === undefined || dice.chance(0.3)) {
+      this.#send(dice.chance(0.1) ? { op: 'session', ttl: 10, timeout } : write, login, 1);
+      return;
+    }
+    // Now and then it uses a number again for another write.
+    if (session.lastSeq === 0 || dice.chance(0.97)) session.lastSeq += 1;
+    const once = { ...write, session: session.id, seq: session.lastSeq };
+    const acknowledging = { ...once, answered: session.lastSeq - dice.between(1, 8) };
+    const { timeout: _timeout, ...logged } = acknowledging;
+    const mayAcknowledge = acknowledging.answered > 0 && levelOf(logged) <= this.#model.level;
+    this.#send(mayAcknowledge && dice.chance(0.3) ? acknowledging : once, login, MAX_ATTEMPTS);
+  }
+
+  /** Most of the bytes are in conditions, which fill the log but not every later snapshot. */
+  #sendBurst(): void {
+    if (this.attempts.isStopped) return;
+    for (let count = 0; count < WRITES_PER_BURST; count += 1)
+      this.#send(this.#generator.largeWrite(0.9), undefined, 1);
+  }
+
+  #send(write: ChangeRequest, login: Login, attemptsLeft: number): void {
+    const { dice, timeline } = this.#world;
+    const onEnd = ({ outcome }: End): void => {
+      if (outcome?.ok === true && write.op === 'session') {
+        const id = Number(outcome.session);
+        if (this.#sessions.get(login)?.id !== id) this.#sessions.set(login, { id, lastSeq: 0 });
+      } else if (outcome?.ok === false && outcome.error.code === 'SESSION_EXPIRED') {
+        if (this.#sessions.get(login)?.id === write.session) this.#sessions.delete(login);
+      }
+      // It also repeats a few writes that were answered, as if the reply had been lost.
+      const shouldRetry = outcome === undefined || (!outcome.ok && outcome.error.retry) || dice.chance(0.1);
+      if (!shouldRetry || attemptsLeft === 1) return;
+      timeline.after(20 * MS + dice.around(200 * MS), () => {
+        if (!this.attempts.isStopped) this.#send(write, login, attemptsLeft - 1);
+      });
+    };
+    this.attempts.send(write, onEnd, { login });
+  }
+}
