@@ -126,6 +126,16 @@ export const CORE_PLANTS: readonly Plant[] = [
     caughtBy: 'an entry of an earlier term is not committed by counting (Figure 8)',
   },
   {
+    name: 'a follower skips the check of the previous term for an empty append',
+    file: REPLICATION,
+    find: 'if (log.termAt(prevIndex) !== prevTerm)',
+    replace: 'if (entries.length > 0 ? log.termAt(prevIndex) !== prevTerm : prevIndex > log.last.index)',
+    caughtBy: {
+      file: 'test/4-log-replication/append-entries.test.js',
+      title: 'a follower rejects an empty append whose previous entry has another term, and commits nothing',
+    },
+  },
+  {
     name: 'a follower commits entries that no message has verified',
     file: REPLICATION,
     find: 'state.commitTo(Math.min(commit, match));',
