@@ -38,14 +38,19 @@ export class Random {
 
 /**
  * Runs a test with random numbers from a new seed, or from the one in `SEED`. A failure names the seed that repeats it.
+ * A synchronous test stays synchronous, so that `npm run mutate` can use it.
  */
-export async function withSeed(test: (random: Random) => void | Promise<void>): Promise<void> {
+export function withSeed(test: (random: Random) => void | Promise<void>): void | Promise<void> {
   const seed =
     process.env.SEED === undefined ? Math.floor(Math.random() * 2 ** 32) : Number(process.env.SEED);
-  try {
-    await test(new Random(seed));
-  } catch (error) {
+  const rethrow = (error: unknown): never => {
     if (error instanceof Error) error.message = `${error.message} (repeat it with SEED=${seed})`;
     throw error;
+  };
+  try {
+    const result = test(new Random(seed));
+    return result instanceof Promise ? result.catch(rethrow) : undefined;
+  } catch (error) {
+    return rethrow(error);
   }
 }

@@ -40,7 +40,7 @@ function hooksOf(suites: readonly Mocha.Suite[], kind: string): Mocha.Hook[] {
 }
 
 function isSynchronous({ fn }: Mocha.Runnable): boolean {
-  return fn?.length === 0 && fn.constructor === Function;
+  return fn?.length === 0 && !/\basync\b/.test(String(fn));
 }
 
 function call(runnable: Mocha.Runnable): void {

@@ -21,16 +21,16 @@ export const TARGETS: readonly Target[] = [
   {
     name: 'raft',
     sources: /^(src\/raft|stages\/[4-8]-[^/]+)\//,
-    testImports: /\/(src\/raft|stages|sim\/core)\//,
+    testImports: /\/(src\/raft|stages|sim\/core(?!\/dice))\//,
     minPercent: 95,
   },
   { name: 'state', sources: /^src\/kv\//, testImports: /\/src\/kv\//, minPercent: 85 },
 ];
 
-const TEST_FILES = /^test\/(\d-[^/]+\/.+|released\/levels)\.test\.ts$/;
-/** A surviving mutant runs every test that reaches it, so the randomised tests run fewer seeds than usual. */
-const TEST_ENV = { SCHEDULES: '3' };
-const MAX_TEST_STEPS = 5_000_000;
+const TEST_FILES = /^test\/(\d-[^/]+\/.+|released\/levels|simulation\/(model|replay))\.test\.ts$/;
+/** A surviving mutant runs every test that reaches it, so the randomised tests run few seeds, and fixed ones. */
+const TEST_ENV = { SCHEDULES: '3', SEED: '1' };
+const MAX_TEST_STEPS = 2_500_000;
 
 export interface SourceMutant {
   readonly id: number;

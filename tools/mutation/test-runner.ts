@@ -3,6 +3,8 @@ import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import type { Profile, Setup, Trial, TrialResult } from './worker.ts';
 
+/** A mutant runs its shortest tests, up to this many steps in total. Longer ones might kill it, so the score is a lower bound. */
+const MAX_STEPS_PER_MUTANT = 8_000_000;
 /** A mutant is endless if a test takes this many times its usual steps, and `MIN_STEP_LIMIT` more. */
 const STEP_LIMIT_FACTOR = 20;
 const MIN_STEP_LIMIT = 500_000;
@@ -17,7 +19,7 @@ export type Verdict = 'killed' | 'endless' | 'survived' | 'unreached';
 export class TestRunner {
   readonly #setup: Setup;
   #worker: Worker | undefined;
-  /** Cheapest first. */
+  /** Fewest steps first. */
   #profiles: Profile[] = [];
   /** The test that killed the previous mutant. It often kills the next one too, which is in the same function. */
   #lastKiller: Profile | undefined;
@@ -29,13 +31,13 @@ export class TestRunner {
   /** Runs every test once without a mutant, to record its coverage and cost. Returns the number of usable tests. */
   async profile(): Promise<number> {
     const profiles = await this.#request<Profile[]>('profile');
-    this.#profiles = profiles.filter(({ steps }) => steps > 0).sort((a, b) => a.cpuMicros - b.cpuMicros);
+    this.#profiles = profiles.filter(({ steps }) => steps > 0).sort((a, b) => a.steps - b.steps);
     if (this.#profiles.length === 0) throw new Error('no test reaches the instrumented code');
     return this.#profiles.length;
   }
 
   async judge(mutant: number): Promise<Verdict> {
-    const reaching = this.#profiles.filter(({ reached }) => reached.has(mutant));
+    const reaching = this.#testsFor(mutant);
     if (reaching.length === 0) return 'unreached';
     const tests = this.#inOrder(reaching).map(({ index, steps }) => ({
       index,
@@ -59,6 +61,18 @@ export class TestRunner {
     const worker = this.#worker;
     this.#worker = undefined;
     await worker?.terminate();
+  }
+
+  /** The choice depends only on steps, so it is the same on every machine. The order is by CPU time, cheapest first. */
+  #testsFor(mutant: number): Profile[] {
+    const tests: Profile[] = [];
+    let steps = 0;
+    for (const test of this.#profiles.filter(({ reached }) => reached.has(mutant))) {
+      steps += test.steps;
+      if (steps > MAX_STEPS_PER_MUTANT) break;
+      tests.push(test);
+    }
+    return tests.sort((a, b) => a.cpuMicros - b.cpuMicros);
   }
 
   /** Moves the last killer forward, behind the cheapest tests that together cost as much as it does. */
