@@ -26,6 +26,8 @@ export interface JournalOptions {
   readonly voteFileBytes?: number;
   /** The most characters of history that are loaded from a snapshot; all by default. */
   readonly maxHistoryCharacters?: number;
+  /** Bytes of the log that are kept decoded in the heap at the start; all by default. */
+  readonly maxDecodedBytes?: number;
   readonly files?: FileSystem;
   readonly clock?: Clock;
   /** Called with a failure after which the node must stop. By default it prints the error and ends the process. */
@@ -161,6 +163,7 @@ class Opening {
     }
     const start = findStart(this.#files, directory, {
       maxHistoryCharacters: this.#options.maxHistoryCharacters,
+      maxDecodedBytes: this.#options.maxDecodedBytes,
     });
     const { replay, snapshot, vote } = start;
     if (found !== undefined && found.instance === undefined) directory.writeIdentity({ ...found, instance });

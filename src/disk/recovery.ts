@@ -2,6 +2,7 @@ import { LEVEL, levelOf, unknownIn } from '../kv/command-levels.ts';
 import type { Entry, Position } from '../raft/log.ts';
 import type { DataDirectory } from './data-directory.ts';
 import { codeOf, DataError, damaged } from './disk-errors.ts';
+import { EncodedEntry } from './encoded-entry.ts';
 import type { FileSystem } from './file-system.ts';
 import { readVoteFile, type SavedVote } from './journal.ts';
 import { beginOf, commitOf, entryOf, parseJson, RecordReader, readRecords } from './record.ts';
@@ -30,6 +31,9 @@ export interface LogStart {
   /** Snapshot files that were still being written when a process ended. */
   readonly unfinished: readonly string[];
 }
+
+/** A shorter entry takes no more of the heap decoded than encoded. */
+const MIN_ENCODED_BYTES = 256;
 
 const LOG_START: Position = { index: 0, term: 0 };
 
@@ -131,6 +135,8 @@ interface ReplayOptions {
   readonly until?: LogPlace;
   /** The most characters of history that are loaded from the snapshot; all by default. */
   readonly maxHistoryCharacters?: number | undefined;
+  /** Bytes of entries whose commands are kept decoded; all by default. Later entries stay encoded until they are used. */
+  readonly maxDecodedBytes?: number | undefined;
 }
 
 /** A place in the log: a segment, and a byte in it. */
@@ -156,6 +162,7 @@ export class Replay {
   readonly #snapshot: Position;
   readonly #keepsCommands: boolean;
   readonly #until: LogPlace | undefined;
+  #decodedBytesLeft: number;
   #base: Position;
   /** The term of the entry at the base, if the log has it. */
   #termAtBase: number | undefined;
@@ -166,10 +173,11 @@ export class Replay {
   constructor(
     files: FileSystem,
     { base, snapshot }: ReplayStart,
-    { keepsCommands = true, until }: ReplayOptions = {},
+    { keepsCommands = true, until, maxDecodedBytes = Number.POSITIVE_INFINITY }: ReplayOptions = {},
   ) {
     this.#files = files;
     this.#until = until;
+    this.#decodedBytesLeft = maxDecodedBytes;
     this.#keepsCommands = keepsCommands;
     this.#base = base;
     this.#snapshot = snapshot;
@@ -271,7 +279,7 @@ export class Replay {
     const entry = entryOf(content, reader.size);
     if (entry !== undefined) {
       if (levelOf(entry.command) > LEVEL) this.#refuse(entry, path, reader.offset);
-      const fault = this.#append(this.#keepsCommands ? entry : { ...entry, command: null });
+      const fault = this.#append(this.#retained(entry, reader));
       if (fault !== undefined) damaged(path, reader.offset, fault);
       this.index.add(entry.index, segment, reader.offset);
       return;
@@ -292,6 +300,15 @@ export class Replay {
       );
     }
     this.#commit = Math.max(this.#commit, commit);
+  }
+
+  /** The form in which an entry stays in memory. */
+  #retained(entry: Entry, reader: RecordReader): Entry {
+    if (!this.#keepsCommands) return { ...entry, command: null };
+    if (entry.index <= this.#base.index) return entry; // dropped at once
+    this.#decodedBytesLeft -= entry.size;
+    const staysDecoded = this.#decodedBytesLeft >= 0 || entry.size < MIN_ENCODED_BYTES;
+    return staysDecoded ? entry : new EncodedEntry(entry, reader.line);
   }
 
   /** Throws for a command that only a later version can apply. */

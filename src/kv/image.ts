@@ -12,6 +12,7 @@ import {
   UNBOUNDED_HISTORY,
 } from './history.ts';
 import { Store } from './store.ts';
+import { equalOr, StringPool } from './string-pool.ts';
 
 /**
  * The whole state as JSON values, one for each line of a snapshot or a backup. No value is larger than the request
@@ -25,7 +26,7 @@ import { Store } from './store.ts';
  *    the id of that user follows at the end of the list. If there are users or roles: `{access: [last, on]}` with the last
  *    number of a user or login, then each role, `{role: {name, …}}`, and each user, `{user: {name, …}}`.
  * 3. Each result that a session remembers, `{result: [session, seq, high, low, outcome]}`. `high` and `low` are the two halves
- *    of the fingerprint of the change.
+ *    of the fingerprint of the change. From level 7 on, the outcome of a failed write is a `Rejection`.
  * 4. Each key, `[key, value, create, mod, version]`, and its lease if it has one. If a user owns the key, the list ends with
  *    the lease, or 0, and the id of that user.
  * 5. The whole history: `{history: rev}` with the revision before it, then for each
@@ -122,6 +123,8 @@ export class ImageReader {
   #attribution = UNATTRIBUTED;
   /** The names of users, so that each is in memory only once. */
   readonly #names = new Map<string | undefined, string>();
+  /** The strings of retained results, which keys and the history then share. */
+  readonly #strings = new StringPool();
   /** The last state of each key in the history. */
   readonly #latest = new Map<string, Entry>();
   /** The state of the key of the last event, before that event. */
@@ -146,10 +149,18 @@ export class ImageReader {
   }
 
   /** A key with its owner. Only the records of the present keys have owners, and not those of the history. */
-  #takeKey(record: readonly unknown[]): void {
+  #takeKey(record: unknown[]): void {
     const isOwned = record.length === 7;
-    const entry = isOwned ? entryOf(record, record[5] === 0 ? 5 : 6) : entryOf(record);
-    this.#store.restore(record[0] as string, entry, isOwned ? countOf(record[6]) : 0);
+    const entry = this.#entryOf(record, isOwned ? (record[5] === 0 ? 5 : 6) : record.length);
+    this.#store.restore(this.#strings.find(record[0] as string), entry, isOwned ? countOf(record[6]) : 0);
+  }
+
+  /** The entry in a record. It shares its value with retained results, and with the key's last event if that is equal. */
+  #entryOf(record: unknown[], length = record.length): Entry {
+    const { 0: key, 1: value } = record;
+    if (typeof value === 'string')
+      record[1] = equalOr(this.#latest.get(key as string)?.value, this.#strings.find(value));
+    return entryOf(record, length);
   }
 
   #takeField(record: unknown): void {
@@ -219,6 +230,7 @@ export class ImageReader {
     if (!Number.isInteger(high) || !Number.isInteger(low) || !isOutcome(outcome)) {
       throw new Error('this record is not a result');
     }
+    this.#strings.shareAll(outcome);
     const fingerprint = { high: high as number, low: low as number };
     this.#store.sessions.restoreResult(session, seq, { fingerprint, outcome });
   }
@@ -238,7 +250,7 @@ export class ImageReader {
     } else if (name === 'prev' && content === true && last !== undefined && this.#before !== undefined) {
       this.#revision?.splice(-1, 1, { ...last, prev: this.#before });
     } else if (name === 'prev' && Array.isArray(content) && last !== undefined) {
-      const prev = entryOf([last.key, ...content]);
+      const prev = this.#entryOf([last.key, ...content]);
       if (typeof prev.lease === 'string') this.#store.leases.noteText();
       this.#revision?.splice(-1, 1, { ...last, prev: shared(this.#before, prev) });
     } else throw new Error('this record does not belong to a snapshot');
@@ -252,8 +264,8 @@ export class ImageReader {
         throw new Error('this record refers to a key that the snapshot does not have');
       return [content, present];
     }
-    const record = Array.isArray(content) ? (content as readonly unknown[]) : [];
-    const entry = entryOf(record);
+    const record = Array.isArray(content) ? (content as unknown[]) : [];
+    const entry = this.#entryOf(record);
     const key = record[0] as string;
     return [key, shared(this.#store.get(key), entry)];
   }
@@ -333,7 +345,7 @@ function headOf(record: unknown): Head {
  * The entry in a list that begins with the key, the value and the revisions. With a lease, the list has 6 items. `length`:
  * how many of its items count.
  */
-function entryOf(record: readonly unknown[], length = record.length): Entry {
+function entryOf(record: readonly unknown[], length: number): Entry {
   const { 0: key, 1: value, 2: create, 3: mod, 4: version } = record;
   const isKey = typeof key === 'string' && typeof value === 'string' && (length === 5 || length === 6);
   if (!isKey || !isCount(create) || !isCount(mod) || !isCount(version)) {

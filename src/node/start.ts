@@ -154,7 +154,10 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
   }
   const bounds = boundsOf(options, stage);
   const identity = { node: id, ...(nodes === undefined ? {} : { cluster: clusterOf(nodes) }) };
-  const journal = await openJournal(data, identity, { maxHistoryCharacters: bounds.history.characters });
+  const journal = await openJournal(data, identity, {
+    maxHistoryCharacters: bounds.history.characters,
+    maxDecodedBytes: boundedByHeap(Number.POSITIVE_INFINITY),
+  });
   try {
     const { snapshot, vote } = journal.recovered;
     if (snapshot !== undefined && stage.number < OPS.snapshot.stage) {

@@ -20,13 +20,13 @@ import type { State } from '../raft/state.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { IndexedQueue } from '../wire/indexed-queue.ts';
-import { addsData, type ChangeRequest } from '../wire/ops.ts';
+import type { ChangeRequest } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { entryOf } from '../wire/text.ts';
 import type { ClusterLevel } from './cluster-level.ts';
 import type { ClusterTime } from './cluster-time.ts';
 import type { ReplicaContext } from './context.ts';
-import { fullMemory, isMemoryFull } from './full-memory.ts';
+import { fullMemory, isMemoryFull, needsMemory } from './full-memory.ts';
 import {
   isHopeless,
   leaderOf,
@@ -249,7 +249,8 @@ export class Changes {
   /** Why this leader refuses a change; undefined when it accepts it. */
   #refusal(request: ChangeRequest): Failure | undefined {
     if (this.#context.storage.isFull) return diskFull("the leader's disk");
-    if (this.#isMemoryFull && addsData(request)) return fullMemory(this.#context.store, this.#context.memory);
+    const { store, memory } = this.#context;
+    if (this.#isMemoryFull && needsMemory(request, store, memory)) return fullMemory(store, memory);
     if (!this.#state.hasQuorum) return noQuorum();
     return undefined;
   }

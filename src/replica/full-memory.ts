@@ -2,6 +2,8 @@ import type { Store } from '../kv/store.ts';
 import type { Memory } from '../ports/memory.ts';
 import type { State } from '../raft/state.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { KEY_OPS, operationsOf } from '../wire/key-ops.ts';
+import { addsData, type ChangeRequest } from '../wire/ops.ts';
 
 const MORE = 'start the nodes with more memory (NODE_OPTIONS=--max-old-space-size=MEGABYTES)';
 
@@ -24,6 +26,21 @@ const FILLED_BY = {
 export function isMemoryFull({ id, role, isFull, quorum, progress }: State): boolean {
   if (isFull || role !== 'leader') return isFull;
   return !quorum.agrees(voter => voter === id || progress.get(voter)?.isFull !== true);
+}
+
+/**
+ * Whether a write must be rejected while the memory is full. A transaction that only reads adds no keys, but its session
+ * retains the results. That is tolerated until sessions take a large share of the memory.
+ */
+export function needsMemory(
+  request: ChangeRequest,
+  store: Pick<Store, 'memory'>,
+  memory: Pick<Memory, 'bounded'>,
+): boolean {
+  if (addsData(request)) return true;
+  if (request.op !== 'txn' || request.session === undefined) return false;
+  const isReadOnly = operationsOf(request).every(({ op }) => KEY_OPS[op].right !== 'write');
+  return isReadOnly && store.memory.sessions > memory.bounded(Number.POSITIVE_INFINITY);
 }
 
 /** Says what takes the most memory, and what helps. All nodes have the same data, so this holds for other full nodes, too. */

@@ -1,12 +1,15 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { NodeProcess } from '../../lab/node-process.ts';
+import { encodeRecord, parseEntry } from '../../src/disk/record.ts';
 import { Heap } from '../../src/server/heap.ts';
+import { finalAnswer } from '../shared/cluster.ts';
 import { freePort } from '../shared/free-ports.ts';
 import { LineClient, type Reply } from '../shared/line-client.ts';
+import { long } from '../shared/long.ts';
 
 /** Megabytes of heap that the node has, and characters of a value. */
 const HEAP = 80;
@@ -72,12 +75,79 @@ describe('a node with little memory', function () {
     try {
       return await use(async request => {
         client.send(request);
-        return client.reply();
+        return JSON.parse(await client.line(60_000)) as Reply;
       });
     } finally {
       await client.close();
     }
   }
+
+  /** Sends a request again until its reply is final. */
+  function final(request: object): Promise<Reply> {
+    return finalAnswer((_id, each) => within(ask => ask({ ...each, timeout: 50_000 })), 'n1', request);
+  }
+
+  async function restart(): Promise<void> {
+    await node.kill();
+    await node.start();
+  }
+
+  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+  const txnOf = (op: object, session: number) => ({ op: 'txn', then: [op], session, seq: 1 });
+
+  long.it(
+    'a node loads a snapshot larger than its heap, in which many sessions retain the same value',
+    async () => {
+      const get = { op: 'get', key: '/big' };
+      await final({ op: 'set', key: '/big', value: VALUE });
+      for (let count = 0; count < 300; count += 1) {
+        const { session } = await final({ op: 'session' });
+        expect(await final(txnOf(get, session))).to.include({ ok: true });
+      }
+      await final({ op: 'set', key: '/big', value: 'changed' });
+      expect(await final({ op: 'snapshot' })).to.include({ ok: true });
+      await restart();
+      for (const session of [1, 300])
+        expect((await final(txnOf(get, session))).results[0].value === VALUE).to.equal(true);
+    },
+  );
+
+  long.it('read-only transactions are rejected before their retained results exhaust the heap', async () => {
+    for (let batch = 0; batch < 80; batch += 1) {
+      const then = Array.from({ length: 128 }, (_, at) => ({ op: 'set', key: `/${batch}/${at}`, value: '' }));
+      await final({ op: 'txn', then });
+    }
+    const range = { op: 'range', key: '/', to: '' };
+    const sessions: number[] = [];
+    while (sessions.length < 200) sessions.push((await final({ op: 'session' })).session);
+    const code = await within(async ask => {
+      for (const session of sessions) {
+        const { error } = await ask({ ...txnOf(range, session), timeout: 50_000 });
+        if (error !== undefined) return error.code;
+      }
+      return 'none';
+    });
+    expect(code).to.equal('NO_SPACE');
+    await restart();
+    expect((await final({ op: 'get', key: '/0/0' })).value).to.equal('');
+  });
+
+  long.it('a node replays a log that is larger than its heap', async () => {
+    await final({ op: 'set', key: '/config', value: VALUE });
+    const { term } = await final({ op: 'status' });
+    await node.kill();
+    // Version 0.3.0 counted such entries as 200 bytes each, and so took no snapshot between them.
+    const directory = join(data, 'n1', 'log');
+    const segment = join(directory, readdirSync(directory).sort().at(-1) ?? '');
+    const command = { op: 'add', key: '/count', by: 1, if: [{ key: '/config', value: VALUE }] };
+    let last = 0;
+    for (const line of readFileSync(segment, 'utf8').split('\n'))
+      last = Math.max(last, parseEntry(line)?.index ?? 0);
+    for (let count = 1; count <= 300; count += 1)
+      appendFileSync(segment, `${encodeRecord([last + count, term, command])}\n`);
+    await node.start();
+    expect((await final({ op: 'get', key: '/count' })).value).to.equal('300');
+  });
 
   it('a node with little memory refuses new data before its heap is full, and restarts with all its data', async () => {
     const { count, refusal } = await within(async ask => {

@@ -1,0 +1,32 @@
+import type { Entry } from '../raft/log.ts';
+import { decodeRecord } from './record.ts';
+
+/** The entry that was decoded last. Applying an entry reads its command several times. */
+let latest: { readonly entry: EncodedEntry; readonly command: unknown } | undefined;
+
+/**
+ * An entry that keeps its record in a buffer, outside the JavaScript heap, and decodes its command on demand. A starting
+ * node holds its whole log since the last snapshot, which can be far larger than the heap that it had for it while running.
+ */
+export class EncodedEntry implements Entry {
+  readonly index: number;
+  readonly term: number;
+  readonly size: number;
+  readonly bytes: Buffer;
+  line: string | undefined = undefined;
+
+  constructor({ index, term, size }: Entry, record: string) {
+    this.index = index;
+    this.term = term;
+    this.size = size;
+    this.bytes = Buffer.from(`${record}\n`);
+  }
+
+  get command(): unknown {
+    if (latest?.entry !== this) {
+      const [, , command] = decodeRecord(this.bytes.toString('utf8', 0, this.bytes.length - 1)) as unknown[];
+      latest = { entry: this, command };
+    }
+    return latest.command;
+  }
+}
