@@ -107,12 +107,13 @@ async function foundOrJoin(registry: Registry, instance: string, options: Discov
 /** Makes this node begin the cluster. Each of the first nodes does this by itself, with the same list. */
 async function begin(
   self: NodeAddress,
-  founders: readonly NodeAddress[],
+  founders: readonly Registered[],
   { signal, security }: DiscoveryOptions,
 ): Promise<void> {
   const nodes = Object.fromEntries(founders.map(({ id, address }) => [id, address]));
+  const instances = Object.fromEntries(founders.map(({ id, instance }) => [id, instance]));
   await persist(async () => {
-    const request = { op: 'init', nodes, forward: false };
+    const request = { op: 'init', nodes, instances, forward: false };
     const outcome = await askNode(self, request, INIT_TIMEOUT, { signal, security });
     if (!outcome.ok) throw new RaftlineError(outcome.error);
   }, signal);

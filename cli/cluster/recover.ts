@@ -36,6 +36,9 @@ nothing is lost. The node becomes the only member of a new cluster, with everyth
 A single node whose files are damaged has no other copy. Run this on its directory, too: it says what can still be read, and what
 is lost. With --yes the node continues with what is left. A damaged log stays beside the new one, with names that end in .damaged.
 
+A node that has stopped serving because it started a second cluster after losing its disk continues with the data of that second
+cluster after this command. Stop the nodes of the first cluster before you do that.
+
 The cluster gets a new id, so it refuses old members that come back. Applications may know revisions, leases and sessions that
 are lost. So the revision goes up by 10^12, and so do the ids of new leases and sessions. Watches start again with the present
 keys. Leases have their full ttl again, and all sessions have ended.`,
@@ -139,7 +142,7 @@ async function examine(directory: DataDirectory, id: unknown, isMeant: boolean):
     return 2;
   }
   const isAlone = [...voters, ...old].every(voter => voter === node);
-  if (isAlone && faults.length === 0) {
+  if (isAlone && faults.length === 0 && identity.fencedBy === undefined) {
     await print(`${node} is the only voter of cluster ${cluster} already: start it as usual.`);
     return 0;
   }
@@ -149,6 +152,12 @@ async function examine(directory: DataDirectory, id: unknown, isMeant: boolean):
     const words = `If the other nodes have a leader, stop here: they have everything, and ${node} can join them again.`;
     await print(words);
   }
+  if (identity.fencedBy !== undefined) {
+    const { id: peer, address: at } = identity.fencedBy;
+    await print(
+      `${node} has stopped serving this data, because it is a member of the cluster of ${peer} at ${at}. Continue only to abandon that cluster, and stop its nodes first.`,
+    );
+  }
   await tell(left, identity, isAlone);
   if (!isMeant) {
     await print('\nNothing was changed. Run it again with --yes to do it.');
@@ -157,7 +166,8 @@ async function examine(directory: DataDirectory, id: unknown, isMeant: boolean):
   // First the new cluster id, without the nodes of the old cluster. If this is interrupted after that step, the node
   // can reach no other node, and the command can be repeated.
   const successor = successorOf(identity);
-  const { peers, removed, outvoted, lost, list = cluster, left: before = list, ...own } = identity;
+  const { peers, removed, outvoted, lost, soleFounder, fencedBy, absent, ...carriedOver } = identity;
+  const { list = cluster, left: before = list, ...own } = carriedOver;
   directory.writeIdentity({ ...own, left: before, cluster: successor });
   survive(directory, left, address, node);
   const kept = clearLog(DISK, directory, loss);

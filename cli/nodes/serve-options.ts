@@ -3,7 +3,12 @@ import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join as joinPath } from 'node:path';
 import { DEFAULT_HISTORY, type HistoryBounds } from '../../src/kv/history.ts';
-import { type NodeOptions, TRANSPORTS, type TransportName } from '../../src/node/options.ts';
+import {
+  BOOTSTRAP_DELAY_MS,
+  type NodeOptions,
+  TRANSPORTS,
+  type TransportName,
+} from '../../src/node/options.ts';
 import { askNode } from '../../src/peers/ask-node.ts';
 import { DEFAULT_TIMING, type Timing } from '../../src/raft/core.ts';
 import {
@@ -310,7 +315,7 @@ export function readOptions(call: Call, stage: Stage): NodeOptions {
     id,
     listen,
     security,
-    ...(nodes && { nodes }),
+    ...(nodes && { nodes, bootstrapDelayMs: BOOTSTRAP_DELAY_MS }),
     ...(transport && { transport }),
     ...(grpcListen && { grpcListen }),
     ...(http && { http }),

@@ -5,7 +5,7 @@ import { format } from 'node:util';
 import { DataError } from '../../src/disk/disk-errors.ts';
 import { Outdated } from '../../src/kv/command-levels.ts';
 import type { MemberState, NodeOptions, RunningNode } from '../../src/node/options.ts';
-import { lostData } from '../../src/peers/handshake.ts';
+import { lostData, soleFounderHint } from '../../src/peers/handshake.ts';
 import { type NodeEvent, tell } from '../../src/ports/events.ts';
 import { Contradiction, Diverged, LostEntries, TwoLeaders } from '../../src/raft/contradictions.ts';
 import { forbidPretenuring } from '../../src/server/heap.ts';
@@ -212,21 +212,24 @@ async function serveUntilTold(
   const leaving = new AbortController();
   const self = { id, address: node.address };
   let before: MemberState = 'member';
+  let isFenced = false;
   let rejoining: Promise<void> | undefined;
   node.onMemberState?.(state => {
     // `enterCluster` reports these steps itself, unless the node was removed. So does a node that begins a cluster.
     const isStep = state === 'waiting' || state === 'member';
     const isToldElsewhere = (enterCluster ?? rejoining ?? options.nodes) !== undefined && isStep;
     const isTold = isToldElsewhere && before !== 'removed';
-    if (state !== before && !isTold) log.say(state, saying(state, stage, id));
+    if (state !== before && !isTold) log.say(state, saying(state, stage, options));
     before = state;
+    isFenced = state === 'fenced';
     if (state === 'released')
       rejoining ??= rejoin(options, text => log.say('joining', text), leaving.signal).finally(() => {
         rejoining = undefined;
       });
   });
-  const entering =
-    enterCluster?.(self, text => log.say('joining', text), leaving.signal) ?? Promise.resolve();
+  // A fenced directory can join no cluster.
+  const enter = isFenced ? undefined : enterCluster;
+  const entering = enter?.(self, text => log.say('joining', text), leaving.signal) ?? Promise.resolve();
   // If the cluster refuses the node for good, the process ends, as with a wrong flag.
   const refusal = await Promise.race([told, entering.then(() => told)]).then(
     why => write('stopping', 'info', `shuts down: ${why}`),
@@ -270,13 +273,15 @@ function notifySupervisor(): void {
 }
 
 /** The relation of a node to its cluster, as text that follows its name. */
-function saying(state: MemberState, { number }: Stage, id: string): string {
+function saying(state: MemberState, { number }: Stage, { id, nodes }: NodeOptions): string {
   const canBeAdded = number >= OPS['add-learner'].stage;
   switch (state) {
     case 'waiting':
       return `waits for a cluster: ${canBeAdded ? 'add it to one (raftline add-learner), or ' : ''}create one (raftline init)`;
     case 'lost':
-      return lostData(id).slice(id.length + 1);
+      return lostData(id).slice(id.length + 1) + (nodes?.length === 1 ? `; ${soleFounderHint(id)}` : '');
+    case 'fenced':
+      return 'serves no requests, since it is a member of another cluster: raftline status says what to do';
     case 'released':
       return 'was removed from its cluster after it had lost its data: it joins again';
     case 'member':

@@ -24,7 +24,7 @@ export interface Identity {
   readonly list?: string;
   /** The cluster that this node left when `recover` made it a cluster of its own. */
   readonly left?: string;
-  /** The data-directory id. It is random, so other nodes notice when a node has lost its directory. */
+  /** The data-directory id. It is unique, so other nodes notice when a node has lost its directory. */
   readonly instance?: string;
   /** The data-directory ids of other nodes, from their first handshakes. */
   readonly peers?: Readonly<Record<string, string>>;
@@ -34,6 +34,12 @@ export interface Identity {
   readonly outvoted?: number;
   /** A cluster knows this node with another data directory. This one has no vote until a cluster has added it. */
   readonly lost?: boolean;
+  /** The node bootstrapped its cluster from a `--nodes` that lists only itself, so it could ask no other node first. */
+  readonly soleFounder?: boolean;
+  /** The node is a member of the cluster of this peer, and must not serve the second cluster that this directory has. */
+  readonly fencedBy?: NodeAddress;
+  /** The founders that were down when `init --force` created the cluster. */
+  readonly absent?: readonly string[];
   /**
    * The level of the cluster (see `command-levels.ts`). In the file its name is `format`. So every version that does not know
    * this level refuses the directory, even a version from before there were levels.
@@ -42,6 +48,9 @@ export interface Identity {
   /** Set while an operator holds the level. Earlier versions ignore this field, and drop it. */
   readonly hold?: LevelHold;
 }
+
+/** What a founder records about the bootstrap of its cluster. */
+export type Founding = Pick<Identity, 'peers' | 'absent' | 'soleFounder'>;
 
 /** The folder in a data directory that a restore writes to. It is removed when the restore has ended. */
 export const RESTORING = 'restoring';
@@ -106,6 +115,7 @@ export class DataDirectory {
     }
     if (reader.next() || reader.rest.length > 0) damaged(this.node, end, 'there is more than one record');
     const held = levelHoldIn(hold);
+    const { soleFounder, fencedBy, absent } = content as Record<string, unknown>;
     return {
       node,
       cluster,
@@ -116,6 +126,9 @@ export class DataDirectory {
       ...(removed === true && { removed }),
       ...(isCount(outvoted) && { outvoted }),
       ...(lost === true && { lost }),
+      ...(soleFounder === true && { soleFounder }),
+      ...(isTable(fencedBy) && { fencedBy: { id: String(fencedBy.id), address: String(fencedBy.address) } }),
+      ...(Array.isArray(absent) && { absent: absent.map(String) }),
       ...(format > 1 && { level: format }),
       ...(held && { hold: held }),
     };
@@ -202,25 +215,35 @@ export class DataDirectory {
     this.writeIdentity({ ...this.#currentIdentity(), lost: true });
   }
 
+  /** Writes that the node must not serve this data, because it is a member of the cluster of `peer`. */
+  setFenced(peer: NodeAddress): void {
+    this.writeIdentity({ ...this.#currentIdentity(), fencedBy: peer });
+  }
+
   /**
    * Writes the cluster that the node is now part of. `peers`: the data-directory ids of the other nodes, if they are
-   * known. `list`: the id that a cluster of the node's `--nodes` would have.
+   * known. `list`: the id that a cluster of the node's `--nodes` would have. Repeating it adds what is new.
    */
   join(
     cluster: string,
     {
       peers = {},
       list = cluster,
-    }: { readonly peers?: Identity['peers']; readonly list?: string | undefined } = {},
+      absent = [],
+      soleFounder,
+    }: Founding & { readonly list?: string | undefined } = {},
   ): void {
     const { lost, ...found } = this.#currentIdentity();
     this.check(found, found.node, cluster);
-    if (found.cluster === cluster && lost === undefined) return;
+    const isNew = Object.keys(peers).some(id => found.peers?.[id] !== peers[id]) || absent.length > 0;
+    if (found.cluster === cluster && lost === undefined && !isNew) return;
     this.writeIdentity({
       ...found,
       cluster,
       ...(list !== cluster && { list }),
       peers: { ...found.peers, ...peers },
+      ...(absent.length > 0 && { absent }),
+      ...(soleFounder === true && { soleFounder }),
     });
   }
 

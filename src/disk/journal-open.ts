@@ -1,4 +1,3 @@
-import { randomBytes } from 'node:crypto';
 import { accessSync, constants, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { LevelHold } from '../kv/command-levels.ts';
@@ -7,10 +6,12 @@ import { type Clock, systemClock } from '../ports/clock.ts';
 import { tell } from '../ports/events.ts';
 import type { Recovered } from '../ports/storage.ts';
 import type { Position } from '../raft/log.ts';
+import type { NodeAddress } from '../wire/address.ts';
 import { systemWords } from '../wire/errors.ts';
 import { DataDirectory, type DirectoryLock, lockDirectory, RESTORING } from './data-directory.ts';
 import { codeOf, DataError, damaged } from './disk-errors.ts';
 import { AppendFile, DIRECTORY, DISK, type FileSystem, SpareDescriptor } from './file-system.ts';
+import { newInstanceId } from './instance-id.ts';
 import { Journal, VoteFile } from './journal.ts';
 import { beginLine } from './record.ts';
 import { findStart, type Start } from './recovery.ts';
@@ -18,7 +19,7 @@ import { listSegments, SegmentedLog, segmentPath } from './segmented-log.ts';
 import { SnapshotFiles } from './snapshot-files.ts';
 
 export interface JournalOptions {
-  /** Creates the id of a new data directory; random by default. */
+  /** Creates the id of a new data directory; `newInstanceId` by default. */
   readonly newInstance?: () => string;
   /** Bytes after which a segment is full. */
   readonly segmentBytes?: number;
@@ -60,6 +61,10 @@ export interface OpenedJournal {
   readonly hold: LevelHold | undefined;
   /** A cluster knows this node with another data directory. */
   readonly isLost: boolean;
+  /** These three are described in `Identity`. */
+  readonly isSoleFounder: boolean;
+  readonly fencedBy: NodeAddress | undefined;
+  readonly absent: readonly string[];
 }
 
 /** The node that opens the directory, and the cluster of its `--nodes`, to which data in the directory must belong. */
@@ -120,10 +125,6 @@ function remedyFor(code: string | undefined): string {
   }
 }
 
-function randomInstance(): string {
-  return randomBytes(8).toString('hex');
-}
-
 /** Opens a data directory that is locked already. `release` is called once every file in it is closed. */
 export function openLocked(
   path: string,
@@ -152,7 +153,7 @@ class Opening {
   open(node: string, cluster: string | null, release: () => void): OpenedJournal {
     const directory = this.#directory;
     const found = directory.readIdentity();
-    const instance = found?.instance ?? (this.#options.newInstance ?? randomInstance)();
+    const instance = found?.instance ?? (this.#options.newInstance ?? newInstanceId)();
     if (found === undefined) {
       this.#refuseLeftovers();
       directory.create(segmentPath(directory.log, 1));
@@ -188,6 +189,9 @@ class Opening {
       level: found?.level ?? 1,
       hold: found?.hold,
       isLost: found?.lost === true,
+      isSoleFounder: found?.soleFounder === true,
+      fencedBy: found?.fencedBy,
+      absent: found?.absent ?? [],
     };
   }
 

@@ -26,6 +26,8 @@ export interface ServedNode {
   readonly replica: Replica | undefined;
   /** Whether the node is about to become a member, so that requests should wait for that. */
   readonly mayJoinSoon: boolean;
+  /** Whether it is about to bootstrap a cluster alone. All requests wait for that, as if the node were not up yet. */
+  readonly isBootstrapping: boolean;
   readonly isShuttingDown: boolean;
   readonly status: NodeStatus;
   initialise(request: RequestOf<'init'>): Promise<Outcome>;
@@ -131,8 +133,11 @@ export class ClientRequests implements Service {
   /** Carries out a request. If this node is about to become a member of a cluster, the request waits for that. */
   execute(request: Request, responder: Responder): void {
     const isAboutNode = OPS[request.op].kind === 'node' && request.op !== 'auth';
-    if (!this.#node.mayJoinSoon || isAboutNode || request.op === 'init') this.#execute(request, responder);
-    else this.#early.wait(responder, () => this.#execute(request, responder));
+    // `localStatus` needs its reply synchronously.
+    const isHeld = this.#node.isBootstrapping && responder.identity?.node === undefined;
+    const mustWait = isAboutNode || request.op === 'init' ? isHeld : this.#node.mayJoinSoon;
+    if (mustWait) this.#early.wait(responder, () => this.#execute(request, responder));
+    else this.#execute(request, responder);
   }
 
   /**

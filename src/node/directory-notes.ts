@@ -1,4 +1,4 @@
-import type { DataDirectory } from '../disk/data-directory.ts';
+import type { DataDirectory, Founding } from '../disk/data-directory.ts';
 import { diskFull, isNoSpace, isOutOfDescriptors } from '../disk/disk-errors.ts';
 import type { OpenedJournal } from '../disk/journal-open.ts';
 import type { LevelHold } from '../kv/command-levels.ts';
@@ -17,14 +17,21 @@ export class DirectoryNotes {
   readonly #directory: DataDirectory;
   readonly #directoryIds: Map<string, string>;
   #isRemoved: boolean;
+  #isSoleFounder: boolean;
+  #absent: readonly string[];
   #level: number;
   #hold: LevelHold | undefined;
 
-  constructor(id: string, { directory, peers, recovered, level, hold }: OpenedJournal) {
+  constructor(
+    id: string,
+    { directory, peers, recovered, level, hold, isSoleFounder, absent }: OpenedJournal,
+  ) {
     this.#id = id;
     this.#directory = directory;
     this.#directoryIds = new Map(Object.entries(peers));
     this.#isRemoved = recovered.wasMember === true;
+    this.#isSoleFounder = isSoleFounder;
+    this.#absent = absent;
     this.#level = level;
     this.#hold = hold;
   }
@@ -32,6 +39,16 @@ export class DirectoryNotes {
   /** The data-directory ids of other nodes, from their first handshakes. */
   get directoryIds(): ReadonlyMap<string, string> {
     return this.#directoryIds;
+  }
+
+  /** Whether this node bootstrapped its cluster from a `--nodes` that lists only itself. */
+  get isSoleFounder(): boolean {
+    return this.#isSoleFounder;
+  }
+
+  /** Whether `init --force` created the cluster without a node, and this node has not met it since. */
+  isAbsent(id: string): boolean {
+    return this.#absent.includes(id) && !this.#directoryIds.has(id);
   }
 
   /** The level of the cluster. */
@@ -56,8 +73,11 @@ export class DirectoryNotes {
   }
 
   /** This node is now part of a cluster. `list`: the id that a cluster of its `--nodes` would have. */
-  join(cluster: string, list: string | undefined, peers: Readonly<Record<string, string>> = {}): void {
-    this.#directory.join(cluster, { peers, list });
+  join(cluster: string, list: string | undefined, founding: Founding = {}): void {
+    const { peers = {}, absent = [], soleFounder = false } = founding;
+    this.#directory.join(cluster, { ...founding, list });
+    this.#isSoleFounder ||= soleFounder;
+    if (absent.length > 0) this.#absent = absent;
     for (const [id, directoryId] of Object.entries(peers)) this.#directoryIds.set(id, directoryId);
   }
 

@@ -1,3 +1,4 @@
+import type { Founding } from '../disk/data-directory.ts';
 import { type AskOptions, askNode } from '../peers/ask-node.ts';
 import { lostData } from '../peers/handshake.ts';
 import type { Recovered, Storage } from '../ports/storage.ts';
@@ -5,7 +6,8 @@ import { initialConfiguration } from '../raft/configuration.ts';
 import type { Vote } from '../raft/log.ts';
 import { type NodeAddress, parseAddress } from '../wire/address.ts';
 import { type Failure, failure, RaftlineError, refuse } from '../wire/errors.ts';
-import { outcomeOf } from '../wire/reply.ts';
+import { type Outcome, outcomeOf } from '../wire/reply.ts';
+import { entryOf } from '../wire/text.ts';
 import { hasDataIn } from './newcomer.ts';
 
 /** Milliseconds that each node has to answer. */
@@ -17,6 +19,30 @@ export interface NewCluster {
   readonly nodes: readonly NodeAddress[];
   /** Begin even if some nodes do not answer, or have lost their data. */
   readonly force: boolean;
+  /** The data-directory ids that are known without asking, by node. */
+  readonly instances: Instances;
+}
+
+type Instances = Readonly<Record<string, string>>;
+
+/**
+ * What a node records about the other founders. It knows their data directories before it first votes, so a founder
+ * that loses its disk is rejected by all of them, and cannot vote twice in a term. `known`: the ids that the node has.
+ */
+export function foundingOf(
+  id: string,
+  { nodes, force, instances }: Omit<NewCluster, 'id'>,
+  known: ReadonlyMap<string, string>,
+): Founding {
+  const unmet = nodes.map(node => node.id).filter(other => other !== id && !known.has(other));
+  const peers = Object.fromEntries(Object.entries(instances).filter(([other]) => unmet.includes(other)));
+  return { peers, absent: force ? unmet.filter(other => entryOf(instances, other) === undefined) : [] };
+}
+
+/** Rejects an `init` in which a node has another data directory than the one that this node knows. */
+export function checkInstances(instances: Instances, known: ReadonlyMap<string, string>): void {
+  for (const [id, instance] of Object.entries(instances))
+    if ((known.get(id) ?? instance) !== instance) refuse('CLUSTER_MISMATCH', lostData(id));
 }
 
 /** Refuses a list of nodes in which this node is missing, or has the port of another program. */
@@ -31,13 +57,14 @@ export function checkOwnEntry(nodes: readonly NodeAddress[], { id, address }: No
 /**
  * Makes all other nodes of a new cluster begin with the same list. It first asks each node whether it waits for a
  * cluster, so that a wrong address changes nothing. Then it sends the list to each. A node that has already begun with
- * this list counts as a success, so an interrupted `init` can be repeated.
+ * this list counts as a success, so an interrupted `init` can be repeated. Resolves with the data-directory ids of all
+ * nodes that have answered.
  */
 export async function initialiseOthers(
   others: readonly NodeAddress[],
-  { id: cluster, nodes, force }: NewCluster,
+  { id: cluster, nodes, force, instances: known }: NewCluster,
   options: AskOptions,
-): Promise<void> {
+): Promise<Instances> {
   const ask = (node: NodeAddress, request: object) => askNode(node, request, TIMEOUT, options);
   const answers = await Promise.all(
     others.map(async node => {
@@ -77,14 +104,26 @@ export async function initialiseOthers(
   if (lost !== undefined && (!force || begun.length > 0)) refuseLost(lost.node.id);
   const list = Object.fromEntries(nodes.map(({ id, address }) => [id, address]));
   const init = { op: 'init', nodes: list, forward: false, ...(force && { force }) };
+  const reported = running.flatMap(({ node, status }) =>
+    status.ok && typeof status.instance === 'string' ? [[node.id, status.instance] as const] : [],
+  );
+  const instances = { ...Object.fromEntries(reported), ...known };
+  const send = async (node: NodeAddress): Promise<Outcome> => {
+    const reply = await ask(node, { ...init, instances });
+    // Version 0.3.0 and earlier do not know the field, and learn the ids from the first handshakes.
+    return !reply.ok && reply.error.code === 'BAD_REQUEST' ? ask(node, init) : reply;
+  };
   // In parallel, since distant nodes would take too long one after the other.
   const replies = await Promise.all(
-    running.map(async ({ node }) => ({ node, reply: await ask(node, init).catch(outcomeOf) })),
+    running.map(async ({ node }) => ({ node, reply: await send(node).catch(outcomeOf) })),
   );
   const ready = replies.flatMap(({ node, reply }) => (reply.ok ? [node.id] : []));
   for (const { node, reply } of replies)
     if (!reply.ok && reply.error.code === 'ALREADY_INITIALISED') taken(node, reply.error, ready);
+  for (const { reply } of replies)
+    if (!reply.ok && reply.error.code === 'CLUSTER_MISMATCH') throw new RaftlineError(reply.error);
   for (const { reply } of replies) if (!reply.ok) unknown(reply.error);
+  return instances;
 }
 
 /** Refuses a node that has lost its data: another node may still have a copy. */

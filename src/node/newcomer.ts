@@ -1,5 +1,5 @@
 import { clusterOf } from '../disk/data-directory.ts';
-import { lostData } from '../peers/handshake.ts';
+import { lostData, soleFounderHint } from '../peers/handshake.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { AskStatus } from '../replica/membership.ts';
 import type { NodeAddress } from '../wire/address.ts';
@@ -45,6 +45,8 @@ export interface NewcomerOptions {
   readonly isLost: boolean;
   /** Whether members compare data-directory ids, which they do once members can change. */
   readonly comparesDirectories: boolean;
+  /** How long to listen for members that are not in `nodes` before bootstrapping. */
+  readonly delayMs: number;
   readonly ask: AskStatus;
   readonly clock: Clock;
   /** Begins the cluster of `--nodes`. `peers`: the data-directory ids of the other nodes, as far as they are known. */
@@ -69,6 +71,9 @@ export interface NewcomerOptions {
  *
  * If a member knows this node with another data directory, this node has lost its data. It has no vote until a cluster
  * has added it again.
+ *
+ * Members that joined later are not in `--nodes`, so this node cannot ask them. It waits for `delayMs` instead, during
+ * which they dial it. If they come later than that, `SplitBrainGuard` takes over.
  */
 export class Newcomer {
   readonly #options: NewcomerOptions;
@@ -120,6 +125,11 @@ export class Newcomer {
     });
   }
 
+  /** Whether `--nodes` lists only this node. */
+  get isAlone(): boolean {
+    return this.#cluster !== undefined && this.#others.length === 0;
+  }
+
   /** The id of the cluster that begins with `--nodes`; undefined without `--nodes`. */
   get cluster(): string | undefined {
     return this.#cluster;
@@ -157,10 +167,13 @@ export class Newcomer {
 
   /** All other nodes have been asked. */
   #decide(): void {
-    if (this.#mayBegin) this.#begin();
+    const { clock, delayMs } = this.#options;
+    const remainingMs = this.#since + delayMs - clock.now();
+    if (this.#mayBegin && remainingMs <= 0) this.#begin();
     if (this.#isStopped) return;
     this.#options.onChange();
-    this.#timer = this.#options.clock.after(this.#pause, () => this.#look());
+    const pause = remainingMs > 0 ? Math.min(this.#pause, Math.ceil(remainingMs)) : this.#pause;
+    this.#timer = clock.after(pause, () => this.#look());
     this.#pause = Math.min(2 * this.#pause, LONGEST_PAUSE);
   }
 
@@ -265,7 +278,8 @@ export class Newcomer {
 
   /** What this node waits for, and why, as text for an operator; undefined for a node that waits to be told. */
   get notice(): string | undefined {
-    if (this.#isLost) return lostData(this.#options.id);
+    const { id } = this.#options;
+    if (this.#isLost) return this.isAlone ? `${lostData(id)}; ${soleFounderHint(id)}` : lostData(id);
     return [...this.#obstacles()].join('; ') || undefined;
   }
 

@@ -9,6 +9,9 @@ import type { Address, NodeAddress } from '../wire/address.ts';
 export const TRANSPORTS = ['lines', 'grpc'] as const;
 export type TransportName = (typeof TRANSPORTS)[number];
 
+/** The `bootstrapDelayMs` of `serve`. Members redial a closed port at least every 225 ms; the rest is for the handshake. */
+export const BOOTSTRAP_DELAY_MS = 400;
+
 /** The options of a node, for all stages. */
 export interface NodeOptions extends ServerOptions {
   readonly id: string;
@@ -35,6 +38,11 @@ export interface NodeOptions extends ServerOptions {
   readonly history?: HistoryBounds;
   /** From stage 8: holds the level of the cluster (see `ClusterLevel`), if the data is that of an earlier version. */
   readonly holdsLevel?: boolean;
+  /**
+   * From stage 8: how long an empty node listens before it bootstraps the cluster of `nodes`, so that members that are
+   * not in that list can tell it that it has lost its data. 0 by default.
+   */
+  readonly bootstrapDelayMs?: number;
 }
 
 /** The addresses of a running node. */
@@ -51,9 +59,9 @@ export interface Opened {
 /**
  * Whether a node belongs to a cluster. `waiting`: not yet. `lost`: it was a member, but has lost its data directory.
  * `released`: it has lost its data directory, and was removed since, so that it may join again. `removed`: it was removed
- * from its cluster.
+ * from its cluster. `fenced`: it lost its data directory, became part of a second cluster, and has stopped serving that.
  */
-export type MemberState = 'waiting' | 'lost' | 'released' | 'member' | 'removed';
+export type MemberState = 'waiting' | 'lost' | 'released' | 'member' | 'removed' | 'fenced';
 
 /** Lets other code in the process watch a node, and slow down its timers. It costs nothing while it is not used. */
 export interface Inside {

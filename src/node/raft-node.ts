@@ -1,4 +1,4 @@
-import { clusterOf } from '../disk/data-directory.ts';
+import { clusterOf, type Founding } from '../disk/data-directory.ts';
 import type { OpenedJournal } from '../disk/journal-open.ts';
 import { LEVEL } from '../kv/command-levels.ts';
 import type { HistoryBounds } from '../kv/history.ts';
@@ -20,6 +20,7 @@ import type { LineServer } from '../server/server.ts';
 import type { NodeStatus } from '../server/status.ts';
 import { formatAddress, isAnyHost, isLoopback, type NodeAddress, parseAddress } from '../wire/address.ts';
 import { refuse } from '../wire/errors.ts';
+import { NEW_CLUSTER } from '../wire/limits.ts';
 import { OPS, type RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { entryOf } from '../wire/text.ts';
@@ -27,7 +28,14 @@ import { ClientRequests, type ServedNode } from './client-requests.ts';
 import { DirectoryNotes, shortageIn } from './directory-notes.ts';
 import { EarlyRequests } from './early-requests.ts';
 import { Events } from './events.ts';
-import { checkOwnEntry, initialiseOthers, refuseLost, writeFirstEntry } from './initialisation.ts';
+import {
+  checkInstances,
+  checkOwnEntry,
+  foundingOf,
+  initialiseOthers,
+  refuseLost,
+  writeFirstEntry,
+} from './initialisation.ts';
 import { Newcomer } from './newcomer.ts';
 import {
   type JoinedCluster,
@@ -38,6 +46,7 @@ import {
   type Self,
 } from './node-status.ts';
 import type { MemberState, Opened } from './options.ts';
+import { fencedNotice, type LocalCluster, SplitBrainGuard } from './split-brain-guard.ts';
 
 export interface RaftNodeOptions {
   readonly id: string;
@@ -62,6 +71,8 @@ export interface RaftNodeOptions {
   readonly history?: HistoryBounds | undefined;
   /** Whether to hold the level of the cluster, if the data directory is that of an earlier version. */
   readonly holdsLevel?: boolean | undefined;
+  /** See `NodeOptions`. */
+  readonly bootstrapDelayMs?: number | undefined;
   /** The server for clients. `status` shows its number of connections, for example. */
   readonly server: () => LineServer;
   /** The memory limit; none by default. */
@@ -105,6 +116,11 @@ export class RaftNode implements ServedNode, PeerGate {
   readonly #notes: DirectoryNotes;
   /** Set while this node has no cluster. */
   #newcomer: Newcomer | undefined;
+  readonly #guard: SplitBrainGuard;
+  /** Set once this node has stopped serving: a member of the cluster that it really belongs to. */
+  #fencedBy: NodeAddress | undefined;
+  /** The replica of a node that was just fenced. It runs until it has cancelled its watches and the fence is durable. */
+  #fencedReplica: Replica | undefined;
   readonly #early: EarlyRequests;
   isShuttingDown = false;
   #onMemberState: (state: MemberState) => void = () => {};
@@ -121,6 +137,15 @@ export class RaftNode implements ServedNode, PeerGate {
     this.#address = address;
     this.#early = new EarlyRequests(options.clock, leaderTimeoutOf(options.timing ?? DEFAULT_TIMING));
     this.requests = new ClientRequests(this, this.#early, options.server, options.clock);
+    this.#fencedBy = options.journal.fencedBy;
+    this.#guard = new SplitBrainGuard({
+      id: options.id,
+      instance: options.journal.instance,
+      ask: options.ask,
+      clock: options.clock,
+      local: () => this.#localCluster,
+      fence: peer => this.#fence(peer),
+    });
   }
 
   get replica(): Replica | undefined {
@@ -142,7 +167,8 @@ export class RaftNode implements ServedNode, PeerGate {
     this.#etcdAddress = etcdAddress;
     const { journal } = this.#options;
     const { recovered, cluster, isLost } = journal;
-    if (recovered.entries.length > 0 || recovered.snapshot !== undefined) {
+    if (this.#fencedBy !== undefined) this.#logFence(this.#fencedBy);
+    else if (recovered.entries.length > 0 || recovered.snapshot !== undefined) {
       this.#join(recovered, cluster);
       journal.recovered = { ...recovered, entries: [] };
       if (this.#options.holdsLevel === true) this.#holdFromStart();
@@ -153,16 +179,19 @@ export class RaftNode implements ServedNode, PeerGate {
 
   /** This node has no data: it waits until it may begin the cluster of `nodes`, or is taken into one. */
   #wait(nodes: readonly NodeAddress[] | undefined): void {
-    const { id, stage, journal, ask, clock } = this.#options;
+    const { id, stage, journal, ask, clock, timing = DEFAULT_TIMING, bootstrapDelayMs = 0 } = this.#options;
+    const soleFounder = nodes?.length === 1;
     this.#newcomer = new Newcomer({
       id,
       instance: journal.instance,
       nodes,
       isLost: journal.isLost,
       comparesDirectories: hasChangingMembers(stage),
+      // Requests must outlast the delay, and they wait only as long as for a leader.
+      delayMs: hasChangingMembers(stage) ? Math.min(bootstrapDelayMs, leaderTimeoutOf(timing) / 2) : 0,
       ask,
       clock,
-      begin: peers => void this.#notes.hasRoomFor(() => this.begin(nodes ?? [], peers)),
+      begin: peers => void this.#notes.hasRoomFor(() => this.begin(nodes ?? [], { peers, soleFounder })),
       noteLoss: () => this.#notes.hasRoomFor(() => journal.directory.setLost()),
       onChange: () => {
         if (!this.mayJoinSoon) this.#early.release();
@@ -172,6 +201,53 @@ export class RaftNode implements ServedNode, PeerGate {
       },
     });
     this.#newcomer.start();
+  }
+
+  /** Whether this node is about to bootstrap a cluster alone, and only waits for its delay to pass. */
+  get isBootstrapping(): boolean {
+    return this.mayJoinSoon && this.#newcomer?.isAlone === true && !this.#isInitialising;
+  }
+
+  /** Resolves when a node that bootstraps alone has done so, or has learned that it must not. */
+  async waitForBootstrap(): Promise<void> {
+    if (!this.isBootstrapping) return;
+    await new Promise<void>(resolve => this.#early.wait({ deadline: Number.POSITIVE_INFINITY }, resolve));
+  }
+
+  get #localCluster(): LocalCluster | undefined {
+    if (this.#joined === undefined || this.isShuttingDown) return undefined;
+    const { cluster, replica } = this.#joined;
+    const { origin, voters } = replica.core.state.committedConfiguration;
+    return {
+      cluster,
+      origin,
+      isSuccessor: replica.store.rev >= NEW_CLUSTER,
+      isUnconfirmed: this.#notes.isSoleFounder && voters.every(voter => voter === this.id),
+    };
+  }
+
+  /** Stops serving at once. The files stay as they are, apart from the note in `node.json`. */
+  #fence(peer: NodeAddress): void {
+    if (this.#joined === undefined) return;
+    const { replica, peers } = this.#joined;
+    this.#joined = undefined;
+    this.#fencedBy = peer;
+    this.#fencedReplica = replica;
+    peers.close();
+    replica.core.membership.dismiss();
+    replica.giveUp();
+    this.#persistFence(peer);
+    this.#logFence(peer);
+    this.#reportMemberState();
+  }
+
+  /** False if the disk is full. */
+  #persistFence(peer: NodeAddress): boolean {
+    return this.#notes.hasRoomFor(() => this.#options.journal.directory.setFenced(peer));
+  }
+
+  #logFence(peer: NodeAddress): void {
+    tell({ event: 'attention', level: 'error', message: fencedNotice(this.id, peer), node: this.id });
   }
 
   /** Stops waiting for a cluster, since this node shuts down. */
@@ -185,6 +261,7 @@ export class RaftNode implements ServedNode, PeerGate {
   stop(): void {
     this.#joined?.replica.stop();
     this.#joined?.peers.close();
+    this.#fencedReplica?.stop();
   }
 
   /** Whether this node is about to become a member, so that requests should wait for that. */
@@ -193,11 +270,11 @@ export class RaftNode implements ServedNode, PeerGate {
     return this.#isInitialising || this.#newcomer?.mayJoinSoon === true;
   }
 
-  /** Begins a cluster with these nodes. Each of them does the same. `peers`: their data-directory ids, if known. */
-  begin(nodes: readonly NodeAddress[], peers: Readonly<Record<string, string>> = {}): void {
+  /** Begins a cluster with these nodes. Each of them does the same. */
+  begin(nodes: readonly NodeAddress[], founding: Founding = {}): void {
     const { storage, recovered } = this.#options.journal;
     const cluster = clusterOf(nodes);
-    this.#notes.join(cluster, this.#newcomer?.cluster, peers);
+    this.#notes.join(cluster, this.#newcomer?.cluster, founding);
     this.#join(writeFirstEntry(storage, recovered.vote, nodes), cluster);
   }
 
@@ -209,6 +286,7 @@ export class RaftNode implements ServedNode, PeerGate {
   }
 
   get #memberState(): MemberState {
+    if (this.#fencedBy !== undefined) return 'fenced';
     const { replica } = this.#joined ?? {};
     if (replica === undefined) {
       if (this.#newcomer?.isLost !== true) return 'waiting';
@@ -229,9 +307,12 @@ export class RaftNode implements ServedNode, PeerGate {
     handshake: Readonly<Record<string, unknown>>,
     connection: PeerConnection,
   ): { outcome: Outcome; session?: PeerSession } {
+    if (this.#fencedBy !== undefined) return { outcome: this.requests.notInitialised };
     try {
       if (this.#joined === undefined && !this.#isInitialising) this.#called(handshake);
-      return this.#joined?.peers.accept(handshake, connection) ?? { outcome: this.requests.notInitialised };
+      const reply = this.#joined?.peers.accept(handshake, connection);
+      if (reply?.outcome.ok === false) this.#guard.inspect(handshake);
+      return reply ?? { outcome: this.requests.notInitialised };
     } catch (error) {
       // The data-directory id of a new node is written to the disk, which may be full. The other node will try again.
       const shortage = shortageIn(error, this.#options.id);
@@ -303,12 +384,17 @@ export class RaftNode implements ServedNode, PeerGate {
       },
       directoryIdOf: peer => this.#notes.directoryIds.get(peer),
       levelOf: peer => peers.levelOf(peer),
+      isAbsent: peer => this.#notes.isAbsent(peer),
       holds: {
         latest: () => this.#notes.hold,
         hold: level => this.#notes.hasRoomFor(() => this.#notes.noteHold({ level, since: clock.date() })),
       },
       onOutvoted: index => this.#notes.hasRoomFor(() => journal.directory.setOutvoted(index)),
       onSweep: () => {
+        if (this.#fencedBy !== undefined) {
+          if (this.#persistFence(this.#fencedBy)) replica.stop();
+          return;
+        }
         if (hasChangingMembers(stage)) follow();
         this.#notes.noteLevel(replica.store.level);
         this.#tellEvents();
@@ -348,7 +434,7 @@ export class RaftNode implements ServedNode, PeerGate {
   }
 
   #tellEvents(): void {
-    if (!hasListeners()) return;
+    if (!hasListeners() || this.#fencedBy !== undefined) return;
     const { status } = this;
     // Notices about certificates come from the server.
     const notice = noticeOf(status.notice, this.#options.server().notice);
@@ -357,9 +443,10 @@ export class RaftNode implements ServedNode, PeerGate {
   }
 
   /** Begins a cluster for an operator, at this node and at the others of the list. */
-  async initialise({ nodes, forward, force = false }: RequestOf<'init'>): Promise<Outcome> {
+  async initialise({ nodes, forward, force = false, instances }: RequestOf<'init'>): Promise<Outcome> {
     const { id } = this;
     const cluster = clusterOf(nodes);
+    if (this.#fencedBy !== undefined) refuse('CLUSTER_MISMATCH', fencedNotice(id, this.#fencedBy));
     checkOwnEntry(nodes, { id, address: this.#address });
     if (this.#joined !== undefined && (forward !== false || this.#joined.cluster !== cluster)) {
       const advice = 'to begin another, give it another data directory, and keep this one';
@@ -367,16 +454,27 @@ export class RaftNode implements ServedNode, PeerGate {
     }
     if (this.#isInitialising)
       refuse('CHANGE_IN_PROGRESS', `${id} is initialising a cluster already; wait for its answer`);
-    if (this.#joined === undefined) {
+    const { journal, stage, security, peerProxy: proxy } = this.#options;
+    const own = { [id]: journal.instance };
+    const known = this.#notes.directoryIds;
+    if (instances !== undefined && hasChangingMembers(stage))
+      checkInstances(instances, new Map([...known, [id, journal.instance]]));
+    const bootstrap = (all: typeof instances): void => {
+      const founding = all === undefined ? {} : foundingOf(id, { nodes, force, instances: all }, known);
+      // This node may be a member already: another founder has called it, or all nodes of `--nodes` have answered.
+      if (this.#joined === undefined) this.begin(nodes, founding);
+      else if (this.#joined.cluster === cluster) this.#notes.join(cluster, undefined, founding);
+    };
+    if (this.#joined !== undefined) bootstrap(instances);
+    else {
       if (this.#newcomer?.isLost === true && !force) refuseLost(id);
       this.#isInitialising = true;
       try {
         const others = nodes.filter(node => node.id !== id);
-        const wanted = { id: cluster, nodes, force };
-        const { security, peerProxy: proxy } = this.#options;
-        if (forward !== false) await initialiseOthers(others, wanted, { security, proxy });
-        // Meanwhile all nodes of `--nodes` may have answered, so that this node has begun by itself.
-        if (this.#joined === undefined) this.begin(nodes);
+        const wanted = { id: cluster, nodes, force, instances: own };
+        bootstrap(
+          forward === false ? instances : await initialiseOthers(others, wanted, { security, proxy }),
+        );
       } finally {
         this.#isInitialising = false;
         if (!this.mayJoinSoon) this.#early.release();
@@ -407,8 +505,13 @@ export class RaftNode implements ServedNode, PeerGate {
   }
 
   get status(): NodeStatus {
+    if (this.#fencedBy !== undefined) {
+      const notice = fencedNotice(this.id, this.#fencedBy);
+      return { ...newcomerStatus(this.#self, undefined), lost: true, notice };
+    }
     if (this.#joined === undefined) return newcomerStatus(this.#self, this.#newcomer);
     const { journal, server } = this.#options;
-    return memberStatus(this.#self, this.#joined, journal.storage.isFull, server());
+    const status = memberStatus(this.#self, this.#joined, journal.storage.isFull, server());
+    return { ...status, notice: noticeOf(status.notice, this.#guard.notice) };
   }
 }

@@ -100,6 +100,7 @@ async function run(
     await disconnect();
     throw error;
   }
+  await node.waitForBootstrap();
   const giveUpReset = resetUser(node, options.id, options.data ?? '');
   return {
     ...opened,
@@ -180,6 +181,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
         peerProxy,
         ...bounds,
         holdsLevel: options.holdsLevel,
+        bootstrapDelayMs: options.bootstrapDelayMs,
         server: () => server,
         memory: new Heap(),
       },

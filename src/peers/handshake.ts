@@ -1,5 +1,6 @@
 import { type LevelHold, levelHoldIn } from '../kv/command-levels.ts';
 import { isCount } from '../raft/log.ts';
+import { isNodeId, type NodeAddress, parseAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { entryOf, excerpt } from '../wire/text.ts';
 
@@ -180,6 +181,19 @@ export function membershipMismatch(
   return { ...stranger, retry: true };
 }
 
+/** The id and the address of the caller; undefined unless the handshake has valid ones. */
+export function dialableCaller({
+  from,
+  address,
+}: Readonly<Record<string, unknown>>): NodeAddress | undefined {
+  if (typeof from !== 'string' || !isNodeId(from) || typeof address !== 'string') return undefined;
+  try {
+    return parseAddress(address).port > 0 ? { id: from, address } : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
 /** The level that the program of the caller knows. */
 export function levelIn({ level = 1 }: Readonly<Record<string, unknown>>): number {
   return isCount(level) ? level : 1;
@@ -214,6 +228,11 @@ export function outdated(handshake: Readonly<Record<string, unknown>>, level: nu
 export function lostData(id: string): string {
   const remedy = `run raftline remove-node ${id} (if no leader is left, see raftline recover --help)`;
   return `${id} has lost its data, and so its votes: ${remedy}, and it can join again`;
+}
+
+/** Follows `lostData` for a node whose `--nodes` lists only itself, and so names no member to rejoin through. */
+export function soleFounderHint(id: string): string {
+  return `to rejoin after that, restart ${id} with --join ADDRESS in place of --nodes (to abandon the old cluster instead, stop its nodes and run raftline init --force)`;
 }
 
 /** Why a node with the same cluster id does not belong to this cluster. */

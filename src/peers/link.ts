@@ -17,6 +17,11 @@ const CONNECT_TIMEOUT = 2_000;
  */
 export const FIRST_WAIT = 25;
 export const LONGEST_WAIT = 1_000;
+/**
+ * The limit while the peer's machine is up and its port is closed. The peer may restart at any moment with an empty
+ * disk, and must be reached before its `BOOTSTRAP_DELAY_MS` is over. Such an attempt costs two packets.
+ */
+const MAX_CLOSED_PORT_WAIT_MS = 150;
 
 const log = logger('link');
 
@@ -253,7 +258,7 @@ export class Link<Encoded> implements PeerLink {
     const isOptional = this.#security.tls?.isOptional === true;
     this.#isPlain = isOptional && mayLackTls && !wasUp && !this.#isPlain;
     if (!wasUp && !this.#isPlain) this.#addresses.next();
-    this.#backoff.retryLater();
+    this.#backoff.retryLater(reason.includes('ECONNREFUSED') ? MAX_CLOSED_PORT_WAIT_MS : LONGEST_WAIT);
     if (hasLost) this.#events.down(wasUp);
   }
 }
@@ -272,9 +277,9 @@ class Backoff {
     this.#begin = begin;
   }
 
-  retryLater(): void {
+  retryLater(maxWaitMs: number): void {
     const gone = performance.now() - this.#beganAt;
-    const wait = Math.max(FIRST_WAIT, this.#wait - gone) * (0.5 + Math.random());
+    const wait = Math.max(FIRST_WAIT, Math.min(this.#wait, maxWaitMs) - gone) * (0.5 + Math.random());
     this.#retry = setTimeout(() => {
       this.#beganAt = performance.now();
       this.#begin();

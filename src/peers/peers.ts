@@ -2,12 +2,13 @@ import { LEVEL } from '../kv/command-levels.ts';
 import { logger, tell } from '../ports/events.ts';
 import type { Codec, Frame, Transport, TransportListener } from '../ports/transport.ts';
 import type { PeerConnection, PeerSession } from '../server/security.ts';
-import { isNodeId, type NodeAddress, parseAddress } from '../wire/address.ts';
+import { isNodeId, type NodeAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { entryOf } from '../wire/text.ts';
 import { FrameReader, type ReceivedFrame } from './frames.ts';
 import {
+  dialableCaller,
   directoryMismatch,
   etcdIn,
   type Handshake,
@@ -371,12 +372,8 @@ export class Peers<Message> implements Transport<Message> {
 
 /** Why this node cannot connect to an unknown caller; undefined if it can. */
 function notDialable(from: unknown, address: unknown): Failure | undefined {
-  try {
-    if (typeof from !== 'string' || !isNodeId(from))
-      return failure('CLUSTER_MISMATCH', 'it does not say who it is');
-    if (typeof address === 'string' && parseAddress(address).port > 0) return undefined;
-  } catch {
-    // Not an address.
-  }
+  if (typeof from !== 'string' || !isNodeId(from))
+    return failure('CLUSTER_MISMATCH', 'it does not say who it is');
+  if (dialableCaller({ from, address }) !== undefined) return undefined;
   return failure('CLUSTER_MISMATCH', 'it does not say where it listens');
 }

@@ -10,7 +10,7 @@ import { VERSION } from '../wire/version.ts';
 import type { ReplicaContext } from './context.ts';
 import type { Reads } from './reads.ts';
 
-type Context = Pick<ReplicaContext, 'store' | 'state' | 'levelOf' | 'holds' | 'transport'>;
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'levelOf' | 'isAbsent' | 'holds' | 'transport'>;
 
 /**
  * The level of the cluster decides which commands its log may have (see `command-levels.ts`). During an upgrade, nodes of
@@ -34,11 +34,17 @@ export class ClusterLevel {
     this.#context = context;
   }
 
-  /** The members that have not said that they know a level. */
+  /**
+   * The members that have not said that they know a level. A founder that `init --force` left out does not count: it
+   * has no data to go back to, and if it appears with an earlier version, its handshake is rejected until it is upgraded.
+   */
   #without(level: number): string[] {
-    const { state, levelOf: known } = this.#context;
+    const { state, levelOf: known, isAbsent } = this.#context;
     const { id, configuration } = state;
-    return Object.keys(configuration.nodes).filter(node => node !== id && (known(node) ?? 0) < level);
+    const counts = (node: string): boolean => known(node) !== undefined || isAbsent?.(node) !== true;
+    return Object.keys(configuration.nodes).filter(
+      node => node !== id && counts(node) && (known(node) ?? 0) < level,
+    );
   }
 
   /** The present hold of the level; undefined if it may rise. */

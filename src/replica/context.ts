@@ -35,6 +35,8 @@ export interface ReplicaContext {
   readonly hasHeartbeats: boolean;
   /** The level that the program of another node knows; undefined while it is not connected to this node. */
   readonly levelOf: (node: string) => number | undefined;
+  /** Whether `init --force` created the cluster without a node, and that node has not appeared since. */
+  readonly isAbsent?: ((node: string) => boolean) | undefined;
   readonly holds: Holds;
   /** Asks for another turn. */
   readonly scheduleTurn: () => void;

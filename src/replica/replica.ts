@@ -77,6 +77,7 @@ export interface ReplicaOptions extends Partial<Admission> {
   /** How many revisions the history keeps for watches. */
   readonly history?: HistoryBounds | undefined;
   readonly levelOf?: ReplicaContext['levelOf'];
+  readonly isAbsent?: ReplicaContext['isAbsent'];
   readonly holds?: Holds;
   /** The memory limit; none by default. */
   readonly memory?: Memory | undefined;
@@ -157,6 +158,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     history = DEFAULT_HISTORY,
     memory = ENDLESS,
     levelOf = () => undefined,
+    isAbsent,
     holds = NO_HOLDS,
     cluster = '',
     ask = notAsked,
@@ -193,6 +195,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       leaderTimeout,
       hasHeartbeats: stage.number >= FIRST_STAGE_WITH_HEARTBEATS,
       levelOf,
+      isAbsent,
       holds,
       scheduleTurn,
     };

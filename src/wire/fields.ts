@@ -317,6 +317,23 @@ export const nodeAddresses: Field<readonly NodeAddress[]> = {
   },
 };
 
+const MAX_INSTANCE_LENGTH = 64;
+
+/** The data-directory ids of nodes, as `{id: instance}`. */
+export const nodeInstances: Field<Readonly<Record<string, string>>> = {
+  type: 'an object that gives the "instance" from the status of each node',
+  check: (input, name, stage) => {
+    if (typeof input !== 'object' || input === null || Array.isArray(input))
+      wrong(name, nodeInstances.type, input);
+    for (const [id, instance] of Object.entries(input)) {
+      nodeId.check(id, `${name}: ${shortened(id)}`, stage);
+      if (typeof instance !== 'string' || instance === '' || instance.length > MAX_INSTANCE_LENGTH)
+        wrong(`${name}.${id}`, `a string of 1 to ${MAX_INSTANCE_LENGTH} characters`, instance);
+    }
+    return input as Record<string, string>;
+  },
+};
+
 /** One node as `{id, address}`, with the canonical address. */
 export const nodeAddress: Field<NodeAddress> = {
   type: 'an object with the id and the address of a node, as {"id":"n4","address":"127.0.0.1:7004"}',

@@ -207,6 +207,7 @@ const NULL_WHEN_EMPTY: ReadonlySet<string> = new Set(['Previous', 'Node']);
 const LISTS_WANTED: ReadonlySet<string> = new Set(['TxnRequest.then', 'TxnStep.then']);
 /** Fields that a reply line has only if there is something in them. */
 const MISSING_WHEN_UNSET: ReadonlySet<string> = new Set([
+  'InitRequest.instances',
   'RemoveReply.entries',
   'RemoveResult.entries',
   'LeaseReply.lease',
@@ -234,6 +235,7 @@ const UNTAGGED: ReadonlyMap<string, readonly (readonly [field: string, variant: 
 /** Lists of pairs that are objects in JSON, with names that the user chooses. */
 const PAIRS: ReadonlyMap<string, readonly [name: string, content: string]> = new Map([
   ['InitRequest.nodes', ['id', 'address']],
+  ['InitRequest.instances', ['id', 'instance']],
   ['HelpReply.ops', ['op', 'usage']],
 ]);
 

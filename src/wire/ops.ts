@@ -15,6 +15,7 @@ import {
   nodeAddresses,
   nodeId,
   nodeIds,
+  nodeInstances,
   pageSize,
   password,
   passwordHash,
@@ -484,7 +485,7 @@ export const OPS = {
     about: 'init nodes [force]: makes a cluster of waiting nodes; send it to one of them',
     example: '{"op":"init","nodes":{"n1":"127.0.0.1:7001","n2":"127.0.0.1:7002"}}',
     required: { nodes: nodeAddresses },
-    optional: { force: flag },
+    optional: { force: flag, instances: nodeInstances },
   },
   'transfer-leader': {
     kind: 'cluster',

@@ -46,7 +46,7 @@ describe('the journal: a log on a disk', () => {
     await bench.close();
     const json = (file: string) => readFileSync(file, 'utf8').replace(/^[0-9a-f]{8} /gm, '');
     expect(json(join(path, 'node.json'))).to.match(
-      /^\{"format":1,"node":"n1","cluster":null,"instance":"[0-9a-f]{16}"\}\n$/,
+      /^\{"format":1,"node":"n1","cluster":null,"instance":"[0-9a-f]{28}"\}\n$/,
     );
     expect(json(join(path, 'vote.ndjson'))).to.equal('{"term":1,"vote":"n1"}\n');
     const [segment = ''] = segments(path);

@@ -48,7 +48,7 @@ export class MemberCluster {
   async start(id: string, options: Partial<NodeOptions> = {}): Promise<void> {
     // A port that the system chose could be somebody else's when the node comes back.
     const listen = parseAddress(this.#addresses.get(id) ?? (await freeAddress()));
-    const data = this.#directoryOf.get(id) ?? this.#newDirectory(id);
+    const data = this.directory(id);
     const node = await startNode(8, { id, listen, data, ...options });
     this.#running.set(id, node);
     this.#addresses.set(id, node.address);
@@ -64,6 +64,11 @@ export class MemberCluster {
   async stop(id: string): Promise<void> {
     await this.#running.get(id)?.close();
     this.#running.delete(id);
+  }
+
+  /** The data directory of a node. */
+  directory(id: string): string {
+    return this.#directoryOf.get(id) ?? this.#newDirectory(id);
   }
 
   /** Its next start will find an empty directory. */
