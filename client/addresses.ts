@@ -185,6 +185,12 @@ export class AddressList {
     return this.#places.length === 1;
   }
 
+  /** The addresses that have none of these names. */
+  except(names: readonly string[]): DialledAddress[] {
+    const others = this.#places.filter(({ name }) => !names.includes(name));
+    return others.map(({ address }) => address);
+  }
+
   /** True once every address has failed, one after the other. */
   get isExhausted(): boolean {
     return this.#failures >= this.#places.length;

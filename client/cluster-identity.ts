@@ -7,9 +7,20 @@ import type { ClientError } from './errors.ts';
 export const ALWAYS_HAS_ORIGIN = 8;
 
 /** The cluster that a node belongs to, from its answer to `status`. */
-interface Told {
+export interface ClusterId {
   readonly cluster: unknown;
   readonly origin: unknown;
+}
+
+/** The cluster in a reply to `status`; undefined if the node has none, or does not know its origin yet. */
+export function clusterIdOf({ cluster, origin, stage }: Success): ClusterId | undefined {
+  const lacksOrigin = origin === undefined && Number(stage) >= ALWAYS_HAS_ORIGIN;
+  return typeof cluster !== 'string' || lacksOrigin ? undefined : { cluster, origin };
+}
+
+export function isSameCluster(one: ClusterId, other: ClusterId): boolean {
+  const isSameOrigin = one.origin === other.origin || one.origin === undefined || other.origin === undefined;
+  return one.cluster === other.cluster && isSameOrigin;
 }
 
 /** The highest level of the cluster that makes a difference to this client. */
@@ -21,13 +32,18 @@ const HIGHEST_USED = Math.max(FEATURE_LEVEL.sessionAck, FEATURE_LEVEL.listByAge)
  * revisions, leases and sessions are invalid.
  */
 export class ClusterIdentity {
-  #told: Told | undefined;
+  #told: ClusterId | undefined;
   #level = 0;
   #clusterReplaced = newSignal();
 
   /** Whether a node has named the cluster yet. */
   get isKnown(): boolean {
     return this.#told !== undefined;
+  }
+
+  /** The cluster that the client has used so far. */
+  get current(): ClusterId | undefined {
+    return this.#told;
   }
 
   /** The level that the cluster has at least, from the last answer of a node. */
@@ -56,8 +72,7 @@ export class ClusterIdentity {
     if (origin === undefined && Number(stage) >= ALWAYS_HAS_ORIGIN) return undefined;
     this.#level = Number(level ?? 0);
     const before = this.#told;
-    const isSameOrigin = origin === before?.origin || origin === undefined || before?.origin === undefined;
-    const isSame = before === undefined || (cluster === before.cluster && isSameOrigin);
+    const isSame = before === undefined || isSameCluster(before, { cluster, origin });
     this.#told = { cluster, origin: origin ?? (isSame ? before?.origin : undefined) };
     return isSame;
   }

@@ -3,7 +3,16 @@ import type { Success } from '../src/wire/reply.ts';
 import { AddressList, type Lookup } from './addresses.ts';
 import { backOff } from './back-off.ts';
 import { Call, type Fields, Signals } from './call.ts';
-import { ClusterIdentity } from './cluster-identity.ts';
+import { ClusterIdentity, isSameCluster } from './cluster-identity.ts';
+import {
+  ClusterSurvey,
+  describeClusters,
+  type Sighting,
+  SURVEY_TIMEOUT_MS,
+  sightingOf,
+  unvouchedAddresses,
+  verdictOn,
+} from './cluster-survey.ts';
 import {
   aborted,
   type ClientError,
@@ -23,7 +32,8 @@ import {
 } from './errors.ts';
 import type { Dial, Link, LinkOwner, Reply, Stream, StreamListener } from './link.ts';
 import { Monitor } from './monitor.ts';
-import { Outbox } from './outbox.ts';
+import { isDiscardable, Outbox } from './outbox.ts';
+import { warn } from './recipes/context.ts';
 import { Session, type SessionOwner } from './session.ts';
 import { Streams, type StreamsOwner } from './streams.ts';
 import { clearInterval, performance, setImmediate, setInterval } from './timers.ts';
@@ -55,6 +65,9 @@ const IDLE = 5_000;
 /** Milliseconds until the client asks again for the level of its cluster, and the most after several times. */
 const ASK_LEVEL = 1_000;
 const MOST_ASK_LEVEL = 60_000;
+
+/** The pause before the client checks again whether its addresses still lead to two clusters. */
+const TWO_CLUSTERS_PAUSE_MS = 250;
 
 /** Error codes after which the client asks another node. */
 const ASK_ANOTHER: ReadonlySet<string> = new Set([
@@ -110,6 +123,12 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   /** Whether the node of that connection has named its cluster, and the pending request for that. */
   #isGreeted = false;
   #greeting: Call | undefined;
+  /** Whether that node has replied to a greeting, and was compared with the other addresses if that was necessary. */
+  #isChecked = false;
+  #survey: ClusterSurvey | undefined;
+  /** Replies to reads that came before that comparison was done. */
+  #unchecked: { readonly call: Call; readonly reply: Reply; readonly line: string }[] = [];
+  #hasWarnedOfTwoClusters = false;
   /** The current connection, and earlier ones, which stay open until their last reply has come. */
   readonly #links = new Set<Link>();
   readonly #outbox = new Outbox();
@@ -193,6 +212,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#isClosed = true;
     clearInterval(this.#sweeper);
     this.#streams.shutDown();
+    this.#cancelCheck();
     const unsent = [...this.#outbox.takeAll(), ...(this.#session?.held ?? [])];
     for (const call of unsent) if (!call.isSettled) call.fail(closed(call, call.unansweredBy));
     for (const link of this.#links) {
@@ -227,17 +247,22 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
    * may be dead by now.
    */
   #isTrusted(link: Link): boolean {
+    if (this.#survey !== undefined) return false;
     const mayBeDead = link.heardAt === 0 || performance.now() - link.heardAt > IDLE;
     if (this.#isGreeted && (!mayBeDead || this.#outbox.isRepeatable)) return true;
     this.#isGreeted = false;
     if (this.#greeting === undefined) this.#greet(link);
     if (this.#cluster.isKnown && !this.#outbox.isUnbound) return false;
+    if (this.#awaitsCheck && !this.#outbox.isDiscardable) return false;
     return !mayBeDead || this.#outbox.isRepeatable;
   }
 
   #greet(link: Link): void {
+    // The requests that wait for the reply leave a silent node as early as they would on their own.
+    const waiting = this.#awaitsCheck ? this.#outbox.calls : [];
+    const timeout = waiting.reduce((least, call) => Math.min(least, call.timeout), SILENCE);
     this.#greeting = new Call(
-      { op: 'status', fields: {}, timeout: SILENCE, isOwn: true },
+      { op: 'status', fields: {}, timeout, isOwn: true },
       () => {},
       () => {},
     );
@@ -254,9 +279,85 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#greet(link);
   }
 
+  /** Whether the current connection may lead to one of two clusters. */
+  get #awaitsCheck(): boolean {
+    return this.#survey !== undefined || (!this.#isChecked && !this.#addresses.isAlone);
+  }
+
+  /** Before the client adopts a cluster, it checks that its other addresses do not lead to a second one. */
+  #checkCluster(link: Link, status: Reply): void {
+    const own = sightingOf(link.name, status);
+    const known = this.#cluster.current;
+    if (own === undefined || (known !== undefined && isSameCluster(known, own))) {
+      this.#greeted(link, status);
+      return;
+    }
+    const others =
+      known === undefined
+        ? unvouchedAddresses(this.#addresses, link.name, status)
+        : this.#addresses.except([link.name]);
+    if (others.length === 0) {
+      this.#greeted(link, status);
+      return;
+    }
+    const now = performance.now();
+    const timeoutMs = [...this.#outbox.calls, ...link.inFlight.values()].reduce(
+      (least, { deadline }) => Math.min(least, (deadline - now) / 2),
+      SURVEY_TIMEOUT_MS,
+    );
+    this.#survey = new ClusterSurvey(others, this.#dial, Math.max(1, Math.ceil(timeoutMs)), sightings =>
+      this.#surveyed(link, status, own, sightings),
+    );
+  }
+
+  #surveyed(link: Link, status: Reply, own: Sighting, sightings: readonly Sighting[]): void {
+    this.#survey = undefined;
+    const verdict = verdictOn(own, sightings, this.#cluster.current);
+    if (verdict.kind === 'proceed') {
+      this.#greeted(link, status);
+      return;
+    }
+    const message = `${describeClusters(own, verdict.other)}; list the nodes of one cluster only, and run raftline status with each address to compare them`;
+    if (verdict.kind !== 'reject' && !this.#hasWarnedOfTwoClusters) {
+      this.#hasWarnedOfTwoClusters = true;
+      warn(message);
+    }
+    if (verdict.kind === 'warn') {
+      this.#greeted(link, status);
+      return;
+    }
+    const why = 'belongs to a second cluster';
+    this.#leave(link, why);
+    link.destroy(why);
+    if (verdict.kind === 'return') {
+      this.#addresses.prefer(verdict.other.address);
+      this.#planFlush();
+      return;
+    }
+    this.#dialAt = performance.now() + TWO_CLUSTERS_PAUSE_MS;
+    const details = { addresses: [own.address, verdict.other.address] };
+    const waiting = [...(this.#session?.held ?? []), ...this.#outbox.takeQueue(), ...link.inFlight.values()];
+    for (const call of waiting) {
+      if (call.isSettled) continue;
+      if (!call.isSafe && link.inFlight.get(call.id) === call) call.unansweredBy = link.name;
+      const error = localError('CLUSTER_MISMATCH', message, { op: call.op, address: link.name }, details);
+      call.fail(uncertain(call, error));
+    }
+    link.inFlight.clear();
+    this.#session?.advance();
+  }
+
+  /** The check of the current connection will not finish. The reads whose replies waited for it are sent again. */
+  #cancelCheck(): void {
+    this.#survey?.cancel();
+    this.#survey = undefined;
+    for (const { call } of this.#unchecked.splice(0)) this.#outbox.push(call);
+  }
+
   /** A node has named its cluster, or has refused to answer. */
   #greeted(link: Link, reply: Reply): void {
     this.#greeting = undefined;
+    this.#isChecked = true;
     const mayTellLater = !reply.ok && (reply.error as { retry?: unknown } | null)?.retry === true;
     const isSame = reply.ok ? this.#cluster.hear(reply) : mayTellLater ? undefined : true;
     this.#isGreeted = isSame !== undefined;
@@ -264,6 +365,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     if (isSame === false) this.#replaced(link);
     const isWaiting = reply.ok && reply.role === 'uninitialised';
     if (isSame === undefined && this.#cluster.isKnown) this.#refuseBound(link, isWaiting);
+    for (const { call, reply, line } of this.#unchecked.splice(0))
+      if (!call.isSettled) this.replied(link, call, reply, line);
     this.#planFlush();
   }
 
@@ -337,7 +440,9 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
 
   replied(link: Link, call: Call, reply: Reply, line: string): void {
     this.#addresses.answered();
-    if (call === this.#greeting) this.#greeted(link, reply);
+    if (call === this.#greeting) this.#checkCluster(link, reply);
+    else if (reply.ok && link === this.#link && this.#awaitsCheck && isDiscardable(call))
+      this.#unchecked.push({ call, reply, line });
     else if (!reply.ok)
       this.#refused(link, call, inFull(call, replyError(reply.error, call.op, link.name, line)));
     else {
@@ -415,6 +520,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #unlink(): void {
     this.#link = undefined;
     this.#isGreeted = false;
+    this.#isChecked = false;
+    this.#cancelCheck();
     // The next connection has a question of its own.
     this.#greeting?.succeed({ ok: true, rev: 0 }, '');
     this.#greeting = undefined;
@@ -492,7 +599,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   #isQuiet(): boolean {
-    if (this.#session?.isIdle === false) return false;
+    if (this.#session?.isIdle === false || this.#survey !== undefined) return false;
     for (const link of this.#links) if (!link.isOpen || !link.inFlight.isIdle) return false;
     return true;
   }
@@ -521,7 +628,10 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       if (isOverdue || call.isOwn || call.op === 'watch') link.inFlight.delete(id);
       else link.inFlight.leave(id, call);
       if (!call.isSafe) call.unansweredBy = link.name;
-      if (call === this.#greeting) this.#greeting = undefined;
+      if (call === this.#greeting) {
+        this.#greeting = undefined;
+        this.#cancelCheck();
+      }
       if (isOverdue) call.fail(overdue(call, link.name));
       else this.#outbox.push(call);
     }

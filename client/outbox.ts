@@ -2,6 +2,11 @@ import type { Call } from './call.ts';
 import type { Link } from './link.ts';
 import { performance } from './timers.ts';
 
+/** Whether a call is harmless at the wrong cluster if its reply is discarded: it changes nothing, and opens no stream. */
+export function isDiscardable({ isSafe, op }: Call): boolean {
+  return isSafe && op !== 'watch' && op !== 'backup';
+}
+
 /**
  * The calls that are not on a connection: those to send now, in order, and those that pause before their next
  * attempt.
@@ -36,6 +41,16 @@ export class Outbox {
   /** Whether all calls to send now may go to any cluster. */
   get isUnbound(): boolean {
     return this.#queue.every(call => !call.isBound || call.isSettled);
+  }
+
+  /** Whether all calls to send now are discardable. */
+  get isDiscardable(): boolean {
+    return this.#queue.every(call => isDiscardable(call) || call.isSettled);
+  }
+
+  /** The calls to send now. */
+  get calls(): readonly Call[] {
+    return this.#queue;
   }
 
   push(call: Call): void {

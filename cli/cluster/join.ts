@@ -1,13 +1,16 @@
 import { setTimeout as wait } from 'node:timers/promises';
 import { parseTargets } from '../../client/addresses.ts';
 import { type Client, connect, type Fields } from '../../client/client.ts';
+import { type ClusterId, isSameCluster } from '../../client/cluster-identity.ts';
+import { describeClusters, sightingOf } from '../../client/cluster-survey.ts';
 import type { MemberStatus, MembersReply, StatusReply } from '../../client/results.ts';
 import { askNode } from '../../src/peers/ask-node.ts';
 import { removalOf } from '../../src/peers/handshake.ts';
 import type { Security } from '../../src/server/security.ts';
 import { formatAddress, type NodeAddress } from '../../src/wire/address.ts';
 import { failure, RaftlineError } from '../../src/wire/errors.ts';
-import type { Success } from '../../src/wire/reply.ts';
+import { NEW_CLUSTER } from '../../src/wire/limits.ts';
+import { outcomeOf, type Success } from '../../src/wire/reply.ts';
 
 /** Milliseconds between two attempts. */
 const BETWEEN = 500;
@@ -16,6 +19,7 @@ const BETWEEN_REFUSALS = 5_000;
 /** Timeouts in milliseconds. Before a node becomes a voter, it has to receive all data, which takes longer. */
 const ASK_TIMEOUT = 5_000;
 const ADD_TIMEOUT = 5_000;
+const STATUS_TIMEOUT_MS = 1_500;
 const CATCH_UP_TIMEOUT = 60_000;
 /** Milliseconds to wait for an answer after the timeout of the request itself. */
 const GRACE = 1_000;
@@ -48,6 +52,7 @@ export async function joinCluster(options: JoinOptions): Promise<void> {
   const { through, proxy, say, signal } = options;
   const client = connect(through, { failFast: true });
   const tried = new Set<string>();
+  let isChecked = options.cluster != null;
   // Clients use no proxy.
   const isDirect = !isKnownAsNode(options) && proxy === undefined;
   const steps = new Steps(isDirect ? askAsUser(client, options) : askAsNode(options), options);
@@ -55,6 +60,9 @@ export async function joinCluster(options: JoinOptions): Promise<void> {
     for (;;) {
       signal.throwIfAborted();
       try {
+        // The client library makes this check by itself.
+        if (!isDirect && !isChecked) await rejectTwoClusters(options);
+        isChecked = true;
         if (await steps.advance()) return;
         continue;
       } catch (error) {
@@ -133,6 +141,39 @@ function askAsNode(options: JoinOptions): Ask {
   };
 }
 
+/** Throws if the addresses to join through lead to two clusters that both have a leader. */
+async function rejectTwoClusters(options: JoinOptions): Promise<void> {
+  const addresses = parseTargets(options.through).addresses.map(formatAddress);
+  if (addresses.length < 2) return;
+  const sightings = await Promise.all(
+    addresses.map(async address => {
+      const status = await statusAt(address, options);
+      return (status && sightingOf(address, status)) ?? [];
+    }),
+  );
+  const [first, ...rest] = sightings.flat().filter(({ hasLeader }) => hasLeader);
+  const other = first && rest.find(sighting => !isSameCluster(first, sighting));
+  if (first === undefined || other === undefined) return;
+  const message = `${describeClusters(first, other)}; list the nodes of one cluster only`;
+  throw new RaftlineError(failure('CLUSTER_MISMATCH', message));
+}
+
+/** The status of the node at an address; undefined if it does not show it. */
+async function statusAt(address: string, options: JoinOptions): Promise<Success | undefined> {
+  const { security, signal, self } = options;
+  const user = isKnownAsNode(options) ? undefined : parseTargets(options.through).login;
+  const login = user && { user: user.user, password: user.password() };
+  const proxy = address === self.address ? undefined : options.proxy;
+  const request = { op: 'status' };
+  const status = await askNode({ address }, request, STATUS_TIMEOUT_MS, {
+    security,
+    proxy,
+    login,
+    signal,
+  }).catch(outcomeOf);
+  return status.ok ? status : undefined;
+}
+
 async function membersOf(ask: Ask): Promise<readonly MemberStatus[]> {
   return ((await ask('members')) as unknown as MembersReply).members;
 }
@@ -207,10 +248,26 @@ class Steps {
   }
 }
 
+/**
+ * Throws a temporary error if the node that answers is a member that lost its disk and started a second cluster. That
+ * cluster does not list this node, which must not be taken for a removal.
+ */
+async function rejectWipedMember(other: StatusReply, options: JoinOptions): Promise<void> {
+  const own = (await statusAt(options.self.address, options)) as StatusReply | undefined;
+  const ids = ({ cluster, origin }: StatusReply): ClusterId => ({ cluster, origin });
+  if (own === undefined || isSameCluster(ids(own), ids(other))) return;
+  const isReplacement = other.rev >= NEW_CLUSTER && other.cluster !== own.cluster;
+  if (isReplacement || !own.members.some(({ id }) => id === other.node)) return;
+  const message = `${other.node} at ${other.address} answers for a second cluster, and may have lost its disk`;
+  throw new RaftlineError(failure('CLUSTER_MISMATCH', message, { retry: true }));
+}
+
 /** Throws when this node was removed from the cluster. */
-async function refuseRemoved(ask: Ask, { self, cluster }: JoinOptions): Promise<void> {
+async function refuseRemoved(ask: Ask, options: JoinOptions): Promise<void> {
+  const { self, cluster } = options;
   if (cluster == null) return;
   const status = (await ask('status')) as unknown as StatusReply;
+  await rejectWipedMember(status, options);
   if (status.cluster !== cluster) return;
   const voters = status.members.filter(member => member.role === 'voter').map(member => member.id);
   // Any node may be behind. A change that changes nothing is answered by the leader, which knows the latest members.

@@ -30,7 +30,15 @@ With --json it prints only the reply of the first node, and exits with 0 if ther
 });
 
 async function show(call: Call, session: Session, before: string): Promise<number> {
-  const asked = await ask<StatusReply>('status', {}, call, session);
+  let asked: StatusReply;
+  try {
+    asked = await ask<StatusReply>('status', {}, call, session);
+  } catch (error) {
+    if (!(error instanceof ClientError) || error.code !== 'CLUSTER_MISMATCH') throw error;
+    // The addresses lead to two clusters, which is a finding and not a usage error.
+    report(error, 'status');
+    return 1;
+  }
   if (call.flags.json) return 0;
   const seen = await survey(asked, session);
   await print(before + describe(asked, seen));

@@ -57,6 +57,7 @@ something is wrong, the message names the place, and the exit status is 2.
     /** Prints messages. They must not go to standard output when the backup is written there. */
     let say = print;
     try {
+      await rejectTwoClusters(call);
       const output = openOutput(file);
       if (output.isStandardOutput) say = async line => void process.stderr.write(`${line}\n`);
       else endWithOutput();
@@ -168,6 +169,20 @@ async function fetchFromAny(
     }
   }
   throw failed;
+}
+
+/** Throws if the addresses lead to two clusters. The download uses connections of its own, which do not check that. */
+async function rejectTwoClusters(call: Call): Promise<void> {
+  const { addresses } = targetsOf(call);
+  if ((await Promise.all(addresses.map(address => placesOf(address)))).flat().length < 2) return;
+  const client = clientFor(call);
+  try {
+    await client.ping();
+  } catch (error) {
+    if (!(error instanceof ClientError) || error.code === 'CLUSTER_MISMATCH') throw error;
+  } finally {
+    await client.close();
+  }
 }
 
 /** Throws if a node does not answer. Without this check, a node that hangs would use up the timeout of the backup. */

@@ -1,0 +1,120 @@
+import type { AddressList } from './addresses.ts';
+import { Call } from './call.ts';
+import { type ClusterId, clusterIdOf, isSameCluster } from './cluster-identity.ts';
+import type { Dial, DialledAddress, Link, LinkOwner, Reply } from './link.ts';
+import { clearTimeout, performance, setTimeout } from './timers.ts';
+
+/** The longest that requests wait for addresses that do not reply. */
+export const SURVEY_TIMEOUT_MS = 500;
+
+/** The cluster that answers at an address. */
+export interface Sighting extends ClusterId {
+  readonly address: string;
+  readonly hasLeader: boolean;
+}
+
+/** The cluster in a reply to `status`; undefined if the node does not know one, or was removed from it. */
+export function sightingOf(address: string, status: Reply): Sighting | undefined {
+  const id = status.ok && status.removed !== true ? clusterIdOf(status) : undefined;
+  return id && { ...id, address, hasLeader: status.ok && status.leader != null };
+}
+
+/**
+ * The addresses at which another cluster may answer, given the status of one node. The node vouches for its members
+ * unless it has a notice, which it does if one of them rejects it. So a client of one healthy cluster opens no extra
+ * connection.
+ */
+export function unvouchedAddresses(addresses: AddressList, own: string, status: Reply): DialledAddress[] {
+  const members: readonly ({ readonly address?: unknown; readonly active?: unknown } | null)[] =
+    status.ok && Array.isArray(status.members) ? status.members : [];
+  const hasNotice = status.ok && status.notice !== undefined;
+  const vouched = members.filter(member => member?.active ?? !hasNotice);
+  return addresses.except([own, ...vouched.map(member => String(member?.address))]);
+}
+
+/** What a client does after it has compared the node that it is connected to with its other addresses. */
+export type Verdict =
+  /** No other cluster answers. */
+  | { readonly kind: 'proceed' }
+  /** Another cluster answers, but at most one has a leader. That is normal after `restore` and `recover`. */
+  | { readonly kind: 'warn'; readonly other: Sighting }
+  /** The cluster that the client has used so far still works at another address. */
+  | { readonly kind: 'return'; readonly other: Sighting }
+  /** Two clusters accept writes, and nothing says which one is meant. */
+  | { readonly kind: 'reject'; readonly other: Sighting };
+
+/** `known`: the cluster that the client has used so far. */
+export function verdictOn(own: Sighting, others: readonly Sighting[], known: ClusterId | undefined): Verdict {
+  const rivals = others.filter(other => !isSameCluster(own, other));
+  const working = rivals.filter(({ hasLeader }) => hasLeader);
+  const previous = working.find(other => known !== undefined && isSameCluster(known, other));
+  if (previous !== undefined) return { kind: 'return', other: previous };
+  const hasLeader = [own, ...others].some(each => each.hasLeader && isSameCluster(own, each));
+  if (hasLeader && working[0] !== undefined) return { kind: 'reject', other: working[0] };
+  return rivals[0] === undefined ? { kind: 'proceed' } : { kind: 'warn', other: rivals[0] };
+}
+
+export function describeClusters(one: Sighting, other: Sighting): string {
+  const describe = ({ address, cluster, origin, hasLeader }: Sighting): string =>
+    `${address} belongs to cluster ${cluster} (${origin === undefined ? '' : `origin ${origin}, `}${hasLeader ? 'has a leader' : 'no leader'})`;
+  return `the addresses lead to two clusters: ${describe(one)}, and ${describe(other)}`;
+}
+
+/** Asks several addresses for their status, each over a connection of its own. */
+export class ClusterSurvey implements LinkOwner {
+  readonly #links: Set<Link>;
+  readonly #sightings: Sighting[] = [];
+  readonly #timeoutMs: number;
+  readonly #timer: NodeJS.Timeout;
+  readonly #onDone: (sightings: readonly Sighting[]) => void;
+
+  /** Calls `onDone` once, when every address has replied or failed, or after the timeout. */
+  constructor(
+    addresses: readonly DialledAddress[],
+    dial: Dial,
+    timeoutMs: number,
+    onDone: (sightings: readonly Sighting[]) => void,
+  ) {
+    this.#timeoutMs = timeoutMs;
+    this.#onDone = onDone;
+    this.#links = new Set(addresses.map(address => dial(address, this)));
+    this.#timer = setTimeout(() => this.#finish(), timeoutMs);
+  }
+
+  opened(link: Link): void {
+    const ignore = (): void => {};
+    const call = new Call(
+      { op: 'status', fields: {}, timeout: this.#timeoutMs, isOwn: true },
+      ignore,
+      ignore,
+    );
+    link.inFlight.set(-1, call);
+    link.write(call.line(-1, performance.now()));
+  }
+
+  drained(): void {}
+
+  replied(link: Link, _call: Call, reply: Reply): void {
+    const sighting = sightingOf(link.name, reply);
+    if (sighting !== undefined) this.#sightings.push(sighting);
+    link.destroy('was surveyed');
+    this.lost(link);
+  }
+
+  lost(link: Link): void {
+    if (this.#links.delete(link) && this.#links.size === 0) this.#finish();
+  }
+
+  #finish(): void {
+    this.cancel();
+    this.#onDone(this.#sightings);
+  }
+
+  /** Closes the connections, without a call of `onDone`. */
+  cancel(): void {
+    clearTimeout(this.#timer);
+    const links = [...this.#links];
+    this.#links.clear();
+    for (const link of links) link.destroy('was surveyed');
+  }
+}
