@@ -23,6 +23,15 @@ export interface Call {
   onCancelled(listener: () => void): () => void;
 }
 
+/** A call with one reply. */
+export interface UnaryCall extends Call {
+  /**
+   * Backpressure: resolves when there is room for a reply with the results of these requests. Undefined if the call need
+   * not wait, since the reply is small or has its room already.
+   */
+  reserveReply(requests: readonly Request[]): Promise<void> | undefined;
+}
+
 /** A call with any number of messages in both directions. */
 export interface StreamCall<Request, Reply> extends Call {
   /** Set during the call of the method, so that no message is missed. */
@@ -43,7 +52,7 @@ export interface StreamCall<Request, Reply> extends Call {
 }
 
 /** A method with one reply. What it throws, the client gets as an error. */
-export type Unary<Request, Reply> = (request: Request, call: Call) => Promise<Reply>;
+export type Unary<Request, Reply> = (request: Request, call: UnaryCall) => Promise<Reply>;
 /** A method whose request or reply is a stream. */
 export type Streaming<Request, Reply> = (call: StreamCall<Request, Reply>) => void;
 

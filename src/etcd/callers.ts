@@ -68,7 +68,11 @@ export class Callers {
   }
 
   async #identify(connection: Http2Connection, token: string): Promise<Identity> {
-    const identity = await connection.identify(`Bearer ${token.replace(/^Bearer +/i, '')}`);
+    const bare = token.replace(/^Bearer +/i, '');
+    // The request keeps arriving while the password in the token is checked, and may be too large for an anonymous client.
+    if (connection.account.isAnonymous && this.#node.server.service.recognizes?.(bare))
+      connection.account.logIn();
+    const identity = await connection.identify(`Bearer ${bare}`);
     if ('code' in identity) throw identity.code === 'UNAUTHENTICATED' ? invalidToken() : errorOf(identity);
     // Without access control a token means nothing, but it may later.
     if (identity.login !== undefined) this.#known.set(connection, { token, identity });

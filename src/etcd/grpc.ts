@@ -1,3 +1,4 @@
+import type { Release } from '../server/reply-budget.ts';
 import type { Http2Connection, LineServer } from '../server/server.ts';
 import type { Callers } from './callers.ts';
 import type { Endpoint } from './endpoints.ts';
@@ -96,11 +97,21 @@ class GrpcCall extends ServerCall implements Receiver {
   readonly #incoming = new IncomingBytes();
   /** When the client was first seen to owe the rest of a message. */
   #owesSince: number | undefined;
+  #releaseReply: Release | undefined;
 
   constructor(server: LineServer, stream: Stream, connection: Http2Connection, headers: Headers) {
     const deadline = server.now() + timeoutOf(headers.get('grpc-timeout'));
-    super(server, connection, deadline, headers.get('hasleader') === 'true');
+    super(connection, deadline, headers.get('hasleader') === 'true');
     this.#stream = stream;
+    stream.onClosed = () => {
+      connection.endCall();
+      if (this.#releaseReply !== undefined) stream.afterSent(this.#releaseReply);
+    };
+    connection.beginCall();
+  }
+
+  protected override reserveOutput(bytes: number, start: () => void): void {
+    this.#releaseReply = this.connection.reserveReply(bytes, start);
   }
 
   override run(endpoint: Endpoint): void {
@@ -113,6 +124,7 @@ class GrpcCall extends ServerCall implements Receiver {
     if (this.isOver) return;
     this.reserve(bytes.length);
     this.#read(bytes);
+    this.connection.account.check();
   }
 
   /** Takes the messages that are complete, and keeps the rest. */

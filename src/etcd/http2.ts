@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { afterWrites } from '../server/reply-budget.ts';
 import { HeaderDecoder, type Headers, ReplyHeaders } from './hpack.ts';
 
 /** The types of frames (RFC 9113 §6). Others are ignored. */
@@ -204,7 +205,7 @@ export class Http2Session {
         bytes = bytes.subarray(PREFACE.length);
       }
       let at = 0;
-      while (bytes.length - at >= HEAD) {
+      while (bytes.length - at >= HEAD && !this.#socket.destroyed) {
         const size = bytes.readUIntBE(at, 3);
         if (size > FRAME) throw new Violation('FRAME_SIZE', `a frame of ${size} bytes`);
         const end = at + HEAD + size;
@@ -383,7 +384,14 @@ export class Http2Session {
   /** Counts the bytes that wait for a window. */
   hold(bytes: number): void {
     this.#held += bytes;
+    // Reported at once, so that the limit also holds for the replies of a single turn.
+    if (bytes > 0) this.#onUnread(this.unread);
     this.#flushSoon();
+  }
+
+  /** Calls `done` when the frames that were written so far have left this process. */
+  afterSent(done: () => void): void {
+    afterWrites(this.#socket, done);
   }
 
   /** Called once for all frames of a moment: a client can widen its windows thousands of times in it. */
@@ -463,6 +471,7 @@ export class Http2Session {
   #write(): void {
     if (this.#end === 0) return;
     if (this.#socket.writable) this.#socket.write(this.#piece.subarray(0, this.#end), this.#goOn);
+    if (this.#socket.writableLength >= MOST_UNREAD) this.#onUnread(this.unread);
     // The socket may still need these bytes. The next frames get the memory behind them.
     this.#piece = this.#piece.subarray(this.#end);
     this.#end = 0;
@@ -494,6 +503,8 @@ function withoutPadding(flags: number, content: Buffer): Buffer {
 export class Stream {
   readonly id: number;
   receiver: Receiver | undefined;
+  /** Called once, when all data and the status are written, or the stream is cancelled. */
+  onClosed: (() => void) | undefined;
   /** By how much the client has widened the first window, without the bytes that were sent. */
   widened = 0;
   readonly #session: Http2Session;
@@ -540,6 +551,7 @@ export class Stream {
     this.#isOver = true;
     this.#drop();
     this.receiver?.cancelled();
+    this.onClosed?.();
   }
 
   #drop(): void {
@@ -583,5 +595,11 @@ export class Stream {
     }
     this.#isOver = true;
     this.#session.finish(this, !this.#hasReplied, status, message);
+    this.onClosed?.();
+  }
+
+  /** Calls `done` when what was written has left this process. */
+  afterSent(done: () => void): void {
+    this.#session.afterSent(done);
   }
 }

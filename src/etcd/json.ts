@@ -2,7 +2,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { Socket } from 'node:net';
 import { refuseOtherProtocols } from '../server/other-protocols.ts';
 import { unreadyReason } from '../server/readiness.ts';
-import type { Http2Connection, LineServer } from '../server/server.ts';
+import type { Http2Connection } from '../server/server.ts';
 import { GRPC_STATUS } from '../wire/grpc-status.ts';
 import type { Callers } from './callers.ts';
 import type { Endpoint } from './endpoints.ts';
@@ -40,6 +40,9 @@ const MOST_REQUEST = 3_145_728;
 const REQUEST_TIMEOUT = 30_000;
 /** A call is full while its client has this many bytes unread. */
 const MOST_UNREAD = 1_048_576;
+/** A reply is written in chunks of this size, one after the other, which shows whether its client still reads. */
+const CHUNK_BYTES = 262_144;
+const BASE64_RATIO = 4 / 3;
 
 /**
  * Serves the methods of etcd as JSON over HTTP/1.1, under the paths and with the errors of etcd's gateway. Some clients use
@@ -79,6 +82,9 @@ export class JsonServer {
   #route(request: IncomingMessage, response: ServerResponse): void {
     const connection = this.#connections.get(request.socket);
     if (connection === undefined) throw new Error('broken invariant: a connection that was not admitted');
+    let call: JsonCall | undefined;
+    connection.trackResponse(response, () => call?.closed());
+    if (connection.socket.destroyed) return;
     if (this.#isEnding) response.setHeader('connection', 'close');
     const [path = ''] = (request.url ?? '').split('?');
     const endpoint = this.#endpoints.get(path.replace(/^\/v3(?:alpha|beta)\//, '/v3/'));
@@ -93,7 +99,7 @@ export class JsonServer {
     else if (request.method !== 'POST') {
       refuse(request, response, new EtcdError('UNIMPLEMENTED', 'Method Not Allowed'));
     } else {
-      const call = new JsonCall(this.#requests.server, request, response, connection);
+      call = new JsonCall(request, response, connection);
       this.#callers.begin(call, endpoint, request.headers.authorization);
     }
   }
@@ -110,25 +116,14 @@ export class JsonServer {
 
 /** Replies at once. The rest of the request is not read. */
 function answer(request: IncomingMessage, response: ServerResponse, status: number, content: object): void {
-  answerWith(request, response, status, [Buffer.from(JSON.stringify(content))]);
+  const body = Buffer.from(JSON.stringify(content));
+  if (!request.complete && request.headers['content-length'] !== '0') request.resume();
+  writeHead(response, status, body.length);
+  response.end(body);
 }
 
-/** The same with the parts of a text. Returns how many bytes it has. */
-function answerWith(
-  request: IncomingMessage,
-  response: ServerResponse,
-  status: number,
-  parts: readonly Buffer[],
-): number {
-  const size = parts.reduce((sum, { length }) => sum + length, 0);
-  if (!request.complete && request.headers['content-length'] !== '0') request.resume();
-  response.writeHead(status, {
-    'content-type': 'application/json',
-    'content-length': size,
-  });
-  for (const part of parts) response.write(part);
-  response.end();
-  return size;
+function writeHead(response: ServerResponse, status: number, size: number): void {
+  response.writeHead(status, { 'content-type': 'application/json', 'content-length': size });
 }
 
 function refuse(request: IncomingMessage, response: ServerResponse, error: EtcdError): void {
@@ -144,19 +139,17 @@ class JsonCall extends ServerCall {
   readonly #response: ServerResponse;
   readonly #input = new JsonObjects();
   /** The text of the only reply of a call, in parts. */
-  #reply: readonly Buffer[] | undefined;
+  #reply: Buffer[] | undefined;
   #unread = 0;
 
-  constructor(
-    server: LineServer,
-    request: IncomingMessage,
-    response: ServerResponse,
-    connection: Http2Connection,
-  ) {
-    super(server, connection, Number.POSITIVE_INFINITY);
+  constructor(request: IncomingMessage, response: ServerResponse, connection: Http2Connection) {
+    super(connection, Number.POSITIVE_INFINITY);
     this.#request = request;
     this.#response = response;
-    response.on('close', () => this.#closed());
+  }
+
+  protected override reserveOutput(bytes: number, start: () => void): void {
+    this.connection.reserveResponse(this.#response, Math.ceil(bytes * BASE64_RATIO), start);
   }
 
   override run(endpoint: Endpoint): void {
@@ -178,6 +171,7 @@ class JsonCall extends ServerCall {
         throw new EtcdError('INVALID_ARGUMENT', 'etcdserver: request is too large');
       }
       this.taken(this.#input.size);
+      this.connection.account.check();
     } catch (error) {
       this.end(errorFrom(error));
     }
@@ -207,7 +201,8 @@ class JsonCall extends ServerCall {
     }
   }
 
-  #closed(): void {
+  /** The response is complete, or its connection has closed. */
+  closed(): void {
     this.connection.addUnread(-this.#unread);
     this.#unread = 0;
     this.cancelled();
@@ -257,11 +252,31 @@ class JsonCall extends ServerCall {
   }
 
   protected override finish(error: EtcdError | undefined): void {
-    if (this.#reply !== undefined) this.#owe(answerWith(this.#request, this.#response, 200, this.#reply));
+    if (this.#reply !== undefined) this.#sendReply(this.#reply);
     else if (error === undefined) this.#response.end();
     else if (this.endpoint?.isStreaming) this.#finishStream(error);
     else refuse(this.#request, this.#response, error);
     this.#request.resume();
+  }
+
+  #sendReply(parts: Buffer[]): void {
+    const size = parts.reduce((sum, { length }) => sum + length, 0);
+    writeHead(this.#response, 200, size);
+    this.#owe(size);
+    this.#writeChunk(parts);
+  }
+
+  /** Writes the next chunk of a reply, and removes it from the parts. */
+  #writeChunk(parts: Buffer[]): void {
+    const part = parts.shift() ?? NOTHING;
+    const chunk = part.subarray(0, CHUNK_BYTES);
+    if (part.length > CHUNK_BYTES) parts.unshift(part.subarray(CHUNK_BYTES));
+    if (parts.length === 0) this.#response.end(chunk);
+    else
+      this.#response.write(chunk, error => {
+        this.#sent(chunk.length);
+        if (!error) this.#writeChunk(parts);
+      });
   }
 
   #finishStream(error: EtcdError): void {

@@ -1,7 +1,8 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import { LIMITS } from '../wire/limits.ts';
-import type { RequestOf } from '../wire/ops.ts';
-import { type Call, type EtcdNode, inSteps } from './call.ts';
+import type { Request, RequestOf } from '../wire/ops.ts';
+import type { Success } from '../wire/reply.ts';
+import { type Call, type EtcdNode, inSteps, type UnaryCall } from './call.ts';
 import { type Entry, keyValueOf, textOf } from './entries.ts';
 import { EtcdError } from './errors.ts';
 import {
@@ -61,8 +62,12 @@ export function keysOf(node: EtcdNode) {
     return forgotten > 0 && rev <= forgotten;
   };
 
-  async function read(request: RangeRequest, call: Call, count: Count): Promise<RangeResponse> {
-    const query = readFrom(request);
+  /** Sends a change when there is room for its reply. */
+  function write(request: Request, call: UnaryCall): Promise<Success> {
+    return call.reserveReply([request])?.then(() => node.send(request, call)) ?? node.send(request, call);
+  }
+
+  async function read(query: ReturnType<typeof readFrom>, call: Call, count: Count): Promise<RangeResponse> {
     if (query.op === 'range') {
       const { by = 'key', only } = query;
       if (only === 'count') return readAtOnce(query, call, count);
@@ -162,7 +167,7 @@ export function keysOf(node: EtcdNode) {
    * Carries out a transaction that only reads, without an entry of the log. Its reads are sent together, and mostly have one
    * revision. Undefined if they have not, or if the transaction does more.
    */
-  async function readAll(request: TxnRequest, call: Call): Promise<TxnResponse | undefined> {
+  async function readAll(request: TxnRequest, call: UnaryCall): Promise<TxnResponse | undefined> {
     const { compare, success, failure } = request;
     const ranges = success.flatMap(({ requestRange }) => requestRange ?? []);
     const isRead = ranges.length === success.length && compare.length + failure.length === 0;
@@ -172,7 +177,9 @@ export function keysOf(node: EtcdNode) {
       size += bytes;
       if (size > MOST_REPLY) throw new EtcdError('RESOURCE_EXHAUSTED', TOO_LONG_TOGETHER);
     };
-    const replies = await Promise.all(ranges.map(range => read(range, call, count)));
+    const queries = ranges.map(readFrom);
+    await call.reserveReply(queries);
+    const replies = await Promise.all(queries.map(query => read(query, call, count)));
     const header = replies[0]?.header;
     if (header === undefined || replies.some(reply => reply.header?.revision !== header.revision))
       return undefined;
@@ -180,8 +187,11 @@ export function keysOf(node: EtcdNode) {
   }
 
   return {
-    async Range(request: RangeRequest, call: Call): Promise<RangeResponse> {
-      const reply = await read(request, call, () => {});
+    async Range(request: RangeRequest, call: UnaryCall): Promise<RangeResponse> {
+      const query = readFrom(request);
+      const reserved = call.reserveReply([query]);
+      if (reserved !== undefined) await reserved;
+      const reply = await read(query, call, () => {});
       const rev = withinStore(request.revision);
       // The node still knows the keys as of the last revision that it has forgotten. etcd does not, unless they are the present ones.
       if (rev !== 0 && rev !== reply.header?.revision && isForgotten(rev))
@@ -189,20 +199,20 @@ export function keysOf(node: EtcdNode) {
       return reply;
     },
 
-    async Put(request: PutRequest, call: Call): Promise<PutResponse> {
-      const reply = await node.send(setFrom(request), call);
+    async Put(request: PutRequest, call: UnaryCall): Promise<PutResponse> {
+      const reply = await write(setFrom(request), call);
       return putResponse(node.header(reply.rev), request, reply as SetResult);
     },
 
-    async DeleteRange(request: DeleteRangeRequest, call: Call): Promise<DeleteRangeResponse> {
-      const reply = await node.send(removeFrom(request), call);
+    async DeleteRange(request: DeleteRangeRequest, call: UnaryCall): Promise<DeleteRangeResponse> {
+      const reply = await write(removeFrom(request), call);
       return deleteResponse(node.header(reply.rev), reply as unknown as RemoveResult);
     },
 
-    async Txn(request: TxnRequest, call: Call): Promise<TxnResponse> {
+    async Txn(request: TxnRequest, call: UnaryCall): Promise<TxnResponse> {
       const read = await readAll(request, call);
       if (read !== undefined) return read;
-      const reply = await node.send(txnFrom(request), call);
+      const reply = await write(txnFrom(request), call);
       return txnResponse(request, reply as unknown as TxnResult, node.header(reply.rev));
     },
 

@@ -1,13 +1,17 @@
 import type { Work } from '../kv/store.ts';
 import type { Identity } from '../ports/requests.ts';
-import type { Http2Connection, LineServer } from '../server/server.ts';
-import { inSteps, type StreamCall, type Streaming, type Unary } from './call.ts';
+import type { Http2Connection } from '../server/server.ts';
+import type { Request } from '../wire/ops.ts';
+import { inSteps, type StreamCall, type Streaming, type Unary, type UnaryCall } from './call.ts';
 import type { Endpoint } from './endpoints.ts';
 import { EtcdError, errorFrom } from './errors.ts';
+import { MOST_REPLY } from './requests.ts';
 import type { RangeResponse, TxnResponse } from './schema.ts';
 
 /** The most keys of a reply that is encoded in one go. */
 const MOST_ENCODED = 2_048;
+/** What an anonymous client is charged for a message, which may wait in a chain of promises. */
+const MESSAGE_BYTES = 2_048;
 
 /** Whether a reply has so many keys that it is encoded step by step. */
 export function isLong(reply: object): boolean {
@@ -21,25 +25,24 @@ export function isLong(reply: object): boolean {
  * A call that the server has received, over gRPC or with JSON: gives its messages to the method, and tells the method what
  * becomes of the call.
  */
-export abstract class ServerCall implements StreamCall<object, object> {
+export abstract class ServerCall implements StreamCall<object, object>, UnaryCall {
   identity: Identity;
   readonly deadline: number;
   readonly connection: Http2Connection;
   /** Whether the client wants to stay only at a node that has a leader. */
   readonly needsLeader: boolean;
-  readonly #server: LineServer;
   /** Set once it is known who calls. */
   protected endpoint: Endpoint | undefined;
   #isOver = false;
   /** The received bytes of this call that count towards the limit of the server. */
   #reserved = 0;
+  #hasReplyReservation = false;
   #onMessage: ((message: object) => void) | undefined;
   #onEnd: (() => void) | undefined;
   #onRoom: (() => void) | undefined;
   readonly #onCancelled = new Set<() => void>();
 
-  constructor(server: LineServer, connection: Http2Connection, deadline: number, needsLeader = false) {
-    this.#server = server;
+  constructor(connection: Http2Connection, deadline: number, needsLeader = false) {
     this.connection = connection;
     this.identity = connection.identity;
     this.deadline = deadline;
@@ -68,7 +71,9 @@ export abstract class ServerCall implements StreamCall<object, object> {
   async #answer(run: Unary<object, object>, request: object): Promise<void> {
     this.#onMessage = undefined;
     try {
-      this.reply(await run(request, this));
+      const reply = await run(request, this);
+      // The connection may have been cut off for a reply of this same turn.
+      if (!this.connection.socket.destroyed) this.reply(reply);
     } catch (error) {
       this.end(errorFrom(error));
     }
@@ -83,6 +88,15 @@ export abstract class ServerCall implements StreamCall<object, object> {
     if (parts !== undefined && !this.#isOver) send(parts);
   }
 
+  reserveReply(requests: readonly Request[]): Promise<void> | undefined {
+    const bytes = this.#hasReplyReservation ? 0 : this.connection.bytesToReserve(requests, MOST_REPLY);
+    if (bytes === 0 || this.#isOver) return undefined;
+    this.#hasReplyReservation = true;
+    return new Promise(start => this.reserveOutput(bytes, start));
+  }
+
+  /** Calls `start` when these bytes are reserved, and releases them when the reply has left or the call is cancelled. */
+  protected abstract reserveOutput(bytes: number, start: () => void): void;
   /** Sends the only reply of a call, and ends it. */
   protected abstract reply(message: object): void;
   abstract send(message: object, shared?: object): void;
@@ -94,7 +108,7 @@ export abstract class ServerCall implements StreamCall<object, object> {
 
   /** Counts received bytes. If too many are under way at this node, the call ends. */
   protected reserve(bytes: number): void {
-    if (this.#server.received.reserve(bytes)) this.#reserved += bytes;
+    if (this.connection.account.reserve(bytes)) this.#reserved += bytes;
     else this.end(new EtcdError('RESOURCE_EXHAUSTED', 'etcdserver: too many requests'));
   }
 
@@ -104,7 +118,7 @@ export abstract class ServerCall implements StreamCall<object, object> {
   }
 
   #release(bytes: number): void {
-    this.#server.received.release(bytes);
+    this.connection.account.release(bytes);
     this.#reserved -= bytes;
   }
 
@@ -114,7 +128,8 @@ export abstract class ServerCall implements StreamCall<object, object> {
   }
 
   protected deliver(message: object): void {
-    this.#onMessage?.(message);
+    this.connection.chargeMessage(MESSAGE_BYTES);
+    if (!this.connection.socket.destroyed) this.#onMessage?.(message);
   }
 
   /** The client sends no more. */

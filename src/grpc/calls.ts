@@ -12,7 +12,9 @@ import {
   type Notification,
   timeoutOf,
 } from '../ports/requests.ts';
+import type { Reservable } from '../server/client-limits.ts';
 import { PendingRequest } from '../server/pending-request.ts';
+import type { Release } from '../server/reply-budget.ts';
 import type { Http2Connection, LineServer } from '../server/server.ts';
 import { type ErrorCode, type Failure, failure, RaftlineError } from '../wire/errors.ts';
 import {
@@ -26,6 +28,7 @@ import {
   toMessage,
 } from '../wire/grpc.ts';
 import { LIMITS } from '../wire/limits.ts';
+import type { Request } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOf } from '../wire/reply.ts';
 import { checkRequest } from '../wire/request.ts';
 
@@ -57,6 +60,18 @@ export function readRequest({ op, fixed, request, definition }: Method, bytes: B
  */
 const DISCONNECTED: Identity = { isRemote: true };
 
+/** The checks that began before the request of their call was received. */
+const earlyChecks = new WeakMap<Metadata, Promise<Identity | Failure>>();
+
+/** Starts to check the `authorization` of a call before its request is received. Undefined if it has none. */
+export function identifyEarly(metadata: Metadata, connection: Http2Connection): Promise<unknown> | undefined {
+  const [authorization] = metadata.get('authorization');
+  if (authorization === undefined) return undefined;
+  const check = connection.identify(String(authorization));
+  earlyChecks.set(metadata, check);
+  return check;
+}
+
 /**
  * Checks the request of a call, and passes it to the server. If the metadata has an `authorization`, its user is checked
  * first. `patience`: the most milliseconds that the client waits.
@@ -84,17 +99,17 @@ function serveCall(
     const [authorization] = metadata.get('authorization');
     if (authorization === undefined || connection === undefined) {
       connection?.called(pending.identity);
-      server.serve(request, pending);
+      pending.execute(request);
       return;
     }
-    void connection
-      .identify(String(authorization))
+    const identified = earlyChecks.get(metadata) ?? connection.identify(String(authorization));
+    void identified
       .then(found => {
         if ('code' in found) pending.answer(failed(found));
         else {
           pending.identity = found;
           connection.called(pending.identity);
-          server.serve(request, pending);
+          pending.execute(request);
         }
       })
       .catch(fail);
@@ -109,7 +124,9 @@ export class UnaryCall extends PendingRequest {
   readonly #server: LineServer;
   readonly #connection: Http2Connection | undefined;
   readonly #done: sendUnaryData<Buffer>;
+  readonly #received: Reservable;
   readonly #size: number;
+  #releaseReply: Release | undefined;
   identity: Identity;
   #unread = 0;
 
@@ -126,10 +143,11 @@ export class UnaryCall extends PendingRequest {
     this.#connection = connection;
     this.identity = connection?.identity ?? DISCONNECTED;
     this.#done = done;
+    this.#received = connection?.account ?? server.received;
     const { size } = call.request;
     // Also emitted at the end of a successful call, when the client has read the whole reply.
     call.once('cancelled', () => this.#gone());
-    if (!server.received.reserve(size)) {
+    if (!this.#received.reserve(size)) {
       this.#size = 0;
       this.answer(failed(failure('BUSY', 'too much is under way at this node; try again later')));
       return;
@@ -138,8 +156,32 @@ export class UnaryCall extends PendingRequest {
     serveCall(server, call, this, connection, untilDeadline(call.getDeadline()));
   }
 
+  /** Executes the request when there is room for its reply. The default timeout starts after this wait. */
+  execute(request: Request): void {
+    if (this.isAnswered) return;
+    const bytes = this.#connection?.bytesToReserve([request]) ?? 0;
+    if (bytes === 0) {
+      this.#server.serve(request, this);
+      return;
+    }
+    const left = this.deadline - this.#server.now();
+    // gRPC itself enforces the deadline of the call.
+    if (request.timeout === undefined) this.deadline = Number.POSITIVE_INFINITY;
+    this.#releaseReply = this.#connection?.reserveReply(bytes, () => {
+      if (this.isAnswered) return;
+      this.deadline = Math.min(this.deadline, this.#server.now() + left);
+      try {
+        this.#server.serve(request, this);
+      } catch (error) {
+        this.#server.log('%s failed: %O', request.op, error);
+        this.answer(outcomeOf(error));
+      }
+    });
+  }
+
   protected override reply(outcome: Outcome, onSent?: () => void): void {
-    this.#server.received.release(this.#size);
+    this.#received.release(this.#size);
+    if (this.#connection?.socket.destroyed) return;
     if (!outcome.ok) {
       this.#done(serviceErrorOf(outcome.error));
       return;
@@ -168,8 +210,9 @@ export class UnaryCall extends PendingRequest {
   #gone(): void {
     this.#connection?.addUnread(-this.#unread);
     this.#unread = 0;
+    this.#releaseReply?.();
     if (this.isAnswered) return;
-    this.#server.received.release(this.#size);
+    this.#received.release(this.#size);
     this.abandon();
   }
 }
@@ -199,6 +242,7 @@ const encoded = new WeakMap<Notification, { readonly shape: Shape; readonly byte
 export class StreamCall extends PendingRequest implements Client {
   readonly #method: Method;
   readonly #call: ServerWritableStream<Incoming, Buffer>;
+  readonly #server: LineServer;
   readonly #connection: Http2Connection | undefined;
   #listener: ClientListener | undefined;
   identity: Identity;
@@ -216,6 +260,7 @@ export class StreamCall extends PendingRequest implements Client {
     super(server, { op: method.op });
     this.#method = method;
     this.#call = call;
+    this.#server = server;
     this.#connection = connection;
     this.identity = connection?.identity ?? DISCONNECTED;
     call.once('cancelled', () => {
@@ -224,6 +269,10 @@ export class StreamCall extends PendingRequest implements Client {
     });
     if (method.op === 'watch') connection?.receivers.add(this);
     serveCall(server, call, this, connection);
+  }
+
+  execute(request: Request): void {
+    this.#server.serve(request, this);
   }
 
   get client(): Client {

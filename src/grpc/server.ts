@@ -27,7 +27,7 @@ import type { Gate, Http2Connection, LineServer } from '../server/server.ts';
 import type { Address } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { CLIENT_SERVICES, METHODS, type Method, RAFT_SERVICE, schema, serviceOf } from '../wire/grpc.ts';
-import { type Incoming, readRequest, StreamCall, serviceErrorOf, UnaryCall } from './calls.ts';
+import { type Incoming, identifyEarly, readRequest, StreamCall, serviceErrorOf, UnaryCall } from './calls.ts';
 import { MOST_MESSAGE, type PeerMessages, RaftCall, readMessages } from './peer-stream.ts';
 
 /** The most pending calls of one connection. The client holds back further ones. */
@@ -74,6 +74,7 @@ export class GrpcServer implements Gate {
     this.#admission = new Admission(
       () => server.now(),
       (path, peer) => this.#refusal(path, peer),
+      peer => this.#http2Connections.get(peer),
     );
     this.#health = new Health(server);
     this.#grpc = new Server({
@@ -245,19 +246,31 @@ const SLOW = 1_000;
 const MOST_SLOW = 64;
 /** Milliseconds within which a request must be received, the same as for a half-sent line. */
 const REQUEST_TIMEOUT = 30_000;
+/** What an anonymous client is charged for a message. The reply of the reflection service is about this large. */
+const MESSAGE_BYTES = 32_768;
 
 const BUSY = failure('BUSY', 'too many requests are half-sent to this node; try again later');
 const LATE = failure('TIMEOUT', `the request did not come within ${REQUEST_TIMEOUT} ms`, { definite: true });
 
-/** Limits the number and time of calls whose request is still being received. No handler knows of them yet. */
+/**
+ * Limits the number and time of calls whose request is still being received. No handler knows of them yet. The calls of
+ * anonymous clients count towards their own budget instead, so that they cannot displace those of users.
+ */
 class Admission {
   /** The start time of each call, the oldest first. */
   readonly #coming = new Map<ServerInterceptingCallInterface, number>();
+  readonly #anonymous = new Map<ServerInterceptingCallInterface, number>();
+  readonly #connectionOf: (peer: string) => Http2Connection | undefined;
   readonly #now: () => number;
   readonly #refusal: (path: string, peer: string) => Failure | undefined;
 
   /** `refusal`: the error for a client that may not call a method now; undefined if it may. */
-  constructor(now: () => number, refusal: (path: string, peer: string) => Failure | undefined) {
+  constructor(
+    now: () => number,
+    refusal: (path: string, peer: string) => Failure | undefined,
+    connectionOf: (peer: string) => Http2Connection | undefined,
+  ) {
+    this.#connectionOf = connectionOf;
     this.#now = now;
     this.#refusal = refusal;
   }
@@ -269,16 +282,29 @@ class Admission {
       setImmediate(() => this.#end(call, refusal));
       return unhandled(call);
     }
-    this.#coming.set(call, this.#now());
+    const connection = this.#connectionOf(call.getPeer());
+    const isAnonymous = connection?.account.isAnonymous === true;
+    const calls = isAnonymous ? this.#anonymous : this.#coming;
+    calls.set(call, this.#now());
+    connection?.beginCall();
     return new ServerInterceptingCall(call, {
       start: next =>
         next({
+          onReceiveMetadata: (metadata, receive) => {
+            // Flow control holds the request back until its password is checked. It may be too large for an anonymous client.
+            const check = isAnonymous ? identifyEarly(metadata, connection) : undefined;
+            const proceed = () => calls.has(call) && receive(metadata);
+            if (check === undefined) receive(metadata);
+            else void check.then(proceed, proceed);
+          },
           onReceiveMessage: (message, receive) => {
-            this.#coming.delete(call);
+            calls.delete(call);
+            connection?.chargeMessage(MESSAGE_BYTES);
             receive(message);
           },
           onCancel: () => {
-            this.#coming.delete(call);
+            calls.delete(call);
+            connection?.endCall();
           },
         }),
     });
@@ -286,6 +312,10 @@ class Admission {
 
   /** Ends calls that have taken too long, and the oldest slow ones when there are too many. */
   sweep(now: number): void {
+    for (const [call, since] of this.#anonymous) {
+      if (now - since <= REQUEST_TIMEOUT) break;
+      this.#end(call, LATE);
+    }
     let excess = -MOST_SLOW;
     for (const since of this.#coming.values()) {
       if (now - since <= SLOW) break;
@@ -301,6 +331,7 @@ class Admission {
 
   #end(call: ServerInterceptingCallInterface, reason: Failure): void {
     this.#coming.delete(call);
+    this.#anonymous.delete(call);
     call.sendStatus(serviceErrorOf(reason));
   }
 }

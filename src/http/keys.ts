@@ -141,7 +141,7 @@ export class Keys {
     connection: Http2Connection,
   ): Promise<void> {
     const outcome = await this.#outcomeOf(below, path, query, request, response, connection).catch(outcomeOf);
-    if (response.destroyed) return;
+    if (response.destroyed || connection.socket.destroyed) return;
     const [status, headers, content] = replyOf(outcome);
     const body = Buffer.from(content);
     connection.addUnread(body.length);
@@ -159,7 +159,7 @@ export class Keys {
     connection: Http2Connection,
   ): Promise<Outcome> {
     const { socket, identity } = connection;
-    const { extraConnections } = this.#server;
+    const { extraConnections, service } = this.#server;
     if (extraConnections.has(socket)) return failed(extraConnections.refusal);
     const { fields, wait, waitTimeout, wantsBytes } = readKeyUrl(below, path, query);
     const { authorization } = headers;
@@ -172,14 +172,16 @@ export class Keys {
       const refusal = await this.#change(watched, waitTimeout, asker, response, connection);
       if (refusal !== undefined) return failed(refusal);
     }
-    const outcome = await this.#ask(fields, asker);
+    const request = checkRequest(fields, service.stage);
+    const bytes = connection.bytesToReserve([request]);
+    if (bytes > 0) await new Promise<void>(start => connection.reserveResponse(response, bytes, start));
+    const outcome = await this.#ask(request, asker);
     if (!wantsBytes || !outcome.ok || typeof outcome.value !== 'string') return outcome;
     return { ...outcome, value: Buffer.from(bytesOf(outcome.value)) };
   }
 
   /** Sends a request to the node, and resolves with its outcome. */
-  #ask(fields: Record<string, unknown>, identity: Identity, client?: Client): Promise<Outcome> {
-    const request = checkRequest(fields, this.#server.service.stage);
+  #ask(request: Request, identity: Identity, client?: Client): Promise<Outcome> {
     return new Promise(resolve => {
       const asked = new HttpRequest(this.#server, request, identity, client, resolve);
       this.#server.serve(request, asked);
@@ -200,7 +202,8 @@ export class Keys {
     response.once('close', () => wait.end());
     const late = setTimeout(() => wait.end(), waitTimeout);
     try {
-      const outcome = await this.#ask({ op: 'watch', ...watched }, identity, wait);
+      const request = checkRequest({ op: 'watch', ...watched }, this.#server.service.stage);
+      const outcome = await this.#ask(request, identity, wait);
       if (outcome.ok) return await wait.over;
       // The revision is too old for the history, or is in the future. The client then gets the current keys.
       return isPast(outcome.error.code) ? undefined : outcome.error;

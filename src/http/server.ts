@@ -77,6 +77,8 @@ export class HttpListener implements Gate {
   async #route(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const connection = this.#connections.get(request.socket);
     if (connection === undefined) throw new Error('broken invariant: a connection that was not admitted');
+    connection.trackResponse(response);
+    if (connection.socket.destroyed) return;
     connection.record.count();
     request.resume(); // ignores the body
     response.setHeader('x-content-type-options', 'nosniff');

@@ -1,4 +1,5 @@
 import { Access } from '../kv/access.ts';
+import { estimateReplyBytes } from '../kv/reply-size.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Client, Identity, Responder, Service, Vitals } from '../ports/requests.ts';
 import { noLeader, shuttingDown } from '../replica/leadership.ts';
@@ -269,6 +270,17 @@ export class ClientRequests implements Service {
     if (!this.#access.isOn) return {};
     this.#noteRefusal(login, user, { address });
     return login;
+  }
+
+  recognizes(credential: Identity | string): boolean {
+    const access = this.#access;
+    if (typeof credential === 'string') return credentialsIn(access, credential) !== undefined;
+    return access.loginOf(credential) !== undefined;
+  }
+
+  estimateReply(request: Request, maxBytes?: number): number {
+    const { replica } = this.#node;
+    return replica === undefined ? 0 : estimateReplyBytes(replica.store, request, maxBytes);
   }
 
   tokenOf(login: number, password: string): string | undefined {

@@ -48,6 +48,11 @@ function unreachable({ id, address }: NodeAddress): Outcome {
 
 /** The default of `deposedTimeout`. */
 const DEPOSED_TIMEOUT = 1_000;
+/**
+ * Further requests wait while answers of about this many bytes are outstanding. The leader cannot hold back an answer,
+ * and large ones share its connection with the heartbeats.
+ */
+const MAX_OUTSTANDING_BYTES = 4_194_304;
 
 interface Forwarded {
   readonly to: NodeAddress;
@@ -55,6 +60,8 @@ interface Forwarded {
   readonly responder: Responder;
   /** When this node noticed that the other node no longer leads. */
   deposedAt: number | undefined;
+  /** The estimated size of the answer, once the request is sent. */
+  replyBytes: number;
 }
 
 /**
@@ -66,6 +73,9 @@ export class Forwarding {
   readonly #service: Service;
   readonly #clock: Clock;
   readonly #open = new Map<number, Forwarded>();
+  /** The terms of the open requests that wait to be sent, by their numbers, in order. */
+  readonly #unsent = new Map<number, number>();
+  #outstandingBytes = 0;
   /** Requests of other nodes that this node has not answered yet. */
   readonly #owed = new Set<Responder>();
   readonly #deposedTimeout: number;
@@ -92,9 +102,21 @@ export class Forwarding {
 
   /** `term`: the term in which that node leads, from stage 4 on. */
   forward(request: Request, responder: Responder, to: NodeAddress, term = 0): void {
-    const patience = responder.deadline - this.#clock.now();
     this.#number += 1;
-    const number = this.#number;
+    const forwarded = { to, request, responder, deposedAt: undefined, replyBytes: 0 };
+    this.#open.set(this.#number, forwarded);
+    if (this.#unsent.size > 0 || this.#outstandingBytes >= MAX_OUTSTANDING_BYTES)
+      this.#unsent.set(this.#number, term);
+    else if (!this.#send(this.#number, forwarded, term))
+      this.#close(this.#number)?.responder.answer(unreachable(to));
+  }
+
+  /** False if the request could not be sent. */
+  #send(number: number, forwarded: Forwarded, term: number): boolean {
+    const { to, request, responder } = forwarded;
+    const patience = responder.deadline - this.#clock.now();
+    forwarded.replyBytes = this.#service.estimateReply?.(request) ?? 0;
+    this.#outstandingBytes += forwarded.replyBytes;
     const { id, ...asked } = request;
     const { login, who } = responder;
     const message = {
@@ -106,19 +128,37 @@ export class Forwarding {
       login,
       ...(who !== undefined && { who }),
     } as const;
-    if (this.#transport.send(to.id, message)) {
-      this.#open.set(number, { to, request, responder, deposedAt: undefined });
-      return;
+    return this.#transport.send(to.id, message);
+  }
+
+  /** Sends the requests that have waited, as far as there is room for their answers. */
+  #sendWaiting(): void {
+    if (this.#unsent.size === 0) return;
+    for (const [number, term] of this.#unsent) {
+      const forwarded = this.#open.get(number);
+      if (forwarded === undefined || this.#outstandingBytes >= MAX_OUTSTANDING_BYTES) return;
+      if (!this.#send(number, forwarded, term)) break;
+      this.#unsent.delete(number);
     }
-    responder.answer(unreachable(to));
+    // A request that could not be sent may be retried, and later ones must not overtake it.
+    const rejected = [...this.#unsent.keys()].flatMap(number => this.#close(number) ?? []);
+    for (const { to, responder } of rejected) responder.answer(unreachable(to));
+  }
+
+  /** Removes an open request, and returns it. */
+  #close(number: number): Forwarded | undefined {
+    const forwarded = this.#open.get(number);
+    this.#open.delete(number);
+    this.#unsent.delete(number);
+    this.#outstandingBytes -= forwarded?.replyBytes ?? 0;
+    return forwarded;
   }
 
   step(from: string, message: ForwardMessage): void {
     const { number } = message;
     if (message.type === 'forwarded') {
-      const forwarded = this.#open.get(number);
-      this.#open.delete(number);
-      forwarded?.responder.answer(message.outcome);
+      this.#close(number)?.responder.answer(message.outcome);
+      this.#sendWaiting();
       return;
     }
     const { request, patience, term = 0, login, who } = message;
@@ -162,7 +202,7 @@ export class Forwarding {
       if (wasUp) {
         this.#lose(number, `the connection to ${node.id} at ${node.address} broke before its answer came`);
       } else {
-        this.#open.delete(number);
+        this.#close(number);
         responder.answer(unreachable(node));
       }
     }
@@ -175,9 +215,8 @@ export class Forwarding {
   }
 
   #lose(number: number, why: string): void {
-    const lost = this.#open.get(number);
+    const lost = this.#close(number);
     if (lost === undefined) return;
-    this.#open.delete(number);
     const isChange = mayChange(lost.request.op);
     const advice = isChange ? UNKNOWN_OUTCOME : 'try again';
     lost.responder.answer(failed(failure('LEADER_LOST', `${why}; ${advice}`, { definite: !isChange })));
@@ -190,11 +229,12 @@ export class Forwarding {
       const { to, responder } = forwarded;
       forwarded.deposedAt = to.id === leader ? undefined : (forwarded.deposedAt ?? now);
       if (responder.deadline < now) {
-        this.#open.delete(number);
+        this.#close(number);
         responder.answer(timedOut(forwarded.request, true));
       } else if (forwarded.deposedAt !== undefined && now - forwarded.deposedAt >= this.#deposedTimeout)
         this.#lose(number, `${to.id} at ${to.address} no longer leads, and has not answered`);
     }
+    this.#sendWaiting();
     for (const responder of this.#owed) if (responder.deadline < now) this.#owed.delete(responder);
   }
 }

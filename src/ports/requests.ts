@@ -67,6 +67,13 @@ export interface Service {
    * `password` is the one that the client has just logged in with.
    */
   tokenOf?(login: number, password: string): string | undefined;
+  /** Whether this node can tell at once that an identity or a token belongs to a user or a node. */
+  recognizes?(credential: Identity | string): boolean;
+  /**
+   * About how many bytes the reply to a request will have. `maxBytes`: the `room` of its responder. Missing in stages
+   * without a log.
+   */
+  estimateReply?(request: Request, maxBytes?: number): number;
   execute(request: Request, responder: Responder): void;
 }
 

@@ -1,5 +1,6 @@
 import { isCommand, type LevelHold } from '../kv/command-levels.ts';
 import { DEFAULT_HISTORY, type HistoryBounds } from '../kv/history.ts';
+import { estimateReplyBytes } from '../kv/reply-size.ts';
 import { Store } from '../kv/store.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import { Forwarding } from '../peers/forwarding.ts';
@@ -202,6 +203,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     // Requests that other nodes have forwarded.
     const service: Service = {
       stage: stage.number,
+      estimateReply: request => estimateReplyBytes(this.store, request),
       execute: (request, responder) => this.requests.route(request, responder),
     };
     this.#forwarding = new Forwarding(transport, service, clock, firstNumber, leaderTimeout / 2);

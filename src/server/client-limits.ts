@@ -94,8 +94,15 @@ export class ExtraConnections {
   }
 }
 
+/** Memory that has to be reserved before it is used, in bytes. */
+export interface Reservable {
+  /** Reserves memory; false if not enough is left. */
+  reserve(bytes: number): boolean;
+  release(bytes: number): void;
+}
+
 /** Limits the memory that all connections of a server take together, in bytes. */
-export class Budget {
+export class Budget implements Reservable {
   readonly #total: number;
   #taken = 0;
 
@@ -107,7 +114,6 @@ export class Budget {
     return this.#taken;
   }
 
-  /** Reserves memory; false if not enough is left. */
   reserve(bytes: number): boolean {
     if (this.#taken + bytes > this.#total) return false;
     this.#taken += bytes;

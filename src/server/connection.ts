@@ -16,9 +16,9 @@ import { LIMITS } from '../wire/limits.ts';
 import type { Request, RequestId } from '../wire/ops.ts';
 import { encodeReply, failed, type Outcome, outcomeOf } from '../wire/reply.ts';
 import { isBlank, isHelpWord, isHttp, isObject, readLine } from '../wire/request.ts';
+import type { Account, MemoryHolder } from './anonymous-clients.ts';
 import {
   ALWAYS_ANSWERED,
-  type Budget,
   type ExtraConnections,
   MOST_PENDING,
   MOST_PENDING_LISTS,
@@ -28,6 +28,13 @@ import { ClientRecord, type ConnectedClient } from './client-list.ts';
 import { type Fault, type LineHandler, LineInput } from './line-input.ts';
 import { type Backlog, Output, type Pieces, type Recipient } from './output.ts';
 import { LineRequest, PendingSet, Pipeline, type PipelineOwner } from './pipeline.ts';
+import {
+  afterWrites,
+  LARGE_REPLY_BYTES,
+  type Release,
+  type ReplyBudget,
+  ReplyQueue,
+} from './reply-budget.ts';
 import type { PeerGate, PeerSession, Security } from './security.ts';
 import { helpForPeople } from './status.ts';
 
@@ -39,8 +46,8 @@ export interface ConnectionHost {
   /** Accepts the connections of other nodes; undefined for a node without a cluster. */
   readonly peers: PeerGate | undefined;
   readonly log: Log;
-  /** The memory for request lines that are half-received or not yet answered. */
-  readonly received: Budget;
+  /** The memory for large replies that are being built or sent. */
+  readonly replies: ReplyBudget;
   /** The replies that clients have not read. */
   readonly backlog: Backlog;
   /** Decides which replies are written before the end of the turn. */
@@ -90,6 +97,11 @@ const FAULTS: Readonly<Record<Fault, Failure>> = {
   ),
 };
 
+const EVICTED = failure(
+  'BUSY',
+  'this node has too many clients that have not logged in; the connection closes: connect again and log in',
+);
+
 const SHUTTING_DOWN = failure('SHUTTING_DOWN', 'this node is shutting down; ask another');
 
 /**
@@ -97,13 +109,21 @@ const SHUTTING_DOWN = failure('SHUTTING_DOWN', 'this node is shutting down; ask 
  * stops reading while too much is pending or unread (backpressure). If the first line is the handshake of another node,
  * this becomes that node's connection.
  */
-export class Connection implements Recipient, Client, ConnectedClient, LineHandler, PipelineOwner {
+export class Connection
+  implements Recipient, Client, ConnectedClient, LineHandler, PipelineOwner, MemoryHolder
+{
   readonly protocol = 'lines';
   readonly record: ClientRecord;
   readonly #server: ConnectionHost;
   readonly socket: Socket;
   readonly #input: LineInput;
   readonly #output: Output;
+  /** The memory for request lines that are half-received or not yet answered. */
+  readonly #account: Account;
+  /** Created for the first large reply. */
+  #replies: ReplyQueue | undefined;
+  /** A request waits for the memory for its reply. No line is read meanwhile. */
+  #isReserving = false;
   /** Requests without an id. While one of them waits for earlier ones, no line is read. */
   readonly pipeline: Pipeline;
   /** Pending requests that have an id. */
@@ -135,18 +155,21 @@ export class Connection implements Recipient, Client, ConnectedClient, LineHandl
   /** Set once a handshake has made this the connection of another node. */
   #peer: PeerSession | undefined;
 
-  constructor(server: ConnectionHost, socket: Socket) {
+  constructor(server: ConnectionHost, socket: Socket, account: Account) {
     this.#server = server;
     this.socket = socket;
+    this.#account = account;
     this.identity = server.security.identityOf(socket);
-    this.#input = new LineInput(socket, this, LIMITS.line, server.received);
+    this.#input = new LineInput(socket, this, LIMITS.line, account);
     this.#output = new Output(socket, this, server.backlog, server.pieces);
     this.#activeAt = server.now();
     this.record = new ClientRecord(this.#activeAt);
     this.pipeline = new Pipeline(this);
+    account.holder = this;
     socket.on('data', chunk => {
       this.#activeAt = server.now();
       this.#input.receive(chunk);
+      account.check();
     });
     socket.on('end', () => this.#input.end());
     socket.on('drain', () => {
@@ -161,7 +184,7 @@ export class Connection implements Recipient, Client, ConnectedClient, LineHandl
       this.#isEnding = true;
       this.pipeline.dropNext();
       this.#input.destroy();
-      server.received.release(this.#pendingText);
+      account.release(this.#pendingText);
       server.backlog.count(this, 0);
       this.#abandon();
     });
@@ -183,6 +206,11 @@ export class Connection implements Recipient, Client, ConnectedClient, LineHandl
   /** Requests that have no reply yet. */
   get pending(): number {
     return this.pipeline.size + this.#byId.size;
+  }
+
+  get heldBytes(): number {
+    const { readableLength, writableLength } = this.socket;
+    return this.#input.heldBytes + this.#pendingText + readableLength + writableLength;
   }
 
   get hasWrongTransport(): boolean {
@@ -231,6 +259,7 @@ export class Connection implements Recipient, Client, ConnectedClient, LineHandl
       undefined,
       session !== undefined && outcome.ok ? { ...outcome, receipts: true } : outcome,
     );
+    if (clientNode !== undefined || session !== undefined) this.#account.logIn();
     if (isUnfinished) this.#isFirstLine = true;
     else if (clientNode !== undefined) this.identity = { ...this.identity, node: clientNode };
     else if (session === undefined) this.#isEnding = true;
@@ -254,15 +283,33 @@ export class Connection implements Recipient, Client, ConnectedClient, LineHandl
       this.#answerAtOnce(request.id, failed(this.#leaving.why));
       return;
     }
-    if (!this.#server.received.reserve(size)) {
+    if (!this.#account.reserve(size)) {
       this.#answerAtOnce(
         request.id,
         failed(failure('BUSY', 'too much is under way at this node; try again later')),
       );
       return;
     }
-    const pending = new LineRequest(this, request, size, this.#activeAt + timeoutOf(request));
     this.#pendingText += size;
+    const replyBytes = this.#account.isAnonymous ? 0 : (this.#server.service.estimateReply?.(request) ?? 0);
+    if (replyBytes < LARGE_REPLY_BYTES) this.#start(request, size, this.#activeAt);
+    else this.#startWhenReserved(request, size, replyBytes);
+  }
+
+  /** The timeout of the request starts after the wait, as it does for the lines that are not read meanwhile. */
+  #startWhenReserved(request: Request, size: number, replyBytes: number): void {
+    this.#isReserving = true;
+    this.#replies ??= new ReplyQueue(this.#server.replies, this, this.socket);
+    this.#replies.reserve(replyBytes, release => {
+      this.#start(request, size, this.#server.now(), release);
+      this.#isReserving = false;
+      if (!this.#isReading) this.#flow();
+    });
+  }
+
+  #start(request: Request, size: number, now: number, release?: Release): void {
+    const pending = new LineRequest(this, request, size, now + timeoutOf(request));
+    pending.release = release;
     if (request.op === 'list') this.#pendingLists += 1;
     if (request.op === 'auth') this.#pendingLogins += 1;
     if (request.id === undefined) this.pipeline.add(pending);
@@ -291,14 +338,18 @@ export class Connection implements Recipient, Client, ConnectedClient, LineHandl
     }
     this.#pendingText -= pending.size;
     if (pending.request.op === 'list') this.#pendingLists -= 1;
-    if (pending.request.op === 'auth') this.#pendingLogins -= 1;
-    if (!this.#isGone) this.#server.received.release(pending.size);
+    if (pending.request.op === 'auth') {
+      this.#pendingLogins -= 1;
+      if (outcome.ok) this.#account.logIn();
+    }
+    if (!this.#isGone) this.#account.release(pending.size);
     if (pending.request.id === undefined) this.pipeline.advance();
     else {
       this.#byId.delete(pending);
       this.send(pending.reply ?? '');
       pending.onSent?.();
     }
+    if (pending.release !== undefined) afterWrites(this.socket, pending.release);
     if (!this.#isReading) this.#flow();
   }
 
@@ -355,7 +406,7 @@ export class Connection implements Recipient, Client, ConnectedClient, LineHandl
   /** Backpressure: pauses reading while too much is pending or unread. Closes the connection when all is done. */
   #flow(): void {
     const pending = this.pipeline.size + this.#byId.size;
-    const isHeldUp = this.pipeline.next !== undefined;
+    const isHeldUp = this.pipeline.next !== undefined || this.#isReserving;
     const isFull =
       isHeldUp ||
       this.#pendingLogins > 0 ||
@@ -402,6 +453,7 @@ export class Connection implements Recipient, Client, ConnectedClient, LineHandl
       this.socket.destroy();
       return;
     }
+    if (this.socket.writableLength > 0 && !this.#isGone) this.#output.count();
     // The waiting parts of a long line do not count into the backlog, so a time limit frees their memory.
     const { waitingParts } = this.#output;
     if (waitingParts === 0 || waitingParts !== this.#waitingParts) this.#takenAt = now;
@@ -449,7 +501,16 @@ export class Connection implements Recipient, Client, ConnectedClient, LineHandl
     this.destroy();
   }
 
+  evict(): void {
+    this.#server.log('%s has not logged in: closed', this.socket.remoteAddress);
+    this.send(encodeReply(null, failed(EVICTED)));
+    this.#output.flush();
+    this.destroy();
+  }
+
   destroy(): void {
+    // Set before `close` is emitted, so that no more replies are built in this turn.
+    this.#isGone = true;
     this.#input.destroy();
     this.socket.destroy();
   }

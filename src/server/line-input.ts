@@ -1,7 +1,7 @@
 import { isAscii, isUtf8 } from 'node:buffer';
 import { Transform, type TransformCallback } from 'node:stream';
 import { LONG_TEXT } from '../wire/text.ts';
-import type { Budget } from './client-limits.ts';
+import type { Reservable } from './client-limits.ts';
 
 const NEWLINE = 0x0a;
 const NOTHING = Buffer.alloc(0);
@@ -24,7 +24,7 @@ export type Fault = 'LINE_TOO_LONG' | 'BAD_ENCODING' | 'BUSY';
 export class LineBuffer {
   readonly #handOn: (lines: Buffer) => void;
   #limit: number;
-  #budget: Budget | undefined;
+  #budget: Reservable | undefined;
   #taken = 0;
   #held = NOTHING;
   /** Bytes of the half-received line. */
@@ -33,10 +33,15 @@ export class LineBuffer {
   fault: Fault | undefined;
 
   /** `limit`: the most bytes of a line, without its newline. `budget`: the memory that half-received lines share. */
-  constructor(handOn: (lines: Buffer) => void, limit: number, budget?: Budget) {
+  constructor(handOn: (lines: Buffer) => void, limit: number, budget?: Reservable) {
     this.#handOn = handOn;
     this.#limit = limit;
     this.#budget = budget;
+  }
+
+  /** The size of the buffer for the half-received line. */
+  get capacity(): number {
+    return this.#held.length;
   }
 
   /** Allows lines of `limit` bytes from now on, outside the budget: the sender is another node. */
@@ -160,7 +165,7 @@ export class LineInput {
   #isEnded = false;
 
   /** `limit`: the most bytes of a line, without its newline. `budget`: the memory that half-received lines share. */
-  constructor(source: Source, handler: LineHandler, limit: number, budget: Budget) {
+  constructor(source: Source, handler: LineHandler, limit: number, budget: Reservable) {
     this.#source = source;
     this.#handler = handler;
     this.#buffer = new LineBuffer(this.#add, limit, budget);
@@ -173,6 +178,11 @@ export class LineInput {
   /** Bytes of the half-received line. */
   get partial(): number {
     return this.#buffer.partial;
+  }
+
+  /** The memory of the input that was not handled. */
+  get heldBytes(): number {
+    return this.#buffer.capacity + this.#text.length;
   }
 
   /** Allows lines of `limit` bytes from now on, outside the budget: the sender is another node. */

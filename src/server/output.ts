@@ -6,18 +6,35 @@ export interface Recipient {
   cutOff(): void;
 }
 
+/** A client counts as reading each time it has taken this many characters, or all. */
+const MIN_PROGRESS = 65_536;
 /**
- * The unread replies of all connections of a server. When they take too much memory, the client that has had unread
- * replies for the longest time is cut off. A client that reads all its replies is never cut off.
+ * A client is stalled after this many sweeps without progress, which take two seconds. They are counted, not timed, so
+ * that a pause of this process is not blamed on its clients.
+ */
+const STALL_SWEEPS = 40;
+
+/** What one client has not read. */
+interface Unread {
+  size: number;
+  /** The sweep at which the client last made progress, and what it has read since. */
+  readonly since: number;
+  read: number;
+}
+
+/**
+ * The unread replies of all connections of a server. When they take too much memory, the client that has made no
+ * progress for the longest time is cut off.
  */
 export class Backlog {
-  readonly #most: number;
+  readonly maxBytes: number;
   #total = 0;
-  /** The unread characters of each client. The client that has had some for the longest time comes first. */
-  readonly #waiting = new Map<Recipient, number>();
+  #sweeps = 0;
+  /** The client that has made no progress for the longest time comes first. */
+  readonly #waiting = new Map<Recipient, Unread>();
 
-  constructor(most: number) {
-    this.#most = most;
+  constructor(maxBytes: number) {
+    this.maxBytes = maxBytes;
   }
 
   /** The unread characters of all clients. */
@@ -26,17 +43,34 @@ export class Backlog {
   }
 
   /** Updates how many characters a client has not read. */
-  count(recipient: Recipient, unread: number): void {
-    this.#total += unread - (this.#waiting.get(recipient) ?? 0);
-    if (unread > 0) this.#waiting.set(recipient, unread);
-    else this.#waiting.delete(recipient);
+  count(recipient: Recipient, size: number): void {
+    const unread = this.#waiting.get(recipient);
+    this.#total += size - (unread?.size ?? 0);
+    if (unread !== undefined) {
+      unread.read += Math.max(0, unread.size - size);
+      unread.size = size;
+    }
+    if (unread === undefined || size === 0 || unread.read >= MIN_PROGRESS) {
+      this.#waiting.delete(recipient);
+      if (size > 0) this.#waiting.set(recipient, { size, since: this.#sweeps, read: 0 });
+    }
     // The loop would be slow at each call: to find its first item, a `Map` walks over all items deleted before it.
-    if (this.#total <= this.#most) return;
+    if (this.#total <= this.maxBytes) return;
     for (const [longest] of this.#waiting) {
-      if (this.#total <= this.#most) return;
+      if (this.#total <= this.maxBytes) return;
       this.count(longest, 0);
       longest.cutOff();
     }
+  }
+
+  /** Whether a client has unread replies, and has stopped reading them. */
+  isStalled(recipient: Recipient): boolean {
+    return this.#sweeps - (this.#waiting.get(recipient)?.since ?? this.#sweeps) >= STALL_SWEEPS;
+  }
+
+  /** Called regularly. */
+  sweep(): void {
+    this.#sweeps += 1;
   }
 }
 

@@ -2,6 +2,7 @@ import { type Client, type Identity, type Responder, routeOf } from '../ports/re
 import { failure } from '../wire/errors.ts';
 import { mayChange, type Request } from '../wire/ops.ts';
 import { encodeReply, failed, type Outcome } from '../wire/reply.ts';
+import type { Release } from './reply-budget.ts';
 
 /** The connection that a request came from. */
 interface Sender extends Client {
@@ -27,6 +28,8 @@ export class LineRequest implements Responder {
   reply: string | undefined = undefined;
   /** The connection calls this when it has sent the reply. */
   onSent: (() => void) | undefined = undefined;
+  /** Set if memory is reserved for the reply. */
+  release: Release | undefined = undefined;
 
   constructor(client: Sender, request: Request, size: number, deadline: number) {
     this.client = client;
@@ -49,7 +52,7 @@ export class LineRequest implements Responder {
   answer(outcome: Outcome, onSent?: () => void): void {
     if (this.reply !== undefined) return;
     this.pipeline?.learn(outcome);
-    this.reply = this.#encoded(outcome);
+    this.reply = this.client.isGone ? '' : this.#encoded(outcome);
     this.onSent = onSent;
     this.client.answered(this, outcome);
   }

@@ -1,3 +1,4 @@
+import type { ServerResponse } from 'node:http';
 import { createServer, type Server, type Socket } from 'node:net';
 import { sendSoon } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
@@ -6,6 +7,7 @@ import type { Address } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { OPS, type Request } from '../wire/ops.ts';
 import { failed } from '../wire/reply.ts';
+import { type Account, AnonymousClients, type MemoryHolder } from './anonymous-clients.ts';
 import { Budget, descriptorsLeft, ExtraConnections, MOST_EXTRA } from './client-limits.ts';
 import { ClientRecord, type ConnectedClient, PERIOD } from './client-list.ts';
 import { Connection, type ConnectionHost } from './connection.ts';
@@ -13,6 +15,7 @@ import { boundedByHeap } from './heap.ts';
 import { NewConnection, type Protocol } from './new-connection.ts';
 import { openPort } from './open-port.ts';
 import { Backlog, Pieces, type Recipient } from './output.ts';
+import { LARGE_REPLY_BYTES, type Release, ReplyBudget, ReplyQueue } from './reply-budget.ts';
 import { OPEN, type PeerGate, ProvenPeers, type Security } from './security.ts';
 import type { Alpn } from './tls.ts';
 
@@ -59,6 +62,13 @@ const TLS_MEMORY = 536_870_912;
 const TLS_CONNECTION = 65_536;
 /** The default of `mostUnsent`, unless the heap is small. */
 const MOST_UNSENT = 268_435_456;
+/** The most bytes of all connections that have not logged in, but at most half of `mostReceived`. */
+const MAX_ANONYMOUS_BYTES = 67_108_864;
+/** What an anonymous client is charged for a connection of gRPC or HTTP, and for each open call. */
+const SESSION_BYTES = 16_384;
+const CALL_BYTES = 16_384;
+/** The most unanswered requests on one connection of HTTP/1.1. Node.js reads them regardless of backpressure. */
+const MAX_PIPELINED_REQUESTS = 4_096;
 
 function refusalOfRemote(stage: number): Failure {
   const why = 'without access control, this node serves only clients on its own machine';
@@ -84,6 +94,10 @@ export class LineServer implements ConnectionHost {
   readonly log = logger('server');
   readonly received: Budget;
   readonly backlog: Backlog;
+  readonly replies: ReplyBudget;
+  readonly #anonymous: AnonymousClients;
+  /** The account of each socket that was admitted. */
+  readonly #accounts = new WeakMap<Socket, Account>();
   readonly pieces = new Pieces();
   extraConnections = new ExtraConnections(Number.POSITIVE_INFINITY);
   readonly #server: Server;
@@ -105,8 +119,11 @@ export class LineServer implements ConnectionHost {
   constructor(service: Service, options: ServerOptions = {}) {
     this.service = service;
     this.security = options.security ?? OPEN;
-    this.received = new Budget(options.mostReceived ?? boundedByHeap(MOST_RECEIVED));
+    const { mostReceived = boundedByHeap(MOST_RECEIVED) } = options;
+    this.received = new Budget(mostReceived);
+    this.#anonymous = new AnonymousClients(this, Math.min(MAX_ANONYMOUS_BYTES, mostReceived / 2));
     this.backlog = new Backlog(options.mostUnsent ?? boundedByHeap(MOST_UNSENT));
+    this.replies = new ReplyBudget(this.backlog);
     this.#idleMidLine = options.idleMidLine ?? 30_000;
     // Half-open, since a client may close its side before it has its reply, as `nc` does.
     const sockets = {
@@ -276,8 +293,12 @@ export class LineServer implements ConnectionHost {
   ): void {
     const { extraConnections } = this;
     const { tls } = this.security;
+    const isOverLimit = this.#placesLeft <= 0 && !this.#anonymous.evictOldest();
+    const account = this.#anonymous.open(socket);
+    if (socket.destroyed) return;
+    this.#accounts.set(socket, account);
     if (tls === undefined && !takesHttp2) {
-      ready(socket, 'lines', this.#placesLeft <= 0);
+      ready(socket, 'lines', isOverLimit);
       return;
     }
     const choice = { extraConnections, takesHttp2, alpn, tls };
@@ -289,16 +310,29 @@ export class LineServer implements ConnectionHost {
         this.#newConnections.delete(newConnection);
         const isExtra = extraConnections.has(socket);
         if (readySocket !== socket) extraConnections.release(socket);
+        this.#accounts.set(readySocket, account);
         ready(readySocket, protocol, isExtra);
       },
     );
-    if (this.#placesLeft <= 0) extraConnections.add(socket, this.now(), newConnection);
+    if (isOverLimit) extraConnections.add(socket, this.now(), newConnection);
     this.#newConnections.add(newConnection);
     socket.on('close', () => this.#closed(this.#newConnections, newConnection));
   }
 
+  #accountOf(socket: Socket): Account {
+    const account = this.#accounts.get(socket);
+    if (account === undefined) throw new Error('broken invariant: a connection that was not admitted');
+    return account;
+  }
+
+  /** A client certificate may be a login. */
+  #checkCertificate({ socket, identity }: Connection | Http2Connection): void {
+    if (this.service.recognizes?.(identity)) this.#accountOf(socket).logIn();
+  }
+
   #startLines(socket: Socket, isExtra: boolean): void {
-    const connection = new Connection(this, socket);
+    const connection = new Connection(this, socket, this.#accountOf(socket));
+    this.#checkCertificate(connection);
     if (isExtra) this.extraConnections.add(socket, this.now(), connection);
     this.#connections.add(connection);
     socket.on('close', () => this.#closed(this.#connections, connection));
@@ -312,7 +346,8 @@ export class LineServer implements ConnectionHost {
     start: (connection: Http2Connection) => void,
     protocol: 'grpc' | 'http' = 'grpc',
   ): void {
-    const connection = new Http2Connection(socket, protocol, this);
+    const connection = new Http2Connection(socket, protocol, this, this.#accountOf(socket));
+    this.#checkCertificate(connection);
     if (isExtra) this.extraConnections.add(socket, this.now(), connection);
     this.#http2Connections.add(connection);
     socket.on('close', () => this.#closed(this.#http2Connections, connection));
@@ -351,6 +386,9 @@ export class LineServer implements ConnectionHost {
       if (now - beganAt > this.#idleMidLine) socket.destroy();
     }
     this.extraConnections.sweep(now, this.#placesLeft >= 0);
+    this.backlog.sweep();
+    this.replies.sweep();
+    this.#anonymous.sweep();
     for (const gate of this.gates) gate.sweep(now);
   }
 
@@ -380,7 +418,7 @@ export class LineServer implements ConnectionHost {
 }
 
 /** A connection of gRPC or HTTP, which counts towards the limits of the server. */
-export class Http2Connection implements Recipient, ConnectedClient {
+export class Http2Connection implements Recipient, ConnectedClient, MemoryHolder {
   readonly socket: Socket;
   readonly protocol: 'grpc' | 'http';
   readonly record: ClientRecord;
@@ -389,7 +427,18 @@ export class Http2Connection implements Recipient, ConnectedClient {
   caller: Identity;
   /** The calls that watch. */
   readonly receivers = new Set<Client>();
+  /** The memory for requests that are half-received or not yet answered. */
+  readonly account: Account;
   readonly #service: Service;
+  readonly #replyBudget: ReplyBudget;
+  /** Created for the first large reply. */
+  #replies: ReplyQueue | undefined;
+  /** What to call for each open response of HTTP/1.1 when it closes. */
+  readonly #responses = new Set<() => void>();
+  #openCalls = 0;
+  /** For an anonymous client: `bytesRead` when no call was open, and what it was charged for messages since. */
+  #idleBytesRead: number | undefined;
+  #messageBytes = 0;
   readonly #backlog: Backlog;
   readonly #extraConnections: ExtraConnections;
   #isPeer = false;
@@ -397,7 +446,9 @@ export class Http2Connection implements Recipient, ConnectedClient {
   /** The `authorization` of the latest call, if it was accepted. */
   #accepted: string | undefined;
 
-  constructor(socket: Socket, protocol: 'grpc' | 'http', server: LineServer) {
+  constructor(socket: Socket, protocol: 'grpc' | 'http', server: LineServer, account: Account) {
+    this.account = account;
+    this.#replyBudget = server.replies;
     this.socket = socket;
     this.protocol = protocol;
     this.record = new ClientRecord(server.now());
@@ -406,7 +457,76 @@ export class Http2Connection implements Recipient, ConnectedClient {
     this.#service = server.service;
     this.#backlog = server.backlog;
     this.#extraConnections = server.extraConnections;
-    socket.on('close', () => this.#backlog.count(this, 0));
+    account.holder = this;
+    if (account.isAnonymous) this.#idleBytesRead = 0;
+    socket.on('close', () => {
+      this.#backlog.count(this, 0);
+      for (const close of this.#responses) close();
+    });
+  }
+
+  /** Libraries buffer input out of sight, so every byte counts that has come since no call was open. */
+  get heldBytes(): number {
+    const { bytesRead, writableLength } = this.socket;
+    this.#idleBytesRead ??= bytesRead;
+    const input = bytesRead - this.#idleBytesRead + this.#messageBytes;
+    return SESSION_BYTES + this.#openCalls * CALL_BYTES + input + Math.max(this.#unread, writableLength);
+  }
+
+  beginCall(): void {
+    this.#openCalls += 1;
+    this.account.check();
+  }
+
+  endCall(): void {
+    this.#openCalls -= 1;
+    if (this.#openCalls > 0) return;
+    this.#idleBytesRead = this.account.isAnonymous ? this.socket.bytesRead : undefined;
+    this.#messageBytes = 0;
+  }
+
+  /** Charges an anonymous client for what a message makes this node hold, which can be far more than its size. */
+  chargeMessage(bytes: number): void {
+    if (!this.account.isAnonymous) return;
+    this.#messageBytes += bytes;
+    this.account.check();
+  }
+
+  /**
+   * Counts a request of HTTP/1.1 as a call until its response closes. `onClosed` is also called for a pipelined response
+   * whose connection closes before its turn, for which Node.js emits nothing.
+   */
+  trackResponse(response: ServerResponse, onClosed?: () => void): void {
+    const close = () => {
+      if (!this.#responses.delete(close)) return;
+      this.endCall();
+      onClosed?.();
+    };
+    this.#responses.add(close);
+    response.once('close', close);
+    this.beginCall();
+    if (this.#responses.size > MAX_PIPELINED_REQUESTS) this.cutOff();
+  }
+
+  /** The bytes to reserve for the reply to these requests; 0 if it is small. `maxBytes`: the most that it can have. */
+  bytesToReserve(requests: readonly Request[], maxBytes?: number): number {
+    if (this.account.isAnonymous) return 0;
+    let bytes = 0;
+    for (const request of requests) bytes += this.#service.estimateReply?.(request, maxBytes) ?? 0;
+    return bytes < LARGE_REPLY_BYTES ? 0 : Math.min(bytes, maxBytes ?? bytes);
+  }
+
+  /** Calls `start` when there is room for a large reply. */
+  reserveReply(bytes: number, start: (release: Release) => void): Release {
+    this.#replies ??= new ReplyQueue(this.#replyBudget, this, this.socket);
+    return this.#replies.reserve(bytes, start);
+  }
+
+  /** The same for a response of HTTP/1.1. A pipelined one must not take the memory that those before it wait for. */
+  reserveResponse(response: ServerResponse, bytes: number, start: () => void): void {
+    const reserve = () => response.once('close', this.reserveReply(bytes, start));
+    if (response.socket === null) response.once('socket', reserve);
+    else reserve();
   }
 
   /** Checks the `authorization` of a call, and resolves with the identity of its caller, or with the failure. */
@@ -417,7 +537,10 @@ export class Http2Connection implements Recipient, ConnectedClient {
     const found =
       (await this.#service.identify?.(authorization, this.identity.address ?? '', isRepeat)) ?? {};
     if ('code' in found) return found;
-    if (found.login !== undefined) this.#accepted = authorization;
+    if (found.login !== undefined) {
+      this.#accepted = authorization;
+      this.account.logIn();
+    }
     return { ...this.identity, ...found };
   }
 
@@ -439,6 +562,7 @@ export class Http2Connection implements Recipient, ConnectedClient {
 
   becomePeer(): void {
     this.#isPeer = true;
+    this.account.logIn();
     this.#extraConnections.release(this.socket);
   }
 
@@ -459,6 +583,10 @@ export class Http2Connection implements Recipient, ConnectedClient {
   }
 
   cutOff(): void {
+    this.socket.destroy();
+  }
+
+  evict(): void {
     this.socket.destroy();
   }
 }

@@ -1,0 +1,92 @@
+import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
+import { LIMITS } from '../wire/limits.ts';
+import type { Request } from '../wire/ops.ts';
+import { byCodePoint } from '../wire/text.ts';
+import { type KeyRange, rangeOf } from './key-range.ts';
+import { PAGE_BYTES } from './queries.ts';
+import type { Store } from './store.ts';
+
+/** The bytes that a key takes in a reply besides its name and value. */
+const ENTRY_BYTES = 64;
+/** The most keys that are measured for one request. The others are assumed to be like them. */
+const MAX_SAMPLED_KEYS = 1_024;
+/** The assumed size of a page of leases, users, roles or clients. */
+const LISTING_BYTES = 65_536;
+
+/**
+ * Estimates the size of a reply from the present state, without building it. The state may change before the request is
+ * executed, so this is good for backpressure only. `maxBytes`: the limit for a reply in the client's protocol.
+ */
+export function estimateReplyBytes(store: Store, request: Request, maxBytes = PAGE_BYTES): number {
+  switch (request.op) {
+    case 'get':
+    case 'set':
+    case 'remove':
+    case 'list':
+    case 'range':
+      return Math.min(maxBytes, resultBytes(store, request, MAX_SAMPLED_KEYS));
+    case 'txn': {
+      const operations = operationsOf(request);
+      const samples = Math.ceil(MAX_SAMPLED_KEYS / operations.length);
+      let bytes = 0;
+      for (const operation of operations) bytes += resultBytes(store, operation, samples);
+      return Math.min(PAGE_BYTES, bytes);
+    }
+    case 'changes':
+      return PAGE_BYTES;
+    case 'leases':
+    case 'users':
+    case 'roles':
+    case 'clients':
+      return LISTING_BYTES;
+    default:
+      return 0;
+  }
+}
+
+function resultBytes(store: Store, op: KeyOp, samples: number): number {
+  switch (op.op) {
+    case 'get':
+      return store.get(op.key)?.value.length ?? 0;
+    case 'set':
+      return op.prev ? (store.get(op.key)?.value.length ?? 0) : 0;
+    case 'remove':
+      return op.prev ? rangeBytes(store, rangeOf(op), { samples }) : 0;
+    case 'list': {
+      const { after = '', values = false, limit = LIMITS.listDefault } = op;
+      const { from, to } = rangeOf(op);
+      const rest = { from: byCodePoint(from, after) < 0 ? after : from, to };
+      return rangeBytes(store, rest, { samples, limit, values });
+    }
+    case 'range': {
+      const { only, limit, desc } = op;
+      if (only === 'count') return 0;
+      return rangeBytes(store, rangeOf(op), { samples, limit, values: only !== 'keys', desc });
+    }
+    default:
+      return 0;
+  }
+}
+
+interface Selection {
+  readonly samples: number;
+  readonly limit?: number | undefined;
+  readonly values?: boolean;
+  readonly desc?: boolean | undefined;
+}
+
+function rangeBytes(store: Store, range: KeyRange, selection: Selection): number {
+  const { samples, limit = Number.POSITIVE_INFINITY, values = true, desc = false } = selection;
+  let bytes = 0;
+  let count = 0;
+  for (const [key, { value }] of store.within(range, desc)) {
+    bytes += ENTRY_BYTES + key.length + (values ? value.length : 0);
+    count += 1;
+    if (count === limit) break;
+    if (count < samples) continue;
+    // Counting a range takes time, too, and a limit is a good enough bound.
+    const total = limit <= LIMITS.list ? limit : Math.min(limit, store.count(range));
+    return Math.ceil((bytes / count) * total);
+  }
+  return bytes;
+}
