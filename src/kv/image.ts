@@ -66,7 +66,7 @@ export function* imageOf(store: Store, isDated = store.level >= FEATURE_LEVEL.au
   const { date } = history.attributionOf(stored);
   const inherited = history.inherited > 0 ? history.inherited : undefined;
   yield isDated ? { history: stored, epoch, date, inherited, access: accessLog } : { history: stored };
-  const hasReferences = level >= FEATURE_LEVEL.errorCodes;
+  const hasReferences = level >= FEATURE_LEVEL.historyReferences;
   let before = UNATTRIBUTED;
   for (let at = stored + 1; at <= history.last; at += 1) {
     const attribution = history.attributionOf(at);

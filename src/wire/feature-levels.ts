@@ -33,4 +33,6 @@ export const FEATURE_LEVEL = {
   boundedTransactions: 7,
   /** The large results that all client sessions retain together are bounded. */
   boundedSessionResults: 7,
+  /** The history in a snapshot refers to values that the snapshot already has, instead of repeating them. */
+  historyReferences: 7,
 } as const;

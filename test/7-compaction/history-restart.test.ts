@@ -49,7 +49,7 @@ async function expectWholeHistory(address: string): Promise<void> {
   let after: string | undefined;
   do {
     const page = await send(address, { op: 'changes', prefix: '/h/', after });
-    for (const { value, prev } of page.changes)
+    for (const { value, prev } of page.changes.filter(({ type }: Reply) => type === 'set'))
       values.push([Number(value), prev ? Number(prev.value) : undefined]);
     after = page.next ?? undefined;
   } while (after !== undefined);

@@ -50,7 +50,7 @@ describe('the image of a store, as in snapshots and backups', () => {
     expect(read(records).hash).to.equal(hash);
   });
 
-  for (const level of [FEATURE_LEVEL.errorCodes - 1, FEATURE_LEVEL.errorCodes]) {
+  for (const level of [FEATURE_LEVEL.historyReferences - 1, FEATURE_LEVEL.historyReferences]) {
     it(`at level ${level}, an image restores the whole history, even one that is at its size limit`, () =>
       withSeed(random => {
         const bounds = { revisions: 150, characters: random.pick([5_000, 20_000, 1_000_000]) };
@@ -92,11 +92,11 @@ describe('the image of a store, as in snapshots and backups', () => {
 
   it('an image has each value once, unless earlier versions must be able to read it', () => {
     const store = new Store();
-    store.raise(FEATURE_LEVEL.errorCodes - 1);
+    store.raise(FEATURE_LEVEL.historyReferences - 1);
     for (const value of ['first', 'second', 'third']) apply(store, { op: 'set', key: '/a', value });
     const values = () => JSON.stringify(lines(store)).match(/first|second|third/g);
     expect(values()).to.have.length(6);
-    store.raise(FEATURE_LEVEL.errorCodes);
+    store.raise(FEATURE_LEVEL.historyReferences);
     expect(values()).to.have.members(['first', 'second', 'third']);
   });
 

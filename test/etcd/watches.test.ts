@@ -2,6 +2,7 @@ import { fileURLToPath } from 'node:url';
 import { type ClientDuplexStream, credentials, loadPackageDefinition, Metadata } from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import { expect } from 'chai';
+import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { EtcdNode } from './etcd-node.ts';
 
@@ -325,6 +326,10 @@ describe('watches of etcd clients', () => {
     // So many that the buffers of the client cannot take them all, even if the disk is slow and they come one by one.
     const count = 60;
     const first = await setMany(count, '/slow/', 'x'.repeat(500_000));
+    await eventually(
+      'the stalled watch is closed',
+      async () => (await node.ask({ op: 'status' })).watches === 0,
+    );
     const told: number[] = [];
     const error = await (async () => {
       for (;;) told.push((await slow.next()).rev);
