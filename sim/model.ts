@@ -9,6 +9,7 @@ import { type KeyEntry, VersionedKeys } from './model/keys.ts';
 import { MAX_PAYLOAD_BYTES, readKeys } from './model/reads.ts';
 import { atIndex, type ExpectedReply, type Fields, Rejection, replyOf } from './model/replies.ts';
 import { type Expiring, ReplyCache } from './model/sessions.ts';
+import { WorkBudget } from './model/work.ts';
 
 /** The effect of a command. */
 export interface Effect {
@@ -24,8 +25,8 @@ export type ModelRead = Exclude<ReadRequest, { op: 'changes' }>;
 const EXPIRY_GRACE_MS = 250;
 const DEFAULT_SESSION_TTL_SECONDS = 3_600;
 const DEFAULT_PAGE_LIMIT = 1_000;
-/** The feature levels from which keys count towards quotas, and from which changes of rights are tracked for `seen`. */
-const FEATURE_LEVEL = { keyOwners: 4, seen: 6 };
+/** The feature levels that change what existing commands do. */
+const FEATURE_LEVEL = { keyOwners: 4, seen: 6, workBudget: 7 };
 /** Fields that a node adds to a request or takes from it on its way into the log. */
 const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login'];
 
@@ -225,7 +226,8 @@ export class Model {
     const { keys } = this;
     const owner = this.level >= FEATURE_LEVEL.keyOwners ? this.accounts.userOf(login)?.id : undefined;
     const hasLease = (id: LeaseId): boolean => this.leases.has(id);
-    const context = { keys, owner, hasLease, grant: (ttl: number) => this.#grant(ttl, login) };
+    const work = new WorkBudget(this.level >= FEATURE_LEVEL.workBudget);
+    const context = { keys, owner, work, hasLease, grant: (ttl: number) => this.#grant(ttl, login) };
     if (owner === undefined) return execute(context, op);
     const before = keys.usageOf(owner);
     const fields = execute(context, op);

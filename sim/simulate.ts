@@ -71,7 +71,7 @@ export function simulate(seed: number, { duration = STORMY, trace, watch }: Simu
   for (let client = 1; client <= clients; client += 1) {
     world.addClient(`c${client}`, { keys, most: dice.pick([1, 3, 8]), pause, large });
   }
-  const applications = dice.between(0, 3);
+  const applications = dice.between(0, 2);
   for (let application = 1; application <= applications; application += 1) {
     world.addApplication(`a${application}`, {
       keys: ['/s/1', '/s/2'],
@@ -93,7 +93,7 @@ export function simulate(seed: number, { duration = STORMY, trace, watch }: Simu
   world.addRandomClient({
     root: RANDOM_ROOT,
     keepsAccessOn: hasLeavingUser,
-    intervalMs: dice.pick([60, 150]),
+    intervalMs: dice.pick([80, 200]),
     bulkShare: dice.chance(0.1) ? 0.02 : 0,
     burstsPerMinute: dice.chance(0.12) ? 1 : 0,
   });

@@ -186,6 +186,27 @@ export class KeyOperations {
     return { op: 'txn', if: listOf(LIMITS.conditions, () => this.#txnCondition()), then: sets, else: sets };
   }
 
+  /** Nested transactions that repeat an expensive operation about as often as the limits on work allow. */
+  heaviestTxn(): OpOf<'txn'> {
+    const rng = this.#rng;
+    const key = `${this.#root}heavy/`;
+    const bounds = { key, to: `${this.#root}heavy0` };
+    const sets = (count: number, value: string): KeyOp[] =>
+      Array.from({ length: count }, (_, at) => ({ op: 'set', key: `${key}${at}`, value }));
+    const repeat = (limit: number, op: KeyOp): KeyOp[] => listOf(limit + rng.below(2), () => op);
+    const large = 'x'.repeat(800_000);
+    const ops = weighted<KeyOp[]>(rng, [
+      [1, () => [...sets(1_024, ''), ...repeat(2_048, { op: 'range', ...bounds, maxMod: 0 })]],
+      [1, () => [...sets(1, large), ...repeat(671, { op: 'set', key: `${key}0`, value: '', keep: 'value' })]],
+    ]);
+    const nested: KeyOp[] = [];
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    while (ops.length > 0) nested.push({ op: 'txn', then: ops.splice(0, LIMITS.operations) });
+    const clear = { op: 'remove', prefix: key } as const;
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    return { op: 'txn', then: [clear, ...nested, clear] };
+  }
+
   /** Transactions within each other, as deep as the protocol allows. */
   deepestTxn(depth = 1): OpOf<'txn'> {
     const inner = depth === MAX_TXN_DEPTH ? this.set() : this.deepestTxn(depth + 1);

@@ -14,6 +14,8 @@ export interface GeneratorOptions {
   readonly largeShare?: number;
   /** The share of writes that set as many keys as a transaction can. */
   readonly bulkShare?: number;
+  /** The share of writes that do about as much work as a transaction may. Each takes about a second. */
+  readonly heavyShare?: number;
   /** Set if another client relies on access control staying on. */
   readonly keepsAccessOn?: boolean;
 }
@@ -42,8 +44,10 @@ export class RequestGenerator {
   write(): ChangeRequest {
     const rng = this.#rng;
     const keys = this.#keys;
-    const { largeShare = 0, bulkShare = 0 } = this.#options;
+    const { largeShare = 0, bulkShare = 0, heavyShare = 0 } = this.#options;
     if (rng.chance(largeShare)) return this.largeWrite(0.2);
+    if (heavyShare > 0 && rng.chance(heavyShare))
+      return keys.allowed(() => (rng.chance(0.9) ? keys.heaviestTxn() : keys.set()));
     if (rng.chance(bulkShare)) return keys.allowed(() => keys.widestTxn());
     return keys.allowed(() =>
       weighted<ChangeRequest>(rng, [

@@ -2,6 +2,7 @@ import type { LeaseId } from '../../src/wire/fields.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { ABSENT, compareStrings, type KeyState, type VersionedKeys } from './keys.ts';
 import { Rejection } from './replies.ts';
+import type { WorkBudget } from './work.ts';
 
 export function compareLeaseIds(a: LeaseId, b: LeaseId): number {
   return Number(BigInt(a) - BigInt(b));
@@ -21,9 +22,13 @@ export function checkConditions(
 }
 
 /** Whether a condition of a transaction holds for every key of its range. An empty range counts as one absent key. */
-export function holdsForAll(keys: VersionedKeys, condition: Condition, rev: number): boolean {
-  const entries = keys.select(condition, rev);
-  return (entries.length === 0 ? [ABSENT] : entries).every(state => holds(condition, state));
+export function holdsForAll(keys: VersionedKeys, condition: Condition, work: WorkBudget): boolean {
+  const entries = keys.select(condition);
+  const operandLength = condition.to === undefined ? 0 : (condition.value?.length ?? 0);
+  return (entries.length === 0 ? [ABSENT] : entries).every(state => {
+    work.charge('characters', Math.min(operandLength, state.value?.length ?? 0));
+    return holds(condition, state);
+  });
 }
 
 function holds(condition: Condition, state: KeyState): boolean {

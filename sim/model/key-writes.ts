@@ -1,29 +1,42 @@
 import type { LeaseId } from '../../src/wire/fields.ts';
-import type { Branches, KeyOp } from '../../src/wire/key-ops.ts';
+import type { Branches, KeyOp, SingleOp } from '../../src/wire/key-ops.ts';
 import { checkConditions, holdsForAll } from './conditions.ts';
 import type { KeyState, VersionedKeys } from './keys.ts';
-import { firstPage, itemBytes, MAX_PAYLOAD_BYTES, readKeys } from './reads.ts';
+import { filtered, firstPage, itemBytes, MAX_PAYLOAD_BYTES, readKeys } from './reads.ts';
 import { atIndex, type Fields, Rejection } from './replies.ts';
+import { checkRangeSizes, type WorkBudget } from './work.ts';
 
 type OpOf<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
+
+/** The work that each character of a kept value counts as. */
+const KEPT_VALUE_COST = 8;
 
 /** What the operations of one command work on. */
 export interface WriteContext {
   readonly keys: VersionedKeys;
   /** The id of the user who will own the written keys. */
   readonly owner: number | undefined;
+  readonly work: WorkBudget;
   readonly hasLease: (id: LeaseId) => boolean;
   readonly grant: (ttl: number) => LeaseId;
 }
 
+/** The branch that a transaction takes. Those of nested transactions are also chosen before the first write. */
+interface Plan {
+  readonly op: 'plan';
+  readonly succeeded: boolean;
+  readonly steps: readonly (SingleOp | Plan)[];
+}
+
 /** Executes an operation on keys, and returns its result. The caller commits its writes or rolls them back. */
-export function execute(context: WriteContext, op: KeyOp, maxBytes = MAX_PAYLOAD_BYTES): Fields {
+export function execute(context: WriteContext, op: KeyOp | Plan, maxBytes = MAX_PAYLOAD_BYTES): Fields {
   const { keys } = context;
   switch (op.op) {
     case 'get':
     case 'list':
       return readKeys(keys, op, keys.rev + 1, maxBytes);
     case 'range':
+      chargeRange(context, op);
       // In a transaction a range is never cut: one that does not fit fails the transaction.
       return readKeys(keys, op, keys.rev + 1, Number.POSITIVE_INFINITY);
     case 'set':
@@ -33,18 +46,37 @@ export function execute(context: WriteContext, op: KeyOp, maxBytes = MAX_PAYLOAD
     case 'remove':
       return remove(context, op, maxBytes);
     case 'txn':
+      checkRangeSizes(keys, op);
+      return transact(context, plan(context, op), maxBytes);
+    case 'plan':
       return transact(context, op, maxBytes);
   }
 }
 
-function set({ keys, owner, hasLease }: WriteContext, op: OpOf<'set'>): Fields {
+function chargeRange({ keys, work }: WriteContext, op: OpOf<'range'>): void {
+  const { by = 'key', only, minMod, maxMod, minCreate, maxCreate } = op;
+  if (only === 'count' || (by === 'key' && (minMod ?? maxMod ?? minCreate ?? maxCreate) === undefined))
+    return;
+  const entries = keys.select(op);
+  work.charge('keys', entries.length);
+  if (by === 'value')
+    for (const { value } of filtered(entries, op)) work.charge('characters', value?.length ?? 0);
+}
+
+function set({ keys, owner, work, hasLease }: WriteContext, op: OpOf<'set'>): Fields {
   const { key, keep, lease } = op;
   checkConditions(keys, op.if, key);
   if (lease !== undefined && !hasLease(lease)) throw new Rejection('LEASE_NOT_FOUND', { lease });
   const before = keys.get(key);
   if (keep !== undefined && before.value === null) throw new Rejection('KEY_NOT_FOUND', { key });
-  const value = keep === 'value' || keep === 'both' ? (before.value ?? '') : op.value;
-  const { mod } = keys.put(key, value, keep === 'lease' || keep === 'both' ? before.lease : lease, owner);
+  const kept = keep === 'value' || keep === 'both' ? before.value : null;
+  work.charge('characters', KEPT_VALUE_COST * (kept?.length ?? 0));
+  const { mod } = keys.put(
+    key,
+    kept ?? op.value,
+    keep === 'lease' || keep === 'both' ? before.lease : lease,
+    owner,
+  );
   return { mod, ...previous(op, before) };
 }
 
@@ -79,12 +111,15 @@ function remove({ keys }: WriteContext, op: OpOf<'remove'>, maxBytes: number): F
   return { removed: entries.length, ...(op.prev && entries.length > 0 && { entries }) };
 }
 
-function transact(context: WriteContext, txn: Branches, maxBytes: number): Fields {
-  const { keys } = context;
-  // The conditions of nested transactions also see the last committed revision.
-  const succeeded = (txn.if ?? []).every(condition => holdsForAll(keys, condition, keys.rev));
+function plan(context: WriteContext, txn: Branches): Plan {
+  const succeeded = (txn.if ?? []).every(condition => holdsForAll(context.keys, condition, context.work));
+  const ops = succeeded ? txn.then : (txn.else ?? []);
+  return { op: 'plan', succeeded, steps: ops.map(op => (op.op === 'txn' ? plan(context, op) : op)) };
+}
+
+function transact(context: WriteContext, { succeeded, steps }: Plan, maxBytes: number): Fields {
   let remaining = maxBytes;
-  const results = (succeeded ? txn.then : (txn.else ?? [])).map((op, index) =>
+  const results = steps.map((op, index) =>
     atIndex(index, () => {
       const result = execute(context, op, remaining);
       remaining -= itemBytes(result);

@@ -36,10 +36,14 @@ interface Version {
   readonly owner: number | undefined;
 }
 
+/** Long strings are compared in chunks of this many characters, which is faster. */
+const CHUNK = 4_096;
+
 /** Compares by code point. JavaScript's `<` compares UTF-16 units, which puts emoji before U+FFFD. */
 export function compareStrings(a: string, b: string): number {
   if (a === b) return 0;
   let at = 0;
+  while (at + CHUNK < a.length && a.slice(at, at + CHUNK) === b.slice(at, at + CHUNK)) at += CHUNK;
   while (a.charCodeAt(at) === b.charCodeAt(at)) at += 1;
   return (a.codePointAt(at) ?? -1) - (b.codePointAt(at) ?? -1);
 }
@@ -55,6 +59,11 @@ export class VersionedKeys {
 
   get rev(): number {
     return this.#revisions.length;
+  }
+
+  /** The number of keys that exist or have existed. */
+  get everWritten(): number {
+    return this.#names.length;
   }
 
   get hasUncommitted(): boolean {

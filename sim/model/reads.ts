@@ -66,14 +66,20 @@ function nameAtDepth(key: string, prefix: string, depth: number | undefined): st
   return depth === undefined || levels.length <= depth ? key : `${base}${levels.slice(0, depth).join('/')}/`;
 }
 
+/** The entries that pass the revision filters of a range. */
+export function filtered(entries: readonly KeyEntry[], request: RequestOf<'range'>): KeyEntry[] {
+  const { minMod = 0, minCreate = 0, maxMod, maxCreate } = request;
+  return entries
+    .filter(({ mod }) => mod >= minMod && mod <= (maxMod ?? mod))
+    .filter(({ create }) => create >= minCreate && create <= (maxCreate ?? create));
+}
+
 function range(all: readonly KeyEntry[], request: RequestOf<'range'>, maxBytes: number): Fields {
-  const { by = 'key', desc, only, limit, minMod = 0, minCreate = 0, maxMod, maxCreate } = request;
+  const { by = 'key', desc, only, limit } = request;
   if (only === 'count') return { entries: [], count: all.length, more: false };
   const order = (a: KeyEntry, b: KeyEntry): number =>
     by === 'key' || by === 'value' ? compareStrings(a[by] ?? '', b[by] ?? '') : a[by] - b[by];
-  const matching = all
-    .filter(({ mod }) => mod >= minMod && mod <= (maxMod ?? mod))
-    .filter(({ create }) => create >= minCreate && create <= (maxCreate ?? create))
+  const matching = filtered(all, request)
     .sort((a, b) => (desc ? order(b, a) : order(a, b)))
     .map(entry => (only === 'keys' ? { ...entry, value: null } : entry));
   const entries = firstPage(matching.slice(0, limit), maxBytes, itemBytes);

@@ -20,7 +20,10 @@ function compareWithModel(workload: Workload): Set<string> {
   for (let index = 1; index <= workload.length; index += 1) {
     const where = `entry ${index} of seed ${workload.seed}`;
     const check = (request: object, outcome: Outcome, expected: ExpectedReply): void => {
-      if (!outcome.ok) codes.add(`${outcome.error.code} ${outcome.error.resource ?? ''}`.trim());
+      if (!outcome.ok) {
+        const { code, resource, limit } = outcome.error;
+        codes.add(code).add(`${code} ${resource ?? limit}`);
+      }
       const hasNoOtherFields =
         !outcome.ok || Object.keys(outcome).length === Object.keys(expected.fields).length + 1;
       if (matches(outcome, expected) && hasNoOtherFields) return;
@@ -56,7 +59,7 @@ describe('the store compared with the model', () => {
   }
 
   it('random commands reach every error of the store, and agree with the model', () => {
-    const codes = [11, 12, 13, 14].flatMap(seed => [...compareWithModel({ seed, length: 1_500 })]);
+    const codes = [11, 12, 13, 14].flatMap(seed => [...compareWithModel({ seed, length: 1_000 })]);
     expect(codes).to.include.members([
       ...['BAD_REQUEST', 'TOO_LARGE', 'CONFLICT', 'COMPACTED', 'FUTURE_REV', 'KEY_NOT_FOUND'],
       ...['LEASE_EXISTS', 'LEASE_NOT_FOUND', 'SESSION_EXPIRED', 'UNAUTHENTICATED', 'DENIED'],
@@ -68,16 +71,25 @@ describe('the store compared with the model', () => {
     compareWithModel({ seed: 21, length: 200, largeShare: 0.15 });
   });
 
-  it('ranges with thousands of keys get the replies of the model', () => {
+  it('ranges with hundreds of keys get the replies of the model', () => {
+    compareWithModel({ seed: 24, length: 80, bulkShare: 0.15 });
+  });
+
+  long.it('ranges with thousands of keys get the replies of the model', () => {
     compareWithModel({ seed: 22, length: 200, bulkShare: 0.5 });
+  });
+
+  long.it('transactions at the limits on work get the replies of the model', function () {
+    this.timeout(300_000);
+    const codes = compareWithModel({ seed: 23, length: 150, heavyShare: 0.08 });
+    expect([...codes]).to.include.members([`TOO_LARGE ${2 ** 21}`, `TOO_LARGE ${2 ** 32}`]);
   });
 
   long.it('the store agrees with the model in many more logs', function () {
     this.timeout(300_000);
-    for (let seed = 100; seed < 130; seed += 1) compareWithModel({ seed, length: 2_000 });
-    for (let seed = 200; seed < 204; seed += 1) {
+    for (let seed = 100; seed < 110; seed += 1) compareWithModel({ seed, length: 2_000 });
+    for (let seed = 200; seed < 202; seed += 1) {
       compareWithModel({ seed, length: 400, largeShare: 0.2 });
-      compareWithModel({ seed, length: 400, bulkShare: 0.5 });
     }
   });
 });

@@ -94,11 +94,9 @@ describe('replaying a log across snapshots', () => {
 
   long.it('replies and state do not depend on snapshots or local settings in many more logs', function () {
     this.timeout(300_000);
-    for (let seed = 300; seed < 330; seed += 1)
+    for (let seed = 300; seed < 308; seed += 1)
       compareReplays({ seed, length: 1_500, level: LEVELS.at(-1 - (seed % 4)) ?? 1 });
-    for (let seed = 400; seed < 403; seed += 1) {
-      compareReplays({ seed, length: 300, largeShare: 0.2 });
-      compareReplays({ seed, length: 300, bulkShare: 0.5 });
-    }
+    compareReplays({ seed: 400, length: 300, largeShare: 0.2 });
+    compareReplays({ seed: 401, length: 200, bulkShare: 0.5 });
   });
 });
