@@ -153,7 +153,8 @@ export class SimNode implements LinkEnd {
     const { firstCached } = log;
     if (from >= firstCached) return log.range(from, to);
     const stored = this.process.storage.read(from, Math.min(to, firstCached - 1), Number.POSITIVE_INFINITY);
-    return [...stored, ...this.entries(firstCached, to)];
+    // The storage returns entries that wait for their write one at a time.
+    return [...stored, ...this.entries(from + stored.length, to)];
   }
 
   /** Starts the process as `serve` does, but with simulated disk, network and clock. */

@@ -1,3 +1,4 @@
+import { LEVEL } from '../src/kv/command-levels.ts';
 import type { Request } from '../src/wire/ops.ts';
 import type { Dice } from './core/dice.ts';
 import { MS } from './event-loop.ts';
@@ -22,7 +23,9 @@ export class Upgrades {
       node.program = this.#isOver || dice.chance(0.6) ? nextVersion() : THIS_VERSION;
     };
     world.onOutdated = (node, error) => {
-      if (error.message.includes('step to level')) this.#upgrade(node);
+      // A node that was rolled back before it learnt of the new level meets it in the log, or in a snapshot.
+      const isInSnapshot = error.message.includes('a snapshot') && world.ledger.model.level > LEVEL;
+      if (isInSnapshot || error.message.includes('step to level')) this.#upgrade(node);
       else onOutdated(node, error);
     };
     world.asSent = asSent;
