@@ -57,6 +57,11 @@ describe('stage 4: the log in memory', () => {
     expect(() => logOf(3, 10).compact(4)).to.throw('4 lies beyond the end of the log');
   });
 
+  it('the search for a common entry ends at the base, even if that has a later term', () => {
+    const log = new Log({ index: 5, term: 3 }, [{ index: 6, term: 4, command: null, size: 32 }]);
+    expect(log.lastWithin(6, 1)).to.equal(5);
+  });
+
   it('reading a range that has left memory is a broken invariant', () => {
     const log = logOf(10, 10);
     log.shrink(5, 10);
