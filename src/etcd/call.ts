@@ -43,6 +43,12 @@ export interface StreamCall<Request, Reply> extends Call {
    * of them.
    */
   send(message: Reply, shared?: Partial<Reply>): void;
+  /** The name of the call's encoding. Calls with the same one can share what `encodeItems` returns. */
+  readonly encoding: string;
+  /** Encodes some items of a list in a message, for `sendWithItems`. */
+  encodeItems(list: keyof Reply & string, items: readonly object[]): Buffer;
+  /** Sends a message with a list that is too long to encode in one go. */
+  sendWithItems(message: Reply, list: keyof Reply & string, chunks: readonly Buffer[]): void;
   /** Backpressure: true while the client has much unread. */
   readonly isFull: boolean;
   /** Calls the listener each time when `isFull` has become false. */

@@ -187,6 +187,19 @@ class GrpcCall extends ServerCall implements Receiver {
     if (rest !== undefined) this.#stream.write(rest);
   }
 
+  readonly encoding = 'protobuf';
+
+  encodeItems(list: string, items: readonly object[]): Buffer {
+    return this.endpoint?.encodeShared({ [list]: items }) ?? NOTHING;
+  }
+
+  sendWithItems(message: object, _list: string, chunks: readonly Buffer[]): void {
+    if (this.isOver || this.endpoint === undefined) return;
+    const size = chunks.reduce((sum, { length }) => sum + length, 0);
+    this.#stream.write(this.endpoint.encode(message, size));
+    for (const chunk of chunks) this.#stream.write(chunk);
+  }
+
   protected override finish(error: EtcdError | undefined): void {
     this.#stream.end(error?.code ?? 0, error?.message);
   }

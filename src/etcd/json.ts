@@ -229,10 +229,35 @@ class JsonCall extends ServerCall {
     }
   }
 
+  readonly encoding = 'json';
+
+  encodeItems(list: string, items: readonly object[]): Buffer {
+    const [json = []] = Object.values(this.endpoint ? jsonOf(this.endpoint.reply, { [list]: items }) : {});
+    return Buffer.from(JSON.stringify(json).slice(1, -1));
+  }
+
+  sendWithItems(message: object, list: string, chunks: readonly Buffer[]): void {
+    if (this.isOver || this.endpoint === undefined) return;
+    const { reply } = this.endpoint;
+    const name = reply.fields.find(({ key }) => key === list)?.name ?? list;
+    // The list comes last, so the chunks go where its empty brackets are.
+    const text = JSON.stringify({ result: { ...jsonOf(reply, message), [name]: [] } });
+    const end = text.lastIndexOf(']');
+    this.#writeText(text.slice(0, end));
+    for (const [at, chunk] of chunks.entries()) {
+      if (at > 0) this.#writeText(',');
+      this.#writeText(chunk);
+    }
+    this.#writeText(`${text.slice(end)}\n`);
+  }
+
   /** Writes a line of a stream. */
   #write(line: object): void {
+    this.#writeText(`${JSON.stringify(line)}\n`);
+  }
+
+  #writeText(text: string | Buffer): void {
     if (!this.#response.headersSent) this.#response.writeHead(200, { 'content-type': 'application/json' });
-    const text = `${JSON.stringify(line)}\n`;
     this.#owe(text.length);
     this.#response.write(text, () => this.#sent(text.length));
   }

@@ -57,7 +57,7 @@ export class KeyEvents implements Client {
 
   push({ fields }: Notification): void {
     const { events = [], closed } = fields as { events?: readonly KeyEvent[]; closed?: Failure };
-    this.#events.push(...events);
+    for (const event of events) this.#events.push(event); // too many for the arguments of one call
     if (closed === undefined) this.#wake?.();
     else this.#fail(errorOf(closed));
   }

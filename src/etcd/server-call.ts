@@ -100,6 +100,9 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   /** Sends the only reply of a call, and ends it. */
   protected abstract reply(message: object): void;
   abstract send(message: object, shared?: object): void;
+  abstract readonly encoding: string;
+  abstract encodeItems(list: string, items: readonly object[]): Buffer;
+  abstract sendWithItems(message: object, list: string, chunks: readonly Buffer[]): void;
   abstract readonly isFull: boolean;
   /** Tells the client that the call is over. */
   protected abstract finish(error: EtcdError | undefined): void;

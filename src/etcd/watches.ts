@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { Work } from '../kv/store.ts';
 import type { Client, ClientListener, Identity, Notification } from '../ports/requests.ts';
 import { ERRORS, type Failure } from '../wire/errors.ts';
 import type { RequestOf } from '../wire/ops.ts';
@@ -25,8 +26,8 @@ const NO_WATCH = -1;
 const FRAGMENT = 1_572_864;
 /** About how many bytes an event takes beside its keys and values. */
 const EVENT_SIZE = 64;
-/** The most events of one message. It is encoded in one go, and other clients must not wait for long. */
-const MOST_EVENTS = 20_000;
+/** The largest message that a gRPC client accepts with its default settings. */
+const DEFAULT_MAX_MESSAGE_BYTES = 4_194_304;
 /** Revisions without an event after which a client is told its progress, also if it has not asked: a part of the history. */
 const FAR = 2_500;
 
@@ -47,6 +48,10 @@ interface Watch {
   readonly from: number;
   /** The last revision that the client knows of. */
   told: number;
+  /** Until its first event: the revision of the store when it began. */
+  replaysUntil: number;
+  /** The events of a large revision between `prepare` and `push`, in encoded chunks. */
+  prepared: readonly Buffer[] | undefined;
   readonly wantsProgress: boolean;
   readonly wantsFragments: boolean;
   /** Whether the client wants an event. Undefined if it wants all. */
@@ -149,6 +154,8 @@ class WatchStream implements Client {
         number: Number(number),
         from,
         told: from === 0 ? rev : from - 1,
+        replaysUntil: rev,
+        prepared: undefined,
         wantsProgress: request.progressNotify,
         wantsFragments: request.fragment,
         wants: selectionOf(filters, includes),
@@ -249,14 +256,56 @@ class WatchStream implements Client {
     this.#isAsked = false;
   }
 
+  *prepare(notification: Notification, number: number): Work<void> {
+    const watch = this.#byNumber.get(number);
+    const { revision } = notification;
+    if (watch === undefined || revision === undefined || revision.rev < watch.from) return;
+    // Watches without a filter of their own share the chunks.
+    const cache = watch.wants === undefined ? chunksOf(notification) : undefined;
+    const { encoding } = this.#call;
+    const chunks: Buffer[] = [];
+    for (const fields of revision.chunks()) {
+      if (cache?.has(encoding)) break;
+      const all = ((fields as News).events ?? []).map(event => eventOf(event, revision.rev));
+      for (const events of fragmentsOf(watch.wants === undefined ? all : all.filter(watch.wants))) {
+        chunks.push(this.#call.encodeItems('events', events));
+        yield;
+      }
+      yield;
+    }
+    watch.prepared = cache?.get(encoding) ?? chunks;
+    cache?.set(encoding, watch.prepared);
+  }
+
+  /** Sends a large revision as one message, or in fragments if the client wants that. */
+  #sendPrepared(watch: Watch, rev: number): void {
+    const { id, prepared: chunks = [], wantsFragments } = watch;
+    watch.prepared = undefined;
+    if (chunks.length === 0) return;
+    const bytes = chunks.reduce((sum, { length }) => sum + length, 0);
+    if (!wantsFragments && rev <= watch.replaysUntil && bytes > DEFAULT_MAX_MESSAGE_BYTES) {
+      // A client that cannot take this message comes back for it, and would do so for ever.
+      this.#unwatch(watch);
+      this.#closed(watch, { code: 'COMPACTED', message: '', compacted: rev });
+      return;
+    }
+    watch.told = rev;
+    watch.replaysUntil = 0;
+    const message = { header: this.#node.header(rev), watchId: id };
+    if (!wantsFragments) this.#call.sendWithItems(message, 'events', chunks);
+    else {
+      for (const [at, chunk] of chunks.entries())
+        this.#call.sendWithItems({ ...message, fragment: at < chunks.length - 1 }, 'events', [chunk]);
+    }
+  }
+
   push(notification: Notification, number = 0): void {
     const watch = this.#byNumber.get(number);
     if (watch === undefined) return;
     const { revision } = notification;
     if (revision !== undefined && revision.rev < watch.from) return;
-    if (revision !== undefined && revision.events > MOST_EVENTS) {
-      this.#unwatch(watch);
-      this.#closed(watch, { code: 'COMPACTED', message: '', compacted: revision.rev });
+    if (revision !== undefined && notification.isLarge) {
+      this.#sendPrepared(watch, revision.rev);
       return;
     }
     const { closed, rev = 0, progress } = notification.fields as News;
@@ -286,6 +335,7 @@ class WatchStream implements Client {
     const wanted = wants === undefined ? all : { header, events: all.events.filter(wants) };
     if (wanted.events.length === 0) return;
     watch.told = header.revision;
+    watch.replaysUntil = 0;
     const fragments = wantsFragments ? fragmentsOf(wanted.events) : [];
     if (fragments.length <= 1) this.#call.send({ watchId: id }, wanted);
     else {
@@ -378,6 +428,15 @@ type Changes = Required<Pick<WatchResponse, 'header' | 'events'>>;
 
 /** The changes in notifications, made once for all streams. */
 const known = new WeakMap<Notification, Changes>();
+
+/** The encoded chunks of large revisions, by encoding. */
+const encodedChunks = new WeakMap<Notification, Map<string, readonly Buffer[]>>();
+
+function chunksOf(notification: Notification): Map<string, readonly Buffer[]> {
+  const chunks = encodedChunks.get(notification) ?? new Map<string, readonly Buffer[]>();
+  encodedChunks.set(notification, chunks);
+  return chunks;
+}
 
 function eventOf({ prev, ...event }: NodeEvent, rev: number): Event {
   const { key } = event;

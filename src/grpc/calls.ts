@@ -5,6 +5,7 @@ import {
   type ServiceError,
   type sendUnaryData,
 } from '@grpc/grpc-js';
+import type { Work } from '../kv/store.ts';
 import {
   type Client,
   type ClientListener,
@@ -229,9 +230,6 @@ const MOST_UNREAD = 1_048_576;
 /** The most bytes of a message that a gRPC client takes with its usual settings. */
 const USUAL_MESSAGE = 4_194_304;
 
-/** The most events of one message. A message is encoded in one go, and other clients must not wait for long. */
-const MOST_EVENTS = 20_000;
-
 /** Notifications as protobuf, encoded once for all watchers. */
 const encoded = new WeakMap<Notification, { readonly shape: Shape; readonly bytes: Buffer }>();
 
@@ -298,16 +296,26 @@ export class StreamCall extends PendingRequest implements Client {
     if (this.#method.op !== 'watch') this.#close();
   }
 
+  /** Protobuf messages can be concatenated: their lists are joined, and the other fields are the same in each. */
+  *prepare(notification: Notification): Work<void> {
+    const shape = this.#method.reply;
+    const chunks: Buffer[] = [];
+    for (const fields of notification.revision?.chunks() ?? []) {
+      if (encoded.get(notification)?.shape === shape) return; // another call was faster
+      try {
+        chunks.push(this.#encoded(fields));
+      } catch {
+        return; // `push` meets the same error, and ends the call with it
+      }
+      yield;
+    }
+    encoded.set(notification, { shape, bytes: Buffer.concat(chunks) });
+  }
+
   push(notification: Notification): void {
     if (this.#isOver) return;
-    const { rev, events } = notification.revision ?? { rev: 0, events: 0 };
-    if (events > MOST_EVENTS) {
-      const words = `revision ${rev} changed ${events} keys, too many for one message`;
-      const remedy = 'list again, then watch from its rev + 1';
-      this.#end('COMPACTED', `${words}; ${remedy}`, { compacted: rev, limit: MOST_EVENTS });
-      return;
-    }
-    const { closed } = notification.fields;
+    const rev = notification.revision?.rev ?? 0;
+    const closed = rev === 0 ? notification.fields.closed : undefined;
     if (closed !== undefined) {
       const { code, message, ...details } = closed as { code: ErrorCode; message: string };
       this.#end(code, message, details);

@@ -271,8 +271,9 @@ class Wait implements Client {
     return this.#isGone;
   }
 
-  push({ revision, fields }: Notification): void {
-    const { closed } = revision === undefined ? fields : {};
+  push(notification: Notification): void {
+    const { revision } = notification;
+    const { closed } = revision === undefined ? notification.fields : {};
     if (revision === undefined && closed === undefined) return; // a progress notification
     const { code, message, ...details } = (closed ?? {}) as { code?: ErrorCode; message?: string };
     this.end(code === undefined || isPast(code) ? undefined : failure(code, message ?? '', details));

@@ -1,3 +1,4 @@
+import type { Work } from '../kv/store.ts';
 import { type Failure, failure, timeoutMessage } from '../wire/errors.ts';
 import { usualTimeout } from '../wire/limits.ts';
 import { mayChange, OPS, type Request } from '../wire/ops.ts';
@@ -131,6 +132,11 @@ export interface Client {
   readonly identity?: Identity;
   /** Sends a notification. `watch`: the number of its watch. */
   push(notification: Notification, watch?: number): void;
+  /**
+   * Encodes a large revision (see `Notification.isLarge`) for this client's protocol. The caller runs these steps in
+   * short turns, and then calls `push`.
+   */
+  prepare?(notification: Notification, watch: number): Work<void>;
   /** Backpressure: true while the client has so much unread that nothing more should be pushed. */
   readonly isFull: boolean;
   /** True once the connection is closed. */
@@ -166,12 +172,24 @@ export function routeOf(request: Request): 'log' | 'leader' | undefined {
 
 type Fields = Readonly<Record<string, unknown>>;
 
+/** A revision with more events is too large to encode in one go. */
+const MAX_EVENTS_PER_TURN = 20_000;
+
+/** The events of a notification. */
+export interface NotifiedRevision {
+  readonly rev: number;
+  /** How many there are. */
+  readonly events: number;
+  /** The fields of the notification with a few of the events at a time, in order. */
+  chunks(): Iterable<Fields>;
+}
+
 /** A message that a watch or a backup pushes to clients. It is serialised once for all of them. */
 export class Notification {
   #fields: Fields | (() => Fields);
   #parts: readonly string[] | undefined;
-  /** Set for the events of a revision: its number, and how many events it has. */
-  readonly revision: { readonly rev: number; readonly events: number } | undefined;
+  /** Set for the events of a revision. */
+  readonly revision: NotifiedRevision | undefined;
 
   /**
    * `parts`: the fields as JSON without the outer braces, if the caller has already serialised them. A long text has
@@ -185,6 +203,11 @@ export class Notification {
     this.#fields = fields;
     this.#parts = parts;
     this.revision = revision;
+  }
+
+  /** Whether it has so many events that a protocol must encode it in chunks, and not read `fields`. */
+  get isLarge(): boolean {
+    return (this.revision?.events ?? 0) > MAX_EVENTS_PER_TURN;
   }
 
   get fields(): Fields {

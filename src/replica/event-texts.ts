@@ -13,6 +13,8 @@ const KEPT_CHARACTERS = 8_388_608;
  * Events are cached only if their revision has at most this many. A larger revision would push out all other events.
  */
 const FEW = 1_024;
+/** Events in a chunk of a large revision, which a protocol encodes in one step. */
+const EVENTS_PER_CHUNK = 1_024;
 /** Characters of a part of a long text. */
 const PART = 65_536;
 /**
@@ -64,8 +66,12 @@ export class EventTexts {
       } else if (at % SERIALISED === SERIALISED - 1) yield;
     }
     parts.push(`${part}]`);
-    const fields = () => ({ ...head, events: events.map(event => fieldsOfEvent(event, withPrev)) });
-    return new Notification(fields, parts, { rev, events: events.length });
+    const fieldsOf = (some: readonly KeyEvent[]) => ({
+      ...head,
+      events: some.map(event => fieldsOfEvent(event, withPrev)),
+    });
+    const chunks = () => chunksOf(events, fieldsOf);
+    return new Notification(() => fieldsOf(events), parts, { rev, events: events.length, chunks });
   }
 
   #textOf(event: KeyEvent, withPrev: boolean): string {
@@ -84,6 +90,14 @@ export class EventTexts {
     this.#characters += text.length;
     return text;
   }
+}
+
+function* chunksOf<Chunk>(
+  events: readonly KeyEvent[],
+  convert: (some: readonly KeyEvent[]) => Chunk,
+): Generator<Chunk> {
+  for (let at = 0; at < events.length; at += EVENTS_PER_CHUNK)
+    yield convert(events.slice(at, at + EVENTS_PER_CHUNK));
 }
 
 function noTexts(): Texts {

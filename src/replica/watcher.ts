@@ -53,6 +53,8 @@ export class Watcher {
   isReplaying = true;
   /** The notification of `next`, while it is being serialised. */
   notification: SharedNotification | undefined;
+  /** The steps in which its client encodes that notification, if it is large. */
+  preparation: Work<void> | undefined;
   /** Characters of the events for it that were applied while it was behind, since it last got one. */
   owed = 0;
   /** When it last fell behind. */

@@ -462,8 +462,11 @@ export class Watches {
       let news: Notification | Failure | undefined;
       for (const watcher of group.watchers) {
         // A revision is serialised only once a watcher can take it.
-        if (this.#isReadyFor(watcher, rev))
+        if (this.#isReadyFor(watcher, rev)) {
           news ??= (yield* this.#notificationFor(group, rev, events)) ?? tooLarge(rev);
+          const preparation = preparationOf(watcher, news);
+          if (preparation !== undefined) yield* preparation;
+        }
         if (news !== undefined && group.watchers.has(watcher) && this.#isReadyFor(watcher, rev)) {
           if (news instanceof Notification) watcher.tell(news, this.#context.clock.now());
           else this.#close(watcher, news);
@@ -525,6 +528,9 @@ export class Watches {
         return true; // the other watchers have their turn first
       }
       const { news } = notification;
+      watcher.preparation ??= preparationOf(watcher, news);
+      if (watcher.preparation?.next().done === false) return true;
+      watcher.preparation = undefined;
       watcher.notification = undefined;
       watcher.next += 1;
       if (news === undefined) continue;
@@ -667,6 +673,14 @@ function watchOf({ key, prefix }: Pick<Selection, 'key' | 'prefix'>): RequestOf<
 function compacted(rev: number): Failure {
   const words = `revisions up to ${rev} are compacted; list again, then watch from its rev + 1`;
   return failure('COMPACTED', words, { compacted: rev });
+}
+
+/** The steps that a watcher's client needs before it can be pushed a notification, if any. */
+function preparationOf(
+  { client, number }: Watcher,
+  news: Notification | Failure | undefined,
+): Work<void> | undefined {
+  return news instanceof Notification && news.isLarge ? client.prepare?.(news, number) : undefined;
 }
 
 /** How much these events add to what a watcher is owed. A single revision never exceeds the limit. */

@@ -242,18 +242,45 @@ describe('watches of etcd clients', () => {
     expect((await stream.next()).rev).to.equal(compactRevision);
   });
 
-  long.it('a revision of very many keys ends a watch, which can begin again behind it', async () => {
-    await setMany(20_001, '/many/');
-    const stream = open();
-    stream.create(everythingOf('/many/'));
-    await stream.next();
-    const { rev } = await node.ask({ op: 'remove', prefix: '/many/' });
-    expect(await stream.next()).to.deep.equal({ rev, canceled: true, compactRevision: Number(rev) + 1 });
-    stream.create({ ...everythingOf('/many/'), startRevision: Number(rev) + 1 });
-    await stream.next();
-    await set('/many/again');
-    expect(await stream.next()).to.include({ watchId: 1, rev: Number(rev) + 1 });
-  });
+  long.it(
+    'a revision of very many keys arrives whole: as one message, filtered, or in fragments',
+    async () => {
+      await setMany(20_001, '/many/');
+      const stream = open();
+      const filtered = { key: Buffer.from('/many/1'), rangeEnd: Buffer.from('/many/3') };
+      stream.create(everythingOf('/many/'), filtered, { ...everythingOf('/many/'), fragment: true });
+      for (let created = 0; created < 3; created += 1) await stream.next();
+      const { rev } = await node.ask({ op: 'remove', prefix: '/many/' });
+      await set('/many/1');
+      const messages: Any[][] = [[], [], []];
+      for (let later = 0; later < 3; ) {
+        const message = await stream.next();
+        if (message.rev === rev) messages[message.watchId ?? 0]?.push(message);
+        else later += 1;
+      }
+      const [whole = [], part = [], fragments = []] = messages;
+      expect(whole.map(({ events }) => events.length)).to.deep.equal([20_001]);
+      expect(part.map(({ events }) => events.length)).to.deep.equal([12_223]);
+      expect(fragments.length).to.be.greaterThan(1);
+      expect(fragments.findIndex(({ fragment }) => !fragment)).to.equal(fragments.length - 1);
+      expect(fragments.flatMap(({ events }) => events)).to.deep.equal(whole[0].events);
+    },
+  );
+
+  long.it(
+    'a watch that resumes at very many keys, too large for a default client, ends as compacted',
+    async () => {
+      await setMany(20_001, '/many/', 'x'.repeat(200));
+      const { rev } = await node.ask({ op: 'remove', prefix: '/many/' });
+      const stream = open();
+      stream.create({ ...everythingOf('/many/'), prevKv: true, startRevision: rev });
+      await stream.next();
+      expect(await stream.next()).to.deep.equal({ rev, canceled: true, compactRevision: Number(rev) + 1 });
+      stream.create({ ...everythingOf('/many/'), startRevision: rev });
+      await stream.next();
+      expect((await stream.next()).events).to.have.length(20_001);
+    },
+  );
 
   long.it('a watch without events can be continued after many changes of other keys', async () => {
     const stream = open();
