@@ -2,7 +2,7 @@ import type { SingleOp } from '../wire/key-ops.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { type Applied, type Rejection, rejection } from '../wire/rejection.ts';
 import { render } from '../wire/rejection-messages.ts';
-import { failed, type Outcome } from '../wire/reply.ts';
+import { failed, type Outcome, type Success } from '../wire/reply.ts';
 import { byCodePoint, jsonBytesOf, mostJsonBytesOf } from '../wire/text.ts';
 import { BTree } from './b-tree.ts';
 import type { Entry } from './history.ts';
@@ -20,6 +20,8 @@ const MAX_SORTED_KEYS = 65_536;
 const MIN_ENTRY_BYTES = 48;
 /** Placing a key in a sorted selection takes about as long as visiting this many keys. */
 const SORTING_COST = 4;
+/** Counting this many keys takes about as long as visiting one. */
+const KEYS_COUNTED_PER_VISIT = 16;
 
 type Found = readonly [key: string, entry: Entry];
 
@@ -64,7 +66,9 @@ export function* wholeRange(store: Store, query: RangeQuery, room: number, meter
   const page = yield* pageOfRange(keys, query, room, meter);
   if ('code' in page) return page;
   if (page.isFull) return rejection('TOO_LARGE', 'rangeTooLarge', { limit: room }, { limit: room });
-  return resultOf(store, keys, query, page);
+  const result = resultOf(store, keys, query, page);
+  if (meter.endsStep(result.count / KEYS_COUNTED_PER_VISIT)) yield;
+  return result;
 }
 
 function presentKeys(store: Store, all: KeyRange): Keys {
@@ -98,7 +102,12 @@ function* pageOfRange(keys: Keys, query: Asked, room: number, meter: WorkMeter):
   );
 }
 
-function resultOf({ rev }: Store, keys: Keys, query: Asked, { entries, more }: Page): Applied {
+function resultOf(
+  { rev }: Store,
+  keys: Keys,
+  query: Asked,
+  { entries, more }: Page,
+): Success & { readonly count: number } {
   const isAll = !more && !isFiltered(query) && query.only !== 'count';
   return { ok: true, rev, entries, count: isAll ? entries.length : keys.count, more };
 }
@@ -169,6 +178,7 @@ function* firstSorted(
   meter: WorkMeter,
 ): Work<Found[]> {
   const compare = (a: number, b: number): number => {
+    if (a === b) return 0;
     const one = (keys[a] as Found)[1];
     const other = (keys[b] as Found)[1];
     const order = by === 'value' ? byCodePoint(one.value, other.value) : one[by] - other[by];

@@ -92,8 +92,6 @@ export interface ReplicaOptions extends Partial<Admission> {
 
 /** Bytes of entries that are read from the disk for one message. Each node gets one such message in a turn. */
 const READ_BYTES = 1_048_576;
-/** Entries that are applied between two checks of the clock. */
-const LOOK = 32;
 
 /**
  * A member of a cluster: the core, the store, and the requests of clients. It uses sockets, files and clocks only
@@ -396,7 +394,8 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
           this.#scheduleTurn(); // changes have waited for the no-op
         }
       }
-      isLate = this.#done % LOOK === 0 && this.#clock.now() >= end;
+      // Checked after every entry, since a short one can take long, for example if its session retains a large result.
+      isLate = this.#clock.now() >= end;
     }
     this.#committed = [];
     this.#done = 0;
