@@ -120,6 +120,8 @@ class Renewals {
   async renew(lease: Int64, call: Call): Promise<Renewal> {
     // One such number would make the node refuse the whole batch.
     if (!canExist(lease)) return { rev: (await this.#node.send({ op: 'ping' }, call)).rev, ttl: 0 };
+    // It is rejected at once. In a batch, it would hold memory even after its connection is closed.
+    if (call.connection.account.isAnonymous) await this.#node.send({ op: 'renew', leases: [lease] }, call);
     const user = nameOf(call.identity);
     let batch = this.#batches.get(user);
     if (batch === undefined || batch.leases.size === MOST_TOGETHER) {

@@ -10,8 +10,8 @@ import type { RangeResponse, TxnResponse } from './schema.ts';
 
 /** The most keys of a reply that is encoded in one go. */
 const MOST_ENCODED = 2_048;
-/** What an anonymous client is charged for a message, which may wait in a chain of promises. */
-const MESSAGE_BYTES = 2_048;
+/** What an anonymous client is charged for a message of a stream. It is high, since each is rejected, which takes time. */
+const MESSAGE_BYTES = 65_536;
 
 /** Whether a reply has so many keys that it is encoded step by step. */
 export function isLong(reply: object): boolean {
@@ -131,7 +131,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   }
 
   protected deliver(message: object): void {
-    this.connection.chargeMessage(MESSAGE_BYTES);
+    if (this.endpoint?.isStreaming) this.connection.chargeMessage(MESSAGE_BYTES);
     if (!this.connection.socket.destroyed) this.#onMessage?.(message);
   }
 

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { isIP, type Socket } from 'node:net';
 import { openPort } from '../server/open-port.ts';
@@ -103,6 +104,8 @@ export class HttpListener implements Gate {
       await this.#keys.respond(below, path.slice(below.length), query, request, response, connection);
       return;
     }
+    // A pipelined response is built only when those before it have been sent.
+    if (response.socket === null) await once(response, 'socket');
     switch (path) {
       case '/':
         return reply(response, 200, INDEX);

@@ -69,6 +69,9 @@ const SESSION_BYTES = 16_384;
 const CALL_BYTES = 16_384;
 /** The most unanswered requests on one connection of HTTP/1.1. Node.js reads them regardless of backpressure. */
 const MAX_PIPELINED_REQUESTS = 4_096;
+/** No valid `authorization` is longer. A longer one must not wait in the queue of password checks. */
+const MAX_AUTHORIZATION_LENGTH = 4_096;
+const OVERSIZED_CREDENTIALS = failure('UNAUTHENTICATED', 'the user name, password or token is too long');
 
 function refusalOfRemote(stage: number): Failure {
   const why = 'without access control, this node serves only clients on its own machine';
@@ -531,6 +534,8 @@ export class Http2Connection implements Recipient, ConnectedClient, MemoryHolder
 
   /** Checks the `authorization` of a call, and resolves with the identity of its caller, or with the failure. */
   async identify(authorization: string): Promise<Identity | Failure> {
+    if (authorization.length > MAX_AUTHORIZATION_LENGTH)
+      return this.#service.isGuarded ? OVERSIZED_CREDENTIALS : this.identity;
     const isRepeat = authorization === this.#accepted;
     // A proxy may send guesses over the connection of a legitimate client. They must not be compared with its password.
     if (!isRepeat) this.#accepted = undefined;

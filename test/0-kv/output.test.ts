@@ -49,3 +49,21 @@ describe('the replies of one turn of the event loop', () => {
     expect(writes).to.deep.equal([9_000, 1_000, 9_000, 1_000]);
   });
 });
+
+describe('the backlog of unread replies', () => {
+  it('a client that reads is neither stalled nor cut off, although it never catches up', () => {
+    const backlog = new Backlog(1_000_000);
+    const cutOff: string[] = [];
+    const clientOf = (name: string) => ({ cutOff: () => void cutOff.push(name) });
+    const [reader, trickler] = [clientOf('reader'), clientOf('trickler')];
+    for (let sweep = 0; sweep < 50; sweep += 1) {
+      backlog.count(reader, 500_000);
+      backlog.count(trickler, 400_000 - sweep);
+      backlog.count(reader, 400_000);
+      backlog.sweep();
+    }
+    expect([backlog.isStalled(reader), backlog.isStalled(trickler)]).to.deep.equal([false, true]);
+    backlog.count(reader, 700_000);
+    expect(cutOff).to.deep.equal(['trickler']);
+  });
+});

@@ -63,7 +63,11 @@ describe('requests that this node forwarded to the leader', () => {
       send: (_to: string, message: ForwardMessage) => sent.push(message) > 0,
       isUp: () => true,
     };
-    const service = { stage: 6, execute: () => {} };
+    const service = {
+      stage: 6,
+      execute: () => {},
+      estimateReply: ({ op }: Request) => (op === 'remove' ? 1_048_576 : 0),
+    };
     forwarding = new Forwarding(transport, service, { ...systemClock, now: () => now }, 0);
   });
 
@@ -91,6 +95,18 @@ describe('requests that this node forwarded to the leader', () => {
     for (const [answer] of [change, other]) {
       expect(answer).to.have.property('error').that.includes({ code: 'LEADER_LOST', definite: false });
     }
+  });
+
+  it('requests wait, in order, while large answers are outstanding', () => {
+    for (let n = 0; n < 5; n += 1) ask({ op: 'remove', prefix: '/large/', prev: true });
+    ask({ op: 'set', key: '/a', value: '1' });
+    const answer = (number: number) =>
+      forwarding.step('n2', { type: 'forwarded', number, op: 'remove', outcome: { ok: true, rev: 1 } });
+    expect(sent).to.have.length(4);
+    answer(1);
+    expect(sent).to.have.length(5);
+    answer(2);
+    expect(sent.map(({ number }) => number)).to.deep.equal([1, 2, 3, 4, 5, 6]);
   });
 
   it('a former leader can still answer a forwarded request for a short time', () => {

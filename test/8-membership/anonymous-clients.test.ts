@@ -1,10 +1,12 @@
 import { expect } from 'chai';
 import { methodOf } from '../3-protobuf/grpc-client.ts';
+import { TestCertificates } from '../shared/certificates.ts';
 import { eventually } from '../shared/cluster.ts';
 import type { LineClient } from '../shared/line-client.ts';
 import { long } from '../shared/long.ts';
 import { cheapHash } from '../shared/passwords.ts';
 import { framed, openCall, replySize, SmallNode, stringFields } from '../shared/small-node.ts';
+import { MemberCluster } from './member-cluster.ts';
 
 const VALUE = 'v'.repeat(900_000);
 const PUT = '/etcdserverpb.KV/Put';
@@ -98,6 +100,11 @@ describe('clients that have not logged in', function () {
     });
   }
 
+  it('a password that is too long is rejected without a check', async () => {
+    const response = await node.get('/keys/a', { authorization: basic('root', 'p'.repeat(10_000)) });
+    expect(await response.text()).to.include('too long');
+  });
+
   it('many clients can each send a large request right behind their login', async () => {
     await addUser('lines');
     const write = async () => {
@@ -171,4 +178,34 @@ describe('clients that have not logged in', function () {
       await logIn('root');
     },
   );
+});
+
+describe('the connection limit with access control on', () => {
+  it('an idle client that has not logged in loses its slot to a new one, and a certificate is a login', async () => {
+    const certificates = await TestCertificates.make();
+    const cluster = new MemberCluster();
+    cluster.connect = address => certificates.connect(address, 'n1');
+    const clients: LineClient[] = [];
+    try {
+      await cluster.start('n1', { security: certificates.security('n1'), mostConnections: 6 });
+      await cluster.initialise('n1');
+      const connect = async (name?: string) => {
+        const client = await certificates.connect(cluster.address('n1'), name);
+        clients.push(client);
+        return client;
+      };
+      const certified = await connect('n1');
+      const root = { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true };
+      await eventually('it takes users', async () => (await certified.ask(root)).ok);
+      expect((await certified.ask({ op: 'access', on: true })).ok).to.equal(true);
+      for (let n = 0; n < 6; n += 1) await (await connect()).ask('ping');
+      const auth = { op: 'auth', user: 'root', password: 'root' };
+      await eventually('a user gets a slot', async () => (await (await connect()).ask(auth)).ok);
+      expect((await certified.ask({ op: 'get', key: '/a' })).ok).to.equal(true);
+    } finally {
+      await Promise.all(clients.map(client => client.close()));
+      await cluster.close();
+      certificates.remove();
+    }
+  });
 });
