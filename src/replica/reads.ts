@@ -88,6 +88,11 @@ export class Reads {
     this.#ranges = new RangeReads(context);
   }
 
+  /** Whether a read waits for the leader, or for entries to be applied. */
+  get isWaiting(): boolean {
+    return this.#batches.length > 0 || this.#revisionWaits.length > 0;
+  }
+
   read(request: ReadRequest, responder: Responder): void {
     if (request.read === 'stale') {
       this.#readStale(request, responder);

@@ -1,5 +1,4 @@
 import type { Client } from '../ports/requests.ts';
-import type { State } from '../raft/state.ts';
 
 /** A client earns one millisecond of pause for this many characters that it reads (8 MB/s). */
 const READ_CHARACTERS_PER_MS = 8_192;
@@ -13,6 +12,14 @@ export const MAX_PAUSE_MS = 100;
 export const PAUSE_CHECK_INTERVAL_MS = 1;
 /** How long pauses may hold back the entries that were committed when the first of them began. */
 export const MAX_APPLY_DELAY_MS = 1_500;
+
+/** The entries that a pause holds back. */
+interface Backlog {
+  readonly commit: number;
+  readonly applied: number;
+  /** Whether requests wait for them. Writes wait only at the leader. */
+  readonly isAwaited: boolean;
+}
 
 interface Reader {
   /** When the client last had capacity for a notification. */
@@ -41,8 +48,8 @@ export class WatchPacing {
   #appliedCharacters = 0;
   /** When the current pause began. */
   #pausedAt: number | undefined;
-  /** The commit index up to which pauses hold entries back, and since when. */
-  #backlog = { commit: 0, since: 0 };
+  /** The commit index up to which pauses hold entries back, since when, and the backlog if the hold was extended. */
+  #hold = { commit: 0, since: 0, entries: 0 };
 
   get isPaused(): boolean {
     return this.#pausedAt !== undefined;
@@ -68,17 +75,22 @@ export class WatchPacing {
    * Begins a pause, unless writes have waited enough. `appliedCharacters`: a running total of the revisions that were
    * applied.
    */
-  pause(
-    { commit, applied }: Pick<State, 'commit' | 'applied'>,
-    appliedCharacters: number,
-    now: number,
-  ): boolean {
+  pause(backlog: Backlog, appliedCharacters: number, now: number): boolean {
     const earned = Math.max(0, appliedCharacters - this.#appliedCharacters) / APPLIED_CHARACTERS_PER_MS;
     this.#appliedCharacters = appliedCharacters;
     this.#budgetMs = Math.min(this.#budgetMs + earned, MAX_PAUSE_MS);
-    if (applied >= this.#backlog.commit) this.#backlog = { commit, since: now };
-    if (this.#budgetMs <= 0 || now - this.#backlog.since >= MAX_APPLY_DELAY_MS) return false;
+    if (!this.#mayHold(backlog, now) || this.#budgetMs <= 0) return false;
     this.#pausedAt = now;
+    return true;
+  }
+
+  #mayHold({ commit, applied, isAwaited }: Backlog, now: number): boolean {
+    if (applied >= this.#hold.commit) this.#hold = { commit, since: now, entries: Number.POSITIVE_INFINITY };
+    if (now - this.#hold.since < MAX_APPLY_DELAY_MS) return true;
+    // A follower may catch up at the pace of its watchers, as long as it gains on the leader and delays no request.
+    const entries = commit - applied;
+    if (isAwaited || entries >= this.#hold.entries) return false;
+    this.#hold = { commit, since: now, entries };
     return true;
   }
 

@@ -73,7 +73,7 @@ interface Question {
  */
 export class Watches {
   readonly #context: Context;
-  readonly #reads: Pick<Reads, 'confirm'>;
+  readonly #reads: Pick<Reads, 'confirm' | 'isWaiting'>;
   readonly #cluster: Pick<ClusterStatus, 'events'>;
   readonly #audiences = new Map<Client, Audience>();
   readonly #groups = new WatchGroups();
@@ -103,7 +103,11 @@ export class Watches {
   /** The users and rights with which the watches were last checked. */
   #access: Access;
 
-  constructor(context: Context, reads: Pick<Reads, 'confirm'>, cluster: Pick<ClusterStatus, 'events'>) {
+  constructor(
+    context: Context,
+    reads: Pick<Reads, 'confirm' | 'isWaiting'>,
+    cluster: Pick<ClusterStatus, 'events'>,
+  ) {
     this.#context = context;
     this.#reads = reads;
     this.#cluster = cluster;
@@ -343,7 +347,9 @@ export class Watches {
   #pauseForReaders(): boolean {
     if (!this.#isLagging(this.#pacedRev, MAX_LAG_CHARACTERS)) return false;
     const { core, store, clock, scheduleTurn } = this.#context;
-    if (!this.#pacing.pause(core.state, store.history.added, clock.now())) return false;
+    const { role, commit, applied } = core.state;
+    const isAwaited = role === 'leader' || this.#reads.isWaiting;
+    if (!this.#pacing.pause({ commit, applied, isAwaited }, store.history.added, clock.now())) return false;
     if (!this.#isPauseCheckDue) {
       this.#isPauseCheckDue = true;
       // A timer, since spinning would take the processor from a client on the same machine.

@@ -6,7 +6,7 @@ import { Store } from '../../src/kv/store.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Client, ClientListener, Notification } from '../../src/ports/requests.ts';
 import type { ReplicaContext } from '../../src/replica/context.ts';
-import { MAX_APPLY_DELAY_MS, MAX_PAUSE_MS } from '../../src/replica/watch-pacing.ts';
+import { MAX_APPLY_DELAY_MS, MAX_PAUSE_MS, WatchPacing } from '../../src/replica/watch-pacing.ts';
 import { WatchGroups } from '../../src/replica/watcher.ts';
 import { Watches } from '../../src/replica/watches.ts';
 import type { WatchRequest } from '../../src/wire/ops.ts';
@@ -97,6 +97,10 @@ class Scene {
   readonly watches: Watches;
   isConfirmed = true;
   hasHeartbeats = true;
+  readonly reads = {
+    confirm: (_: unknown, run: () => void) => void (this.isConfirmed && run()),
+    isWaiting: false,
+  };
   readonly scheduleTurn = () => {};
   readonly core = {
     state: { id: 'n1', role: 'follower', commit: 0, applied: 0 },
@@ -105,9 +109,8 @@ class Scene {
 
   constructor(history = { revisions: 1_000, characters: 100_000_000 }) {
     this.store = new Store(undefined, history);
-    const reads = { confirm: (_: unknown, run: () => void) => void (this.isConfirmed && run()) };
     const cluster = { events: [{ type: 'leader', id: 'n1', address: 'a', term: 1 }] };
-    this.watches = new Watches(this as unknown as ReplicaContext, reads, cluster);
+    this.watches = new Watches(this as unknown as ReplicaContext, this.reads, cluster);
   }
 
   do(...commands: Command[]): void {
@@ -699,11 +702,34 @@ describe('watches of a saturated node', () => {
     expect(pausedMs).to.be.within(1, (200 * VALUE.length) / 4_000 + MAX_PAUSE_MS);
   });
 
-  it('pauses hold back a backlog of committed entries only for a limited time', () => {
+  for (const waiter of ['a write at the leader', 'a read at a follower']) {
+    it(`pauses hold back ${waiter} only for a limited time`, () => {
+      const reader = new TimedReader(2.5);
+      const scene = sceneWith([reader]);
+      if (waiter.includes('leader')) scene.core.state.role = 'leader';
+      else scene.reads.isWaiting = true;
+      const { pausedMs } = saturate(scene, [reader], 1_000, 1_000);
+      expect(pausedMs).to.be.within(MAX_APPLY_DELAY_MS / 2, MAX_APPLY_DELAY_MS);
+    });
+  }
+
+  it('a follower catches up at the pace of its watcher, while no request waits', () => {
     const reader = new TimedReader(2.5);
     const scene = sceneWith([reader]);
-    const { pausedMs } = saturate(scene, [reader], 1_200, 1_200);
-    expect(pausedMs).to.be.within(MAX_APPLY_DELAY_MS / 2, MAX_APPLY_DELAY_MS);
+    saturate(scene, [reader], 1_000, 1_000);
+    expect(reader.closed).to.equal(undefined);
+    expect(reader.received.length).to.be.greaterThan(950);
+  });
+
+  it('a follower does not fall further and further behind the leader for a watcher', () => {
+    const pacing = new WatchPacing();
+    const pausesAt = (step: number) =>
+      pacing.pause(
+        { commit: 100 * (step + 1), applied: step, isAwaited: false },
+        0,
+        step * MAX_APPLY_DELAY_MS,
+      );
+    expect([0, 1, 2, 3].map(pausesAt)).to.deep.equal([true, true, false, false]);
   });
 
   it('the watches of one connection share its capacity', () => {
