@@ -27,10 +27,11 @@ export const TARGETS: readonly Target[] = [
   { name: 'state', sources: /^src\/kv\//, testImports: /\/src\/kv\//, minPercent: 85 },
 ];
 
-const TEST_FILES = /^test\/(\d-[^/]+\/.+|released\/levels|simulation\/(model|replay))\.test\.ts$/;
+const TEST_FILES =
+  /^test\/((\d-[^/]+|kv|replica)\/.+|released\/levels|simulation\/(model|replay))\.test\.ts$/;
 /** A surviving mutant runs every test that reaches it, so the randomised tests run few seeds, and fixed ones. */
 const TEST_ENV = { SCHEDULES: '3', SEED: '1' };
-const MAX_TEST_STEPS = 2_500_000;
+const MAX_TEST_STEPS = 5_000_000;
 
 export interface SourceMutant {
   readonly id: number;
