@@ -1,4 +1,3 @@
-import type { Work } from '../kv/store.ts';
 import { type Failure, failure, timeoutMessage } from '../wire/errors.ts';
 import { usualTimeout } from '../wire/limits.ts';
 import { mayChange, OPS, type Request } from '../wire/ops.ts';
@@ -136,7 +135,7 @@ export interface Client {
    * Encodes a large revision (see `Notification.isLarge`) for this client's protocol. The caller runs these steps in
    * short turns, and then calls `push`.
    */
-  prepare?(notification: Notification, watch: number): Work<void>;
+  prepare?(notification: Notification, watch: number): Generator<void, void, void>;
   /** Backpressure: true while the client has so much unread that nothing more should be pushed. */
   readonly isFull: boolean;
   /** True once the connection is closed. */
