@@ -180,7 +180,8 @@ export class Call {
       this.timeout = this.#sentTimeout;
       this.deadline = now + this.timeout;
     }
-    const left = Math.max(1, Math.ceil(this.deadline - now));
+    // Rounding can leave a fraction more than the timeout.
+    const left = Math.max(1, Math.min(this.timeout, Math.ceil(this.deadline - now)));
     const { once } = this;
     const answered = once?.answered === undefined ? '' : `,"answered":${once.answered}`;
     const number = once === undefined ? '' : `,"session":${once.session},"seq":${once.seq}${answered}`;
