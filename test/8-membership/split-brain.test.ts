@@ -1,4 +1,4 @@
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -155,6 +155,26 @@ describe('a founder that loses its disk, on real processes', function () {
       /n2 at \S+ runs another cluster/.test((await statusOf('n1')).notice),
     );
     expect(await holderAt('n1')).to.equal('B');
+  });
+
+  long.it('only a peer that knows the secret can stop a node', async () => {
+    const secretFlags = (letter: string): string[] => {
+      const file = join(root, `secret-${letter}`);
+      writeFileSync(file, letter.repeat(32), { mode: 0o600 });
+      return ['--secret-file', file];
+    };
+    await form(secretFlags('a'));
+    extraFlags = secretFlags('b');
+    await splitBrain();
+    extraFlags = secretFlags('a');
+    await Promise.all([start('n2', []), start('n3', [])]);
+    expect(await holderAt('n2')).to.equal('A');
+    await eventually('n1 rejects n2', async () => /different secrets/.test((await statusOf('n2')).notice));
+    expect(await holderAt('n1')).to.equal('B');
+
+    await kill('n1');
+    await start('n1');
+    await waitUntilStopped('n1');
   });
 
   long.it('the original disk brings the founder back after a second cluster was stopped', async () => {
