@@ -264,15 +264,12 @@ describe('a call over gRPC', () => {
     await service.server.close();
   });
 
-  /** Requests that are not the health check's own. */
-  const asked = () => service.asked.filter(({ request }) => request.op !== 'hello');
-
   it('a call ends at its gRPC deadline, and the handler gets that deadline', async () => {
     const timeout = 300 * slowness();
     const began = performance.now();
     const { code } = await client.ask('Set', { key: '/a', value: '1' }, { deadline: Date.now() + timeout });
     expect(code).to.equal(status.DEADLINE_EXCEEDED);
-    const left = (asked()[0]?.responder.deadline ?? 0) - began;
+    const left = (service.asked[0]?.responder.deadline ?? 0) - began;
     expect(left).to.be.within(0, performance.now() - began + timeout);
   });
 
@@ -293,7 +290,7 @@ describe('a call over gRPC', () => {
       getDeadline: () => Number.POSITIVE_INFINITY,
     });
     new UnaryCall(methodOf('Set'), call as never, () => {}, service.server, undefined);
-    expect(asked(), 'only clients on this machine may do so').to.deep.equal([]);
+    expect(service.asked, 'only clients on this machine may do so').to.deep.equal([]);
   });
 
   it('two gRPC connections from the same client port are never confused', async function () {
@@ -323,20 +320,20 @@ describe('a call over gRPC', () => {
       { key: '/a' },
       () => {},
     );
-    await eventually('it is asked', () => asked().length === 1);
+    await eventually('it is asked', () => service.asked.length === 1);
     call.cancel();
-    const [{ responder } = { responder: { deadline: 0 } }] = asked();
+    const [{ responder } = { responder: { deadline: 0 } }] = service.asked;
     await eventually('it counts as given up', () => responder.deadline <= performance.now());
     service.answer(service.asked.findIndex(({ request }) => request.op === 'get'));
     const ping = client.ask('Ping');
-    await eventually('the next one is asked', () => asked().length === 2);
+    await eventually('the next one is asked', () => service.asked.length === 2);
     service.answer(service.asked.findIndex(({ request }) => request.op === 'ping'));
     expect((await ping).code).to.equal(0);
   });
 
   it('a node that stops answers its pending calls first', async () => {
     const get = client.ask('Get', { key: '/a' });
-    await eventually('it is asked', () => asked().length === 1);
+    await eventually('it is asked', () => service.asked.length === 1);
     const closed = service.server.close();
     service.answer(service.asked.findIndex(({ request }) => request.op === 'get'));
     expect((await get).code).to.equal(0);
@@ -384,7 +381,7 @@ describe('a call over gRPC', () => {
       expect(codes).to.deep.equal(['BUSY', 'BUSY']);
       expect(third?.closed).to.equal(false);
       const ping = client.ask('Ping');
-      await eventually('another is asked', () => asked().length === 1);
+      await eventually('another is asked', () => service.asked.length === 1);
       service.answer(service.asked.findIndex(({ request }) => request.op === 'ping'));
       expect((await ping).code).to.equal(0);
     });

@@ -20,7 +20,9 @@ export class MuteService implements Service {
   }
 
   execute(request: Request, responder: Responder): void {
-    this.asked.push({ request, responder });
+    // Health checks read the node's own status synchronously.
+    if (responder.identity?.node === '') responder.answer({ ok: true, rev: 0, role: 'single' });
+    else this.asked.push({ request, responder });
   }
 
   /** Answers the request of this number, with the number as its revision. */
