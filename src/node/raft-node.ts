@@ -116,6 +116,8 @@ export class RaftNode implements ServedNode, PeerGate {
   readonly #notes: DirectoryNotes;
   /** Set while this node has no cluster. */
   #newcomer: Newcomer | undefined;
+  /** Set while the start of this node waits for its bootstrap. */
+  #failStart: ((error: unknown) => void) | undefined;
   readonly #guard: SplitBrainGuard;
   /** Set once this node has stopped serving: a member of the cluster that it really belongs to. */
   #fencedBy: NodeAddress | undefined;
@@ -191,7 +193,7 @@ export class RaftNode implements ServedNode, PeerGate {
       delayMs: hasChangingMembers(stage) ? Math.min(bootstrapDelayMs, leaderTimeoutOf(timing) / 2) : 0,
       ask,
       clock,
-      begin: peers => void this.#notes.hasRoomFor(() => this.begin(nodes ?? [], { peers, soleFounder })),
+      begin: peers => this.#bootstrap(nodes ?? [], { peers, soleFounder }),
       noteLoss: () => this.#notes.hasRoomFor(() => journal.directory.setLost()),
       onChange: () => {
         if (!this.mayJoinSoon) this.#early.release();
@@ -211,7 +213,21 @@ export class RaftNode implements ServedNode, PeerGate {
   /** Resolves when a node that bootstraps alone has done so, or has learned that it must not. */
   async waitForBootstrap(): Promise<void> {
     if (!this.isBootstrapping) return;
-    await new Promise<void>(resolve => this.#early.wait({ deadline: Number.POSITIVE_INFINITY }, resolve));
+    await new Promise<void>((resolve, reject) => {
+      this.#failStart = reject;
+      this.#early.wait({ deadline: Number.POSITIVE_INFINITY }, resolve);
+    });
+    this.#failStart = undefined;
+  }
+
+  /** Bootstraps the cluster of `--nodes`. If the disk is full, the newcomer tries again. */
+  #bootstrap(nodes: readonly NodeAddress[], founding: Founding): void {
+    try {
+      this.#notes.hasRoomFor(() => this.begin(nodes, founding));
+    } catch (error) {
+      if (this.#failStart === undefined) throw error;
+      this.#failStart(error);
+    }
   }
 
   get #localCluster(): LocalCluster | undefined {

@@ -95,12 +95,12 @@ async function run(
   if (meter !== undefined) journal.storage.onSynced = milliseconds => meter.synced(milliseconds);
   try {
     node.start(opened, options.nodes);
+    await node.waitForBootstrap();
   } catch (error) {
     // Otherwise the server would go on answering requests.
     await disconnect();
     throw error;
   }
-  await node.waitForBootstrap();
   const giveUpReset = resetUser(node, options.id, options.data ?? '');
   return {
     ...opened,
