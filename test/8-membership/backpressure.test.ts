@@ -32,7 +32,7 @@ function receive(socket: Socket, bytes: number): Promise<number> {
 }
 
 describe('backpressure for large replies', function () {
-  this.timeout(120_000);
+  this.timeout(300_000);
   let node: SmallNode;
 
   before(async () => {

@@ -93,6 +93,8 @@ export class SmallNode {
 
   http2(name: PortName, settings: Settings = {}): ClientHttp2Session {
     const session = connectHttp2(`http://${this.address(name)}`, { settings, maxSessionMemory: 1_000 });
+    // The window of the connection would stay at 64 KiB, which takes thousands of round trips for large replies.
+    session.once('connect', () => session.setLocalWindowSize(16_777_216));
     this.#connections.push(session.on('error', () => {}));
     return session;
   }
