@@ -8,6 +8,8 @@ import type { Store } from './store.ts';
 
 /** The bytes that a key takes in a reply besides its name and value. */
 const ENTRY_BYTES = 64;
+/** Values below this length are too small to need an exact estimate. */
+const SMALL_VALUE_LENGTH = 4_096;
 /** The most keys that are measured for one request. The others are assumed to be like them. */
 const MAX_SAMPLED_KEYS = 1_024;
 /** The assumed size of a page of leases, users, roles or clients. */
@@ -47,6 +49,8 @@ export function estimateReplyBytes(store: Store, request: Request, maxBytes = PA
 function resultBytes(store: Store, op: KeyOp, samples: number): number {
   switch (op.op) {
     case 'get':
+      // This saves the most frequent request a second lookup.
+      if (store.maxValueLength < SMALL_VALUE_LENGTH) return store.maxValueLength;
       return store.get(op.key)?.value.length ?? 0;
     case 'set':
       return op.prev ? (store.get(op.key)?.value.length ?? 0) : 0;

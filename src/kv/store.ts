@@ -58,6 +58,7 @@ const STOP = { break: true };
 export class Store {
   #order: KeyOrder;
   #tree: Tree<string, HashedEntry>;
+  #maxValueLength = 0;
   /** The keys of an image that is being read. */
   #restored: TreeBuilder<string, HashedEntry> | undefined;
   #digest: Digest;
@@ -247,6 +248,11 @@ export class Store {
     return this.#tree.get(key)?.entry;
   }
 
+  /** An upper bound for the length of all values. It is not replicated state: it depends on when this node started. */
+  get maxValueLength(): number {
+    return this.#maxValueLength;
+  }
+
   /** Keys and entries in order, from the first that is not before `from`. */
   *entries(from: string): Generator<[string, Entry]> {
     for (const [key, { entry }] of this.#tree.entries(from)) yield [key, entry];
@@ -418,6 +424,7 @@ export class Store {
 
   /** Adds the size of a key to the counts, or takes it away with -1. */
   #count(key: string, { entry, owner }: HashedEntry, sign: 1 | -1): void {
+    if (entry.value.length > this.#maxValueLength) this.#maxValueLength = entry.value.length;
     const { value } = entry;
     this.#characters += sign * (key.length + value.length);
     if (owner > 0) this.holdings.addKeys(owner, sign, sign * (utf8Bytes(key) + utf8Bytes(value)));
@@ -520,6 +527,7 @@ export class Store {
   become(other: Store): void {
     this.#order = other.#order;
     this.#tree = other.#tree;
+    this.#maxValueLength = other.#maxValueLength;
     this.#digest = other.#digest;
     this.holdings = other.holdings;
     this.leases = other.leases;
