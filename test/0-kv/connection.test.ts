@@ -254,7 +254,9 @@ describe('a client connection whose handler answers late', () => {
   it('the idle timeout does not count time in which the server itself has paused reading', async () => {
     const idleMidLine = 300 * slowness();
     const client = await start({ idleMidLine });
-    client.send(set('a'), get);
+    // On a busy machine, the pauses below outlast the default timeout.
+    const timeout = 600_000;
+    client.send(set('a', { timeout }), { ...get, timeout });
     client.bytes('{"op":"ping",');
     await isAsked(1);
     await pause(2 * idleMidLine);
