@@ -83,16 +83,17 @@ export async function outlasting<T>(
 
 /**
  * Begins something that lasts, such as a registration. It waits for the store as long as that takes, unless the client
- * fails fast. With `timesOut`, it rejects when a request has used up the timeout of the client.
+ * fails fast. While `timesOut()` holds, it rejects when a request has used up the timeout of the client.
  */
 export function beginning<T>(
   context: ClientContext,
   what: string,
   signal: AbortSignal | undefined,
   work: () => Promise<T>,
-  timesOut = false,
+  timesOut = (): boolean => false,
 ): Promise<T> {
-  return context.failFast || timesOut ? work() : outlasting(signal, work, new WaitNotice(context, what));
+  if (context.failFast) return work();
+  return outlasting(signal, work, new WaitNotice(context, what), ({ retry }) => retry && !timesOut());
 }
 
 /** Calls every listener. An error of one is reported to the program like any other, but nobody else misses the news. */

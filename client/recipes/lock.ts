@@ -102,7 +102,9 @@ export async function elect(
   // A candidate has no limit for the wait. Options may be shared with those of a lock.
   const { wait: _, ...rest }: LockOptions = options;
   const campaign = () => turnIn(queue, what, value, rest);
-  const place = await beginning(context, `a candidate in ${what}`, rest.signal, campaign, timesOut);
+  // A standby that has reached the cluster once outlasts later outages.
+  const mayTimeOut = (): boolean => timesOut && !queue.hasEnqueued;
+  const place = await beginning(context, `a candidate in ${what}`, rest.signal, campaign, mayTimeOut);
   return Object.assign(heldBy(place), { name, value, resign: () => place.release() });
 }
 
@@ -184,6 +186,7 @@ export const TTL = 10;
 export class Queue {
   readonly #context: ClientContext;
   readonly #directory: string;
+  #hasEnqueued = false;
 
   /** `directory`: the prefix of its keys, which ends in `/`. */
   constructor(context: ClientContext, directory: string) {
@@ -191,11 +194,17 @@ export class Queue {
     this.#directory = directory;
   }
 
+  /** Whether this client has had a place in the queue. */
+  get hasEnqueued(): boolean {
+    return this.#hasEnqueued;
+  }
+
   /** Waits until this client is the holder. If it loses its place in the queue, it starts again at the end. */
   async enter(value: string, { ttl = TTL, signal, onWait }: Omit<LockOptions, 'value'>): Promise<Place> {
     for (;;) {
       const place = await this.#enqueue(value, ttl, signal);
       if (place === undefined) continue;
+      this.#hasEnqueued = true;
       if (await this.#reaches(place, signal, onWait)) return place;
       if (place.isReleased) throw localError('SHUTTING_DOWN', 'this client is closed', { op: 'lock' });
       void place.release();

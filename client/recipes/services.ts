@@ -183,7 +183,13 @@ export class Registration {
       // still valid.
       const stopped = anyOf(signal, registration.#stop.signal);
       const what = `the registration of ${excerpt(`${service}/${id}`)}`;
-      await beginning(context, what, stopped, () => registration.#enter({}, stopped), timesOut);
+      await beginning(
+        context,
+        what,
+        stopped,
+        () => registration.#enter({}, stopped),
+        () => timesOut,
+      );
     } catch (error) {
       const isClosed = registration.#stop.signal.aborted && signal?.aborted !== true;
       void registration.withdraw();

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { expect } from 'chai';
 import type { ClientError } from '../../client/client.ts';
 import { slowness } from '../../sim/patience.ts';
@@ -107,6 +108,25 @@ describe('a client that starts before its cluster', function () {
     expect(await Promise.all(work)).to.deep.equal([true, true]);
     await eventually('both are loaded', () => cache.get('size') === '7' && settings.size === 7);
   });
+
+  long.it(
+    'a standby with an explicit timeout campaigns again after an outage that outlasts its lease',
+    async () => {
+      const holder = await real.client().elect('standby', 'first', { ttl: 600 });
+      const client = real.client(undefined, { timeout: shortTimeout() });
+      let isWaiting = false;
+      const options = { ttl: 1, onWait: () => (isWaiting = true) };
+      const standby = client.elect('standby', 'second', options);
+      await eventually('the standby waits', () => isWaiting);
+      const warned = once(process, 'warning');
+      await Promise.all(real.cluster.nodes.map(node => node.kill()));
+      const [warning] = await Promise.race([warned, standby.then(() => [])]);
+      expect(warning.message).to.include('a candidate in the election "standby" waits');
+      await Promise.all(real.cluster.nodes.map(node => node.start()));
+      await holder.resign();
+      expect((await standby).isHeld).to.equal(true);
+    },
+  );
 
   it('with failFast, no call waits for the cluster', async () => {
     await Promise.all(real.cluster.nodes.map(node => node.kill()));
