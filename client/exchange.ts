@@ -300,12 +300,13 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       this.#greeted(link, status);
       return;
     }
-    const now = performance.now();
+    // A silent address must not use up a short timeout. But the time that a call has left does not count: after an
+    // outage one is always about to expire, and the survey would end before any address could reply.
     const timeoutMs = [...this.#outbox.calls, ...link.inFlight.values()].reduce(
-      (least, { deadline }) => Math.min(least, (deadline - now) / 2),
+      (least, { timeout }) => Math.min(least, timeout / 2),
       SURVEY_TIMEOUT_MS,
     );
-    this.#survey = new ClusterSurvey(others, this.#dial, Math.max(1, Math.ceil(timeoutMs)), sightings =>
+    this.#survey = new ClusterSurvey(others, this.#dial, Math.ceil(timeoutMs), sightings =>
       this.#surveyed(link, status, own, sightings),
     );
   }
