@@ -183,7 +183,7 @@ describe('the command line', () => {
       [['get', '/absent'], `raftline: get /absent at ${node.address}: there is no such key\n`],
       [['remove', '/absent'], `raftline: remove /absent at ${node.address}: there is no such key\n`],
       [['remove', '/ab', '--prefix'], `raftline: remove /ab at ${node.address}: no key begins with /ab\n`],
-      [['set', '/held', 'b', '--if-absent'], '/held exists'],
+      [['set', '/held', 'b', '--if-absent'], '/held already exists'],
       [['set', '/held', 'b', '--if-mod', '0'], '(CONFLICT)'],
     ] as const) {
       const { status, out, err } = await run(args);
