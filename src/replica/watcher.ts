@@ -51,10 +51,8 @@ export class Watcher {
   isBehind = true;
   /** It began at an earlier revision, and has not caught up yet: that does not count as slow. */
   isReplaying = true;
-  /** The notification of `next`, while it is being serialised. */
+  /** The notification of `next`, while it is being serialised or encoded. */
   notification: SharedNotification | undefined;
-  /** The steps in which its client encodes that notification, if it is large. */
-  preparation: Work<void> | undefined;
   /** Characters of the events for it that were applied while it was behind, since it last got one. */
   owed = 0;
   /** When it last fell behind. */

@@ -98,6 +98,8 @@ export class Watches {
   /** The current round through the slow watchers, and whether one of them may have room since the round began. */
   #round: Iterator<Watcher> | undefined;
   #mayMove = false;
+  /** The watcher whose client is encoding a large revision, and the remaining steps (see `#prepare`). */
+  #preparing: { readonly watcher: Watcher; readonly steps: Work<void> } | undefined;
   #isDue = false;
   #lookedAt = 0;
   /** The users and rights with which the watches were last checked. */
@@ -282,6 +284,7 @@ export class Watches {
       return;
     }
     this.#behind.delete(watcher);
+    if (this.#preparing?.watcher === watcher) this.#endPreparation();
     watcher.group.watchers.delete(watcher);
     this.#groups.release(watcher.group);
   }
@@ -465,16 +468,19 @@ export class Watches {
     }
     for (const [group, events] of yield* this.#groups.concernedBy(revision)) {
       const characters = charactersOf(events, group.selection.prev);
-      let news: Notification | Failure | undefined;
+      const notification = new SharedNotification(rev, this.#notificationFor(group, rev, events));
       for (const watcher of group.watchers) {
         // A revision is serialised only once a watcher can take it.
-        if (this.#isReadyFor(watcher, rev)) {
-          news ??= (yield* this.#notificationFor(group, rev, events)) ?? tooLarge(rev);
-          const preparation = preparationOf(watcher, news);
-          if (preparation !== undefined) yield* preparation;
-        }
+        if (this.#isReadyFor(watcher, rev)) while (!notification.advance()) yield;
+        const { news } = notification;
         if (news !== undefined && group.watchers.has(watcher) && this.#isReadyFor(watcher, rev)) {
-          if (news instanceof Notification) watcher.tell(news, this.#context.clock.now());
+          if (needsPreparation(watcher, news)) {
+            // The encoding is left to `#catchUp`, because the next entry may be waiting for this loop.
+            watcher.next = rev;
+            watcher.notification = notification;
+            this.#fallBehind(watcher);
+            this.#wake();
+          } else if (news instanceof Notification) watcher.tell(news, this.#context.clock.now());
           else this.#close(watcher, news);
         } else if (watcher.next <= rev && !watcher.isReplaying) watcher.owed += characters;
         yield;
@@ -519,14 +525,17 @@ export class Watches {
   #catchUp(watcher: Watcher): boolean {
     const { store, clock } = this.#context;
     for (let steps = 0; watcher.next <= this.#told; steps += 1) {
-      if (watcher.client.isFull) return steps > 0;
+      // A preparation is completed even if its client fills up meanwhile, since other watchers wait for it.
+      if (watcher.client.isFull && this.#preparing?.watcher !== watcher) return steps > 0;
       if (steps === STRIDE) return true;
-      const revision = store.history.at(watcher.next);
-      if (revision === undefined) {
-        this.#close(watcher, tooSlow(watcher.next));
-        return true;
+      if (watcher.notification === undefined) {
+        const revision = store.history.at(watcher.next);
+        if (revision === undefined) {
+          this.#close(watcher, tooSlow(watcher.next));
+          return true;
+        }
+        watcher.notification = this.#notificationOf(watcher.group, watcher.next, revision);
       }
-      watcher.notification ??= this.#notificationOf(watcher.group, watcher.next, revision);
       const { notification } = watcher;
       if (!notification.advance()) {
         notification.neededAt = clock.now();
@@ -534,9 +543,8 @@ export class Watches {
         return true; // the other watchers have their turn first
       }
       const { news } = notification;
-      watcher.preparation ??= preparationOf(watcher, news);
-      if (watcher.preparation?.next().done === false) return true;
-      watcher.preparation = undefined;
+      if (news instanceof Notification && needsPreparation(watcher, news) && !this.#prepare(watcher, news))
+        return steps > 0 || this.#preparing?.watcher === watcher;
       watcher.notification = undefined;
       watcher.next += 1;
       if (news === undefined) continue;
@@ -563,6 +571,30 @@ export class Watches {
     return true;
   }
 
+  /**
+   * Runs one step of encoding a large revision for a watcher's client, and returns true when it can be pushed. Only one
+   * watcher encodes at a time, because no budget covers the chunks until they are pushed. The others wait, and then
+   * find the chunks in their protocol's cache, or their client full.
+   */
+  #prepare(watcher: Watcher, news: Notification): boolean {
+    if (this.#preparing === undefined) {
+      const steps = watcher.client.prepare?.(news, watcher.number);
+      if (steps === undefined || steps.next().done) return true;
+      this.#preparing = { watcher, steps };
+      return false;
+    }
+    if (this.#preparing.watcher !== watcher || !this.#preparing.steps.next().done) return false;
+    this.#endPreparation();
+    return true;
+  }
+
+  /** Restarts the round, so that the watcher that has waited longest encodes next. */
+  #endPreparation(): void {
+    this.#preparing = undefined;
+    this.#round = undefined;
+    this.#wake();
+  }
+
   #notificationOf(group: WatchGroup, rev: number, revision: Revision): SharedNotification {
     const latest = this.#long.get(group);
     if (latest?.rev !== rev) return new SharedNotification(rev, this.#newsFor(group, rev, revision));
@@ -574,16 +606,17 @@ export class Watches {
   *#newsFor(group: WatchGroup, rev: number, revision: Revision): Work<Notification | Failure | undefined> {
     const events = yield* group.select(revision);
     if (events.length === 0) return undefined;
-    return (yield* this.#notificationFor(group, rev, events)) ?? tooLarge(rev);
+    return yield* this.#notificationFor(group, rev, events);
   }
 
-  #notificationFor(
+  *#notificationFor(
     { selection: { prev, who } }: WatchGroup,
     rev: number,
     events: readonly KeyEvent[],
-  ): Work<Notification | undefined> {
+  ): Work<Notification | Failure> {
     const { history } = this.#context.store;
-    return this.#texts.notificationOf(rev, events, prev, who ? history.attributionOf(rev) : undefined);
+    const attribution = who ? history.attributionOf(rev) : undefined;
+    return (yield* this.#texts.notificationOf(rev, events, prev, attribution)) ?? tooLarge(rev);
   }
 
   /** A revision was compacted before the up-to-date watchers were sent it. */
@@ -681,12 +714,9 @@ function compacted(rev: number): Failure {
   return failure('COMPACTED', words, { compacted: rev });
 }
 
-/** The steps that a watcher's client needs before it can be pushed a notification, if any. */
-function preparationOf(
-  { client, number }: Watcher,
-  news: Notification | Failure | undefined,
-): Work<void> | undefined {
-  return news instanceof Notification && news.isLarge ? client.prepare?.(news, number) : undefined;
+/** Whether a watcher's client must encode a notification in steps before it can be pushed. */
+function needsPreparation({ client }: Watcher, news: Notification | Failure): boolean {
+  return news instanceof Notification && news.isLarge && client.prepare !== undefined;
 }
 
 /** How much these events add to what a watcher is owed. A single revision never exceeds the limit. */

@@ -579,6 +579,64 @@ describe('watches', () => {
   });
 });
 
+describe('watches whose clients encode a large revision in steps', () => {
+  const KEYS = 20_001;
+  const REMOVAL = KEYS + 1;
+  const STEPS = 3;
+
+  /** Three watches of a large removal. `steps` has the index of the client for each step of encoding. */
+  function watchRemoval(isReplay: boolean, onStep = (_reader: Reader, _index: number) => {}) {
+    const scene = new Scene();
+    const steps: number[] = [];
+    const readers = [0, 1, 2].map(index => {
+      const reader: Reader = Object.assign(new Reader(), {
+        *prepare() {
+          for (let step = 0; step < STEPS; step += 1) {
+            steps.push(index);
+            yield;
+            onStep(reader, index);
+          }
+        },
+      });
+      return reader;
+    });
+    for (let n = 0; n < KEYS; n += 1) apply(scene.store, { op: 'set', key: `/${n}`, value: '' });
+    scene.do();
+    if (isReplay) scene.do({ op: 'remove', prefix: '/' });
+    for (const reader of readers) scene.ask(reader, { ...all, from: REMOVAL });
+    if (!isReplay) {
+      scene.hands.run();
+      scene.do({ op: 'remove', prefix: '/' });
+    }
+    return { scene, steps, readers };
+  }
+
+  it('replaying watches encode one after the other', () => {
+    const { scene, steps, readers } = watchRemoval(true);
+    scene.hands.run();
+    expect(steps).to.have.length(3 * STEPS);
+    expect(steps.filter((index, at) => index !== steps[at - 1])).to.have.members([0, 1, 2]);
+    expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL]));
+  });
+
+  it('a client that disconnects or fills up while it encodes does not block the others', () => {
+    const { scene, readers } = watchRemoval(false, (reader, index) => {
+      if (index === 0) reader.leave();
+      if (index === 1) reader.room = 0;
+    });
+    scene.hands.run();
+    expect(readers.map(({ revs }) => revs)).to.deep.equal([[], [REMOVAL], [REMOVAL]]);
+  });
+
+  it('applying does not wait for the encoding, and later revisions follow in order', () => {
+    const { scene, steps, readers } = watchRemoval(false);
+    scene.set('/after', 'x'.repeat(300_000));
+    expect([scene.watches.keepUp(), steps]).to.deep.equal([true, []]);
+    scene.hands.run();
+    expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL, REMOVAL + 1]));
+  });
+});
+
 describe('watches of a saturated node', () => {
   const HISTORY = { revisions: 10_000, characters: 2_000_000 };
   const VALUE = 'x'.repeat(20_000);
