@@ -2,13 +2,17 @@ import { readRangeInSteps } from '../kv/queries.ts';
 import type { Work } from '../kv/store.ts';
 import { Store } from '../kv/store.ts';
 import { TIME_SLICE } from '../ports/clock.ts';
-import type { Responder } from '../ports/requests.ts';
+import type { Client, Responder } from '../ports/requests.ts';
+import { failure } from '../wire/errors.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import type { ReplicaContext } from './context.ts';
 import { shuttingDown } from './leadership.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'clock'>;
+
+/** Each queued read may pin a copy of the store. One connection of the line protocol cannot fill the queue alone. */
+export const MAX_QUEUED_READS = 2_048;
 
 interface LongRead {
   readonly store: Store;
@@ -19,10 +23,11 @@ interface LongRead {
 /**
  * Answers `range` requests. One that filters, sorts or reads a past revision can take seconds, which would delay heartbeats
  * and cause an election. So it runs in time slices on a copy of the store, while writes and other reads continue.
+ * Such reads run one at a time, and clients take turns.
  */
 export class RangeReads {
   readonly #context: Context;
-  readonly #queue: LongRead[] = [];
+  #queue: LongRead[] = [];
   #isScheduled = false;
 
   constructor(context: Context) {
@@ -37,6 +42,11 @@ export class RangeReads {
     const { done, value } = readFrom(live).next();
     if (done === true) {
       responder.answer(value);
+      return;
+    }
+    if (this.#queue.length >= MAX_QUEUED_READS) {
+      const message = `${MAX_QUEUED_READS} long range reads are already queued at this node; retry later`;
+      responder.answer(failed(failure('BUSY', message)));
       return;
     }
     const latest = this.#queue.at(-1)?.store;
@@ -60,15 +70,33 @@ export class RangeReads {
     const { clock } = this.#context;
     const end = clock.now() + TIME_SLICE;
     for (let read = this.#queue[0]; read !== undefined && clock.now() < end; read = this.#queue[0]) {
-      // After the deadline, the connection has replied with a timeout.
-      const step = read.responder.deadline > clock.now() ? read.work.next() : undefined;
+      const step = isAwaited(read, clock.now()) ? read.work.next() : undefined;
       if (step !== undefined && step.done !== true) continue;
-      this.#queue.shift();
+      this.#dequeue(read);
       if (step !== undefined) read.responder.answer(step.value);
     }
+  }
+
+  /** Removes a read and all abandoned ones, and moves the other reads of its client to the back. */
+  #dequeue(finished: LongRead): void {
+    const now = this.#context.clock.now();
+    const client = clientOf(finished);
+    const rest = this.#queue.filter(read => read !== finished && isAwaited(read, now));
+    const others = rest.filter(read => clientOf(read) !== client);
+    this.#queue = others.concat(rest.filter(read => clientOf(read) === client));
   }
 
   shutDown(): void {
     for (const { responder } of this.#queue.splice(0)) responder.answer(failed(shuttingDown()));
   }
+}
+
+/** After the deadline, the connection has replied with a timeout. */
+function isAwaited({ responder }: LongRead, now: number): boolean {
+  return responder.deadline > now && responder.client?.isGone !== true;
+}
+
+/** Requests of the etcd and HTTP APIs have no `client`, so their address stands for it. */
+function clientOf({ responder }: LongRead): Client | string | undefined {
+  return responder.client ?? responder.identity?.address;
 }
