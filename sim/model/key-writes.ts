@@ -10,6 +10,8 @@ type OpOf<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
 
 /** The work that each character of a kept value counts as. */
 const KEPT_VALUE_COST = 8;
+/** The work of a key in a range that neither filters nor sorts. */
+const COUNTED_KEY_COST = 1 / 16;
 
 /** What the operations of one command work on. */
 export interface WriteContext {
@@ -55,9 +57,11 @@ export function execute(context: WriteContext, op: KeyOp | Plan, maxBytes = MAX_
 
 function chargeRange({ keys, work }: WriteContext, op: OpOf<'range'>): void {
   const { by = 'key', only, minMod, maxMod, minCreate, maxCreate } = op;
-  if (only === 'count' || (by === 'key' && (minMod ?? maxMod ?? minCreate ?? maxCreate) === undefined))
-    return;
   const entries = keys.select(op);
+  if (only === 'count' || (by === 'key' && (minMod ?? maxMod ?? minCreate ?? maxCreate) === undefined)) {
+    work.charge('keys', entries.length * COUNTED_KEY_COST);
+    return;
+  }
   work.charge('keys', entries.length);
   if (by === 'value')
     for (const { value } of filtered(entries, op)) work.charge('characters', value?.length ?? 0);

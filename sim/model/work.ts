@@ -5,7 +5,7 @@ import { Rejection } from './replies.ts';
 const MAX_KEYS_IN_RANGES = 1_048_576;
 const LIMITS = { keys: 2_097_152, characters: 2 ** 32 };
 
-/** The work of one transaction: the keys that it filters or sorts, and the characters that it compares or copies. */
+/** The work of one transaction: the keys that its ranges cover, and the characters that it compares or copies. */
 export class WorkBudget {
   readonly #spent = { keys: 0, characters: 0 };
   readonly #isEnforced: boolean;

@@ -20,7 +20,7 @@ const MAX_SORTED_KEYS = 65_536;
 const MIN_ENTRY_BYTES = 48;
 /** Placing a key in a sorted selection takes about as long as visiting this many keys. */
 const SORTING_COST = 4;
-/** Counting this many keys takes about as long as visiting one. */
+/** Counting this many keys takes about as long as visiting one. It decides which transactions are rejected. */
 const KEYS_COUNTED_PER_VISIT = 16;
 
 type Found = readonly [key: string, entry: Entry];
@@ -67,8 +67,10 @@ export function* wholeRange(store: Store, query: RangeQuery, room: number, meter
   if ('code' in page) return page;
   if (page.isFull) return rejection('TOO_LARGE', 'rangeTooLarge', { limit: room }, { limit: room });
   const result = resultOf(store, keys, query, page);
-  if (meter.endsStep(result.count / KEYS_COUNTED_PER_VISIT)) yield;
-  return result;
+  const visits = result.count / KEYS_COUNTED_PER_VISIT;
+  if (meter.endsStep(visits)) yield;
+  // A scan has already been charged in full.
+  return (isScan(query) ? undefined : meter.chargeKeys(visits)) ?? result;
 }
 
 function presentKeys(store: Store, all: KeyRange): Keys {
@@ -84,7 +86,7 @@ function* pageOfRange(keys: Keys, query: Asked, room: number, meter: WorkMeter):
   const { only, limit = Number.POSITIVE_INFINITY, by = 'key', desc = false } = query;
   if (only === 'count') return { entries: [], more: false, isFull: false };
   const options = { limit, room, isBare: only === 'keys' };
-  if (by === 'key' && !isFiltered(query)) return pageOf(keys.entries(desc), options);
+  if (!isScan(query)) return pageOf(keys.entries(desc), options);
   const exceeded = meter.chargeKeys(keys.count);
   if (exceeded !== undefined) return exceeded;
   // One key more than the page can hold shows that there are more. A page can always hold one.
@@ -146,6 +148,11 @@ function pageOf(
 function foundEntry(key: string, { value, create, mod, version, lease }: Entry, isBare: boolean): FoundEntry {
   const item = { key, value: isBare ? null : value, create, mod, version };
   return lease === undefined ? item : { ...item, lease };
+}
+
+/** Whether a query may have to visit every key of its range. */
+function isScan(query: Asked): boolean {
+  return query.only !== 'count' && ((query.by ?? 'key') !== 'key' || isFiltered(query));
 }
 
 function isFiltered({ minMod, maxMod, minCreate, maxCreate }: Asked): boolean {

@@ -9,7 +9,7 @@ export function finish<Result>(work: Work<Result>): Result {
   }
 }
 
-/** Keys that the filtered or sorted ranges of a transaction may scan in total, including keys that it creates. */
+/** Keys that the ranges of a transaction may scan in total, including keys that it creates. */
 export const MAX_SCANNED_KEYS = 2 ** 21;
 /** Characters of stored values that a transaction may sort, compare or hash in total. */
 export const MAX_VALUE_CHARACTERS = 2 ** 32;
@@ -34,7 +34,7 @@ export class WorkMeter {
     this.#isBounded = isBounded;
   }
 
-  /** Charges for keys that are about to be scanned, and returns a rejection if they exceed the bound. */
+  /** Charges for keys that are scanned, and returns a rejection if they exceed the bound. */
   chargeKeys(keys: number): Rejection | undefined {
     this.#scannedKeys += keys;
     if (!this.#isBounded || this.#scannedKeys <= MAX_SCANNED_KEYS) return undefined;

@@ -59,7 +59,7 @@ export const MESSAGES: Messages = {
     `transaction rejected: its ranges cover more than ${limit} keys in total; split it, or narrow the ranges`,
   tooManyKeysToSort: ({ by, limit }) => `cannot sort more than ${limit} keys by ${by}; narrow the range`,
   tooManyKeysScanned: ({ limit }) =>
-    `transaction rejected: it filters or sorts more than ${limit} keys in total; split it, or narrow the ranges`,
+    `transaction rejected: its ranges scan more than ${limit} keys in total; split it, or narrow the ranges`,
   tooMuchValueWork: () =>
     'transaction rejected: it sorts, compares or keeps too many large values; split it into smaller transactions',
   leaseExists: ({ lease }) => `lease ${lease} already exists; choose another id, or omit it`,

@@ -106,6 +106,21 @@ describe('the work of a transaction', function () {
     expect(apply(storeWith([], 6), txn([...creates, ...scans(allowed + 1)])).ok).to.equal(true);
   });
 
+  it('a range that only counts its keys is charged a sixteenth of them, from level 7 on', () => {
+    const creates = times(8_192, (index): KeyOp => ({ op: 'set', key: `/k${index}`, value: '' }));
+    // These scans are charged in full but stop at once, and leave the cost of 16 counts.
+    const scan = { op: 'range', ...ALL, minMod: 1, limit: 1 } as const;
+    const ops = [
+      ...creates,
+      ...times(MAX_SCANNED_KEYS / creates.length - 1, () => scan),
+      ...times(16, (): KeyOp => ({ op: 'range', ...ALL, only: 'count' })),
+    ];
+    const oneMore = [...ops, { op: 'range', ...ALL, limit: 1 } as const];
+    expect(apply(storeWith([]), txn(ops)).ok).to.equal(true);
+    expectRejected(storeWith([]), oneMore, MAX_SCANNED_KEYS);
+    expect(apply(storeWith([], 6), txn(oneMore)).ok).to.equal(true);
+  });
+
   it('long strings with a common prefix compare like their UTF-8 bytes', () =>
     withSeed(random => {
       const parts = ['a', 'b', 'é', '\uff5e', '😀'];
