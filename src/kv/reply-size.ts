@@ -26,13 +26,16 @@ export function estimateReplyBytes(store: Store, request: Request, maxBytes = PA
     case 'remove':
     case 'list':
     case 'range':
-      return Math.min(maxBytes, resultBytes(store, request, MAX_SAMPLED_KEYS));
+      return Math.min(maxBytes, resultBytes(store, request, MAX_SAMPLED_KEYS, maxBytes));
     case 'txn': {
       const operations = operationsOf(request);
       const samples = Math.ceil(MAX_SAMPLED_KEYS / operations.length);
       let bytes = 0;
-      for (const operation of operations) bytes += resultBytes(store, operation, samples);
-      return Math.min(PAGE_BYTES, bytes);
+      for (const operation of operations) {
+        bytes += resultBytes(store, operation, samples, PAGE_BYTES - bytes);
+        if (bytes >= PAGE_BYTES) return PAGE_BYTES;
+      }
+      return bytes;
     }
     case 'changes':
       return PAGE_BYTES;
@@ -46,7 +49,7 @@ export function estimateReplyBytes(store: Store, request: Request, maxBytes = PA
   }
 }
 
-function resultBytes(store: Store, op: KeyOp, samples: number): number {
+function resultBytes(store: Store, op: KeyOp, samples: number, maxBytes: number): number {
   switch (op.op) {
     case 'get':
       // This saves the most frequent request a second lookup.
@@ -55,17 +58,17 @@ function resultBytes(store: Store, op: KeyOp, samples: number): number {
     case 'set':
       return op.prev ? (store.get(op.key)?.value.length ?? 0) : 0;
     case 'remove':
-      return op.prev ? rangeBytes(store, rangeOf(op), { samples }) : 0;
+      return op.prev ? rangeBytes(store, rangeOf(op), { samples, maxBytes }) : 0;
     case 'list': {
       const { after = '', values = false, limit = LIMITS.listDefault } = op;
       const { from, to } = rangeOf(op);
       const rest = { from: byCodePoint(from, after) < 0 ? after : from, to };
-      return rangeBytes(store, rest, { samples, limit, values });
+      return rangeBytes(store, rest, { samples, maxBytes, limit, values });
     }
     case 'range': {
       const { only, limit, desc } = op;
       if (only === 'count') return 0;
-      return rangeBytes(store, rangeOf(op), { samples, limit, values: only !== 'keys', desc });
+      return rangeBytes(store, rangeOf(op), { samples, maxBytes, limit, values: only !== 'keys', desc });
     }
     default:
       return 0;
@@ -74,23 +77,27 @@ function resultBytes(store: Store, op: KeyOp, samples: number): number {
 
 interface Selection {
   readonly samples: number;
+  readonly maxBytes: number;
   readonly limit?: number | undefined;
   readonly values?: boolean;
   readonly desc?: boolean | undefined;
 }
 
 function rangeBytes(store: Store, range: KeyRange, selection: Selection): number {
-  const { samples, limit = Number.POSITIVE_INFINITY, values = true, desc = false } = selection;
+  const { samples, maxBytes, limit = Number.POSITIVE_INFINITY, values = true, desc = false } = selection;
   let bytes = 0;
   let count = 0;
   for (const [key, { value }] of store.within(range, desc)) {
+    if (count === samples) {
+      // Counting takes linear time. It pays only where a bound could be too high by many pages. Every counted key adds
+      // to the estimate, so a caller that stops at `maxBytes` does not count a large range twice.
+      const shouldCount = maxBytes > PAGE_BYTES && limit >= store.size;
+      const total = shouldCount ? store.count(range) : Math.min(limit, store.size);
+      return Math.ceil((bytes / count) * total);
+    }
     bytes += ENTRY_BYTES + key.length + (values ? value.length : 0);
     count += 1;
-    if (count === limit) break;
-    if (count < samples) continue;
-    // Counting a range takes time, too, and a limit is a good enough bound.
-    const total = limit <= LIMITS.list ? limit : Math.min(limit, store.count(range));
-    return Math.ceil((bytes / count) * total);
+    if (count === limit || bytes >= maxBytes) break;
   }
   return bytes;
 }

@@ -515,8 +515,11 @@ export class Http2Connection implements Recipient, ConnectedClient, MemoryHolder
   bytesToReserve(requests: readonly Request[], maxBytes?: number): number {
     if (this.account.isAnonymous) return 0;
     let bytes = 0;
-    for (const request of requests) bytes += this.#service.estimateReply?.(request, maxBytes) ?? 0;
-    return bytes < LARGE_REPLY_BYTES ? 0 : Math.min(bytes, maxBytes ?? bytes);
+    for (const request of requests) {
+      bytes += this.#service.estimateReply?.(request, maxBytes) ?? 0;
+      if (maxBytes !== undefined && bytes >= maxBytes) return maxBytes;
+    }
+    return bytes < LARGE_REPLY_BYTES ? 0 : bytes;
   }
 
   /** Calls `start` when there is room for a large reply. */

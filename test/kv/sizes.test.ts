@@ -14,7 +14,8 @@ describe('the estimated size of a reply', () => {
     estimateReplyBytes(store, request as Request, maxBytes);
   // An entry counts 64 bytes besides its key and value: 166, 266 and 466 for these three.
   const cases: [request: object, bytes: number][] = [
-    [{ op: 'get', key: '/b' }, 200],
+    // While all values are small, a `get` counts as the longest one.
+    [{ op: 'get', key: '/b' }, 400],
     [set('/b'), 0],
     [set('/b', 'x', { prev: true }), 200],
     [{ op: 'remove', prefix: '/' }, 0],
@@ -26,7 +27,7 @@ describe('the estimated size of a reply', () => {
     [{ op: 'range', ...ALL, limit: 1, desc: true }, 466],
     [{ op: 'range', ...ALL, only: 'keys' }, 198],
     [{ op: 'range', ...ALL, only: 'count' }, 0],
-    [txn({ op: 'get', key: '/a' }, txn({ op: 'range', ...ALL })), 998],
+    [txn({ op: 'get', key: '/a' }, txn({ op: 'range', ...ALL })), 1_298],
     [{ op: 'changes' }, PAGE_BYTES],
     [{ op: 'users' }, 65_536],
     [GRANT, 0],
@@ -42,6 +43,11 @@ describe('the estimated size of a reply', () => {
     });
   }
 
+  it('a get is estimated by its own value once any value is large', () => {
+    const store = storeAfter(set('/a', 'x'.repeat(100)), set('/b', 'x'.repeat(4_096)));
+    expect(estimate(store, { op: 'get', key: '/a' })).to.equal(100);
+  });
+
   it('an estimate never exceeds the limit of the protocol', () => {
     expect(estimate(fill(storeAfter(), 10), { op: 'list' }, 500)).to.equal(500);
   });
@@ -51,8 +57,25 @@ describe('the estimated size of a reply', () => {
     const range = { op: 'range', ...ALL };
     const requests = [range, { ...range, limit: 10_000 }, { ...range, limit: 10_001 }, txn(range, range)];
     expect(requests.map(request => estimate(store, request))).to.deep.equal([
-      102_500, 1_000_000, 102_500, 205_000,
+      102_500, 102_500, 102_500, 205_000,
     ]);
+  });
+
+  it('keys are counted only for an unlimited range whose reply may exceed a page', () => {
+    const store = fill(storeAfter(), 3_000, 'x'.repeat(30));
+    const count = store.count.bind(store);
+    let counts = 0;
+    store.count = keys => {
+      counts += 1;
+      return count(keys);
+    };
+    const range = { op: 'range', key: '/', to: '/02000' };
+    expect(estimate(store, txn(...Array<typeof range>(128).fill(range)))).to.equal(PAGE_BYTES);
+    expect(estimate(store, { op: 'remove', prefix: '/', prev: true })).to.equal(300_000);
+    expect(estimate(store, range)).to.equal(300_000);
+    expect(estimate(store, { ...range, limit: 2_500 }, 64 * PAGE_BYTES)).to.equal(250_000);
+    expect(counts).to.equal(0);
+    expect(estimate(store, range, 64 * PAGE_BYTES)).to.equal(200_000);
   });
 });
 
