@@ -184,7 +184,7 @@ export class Connection
       this.#isEnding = true;
       this.pipeline.dropNext();
       this.#input.destroy();
-      account.release(this.#pendingText);
+      account.release(Number.POSITIVE_INFINITY);
       server.backlog.count(this, 0);
       this.#abandon();
     });
@@ -342,7 +342,7 @@ export class Connection
       this.#pendingLogins -= 1;
       if (outcome.ok) this.#account.logIn();
     }
-    if (!this.#isGone) this.#account.release(pending.size);
+    this.#account.release(pending.size);
     if (pending.request.id === undefined) this.pipeline.advance();
     else {
       this.#byId.delete(pending);

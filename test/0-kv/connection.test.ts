@@ -2,6 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import { slowness } from '../../sim/patience.ts';
 import { Notification } from '../../src/ports/requests.ts';
+import type { Connection } from '../../src/server/connection.ts';
 import type { ServerOptions } from '../../src/server/server.ts';
 import { eventually } from '../shared/cluster.ts';
 import { LineClient } from '../shared/line-client.ts';
@@ -50,6 +51,20 @@ describe('a client connection whose handler answers late', () => {
     expect((await client.reply()).rev).to.equal(0);
     service.answer(1);
     expect((await client.replies(2)).map(reply => reply.rev)).to.deep.equal([1, 2]);
+  });
+
+  it('a connection that is cut off frees its receive budget, whenever its requests are answered', async () => {
+    const client = await start();
+    client.send(set('a'), set('b'));
+    await isAsked(2);
+    const { server } = service;
+    expect(server.received.taken).to.be.above(0);
+    (server.clients[0] as Connection).cutOff();
+    service.answer(0);
+    await eventually('it is closed', () => server.connections === 0);
+    expect(server.received.taken).to.equal(0);
+    service.answer(1);
+    expect(server.received.taken).to.equal(0);
   });
 
   it('a connection that is destroyed executes no more lines of the same packet', async () => {
