@@ -10,6 +10,10 @@ import type { Backlog, Recipient } from './output.ts';
 export const LARGE_REPLY_BYTES = 4_096;
 /** The requests of a connection wait while it has reserved this many bytes, unless the budget of the node is small. */
 const MAX_CONNECTION_BYTES = 4_194_304;
+/** Replies up to this size can use the headroom, so that a slow reader of a huge reply does not block them. */
+const MAX_ORDINARY_REPLY_BYTES = 4_194_304;
+/** The fraction of the budget that ordinary replies can always reserve, even if huge ones have taken all of it. */
+const HEADROOM = 0.25;
 
 /** Frees a reservation, or stops waiting for it. Only the first call has an effect. */
 export type Release = () => void;
@@ -23,7 +27,9 @@ export class ReplyBudget {
   /** The connections whose next request waits only for this budget. */
   readonly #waiting: ReplyQueue[] = [];
   #reserved = 0;
-  #takesNewest = false;
+  /** The part of `#reserved` that is for ordinary replies. */
+  #ordinary = 0;
+  #tookNewest = false;
   #isScheduled = false;
 
   /** Half of the backlog is left for pushes, small replies and errors of estimates. */
@@ -34,13 +40,19 @@ export class ReplyBudget {
   }
 
   /** Whether a request may start without overtaking another. */
-  get isAvailable(): boolean {
-    return this.#reserved < this.#maxBytes && this.#waiting.length === 0;
+  isAvailable(bytes: number): boolean {
+    return this.#admits(bytes) && this.#waiting.length === 0;
   }
 
-  /** Adds to the bytes that a connection has reserved. They are negative for a release. */
+  #admits(bytes: number): boolean {
+    if (this.#reserved < this.#maxBytes) return true;
+    return bytes <= MAX_ORDINARY_REPLY_BYTES && this.#ordinary < this.#maxBytes * HEADROOM;
+  }
+
+  /** Adds one reservation of a connection. `bytes` is negative for its release. */
   add(queue: ReplyQueue, bytes: number): void {
     this.#reserved += bytes;
+    if (Math.abs(bytes) <= MAX_ORDINARY_REPLY_BYTES) this.#ordinary += bytes;
     if (queue.reserved > 0) this.#holders.add(queue);
     else this.#holders.delete(queue);
     if (bytes < 0) this.#schedule();
@@ -56,6 +68,8 @@ export class ReplyBudget {
   sweep(): void {
     if (this.#waiting.length === 0 || this.#reserved < this.#maxBytes) return;
     for (const { recipient } of this.#holders) if (this.#backlog.isStalled(recipient)) recipient.cutOff();
+    // A huge request may have been cancelled, with an ordinary one behind it.
+    this.#schedule();
   }
 
   #schedule(): void {
@@ -71,9 +85,12 @@ export class ReplyBudget {
   readonly #startWaiting = (): void => {
     // A connection that comes back during the loop waits for the next one, so that the event loop goes on.
     const requeued: ReplyQueue[] = [];
-    while (this.#reserved < this.#maxBytes && this.#waiting.length > 0) {
-      this.#takesNewest = !this.#takesNewest;
-      const queue = this.#takesNewest ? this.#waiting.pop() : this.#waiting.shift();
+    const fits = (queue: ReplyQueue) => this.#admits(queue.nextBytes);
+    while (this.#admits(0)) {
+      const index = this.#tookNewest ? this.#waiting.findIndex(fits) : this.#waiting.findLastIndex(fits);
+      if (index === -1) break;
+      this.#tookNewest = !this.#tookNewest;
+      const [queue] = this.#waiting.splice(index, 1);
       if (queue !== undefined) requeued.push(queue);
       queue?.startNext();
     }
@@ -109,12 +126,19 @@ export class ReplyQueue {
     return this.#reserved;
   }
 
+  /** The size of the first reservation that waits; 0 if none does. */
+  get nextBytes(): number {
+    const [next] = this.#waiting;
+    return next?.bytes ?? 0;
+  }
+
   /** Calls `start` when there is room for the reply, perhaps at once, unless the connection closes first. */
   reserve(bytes: number, start: (release: Release) => void): Release {
     const release = () => this.#release(reservation);
     const reservation = { bytes, start: () => start(release) };
     if (this.#isClosed) return release;
-    if (this.#waiting.size === 0 && this.#hasRoom && this.#budget.isAvailable) this.#grant(reservation);
+    if (this.#waiting.size === 0 && this.#hasRoom && this.#budget.isAvailable(bytes))
+      this.#grant(reservation);
     else {
       this.#waiting.add(reservation);
       this.#enqueue();
