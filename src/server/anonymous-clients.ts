@@ -4,6 +4,7 @@
  * time are closed. Rejecting new ones instead would keep users from logging in.
  */
 import type { Socket } from 'node:net';
+import type { Identity, Service } from '../ports/requests.ts';
 import type { Budget, Reservable } from './client-limits.ts';
 
 /** The memory of a connection that holds nothing else. */
@@ -17,13 +18,15 @@ const LOGIN_GRACE_MS = 1_000;
 export interface MemoryHolder {
   /** The approximate bytes that the connection holds now. */
   readonly heldBytes: number;
+  /** Who the client is, by its certificate. Missing during the handshake. */
+  readonly identity?: Identity;
   /** Closes the connection. */
   evict(): void;
 }
 
 /** The part of a server that this budget depends on. */
 interface Host {
-  readonly service: { readonly isGuarded?: boolean };
+  readonly service: Pick<Service, 'isGuarded' | 'recognizes'>;
   readonly received: Budget;
   now(): number;
 }
@@ -61,8 +64,15 @@ export class AnonymousClients {
     this.#accounts.delete(account);
   }
 
+  /** Counts a client certificate as a login if this node knows its user, which it may learn at any time. */
+  checkCertificate(account: Account): void {
+    const { identity } = account.holder;
+    if (identity !== undefined && this.#host.service.recognizes?.(identity)) account.logIn();
+  }
+
   /** Measures a connection, and evicts some if the budget is exceeded. */
   measure(account: Account): void {
+    this.checkCertificate(account);
     const before = this.#accounts.get(account);
     if (before === undefined) return;
     const bytes = CONNECTION_BYTES + account.holder.heldBytes;

@@ -328,14 +328,9 @@ export class LineServer implements ConnectionHost {
     return account;
   }
 
-  /** A client certificate may be a login. */
-  #checkCertificate({ socket, identity }: Connection | Http2Connection): void {
-    if (this.service.recognizes?.(identity)) this.#accountOf(socket).logIn();
-  }
-
   #startLines(socket: Socket, isExtra: boolean): void {
     const connection = new Connection(this, socket, this.#accountOf(socket));
-    this.#checkCertificate(connection);
+    this.#anonymous.checkCertificate(this.#accountOf(socket));
     if (isExtra) this.extraConnections.add(socket, this.now(), connection);
     this.#connections.add(connection);
     socket.on('close', () => this.#closed(this.#connections, connection));
@@ -350,7 +345,7 @@ export class LineServer implements ConnectionHost {
     protocol: 'grpc' | 'http' = 'grpc',
   ): void {
     const connection = new Http2Connection(socket, protocol, this, this.#accountOf(socket));
-    this.#checkCertificate(connection);
+    this.#anonymous.checkCertificate(this.#accountOf(socket));
     if (isExtra) this.extraConnections.add(socket, this.now(), connection);
     this.#http2Connections.add(connection);
     socket.on('close', () => this.#closed(this.#http2Connections, connection));

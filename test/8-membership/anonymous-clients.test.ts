@@ -1,4 +1,8 @@
+import { Socket } from 'node:net';
 import { expect } from 'chai';
+import type { Identity } from '../../src/ports/requests.ts';
+import { AnonymousClients } from '../../src/server/anonymous-clients.ts';
+import { Budget } from '../../src/server/client-limits.ts';
 import { methodOf } from '../3-protobuf/grpc-client.ts';
 import { TestCertificates } from '../shared/certificates.ts';
 import { eventually } from '../shared/cluster.ts';
@@ -178,6 +182,24 @@ describe('clients that have not logged in', function () {
       await logIn('root');
     },
   );
+});
+
+describe('a client certificate', () => {
+  it('becomes a login when the node learns of its user', () => {
+    const users = new Set<string | undefined>();
+    const service = {
+      isGuarded: true,
+      recognizes: (who: Identity | string) => users.has((who as Identity).user),
+    };
+    const clients = new AnonymousClients({ service, received: new Budget(1_000_000), now: () => 0 }, 500_000);
+    const account = clients.open(new Socket());
+    account.holder = { heldBytes: 0, identity: { user: 'app' }, evict: () => {} };
+    clients.sweep();
+    expect(account.isAnonymous).to.equal(true);
+    users.add('app');
+    clients.sweep();
+    expect(account.isAnonymous).to.equal(false);
+  });
 });
 
 describe('the connection limit with access control on', () => {
