@@ -13,7 +13,7 @@ import type {
   Storage,
   StorageListener,
 } from '../../src/ports/storage.ts';
-import type { Entry, Position, Vote } from '../../src/raft/log.ts';
+import type { Entry, Position, Proposal, Vote } from '../../src/raft/log.ts';
 
 /** Milliseconds that a sync takes. */
 const SYNC = 4;
@@ -52,6 +52,10 @@ export class MemoryStorage implements Storage<Store> {
   constructor(later: Later) {
     this.#later = later;
     this.snapshots = new MemorySnapshots(later);
+  }
+
+  encode(index: number, term: number, command: object): Proposal {
+    return { command, size: new TextEncoder().encode(JSON.stringify([index, term, command])).length };
   }
 
   write(batch: Batch): void {

@@ -1,10 +1,10 @@
 import type { Store } from '../kv/store.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { Batch, LogExtent, Storage, StorageListener } from '../ports/storage.ts';
-import { type Entry, isCount, type Position, type Vote } from '../raft/log.ts';
+import { type Entry, isCount, type Position, type Proposal, type Vote } from '../raft/log.ts';
 import { damaged, isNoSpace } from './disk-errors.ts';
 import { AppendFile, type Done, FILE_MODE, type FileSystem, type SpareDescriptor } from './file-system.ts';
-import { encodeRecord, parseJson, RecordReader, readRecords } from './record.ts';
+import { encodeProposal, encodeRecord, parseJson, RecordReader, readRecords } from './record.ts';
 import type { SegmentedLog } from './segmented-log.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
 
@@ -99,6 +99,10 @@ export class Journal implements Storage<Store> {
 
   get snapshots(): SnapshotFiles {
     return this.#parts.snapshots;
+  }
+
+  encode(index: number, term: number, command: object): Proposal {
+    return encodeProposal(index, term, command);
   }
 
   write(batch: Batch): void {

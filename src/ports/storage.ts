@@ -1,5 +1,5 @@
 import type { Configuration } from '../raft/configuration.ts';
-import type { Entry, Position, Vote } from '../raft/log.ts';
+import type { Entry, Position, Proposal, Vote } from '../raft/log.ts';
 
 /** The data that one turn of the core has to make durable: first the vote, then the entries. */
 export interface Batch {
@@ -53,6 +53,8 @@ export interface LogExtent {
 export interface Storage<State = unknown> {
   /** Called when batches are durable. The host sets it before it writes. */
   listener: StorageListener | undefined;
+  /** Encodes a command as the entry at a position, which gives its exact size. */
+  encode(index: number, term: number, command: object): Proposal;
   write(batch: Batch): void;
   /** Reads entries from `from` up to `to`, at most `bytes` bytes of them, but at least one. */
   read(from: number, to: number, bytes: number): readonly Entry[];

@@ -1,5 +1,4 @@
 import { diskFull } from '../disk/disk-errors.ts';
-import { encodeProposal } from '../disk/record.ts';
 import {
   type Command,
   isCommand,
@@ -290,7 +289,7 @@ export class Changes {
       const command = this.#commandOf(request, responder, at);
       // Asked only for a change that goes into the log, since the answer counts as written.
       if (proposals.length === 0) Object.assign(command, this.#time.timeOfDay(at));
-      const proposal = encodeProposal(first + proposals.length, state.term, command);
+      const proposal = this.#context.storage.encode(first + proposals.length, state.term, command);
       proposals.push(proposal);
       accepted.push({ responder, until, term: state.term, size: proposal.size });
       this.#uncommitted += proposal.size;

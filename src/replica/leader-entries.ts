@@ -1,4 +1,3 @@
-import { encodeProposal } from '../disk/record.ts';
 import type { RefusedCommand, TimeCommand } from '../kv/command-levels.ts';
 import type { Position } from '../raft/log.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
@@ -41,7 +40,7 @@ export class LeaderEntries {
     const upgrade = this.#time.canTell ? this.#level.raise() : undefined;
     const command = upgrade ?? (at === undefined ? this.#reportOfLogins() : this.#timeCommand(at));
     if (command === undefined) return;
-    const first = core.propose([encodeProposal(state.log.last.index + 1, state.term, command)]);
+    const first = core.propose([storage.encode(state.log.last.index + 1, state.term, command)]);
     this.#last = { index: first, term: state.term };
     scheduleTurn();
   }

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { encodeProposal } from '../../src/disk/record.ts';
 import type { Store } from '../../src/kv/store.ts';
 import type { Client } from '../../src/ports/requests.ts';
 import type { Storage } from '../../src/ports/storage.ts';
@@ -21,7 +22,12 @@ describe('stage 4: requests that a node answers from its own store', () => {
         entries: [{ index: 1, term: 1, command: CONFIGURATION, size: 64 }],
         commit: 1,
       },
-      storage: { write: () => {}, isFull: false, snapshots: {} } as unknown as Storage<Store>,
+      storage: {
+        encode: encodeProposal,
+        write: () => {},
+        isFull: false,
+        snapshots: {},
+      } as unknown as Storage<Store>,
       transport: { send: () => true, isUp: () => true },
       clock: { date: () => 0, now: () => 0, soon: () => {}, after: never, every: never },
       random: () => 0.5,

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { encodeProposal } from '../../src/disk/record.ts';
 import type { Store } from '../../src/kv/store.ts';
 import type { NodeMessage } from '../../src/peers/codec.ts';
 import type { Storage } from '../../src/ports/storage.ts';
@@ -24,7 +25,12 @@ function numbersOfFirstReads(dice: number): readonly number[] {
       entries: [entry],
       commit: 1,
     },
-    storage: { write: () => {}, isFull: false, snapshots: {} } as unknown as Storage<Store>,
+    storage: {
+      encode: encodeProposal,
+      write: () => {},
+      isFull: false,
+      snapshots: {},
+    } as unknown as Storage<Store>,
     transport: { send: (_to, message) => sent.push(message) > 0, isUp: () => true },
     clock: { date: () => 0, now: () => 0, soon: run => void turns.push(run), after: never, every: never },
     random: () => dice,

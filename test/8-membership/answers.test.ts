@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { encodeProposal } from '../../src/disk/record.ts';
 import type { Store } from '../../src/kv/store.ts';
 import type { Storage } from '../../src/ports/storage.ts';
 import { initialConfiguration } from '../../src/raft/configuration.ts';
@@ -31,7 +32,13 @@ class OneNode {
         ],
         commit: 1,
       },
-      storage: { write, isFull: false, snapshots: {}, reach: () => 0 } as unknown as Storage<Store>,
+      storage: {
+        encode: encodeProposal,
+        write,
+        isFull: false,
+        snapshots: {},
+        reach: () => 0,
+      } as unknown as Storage<Store>,
       transport: { send: () => true, isUp: () => true },
       clock: {
         date: () => 0,
