@@ -3,7 +3,7 @@ import { type LoadedVerbs, runProgram } from '../cli/program/program.ts';
 /** The node and the lab are large, and clients do not need them. So each verb is loaded only when it is used. */
 export const VERBS: LoadedVerbs = {
   serve: async () => (await import('../cli/nodes/serve.ts')).serve,
-  lab: async () => (await import('../lab/lab.ts')).lab,
+  lab: async () => (await import('../lab/cluster/lab.ts')).lab,
   backup: async () => (await import('../cli/files/backup.ts')).backup,
   restore: async () => (await import('../cli/files/restore.ts')).restore,
   edit: async () => (await import('../cli/keys/edit.ts')).edit,

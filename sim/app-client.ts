@@ -1,4 +1,4 @@
-import { COMMAND_LEVELS } from '../src/kv/command-levels.ts';
+import { COMMAND_LEVELS } from '../src/state/command-levels.ts';
 import type { ChangeRequest } from '../src/wire/ops.ts';
 import type { Outcome } from '../src/wire/reply.ts';
 import { AppRequests } from './app-requests.ts';

@@ -1,5 +1,5 @@
 import { entryLine } from '../src/disk/record.ts';
-import type { Command } from '../src/kv/command-levels.ts';
+import type { Command } from '../src/state/command-levels.ts';
 import type { Entry } from '../src/raft/log.ts';
 import type { Condition } from '../src/wire/key-ops.ts';
 import type { ChangeRequest } from '../src/wire/ops.ts';

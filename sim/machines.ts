@@ -1,8 +1,8 @@
-import type { HistoryBounds } from '../src/kv/history.ts';
+import type { HistoryBounds } from '../src/state/history.ts';
 import type { Timing } from '../src/raft/core.ts';
 import type { CompactionLimits } from '../src/replica/compaction.ts';
 import type { AskStatus } from '../src/replica/membership.ts';
-import { answerAboutNode } from '../src/server/status.ts';
+import { answerAboutNode } from '../src/api/lines/status.ts';
 import type { NodeAddress } from '../src/wire/address.ts';
 import { failure } from '../src/wire/errors.ts';
 import { failed } from '../src/wire/reply.ts';

@@ -1,4 +1,4 @@
-import type { Command } from '../src/kv/command-levels.ts';
+import type { Command } from '../src/state/command-levels.ts';
 import type { LeaseId } from '../src/wire/fields.ts';
 import type { KeyOp } from '../src/wire/key-ops.ts';
 import type { ChangeRequest, ReadRequest, RequestOf } from '../src/wire/ops.ts';

@@ -1,7 +1,7 @@
 import { rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { Plant } from './plants/plant.ts';
+import type { Plant } from './mutants/plant.ts';
 import { CORES, Crew, spread } from './pool.ts';
 import { SCENARIOS } from './scenarios.ts';
 import { DIST, makeVariant } from './variants.ts';
@@ -9,7 +9,7 @@ import { FAULT } from './violation.ts';
 import type { Finding, Result, Task } from './worker.ts';
 
 /** The folders of compiled code that the simulator needs. */
-const PARTS = ['src', 'stages', 'sim', 'test/shared'];
+const PARTS = ['src', 'stages', 'sim', 'tools/shared', 'test/shared'];
 
 /** What caught a planted bug. */
 export interface Catch {

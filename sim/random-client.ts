@@ -1,4 +1,4 @@
-import { levelOf } from '../src/kv/command-levels.ts';
+import { levelOf } from '../src/state/command-levels.ts';
 import type { ChangeRequest } from '../src/wire/ops.ts';
 import { Attempts, type End, type Surroundings } from './attempt.ts';
 import { MS } from './event-loop.ts';

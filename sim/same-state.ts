@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
-import { OWNER } from '../src/kv/access.ts';
-import { readStore } from '../src/kv/queries.ts';
-import type { Store } from '../src/kv/store.ts';
+import { OWNER } from '../src/state/access.ts';
+import { readStore } from '../src/state/queries.ts';
+import type { Store } from '../src/state/store.ts';
 import { compareLeaseIds } from './model/conditions.ts';
 import { abbreviate } from './model/replies.ts';
 import type { Model } from './model.ts';

@@ -1,7 +1,7 @@
-import { OWNER } from '../src/kv/access.ts';
+import { OWNER } from '../src/state/access.ts';
 import type { Clock, Timer } from '../src/ports/clock.ts';
 import { type Client, timedOut, timeoutOf } from '../src/ports/requests.ts';
-import { LineRequest, Pipeline } from '../src/server/pipeline.ts';
+import { LineRequest, Pipeline } from '../src/api/lines/pipeline.ts';
 import type { Request } from '../src/wire/ops.ts';
 import { type Outcome, outcomeOf } from '../src/wire/reply.ts';
 

@@ -4,7 +4,7 @@ import type { Handshake } from '../src/peers/handshake.ts';
 import { FIRST_WAIT, LONGEST_WAIT } from '../src/peers/link.ts';
 import type { LinkEvents, PeerLink } from '../src/peers/peers.ts';
 import type { Frame } from '../src/ports/transport.ts';
-import type { PeerConnection, PeerSession } from '../src/server/security.ts';
+import type { PeerConnection, PeerSession } from '../src/net/security.ts';
 import type { Outcome } from '../src/wire/reply.ts';
 import type { Timeline } from './core/timeline.ts';
 import { MS } from './event-loop.ts';

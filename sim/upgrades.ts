@@ -1,4 +1,4 @@
-import { LEVEL } from '../src/kv/command-levels.ts';
+import { LEVEL } from '../src/state/command-levels.ts';
 import type { Request } from '../src/wire/ops.ts';
 import type { Dice } from './core/dice.ts';
 import { MS } from './event-loop.ts';

@@ -1,7 +1,7 @@
 import { linkSync, mkdirSync, readdirSync, readFileSync, unlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { LEVEL } from '../src/kv/command-levels.ts';
+import { LEVEL } from '../src/state/command-levels.ts';
 
 /** The folder of the compiled code. */
 export const DIST = fileURLToPath(new URL('..', import.meta.url));
@@ -70,7 +70,7 @@ export const NEXT_VERSION: readonly Patch[] = [
     },`,
   },
   {
-    file: 'src/kv/commands.js',
+    file: 'src/state/commands.js',
     find: 'function change(store, command) {',
     replace: `function change(store, command) {
     if (command.op === 'put') return change(store, { ...command, op: 'set' });`,

@@ -1,5 +1,5 @@
 import { codeOf, type DataError } from '../src/disk/disk-errors.ts';
-import type { HistoryBounds } from '../src/kv/history.ts';
+import type { HistoryBounds } from '../src/state/history.ts';
 import type { NodeMessage } from '../src/peers/codec.ts';
 import type { Timing } from '../src/raft/core.ts';
 import type { CompactionLimits } from '../src/replica/compaction.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { DataDirectory } from '../../src/disk/data-directory.ts';
 import { DISK, FILE_MODE } from '../../src/disk/file-system.ts';
 import { resetFileIn } from '../../src/node/user-reset.ts';
-import { hashOf } from '../../src/server/logins.ts';
+import { hashOf } from '../../src/net/logins.ts';
 import { isSystemError, systemWords } from '../../src/wire/errors.ts';
 import { accountName } from '../../src/wire/fields.ts';
 import { Draft } from '../files/files.ts';

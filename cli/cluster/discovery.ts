@@ -3,7 +3,7 @@ import { type Client, type ClientOptions, connect, RaftlineError } from '../../c
 import { DataDirectory } from '../../src/disk/data-directory.ts';
 import { DISK } from '../../src/disk/file-system.ts';
 import { askNode } from '../../src/peers/ask-node.ts';
-import type { Security } from '../../src/server/security.ts';
+import type { Security } from '../../src/net/security.ts';
 import { isNodeId, NODE_ID_RULE, type NodeAddress } from '../../src/wire/address.ts';
 import { failure, refuse } from '../../src/wire/errors.ts';
 import { complain, endWithOutput, print } from '../program/output.ts';

@@ -6,7 +6,7 @@ import { describeClusters, sightingOf } from '../../client/cluster-survey.ts';
 import type { MemberStatus, MembersReply, StatusReply } from '../../client/results.ts';
 import { askNode } from '../../src/peers/ask-node.ts';
 import { removalOf } from '../../src/peers/handshake.ts';
-import type { Security } from '../../src/server/security.ts';
+import type { Security } from '../../src/net/security.ts';
 import { formatAddress, type NodeAddress } from '../../src/wire/address.ts';
 import { failure, RaftlineError } from '../../src/wire/errors.ts';
 import { NEW_CLUSTER } from '../../src/wire/limits.ts';

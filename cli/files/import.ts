@@ -1,5 +1,5 @@
 import { type Client, ClientError } from '../../client/client.ts';
-import { hashOfText } from '../../src/kv/digest.ts';
+import { hashOfText } from '../../src/state/digest.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { batchesOf } from '../keys/batches.ts';

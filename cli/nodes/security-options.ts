@@ -1,5 +1,5 @@
-import { Security } from '../../src/server/security.ts';
-import type { TlsOptions } from '../../src/server/tls.ts';
+import { Security } from '../../src/net/security.ts';
+import type { TlsOptions } from '../../src/net/tls.ts';
 import { type Address, formatAddress, isLoopback } from '../../src/wire/address.ts';
 import { refuse } from '../../src/wire/errors.ts';
 import type { Call, Flag } from '../program/verb.ts';

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join as joinPath } from 'node:path';
-import { DEFAULT_HISTORY, type HistoryBounds } from '../../src/kv/history.ts';
+import { DEFAULT_HISTORY, type HistoryBounds } from '../../src/state/history.ts';
 import {
   BOOTSTRAP_DELAY_MS,
   type NodeOptions,

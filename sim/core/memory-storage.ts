@@ -1,5 +1,5 @@
-import { ImageReader } from '../../src/kv/image.ts';
-import type { Store } from '../../src/kv/store.ts';
+import { ImageReader } from '../../src/state/image.ts';
+import type { Store } from '../../src/state/store.ts';
 import type {
   Batch,
   Incoming,

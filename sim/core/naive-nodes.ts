@@ -1,7 +1,7 @@
-import { readLocally } from '../../src/kv/queries.ts';
-import { Store } from '../../src/kv/store.ts';
+import { readLocally } from '../../src/state/queries.ts';
+import { Store } from '../../src/state/store.ts';
 import { keysView, type NodeView } from '../../src/replica/view.ts';
-import { answerAboutNode, WITHOUT_LOG } from '../../src/server/status.ts';
+import { answerAboutNode, WITHOUT_LOG } from '../../src/api/lines/status.ts';
 import { failure } from '../../src/wire/errors.ts';
 import { isKeyChange, isOfKind, type KeyChange, type Request } from '../../src/wire/ops.ts';
 import { failed, type Outcome } from '../../src/wire/reply.ts';

@@ -1,4 +1,4 @@
-import { OWNER } from '../../src/kv/access.ts';
+import { OWNER } from '../../src/state/access.ts';
 import type { NodeMessage } from '../../src/peers/codec.ts';
 import type { Clock, Timer } from '../../src/ports/clock.ts';
 import {
@@ -15,7 +15,7 @@ import { roleOf } from '../../src/replica/leadership.ts';
 import type { AskStatus } from '../../src/replica/membership.ts';
 import { type RaftStage, Replica } from '../../src/replica/replica.ts';
 import { type NodeView, viewOf } from '../../src/replica/view.ts';
-import { answerAboutNode, type NodeStatus } from '../../src/server/status.ts';
+import { answerAboutNode, type NodeStatus } from '../../src/api/lines/status.ts';
 import { failure } from '../../src/wire/errors.ts';
 import { OPS, type Request } from '../../src/wire/ops.ts';
 import { failed, type Outcome, outcomeOf } from '../../src/wire/reply.ts';

@@ -1,4 +1,4 @@
-import { levelOf } from '../../src/kv/command-levels.ts';
+import { levelOf } from '../../src/state/command-levels.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
 import type { Condition, KeyOp } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';

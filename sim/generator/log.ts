@@ -1,5 +1,5 @@
-import { type Command, LEVEL, levelOf, loginField } from '../../src/kv/command-levels.ts';
-import { needsTime } from '../../src/kv/commands.ts';
+import { type Command, LEVEL, levelOf, loginField } from '../../src/state/command-levels.ts';
+import { needsTime } from '../../src/state/commands.ts';
 import type { ChangeRequest } from '../../src/wire/ops.ts';
 import type { Dice } from '../core/dice.ts';
 import type { Login } from '../model/accounts.ts';

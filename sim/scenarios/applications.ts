@@ -1,4 +1,4 @@
-import { LEVEL } from '../../src/kv/command-levels.ts';
+import { LEVEL } from '../../src/state/command-levels.ts';
 import type { KeyOp } from '../../src/wire/key-ops.ts';
 import type { Asked, Director, Scenario } from '../director.ts';
 import { HASH } from '../leaving-user.ts';

@@ -1,4 +1,4 @@
-import { LEVEL } from '../../src/kv/command-levels.ts';
+import { LEVEL } from '../../src/state/command-levels.ts';
 import type { Director, Scenario } from '../director.ts';
 import { HASH } from '../leaving-user.ts';
 import type { SimNode } from '../sim-node.ts';

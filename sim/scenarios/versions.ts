@@ -1,4 +1,4 @@
-import { LEVEL } from '../../src/kv/command-levels.ts';
+import { LEVEL } from '../../src/state/command-levels.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import type { Asked, Director, Scenario } from '../director.ts';
 import { marked } from '../ledger.ts';

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { type BigIntStats, closeSync, constants, existsSync, openSync, statSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { dirname, join } from 'node:path';
-import { LEVEL, type LevelHold, levelHoldIn } from '../kv/command-levels.ts';
+import { LEVEL, type LevelHold, levelHoldIn } from '../state/command-levels.ts';
 import { outvoted } from '../raft/contradictions.ts';
 import { isCount } from '../raft/log.ts';
 import type { NodeAddress } from '../wire/address.ts';

@@ -1,7 +1,7 @@
 import { accessSync, constants, existsSync } from 'node:fs';
 import { join } from 'node:path';
-import type { LevelHold } from '../kv/command-levels.ts';
-import { Store } from '../kv/store.ts';
+import type { LevelHold } from '../state/command-levels.ts';
+import { Store } from '../state/store.ts';
 import { type Clock, systemClock } from '../ports/clock.ts';
 import { tell } from '../ports/events.ts';
 import type { Recovered } from '../ports/storage.ts';

@@ -1,4 +1,4 @@
-import type { Store } from '../kv/store.ts';
+import type { Store } from '../state/store.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { Batch, LogExtent, Storage, StorageListener } from '../ports/storage.ts';
 import { type Entry, isCount, type Position, type Proposal, type Vote } from '../raft/log.ts';

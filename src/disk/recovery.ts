@@ -1,4 +1,4 @@
-import { LEVEL, levelOf, unknownIn } from '../kv/command-levels.ts';
+import { LEVEL, levelOf, unknownIn } from '../state/command-levels.ts';
 import type { Entry, Position } from '../raft/log.ts';
 import type { DataDirectory } from './data-directory.ts';
 import { codeOf, DataError, damaged } from './disk-errors.ts';

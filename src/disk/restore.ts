@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { imageOf } from '../kv/image.ts';
-import type { Store } from '../kv/store.ts';
+import { imageOf } from '../state/image.ts';
+import type { Store } from '../state/store.ts';
 import type { SnapshotHead } from '../ports/storage.ts';
 import { initialConfiguration } from '../raft/configuration.ts';
 import type { NodeAddress } from '../wire/address.ts';

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
-import { ImageReader } from '../kv/image.ts';
-import type { Store } from '../kv/store.ts';
+import { ImageReader } from '../state/image.ts';
+import type { Store } from '../state/store.ts';
 import { type Clock, TIME_SLICE } from '../ports/clock.ts';
 import type {
   SnapshotExtent,

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
-import { FutureFormat, LEVEL } from '../kv/command-levels.ts';
-import { ImageReader, levelOfState } from '../kv/image.ts';
-import type { Store } from '../kv/store.ts';
+import { FutureFormat, LEVEL } from '../state/command-levels.ts';
+import { ImageReader, levelOfState } from '../state/image.ts';
+import type { Store } from '../state/store.ts';
 import type { SnapshotHead, SnapshotText } from '../ports/storage.ts';
 import { isConfiguration } from '../raft/configuration.ts';
 import { isCount, type Position } from '../raft/log.ts';

@@ -1,7 +1,7 @@
 import type { DataDirectory, Founding } from '../disk/data-directory.ts';
 import { diskFull, isNoSpace, isOutOfDescriptors } from '../disk/disk-errors.ts';
 import type { OpenedJournal } from '../disk/journal-open.ts';
-import type { LevelHold } from '../kv/command-levels.ts';
+import type { LevelHold } from '../state/command-levels.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 
 /** The failure if an error is a lack of disk space or file descriptors, which is temporary. */

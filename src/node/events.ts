@@ -1,5 +1,5 @@
 import type { NodeEvent } from '../ports/events.ts';
-import type { NodeStatus } from '../server/status.ts';
+import type { NodeStatus } from '../api/lines/status.ts';
 
 /** Milliseconds without a leader after which an event reports this. A normal election takes less. */
 const LEADERLESS = 5_000;

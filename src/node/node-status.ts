@@ -1,13 +1,13 @@
 import { isIP } from 'node:net';
 import { diskFullNotice } from '../disk/disk-errors.ts';
-import { LEVEL, newSince } from '../kv/command-levels.ts';
+import { LEVEL, newSince } from '../state/command-levels.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import { removalOf } from '../peers/handshake.ts';
 import type { Peers } from '../peers/peers.ts';
 import { roleOf } from '../replica/leadership.ts';
 import type { Replica } from '../replica/replica.ts';
-import type { LineServer } from '../server/server.ts';
-import type { NodeStatus } from '../server/status.ts';
+import type { LineServer } from '../api/lines/server.ts';
+import type { NodeStatus } from '../api/lines/status.ts';
 import { isAnyHost, type NodeAddress, parseAddress } from '../wire/address.ts';
 import { EMPTY_LOG } from '../wire/status.ts';
 import { entryOf } from '../wire/text.ts';

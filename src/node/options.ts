@@ -1,8 +1,8 @@
-import type { HistoryBounds } from '../kv/history.ts';
+import type { HistoryBounds } from '../state/history.ts';
 import type { Timing } from '../raft/core.ts';
 import type { CompactionLimits } from '../replica/compaction.ts';
 import type { NodeView } from '../replica/view.ts';
-import type { ServerOptions } from '../server/server.ts';
+import type { ServerOptions } from '../api/lines/server.ts';
 import type { Address, NodeAddress } from '../wire/address.ts';
 
 /** The transports between nodes. Clients can always use lines. */

@@ -1,14 +1,14 @@
 import { dialLines } from '../peers/outgoing-lines.ts';
 import type { Dial } from '../peers/peers.ts';
-import { OPEN } from '../server/security.ts';
-import type { LineServer } from '../server/server.ts';
+import { OPEN } from '../net/security.ts';
+import type { LineServer } from '../api/lines/server.ts';
 import { formatAddress } from '../wire/address.ts';
 import type { NodeOptions, Opened } from './options.ts';
 
 /** The function that dials other nodes. gRPC is loaded only when it is used, since that takes long. */
 export async function dialOf({ transport, peerProxy, security = OPEN }: NodeOptions): Promise<Dial> {
   if (transport !== 'grpc') return dialLines(peerProxy, security);
-  const { dialGrpc } = await import('../grpc/outgoing-call.ts');
+  const { dialGrpc } = await import('../api/grpc/outgoing-call.ts');
   return dialGrpc(peerProxy, security);
 }
 
@@ -40,7 +40,7 @@ async function openGrpc(
   { transport, grpcListen }: NodeOptions,
 ): Promise<string | undefined> {
   if (transport !== 'grpc' && grpcListen === undefined) return undefined;
-  const { GrpcListener, GrpcServer } = await import('../grpc/server.ts');
+  const { GrpcListener, GrpcServer } = await import('../api/grpc/server.ts');
   if (transport === 'grpc') server.gates.push(new GrpcServer(server, true));
   if (grpcListen === undefined) return undefined;
   const listener = new GrpcListener(server);
@@ -51,7 +51,7 @@ async function openGrpc(
 
 async function openHttp(server: LineServer, { id, http, data }: NodeOptions): Promise<string | undefined> {
   if (http === undefined) return undefined;
-  const { HttpListener } = await import('../http/server.ts');
+  const { HttpListener } = await import('../api/http/server.ts');
   const listener = new HttpListener(server, id, data);
   const port = await listener.listen(http);
   server.gates.push(listener);
@@ -60,7 +60,7 @@ async function openHttp(server: LineServer, { id, http, data }: NodeOptions): Pr
 
 async function openEtcd(server: LineServer, { id, etcd }: NodeOptions): Promise<string | undefined> {
   if (etcd === undefined) return undefined;
-  const { EtcdListener } = await import('../etcd/server.ts');
+  const { EtcdListener } = await import('../api/etcd/server.ts');
   const listener = new EtcdListener(server, id);
   const port = await listener.listen(etcd);
   server.gates.push(listener);

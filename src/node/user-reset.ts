@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DISK, removeIfThere } from '../disk/file-system.ts';
-import { OWNER } from '../kv/access.ts';
+import { OWNER } from '../state/access.ts';
 import { tell } from '../ports/events.ts';
 import { nodeName } from '../wire/address.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';

@@ -1,8 +1,8 @@
 import type { LookupFunction, Socket } from 'node:net';
 import split2 from 'split2';
-import { WholeLines } from '../server/line-input.ts';
-import { Introduction, OPEN, type Security } from '../server/security.ts';
-import { distrustIn } from '../server/tls.ts';
+import { WholeLines } from '../net/line-input.ts';
+import { Introduction, OPEN, type Security } from '../net/security.ts';
+import { distrustIn } from '../net/tls.ts';
 import { type Failure, refuse } from '../wire/errors.ts';
 import { LIMITS, LONGEST_TIMER } from '../wire/limits.ts';
 import type { Outcome } from '../wire/reply.ts';

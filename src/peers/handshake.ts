@@ -1,4 +1,4 @@
-import { type LevelHold, levelHoldIn } from '../kv/command-levels.ts';
+import { type LevelHold, levelHoldIn } from '../state/command-levels.ts';
 import { isCount } from '../raft/log.ts';
 import { isNodeId, type NodeAddress, parseAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';

@@ -1,7 +1,7 @@
 import { logger, tell } from '../ports/events.ts';
 import type { Frame } from '../ports/transport.ts';
-import { Introduction, type Security } from '../server/security.ts';
-import type { Tls } from '../server/tls.ts';
+import { Introduction, type Security } from '../net/security.ts';
+import type { Tls } from '../net/tls.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { AddressRotation } from './dialling.ts';
 import type { Handshake } from './handshake.ts';

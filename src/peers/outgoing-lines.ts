@@ -1,8 +1,8 @@
 import type { Socket } from 'node:net';
 import split2 from 'split2';
-import { WholeLines } from '../server/line-input.ts';
-import type { Security } from '../server/security.ts';
-import { distrustIn } from '../server/tls.ts';
+import { WholeLines } from '../net/line-input.ts';
+import type { Security } from '../net/security.ts';
+import { distrustIn } from '../net/tls.ts';
 import { type AddressRotation, type Connecting, reach } from './dialling.ts';
 import { type EncodedFrame, encodeFrame } from './frames.ts';
 import {

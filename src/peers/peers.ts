@@ -1,7 +1,7 @@
-import { LEVEL } from '../kv/command-levels.ts';
+import { LEVEL } from '../state/command-levels.ts';
 import { logger, tell } from '../ports/events.ts';
 import type { Codec, Frame, Transport, TransportListener } from '../ports/transport.ts';
-import type { PeerConnection, PeerSession } from '../server/security.ts';
+import type { PeerConnection, PeerSession } from '../net/security.ts';
 import { isNodeId, type NodeAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { failed, type Outcome } from '../wire/reply.ts';

@@ -1,5 +1,5 @@
-import { imageOf } from '../kv/image.ts';
-import { Store } from '../kv/store.ts';
+import { imageOf } from '../state/image.ts';
+import { Store } from '../state/store.ts';
 import { type Clock, TIME_SLICE } from '../ports/clock.ts';
 import { Notification, type Responder } from '../ports/requests.ts';
 import type { SnapshotText } from '../ports/storage.ts';

@@ -7,9 +7,9 @@ import {
   loginField,
   Outdated,
   unknownIn,
-} from '../kv/command-levels.ts';
-import { apply, applySlowly, needsTime } from '../kv/commands.ts';
-import type { Work } from '../kv/store.ts';
+} from '../state/command-levels.ts';
+import { apply, applySlowly, needsTime } from '../state/commands.ts';
+import type { Work } from '../state/store.ts';
 import type { Forwarding } from '../peers/forwarding.ts';
 import { type Clock, TIME_SLICE } from '../ports/clock.ts';
 import type { Pipeline, Responder } from '../ports/requests.ts';

@@ -1,5 +1,5 @@
 import { diskFull } from '../disk/disk-errors.ts';
-import { LEVEL, type LevelHold, levelOf, type UpgradeCommand } from '../kv/command-levels.ts';
+import { LEVEL, type LevelHold, levelOf, type UpgradeCommand } from '../state/command-levels.ts';
 import type { Forwarding } from '../peers/forwarding.ts';
 import type { Responder } from '../ports/requests.ts';
 import { type Failure, failure } from '../wire/errors.ts';

@@ -1,4 +1,4 @@
-import { LEVEL } from '../kv/command-levels.ts';
+import { LEVEL } from '../state/command-levels.ts';
 import type { State } from '../raft/state.ts';
 import type { MemberStatus } from '../wire/status.ts';
 import { entryOf } from '../wire/text.ts';

@@ -1,4 +1,4 @@
-import { GRAIN } from '../kv/store.ts';
+import { GRAIN } from '../state/store.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { ReplicaContext } from './context.ts';
 

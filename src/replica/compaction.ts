@@ -1,5 +1,5 @@
-import { imageOf } from '../kv/image.ts';
-import { Store } from '../kv/store.ts';
+import { imageOf } from '../state/image.ts';
+import { Store } from '../state/store.ts';
 import type { Clock } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
 import type { Responder } from '../ports/requests.ts';

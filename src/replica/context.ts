@@ -1,5 +1,5 @@
-import type { LevelHold } from '../kv/command-levels.ts';
-import type { Store } from '../kv/store.ts';
+import type { LevelHold } from '../state/command-levels.ts';
+import type { Store } from '../state/store.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Memory } from '../ports/memory.ts';

@@ -1,6 +1,6 @@
-import { fieldsOfAttribution, fieldsOfEvent } from '../kv/change-list.ts';
-import type { Attribution, KeyEvent } from '../kv/history.ts';
-import type { Work } from '../kv/store.ts';
+import { fieldsOfAttribution, fieldsOfEvent } from '../state/change-list.ts';
+import type { Attribution, KeyEvent } from '../state/history.ts';
+import type { Work } from '../state/store.ts';
 import { Notification } from '../ports/requests.ts';
 
 /** Events that are serialised in one step. */

@@ -1,4 +1,4 @@
-import type { Store } from '../kv/store.ts';
+import type { Store } from '../state/store.ts';
 import type { Memory } from '../ports/memory.ts';
 import type { State } from '../raft/state.ts';
 import { type Failure, failure } from '../wire/errors.ts';

@@ -1,5 +1,5 @@
-import { FutureFormat, Outdated } from '../kv/command-levels.ts';
-import type { Store } from '../kv/store.ts';
+import { FutureFormat, Outdated } from '../state/command-levels.ts';
+import type { Store } from '../state/store.ts';
 import { type Clock, TIME_SLICE } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
 import type { Incoming, Snapshots } from '../ports/storage.ts';

@@ -1,4 +1,4 @@
-import type { RefusedCommand, TimeCommand } from '../kv/command-levels.ts';
+import type { RefusedCommand, TimeCommand } from '../state/command-levels.ts';
 import type { Position } from '../raft/log.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { ClusterLevel } from './cluster-level.ts';

@@ -1,6 +1,6 @@
-import { readRangeInSteps } from '../kv/queries.ts';
-import type { Work } from '../kv/store.ts';
-import { Store } from '../kv/store.ts';
+import { readRangeInSteps } from '../state/queries.ts';
+import type { Work } from '../state/store.ts';
+import { Store } from '../state/store.ts';
 import { TIME_SLICE } from '../ports/clock.ts';
 import type { Client, Responder } from '../ports/requests.ts';
 import { failure } from '../wire/errors.ts';

@@ -1,4 +1,4 @@
-import { readStore } from '../kv/queries.ts';
+import { readStore } from '../state/queries.ts';
 import { TIME_SLICE } from '../ports/clock.ts';
 import type { Responder } from '../ports/requests.ts';
 import type { Core } from '../raft/core.ts';

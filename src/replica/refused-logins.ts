@@ -1,5 +1,5 @@
-import type { RefusedLogins } from '../kv/access-log.ts';
-import type { RefusedCommand } from '../kv/command-levels.ts';
+import type { RefusedLogins } from '../state/access-log.ts';
+import type { RefusedCommand } from '../state/command-levels.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { ReplicaContext } from './context.ts';
 

@@ -1,7 +1,7 @@
-import { isCommand, type LevelHold } from '../kv/command-levels.ts';
-import { DEFAULT_HISTORY, type HistoryBounds } from '../kv/history.ts';
-import { estimateReplyBytes } from '../kv/reply-size.ts';
-import { Store } from '../kv/store.ts';
+import { isCommand, type LevelHold } from '../state/command-levels.ts';
+import { DEFAULT_HISTORY, type HistoryBounds } from '../state/history.ts';
+import { estimateReplyBytes } from '../state/reply-size.ts';
+import { Store } from '../state/store.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import { Forwarding } from '../peers/forwarding.ts';
 import { type Clock, TIME_SLICE } from '../ports/clock.ts';

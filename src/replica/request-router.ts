@@ -1,4 +1,4 @@
-import { readLocally } from '../kv/queries.ts';
+import { readLocally } from '../state/queries.ts';
 import type { Forwarding } from '../peers/forwarding.ts';
 import { type Responder, routeOf } from '../ports/requests.ts';
 import { type Failure, failure } from '../wire/errors.ts';

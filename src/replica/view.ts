@@ -1,4 +1,4 @@
-import type { Store } from '../kv/store.ts';
+import type { Store } from '../state/store.ts';
 import { isConfiguration } from '../raft/configuration.ts';
 import type { Chapters, LogCore } from '../raft/core.ts';
 import type { State } from '../raft/state.ts';

@@ -1,5 +1,5 @@
-import type { KeyEvent, Revision } from '../kv/history.ts';
-import type { Work } from '../kv/store.ts';
+import type { KeyEvent, Revision } from '../state/history.ts';
+import type { Work } from '../state/store.ts';
 import type { Client, Notification } from '../ports/requests.ts';
 import type { Failure } from '../wire/errors.ts';
 

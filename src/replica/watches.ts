@@ -1,6 +1,6 @@
-import { type Access, limitReached } from '../kv/access.ts';
-import { EVENT_CHARACTERS, type KeyEvent, type Revision } from '../kv/history.ts';
-import type { Work } from '../kv/store.ts';
+import { type Access, limitReached } from '../state/access.ts';
+import { EVENT_CHARACTERS, type KeyEvent, type Revision } from '../state/history.ts';
+import type { Work } from '../state/store.ts';
 import { TIME_SLICE } from '../ports/clock.ts';
 import { type Client, type ClientListener, Notification, type Responder } from '../ports/requests.ts';
 import { type Failure, failure } from '../wire/errors.ts';

@@ -1,12 +1,12 @@
-import { apply } from '../../src/kv/commands.ts';
-import { NO_HISTORY } from '../../src/kv/history.ts';
-import { readStore } from '../../src/kv/queries.ts';
-import { Store } from '../../src/kv/store.ts';
+import { apply } from '../../src/state/commands.ts';
+import { NO_HISTORY } from '../../src/state/history.ts';
+import { readStore } from '../../src/state/queries.ts';
+import { Store } from '../../src/state/store.ts';
 import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { listen } from '../../src/node/transports.ts';
 import type { Responder, Service } from '../../src/ports/requests.ts';
-import { LineServer } from '../../src/server/server.ts';
-import { answerAboutNode, type NodeStatus, WITHOUT_LOG } from '../../src/server/status.ts';
+import { LineServer } from '../../src/api/lines/server.ts';
+import { answerAboutNode, type NodeStatus, WITHOUT_LOG } from '../../src/api/lines/status.ts';
 import { isOfKind, type Request } from '../../src/wire/ops.ts';
 
 /** One server with one store. The data is lost when the server stops. */

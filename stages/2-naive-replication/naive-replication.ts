@@ -1,6 +1,6 @@
-import { apply } from '../../src/kv/commands.ts';
-import { conflict } from '../../src/kv/conditions.ts';
-import type { Store } from '../../src/kv/store.ts';
+import { apply } from '../../src/state/commands.ts';
+import { conflict } from '../../src/state/conditions.ts';
+import type { Store } from '../../src/state/store.ts';
 import { failure } from '../../src/wire/errors.ts';
 import type { KeyChange } from '../../src/wire/ops.ts';
 import { render } from '../../src/wire/rejection-messages.ts';

@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { type Client, connect } from '../../client/client.ts';
-import type { Cluster } from '../../lab/cluster.ts';
+import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { connectedLeader, eventually, startCluster } from '../shared/cluster.ts';
-import { freeAddresses } from '../shared/free-ports.ts';
+import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { PROGRAM } from '../shared/program.ts';
 import { all } from '../shared/scripted-server.ts';
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import type { Cluster } from '../../lab/cluster.ts';
+import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { slowness } from '../../sim/patience.ts';
 import { startCluster } from '../shared/cluster.ts';
 

@@ -10,7 +10,7 @@
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
-import { freePort } from '../shared/free-ports.ts';
+import { freePort } from '../../tools/shared/free-ports.ts';
 import { contentOf, fill, ReleasedNode, run, withClient, withFolder } from './release.ts';
 
 const [folder, name, ...added] = process.argv.slice(2);
@@ -69,7 +69,7 @@ async function recordData(data: string): Promise<void> {
 
 /** Records what the log may contain. Later versions must use a higher level for everything else. */
 async function recordLevels(): Promise<void> {
-  const { COMMAND_LEVELS } = await import(pathToFileURL(join(clone, 'dist/src/kv/command-levels.js')).href);
+  const { COMMAND_LEVELS } = await import(pathToFileURL(join(clone, 'dist/src/state/command-levels.js')).href);
   writeFileSync(join(release, 'levels.json'), `${JSON.stringify(COMMAND_LEVELS, null, 1)}\n`);
 }
 

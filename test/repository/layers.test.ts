@@ -28,45 +28,47 @@ describe('the import rules of the source folders', () => {
   });
 
   describe('the check of the import rules', () => {
-    let house: string;
+    let tree: string;
 
     beforeEach(() => {
-      house = mkdtempSync(join(tmpdir(), 'raftline-layers-'));
+      tree = mkdtempSync(join(tmpdir(), 'raftline-layers-'));
     });
 
-    afterEach(() => rmSync(house, { recursive: true }));
+    afterEach(() => rmSync(tree, { recursive: true }));
 
     function write(path: string, text: string): void {
-      mkdirSync(dirname(join(house, path)), { recursive: true });
-      writeFileSync(join(house, path), text);
+      mkdirSync(dirname(join(tree, path)), { recursive: true });
+      writeFileSync(join(tree, path), text);
     }
 
     const faults: [file: string, text: string, imported: string][] = [
       ['src/raft/log.ts', "import { a } from '../wire/a.ts';", 'src/wire/a.ts'],
       ['src/raft/deep/log.ts', "import '../../node/host.ts';", 'src/node/host.ts'],
-      ['src/kv/store.ts', "import type { Peers } from '../node/peers.ts';", 'src/node/peers.ts'],
+      ['src/kv/store.ts', "import type { Leases } from '../state/leases.ts';", 'src/state/leases.ts'],
       ['src/wire/ops.ts', "export { a } from '../kv/a.ts';", 'src/kv/a.ts'],
+      ['src/net/tls.ts', "import { a } from '../api/lines/a.ts';", 'src/api/lines/a.ts'],
       ['src/node/host.ts', "const a: import('../../client/a.ts').A = 1;", 'client/a.ts'],
       ['src/attic/a.ts', "import '../wire/a.ts';", 'src/wire/a.ts'],
       ['client/client.ts', "import {\n  a,\n  b,\n} from '../src/kv/a.ts';", 'src/kv/a.ts'],
-      ['cli/keys/get.ts', "await import('../../lab/a.ts');", 'lab/a.ts'],
+      ['cli/keys/get.ts', "await import('../../lab/cluster/a.ts');", 'lab/cluster/a.ts'],
       ['client/lock.ts', "import { a } from '../cli/keys/a.ts';", 'cli/keys/a.ts'],
-      ['sim/world.ts', "import { a } from '../web/a.ts';", 'web/a.ts'],
-      ['lab/lab.ts', "import { a } from '../stages/2-two/server.ts';", 'stages/2-two/server.ts'],
-      ['lab/lab.ts', "import { a } from '../src/node/a.ts';", 'src/node/a.ts'],
+      ['sim/world.ts', "import { a } from '../lab/web/a.ts';", 'lab/web/a.ts'],
+      ['lab/cluster/a.ts', "import { a } from '../../stages/2-two/server.ts';", 'stages/2-two/server.ts'],
+      ['lab/cluster/a.ts', "import { a } from '../../src/node/a.ts';", 'src/node/a.ts'],
       ['stages/2-two/a.ts', "import { a } from '../4-four/a.ts';", 'stages/4-four/a.ts'],
       ['stages/4-four/raft.ts', "import { a } from '../2-two/raft.ts';", 'stages/2-two/raft.ts'],
       ['stages/4-four/raft.ts', "import { a } from '../stages.ts';", 'stages/stages.ts'],
       ['cli/nodes/serve.ts', "import { a } from '../../test/a.ts';", 'test/a.ts'],
-      ['lab/lab.ts', "import { a } from '../web/a.ts';", 'web/a.ts'],
-      ['src/raft/log.ts', "import { a } from '../../web/a.ts';", 'web/a.ts'],
-      ['web/page/page.ts', "import { a } from '../../lab/cluster.ts';", 'lab/cluster.ts'],
+      ['tools/chaos/a.ts', "import { a } from '../../test/a.ts';", 'test/a.ts'],
+      ['lab/cluster/a.ts', "import { a } from '../web/a.ts';", 'lab/web/a.ts'],
+      ['src/raft/log.ts', "import { a } from '../../lab/web/a.ts';", 'lab/web/a.ts'],
+      ['lab/web/page/page.ts', "import { a } from '../../cluster/cluster.ts';", 'lab/cluster/cluster.ts'],
     ];
     for (const [file, text, imported] of faults) {
       it(`the check finds that ${file} imports ${imported}`, () => {
         write(file, `import split2 from 'split2';\n\n${text}\n`);
         const line = 2 + text.split('\n').length;
-        expect(violations(house)).to.deep.equal([{ file, line, imported }]);
+        expect(violations(tree)).to.deep.equal([{ file, line, imported }]);
       });
     }
 
@@ -74,26 +76,26 @@ describe('the import rules of the source folders', () => {
       write('src/kv/a.ts', "import { b } from './b.ts';");
       write('src/kv/b.ts', "import type { C } from '../wire/c.ts';");
       write('src/wire/c.ts', "export { a } from '../kv/a.ts';");
-      expect(circles(house)).to.deep.equal(['src/kv/a.ts → src/kv/b.ts → src/wire/c.ts → src/kv/a.ts']);
+      expect(circles(tree)).to.deep.equal(['src/kv/a.ts → src/kv/b.ts → src/wire/c.ts → src/kv/a.ts']);
     });
 
     it('the check accepts permitted imports', () => {
       write('src/node/host.ts', "import '../ports/a.ts';\nimport '../raft/a.ts';\nimport '../wire/a.ts';");
       write('stages/4-four/server.ts', "import '../../src/node/a.ts';\nimport '../2-two/replication.ts';");
       write('stages/stages.ts', "import './4-four/server.ts';\nimport type { A } from '../src/node/a.ts';");
-      write('lab/lab.ts', "import '../stages/stages.ts';\nimport '../cli/program/verb.ts';");
-      write('web/page/page.ts', "import '../../src/raft/a.ts';\nimport '../../lab/commands.ts';");
-      write('bin/raftline.ts', "import '../lab/lab.ts';\nimport '../cli/nodes/a.ts';");
+      write('lab/cluster/lab.ts', "import '../../stages/stages.ts';\nimport '../../cli/program/verb.ts';");
+      write('lab/web/page/page.ts', "import '../../../src/raft/a.ts';\nimport '../../cluster/commands.ts';");
+      write('bin/raftline.ts', "import '../lab/cluster/lab.ts';\nimport '../cli/nodes/a.ts';");
       write('cli/nodes/serve.ts', "import '../../src/node/a.ts';\nimport '../../client/a.ts';");
       write('test/a/b.test.ts', "import '../../src/raft/a.ts';\nimport '../../stages/4-four/raft.ts';");
-      expect(violations(house)).to.deep.equal([]);
+      expect(violations(tree)).to.deep.equal([]);
     });
   });
 });
 
 describe('the documentation', () => {
   it('the documentation links only to files that exist', () => {
-    const folders = ['docs', 'src', 'stages', 'bench'];
+    const folders = ['docs', 'src', 'stages', 'tools'];
     const below = folders.flatMap(folder =>
       readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map(path => join(folder, path)),
     );

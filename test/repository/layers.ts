@@ -1,40 +1,24 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 
-/** The folders that hold code. */
-const FOLDERS = [
-  'src',
-  'stages',
-  'sim',
-  'client',
-  'cli',
-  'lab',
-  'bin',
-  'web',
-  'learn',
-  'test',
-  'bench',
-  'compat',
-  'tools',
-];
+/** The top-level directories that hold code. */
+const FOLDERS = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bin', 'tools', 'test'];
 
-/**
- * The rooms of `src` in their order: a room may import from itself and from the lines above its own. Rooms of one line
- * do not know each other.
- */
-const ROOMS: readonly (readonly string[])[] = [
+/** The layers of `src`, lowest first. A module imports only from itself and from lower layers. */
+const LAYERS: readonly (readonly string[])[] = [
   ['wire', 'raft'],
   ['kv', 'ports'],
-  ['disk', 'server'],
+  ['state'],
+  ['disk', 'net'],
   ['peers'],
-  ['replica', 'etcd', 'grpc', 'http'],
+  ['replica', 'api'],
   ['node'],
 ];
 
-/** The commands of the lab, which know no process and no socket. */
-const COMMANDS: readonly string[] = ['lab/commands.ts', 'lab/session.ts'];
+/** The lab's command language. It uses no processes or sockets, so the page can import it. */
+const LAB_COMMANDS: readonly string[] = ['lab/cluster/commands.ts', 'lab/cluster/session.ts'];
 
-/** An import that goes against the direction of the house. */
+/** An import that goes against the layering. */
 export interface Violation {
   readonly file: string;
   readonly line: number;
@@ -106,49 +90,45 @@ function* importsOf(text: string): Generator<{ line: number; specifier: string }
 }
 
 function mayImport(file: string, imported: string): boolean {
-  const [from = '', fromRoom = ''] = file.split('/');
-  const [to = '', toRoom = ''] = imported.split('/');
+  const [from = '', fromModule = ''] = file.split('/');
+  const [to = '', toModule = ''] = imported.split('/');
   switch (from) {
     case 'src':
-      return to === 'src' && (fromRoom === toRoom || isBelow(toRoom, fromRoom));
+      return to === 'src' && (fromModule === toModule || isBelow(toModule, fromModule));
     case 'client':
       return to === 'client' || imported.startsWith('src/wire/');
     case 'stages':
       // The lists of the stages know all of them.
       if (!/^stages\/\d/.test(file)) return ['src', 'stages'].includes(to);
-      return ['src', 'client'].includes(to) || mayImportStage(fromRoom, imported);
+      return ['src', 'client'].includes(to) || mayImportStage(fromModule, imported);
     case 'sim':
       return ['sim', 'src', 'stages'].includes(to);
     case 'cli':
       return ['cli', 'client', 'src'].includes(to) || imported === 'stages/stages.ts';
     case 'lab':
-      return (
-        ['lab', 'cli', 'client'].includes(to) ||
-        imported.startsWith('src/wire/') ||
-        imported === 'stages/stages.ts'
-      );
-    case 'web':
-      // Of the lab only what a person may type: the page in a browser takes the same commands.
-      return ['web', 'sim', 'src', 'stages'].includes(to) || COMMANDS.includes(imported);
+      return mayImportInLab(fromModule, imported);
     case 'bin':
-      return ['bin', 'cli', 'lab'].includes(to);
-    case 'learn':
-      return ['learn', 'sim', 'cli', 'lab', 'src'].includes(to);
-    case 'bench':
-      return !['test', 'web', 'sim', 'compat', 'tools'].includes(to);
-    case 'compat':
-      return ['compat', 'bench', 'lab', 'cli', 'client'].includes(to) || imported.startsWith('src/wire/');
+      return ['bin', 'cli'].includes(to) || imported.startsWith('lab/cluster/');
     case 'tools':
-      return to === 'tools';
+      return to !== 'test';
     default:
       return from === 'test';
   }
 }
 
-/** Whether a room of `src` lies deeper than another; false where one of them is unknown. */
-function isBelow(room: string, other: string): boolean {
-  const levelOf = (name: string) => ROOMS.findIndex(level => level.includes(name));
-  return levelOf(room) !== -1 && levelOf(room) < levelOf(other);
+function mayImportInLab(part: string, imported: string): boolean {
+  const allowed: Readonly<Record<string, readonly string[]>> = {
+    cluster: ['lab/cluster/', 'cli/', 'client/', 'src/wire/', 'stages/stages.ts'],
+    web: ['lab/web/', 'sim/', 'src/', 'stages/', ...LAB_COMMANDS],
+    exercises: ['lab/exercises/', 'lab/cluster/', 'cli/', 'sim/', 'src/'],
+  };
+  return allowed[part]?.some(prefix => imported.startsWith(prefix)) ?? false;
+}
+
+/** Whether a module of `src` is in a lower layer than another; false if either is unknown. */
+function isBelow(module: string, other: string): boolean {
+  const levelOf = (name: string) => LAYERS.findIndex(level => level.includes(name));
+  return levelOf(module) !== -1 && levelOf(module) < levelOf(other);
 }
 
 /** A stage takes chapters from itself and from earlier stages; an earlier wiring is never built upon. */

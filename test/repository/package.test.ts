@@ -63,7 +63,7 @@ describe('the files of the package', function () {
       'examples/certs/ca.key',
       'docs/draft.txt',
     ];
-    const built = ['dist/test/a.test.js', 'dist/src/kv/store.js', 'dist/.tsbuildinfo'];
+    const built = ['dist/test/a.test.js', 'dist/src/state/store.js', 'dist/.tsbuildinfo'];
     for (const file of [...wanted, ...others, ...built, 'proto/notes', 'data/node.json', 'secret']) {
       mkdirSync(dirname(join(folder, file)), { recursive: true });
       writeFileSync(join(folder, file), 'x');
@@ -399,7 +399,7 @@ describe('the package with the client alone', function () {
 
   before(async function () {
     if (spawnSync('npm', ['--version']).error !== undefined) this.skip();
-    script = await import(new URL('../../../scripts/client-package.mjs', import.meta.url).href);
+    script = await import(new URL('../../../tools/build/client-package.mjs', import.meta.url).href);
   });
   beforeEach(() => {
     folder = mkdtempSync(join(tmpdir(), 'raftline-small-'));

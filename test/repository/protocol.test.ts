@@ -2,14 +2,14 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { LEVEL } from '../../src/kv/command-levels.ts';
+import { LEVEL } from '../../src/state/command-levels.ts';
 import type { RunningNode } from '../../src/node/options.ts';
 import { ERRORS } from '../../src/wire/errors.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { STAGES } from '../../stages/stages.ts';
 import { eventually } from '../shared/cluster.ts';
-import { freePort } from '../shared/free-ports.ts';
-import { LineClient } from '../shared/line-client.ts';
+import { freePort } from '../../tools/shared/free-ports.ts';
+import { LineClient } from '../../tools/shared/line-client.ts';
 import { startNode } from '../shared/nodes.ts';
 import { protocolExamples } from '../shared/protocol-examples.ts';
 

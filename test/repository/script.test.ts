@@ -23,14 +23,14 @@ import { isAlive } from '../shared/program.ts';
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 const BUILDING = /building \(tsc\)/;
 
-/** A run of scripts/raftline.mjs in a house of its own: a few sources, and the packages that are here. */
+/** A run of tools/build/raftline.mjs in a house of its own: a few sources, and the packages that are here. */
 class Script {
   readonly child: ChildProcess;
   readonly exit: Promise<number | null>;
   #printed = '';
 
   constructor(house: string, args: readonly string[], env: NodeJS.ProcessEnv = process.env) {
-    const script = join(house, 'scripts', 'raftline.mjs');
+    const script = join(house, 'tools', 'build', 'raftline.mjs');
     this.child = spawn(process.execPath, [script, ...args], { env, stdio: ['ignore', 'pipe', 'pipe'] });
     for (const stream of [this.child.stdout, this.child.stderr]) {
       stream?.on('data', chunk => {
@@ -50,8 +50,8 @@ describe('a fresh clone', () => {
   it('the script runs before any package is installed', () => {
     const house = mkdtempSync(join(tmpdir(), 'raftline-clone-'));
     try {
-      cpSync(join(root, 'scripts'), join(house, 'scripts'), { recursive: true });
-      const script = join(house, 'scripts', 'raftline.mjs');
+      cpSync(join(root, 'tools/build'), join(house, 'tools/build'), { recursive: true });
+      const script = join(house, 'tools', 'build', 'raftline.mjs');
       const { status, stderr } = spawnSync(process.execPath, [script, '--help'], { encoding: 'utf8' });
       expect(status, stderr).to.equal(0);
     } finally {
@@ -62,7 +62,7 @@ describe('a fresh clone', () => {
 
 describe('flags that npm consumes', () => {
   it('a flag that npm has consumed is refused with the correct command', () => {
-    const script = join(root, 'scripts', 'raftline.mjs');
+    const script = join(root, 'tools', 'build', 'raftline.mjs');
     const env = { ...process.env, npm_config_secure: 'true' };
     const { status, stderr } = spawnSync(process.execPath, [script, 'start', '0'], { encoding: 'utf8', env });
     expect(status).to.equal(2);
@@ -70,13 +70,13 @@ describe('flags that npm consumes', () => {
   });
 });
 
-long.describe('scripts/raftline.mjs', function () {
+long.describe('tools/build/raftline.mjs', function () {
   this.timeout(120_000).slow(10_000);
   let house: string;
 
   beforeEach(() => {
     house = mkdtempSync(join(tmpdir(), 'raftline-script-'));
-    for (const file of ['package.json', 'package-lock.json', 'tsconfig.json', 'scripts']) {
+    for (const file of ['package.json', 'package-lock.json', 'tsconfig.json', 'tools/build']) {
       cpSync(join(root, file), join(house, file), { recursive: true });
     }
     symlinkSync(join(root, 'node_modules'), join(house, 'node_modules'));
@@ -182,17 +182,17 @@ long.describe('scripts/raftline.mjs', function () {
     const parts = ['reporter', 'timeouts', 'long'].map(name => `test/shared/${name}.ts`);
     for (const file of ['.mocharc.json', 'sim/patience.ts', ...parts])
       cpSync(join(root, file), join(house, file));
-    write('test/2-two/good.test.ts', "it('is well', () => {});\nit.skip('is for another day', () => {});\n");
+    write('test/stages/2-two/good.test.ts', "it('is well', () => {});\nit.skip('is for another day', () => {});\n");
     write(
-      'test/1-one/bad.test.ts',
+      'test/stages/1-one/bad.test.ts',
       "describe('a', () => {\n  it('is not', () => {\n    throw new Error('why');\n  });\n});\n",
     );
     const script = new Script(house, ['test']);
     expect(await script.exit, script.output).to.equal(1);
     expect(script.output)
-      .to.match(/✔ 2-two\/good: 1 passed, 1 skipped/)
+      .to.match(/✔ stages\/2-two\/good: 1 passed, 1 skipped/)
       .and.match(/✖ a › is not\n +Error: why\n/)
-      .and.match(/✖ 1-one\/bad: 1 of 1 failed\n/)
+      .and.match(/✖ stages\/1-one\/bad: 1 of 1 failed\n/)
       .and.match(/1 passing .*\n +1 pending\n +1 failing\n/)
       .and.contain('bad.test.ts:3:');
     const single = new Script(house, ['test', '--all', '2-two/good']);
@@ -203,13 +203,13 @@ long.describe('scripts/raftline.mjs', function () {
   });
 
   it('an unknown test suite is refused with a list of the existing ones', async () => {
-    write('test/2-two/a.test.ts', 'describe("nothing", () => {});\n');
+    write('test/stages/2-two/a.test.ts', 'describe("nothing", () => {});\n');
     const script = new Script(house, ['test', '3']);
     expect(await script.exit).to.equal(2);
-    expect(script.output).to.contain('there is no suite 3 yet: 2-two');
+    expect(script.output).to.contain('no tests match 3').and.contain('2-two');
     const file = new Script(house, ['test', '2/b']);
     expect(await file.exit).to.equal(2);
-    expect(file.output).to.contain('there is no file test/2-two/b.test.ts');
+    expect(file.output).to.contain('no tests match 2/b');
   });
 
   it('an unknown command prints the usage', async () => {

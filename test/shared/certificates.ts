@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ConnectionOptions, connect } from 'node:tls';
 import { makeCertificates } from '../../cli/access/certificates.ts';
-import { Security, type SecurityOptions } from '../../src/server/security.ts';
+import { Security, type SecurityOptions } from '../../src/net/security.ts';
 import { parseAddress } from '../../src/wire/address.ts';
-import { LineClient } from './line-client.ts';
+import { LineClient } from '../../tools/shared/line-client.ts';
 
 /** The certificates for the tests of one file: for the nodes n1 to n4 and the users `admin` and `app`, from one CA. */
 export class TestCertificates {

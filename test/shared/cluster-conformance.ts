@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Cluster } from '../../lab/cluster.ts';
+import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { askOf, eventually, leaderOf, startCluster } from './cluster.ts';
 import type { Exceptions } from './conformance/subject.ts';
 import { conformance } from './conformance.ts';

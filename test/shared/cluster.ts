@@ -1,7 +1,7 @@
-import { Cluster, type ClusterOptions } from '../../lab/cluster.ts';
+import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
 import { Patience, slowness } from '../../sim/patience.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
-import { LineClient, type Reply } from './line-client.ts';
+import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 
 /** The factor for the election timeouts of nodes in tests, from 1 to 4. It grows with the load of the machine. */
 export function leniency(): number {

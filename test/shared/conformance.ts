@@ -14,7 +14,7 @@ import type { Exceptions, Subject } from './conformance/subject.ts';
 import { text } from './conformance/text.ts';
 import { transactions } from './conformance/transactions.ts';
 import { watches } from './conformance/watches.ts';
-import { LineClient } from './line-client.ts';
+import { LineClient } from '../../tools/shared/line-client.ts';
 
 /** A node to test against PROTOCOL.md. `start` resolves when the node accepts changes. */
 export interface Conforming {

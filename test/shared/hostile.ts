@@ -3,7 +3,7 @@ import { load } from './hostile/load.ts';
 import { mutations } from './hostile/mutations.ts';
 import { IDLE_MID_LINE, type Target } from './hostile/target.ts';
 import { wrongTypes } from './hostile/wrong-types.ts';
-import { LineClient } from './line-client.ts';
+import { LineClient } from '../../tools/shared/line-client.ts';
 import type { ForkedNode, TestOptions } from './nodes.ts';
 
 /** A node for hostile input, in its own process. `start` resolves when the node accepts changes. */

@@ -1,5 +1,5 @@
 import type { Responder, Service } from '../../src/ports/requests.ts';
-import { LineServer, type ServerOptions } from '../../src/server/server.ts';
+import { LineServer, type ServerOptions } from '../../src/api/lines/server.ts';
 import { formatAddress } from '../../src/wire/address.ts';
 import type { Request } from '../../src/wire/ops.ts';
 

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { Cluster } from '../../lab/cluster.ts';
+import { Cluster } from '../../lab/cluster/cluster.ts';
 import { askOf, eventually } from './cluster.ts';
 
 /** Tests what naive replication can do, and what it breaks. Stages 2 and 3 differ only in the transport. */

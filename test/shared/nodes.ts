@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import { PROGRAM } from '../../lab/node-process.ts';
+import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { STAGES } from '../../stages/stages.ts';
 

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { VERBS } from '../../bin/verbs.ts';
 import { runProgram } from '../../cli/program/program.ts';
-import { PROGRAM } from '../../lab/node-process.ts';
+import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { slowness } from '../../sim/patience.ts';
 import { eventually } from './cluster.ts';
 

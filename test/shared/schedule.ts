@@ -1,6 +1,6 @@
 import { CoreCluster, type CoreClusterOptions } from '../../sim/core/core-cluster.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
-import { Random } from './random.ts';
+import { Random } from '../../tools/shared/random.ts';
 
 /** The faults of a schedule. Each stage is tested only with faults that it can handle. */
 export interface Faults {

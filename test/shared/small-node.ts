@@ -10,10 +10,10 @@ import {
 import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { PROGRAM } from '../../lab/node-process.ts';
+import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { eventually } from './cluster.ts';
-import { freePorts } from './free-ports.ts';
-import { LineClient } from './line-client.ts';
+import { freePorts } from '../../tools/shared/free-ports.ts';
+import { LineClient } from '../../tools/shared/line-client.ts';
 
 /** With this heap, the budgets for requests and for unread replies have 32 MiB each. */
 const HEAP_MIB = 256;

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { clusterOf } from '../../src/disk/data-directory.ts';
 import type { RunningNode } from '../../src/node/options.ts';
-import { LineClient } from './line-client.ts';
+import { LineClient } from '../../tools/shared/line-client.ts';
 import { startNode } from './nodes.ts';
 
 const NODES = [

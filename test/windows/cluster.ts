@@ -8,7 +8,7 @@ import { restore } from '../../src/disk/restore.ts';
 import type { Status } from '../../src/wire/status.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { eventually } from '../shared/cluster.ts';
-import { LineClient } from '../shared/line-client.ts';
+import { LineClient } from '../../tools/shared/line-client.ts';
 import { patientClient } from '../shared/patient-client.ts';
 
 // A cluster on Windows, in processes of its own. Ends with an error if it does not keep a promise. The arguments are an empty

@@ -15,7 +15,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { freeAddresses } from '../shared/free-ports.ts';
+import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { long } from '../shared/long.ts';
 
 const CLUSTER = fileURLToPath(new URL('cluster.js', import.meta.url));

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import type { LineClient } from '../line-client.ts';
+import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { expectRefusal, type Subject, setAll } from './subject.ts';
 
 /** `if`, in each of its kinds. */

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import { LEVEL } from '../../../src/kv/command-levels.ts';
+import { LEVEL } from '../../../src/state/command-levels.ts';
 import { eventually } from '../cluster.ts';
-import type { LineClient } from '../line-client.ts';
+import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { expectRefusal, type Subject, txn } from './subject.ts';
 
 const MOST = Number.MAX_SAFE_INTEGER;

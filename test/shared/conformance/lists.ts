@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import type { LineClient, Reply } from '../line-client.ts';
+import type { LineClient, Reply } from '../../../tools/shared/line-client.ts';
 import { expectRefusal, type Subject, setAll } from './subject.ts';
 
 /** `list`: order, depth, pages, values. */

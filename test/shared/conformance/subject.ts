@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { slowness } from '../../../sim/patience.ts';
-import type { LineClient, Reply } from '../line-client.ts';
+import type { LineClient, Reply } from '../../../tools/shared/line-client.ts';
 
 /** Where a stage's replies differ from the contract's, on purpose. */
 export interface Exceptions {

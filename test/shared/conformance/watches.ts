@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { eventually } from '../cluster.ts';
-import type { LineClient, Reply } from '../line-client.ts';
+import type { LineClient, Reply } from '../../../tools/shared/line-client.ts';
 import { expectRefusal, type Subject, setAll, txn } from './subject.ts';
 
 /** `watch` and `unwatch`. */

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import { eventually } from '../cluster.ts';
-import type { LineClient } from '../line-client.ts';
+import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { MEBIBYTE, type Target } from './target.ts';
 
 const IDLE_CONNECTIONS = 2_000;

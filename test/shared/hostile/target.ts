@@ -1,4 +1,4 @@
-import type { LineClient } from '../line-client.ts';
+import type { LineClient } from '../../../tools/shared/line-client.ts';
 import type { ForkedNode } from '../nodes.ts';
 
 /** The node under test. */

@@ -1,0 +1,68 @@
+import { spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { connect } from '../../client/client.ts';
+import { PROGRAM } from './node-process.ts';
+
+/** The user whose certificate the lab uses. */
+const USER = 'admin';
+/** Milliseconds that the cluster has to turn access control on. */
+const TIMEOUT = 10_000;
+
+/** Certificates for the nodes of a lab and for one user, made with `raftline certs`. */
+export class LabCertificates {
+  readonly #directory = mkdtempSync(join(tmpdir(), 'raftline-certs-'));
+
+  /** Creates certificates for these nodes and one user. All clients of this process then use that of the user. */
+  constructor(ids: readonly string[]) {
+    this.#make(ids);
+    Object.assign(process.env, this.variables);
+  }
+
+  #make(ids: readonly string[]): void {
+    const nodes = ids.map((id, at) => `${id}=127.0.0.1:${at + 1}`).join(',');
+    const args = [PROGRAM, 'certs', this.#directory, '--nodes', nodes, '--days', '30'];
+    const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+    if (status !== 0) throw new Error(`there are no certificates: ${stderr.trim()}`);
+  }
+
+  /** The flags of `serve` for a node. Creates a certificate if the node is new. */
+  flagsOf(id: string): readonly string[] {
+    if (!existsSync(join(this.#directory, `${id}.crt`))) this.#make([id]);
+    const path = (file: string) => join(this.#directory, file);
+    const files = [
+      '--tls-cert',
+      path(`${id}.crt`),
+      '--tls-key',
+      path(`${id}.key`),
+      '--tls-ca',
+      path('ca.crt'),
+    ];
+    return [...files, '--tls-client-auth'];
+  }
+
+  /** The environment variables with which `raftline` connects as the user. */
+  get variables(): Readonly<Record<string, string>> {
+    return {
+      RAFTLINE_TLS_CA: join(this.#directory, 'ca.crt'),
+      RAFTLINE_TLS_CERT: join(this.#directory, `${USER}.crt`),
+      RAFTLINE_TLS_KEY: join(this.#directory, `${USER}.key`),
+    };
+  }
+
+  /** Turns access control on, with a user who has all rights. The certificate replaces the password. */
+  async turnAccessOn(addresses: readonly string[]): Promise<void> {
+    const client = connect(addresses, { timeout: TIMEOUT });
+    try {
+      await client.request('set-user', { user: USER, all: true });
+      await client.request('access', { on: true });
+    } finally {
+      await client.close();
+    }
+  }
+
+  remove(): void {
+    rmSync(this.#directory, { recursive: true, force: true, maxRetries: 5 });
+  }
+}

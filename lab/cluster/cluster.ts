@@ -1,0 +1,482 @@
+import { join } from 'node:path';
+import { connect } from '../../client/client.ts';
+import { ClientError } from '../../client/errors.ts';
+import {
+  formatAddress,
+  isNodeId,
+  NODE_ID_RULE,
+  type NodeAddress,
+  parseAddress,
+} from '../../src/wire/address.ts';
+import { OPS } from '../../src/wire/ops.ts';
+import type { Look } from '../../src/wire/status.ts';
+import { nearestId } from '../../src/wire/text.ts';
+import { STAGES, type Stage } from '../../stages/stages.ts';
+import type { LabCluster } from './commands.ts';
+import { Load } from './load.ts';
+import { ask, NodeProcess, type ProcessOptions, StartFailure } from './node-process.ts';
+import { anyPort, areFree, type Block, blocks, etcdPortBeside } from './ports.ts';
+import { Switchboard } from './switchboard.ts';
+
+/** Blocks of ports that are tried before giving up. */
+const MOST_BLOCKS = 100;
+
+/** Milliseconds between two checks for a leader, and the time that a node has to answer. */
+const BETWEEN_LOOKS = 25;
+const LOOK_TIMEOUT = 500;
+/** Milliseconds between two reports of a node that is watched, at real speed and in slow motion. */
+const LOOK_FAST = 200;
+const LOOK_SLOW = 20;
+/** Milliseconds that the removal of a node may take. */
+const REMOVE_TIMEOUT = 10_000;
+
+export interface ClusterOptions {
+  /** The number of the stage; by default the last one. */
+  readonly stage?: number;
+  /** The number of nodes; by default `usualSize` of the stage. Their ids are n1, n2, … */
+  readonly nodes?: number;
+  /** How many of the nodes, the last ones, start without a cluster and wait to be added. */
+  readonly waiting?: number;
+  /** The folder that gets a data directory for each node, at the stages that keep data. */
+  readonly data?: string;
+  /** The first port to try; by default any free ports. */
+  readonly firstPort?: number;
+  /** Whether each node opens a port for the clients of etcd, if its stage has what they need. */
+  readonly hasEtcd?: boolean;
+  /** Further flags for every node. */
+  readonly flags?: readonly string[];
+  /** Further flags for one node, such as those that name its certificate. */
+  readonly flagsOf?: (id: string) => readonly string[];
+  /** The program that the nodes run; by default that of this package. */
+  readonly program?: string;
+  /** Flags for Node.js in the process of a node. */
+  readonly nodeFlags?: (id: string) => readonly string[];
+  /** Called when a node ends by itself. */
+  readonly onEnd?: (node: NodeProcess) => void;
+  /** Called with each line that a node writes to standard error. */
+  readonly onLine?: (node: NodeProcess, line: string) => void;
+  /** Receives the reports of nodes while the cluster is watched. Slow motion needs it, too. */
+  readonly onReport?: ProcessOptions['onReport'];
+}
+
+/**
+ * A cluster of real node processes on this machine, with a network that can be broken. When the process that started
+ * the cluster ends, for whatever reason, the nodes end, too.
+ *
+ *     const cluster = await Cluster.start({ stage: 2, nodes: 3 });
+ *     await cluster.node('n2').kill();
+ *     cluster.partition([['n1'], ['n3']]);
+ *     await cluster.stop();
+ */
+export class Cluster implements LabCluster {
+  readonly stage: Stage;
+  readonly #nodes: Map<string, NodeProcess>;
+  readonly #switchboard: Switchboard;
+  readonly #options: ClusterOptions;
+  /** The ids of removed nodes. No other node gets one of them. */
+  readonly #removed = new Set<string>();
+  readonly #load = new Load(() => this.nodes);
+  #pace = 1;
+  #isWatched = false;
+
+  private constructor(
+    stage: Stage,
+    nodes: readonly NodeProcess[],
+    switchboard: Switchboard,
+    options: ClusterOptions,
+  ) {
+    this.stage = stage;
+    this.#nodes = new Map(nodes.map(node => [node.id, node]));
+    this.#switchboard = switchboard;
+    this.#options = options;
+  }
+
+  /** Starts the nodes, and resolves when all of them listen. If one fails, the others are stopped. */
+  static async start(options: ClusterOptions = {}): Promise<Cluster> {
+    const stage = findStage(options.stage);
+    const size = options.nodes ?? usualSize(stage);
+    if (!Number.isSafeInteger(size) || size < 1) throw new Error(`a cluster has 1 node or more, not ${size}`);
+    if (!stage.hasPeers && size > 1) {
+      throw new Error(`stage ${stage.number} (${stage.title}) runs one node, not ${size}`);
+    }
+    let tried = 0;
+    for (const block of blocks(options.firstPort ?? anyPort(), size)) {
+      const cluster = await Cluster.#startOn(block, stage, options);
+      if (cluster !== undefined) return cluster;
+      tried += 1;
+      if (tried === MOST_BLOCKS) break;
+    }
+    throw new Error(`no ${size} free ports in a row from ${options.firstPort}`);
+  }
+
+  /** Starts the nodes on these ports; undefined when one of the ports is in use. */
+  static async #startOn(block: Block, stage: Stage, options: ClusterOptions): Promise<Cluster | undefined> {
+    const switchboard = new Switchboard();
+    try {
+      await switchboard.open(block.claim);
+    } catch (error) {
+      if (isInUse(error)) return undefined;
+      throw error;
+    }
+    if (!(await areFree(block.ports))) {
+      await switchboard.close();
+      return undefined;
+    }
+    const members = block.ports.map((port, at) => ({
+      id: `n${at + 1}`,
+      address: formatAddress({ host: '127.0.0.1', port }),
+    }));
+    for (const { id, address } of members) switchboard.register(id, address);
+    const founders = members.slice(0, members.length - (options.waiting ?? 0));
+    const list = founders.map(({ id, address }) => `${id}=${address}`).join(',');
+    const nodes = await Promise.all(
+      members.map(async member => {
+        const way = [
+          ...(founders.includes(member) ? ['--nodes', list] : []),
+          ...(await etcdFlags(member, stage, options)),
+        ];
+        return nodeOf(member, way, switchboard, stage, options);
+      }),
+    );
+    const cluster = new Cluster(stage, nodes, switchboard, options);
+    const outcomes = await Promise.allSettled(nodes.map(node => node.start()));
+    const failures = outcomes.flatMap(outcome => (outcome.status === 'rejected' ? [outcome.reason] : []));
+    if (failures.length === 0) return cluster;
+    await cluster.stop();
+    const real = failures.find(failure => !isInUse(failure));
+    if (real === undefined) return undefined;
+    throw real;
+  }
+
+  /**
+   * Waits until a node leads and is connected to all others, and resolves with it. Undefined when that takes longer
+   * than `timeout` milliseconds. Before that, a change may be refused, and early stages do not retry it.
+   */
+  async leader(timeout = 10_000): Promise<NodeProcess | undefined> {
+    const deadline = performance.now() + timeout;
+    do {
+      const running = this.nodes.filter(node => node.state === 'running');
+      const leads = await Promise.all(running.map(isConnectedLeader));
+      const leader = running.find((_, at) => leads[at]);
+      if (leader !== undefined) return leader;
+      await new Promise(resolve => setTimeout(resolve, BETWEEN_LOOKS));
+    } while (performance.now() < deadline);
+    return undefined;
+  }
+
+  get nodes(): readonly NodeProcess[] {
+    return [...this.#nodes.values()];
+  }
+
+  get ids(): readonly string[] {
+    return [...this.#nodes.keys()];
+  }
+
+  get addresses(): readonly string[] {
+    return this.nodes.map(node => node.address);
+  }
+
+  /** The node with this id. Throws when there is none. */
+  node(id: string): NodeProcess {
+    const node = this.#nodes.get(id);
+    if (node !== undefined) return node;
+    if (this.#removed.has(id)) throw new Error(`${id} was removed from the cluster: add brings a new node`);
+    const near = nearestId(id, this.#nodes.keys());
+    const hint = near === undefined ? `there are ${this.ids.join(', ')}` : `did you mean ${near}?`;
+    throw new Error(`there is no node ${JSON.stringify(id)}: ${hint}`);
+  }
+
+  /**
+   * Divides the network: nodes reach only the nodes of their own group. Nodes without a group form one more group.
+   * Earlier cuts end. Clients still reach every node.
+   */
+  partition(groups: readonly (readonly string[])[]): void {
+    const seen = new Set<string>();
+    for (const id of groups.flat()) {
+      this.node(id);
+      if (seen.has(id)) throw new Error(`${id} cannot be on two sides at once`);
+      seen.add(id);
+    }
+    this.#switchboard.partition(groups);
+  }
+
+  /** Stops all bytes from one node to another. The other direction still works. */
+  cut(from: string, to: string): void {
+    this.#switchboard.cut(this.node(from).id, this.node(to).id);
+  }
+
+  /** Ends a cut of one direction between two nodes. */
+  mend(from: string, to: string): void {
+    this.#switchboard.mend(this.node(from).id, this.node(to).id);
+  }
+
+  /** Breaks the open connections between two nodes. */
+  reset(a: string, b: string): void {
+    this.#switchboard.reset(this.node(a).id, this.node(b).id);
+  }
+
+  /** Ends all cuts, and delivers the bytes that were held back. Delays stay. */
+  heal(): void {
+    this.#switchboard.heal();
+  }
+
+  /** Delays all messages to and from a node by this many milliseconds; 0 ends the delay. */
+  delay(id: string, milliseconds: number): void {
+    this.#switchboard.delay(this.node(id).id, milliseconds);
+  }
+
+  /** Delays all messages from one node to another by this many milliseconds; 0 ends the delay. */
+  delayLink(from: string, to: string, milliseconds: number): void {
+    this.#switchboard.delayLink(this.node(from).id, this.node(to).id, milliseconds);
+  }
+
+  get pace(): number {
+    return this.#pace;
+  }
+
+  /** Slow motion: the timers of the nodes and their links take longer by the same factor. */
+  set pace(pace: number) {
+    if (this.#options.onReport === undefined)
+      throw new Error('the nodes of this cluster cannot be slowed down');
+    this.#pace = pace;
+    this.#switchboard.pace = pace;
+    this.#look();
+  }
+
+  get load(): number {
+    return this.#load.rate;
+  }
+
+  set load(rate: number) {
+    this.#load.rate = rate;
+  }
+
+  /** Whether the nodes report what they do. */
+  set isWatched(isWatched: boolean) {
+    this.#isWatched = isWatched;
+    this.#look();
+  }
+
+  #look(): void {
+    for (const node of this.nodes) node.look(this.#lookNow);
+  }
+
+  get #lookNow(): Look {
+    const isSlow = this.#pace < 1;
+    const every = this.#isWatched ? (isSlow ? LOOK_SLOW : LOOK_FAST) : 0;
+    return { raftline: 'look', every, isDetailed: isSlow, pace: this.#pace };
+  }
+
+  /** Milliseconds that a message from one node to another takes now. */
+  delayOf(from: string, to: string): number {
+    const { delay, slowness } = this.#switchboard.link(from, to);
+    return delay + slowness;
+  }
+
+  /** The directions that are cut now. */
+  get cuts(): readonly (readonly [from: string, to: string])[] {
+    return this.#switchboard.cuts;
+  }
+
+  /** The nodes that are delayed now, with their milliseconds. */
+  get delays(): readonly (readonly [id: string, milliseconds: number])[] {
+    return this.#switchboard.delays;
+  }
+
+  /**
+   * Adds a node, first as a learner and then as a voter, and resolves when it is a voter. By default it gets the next
+   * free id. `timeout` is in milliseconds.
+   */
+  async add(id = this.#nextId(), timeout = 60_000): Promise<NodeProcess> {
+    this.#needsStage('add-learner');
+    if (!isNodeId(id)) throw new Error(`${JSON.stringify(id)} is not a node id: use ${NODE_ID_RULE}`);
+    if (this.#nodes.has(id)) throw new Error(`${id} is a node already: name another, or none`);
+    if (this.#removed.has(id))
+      throw new Error(`${id} was removed, and its id cannot be used again: name another, or none`);
+    const through = this.nodes.filter(({ state }) => state === 'running').map(({ address }) => address);
+    if (through.length === 0)
+      throw new Error('no node runs that could add another one: restart or resume one');
+    const address = formatAddress({ host: '127.0.0.1', port: await this.#freePort() });
+    this.#switchboard.register(id, address);
+    const member = { id, address };
+    const way = ['--join', through.join(','), ...(await etcdFlags(member, this.stage, this.#options))];
+    const node = nodeOf(member, way, this.#switchboard, this.stage, this.#options);
+    this.#nodes.set(id, node);
+    node.look(this.#lookNow);
+    await node.start();
+    const deadline = performance.now() + timeout;
+    while (!(await isVoter(node))) {
+      if (node.state !== 'running') throw new StartFailure(id, node.exit, node.stderr);
+      if (performance.now() > deadline) {
+        throw new Error(`${id} runs, but does not vote yet after ${timeout / 1_000} s: see status`);
+      }
+      await new Promise(resolve => setTimeout(resolve, BETWEEN_LOOKS));
+    }
+    return node;
+  }
+
+  /** Removes a node from the cluster, and ends its process. */
+  async remove(id: string): Promise<void> {
+    this.#needsStage('remove-node');
+    const node = this.node(id);
+    const others = this.nodes.filter(other => other !== node && other.state === 'running');
+    if (others.length === 0) throw new Error(`no other node runs that could remove ${id}`);
+    await expel(id, others);
+    await node.stop();
+    this.#nodes.delete(id);
+    this.#removed.add(id);
+    this.#switchboard.forget(id);
+  }
+
+  /** The id with the next number that no node has had. */
+  #nextId(): string {
+    const numbers = [...this.#nodes.keys(), ...this.#removed].map(id =>
+      Number(/^n(\d+)$/.exec(id)?.[1] ?? 0),
+    );
+    return `n${Math.max(...numbers) + 1}`;
+  }
+
+  #needsStage(op: 'add-learner' | 'remove-node'): void {
+    const { stage } = OPS[op];
+    if (this.stage.number >= stage) return;
+    throw new Error(`members change from stage ${stage} on; this cluster runs stage ${this.stage.number}`);
+  }
+
+  /** A free port, next to those of the other nodes if possible. */
+  async #freePort(): Promise<number> {
+    const ports = this.nodes.map(({ address }) => parseAddress(address).port);
+    for (let port = Math.max(...ports) + 1; port % 10 !== 0; port += 1)
+      if (await areFree([port])) return port;
+    for (const block of blocks(anyPort(), 1)) {
+      const [port = 0] = block.ports;
+      if (await areFree([port])) return port;
+    }
+    throw new Error('no port is free');
+  }
+
+  /** Stops every node, and the network. Resolves when nothing is left. */
+  async stop(): Promise<void> {
+    this.load = 0;
+    await Promise.all(this.nodes.map(node => node.stop()));
+    await this.#switchboard.close();
+  }
+
+  /** Kills every node at once, when there is no time for `stop`. */
+  abandon(): void {
+    for (const { pid } of this.nodes) if (pid !== undefined) process.kill(pid, 'SIGKILL');
+  }
+}
+
+export function findStage(number: number | undefined): Stage {
+  const stage = number === undefined ? STAGES.at(-1) : STAGES.find(each => each.number === number);
+  if (stage !== undefined) return stage;
+  throw new Error(`there is no stage ${number} yet: there are ${STAGES.map(each => each.number).join(', ')}`);
+}
+
+/** The number of nodes that a cluster of a stage has, unless another one is asked for. */
+export function usualSize({ hasPeers }: Stage): number {
+  return hasPeers ? 5 : 1;
+}
+
+async function etcdFlags(
+  { address }: NodeAddress,
+  { number }: Stage,
+  { hasEtcd }: ClusterOptions,
+): Promise<string[]> {
+  if (!hasEtcd || number < OPS.grant.stage) return [];
+  const port = await etcdPortBeside(parseAddress(address).port);
+  return ['--etcd', formatAddress({ host: '127.0.0.1', port })];
+}
+
+function nodeOf(
+  { id, address }: NodeAddress,
+  way: readonly string[],
+  switchboard: Switchboard,
+  stage: Stage,
+  { data, flags = [], flagsOf, program, nodeFlags, onEnd, onLine, onReport }: ClusterOptions,
+): NodeProcess {
+  const own = ['--stage', String(stage.number)];
+  if (stage.hasPeers) {
+    own.push(...way, '--peer-proxy', switchboard.proxyOf(id));
+  }
+  if (data !== undefined) own.push('--data', join(data, id));
+  return new NodeProcess(
+    { id, address },
+    {
+      flags: [...own, ...flags, ...(flagsOf?.(id) ?? [])],
+      ...(program !== undefined && { program }),
+      ...(nodeFlags && { nodeFlags: nodeFlags(id) }),
+      ...(onEnd && { onEnd }),
+      ...(onLine && { onLine }),
+      ...(onReport && { onReport }),
+    },
+  );
+}
+
+/** Whether a node leads, and all other members are connected to it. */
+async function isConnectedLeader(node: NodeProcess): Promise<boolean> {
+  try {
+    const { role, members } = JSON.parse(await ask(node.address, '{"op":"status"}', LOOK_TIMEOUT));
+    const isAlone = role === 'single';
+    return isAlone || (role === 'leader' && members.every((member: { active?: boolean }) => member.active));
+  } catch {
+    return false;
+  }
+}
+
+/** Whether a node says that it is a voter. */
+/** The members as a node knows them, each with its role; undefined if the node does not answer. */
+async function rolesFrom({ address }: NodeProcess): Promise<ReadonlyMap<string, string> | undefined> {
+  try {
+    const { members } = JSON.parse(await ask(address, '{"op":"members"}', LOOK_TIMEOUT));
+    return new Map(members.map(({ id, role }: { id: string; role: string }) => [id, role]));
+  } catch {
+    return undefined;
+  }
+}
+
+async function isVoter(node: NodeProcess): Promise<boolean> {
+  return (await rolesFrom(node))?.get(node.id) === 'voter';
+}
+
+/**
+ * Asks the other nodes to remove a node. If the answer is lost, the removal may have happened, or the request was lost, too: a
+ * leader that removes itself may be gone before it answers. Then the others know, or are asked again.
+ */
+async function expel(id: string, others: readonly NodeProcess[]): Promise<void> {
+  // The client retries if the leader has just died.
+  const client = connect(others.map(({ address }) => address));
+  try {
+    for (const end = performance.now() + REMOVE_TIMEOUT; ; ) {
+      try {
+        await client.request('remove-node', { node: id }, { timeout: REMOVE_TIMEOUT });
+        return;
+      } catch (error) {
+        const isUnknown = error instanceof ClientError && !error.definite;
+        if (isUnknown && (await becomesStranger(id, others))) return;
+        if (!isUnknown || performance.now() > end) throw error;
+      }
+    }
+  } finally {
+    await client.close();
+  }
+}
+
+/** Whether one of these nodes learns within a moment that another one is no longer a member. */
+async function becomesStranger(id: string, nodes: readonly NodeProcess[]): Promise<boolean> {
+  for (const end = performance.now() + 10 * LOOK_TIMEOUT; ; ) {
+    const known = await Promise.all(nodes.map(rolesFrom));
+    if (known.some(roles => roles?.has(id) === false)) return true;
+    if (performance.now() > end) return false;
+    await new Promise(resolve => setTimeout(resolve, BETWEEN_LOOKS));
+  }
+}
+
+/**
+ * Whether an error says that a port cannot be used. It comes from this process, or from the exit status of a node. On Windows, the
+ * system reserves ranges of ports for virtual machines, and refuses them with EACCES.
+ */
+function isInUse(error: unknown): boolean {
+  if (error instanceof StartFailure) return error.exit?.status === 3;
+  return ['EADDRINUSE', 'EACCES'].includes((error as NodeJS.ErrnoException).code ?? '');
+}

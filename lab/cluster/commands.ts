@@ -1,0 +1,348 @@
+import { tolerableFailures } from '../../src/wire/status.ts';
+
+/** How a process ended: with a status, or by a signal. */
+export interface Exit {
+  readonly status: number | null;
+  readonly signal: string | null;
+}
+
+/** Describes the end of a process, in words that follow the name of the node: `ended with status 1`. */
+export function describeExit({ status, signal }: Exit): string {
+  return signal === null ? `ended with status ${status}` : `was ended by ${signal}`;
+}
+
+/** A request got no answer. `isRefused`: nobody listens there, so the request did not arrive. */
+export class NoAnswer extends Error {
+  readonly isRefused: boolean;
+
+  constructor(message: string, isRefused: boolean) {
+    super(message);
+    this.name = 'NoAnswer';
+    this.isRefused = isRefused;
+  }
+}
+
+/** A node for the commands: a process on this machine, or a simulated node in a browser. */
+export interface LabNode {
+  readonly id: string;
+  readonly address: string;
+  readonly pid: number | undefined;
+  readonly state: string;
+  readonly exit: Exit | undefined;
+  kill(): Promise<void>;
+  stop(): Promise<void>;
+  restart(): Promise<void>;
+  pause(): void;
+  resume(): void;
+  /** Sends one line, and resolves with the reply; rejects with `NoAnswer`. `timeout` is in milliseconds. */
+  ask(line: string, timeout: number): Promise<string>;
+}
+
+/** A cluster for the commands: that of the lab, or a simulated one in a browser. */
+export interface LabCluster {
+  readonly ids: readonly string[];
+  readonly nodes: readonly LabNode[];
+  readonly cuts: readonly (readonly [from: string, to: string])[];
+  readonly delays: readonly (readonly [id: string, milliseconds: number])[];
+  /** The speed of its time: 1 is real time, 0.1 a tenth of it. */
+  pace: number;
+  /** Changes per second that it gets all the time; 0 for none. */
+  load: number;
+  node(id: string): LabNode;
+  partition(groups: readonly (readonly string[])[]): void;
+  cut(from: string, to: string): void;
+  mend(from: string, to: string): void;
+  reset(a: string, b: string): void;
+  heal(): void;
+  delay(id: string, milliseconds: number): void;
+  add(id?: string): Promise<LabNode>;
+  remove(id: string): Promise<void>;
+}
+
+/** Milliseconds that a node has to answer `status`. */
+const STATUS_TIMEOUT = 1_000;
+/** The longest delay of a link that makes sense. */
+const MOST_DELAY = 60_000;
+/** How many times slower than real a cluster may be. */
+const SLOWEST = 100;
+/** Changes per second that `load on` makes, and the highest number that can be set. */
+const USUAL_LOAD = 20;
+const MOST_LOAD = 1_000;
+
+/** A command for the cluster. `run` returns the text to print. Errors are printed, too. */
+export interface Command {
+  readonly usage: string;
+  readonly about: string;
+  readonly run: (cluster: LabCluster, rest: string) => Promise<string> | string;
+  /** Decides whether this command is meant, if a verb for keys has the same name. */
+  readonly isMeant?: (cluster: LabCluster, rest: string) => boolean;
+}
+
+/** Does the same to each named node, one after the other. */
+function toNodes(done: string, act: (node: LabNode) => Promise<void> | void): Command['run'] {
+  return async (cluster, rest) => {
+    const nodes = idsIn(rest).map(id => cluster.node(id));
+    if (nodes.length === 0) throw new Error(`which node? There are ${cluster.ids.join(', ')}`);
+    const lines: string[] = [];
+    for (const node of nodes) {
+      await act(node);
+      lines.push(`${node.id} ${done}${node.pid === undefined ? '' : ` (pid ${node.pid})`}`);
+    }
+    return lines.join('\n');
+  };
+}
+
+/** A command without arguments. It refuses any, since the person expects more than it would do. */
+function alone(
+  name: string,
+  act: (cluster: LabCluster) => Promise<string> | string,
+  more = '',
+): Command['run'] {
+  return (cluster, rest) => {
+    if (rest !== '') throw new Error(`usage: ${name}${more}`);
+    return act(cluster);
+  };
+}
+
+export const COMMANDS: Readonly<Record<string, Command>> = {
+  status: {
+    usage: 'status',
+    about: 'shows every node, and the links that are cut or slow',
+    run: alone('status', status, '; @n2 status asks one node'),
+  },
+  kill: {
+    usage: 'kill n2',
+    about: 'SIGKILL: ends the node at once',
+    run: toNodes('is killed', node => node.kill()),
+  },
+  stop: {
+    usage: 'stop n2',
+    about: 'SIGTERM: lets the node shut down',
+    run: toNodes('is stopped', node => {
+      if (node.pid === undefined) throw new Error(`${node.id} does not run: it is ${node.state}`);
+      return node.stop();
+    }),
+  },
+  restart: {
+    usage: 'restart n2',
+    about: 'starts the node again; if it runs, stops it first',
+    run: toNodes('runs again', node => node.restart()),
+  },
+  pause: {
+    usage: 'pause n3',
+    about: 'SIGSTOP: freezes the node; its connections stay open',
+    run: toNodes('is paused', node => node.pause()),
+  },
+  resume: {
+    usage: 'resume n3',
+    about: 'SIGCONT: lets the node continue',
+    run: toNodes('goes on', node => node.resume()),
+  },
+  partition: {
+    usage: 'partition n1,n2 | n3,n4,n5',
+    about: 'nodes reach only their own side; you still reach all of them',
+    run: (cluster, rest) => {
+      const groups = rest.split('|').map(idsIn);
+      if (groups.some(group => group.length === 0)) throw new Error('usage: partition n1,n2 | n3,n4,n5');
+      cluster.partition(groups);
+      const others = cluster.ids.filter(id => !groups.flat().includes(id));
+      const sides = (others.length > 0 ? [...groups, others] : groups).map(group => group.join(','));
+      return sides.length > 1 ? `cut: ${sides.join(' | ')}` : 'one side holds them all: nothing is cut';
+    },
+  },
+  cut: {
+    usage: 'cut n1 n2',
+    about: 'nothing that n1 sends reaches n2; the other direction still works',
+    run: (cluster, rest) => {
+      const [from, to] = pairIn(rest, 'cut');
+      cluster.cut(from, to);
+      return `cut: ${from} → ${to}`;
+    },
+  },
+  mend: {
+    usage: 'mend n1 n2',
+    about: 'ends the cut from n1 to n2',
+    run: (cluster, rest) => {
+      const [from, to] = pairIn(rest, 'mend');
+      cluster.mend(from, to);
+      return `whole: ${from} → ${to}`;
+    },
+  },
+  reset: {
+    usage: 'reset n1 n2',
+    about: 'breaks the connections between two nodes; they can reconnect',
+    run: (cluster, rest) => {
+      const [a, b] = pairIn(rest, 'reset');
+      cluster.reset(a, b);
+      return `the connections between ${a} and ${b} are broken`;
+    },
+  },
+  heal: {
+    usage: 'heal',
+    about: 'ends every cut, and delivers what was held back; delays stay',
+    run: alone('heal', cluster => {
+      cluster.heal();
+      const slow = cluster.delays.map(
+        ([id, milliseconds]) => `${away(id, milliseconds)} still: delay ${id} 0 ends that`,
+      );
+      const still = cluster.nodes
+        .filter(({ state }) => state === 'paused')
+        .map(({ id }) => `${id} is paused still: resume ${id} ends that`);
+      return ['no link is cut', ...slow, ...still].join('\n');
+    }),
+  },
+  delay: {
+    usage: 'delay n3 200ms',
+    about: 'delays all messages between n3 and other nodes; 0 ends it',
+    run: (cluster, rest) => {
+      const [, id, amount, unit] = /^(\S+)\s+(\d+(?:\.\d+)?)\s*(ms|s)?$/.exec(rest) ?? [];
+      const milliseconds = Number(amount) * (unit === 's' ? 1_000 : 1);
+      if (id === undefined || milliseconds > MOST_DELAY) {
+        throw new Error(`usage: delay n3 200ms, at most ${MOST_DELAY / 1_000} s`);
+      }
+      cluster.delay(id, milliseconds);
+      return milliseconds > 0 ? away(id, milliseconds) : `${id} is not delayed`;
+    },
+  },
+  speed: {
+    usage: 'speed 1/10',
+    about: 'slow motion: timers and links take ten times as long; speed 1 ends it',
+    run: (cluster, rest) => {
+      const [, one, slower = '1'] = /^(1)(?:\/(\d+))?$/.exec(rest) ?? [];
+      const factor = Number(slower);
+      if (one === undefined || factor < 1 || factor > SLOWEST)
+        throw new Error(`usage: speed 1/10, from 1 to 1/${SLOWEST}`);
+      cluster.pace = 1 / factor;
+      return factor === 1 ? 'real speed' : `${factor} times slower than real`;
+    },
+  },
+  load: {
+    usage: 'load on|off|50',
+    about: `changes keys below /load/ all the time, at any node: ${USUAL_LOAD} or N times per second`,
+    run: (cluster, rest) => {
+      const rate = rest === 'on' ? USUAL_LOAD : rest === 'off' ? 0 : /^\d+$/.test(rest) ? Number(rest) : -1;
+      if (rate < 0 || rate > MOST_LOAD) throw new Error(`usage: load on|off|50, at most ${MOST_LOAD}`);
+      cluster.load = rate;
+      return rate === 0 ? 'the load has stopped' : `${rate} changes per second`;
+    },
+  },
+  add: {
+    usage: 'add [n6]',
+    about: 'adds a node: first as a learner, then as a voter when it has everything',
+    isMeant: (_cluster, rest) => !rest.startsWith('/'),
+    run: async (cluster, rest) => {
+      const [named, ...more] = idsIn(rest);
+      if (more.length > 0) throw new Error('usage: add [n6]; one at a time');
+      const { id, address, pid } = await cluster.add(named);
+      return `${id} at ${address} votes now (pid ${pid})`;
+    },
+  },
+  remove: {
+    usage: 'remove n3',
+    about: 'removes a node from the cluster, and ends it; to remove a key of that name: @n1 remove n3',
+    isMeant: (cluster, rest) => {
+      const ids = idsIn(rest);
+      return ids.length > 0 && ids.every(id => cluster.ids.includes(id));
+    },
+    run: async (cluster, rest) => {
+      const ids = idsIn(rest);
+      for (const id of ids) await cluster.remove(id);
+      return `${ids.join(', ')} ${ids.length === 1 ? 'is no longer a member' : 'are no longer members'}; members: ${cluster.ids.join(', ')}`;
+    },
+  },
+};
+
+function idsIn(text: string): string[] {
+  return text.split(/[\s,]+/).filter(id => id !== '');
+}
+
+function pairIn(text: string, name: string): [string, string] {
+  const [from, to, ...more] = idsIn(text);
+  if (from === undefined || to === undefined || from === to || more.length > 0) {
+    throw new Error(`usage: ${name} n1 n2`);
+  }
+  return [from, to];
+}
+
+/** The role of a node with access control, until a person has logged in at the lab. */
+const NEEDS_LOGIN = 'needs a login';
+const COLUMNS = ['role', 'term', 'leader', 'commit', 'applied', 'rev', 'keys'] as const;
+
+async function status(cluster: LabCluster): Promise<string> {
+  const rows = await Promise.all(
+    cluster.nodes.map(async node => [node.id, node.address, stateOf(node), ...(await told(node))]),
+  );
+  const nodes = table(['node', 'address', 'process', ...COLUMNS], rows);
+  const logins = rows.some(row => row.includes(NEEDS_LOGIN))
+    ? ['access control is on: log in with {"op":"auth","user":"…","password":"…"}']
+    : [];
+  return [nodes, ...logins, ...cuts(cluster), ...delays(cluster), ...moods(cluster)].join('\n');
+}
+
+/** The status of a node, in the order of the columns. */
+async function told(node: LabNode): Promise<string[]> {
+  if (node.state !== 'running') return COLUMNS.map(() => '-');
+  try {
+    const reply = JSON.parse(await node.ask('{"op":"status"}', STATUS_TIMEOUT));
+    if (reply.ok === false && reply.error.code === 'UNAUTHENTICATED')
+      return COLUMNS.map((_, at) => (at === 0 ? NEEDS_LOGIN : '-'));
+    return COLUMNS.map(column => {
+      if (column === 'role' && reply.removed === true) return 'removed';
+      // A leader without a majority. Before stage 6 it stays the leader; later it steps down soon.
+      if (column === 'role' && reply.role === 'leader' && tolerableFailures(reply.members) < 0)
+        return 'leader, cut off';
+      const cell = column === 'leader' ? reply.leader?.id : reply[column];
+      return String(cell ?? '-');
+    });
+  } catch {
+    return COLUMNS.map((_, at) => (at === 0 ? 'no answer' : '-'));
+  }
+}
+
+function stateOf({ state, exit }: LabNode): string {
+  return state === 'ended' && exit !== undefined ? describeExit(exit) : state;
+}
+
+function cuts(cluster: LabCluster): string[] {
+  const pairs = cluster.cuts.map(([from, to]) => `${from} → ${to}`);
+  if (pairs.length === 0) return [];
+  return [`cut: ${sidesOf(cluster)?.join(' | ') ?? pairs.join(', ')}`];
+}
+
+/** The sides of a partition. Undefined when the cuts are another pattern, such as a cut in one direction. */
+function sidesOf({ ids, cuts }: LabCluster): string[] | undefined {
+  const isCut = (a: string, b: string) => cuts.some(([from, to]) => from === a && to === b);
+  const sideOf = (a: string) => ids.filter(b => !isCut(a, b)).join(',');
+  const isPartition = ids.every(a => ids.every(b => isCut(a, b) === (sideOf(a) !== sideOf(b))));
+  return isPartition ? [...new Set(ids.map(sideOf))] : undefined;
+}
+
+function delays(cluster: LabCluster): string[] {
+  return cluster.delays.map(([id, milliseconds]) => away(id, milliseconds));
+}
+
+/** Slow motion and load, which last until a command ends them. */
+function moods({ pace, load }: LabCluster): string[] {
+  return [
+    ...(pace < 1 ? [`slow motion, 1/${Math.round(1 / pace)} of real speed: speed 1 ends it`] : []),
+    ...(load > 0 ? [`${load} changes per second: load off ends them`] : []),
+  ];
+}
+
+function away(id: string, milliseconds: number): string {
+  return `${id} is ${milliseconds} ms away`;
+}
+
+/** The lines of a table with columns as wide as their content. */
+export function table(heads: readonly string[], rows: readonly (readonly string[])[]): string {
+  const widths = heads.map((head, column) =>
+    Math.max(head.length, ...rows.map(row => row[column]?.length ?? 0)),
+  );
+  const lines = [heads, ...rows].map(row =>
+    row
+      .map((cell, column) => cell.padEnd(widths[column] ?? 0))
+      .join('  ')
+      .trimEnd(),
+  );
+  return lines.join('\n');
+}

@@ -1,0 +1,341 @@
+import { type ChildProcess, type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import type { Writable } from 'node:stream';
+import split2 from 'split2';
+import { rememberPassword } from '../../client/login.ts';
+import { openSocket, tlsFor } from '../../client/tls.ts';
+import { type NodeAddress, parseAddress } from '../../src/wire/address.ts';
+import type { Look, Report } from '../../src/wire/status.ts';
+import { PACKAGE } from '../../src/wire/version.ts';
+import { describeExit, type Exit, type LabNode, NoAnswer } from './commands.ts';
+
+/** Milliseconds until a node must listen. It is long, since the machine may be busy. */
+const START_TIMEOUT = 30_000;
+/** Milliseconds that a node has to shut down before it is killed. */
+const STOP_TIMEOUT = 12_000;
+/** Lines of standard error that are kept. */
+const TAIL = 20;
+
+/** `raftline` as it is installed. */
+export const PROGRAM = join(PACKAGE.folder, 'dist', 'raftline.cjs');
+
+/** `stopped` and `killed`: the lab ended the process. `ended`: it ended by itself, or somebody else ended it. */
+export type ProcessState = 'starting' | 'running' | 'paused' | 'stopping' | 'stopped' | 'killed' | 'ended';
+
+/** A node ended before it listened. Status 3 means that its address is in use. */
+export class StartFailure extends Error {
+  readonly exit: Exit | undefined;
+
+  constructor(id: string, exit: Exit | undefined, stderr: readonly string[]) {
+    const what = exit === undefined ? `did not listen within ${START_TIMEOUT / 1_000} s` : describeExit(exit);
+    super([`${id} ${what} before it listened`, ...stderr].join('\n  '));
+    this.name = 'StartFailure';
+    this.exit = exit;
+  }
+}
+
+export interface ProcessOptions {
+  /** The program that the node runs; by default that of this package. */
+  readonly program?: string;
+  /** The flags for `raftline serve`. */
+  readonly flags: readonly string[];
+  /** Flags for Node.js itself. */
+  readonly nodeFlags?: readonly string[];
+  /** Called when the node ends by itself. */
+  readonly onEnd?: (node: NodeProcess) => void;
+  /** Called with each line that the node writes to standard error. */
+  readonly onLine?: (node: NodeProcess, line: string) => void;
+  /** Receives the reports of the node, after `look` has requested them. */
+  readonly onReport?: (node: NodeProcess, report: Report) => void;
+}
+
+/** A node in its own process. It can be stopped and started again, with the same address and flags. */
+export class NodeProcess implements LabNode {
+  readonly id: string;
+  readonly address: string;
+  /** The program for the next start. Set it to another version to upgrade the node. */
+  program: string;
+  readonly #options: ProcessOptions;
+  #child: ChildProcess | undefined;
+  #closed: Promise<unknown> = Promise.resolve();
+  #state: ProcessState = 'stopped';
+  #exit: Exit | undefined;
+  #stderr: string[] = [];
+  #guard: ChildProcess | undefined;
+  #look: Look | undefined;
+  #etcdAddress: string | undefined;
+  #httpAddress: string | undefined;
+
+  constructor({ id, address }: NodeAddress, options: ProcessOptions) {
+    this.id = id;
+    this.address = address;
+    this.program = options.program ?? PROGRAM;
+    this.#options = options;
+  }
+
+  get state(): ProcessState {
+    return this.#state;
+  }
+
+  /** The process id; undefined while the node does not run. */
+  get pid(): number | undefined {
+    return this.#isAlive ? this.#child?.pid : undefined;
+  }
+
+  /** How the last process ended; undefined while the node runs. */
+  get exit(): Exit | undefined {
+    return this.#exit;
+  }
+
+  /** Where it answers the clients of etcd, if it does. */
+  get etcdAddress(): string | undefined {
+    return this.#etcdAddress;
+  }
+
+  /** The address of its port for HTTP, if it has one. */
+  get httpAddress(): string | undefined {
+    return this.#httpAddress;
+  }
+
+  /** The last lines of its standard error. */
+  get stderr(): readonly string[] {
+    return this.#stderr;
+  }
+
+  get #isAlive(): boolean {
+    return this.#child !== undefined && this.#exit === undefined;
+  }
+
+  /** Starts the node, and resolves when it listens. Rejects with a `StartFailure` when it ends before. */
+  async start(): Promise<void> {
+    if (this.#isAlive) throw new Error(`${this.id} runs already`);
+    this.#exit = undefined;
+    this.#stderr = [];
+    this.#state = 'starting';
+    // Detached, so that Ctrl-C in a terminal reaches only the lab, which then stops the nodes in order.
+    const { nodeFlags = [], flags, onReport } = this.#options;
+    const pausesItself = process.platform === 'win32';
+    const program = [...nodeFlags, ...(pausesItself ? PAUSES_ITSELF : []), this.program];
+    const args = ['serve', '--id', this.id, '--listen', this.address, ...flags, '--stop-with-stdin'];
+    const child = spawn(process.execPath, [...program, ...args], {
+      detached: true,
+      windowsHide: true,
+      env: environmentOfNode(),
+      stdio: pausesItself
+        ? ['pipe', 'pipe', 'pipe', 'ipc', 'pipe']
+        : ['pipe', 'pipe', 'pipe', ...(onReport === undefined ? [] : ['ipc' as const])],
+    }) as ChildProcessWithoutNullStreams;
+    this.#child = child;
+    child.on('message', report => onReport?.(this, report as Report));
+    child.on('error', error => this.#stderr.push(error.message));
+    for (const pipe of [child.stdin, child.stdio[PAUSE_PIPE]]) pipe?.on('error', () => {});
+    child.stderr.pipe(split2()).on('data', (line: string) => this.#said(line));
+    this.#closed = once(child, 'close');
+    child.on('close', (status: number | null, signal: NodeJS.Signals | null) =>
+      this.#ended({ status, signal }),
+    );
+    await this.#listens(child);
+  }
+
+  async #listens(child: ChildProcess): Promise<void> {
+    let isLate = false;
+    const timer = setTimeout(() => {
+      isLate = true;
+      child.kill('SIGKILL');
+    }, START_TIMEOUT);
+    const output = child.stdout?.pipe(split2());
+    const isListening = await new Promise<boolean>(resolve => {
+      output?.on('data', (line: string) => {
+        if (!line.includes(' listens on ')) return;
+        this.#etcdAddress = /for clients of etcd on (\S+)/.exec(line)?.[1];
+        this.#httpAddress = /for HTTP on ([^\s,]+)/.exec(line)?.[1];
+        resolve(true);
+      });
+      child.on('close', () => resolve(false));
+    });
+    clearTimeout(timer);
+    if (!isListening) throw new StartFailure(this.id, isLate ? undefined : this.#exit, this.#stderr);
+    if (this.#state === 'starting') this.#state = 'running';
+    if (this.#look !== undefined) this.look(this.#look);
+  }
+
+  /** Asks the node to report what it does, from now on and after each start; needs `onReport`. */
+  look(look: Look): void {
+    this.#look = look;
+    // A node that is just ending no longer receives this.
+    if (this.#child?.connected) this.#child.send(look, () => {});
+  }
+
+  #said(line: string): void {
+    this.#stderr.push(line);
+    if (this.#stderr.length > TAIL) this.#stderr.shift();
+    this.#options.onLine?.(this, line);
+  }
+
+  #ended(exit: Exit): void {
+    const before = this.#state;
+    this.#exit = exit;
+    this.#dismissGuard();
+    if (before === 'stopping') this.#state = 'stopped';
+    else if (before !== 'killed') this.#state = 'ended';
+    if (before === 'running' || before === 'paused') this.#options.onEnd?.(this);
+  }
+
+  /** Ends the process with SIGKILL, so that it cannot react. Resolves when it is gone. */
+  async kill(): Promise<void> {
+    if (!this.#isAlive) throw this.#notAlive();
+    this.#state = 'killed';
+    this.#child?.kill('SIGKILL');
+    await this.#closed;
+  }
+
+  /**
+   * Ends the process with SIGTERM, and with SIGKILL if that takes too long. Resolves when it is gone. On Windows SIGTERM would
+   * kill it at once, so there its standard input ends.
+   */
+  async stop(): Promise<void> {
+    if (!this.#isAlive) return;
+    this.#state = 'stopping';
+    if (process.platform === 'win32') {
+      this.#continue();
+      this.#child?.stdin?.end();
+    } else for (const signal of ['SIGTERM', 'SIGCONT'] as const) this.#child?.kill(signal);
+    const timer = setTimeout(() => this.#child?.kill('SIGKILL'), STOP_TIMEOUT);
+    await this.#closed;
+    clearTimeout(timer);
+  }
+
+  /** Stops the node if it runs, and starts it again. */
+  async restart(): Promise<void> {
+    await this.stop();
+    await this.start();
+  }
+
+  /** Pauses the process with SIGSTOP, or lets it pause itself on Windows. Its connections stay open. */
+  pause(): void {
+    const pid = this.pid;
+    if (this.#state !== 'running' || pid === undefined) throw this.#notAlive();
+    this.#state = 'paused';
+    if (process.platform === 'win32') {
+      this.#child?.send('pause', () => {});
+      return;
+    }
+    this.#guard = guard(pid);
+    process.kill(pid, 'SIGSTOP');
+  }
+
+  /** Continues a paused process with SIGCONT. */
+  resume(): void {
+    if (this.#state !== 'paused') throw new Error(`${this.id} is not paused: it is ${this.#state}`);
+    this.#state = 'running';
+    this.#continue();
+    this.#dismissGuard();
+  }
+
+  #continue(): void {
+    const pipe = this.#child?.stdio[PAUSE_PIPE] as Writable | null | undefined;
+    if (pipe) pipe.write('\n');
+    else this.#child?.kill('SIGCONT');
+  }
+
+  async ask(line: string, timeout: number): Promise<string> {
+    const reply = await ask(this.address, line, timeout);
+    if (isLogin(line) && JSON.parse(reply).ok) rememberLogin(line);
+    return reply;
+  }
+
+  #dismissGuard(): void {
+    this.#guard?.kill('SIGKILL');
+    this.#guard = undefined;
+  }
+
+  #notAlive(): Error {
+    return new Error(`${this.id} does not run: it is ${this.#state}`);
+  }
+}
+
+/** A node reads from this pipe while it is paused on Windows. */
+const PAUSE_PIPE = 4;
+
+/**
+ * Windows has no SIGSTOP. There a node pauses itself when its parent says so: it waits for a byte from a pipe, and nothing else in
+ * the process goes on. It also continues when its parent has ended.
+ */
+const PAUSES_ITSELF = [
+  '--import',
+  `data:text/javascript,${encodeURIComponent(`
+    import { readSync } from 'node:fs';
+    process.on('message', message => {
+      if (message !== 'pause') return;
+      try {
+        readSync(${PAUSE_PIPE}, Buffer.alloc(1));
+      } catch {} // the end of a pipe can be an error on Windows
+    });
+    process.channel.unref(); // it must not keep the process running
+  `)}`,
+];
+
+/** The environment of this process without the settings of `serve`: five nodes cannot share one port for HTTP. */
+function environmentOfNode(): NodeJS.ProcessEnv {
+  const isSetting = (name: string) => name.startsWith('RAFTLINE_') && name !== 'RAFTLINE_TRANSPORT';
+  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !isSetting(name)));
+}
+
+/**
+ * Starts a process that continues a paused node when this process ends. Otherwise the node would stay paused for
+ * ever. Once it continues, it notices that its standard input has ended, and stops.
+ */
+function guard(pid: number): ChildProcess {
+  const script = 'read -r _; kill -CONT "$1"';
+  return spawn('/bin/sh', ['-c', script, 'sh', String(pid)], {
+    detached: true,
+    stdio: ['pipe', 'ignore', 'ignore'],
+  });
+}
+
+/** The `auth` request with which each new connection begins. */
+let login: string | undefined;
+
+/** A person has logged in at the lab: from now on, all that the lab asks is asked as this user. */
+function rememberLogin(line: string): void {
+  const { user, password } = JSON.parse(line);
+  login = line;
+  process.env.RAFTLINE_USER = user;
+  rememberPassword(password);
+}
+
+/** Sends one line over a new connection, and resolves with the reply line. */
+export function ask(address: string, line: string, timeout: number): Promise<string> {
+  const lines = login === undefined || isLogin(line) ? [line] : [login, line];
+  return new Promise((resolve, reject) => {
+    const socket = openSocket(parseAddress(address), tlsFor(undefined, false), () => {});
+    const deadline = setTimeout(() => give(`no answer within ${timeout} ms`), timeout);
+    const give = (why: string, isRefused = false) => {
+      reject(new NoAnswer(why, isRefused));
+      socket.destroy();
+    };
+    socket.once('error', (error: NodeJS.ErrnoException) => {
+      const isRefused = error.code === 'ECONNREFUSED';
+      give(isRefused ? 'nobody listens there' : error.message, isRefused);
+    });
+    socket.once('close', () => {
+      clearTimeout(deadline);
+      give('it closed the connection without an answer');
+    });
+    // If the node ends in the middle of a line, that is not an answer.
+    let replies = 0;
+    socket.pipe(split2(), { end: false }).on('data', (reply: string) => {
+      replies += 1;
+      if (replies < lines.length) return;
+      resolve(reply);
+      socket.destroy();
+    });
+    socket.write(`${lines.join('\n')}\n`);
+  });
+}
+
+/** Whether a line is an `auth` request. */
+function isLogin(line: string): boolean {
+  return /"op"\s*:\s*"auth"/.test(line);
+}

@@ -1,0 +1,88 @@
+import { readFileSync } from 'node:fs';
+import split2 from 'split2';
+import { Terminal } from '../../cli/prompt/terminal.ts';
+import type { Session } from './session.ts';
+
+/** Reads commands, and prints their results. */
+export interface Prompt {
+  /** Prints a message between commands. A line that is being typed stays intact. */
+  say(text: string): void;
+  /** Reads commands, and resolves at the end of the session. */
+  run(session: Session): Promise<void>;
+  /** Reads no more commands. */
+  close(): void;
+}
+
+/** Opens a prompt for a terminal, or for a pipe or file, whichever standard input is. */
+export function openPrompt(): Prompt {
+  return process.stdin.isTTY && process.stdout.isTTY && isForeground() ? new TerminalPrompt() : new Script();
+}
+
+/** A prompt at a terminal. Ctrl-C on an empty line ends the lab. */
+class TerminalPrompt implements Prompt {
+  #terminal: Terminal | undefined;
+
+  say(text: string): void {
+    if (this.#terminal === undefined) console.log(text);
+    else this.#terminal.say(text);
+  }
+
+  run(session: Session): Promise<void> {
+    const terminal = new Terminal({
+      get prompt() {
+        return session.prompt;
+      },
+      async run(line) {
+        const answer = await session.execute(line);
+        if (answer !== '' && !terminal.isClosed) console.log(answer);
+        return !session.isOver;
+      },
+      complete: line => session.complete(line),
+      interrupt: () => session.interrupt(),
+    });
+    this.#terminal = terminal;
+    return terminal.run();
+  }
+
+  close(): void {
+    this.#terminal?.close();
+  }
+}
+
+/** Reads commands from a pipe or a file. If they end without `quit`, the cluster continues to run. */
+class Script implements Prompt {
+  readonly #lines = split2('\n');
+
+  say(text: string): void {
+    console.log(text);
+  }
+
+  async run(session: Session): Promise<void> {
+    // The system would stop a background process that reads from the terminal.
+    if (!process.stdin.isTTY) {
+      process.stdin.on('error', () => this.#lines.end());
+      process.stdin.pipe(this.#lines);
+      for await (const line of this.#lines) {
+        const answer = await session.execute(String(line));
+        if (answer !== '') console.log(answer);
+        if (session.isOver) return;
+      }
+    }
+    await new Promise<never>(() => {});
+  }
+
+  close(): void {
+    process.stdin.destroy();
+  }
+}
+
+/** Whether this process is in the foreground of its terminal. True where the system has no /proc. */
+function isForeground(): boolean {
+  try {
+    // The fields after the name: state, parent, process group, session, terminal, process group of the terminal.
+    const fields = readFileSync('/proc/self/stat', 'utf8').split(') ').at(-1)?.split(' ') ?? [];
+    return fields[2] === fields[5];
+  } catch {
+    return true;
+  }
+}

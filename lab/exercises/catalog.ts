@@ -1,0 +1,13 @@
+import type { Exercise } from './exercise.ts';
+import { ELECTION_EXERCISES } from './catalog/election.ts';
+import { MEMBER_EXERCISES } from './catalog/members.ts';
+import { REPLICATION_EXERCISES } from './catalog/replication.ts';
+import { STORE_EXERCISES } from './catalog/store.ts';
+
+/** All exercises, in the order of the course. */
+export const EXERCISES: readonly Exercise[] = [
+  ...STORE_EXERCISES,
+  ...REPLICATION_EXERCISES,
+  ...ELECTION_EXERCISES,
+  ...MEMBER_EXERCISES,
+];

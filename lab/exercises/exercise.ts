@@ -1,0 +1,149 @@
+import { readFileSync } from 'node:fs';
+import { dirname, join, posix } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import type { Plant } from '../../sim/mutants/plant.ts';
+import { PLANTS } from '../../sim/plants.ts';
+import { patched } from '../../sim/variants.ts';
+
+/** The folder of the project. */
+export const PROJECT = fileURLToPath(new URL('../../..', import.meta.url));
+
+/** Tests that judge an exercise: all tests of a file, or some of them, or a scenario of the simulator. */
+export type Trial =
+  | {
+      /** Below `test`, without its ending: `stages/6-election/paper`. */
+      readonly file: string;
+      /** Parts of the titles of the tests to run; without them, all run. */
+      readonly titles?: readonly string[];
+    }
+  | { readonly scenario: string };
+
+interface Common {
+  /** The stage, and a word for the rule: `6/up-to-date`. */
+  readonly name: string;
+  /** What is to be done, in one line. */
+  readonly title: string;
+  /** The paragraph that has the rule. */
+  readonly paper: string;
+  /** The situation, in a few sentences. */
+  readonly story: string;
+  /** A bug is also judged by the scenario that catches it. */
+  readonly trials: readonly Trial[];
+  /** They open one by one, and the last one nearly gives the answer. */
+  readonly hints: readonly string[];
+  /** What production does, and why. Shown when the exercise is done. */
+  readonly production: string;
+}
+
+/** A rule is taken out of its chapter, and has to be written again. */
+export interface RuleExercise extends Common {
+  readonly kind: 'write the rule';
+  /** The source with the rule. */
+  readonly file: string;
+  /** The rule in words. The learner's file has it as a comment in place of the code. */
+  readonly rule: string;
+  /** The code of the rule. It occurs once in the file. */
+  readonly code: string;
+  /** The code that stands in its place. It compiles, and breaks the rule. */
+  readonly hole: string;
+}
+
+/** A planted bug of the simulator has to be found. */
+export interface BugExercise extends Common {
+  readonly kind: 'find the bug';
+  /** The name of the planted bug, which has its place and its code. */
+  readonly plant: string;
+}
+
+export type Exercise = RuleExercise | BugExercise;
+
+/** Marks the place where a rule is missing. */
+export const MARK = 'YOUR RULE';
+/** The most characters of a line in a source. */
+const WIDTH = 110;
+
+/** The file of the project that the exercise is about. */
+export function fileOf(exercise: Exercise): string {
+  return exercise.kind === 'write the rule' ? exercise.file : plantOf(exercise).file.replace(/\.js$/, '.ts');
+}
+
+function plantOf(exercise: BugExercise): Plant {
+  const plant = PLANTS.find(({ name }) => name === exercise.plant);
+  if (plant === undefined) throw new Error(`there is no planted bug "${exercise.plant}"`);
+  return plant;
+}
+
+export function sourceOf(exercise: Exercise): string {
+  return readFileSync(join(PROJECT, fileOf(exercise)), 'utf8');
+}
+
+/** The source as the learner gets it: without the rule, or with the bug. */
+export function brokenSourceOf(exercise: Exercise): string {
+  const source = sourceOf(exercise);
+  return exercise.kind === 'write the rule' ? withoutRule(source, exercise) : withBug(source, exercise);
+}
+
+/** The rule in words takes the place of its code, and of the comment above it. */
+function withoutRule(source: string, { file, code, hole, rule }: RuleExercise): string {
+  const broken = patched(source, { file, find: code, replace: hole });
+  const at = source.indexOf(code) + code.search(/\S/);
+  const line = source.lastIndexOf('\n', at) + 1;
+  const indent = /^ */.exec(source.slice(line))?.[0] ?? '';
+  const comment = wrapped(`${MARK}: ${rule}`, WIDTH - indent.length - 3);
+  const before = source.slice(0, line).replace(/(?<=\n)(?: *\/\/.*\n)+$/, '');
+  // A rule without a replacement leaves an empty line.
+  const after = broken.slice(line).replace(/^ *\n/, '');
+  return `${before}${comment.map(text => `${indent}// ${text}\n`).join('')}${after}`;
+}
+
+/**
+ * A planted bug is made for the compiled code, which differs from its source in white space. Where code is removed, the white
+ * space before it goes, too: it would show the place.
+ */
+function withBug(source: string, exercise: BugExercise): string {
+  const { file, find, replace } = plantOf(exercise);
+  const words = find.trim().split(/\s+/);
+  const pattern = words.map(word => word.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')).join('\\s+');
+  const space = replace.trim() === '' ? '\\s*' : '';
+  const [found = find] = new RegExp(`${space}${pattern}`).exec(source) ?? [];
+  return patched(source, { file, find: found, replace: replace.trim() });
+}
+
+/** The text in lines of at most `width` characters. */
+export function wrapped(text: string, width: number): string[] {
+  const lines: string[] = [];
+  let line = '';
+  for (const word of text.split(/\s+/)) {
+    if (line !== '' && line.length + 1 + word.length > width) {
+      lines.push(line);
+      line = word;
+    } else line = line === '' ? word : `${line} ${word}`;
+  }
+  return [...lines, line];
+}
+
+/** The relative imports of a module, as they have to be when it moves from one folder of the project to another. */
+export function moved(text: string, from: string, to: string): string {
+  return text.replace(
+    /(\bfrom\s*|\bimport\s*)(["'])(\.{1,2}\/[^"'\n]+)\2/g,
+    (_, before: string, quote: string, path: string) => {
+      const target = posix.relative(to, posix.join(from, path));
+      return `${before}${quote}${target.startsWith('.') ? target : `./${target}`}${quote}`;
+    },
+  );
+}
+
+/** All tests that judge an exercise. */
+export function trialsOf(exercise: Exercise): readonly Trial[] {
+  const scenario = exercise.kind === 'find the bug' ? plantOf(exercise).caughtBy : undefined;
+  return typeof scenario === 'string' ? [{ scenario }, ...exercise.trials] : exercise.trials;
+}
+
+/** The scenario of the simulator that shows what is wrong, if there is one. */
+export function scenarioOf(exercise: Exercise): string | undefined {
+  return trialsOf(exercise)
+    .map(trial => ('scenario' in trial ? trial.scenario : undefined))
+    .find(scenario => scenario !== undefined);
+}
+
+export const folderOf = (exercise: Exercise): string => dirname(fileOf(exercise));

@@ -1,0 +1,61 @@
+import type { Scene } from '../../../sim/core/scene.ts';
+import type { NodeView } from '../../../src/replica/view.ts';
+import { html, part } from './dom.ts';
+
+const WRITTEN = /^set \S+ (.*)$/;
+
+/** A new value in a log. */
+interface Change {
+  readonly value: string;
+  readonly isCommitted: boolean;
+}
+
+/**
+ * The logs for beginners: each box is a new value. Entries without one, and the terms, are left out. A node without a log has one
+ * box, with its present value. A node that has failed gives no answer, which does not mean that its disk is empty.
+ */
+export class ChangesPane {
+  readonly #table = html('table');
+  #drawn = '';
+
+  constructor() {
+    document.getElementById('changes-card')?.remove();
+    const title = html('h2', {}, 'What each computer has written down');
+    part('guide').after(html('section', { class: 'card', id: 'changes-card' }, title, this.#table));
+  }
+
+  draw(scene: Scene): void {
+    const logs = [...scene.nodes.values()].map(({ id, view }) => [id, view && changesIn(view)] as const);
+    const indexes = [...new Set(logs.flatMap(([, changes = []]) => [...changes.keys()]))].sort(
+      (a, b) => a - b,
+    );
+    const drawn = JSON.stringify(logs.map(([id, changes]) => [id, changes && [...changes]]));
+    if (drawn === this.#drawn) return;
+    this.#drawn = drawn;
+    const rows = logs.map(([id, changes]) => {
+      const name = html('th', { scope: 'row' }, id);
+      const silence = html('td', { class: 'silent', colspan: indexes.length || 1 }, 'no answer');
+      if (changes === undefined) return html('tr', {}, name, silence);
+      const cells = indexes.map(index => {
+        const change = changes.get(index);
+        const kind = change?.isCommitted ? 'committed' : 'open';
+        return html('td', {}, ...(change === undefined ? [] : [html('span', { class: kind }, change.value)]));
+      });
+      return html('tr', {}, name, ...cells);
+    });
+    this.#table.replaceChildren(html('tbody', {}, ...rows));
+  }
+}
+
+/** The new values that a node has written down, by the indexes of their entries. */
+function changesIn(view: NodeView): ReadonlyMap<number, Change> {
+  const changes = new Map<number, Change>();
+  const { log, keys } = view;
+  if (log === undefined) return new Map(keys.map(([, value], at) => [at, { value, isCommitted: true }]));
+  for (const [at, [, text]] of log.entries.entries()) {
+    const index = log.last - log.entries.length + 1 + at;
+    const value = WRITTEN.exec(text)?.[1];
+    if (value !== undefined) changes.set(index, { value, isCommitted: index <= log.commit });
+  }
+  return changes;
+}

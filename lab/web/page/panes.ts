@@ -1,0 +1,264 @@
+import { type Happening, type Scene, termAt } from '../../../sim/core/scene.ts';
+import type { LogView } from '../../../src/replica/view.ts';
+import { button, change, html, part, say, termClass } from './dom.ts';
+
+/** The width of an entry and of a node's name in the logs, in pixels. */
+const ENTRY = 26;
+const NAME = 44;
+/** The most events that are shown. */
+const MOST_LINES = 60;
+
+/** The logs as rows of boxes, one row a node, as in Figure 7 of the paper. */
+export class LogsPane {
+  readonly #pane = part('logs');
+  /** Cells by row and column; the first row has the indexes. */
+  readonly #rows = new Map<string, { readonly row: HTMLElement; readonly cells: HTMLElement[] }>();
+  #scene: Scene | undefined;
+  /** The index of the entry in the first column. */
+  #first = 1;
+
+  constructor() {
+    // An entry is described when somebody points at it. Descriptions of all entries at all times would fill the memory.
+    this.#pane.addEventListener('pointerover', ({ target }) => {
+      for (const [id, { cells }] of this.#rows) {
+        const at = cells.indexOf(target as HTMLElement);
+        const log = this.#scene?.nodes.get(id)?.view?.log;
+        if (at !== -1)
+          change(cells[at] ?? this.#pane, { title: log && describeEntry(log, this.#first + at) });
+      }
+    });
+  }
+
+  draw(scene: Scene): void {
+    this.#scene = scene;
+    const nodes = [...scene.nodes.values()];
+    const logs = nodes.flatMap(({ view }) => view?.log ?? []);
+    part('logs-card').hidden = scene.stage < 4;
+    const columns = Math.max(6, Math.floor((this.#pane.clientWidth - NAME) / ENTRY));
+    const last = Math.max(0, ...logs.map(log => log.last));
+    const first = Math.max(1, last - columns + 1);
+    this.#first = first;
+    const wanted = ['', ...nodes.map(({ id }) => id)];
+    for (const [name, { row }] of this.#rows) {
+      if (wanted.includes(name)) continue;
+      row.remove();
+      this.#rows.delete(name);
+    }
+    for (const name of wanted) this.#prepare(name, columns);
+    this.#drawIndexes(first);
+    for (const { id, view } of nodes) this.#drawLog(id, view?.log, first);
+  }
+
+  #prepare(name: string, columns: number): void {
+    let line = this.#rows.get(name);
+    if (line === undefined) {
+      const row = html('div', {
+        class: name === '' ? 'indexes' : 'log',
+        role: name === '' ? 'presentation' : 'img',
+      });
+      row.append(html('b', {}, name));
+      line = { row, cells: [] };
+      this.#rows.set(name, line);
+    }
+    if (line.row.parentElement === null) this.#pane.append(line.row);
+    while (line.cells.length > columns) line.cells.pop()?.remove();
+    while (line.cells.length < columns) {
+      const cell = html('span');
+      line.cells.push(cell);
+      line.row.append(cell);
+    }
+  }
+
+  #drawIndexes(first: number): void {
+    // Long numbers have no room beside each other.
+    const step = first + 99 >= 1_000 ? 5 : 1;
+    for (const [at, cell] of this.#rows.get('')?.cells.entries() ?? [])
+      say(cell, (first + at) % step === 0 ? String(first + at) : '');
+  }
+
+  #drawLog(id: string, log: LogView | undefined, first: number): void {
+    const { row, cells } = this.#rows.get(id) ?? { row: undefined, cells: [] };
+    if (row === undefined) return;
+    change(row, { 'aria-label': log === undefined ? `${id} is down` : describeLog(id, log) });
+    for (const [at, cell] of cells.entries()) {
+      const index = first + at;
+      const term = log === undefined ? undefined : termAt(log, index);
+      const isThere = log !== undefined && index <= log.last;
+      const isTaken = isThere && index <= log.base;
+      const state = isTaken
+        ? 'taken'
+        : !isThere || term === undefined
+          ? 'none'
+          : index <= log.commit
+            ? 'committed'
+            : 'open';
+      change(cell, { class: `${state} ${state === 'none' || isTaken ? '' : termClass(term)}`.trim() });
+      say(cell, isTaken || term === undefined ? '' : String(term));
+    }
+  }
+}
+
+function describeEntry(log: LogView, index: number): string | undefined {
+  if (index > log.last) return undefined;
+  if (index <= log.base) return `entry ${index}: it is in the snapshot`;
+  const [term, text] = log.entries[index - (log.last - log.entries.length + 1)] ?? [];
+  return `entry ${index}, term ${term}: ${text}`;
+}
+
+function describeLog(id: string, { base, last, commit, entries }: LogView): string {
+  const terms = entries.map(([term]) => term);
+  const snapshot = base > 0 ? `, a snapshot up to ${base}` : '';
+  return `${id}: entries up to ${last}, committed up to ${commit}${snapshot}; latest terms ${terms.slice(-8).join(' ')}`;
+}
+
+/** The width of a character in a cell, in pixels. */
+const CHARACTER = 7;
+/** The part of the table that the names of the keys take. */
+const KEY_PART = 0.26;
+
+interface KeyRow {
+  readonly row: HTMLTableRowElement;
+  readonly name: HTMLButtonElement;
+  readonly cells: HTMLTableCellElement[];
+}
+
+/**
+ * The keys of all nodes side by side. Values that differ from the others are marked. Elements are reused, because a browser is slow
+ * to free those that are replaced many times a second.
+ */
+export class KeysPane {
+  readonly #run: (line: string) => void;
+  readonly #heads = html('tr', {}, html('td'));
+  readonly #body = html('tbody');
+  readonly #table = html('table', {}, html('thead', {}, this.#heads), this.#body);
+  readonly #empty = html('p', { class: 'empty' });
+  readonly #more = html('p', { class: 'empty' });
+  readonly #rows: KeyRow[] = [];
+
+  /** `run` carries out the command that shows a whole value. */
+  constructor(run: (line: string) => void) {
+    this.#run = run;
+    const list = button('List them all', () => run('list'), { class: 'quiet' });
+    this.#more.append(html('span'), ' ', list);
+    part('keys').append(this.#empty, this.#table, this.#more);
+  }
+
+  draw(scene: Scene): void {
+    const nodes = [...scene.nodes.values()];
+    const stores = nodes.map(({ view }) => new Map(view?.keys ?? []));
+    const keys = [...new Set(stores.flatMap(store => [...store.keys()]))].sort();
+    const size = Math.max(0, ...nodes.map(({ view }) => view?.size ?? 0));
+    const isDown = nodes.every(({ view }) => view === undefined);
+    say(part('keys-count'), size > 1 ? `${size} keys` : '');
+    say(
+      this.#empty,
+      isDown ? 'No node runs, so nobody can read a key.' : 'No keys yet. Type: set /app/db pg',
+    );
+    this.#empty.hidden = keys.length > 0;
+    this.#table.hidden = keys.length === 0;
+    this.#more.hidden = size <= keys.length;
+    if (this.#more.firstElementChild)
+      say(this.#more.firstElementChild, `The first ${keys.length} of ${size} keys.`);
+    resize(this.#heads, nodes.length + 1, () => html('th', { scope: 'col' }));
+    for (const [at, { id }] of nodes.entries()) say(this.#heads.children[at + 1] ?? this.#heads, id);
+    while (this.#rows.length > keys.length) this.#rows.pop()?.row.remove();
+    while (this.#rows.length < keys.length) this.#rows.push(this.#makeRow());
+    const width = (this.#table.clientWidth * (1 - KEY_PART)) / Math.max(1, nodes.length);
+    for (const [at, key] of keys.entries()) {
+      const row = this.#rows[at];
+      const values = stores.map((store, node) =>
+        nodes[node]?.view === undefined ? undefined : (store.get(key) ?? '–'),
+      );
+      if (row !== undefined) drawRow(row, key, values, Math.floor(width / CHARACTER));
+    }
+  }
+
+  #makeRow(): KeyRow {
+    const name = button('', () => this.#run(commandFor(name.title)));
+    const row = html('tr', {}, html('th', { scope: 'row' }, name));
+    this.#body.append(row);
+    return { row, name, cells: [] };
+  }
+}
+
+/** The command that reads a key. Unusual names need JSON, and of a long key only the beginning is known. */
+function commandFor(key: string): string {
+  if (key.endsWith('…')) return JSON.stringify({ op: 'list', prefix: key.slice(0, -1), values: true });
+  return /^[\w/.-]+$/.test(key) ? `get ${key}` : JSON.stringify({ op: 'get', key });
+}
+
+/** Gives an element this many children. */
+function resize(parent: Element, count: number, make: () => Element): void {
+  while (parent.children.length > count) parent.lastElementChild?.remove();
+  while (parent.children.length < count) parent.append(make());
+}
+
+/** Draws the values of a key; undefined where a node is down. Equal neighbours share a cell if the value needs the room. */
+function drawRow(
+  { row, name, cells }: KeyRow,
+  key: string,
+  values: readonly (string | undefined)[],
+  room: number,
+): void {
+  resize(row, values.length + 1, () => html('td'));
+  cells.splice(0, cells.length, ...row.querySelectorAll('td'));
+  change(name, { title: key });
+  say(name, key);
+  const usual = mostCommon(values.filter(value => value !== undefined));
+  for (const [at, cell] of cells.entries()) {
+    const value = values[at];
+    const isLong = value !== undefined && value.length > room;
+    const isShared = isLong && at > 0 && values[at - 1] === value;
+    let span = 1;
+    while (isLong && at + span < values.length && values[at + span] === value) span += 1;
+    cell.hidden = isShared;
+    change(cell, {
+      class: value === undefined ? 'down' : value === usual ? undefined : 'other',
+      colspan: span > 1 && !isShared ? span : undefined,
+      title: value,
+    });
+    say(cell, value ?? '');
+  }
+}
+
+function mostCommon(values: readonly (string | undefined)[]): string | undefined {
+  const counts = new Map<string | undefined, number>();
+  for (const value of values) counts.set(value, (counts.get(value) ?? 0) + 1);
+  return [...counts].sort((a, b) => b[1] - a[1])[0]?.[0];
+}
+
+interface HappeningActs {
+  /** Turns time back to a moment; undefined if the source does not support this. */
+  readonly goTo: ((at: number) => void) | undefined;
+  show(happening: Happening): void;
+}
+
+/** The list of events, the latest first. */
+export class HappeningsPane {
+  readonly #list = part('happenings');
+  #drawn: readonly Happening[] = [];
+
+  constructor() {
+    change(this.#list, { tabindex: 0 }); // it scrolls, so the keyboard has to reach it
+  }
+
+  draw({ happenings }: Scene, acts: HappeningActs): void {
+    const latest = happenings.slice(-MOST_LINES).reverse();
+    if (latest.length === this.#drawn.length && latest.every((each, at) => each === this.#drawn[at])) return;
+    const known = new Map(this.#drawn.map((happening, at) => [happening, this.#list.children[at]]));
+    this.#drawn = latest;
+    this.#list.replaceChildren(...latest.map(each => known.get(each) ?? lineOf(each, acts)));
+  }
+}
+
+function lineOf(happening: Happening, { goTo, show }: HappeningActs): HTMLElement {
+  const { at, news, text } = happening;
+  const time = `${(at / 1_000).toFixed(2)} s`;
+  const act = () => {
+    goTo?.(at);
+    show(happening);
+  };
+  const moment =
+    goTo === undefined ? html('time', {}, time) : button(time, act, { title: 'go back to this moment' });
+  return html('li', { class: news }, moment, html('span', {}, text));
+}

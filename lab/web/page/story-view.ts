@@ -1,0 +1,65 @@
+import { ScenarioPlay } from '../scenario-play.ts';
+import { html } from './dom.ts';
+import { showGuide, showNotice } from './guide.ts';
+import type { Picture } from './picture.ts';
+
+/** A scenario that can be opened, as `lab/web/scenarios/index.json` lists it. */
+interface Story {
+  readonly name: string;
+  readonly stage: number;
+  readonly title: string;
+}
+
+let stories: readonly Story[] = [];
+
+/** Opens a scenario of the tests by its name. */
+export async function startStory(picture: Picture, name: string): Promise<void> {
+  if (stories.length === 0) stories = await (await fetch('lab/web/scenarios/index.json')).json();
+  const story = stories.find(each => each.name === name);
+  if (story === undefined) {
+    showNotice(`There is nothing at #${name}.`);
+    return;
+  }
+  const response = await fetch(`lab/web/scenarios/${name}.txt`);
+  const play = new ScenarioPlay(story.stage, await response.text());
+  let shown = -1;
+  const onLook = () => {
+    if (play.line === shown) return;
+    shown = play.line;
+    showStory(play, name);
+  };
+  picture.show(play, { onLook });
+}
+
+/** Shows a scenario with its current line, and a list of all scenarios. */
+function showStory(play: ScenarioPlay, name: string): void {
+  const choice = html('select', { 'aria-label': 'Scenario' });
+  for (const stage of [...new Set(stories.map(story => story.stage))]) {
+    const options = stories
+      .filter(story => story.stage === stage)
+      .map(story => html('option', { value: story.name, selected: story.name === name }, story.title));
+    choice.append(html('optgroup', { label: `Stage ${stage}` }, ...options));
+  }
+  choice.addEventListener('change', () => {
+    location.hash = choice.value;
+  });
+  // A comment in a scenario comes before the commands that it explains.
+  const before = play.lines.slice(0, play.line);
+  const last = before.findLastIndex(({ isComment }) => isComment);
+  const first = before.findLastIndex(({ isComment }, at) => at < last && !isComment) + 1;
+  const told = before.slice(first, last + 1).map(({ text }) => text);
+  const near = play.lines.map((line, at) => ({ ...line, at })).filter(({ isComment }) => !isComment);
+  const here = near.findIndex(({ at }) => at === play.line);
+  const lines = near
+    .slice(Math.max(0, here - 2), here + 4)
+    .map(({ text, at }) => html('li', { class: at === play.line ? 'it' : undefined }, text));
+  showGuide(
+    html('header', {}, choice),
+    html(
+      'p',
+      { class: 'seen' },
+      told.join(' ') || 'This is a scenario of the tests. It runs the production code.',
+    ),
+    html('ol', { class: 'lines' }, ...lines),
+  );
+}

@@ -1,0 +1,127 @@
+import type { Scene, SceneNode } from '../../sim/core/scene.ts';
+
+/** The nodes as they are when a step begins, for its commands. */
+export interface Cast {
+  readonly leader: string;
+  /** The nodes that run and do not lead. */
+  readonly followers: readonly string[];
+  readonly dead: readonly string[];
+  readonly paused: readonly string[];
+  /** The nodes that can reach more than half of all nodes. */
+  readonly majority: readonly string[];
+}
+
+/** The cluster at the beginning of a step or of the whole tour. Conditions are about what has changed since. */
+export interface Since extends Cast {
+  readonly at: number;
+  readonly term: number;
+  /** The last entry of the leader's log. */
+  readonly last: number;
+}
+
+type Condition = (scene: Scene, since: Since) => boolean;
+
+/** What a text can speak of. `changes`: the logs for beginners. `terms`: terms and votes in the ring. `truth`: also who leads. */
+export type Table = 'keys' | 'logs' | 'changes' | 'terms' | 'truth';
+
+/** What the reader predicts before a step. */
+export interface Question {
+  readonly text: string;
+  readonly answers: readonly string[];
+  /** The index of the right answer. */
+  readonly right: number;
+}
+
+/** One thing to do, and what to see. */
+export interface TourStep {
+  readonly text: string;
+  readonly ask: Question;
+  /** What the text speaks of. By default these are the logs and who leads, or before stage 4 the keys. */
+  readonly look?: readonly Table[];
+  /** The speed at which the step can be followed. */
+  readonly pace?: number;
+  /** The commands of the button. */
+  readonly does: (cast: Cast) => readonly string[];
+  /** Whether everything that `seen` says has happened. */
+  readonly until: Condition;
+  /** The same at the next stage, if the step ends differently there. */
+  readonly atNext?: Condition;
+  readonly seen: string;
+}
+
+/** Some steps with one cluster. The tour of a stage shows what it can do, and the problem that the next stage solves. */
+export interface Tour {
+  readonly stage: number;
+  /** The number of nodes, if it is not the usual one. */
+  readonly size?: number;
+  readonly title: string;
+  /** The commands before the first step. */
+  readonly before?: readonly string[];
+  readonly intro: string;
+  readonly steps: readonly TourStep[];
+  readonly why?: string;
+  /** The same commands at a later stage. `until` gets the beginning of the tour. */
+  readonly next?: {
+    readonly stage: number;
+    readonly until: Condition;
+    readonly seen: string;
+  };
+}
+
+export const running = (scene: Scene) =>
+  [...scene.nodes.values()].filter(({ process }) => process === 'running' || process === 'paused');
+
+export const leaderOf = (scene: Scene) => [...scene.leaders].sort((a, b) => b.term - a.term)[0];
+
+export function castOf(scene: Scene): Cast {
+  const nodes = [...scene.nodes.values()];
+  const leader = leaderOf(scene)?.id ?? running(scene)[0]?.id ?? '';
+  const followers = running(scene).flatMap(({ id }) => (id === leader ? [] : [id]));
+  const idsOf = (some: readonly SceneNode[]) => some.map(({ id }) => id);
+  return {
+    leader,
+    followers,
+    dead: idsOf(nodes.filter(node => !running(scene).includes(node))),
+    paused: idsOf(nodes.filter(({ process }) => process === 'paused')),
+    majority: idsOf(
+      running(scene).filter(
+        ({ id }) => nodes.filter(to => !scene.cuts.has(`${id} ${to.id}`)).length > nodes.length / 2,
+      ),
+    ),
+  };
+}
+
+export function sinceNow(scene: Scene): Since {
+  const cast = castOf(scene);
+  const { view } = scene.nodes.get(cast.leader) ?? {};
+  return { ...cast, at: scene.now, term: leaderOf(scene)?.term ?? 0, last: view?.log?.last ?? 0 };
+}
+
+export const valueAt = ({ view }: SceneNode, key: string) => new Map(view?.keys).get(key);
+
+/** Whether every node runs and has this value. */
+export const allHave = (scene: Scene, key: string, value: string) =>
+  running(scene).length === scene.nodes.size && running(scene).every(node => valueAt(node, key) === value);
+
+/** The replies to clients since then that have this text. */
+export const replies = (scene: Scene, { at: since }: Since, pattern: RegExp) =>
+  scene.happenings.filter(({ news, text, at }) => news === 'request' && at >= since && pattern.test(text))
+    .length;
+
+export const hasNewLeader: Condition = (scene, { term }) => (leaderOf(scene)?.term ?? 0) > term;
+
+export const logAt = (scene: Scene, id: string) => scene.nodes.get(id)?.view?.log;
+
+/** Whether a node has nearly all entries of the leader. */
+export const isCaughtUp = (scene: Scene, id: string) => {
+  const last = logAt(scene, leaderOf(scene)?.id ?? '')?.last ?? Number.POSITIVE_INFINITY;
+  return scene.nodes.get(id)?.process === 'running' && last - (logAt(scene, id)?.last ?? 0) < 5;
+};
+
+const votersOf = (scene: Scene) => scene.nodes.get(leaderOf(scene)?.id ?? '')?.view?.voters ?? [];
+
+/** Whether there are so many voters, and all of them run. */
+export const hasVoters = (scene: Scene, count: number) =>
+  votersOf(scene).length === count &&
+  scene.nodes.size === count &&
+  votersOf(scene).every(id => scene.nodes.get(id)?.process === 'running');

@@ -1,0 +1,116 @@
+import type { Plant } from './plant.ts';
+
+const STATE = 'src/raft/state.js';
+
+/** Bugs in what is written to the disk, and in what waits for a sync. */
+export const DISK_PLANTS: readonly Plant[] = [
+  {
+    name: 'a vote is forgotten at a restart',
+    file: 'src/disk/journal-open.js',
+    find: 'vote: vote.last,',
+    replace: 'vote: { term: vote.last.term, votedFor: null },',
+    caughtBy: 'no node votes twice in a term, even after a restart',
+  },
+  {
+    name: 'replaced entries still count as durable',
+    file: STATE,
+    find: 'this.#durable = Math.min(this.#durable, from - 1);',
+    replace: '',
+    caughtBy: 'a new entry in the place of a replaced one is not durable before it is written',
+  },
+  {
+    name: 'a late write of replaced entries covers those that replaced them',
+    file: STATE,
+    find: 'saving.last = Math.min(saving.last, from - 1);',
+    replace: ';',
+    caughtBy: 'a new entry in the place of a replaced one is not durable before it is written',
+  },
+  {
+    name: 'a candidate counts its own vote when an earlier write ends',
+    file: STATE,
+    find: 'this.#voteMark <= this.#storedMark',
+    replace: 'this.#voteMark <= this.#mark',
+    caughtBy: "a candidate's own vote counts when it is durable, not when an earlier write is",
+  },
+  {
+    name: 'a candidate counts its own vote before it is written',
+    file: STATE,
+    find: 'this.#voteMark <= this.#storedMark',
+    replace: 'this.#voteMark <= this.#storedMark + 1',
+    // The vote is written in the same turn, and a scenario cannot let an older write end within it.
+    caughtBy: {
+      file: 'test/stages/6-election/paper.test.js',
+      title: 'a candidate counts its own vote when that is durable',
+    },
+  },
+  {
+    name: 'answers leave before their mark is durable',
+    file: 'src/replica/replica.js',
+    find: 'this.#held[0] !== undefined && this.#held[0].mark <= this.#durable',
+    replace: 'this.#held[0] !== undefined',
+    caughtBy: 'no node votes twice in a term, even after a restart',
+  },
+  {
+    name: 'a sync covers what was written while it ran',
+    file: 'src/disk/file-system.js',
+    find: 'this.#durable = size;\n            done',
+    replace: 'this.#durable = this.#size;\n            done',
+    caughtBy: 'nothing is lost when all nodes lose power, again and again',
+  },
+  {
+    name: 'a failed sync counts as done',
+    file: 'src/disk/file-system.js',
+    find: 'done(error);',
+    replace: 'done(null);',
+    caughtBy: 'a node stops when a sync fails',
+  },
+  {
+    name: 'the directory of a new segment is not synced',
+    file: 'src/disk/segmented-log.js',
+    find: 'this.#entriesEnd = 0;\n        files.fsync(directoryFd, done);',
+    replace: 'this.#entriesEnd = 0;\n        files.fsync(fd, done);',
+    caughtBy: 'nothing is lost when all nodes lose power, again and again',
+  },
+  {
+    name: 'a node that starts does not sync the names of its segments',
+    file: 'src/disk/journal-open.js',
+    find: 'files.fsyncNow(directoryFd);',
+    replace: '',
+    caughtBy: 'nothing is lost in a segment that a killed process began',
+  },
+  {
+    name: 'a vote counts before the name of its file is durable',
+    file: 'src/disk/journal.js',
+    find: 'this.#files.fsync(this.#directory, done);',
+    replace: 'done(null);',
+    caughtBy: 'no vote is lost in a file that a killed process began',
+  },
+  {
+    name: 'a new segment begins before the last one is durable',
+    file: 'src/disk/journal.js',
+    find: 'if (this.#isSyncing || !this.#log.isWhollyDurable)',
+    replace: 'if (false)',
+    caughtBy: 'nothing is lost when all nodes lose power, again and again',
+  },
+  {
+    name: 'a torn tail is kept',
+    file: 'src/disk/journal-open.js',
+    find: 'const current = this.#openForWriting(segment.path, segment.bytes, replay.isTorn);',
+    replace: 'const current = this.#openForWriting(segment.path, segment.bytes, false);',
+    caughtBy: 'nothing remains of a record that a loss of power cut off',
+  },
+  {
+    name: 'replaced entries come back after a restart',
+    file: 'src/disk/recovery.js',
+    find: 'if (at < this.entries.length)',
+    replace: 'if (at < this.entries.length) return undefined; if (false)',
+    caughtBy: 'replaced entries do not come back after a restart',
+  },
+  {
+    name: 'a change at a node with a full disk gets no answer until its timeout',
+    file: 'src/replica/changes.js',
+    find: 'if (leads && !this.#context.storage.isFull)',
+    replace: 'if (leads)',
+    caughtBy: 'a node with a full disk loses nothing, acknowledges nothing, and continues when there is room',
+  },
+];

@@ -1,0 +1,181 @@
+import type { Plant } from './plant.ts';
+
+const SNAPSHOTS = 'stages/7-compaction/snapshots.js';
+const STATE = 'src/raft/state.js';
+const COMPACTION = 'src/replica/compaction.js';
+const INSTALLED = 'test/stages/7-compaction/installed.test.js';
+
+/** Bugs in snapshots and compaction. */
+export const SNAPSHOT_PLANTS: readonly Plant[] = [
+  {
+    name: 'a snapshot claims entries that are not applied',
+    file: COMPACTION,
+    find: 'const head = { ...this.#positionOf(index), configuration',
+    replace: 'const head = { ...this.#positionOf(entries.last.index), configuration',
+    caughtBy: 'a snapshot covers only applied entries',
+  },
+  {
+    name: 'the log on the disk continues after a snapshot that conflicts with it',
+    file: STATE,
+    find: 'this.#begins = snapshot;',
+    replace: '',
+    caughtBy: 'a snapshot that conflicts with the log replaces the whole log',
+  },
+  {
+    name: 'the log is cut before the name of the snapshot is durable',
+    file: 'src/disk/snapshot-files.js',
+    find: 'const fd = spare.open(directory, DIRECTORY);\n            files.fsync(fd, error => {',
+    replace:
+      'const fd = spare.open(directory, DIRECTORY);\n            ((_, then) => then(null))(fd, error => {',
+    caughtBy: 'nothing is lost when the power fails right after a compaction',
+  },
+  {
+    name: 'a snapshot that is behind the log is installed',
+    file: SNAPSHOTS,
+    find: ' && index > this.#state.commit',
+    replace: '',
+    caughtBy: 'a snapshot that is behind the log is not installed',
+  },
+  {
+    name: 'a node receives a snapshot that it already has',
+    file: SNAPSHOTS,
+    find: 'if (message.lastIndex <= commit)',
+    replace: 'if (false)',
+    caughtBy: 'a node does not install a snapshot that it already has',
+  },
+  {
+    name: 'the files are cut further than the log',
+    file: 'src/disk/segmented-log.js',
+    find: 'const through = Math.min(base.index, reserve);',
+    replace: 'const through = reserve;',
+    caughtBy: 'a leader may compact its log while it sends snapshots',
+  },
+  {
+    name: 'the log is cut before a node that is catching up has it',
+    file: SNAPSHOTS,
+    find: 'return isHeldFor(id) ? [match] : [];',
+    replace: 'return [];',
+    caughtBy: 'the log is kept for a node that is catching up',
+  },
+  {
+    name: 'a node that accepts nothing keeps the leader from cutting its log',
+    file: SNAPSHOTS,
+    find: 'index >= Math.max(least, log.base.index)',
+    replace: 'index >= log.base.index',
+    caughtBy: 'the log is kept for a slow node only up to a limit',
+  },
+  {
+    name: 'after an installed snapshot, the previous voters still count',
+    file: STATE,
+    find: 'this.#configure([{ index, configuration }, ...later]);',
+    replace: 'this.#configurations = [{ index, configuration }, ...later];',
+    caughtBy: 'the voters of an installed snapshot count at once',
+  },
+  {
+    name: 'after an installed snapshot, a later configuration in the log no longer counts',
+    file: STATE,
+    find: 'fits ? this.#configurations.filter(placed => placed.index > index) : []',
+    replace: '[]',
+    caughtBy: {
+      file: INSTALLED,
+      title: 'a configuration in the log behind the snapshot still counts',
+    },
+  },
+  {
+    name: 'after an installed snapshot, a configuration of the discarded log still counts',
+    file: STATE,
+    find: 'fits ? this.#configurations.filter(placed => placed.index > index) : []',
+    replace: 'this.#configurations.filter(placed => placed.index > index)',
+    caughtBy: {
+      file: INSTALLED,
+      title: 'a configuration in a log that conflicts with the snapshot no longer counts',
+    },
+  },
+  {
+    name: 'the log on the disk continues after a snapshot whose last entry it does not have',
+    file: STATE,
+    find: 'fits && firstUnsaved > index',
+    replace: 'fits',
+    caughtBy: {
+      file: INSTALLED,
+      title:
+        'the log on disk restarts behind the snapshot, unless the disk has the last entry of the snapshot',
+    },
+  },
+  {
+    name: 'a node that was removed does not learn it from a snapshot',
+    file: STATE,
+    find: 'this.#wasMember ||= this.#configurations.some(',
+    replace: 'this.#wasMember ||= [].some(',
+    caughtBy: {
+      file: INSTALLED,
+      title: 'a node that is missing from the configuration in the snapshot remembers that it was a member',
+    },
+  },
+  {
+    name: 'a snapshot stores a configuration that is not committed',
+    file: COMPACTION,
+    find: 'configuration: this.#state.configurationAt(index)',
+    replace: 'configuration: this.#state.configuration',
+    caughtBy: 'a snapshot stores the configuration of its last entry, not a later one',
+  },
+  {
+    name: 'a received snapshot is kept before its term is durable',
+    file: 'src/replica/incoming-snapshot.js',
+    find: 'incoming.isSaving || !this.#state.isVoteDurable',
+    replace: 'incoming.isSaving',
+    caughtBy: 'no snapshot is durable before its term',
+  },
+  {
+    name: 'a node makes a snapshot before its term is durable',
+    file: COMPACTION,
+    find: 'this.#state.isApplying || !this.#state.isVoteDurable',
+    replace: 'this.#state.isApplying',
+    caughtBy: 'no snapshot is durable before its term',
+  },
+  {
+    name: 'after an installed snapshot, a node applies the entries that waited before it',
+    file: 'src/replica/replica.js',
+    find: 'this.store.become(loaded);\n        this.#committed = [];\n        this.#done = 0;',
+    replace: 'this.store.become(loaded);',
+    caughtBy: 'an installed snapshot ends the work on entries that it covers',
+  },
+  {
+    name: 'after an installed snapshot, a node continues the removal that it had begun',
+    file: 'src/replica/changes.js',
+    find: 'restored(through) {\n        this.#longCommand = undefined;',
+    replace: 'restored(through) {',
+    caughtBy: 'an installed snapshot ends the work on entries that it covers',
+  },
+  {
+    name: 'after an installed snapshot, a node counts the time from before it',
+    file: 'src/replica/replica.js',
+    find: 'this.#time.reset();',
+    replace: '',
+    caughtBy: 'a lease in an installed snapshot ends on time',
+  },
+  {
+    name: 'a leader begins again with each newer snapshot, and none arrives',
+    file: SNAPSHOTS,
+    find: 'pending.snapshot.index === snapshot.index || pending.retries < MOST_RETRIES',
+    replace: 'pending.snapshot.index === snapshot.index',
+    caughtBy: 'a snapshot that is being sent is completed, although there is a newer one',
+  },
+  {
+    name: 'a snapshot does not have the results of sessions',
+    file: 'src/state/image.js',
+    find: 'outcome } of results)',
+    replace: 'outcome } of [])',
+    caughtBy: 'a snapshot has the results of sessions',
+  },
+  {
+    name: 'a restored cluster reuses the revisions of the previous one',
+    file: 'src/state/store.js',
+    find: 'this.#rev += NEW_CLUSTER;',
+    replace: '',
+    caughtBy: {
+      file: 'test/src/state/image.test.js',
+      title: 'a store that another cluster continues reuses no number, and its leases start their time anew',
+    },
+  },
+];

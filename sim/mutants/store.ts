@@ -1,0 +1,36 @@
+import type { Plant } from './plant.ts';
+
+/** Bugs in the state machine, and in the size of its commands. */
+export const STORE_PLANTS: readonly Plant[] = [
+  {
+    name: 'a batched renewal answers OK and renews nothing',
+    file: 'src/state/lease-changes.js',
+    find: 'store.leases.renew(each, time)',
+    replace: 'store.leases.get(each)',
+    caughtBy: 'a batched renewal extends each of its leases',
+  },
+  {
+    name: 'an installed snapshot drops quota usage',
+    file: 'src/state/store.js',
+    find: 'this.holdings = other.holdings;',
+    replace: '',
+    caughtBy: 'a follower enforces quotas after it installs a snapshot',
+  },
+  {
+    name: "the reply to compact depends on the node's own history",
+    file: 'src/state/commands.js',
+    find: 'if (rev > store.rev)',
+    replace: 'if (rev > store.rev || rev < store.history.compacted)',
+    caughtBy: {
+      file: 'test/sim/replay.test.js',
+      title: 'replies and state do not depend on snapshots or local settings in a long log',
+    },
+  },
+  {
+    name: 'the size of an entry does not count its conditions',
+    file: 'src/replica/changes.js',
+    find: 'proposals.push(proposal);',
+    replace: 'proposals.push({ ...proposal, size: JSON.stringify({ ...command, if: [] }).length });',
+    caughtBy: 'a follower catches up on entries with large conditions',
+  },
+];

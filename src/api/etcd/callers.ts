@@ -1,0 +1,81 @@
+import type { Identity } from '../../ports/requests.ts';
+import type { Http2Connection } from '../lines/server.ts';
+import type { EtcdNode } from './call.ts';
+import type { Endpoint } from './endpoints.ts';
+import { EtcdError, errorFrom, errorOf, invalidToken, noLeader } from './errors.ts';
+import type { ServerCall } from './server-call.ts';
+
+/** Milliseconds between two looks for a leader, and without one until clients are sent to another node. */
+const LOOK = 500;
+const PATIENCE = 3_000;
+
+/**
+ * Begins each call when it is known who makes it: the user of its token, or of the certificate. The latest token of each
+ * connection is remembered, so that it is checked once. Whether its login has ended is checked with each request.
+ */
+export class Callers {
+  readonly #node: EtcdNode;
+  readonly #known = new WeakMap<Http2Connection, { readonly token: string; readonly identity: Identity }>();
+
+  /** The calls that go on until somebody ends them. */
+  readonly #streams = new Set<ServerCall>();
+  #lookedAt = 0;
+  /** When this node was last seen to have a leader. */
+  #ledAt: number;
+
+  constructor(node: EtcdNode) {
+    this.#node = node;
+    this.#ledAt = node.server.now();
+  }
+
+  /** Begins a call. `token`: as Authenticate has answered it, with or without "Bearer" before it. */
+  begin(call: ServerCall, endpoint: Endpoint, token: string | undefined): void {
+    const { connection } = call;
+    const run = (identity: Identity) => {
+      call.identity = identity;
+      connection.called(identity);
+      if (call.needsLeader && this.#isCutOff) {
+        call.end(noLeader());
+        return;
+      }
+      if (endpoint.isStreaming) this.#streams.add(call);
+      call.run(endpoint);
+    };
+    const known = this.#known.get(connection);
+    if (token === undefined) run(connection.identity);
+    else if (known?.token === token) run(known.identity);
+    else this.#identify(connection, token).then(run, error => call.end(errorFrom(error)));
+  }
+
+  /** Whether this node has had no leader for longer than an election takes. Then another node may serve its clients. */
+  get #isCutOff(): boolean {
+    return this.#lookedAt - this.#ledAt >= PATIENCE && this.#node.status.leader === null;
+  }
+
+  /** Forgets the streams that are over, and ends those that need a leader if there is none. Called regularly. */
+  sweep(now: number): void {
+    for (const call of this.#streams) if (call.isOver) this.#streams.delete(call);
+    if (now - this.#lookedAt < LOOK) return;
+    this.#lookedAt = now;
+    if (this.#node.status.leader !== null) this.#ledAt = now;
+    if (!this.#isCutOff) return;
+    for (const call of this.#streams) if (call.needsLeader) call.abort(noLeader());
+  }
+
+  /** The node shuts down: clients go on to another one. */
+  shutDown(): void {
+    for (const call of this.#streams) call.abort(new EtcdError('UNAVAILABLE', 'etcdserver: server stopped'));
+  }
+
+  async #identify(connection: Http2Connection, token: string): Promise<Identity> {
+    const bare = token.replace(/^Bearer +/i, '');
+    // The request keeps arriving while the password in the token is checked, and may be too large for an anonymous client.
+    if (connection.account.isAnonymous && this.#node.server.service.recognizes?.(bare))
+      connection.account.logIn();
+    const identity = await connection.identify(`Bearer ${bare}`);
+    if ('code' in identity) throw identity.code === 'UNAUTHENTICATED' ? invalidToken() : errorOf(identity);
+    // Without access control a token means nothing, but it may later.
+    if (identity.login !== undefined) this.#known.set(connection, { token, identity });
+    return identity;
+  }
+}

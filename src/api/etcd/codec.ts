@@ -1,0 +1,278 @@
+import { isUtf8 } from 'node:buffer';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import protobuf from 'protobufjs';
+import type { Work } from '../../state/store.ts';
+import { PACKAGE } from '../../wire/version.ts';
+import type { Int64 } from './schema.ts';
+
+/** A field of a message, as its file in `proto/etcd` has it. */
+export interface Field {
+  /** Its name in messages, such as `rangeEnd`. */
+  readonly key: string;
+  /** Its name in the file, such as `range_end`, which JSON uses. */
+  readonly name: string;
+  readonly kind: 'int64' | 'number' | 'boolean' | 'string' | 'bytes' | 'enum' | 'message';
+  readonly isRepeated: boolean;
+  /** For a message: its type. */
+  readonly shape: Shape | undefined;
+  /** For an enum: its numbers by their names, and the names by their numbers. */
+  readonly values: Readonly<Record<string, number>>;
+  readonly labels: Readonly<Record<number, string>>;
+}
+
+/** A type of messages. */
+export interface Shape {
+  readonly name: string;
+  readonly fields: readonly Field[];
+  /** Makes a message in which every field is absent. */
+  create(): object;
+}
+
+/** A method of a service, with its messages. */
+export interface Method {
+  /** The path of its gRPC calls, such as `/etcdserverpb.KV/Range`. */
+  readonly path: string;
+  readonly request: Shape;
+  readonly reply: Shape;
+  /** Whether the request or the reply is a stream of messages. */
+  readonly isStreaming: boolean;
+  /** Decodes a request. Throws if the bytes are no such message. */
+  decode(bytes: Buffer): object;
+  /**
+   * Encodes a reply, after the five bytes that gRPC puts before each message. `rest`: how many bytes of the message follow,
+   * from `encodeShared`.
+   */
+  encode(reply: object, rest?: number): Buffer;
+  /** Encodes a long reply step by step, without the prefix. Its parts follow each other. */
+  encodeInSteps(reply: object): Work<readonly Buffer[]>;
+  /** Encodes some fields of a reply. The same object is encoded only once, however many replies have it. */
+  encodeShared(fields: object): Buffer;
+}
+
+const KINDS: Readonly<Record<string, Exclude<Field['kind'], 'enum' | 'message'>>> = {
+  int64: 'int64',
+  uint64: 'int64',
+  uint32: 'number',
+  bool: 'boolean',
+  string: 'string',
+  bytes: 'bytes',
+};
+
+/** What an absent field is in a decoded message. An absent message is null. */
+const ABSENT = {
+  int64: 0,
+  number: 0,
+  boolean: false,
+  string: '',
+  bytes: Buffer.alloc(0),
+  enum: 0,
+  message: null,
+};
+
+/** The names of the fields in the files, such as `range_end`. The types have `rangeEnd` in their place. */
+const names = new Map<protobuf.Field, string>();
+
+/** Takes the names from the files, and renames the fields. Reading the files twice would take longer than all the rest. */
+function rename(space: protobuf.NamespaceBase): void {
+  for (const nested of space.nestedArray) {
+    if (nested instanceof protobuf.Type) {
+      for (const field of nested.fieldsArray) {
+        names.set(field, field.name);
+        field.name = protobuf.util.camelCase(field.name);
+      }
+      for (const choice of nested.oneofsArray) {
+        choice.name = protobuf.util.camelCase(choice.name);
+        choice.oneof = choice.oneof.map(protobuf.util.camelCase);
+      }
+    }
+    if (nested instanceof protobuf.Namespace) rename(nested);
+  }
+}
+
+const root = new protobuf.Root();
+for (const file of ['kv', 'auth', 'rpc', 'lock', 'election']) {
+  const text = readFileSync(join(PACKAGE.folder, 'proto', 'etcd', `${file}.proto`), 'utf8');
+  protobuf.parse(text, root, { keepCase: true });
+}
+rename(root);
+root.resolveAll();
+
+const shapes = new Map<string, Shape>();
+
+function shapeOf(type: protobuf.Type): Shape {
+  const known = shapes.get(type.fullName);
+  if (known !== undefined) return known;
+  const fields: Field[] = [];
+  const shape = { name: type.name, fields, create: () => type.create() };
+  shapes.set(type.fullName, shape);
+  for (const field of type.fieldsArray) {
+    const { name, type: word, repeated, resolvedType } = field;
+    const own = resolvedType instanceof protobuf.Enum ? 'enum' : 'message';
+    const kind = resolvedType === null ? KINDS[word] : own;
+    if (kind === undefined)
+      throw new Error(`${type.name}.${name} has the type ${word}, which has no place here`);
+    if (!repeated) Object.assign(type.ctor.prototype, { [name]: ABSENT[kind] });
+    fields.push({
+      key: name,
+      name: names.get(field) ?? name,
+      kind,
+      isRepeated: repeated,
+      shape: resolvedType instanceof protobuf.Type ? shapeOf(resolvedType) : undefined,
+      values: resolvedType instanceof protobuf.Enum ? resolvedType.values : {},
+      labels: resolvedType instanceof protobuf.Enum ? resolvedType.valuesById : {},
+    });
+  }
+  return shape;
+}
+
+/** The methods of a service, such as `etcdserverpb.KV`, by their names. */
+export function methodsOf(service: string): ReadonlyMap<string, Method> {
+  const methods = new Map<string, Method>();
+  for (const each of root.lookupService(service).methodsArray) {
+    const { name, requestStream, responseStream, resolvedRequestType, resolvedResponseType } =
+      each.resolve() as protobuf.Method;
+    if (resolvedRequestType === null || resolvedResponseType === null)
+      throw new Error(`${name} has no messages`);
+    methods.set(name, {
+      path: `/${service}/${name}`,
+      request: shapeOf(resolvedRequestType),
+      reply: shapeOf(resolvedResponseType),
+      isStreaming: requestStream === true || responseStream === true,
+      decode: bytes => resolvedRequestType.decode(new MessageReader(bytes) as unknown as protobuf.Reader),
+      encode: (reply, rest = 0) => new MessageWriter().frame(resolvedResponseType, reply, rest),
+      encodeInSteps: reply => partsOf(resolvedResponseType, reply),
+      encodeShared: fields => sharedBytes(resolvedResponseType, fields),
+    });
+  }
+  return methods;
+}
+
+/** The most items of a list that one step encodes. */
+export const STRIDE = 2_048;
+
+/** Lists are encoded a few thousand items at a time, and messages with lists after their parts, whose size comes first. */
+function* partsOf(type: protobuf.Type, message: object): Work<Buffer[]> {
+  const parts: Buffer[] = [];
+  const rest: Record<string, unknown> = { ...message };
+  for (const { name, id, repeated, resolvedType } of type.fieldsArray) {
+    const content = rest[name] ?? [];
+    const items = Array.isArray(content) ? content : [content];
+    if (!(resolvedType instanceof protobuf.Type) || items.length === 0) continue;
+    if (resolvedType.fieldsArray.some(field => field.resolvedType instanceof protobuf.Type)) {
+      for (const item of items) {
+        const inner = yield* partsOf(resolvedType, item);
+        const size = inner.reduce((sum, { length }) => sum + length, 0);
+        const head = new MessageWriter().uint32((id << 3) | 2).uint32(size);
+        parts.push(head.finish() as Buffer, ...inner);
+      }
+    } else if (repeated) {
+      for (let at = 0; at < items.length; at += STRIDE) {
+        const some = { [name]: items.slice(at, at + STRIDE) };
+        parts.push(type.encode(some, new MessageWriter()).finish() as Buffer);
+        yield;
+      }
+    } else continue;
+    delete rest[name];
+  }
+  parts.push(type.encode(rest, new MessageWriter()).finish() as Buffer);
+  return parts;
+}
+
+const shared = new WeakMap<object, Buffer>();
+
+function sharedBytes(type: protobuf.Type, fields: object): Buffer {
+  let bytes = shared.get(fields);
+  if (bytes === undefined) {
+    bytes = type.encode(fields, new MessageWriter()).finish() as Buffer;
+    shared.set(fields, bytes);
+  }
+  return bytes;
+}
+
+/** The largest 64-bit number that begins with 49 bits: what seven bytes of a varint hold. */
+const SEVEN_BYTES = 2 ** 49;
+
+/**
+ * Reads 64-bit numbers as `Int64`. Text that is not UTF-8 is refused: the reader of protobufjs repairs it, so that
+ * different names could become the same.
+ */
+class MessageReader extends protobuf.BufferReader {
+  // @ts-expect-error: an `Int64` in place of a `Long`
+  override int64(): Int64 {
+    const begin = this.pos;
+    let value = 0;
+    for (let scale = 1; scale < SEVEN_BYTES; scale *= 128) {
+      const byte = this.#byte();
+      value += (byte & 0x7f) * scale;
+      if (byte < 0x80) return value;
+    }
+    this.pos = begin;
+    let large = 0n;
+    for (let shift = 0n; shift < 70n; shift += 7n) {
+      const byte = this.#byte();
+      large |= BigInt(byte & 0x7f) << shift;
+      if (byte < 0x80) return int64Of(BigInt.asIntN(64, large));
+    }
+    throw new RangeError('a number is longer than 64 bits');
+  }
+
+  // @ts-expect-error: see above
+  override uint64(): Int64 {
+    const value = this.int64();
+    return typeof value === 'number' && value >= 0 ? value : int64Of(BigInt.asUintN(64, BigInt(value)));
+  }
+
+  override string(): string {
+    const bytes = this.bytes();
+    if (!isUtf8(bytes)) throw new RangeError('a text is not UTF-8');
+    return bytes.toString();
+  }
+
+  #byte(): number {
+    if (this.pos >= this.len) throw new RangeError('a number is cut off');
+    const byte = this.buf[this.pos] as number;
+    this.pos += 1;
+    return byte;
+  }
+}
+
+/** A number if that is exact, otherwise a text of digits. */
+export function int64Of(value: bigint): Int64 {
+  const number = Number(value);
+  return Number.isSafeInteger(number) ? number : String(value);
+}
+
+/** Writes `Int64`, and text for fields of bytes. */
+class MessageWriter extends protobuf.BufferWriter {
+  override int64(value: Int64): this {
+    if (typeof value === 'string') {
+      const bits = BigInt.asUintN(64, BigInt(value));
+      const long = { low: Number(bits & 0xffff_ffffn), high: Number(bits >> 32n), unsigned: true };
+      super.uint64(long as protobuf.Long);
+    }
+    // A number of 32 bits has the same bytes, and is written faster.
+    else if (value >= 0 && value <= 0xffff_ffff) this.uint32(value);
+    else super.uint64(value);
+    return this;
+  }
+
+  override uint64(value: Int64): this {
+    return this.int64(value);
+  }
+
+  override bytes(value: Uint8Array | string): this {
+    if (typeof value === 'string') this.string(value);
+    else super.bytes(value);
+    return this;
+  }
+
+  /** A message after the prefix of gRPC: one byte for "not compressed", and its length with the `rest` that follows. */
+  frame(type: protobuf.Type, message: object, rest: number): Buffer {
+    this.fixed32(0).uint32(0);
+    type.encode(message, this);
+    const bytes = this.finish() as Buffer;
+    bytes.writeUInt32BE(bytes.length - 5 + rest, 1);
+    return bytes;
+  }
+}

@@ -1,0 +1,127 @@
+import type { Work } from '../../state/store.ts';
+import { type Field, int64Of, type Shape, STRIDE } from './codec.ts';
+import { EtcdError } from './errors.ts';
+
+/** A JSON object. */
+type Fields = Record<string, unknown>;
+
+function wrong(field: Field, wanted: string): never {
+  throw new EtcdError('INVALID_ARGUMENT', `"${field.name}" must be ${wanted}`);
+}
+
+/**
+ * Reads a message from JSON, as protobuf defines it: fields by either of their names, 64-bit numbers as texts or numbers, and
+ * bytes as base64. Fields that the message does not have are ignored, as etcd does.
+ */
+export function messageFrom(shape: Shape, input: unknown): object {
+  if (typeof input !== 'object' || input === null || Array.isArray(input)) {
+    throw new EtcdError('INVALID_ARGUMENT', `${shape.name} must be a JSON object`);
+  }
+  const message = shape.create() as Fields;
+  for (const field of shape.fields) {
+    const content = (input as Fields)[field.name] ?? (input as Fields)[field.key];
+    if (content === undefined || content === null) continue;
+    if (!field.isRepeated) message[field.key] = valueFrom(field, content);
+    else if (Array.isArray(content)) message[field.key] = content.map(item => valueFrom(field, item));
+    else wrong(field, 'a list');
+  }
+  return message;
+}
+
+function valueFrom(field: Field, content: unknown): unknown {
+  switch (field.kind) {
+    case 'message':
+      return messageFrom(field.shape as Shape, content);
+    case 'int64':
+    case 'number':
+      if (Number.isSafeInteger(content)) return content;
+      if (typeof content !== 'string' || !/^-?\d{1,20}$/.test(content)) return wrong(field, 'an integer');
+      return int64Of(BigInt(content));
+    case 'bytes':
+      // Both alphabets of base64, with or without its padding.
+      if (typeof content !== 'string' || !/^[\w+/-]*=*$/.test(content))
+        return wrong(field, 'a text in base64');
+      return Buffer.from(content, 'base64');
+    case 'enum': {
+      const number = typeof content === 'string' ? field.values[content] : content;
+      return typeof number === 'number'
+        ? number
+        : wrong(field, `one of ${Object.keys(field.values).join(', ')}`);
+    }
+    case 'string':
+      return typeof content === 'string' && content.isWellFormed() ? content : wrong(field, 'a text');
+    case 'boolean':
+      return typeof content === 'boolean' ? content : wrong(field, 'true or false');
+  }
+}
+
+/** Writes a message as JSON. Fields with 0, false or nothing are left out. */
+export function jsonOf(shape: Shape, message: object): Fields {
+  const fields: Fields = {};
+  for (const field of shape.fields) {
+    const content = (message as Fields)[field.key];
+    if (content === undefined || content === null) continue;
+    if (!field.isRepeated) {
+      const value = jsonValueOf(field, content);
+      if (value !== undefined) fields[field.name] = value;
+    } else if ((content as unknown[]).length > 0) {
+      fields[field.name] = (content as unknown[]).map(item => jsonValueOf(field, item) ?? EMPTY[field.kind]);
+    }
+  }
+  return fields;
+}
+
+/** Writes a long message as JSON step by step. The parts make up the text. */
+export function* jsonInSteps(shape: Shape, message: object): Work<string[]> {
+  const parts: string[] = [];
+  for (const field of shape.fields) {
+    const content = (message as Fields)[field.key] ?? [];
+    const items = Array.isArray(content) ? content : [content];
+    if (items.length === 0) continue;
+    const list: string[] = [];
+    if (field.shape?.fields.some(({ kind }) => kind === 'message')) {
+      for (const item of items) list.push(',', ...(yield* jsonInSteps(field.shape, item)));
+    } else if (field.isRepeated) {
+      for (let at = 0; at < items.length; at += STRIDE) {
+        const some = items.slice(at, at + STRIDE).map(item => jsonValueOf(field, item) ?? EMPTY[field.kind]);
+        list.push(',', JSON.stringify(some).slice(1, -1));
+        yield;
+      }
+    } else {
+      const value = jsonValueOf(field, content);
+      if (value === undefined) continue;
+      list.push(',', JSON.stringify(value));
+    }
+    const [open, close] = field.isRepeated ? ['[', ']'] : ['', ''];
+    parts.push(`${parts.length === 0 ? '{' : ','}"${field.name}":${open}`, ...list.slice(1), close);
+  }
+  return parts.length === 0 ? ['{}'] : [...parts, '}'];
+}
+
+/** What an empty item of a list is. */
+const EMPTY: Readonly<Record<Field['kind'], unknown>> = {
+  int64: '0',
+  number: 0,
+  boolean: false,
+  string: '',
+  bytes: '',
+  enum: 0,
+  message: {},
+};
+
+/** Undefined for 0, false and an empty text. */
+function jsonValueOf(field: Field, content: unknown): unknown {
+  switch (field.kind) {
+    case 'message':
+      return jsonOf(field.shape as Shape, content as object);
+    case 'int64':
+      return Number(content) === 0 ? undefined : String(content);
+    case 'enum':
+      return content === 0 ? undefined : (field.labels[content as number] ?? content);
+    case 'bytes':
+      // A text is sent as UTF-8.
+      return Buffer.from(content as string | Uint8Array).toString('base64') || undefined;
+    default:
+      return content || undefined;
+  }
+}

@@ -1,0 +1,88 @@
+import type { Client, ClientListener, Notification } from '../../ports/requests.ts';
+import type { Failure } from '../../wire/errors.ts';
+import { type Call, detached, type EtcdNode } from './call.ts';
+import type { Entry } from './entries.ts';
+import { EtcdError, errorOf } from './errors.ts';
+
+/** A change of a key, as a watch pushes it. A removed key has only its name. */
+export interface KeyEvent extends Entry {
+  readonly type: 'set' | 'remove';
+}
+
+/** Events that may wait before the watches pause. */
+const MOST_WAITING = 64;
+
+/** The changes of a few keys, for a call that waits for them. */
+export class KeyEvents implements Client {
+  readonly #node: EtcdNode;
+  readonly #call: Call;
+  readonly #events: KeyEvent[] = [];
+  #listener: ClientListener | undefined;
+  #error: EtcdError | undefined;
+  #wake: (() => void) | undefined;
+  #isGone = false;
+
+  constructor(node: EtcdNode, call: Call) {
+    this.#node = node;
+    this.#call = detached(call);
+    call.onCancelled(() => {
+      this.#fail(new EtcdError('CANCELLED', 'etcdserver: request canceled'));
+      this.end();
+    });
+  }
+
+  /** Also follows these keys, from a revision on. */
+  async follow(keys: { readonly key: string } | { readonly prefix: string }, from: number): Promise<void> {
+    await this.#node.send({ op: 'watch', ...keys, from }, this.#call, this);
+  }
+
+  /** Throws if the call was cancelled, or the node cannot go on. */
+  check(): void {
+    if (this.#error !== undefined) throw this.#error;
+  }
+
+  /** Resolves with the next change. Rejects when `check` throws. */
+  async next(): Promise<KeyEvent> {
+    for (;;) {
+      this.check();
+      const wasFull = this.isFull;
+      const event = this.#events.shift();
+      if (wasFull) this.#listener?.onRoom();
+      if (event !== undefined) return event;
+      await new Promise<void>(resolve => {
+        this.#wake = resolve;
+      });
+    }
+  }
+
+  push({ fields }: Notification): void {
+    const { events = [], closed } = fields as { events?: readonly KeyEvent[]; closed?: Failure };
+    for (const event of events) this.#events.push(event); // too many for the arguments of one call
+    if (closed === undefined) this.#wake?.();
+    else this.#fail(errorOf(closed));
+  }
+
+  #fail(error: EtcdError): void {
+    this.#error ??= error;
+    this.#wake?.();
+  }
+
+  get isFull(): boolean {
+    return this.#events.length >= MOST_WAITING;
+  }
+
+  get isGone(): boolean {
+    return this.#isGone;
+  }
+
+  setListener(listener: ClientListener): void {
+    if (this.#isGone) listener.onGone();
+    else this.#listener = listener;
+  }
+
+  /** Ends the watches. */
+  end(): void {
+    this.#isGone = true;
+    this.#listener?.onGone();
+  }
+}

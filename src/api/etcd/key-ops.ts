@@ -1,0 +1,90 @@
+import { valueFor } from '../../wire/binary-value.ts';
+import type { KeyOp } from '../../wire/key-ops.ts';
+import { type Entry, keyValueOf, textOf } from './entries.ts';
+import { invalid } from './errors.ts';
+import { rangeOf, withinStore } from './ranges.ts';
+import {
+  type DeleteRangeRequest,
+  type DeleteRangeResponse,
+  type PutRequest,
+  type PutResponse,
+  type RangeRequest,
+  type RangeResponse,
+  type ResponseHeader,
+  SORT_ORDER,
+} from './schema.ts';
+
+type Op<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
+/** For objects that are made step by step. */
+export type Writable<Fields> = { -readonly [Name in keyof Fields]: Fields[Name] };
+
+const ORDERS = [undefined, 'version', 'create', 'mod', 'value'] as const;
+
+/** A Range as an operation on keys. It leaves out whether the read is serializable, and its revision. */
+export function rangeFrom(request: RangeRequest): Op<'range'> {
+  const { limit, sortTarget, sortOrder } = request;
+  const op: Writable<Op<'range'>> = { op: 'range', ...rangeOf(request.key, request.rangeEnd) };
+  if (!(sortTarget in ORDERS) || sortOrder < SORT_ORDER.NONE || sortOrder > SORT_ORDER.DESCEND)
+    throw invalid('etcdserver: invalid sort option');
+  const by = ORDERS[sortTarget];
+  if (by !== undefined) op.by = by;
+  if (sortOrder === SORT_ORDER.DESCEND) op.desc = true;
+  if (typeof limit === 'number' && limit > 0) op.limit = limit;
+  if (request.countOnly) op.only = 'count';
+  else if (request.keysOnly) op.only = 'keys';
+  if (request.minModRevision !== 0) op.minMod = withinStore(request.minModRevision);
+  if (request.maxModRevision !== 0) op.maxMod = withinStore(request.maxModRevision);
+  if (request.minCreateRevision !== 0) op.minCreate = withinStore(request.minCreateRevision);
+  if (request.maxCreateRevision !== 0) op.maxCreate = withinStore(request.maxCreateRevision);
+  return op;
+}
+
+/** A Put as an operation on keys. */
+export function setFrom({ key, value, lease, prevKv, ignoreValue, ignoreLease }: PutRequest): Op<'set'> {
+  if (key.length === 0) throw invalid('etcdserver: key is not provided');
+  if (ignoreValue && value.length > 0) throw invalid('etcdserver: value is provided');
+  if (ignoreLease && lease !== 0) throw invalid('etcdserver: lease is provided');
+  const op: Writable<Op<'set'>> = { op: 'set', key: textOf(key, 'key'), value: valueFor(value) };
+  if (lease !== 0) op.lease = lease;
+  if (prevKv) op.prev = true;
+  if (ignoreValue) op.keep = ignoreLease ? 'both' : 'value';
+  else if (ignoreLease) op.keep = 'lease';
+  return op;
+}
+
+/** A DeleteRange as an operation on keys. */
+export function removeFrom({ key, rangeEnd, prevKv }: DeleteRangeRequest): Op<'remove'> {
+  const op: Writable<Op<'remove'>> = { op: 'remove', ...rangeOf(key, rangeEnd) };
+  if (prevKv) op.prev = true;
+  return op;
+}
+
+/** The reply to a `range`. */
+export interface RangeResult {
+  readonly entries: readonly Entry[];
+  readonly count: number;
+  readonly more: boolean;
+}
+/** The reply to a `set`. `prev` is null if the key was absent. */
+export interface SetResult {
+  readonly prev?: Omit<Entry, 'key'> | null;
+}
+export interface RemoveResult {
+  readonly removed: number;
+  readonly entries?: readonly Entry[];
+}
+
+export function rangeResponse(header: ResponseHeader, { entries, count, more }: RangeResult): RangeResponse {
+  return { header, kvs: entries.map(keyValueOf), more, count };
+}
+
+export function putResponse(header: ResponseHeader, { key }: PutRequest, { prev }: SetResult): PutResponse {
+  return prev == null ? { header } : { header, prevKv: keyValueOf({ key: key.toString(), ...prev }) };
+}
+
+export function deleteResponse(
+  header: ResponseHeader,
+  { removed, entries = [] }: RemoveResult,
+): DeleteRangeResponse {
+  return { header, deleted: removed, prevKvs: entries.map(keyValueOf) };
+}

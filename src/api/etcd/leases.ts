@@ -1,0 +1,155 @@
+import type { Identity } from '../../ports/requests.ts';
+import { LIMITS } from '../../wire/limits.ts';
+import { type Call, detached, type EtcdNode, type Streaming, type Unary } from './call.ts';
+import { EtcdError, errorFrom } from './errors.ts';
+import type {
+  Empty,
+  HeaderOnly,
+  Int64,
+  LeaseGrantRequest,
+  LeaseGrantResponse,
+  LeaseKeepAliveResponse,
+  LeaseLeasesResponse,
+  LeaseRequest,
+  LeaseTimeToLiveRequest,
+  LeaseTimeToLiveResponse,
+} from './schema.ts';
+
+/**
+ * Seconds. etcd grants no shorter lease, and its clients count on that: they renew a lease of a second so late that it would
+ * end on a busy machine.
+ */
+const SHORTEST_TTL = 2;
+
+/** A lease, as the operation `leases` lists it. */
+interface Lease {
+  readonly lease: Int64;
+  readonly ttl: number;
+  /** Seconds that are left. */
+  readonly left: number;
+}
+
+/** The service Lease. */
+export function leasesOf(node: EtcdNode) {
+  const renewals = new Renewals(node);
+
+  const LeaseGrant: Unary<LeaseGrantRequest, LeaseGrantResponse> = async ({ TTL, ID }, call) => {
+    if (Number(TTL) > LIMITS.ttl) throw new EtcdError('OUT_OF_RANGE', 'etcdserver: too large lease TTL');
+    const ttl = Math.max(SHORTEST_TTL, Number(TTL));
+    const { rev, lease } = await node.send({ op: 'grant', ttl, ...(ID !== 0 && { lease: ID }) }, call);
+    return { header: node.header(rev), ID: lease as Int64, TTL: ttl };
+  };
+
+  const LeaseRevoke: Unary<LeaseRequest, HeaderOnly> = async ({ ID }, call) => {
+    if (!canExist(ID)) throw new EtcdError('NOT_FOUND', 'etcdserver: requested lease not found');
+    const { rev } = await node.send({ op: 'revoke', lease: ID }, call);
+    return { header: node.header(rev) };
+  };
+
+  const LeaseTimeToLive: Unary<LeaseTimeToLiveRequest, LeaseTimeToLiveResponse> = async (request, call) => {
+    const { ID } = request;
+    const query = canExist(ID) ? ({ op: 'leases', lease: ID } as const) : ({ op: 'ping' } as const);
+    const { rev, leases = [], keys = [] } = await node.send(query, call);
+    const [lease] = leases as readonly Lease[];
+    const header = node.header(rev);
+    if (lease === undefined) return { header, ID, TTL: -1 };
+    const reply = { header, ID, TTL: lease.left, grantedTTL: lease.ttl };
+    return request.keys ? { ...reply, keys: keys as readonly string[] } : reply;
+  };
+
+  const LeaseLeases: Unary<Empty, LeaseLeasesResponse> = async (_request, call) => {
+    const leases: { ID: Int64 }[] = [];
+    for (let from: Int64 | null = 1; ; ) {
+      const page = await node.send({ op: 'leases', from, limit: LIMITS.list }, call);
+      for (const { lease } of page.leases as readonly Lease[]) leases.push({ ID: lease });
+      from = page.next as Int64 | null;
+      if (from === null) return { header: node.header(page.rev), leases };
+    }
+  };
+
+  /** Answers each renewal in the order of the requests. A lease that has ended gets a TTL of 0. */
+  const LeaseKeepAlive: Streaming<LeaseRequest, LeaseKeepAliveResponse> = call => {
+    let latest: Promise<void> = Promise.resolve();
+    call.onMessage(({ ID }) => {
+      latest = Promise.all([renewals.renew(ID, call), latest]).then(
+        ([{ rev, ttl }]) => call.send({ header: node.header(rev), ID, TTL: ttl }),
+        error => call.end(errorFrom(error)),
+      );
+    });
+    call.onEnd(() => void latest.then(() => call.end()));
+  };
+
+  return { LeaseGrant, LeaseRevoke, LeaseTimeToLive, LeaseLeases, LeaseKeepAlive };
+}
+
+/** Whether a lease can have this number. In etcd it can also be negative. */
+function canExist(id: Int64): boolean {
+  return typeof id === 'number' ? id > 0 : !id.startsWith('-');
+}
+
+/** Milliseconds for which renewals are collected. */
+const WINDOW = 20;
+/** The most leases that one `renew` takes. */
+const MOST_TOGETHER = 1_000;
+
+interface Renewal {
+  readonly rev: number;
+  /** 0 if the lease has ended. */
+  readonly ttl: number;
+}
+
+/** The leases that one user renews together. */
+interface Batch {
+  readonly leases: Map<Int64, number>;
+  readonly outcome: Promise<{ readonly rev: number; readonly ttls: readonly number[] }>;
+}
+
+/**
+ * Renews the leases of many clients with one change. Otherwise thousands of clients, each of which renews a lease every few
+ * seconds, would keep the disks of all nodes busy.
+ */
+class Renewals {
+  readonly #node: EtcdNode;
+  /** The batches that are being collected, by their users. */
+  readonly #batches = new Map<string, Batch>();
+
+  constructor(node: EtcdNode) {
+    this.#node = node;
+  }
+
+  async renew(lease: Int64, call: Call): Promise<Renewal> {
+    // One such number would make the node refuse the whole batch.
+    if (!canExist(lease)) return { rev: (await this.#node.send({ op: 'ping' }, call)).rev, ttl: 0 };
+    // It is rejected at once. In a batch, it would hold memory even after its connection is closed.
+    if (call.connection.account.isAnonymous) await this.#node.send({ op: 'renew', leases: [lease] }, call);
+    const user = nameOf(call.identity);
+    let batch = this.#batches.get(user);
+    if (batch === undefined || batch.leases.size === MOST_TOGETHER) {
+      batch = this.#begin(user, call);
+      this.#batches.set(user, batch);
+    }
+    const { leases, outcome } = batch;
+    const at = leases.get(lease) ?? leases.size;
+    leases.set(lease, at);
+    const { rev, ttls } = await outcome;
+    return { rev, ttl: ttls[at] ?? 0 };
+  }
+
+  #begin(user: string, call: Call): Batch {
+    const leases = new Map<Int64, number>();
+    const outcome = new Promise(resolve => setTimeout(resolve, WINDOW)).then(async () => {
+      if (this.#batches.get(user)?.leases === leases) this.#batches.delete(user);
+      const { rev, ttls } = await this.#node.send(
+        { op: 'renew', leases: [...leases.keys()] },
+        detached(call),
+      );
+      return { rev, ttls: ttls as readonly number[] };
+    });
+    return { leases, outcome };
+  }
+}
+
+/** Tells callers apart who may renew different leases. */
+function nameOf({ login, user, node, isRemote }: Identity): string {
+  return JSON.stringify([login, user, node, isRemote]);
+}

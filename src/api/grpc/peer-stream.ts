@@ -1,0 +1,228 @@
+import type { Socket } from 'node:net';
+import type { ServerDuplexStream } from '@grpc/grpc-js';
+import { Outbox } from '../../peers/outbox.ts';
+import { logger } from '../../ports/events.ts';
+import type { Frame } from '../../ports/transport.ts';
+import type { PeerConnection, PeerGate, PeerSession } from '../../net/security.ts';
+import type { Http2Connection } from '../lines/server.ts';
+import { type Failure, failure } from '../../wire/errors.ts';
+import {
+  checkBytes,
+  type Fields,
+  fromMessage,
+  integerOf,
+  type Message,
+  partsOf,
+  RAFT_SERVICE,
+  serviceOf,
+  shapeOf,
+  toMessage,
+} from '../../wire/grpc.ts';
+import type { Outcome } from '../../wire/reply.ts';
+import { serviceErrorOf } from './calls.ts';
+
+/**
+ * The most bytes of one gRPC message. This is more than the largest message between nodes. It is also more than the
+ * limit for requests, so that a request that is too long is refused with raftline's own error.
+ */
+export const MOST_MESSAGE = 4_194_304;
+
+/** One gRPC message between nodes. It holds several messages of Raft. */
+export interface PeerMessages {
+  readonly messages: readonly Message[];
+}
+
+const converse = serviceOf(RAFT_SERVICE).Converse;
+if (converse === undefined) throw new Error('the schema has no method for nodes');
+/** The only method of the service between nodes. */
+export const CONVERSE = converse;
+
+const PEER_MESSAGE = shapeOf('PeerMessage');
+const FORWARD = PEER_MESSAGE.variants.get('forward');
+/** The key of the error that was found in the bytes of a forwarded request. */
+const FAULT = Symbol('fault');
+const FAILURE = shapeOf('Failure');
+const ANY_REPLY = shapeOf('AnyReply');
+
+/** The types of answers. An answer is sent on the stream on which its request came. */
+const ANSWERS: ReadonlySet<unknown> = new Set([
+  'appended',
+  'append-refused',
+  'heartbeat-answer',
+  'read-index-answer',
+  'vote',
+  'installed',
+  'forwarded',
+  'replicated',
+]);
+
+/**
+ * Decodes the messages of another node. The protobuf decoder skips unknown fields. In a request that a later version
+ * forwards, such a field may be a condition for a change. So a forwarded request with an unknown field is refused, as
+ * it is on lines.
+ */
+export function readMessages(bytes: Buffer): PeerMessages {
+  const read = CONVERSE.requestDeserialize(bytes) as PeerMessages;
+  if (!read.messages.some(({ forward }) => forward !== undefined)) return read;
+  const parts = [...partsOf(bytes)];
+  const messages = read.messages.map((message, at) => {
+    const fault = message.forward === undefined ? undefined : faultIn(parts[at]?.content);
+    return fault === undefined ? message : { ...message, [FAULT]: fault };
+  });
+  return { messages };
+}
+
+/** Why the bytes of a forwarded request are invalid; undefined if they are valid. */
+function faultIn(bytes: Buffer = Buffer.alloc(0)): string | undefined {
+  try {
+    for (const { number, content } of partsOf(bytes))
+      if (number === FORWARD?.number && FORWARD.shape !== undefined) checkBytes(FORWARD.shape, content);
+    return undefined;
+  } catch (error) {
+    return (error as Error).message;
+  }
+}
+
+function isAnswer({ header }: Frame): boolean {
+  return ANSWERS.has(header.type);
+}
+
+/** Encodes a frame. Throws when the schema has no field for something in it. */
+export function encodeFrame({ header, lines }: Frame): Message {
+  if (header.type === 'forwarded') return { forwarded: encodeForwarded(header) };
+  return toMessage(PEER_MESSAGE, lines.length === 0 ? header : { ...header, lines });
+}
+
+export function decodeFrame(message: Message): Frame {
+  const { lines, ...header } = fromMessage(PEER_MESSAGE, message);
+  if (header.type === 'forwarded')
+    return { header: decodeForwarded(message.forwarded as Message), lines: [] };
+  const fault = (message as { readonly [FAULT]?: string })[FAULT];
+  if (fault !== undefined) header.request = { ...(header.request as Fields), [fault]: true };
+  return { header, lines: (lines as string[] | undefined) ?? [] };
+}
+
+/** A reply has a type for each operation. All errors have one type, with the details as JSON. */
+function encodeForwarded({ number, op, outcome }: Readonly<Fields>): Message {
+  const answered = outcome as Outcome;
+  if (answered.ok) {
+    const { ok, ...reply } = answered;
+    return { number, reply: toMessage(ANY_REPLY, { ...reply, op }) };
+  }
+  const { code, message, definite, retry, ...details } = answered.error;
+  const error = { code, message, definite, retry, details: JSON.stringify(details) };
+  return { number, error: toMessage(FAILURE, error) };
+}
+
+function decodeForwarded({ number = 0, reply, error }: Message): Fields {
+  const type = 'forwarded';
+  if (error !== undefined) {
+    const { details, ...rest } = fromMessage(FAILURE, error as Message);
+    const more = JSON.parse(String(details) || '{}') as object;
+    return {
+      type,
+      number: integerOf(number),
+      outcome: { ok: false, error: { ...more, ...rest } as unknown as Failure },
+    };
+  }
+  const { op, ...fields } = fromMessage(ANY_REPLY, (reply ?? {}) as Message);
+  return { type, number: integerOf(number), op, outcome: { ok: true, ...fields } };
+}
+
+/** A greeting or a welcome as JSON. A field that is not set stays away. */
+export function withIntegers(message: Message = {}): Fields {
+  return Object.fromEntries(Object.entries(message).map(([name, content]) => [name, integerOf(content)]));
+}
+
+const log = logger('grpc');
+
+type Stream = ServerDuplexStream<PeerMessages, PeerMessages>;
+
+/**
+ * A call from another node. It begins with the handshake, and the messages follow. Answers are sent on the same stream.
+ */
+export class RaftCall implements PeerConnection {
+  readonly #stream: Stream;
+  readonly #gate: PeerGate;
+  readonly #connection: Http2Connection | undefined;
+  readonly #outbox = new Outbox(encodeFrame);
+  #session: PeerSession | undefined;
+  #isOver = false;
+
+  constructor(stream: Stream, gate: PeerGate, connection: Http2Connection | undefined) {
+    this.#stream = stream;
+    this.#gate = gate;
+    this.#connection = connection;
+    stream.on('data', (messages: PeerMessages) => this.#receiveAll(messages));
+    stream.on('error', () => {});
+    stream.once('cancelled', () => this.#over());
+    stream.once('end', () => {
+      this.#over();
+      stream.end();
+    });
+  }
+
+  get socket(): Socket | undefined {
+    return this.#connection?.socket;
+  }
+
+  sendBack(frame: Frame): boolean {
+    return !this.#isOver && isAnswer(frame) && this.#outbox.send(frame);
+  }
+
+  destroy(): void {
+    this.#refuse({ ok: false, error: failure('CLUSTER_MISMATCH', 'this call has ended; call again') });
+  }
+
+  #receiveAll({ messages = [] }: PeerMessages): void {
+    for (const message of messages) {
+      if (this.#isOver) return;
+      if (this.#session === undefined) this.#greet(message);
+      else this.#receive(this.#session, message);
+    }
+  }
+
+  #receive(session: PeerSession, message: Message): void {
+    let frame: Frame;
+    try {
+      frame = decodeFrame(message);
+    } catch (error) {
+      log('a node sent an invalid message (%s): its call ends', error);
+      this.destroy();
+      return;
+    }
+    session.receive(frame);
+  }
+
+  #greet({ greeting }: Message): void {
+    const hello = { ...withIntegers(greeting as Message | undefined), op: 'peer' };
+    const { outcome, session, isUnfinished } = this.#gate.accept(hello, this);
+    if (outcome.ok && isUnfinished) {
+      this.#stream.write({ messages: [{ welcome: { challenge: outcome.challenge } }] });
+      return;
+    }
+    if (session === undefined || !outcome.ok) {
+      this.#refuse(outcome);
+      return;
+    }
+    const { node, cluster, protocol, statement, mac } = outcome;
+    this.#session = session;
+    this.#connection?.becomePeer();
+    // The welcome must be sent before the waiting messages.
+    this.#stream.write({ messages: [{ welcome: { node, cluster, protocol, statement, mac } }] });
+    this.#outbox.open((messages, done) => this.#stream.write({ messages }, done));
+  }
+
+  #refuse(outcome: Outcome): void {
+    if (this.#isOver) return;
+    this.#over();
+    if (outcome.ok) this.#stream.end();
+    else this.#stream.emit('error', serviceErrorOf(outcome.error));
+  }
+
+  #over(): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    this.#session?.closed();
+  }
+}

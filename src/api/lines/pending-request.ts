@@ -1,0 +1,53 @@
+import { type Responder, timedOut, timeoutOf } from '../../ports/requests.ts';
+import type { Request } from '../../wire/ops.ts';
+import type { Outcome } from '../../wire/reply.ts';
+import type { LineServer } from './server.ts';
+
+/**
+ * A pending request that did not come on a line. Only its first outcome counts: that of the service, or the timeout when
+ * the deadline has passed.
+ *
+ * Requests on lines do the same in `LineRequest`, a leaner object. Made from this class, it took a fifth longer.
+ */
+export abstract class PendingRequest implements Responder {
+  readonly #server: LineServer;
+  readonly #began: number;
+  /** For a call whose request is invalid, only the operation. */
+  request: Pick<Request, 'op' | 'timeout'>;
+  /** The time at which the request times out, on the clock of the server. */
+  deadline: number;
+  login: number | undefined = undefined;
+  #isAnswered = false;
+
+  constructor(server: LineServer, request: Pick<Request, 'op' | 'timeout'>) {
+    this.#server = server;
+    this.#began = server.now();
+    this.request = request;
+    this.deadline = this.#began + timeoutOf(request);
+  }
+
+  get isAnswered(): boolean {
+    return this.#isAnswered;
+  }
+
+  answer(outcome: Outcome, onSent?: () => void): void {
+    if (this.#isAnswered) return;
+    this.#isAnswered = true;
+    this.#server.meter?.answered(this.request.op, outcome, this.#server.now() - this.#began);
+    this.reply(outcome, onSent);
+  }
+
+  /** Sends the outcome to the client. */
+  protected abstract reply(outcome: Outcome, onSent?: () => void): void;
+
+  /** Answers a request whose deadline has passed. A change may still take effect. */
+  timeOut(): void {
+    this.answer(timedOut(this.request, true));
+  }
+
+  /** The client has disconnected. A request that has not begun is not carried out, since its deadline is now. */
+  abandon(): void {
+    this.#isAnswered = true;
+    this.deadline = this.#server.now();
+  }
+}

@@ -1,0 +1,203 @@
+import { type Client, type Identity, type Responder, routeOf } from '../../ports/requests.ts';
+import { failure } from '../../wire/errors.ts';
+import { mayChange, type Request } from '../../wire/ops.ts';
+import { encodeReply, failed, type Outcome } from '../../wire/reply.ts';
+import type { Release } from '../../net/reply-budget.ts';
+
+/** The connection that a request came from. */
+interface Sender extends Client {
+  identity?: Identity;
+  readonly pipeline: Pipeline;
+  answered(pending: LineRequest, outcome: Outcome): void;
+}
+
+/** A pending request of a connection. */
+export class LineRequest implements Responder {
+  readonly client: Sender;
+  /** Set if the request has no id. */
+  readonly pipeline: Pipeline | undefined;
+  readonly request: Request;
+  /** The time at which the request times out, on the server's clock. */
+  readonly deadline: number;
+  /** Characters of the request line. */
+  readonly size: number;
+  /** The index in a `PendingSet`; -1 if it is in none. */
+  place = -1;
+  login: number | undefined = undefined;
+  /** The reply line; undefined while the request is pending. */
+  reply: string | undefined = undefined;
+  /** The connection calls this when it has sent the reply. */
+  onSent: (() => void) | undefined = undefined;
+  /** Set if memory is reserved for the reply. */
+  release: Release | undefined = undefined;
+
+  constructor(client: Sender, request: Request, size: number, deadline: number) {
+    this.client = client;
+    this.pipeline = request.id === undefined ? client.pipeline : undefined;
+    this.request = request;
+    this.size = size;
+    this.deadline = deadline;
+  }
+
+  get identity(): Identity | undefined {
+    return this.client.identity;
+  }
+
+  logIn(login: number): void {
+    // This login has timed out, and the client was told so.
+    if (this.reply !== undefined) return;
+    this.client.identity = { ...this.client.identity, login };
+  }
+
+  answer(outcome: Outcome, onSent?: () => void): void {
+    if (this.reply !== undefined) return;
+    this.pipeline?.learn(outcome);
+    this.reply = this.client.isGone ? '' : this.#encoded(outcome);
+    this.onSent = onSent;
+    this.client.answered(this, outcome);
+  }
+
+  /** A reply can be too long to be written as JSON. The client then gets an error, and the node goes on. */
+  #encoded(outcome: Outcome): string {
+    const { id, op } = this.request;
+    try {
+      return encodeReply(id, outcome);
+    } catch (error) {
+      const words = `the reply cannot be written as JSON (${(error as Error).message}); ask for less at a time`;
+      return encodeReply(id, failed(failure('TOO_LARGE', words, { definite: !mayChange(op) })));
+    }
+  }
+}
+
+/**
+ * An unordered set of pending requests. Each request stores its index. When one is deleted, the last one takes its
+ * index. A `Set` would rebuild its table all the time under this load, and only a full garbage collection would free
+ * the old tables.
+ */
+export class PendingSet {
+  readonly #items: LineRequest[] = [];
+
+  get size(): number {
+    return this.#items.length;
+  }
+
+  add(pending: LineRequest): void {
+    pending.place = this.#items.length;
+    this.#items.push(pending);
+  }
+
+  delete(pending: LineRequest): void {
+    if (pending.place === -1) return;
+    const last = this.#items.pop();
+    if (last !== undefined && last !== pending) {
+      last.place = pending.place;
+      this.#items[last.place] = last;
+    }
+    pending.place = -1;
+  }
+
+  [Symbol.iterator](): Iterator<LineRequest> {
+    return this.#items[Symbol.iterator]();
+  }
+}
+
+/** A reply that waits for the replies before it. */
+interface Ready {
+  readonly reply: string;
+  readonly onSent?: undefined;
+}
+
+/** Carries out the requests of a pipeline, and sends their replies. */
+export interface PipelineOwner {
+  carryOut(pending: LineRequest): void;
+  send(reply: string): void;
+}
+
+/**
+ * The requests of one connection that have no id: they take effect, and are answered, in the order sent.
+ *
+ * Requests on the same route do not wait for each other. A request on another route begins when all requests before it
+ * are answered. `Changes` describes what happens to pending changes when the leader changes.
+ */
+export class Pipeline {
+  readonly #owner: PipelineOwner;
+  /** Pending requests, and the replies that wait behind them, in the order of their request lines. */
+  readonly #slots: (LineRequest | Ready)[] = [];
+  #route: ReturnType<typeof routeOf>;
+  #next: LineRequest | undefined;
+  #rev = 0;
+
+  constructor(owner: PipelineOwner) {
+    this.#owner = owner;
+  }
+
+  /** The highest revision in the replies so far. No later reply may show an earlier state. */
+  get rev(): number {
+    return this.#rev;
+  }
+
+  /** The number of requests that have begun, and of replies that wait behind them. */
+  get size(): number {
+    return this.#slots.length;
+  }
+
+  /** The request that waits for the requests before it. Until it begins, no other may be added. */
+  get next(): LineRequest | undefined {
+    return this.#next;
+  }
+
+  [Symbol.iterator](): Iterator<LineRequest | Ready> {
+    return this.#slots[Symbol.iterator]();
+  }
+
+  add(pending: LineRequest): void {
+    const route = routeOf(pending.request);
+    if (this.#slots.length > 0 && (route === undefined || route !== this.#route)) this.#next = pending;
+    else this.#begin(pending, route);
+  }
+
+  #begin(pending: LineRequest, route: ReturnType<typeof routeOf>): void {
+    this.#route = route;
+    this.#slots.push(pending);
+    this.#owner.carryOut(pending);
+  }
+
+  /** Sends the reply to a line that is no valid request, after the replies to the lines before it. */
+  reply(reply: string): void {
+    this.#slots.push({ reply });
+    this.advance();
+  }
+
+  /** Answers the waiting request without carrying it out. */
+  refuseNext(outcome: Outcome): void {
+    const next = this.#next;
+    if (next === undefined) return;
+    this.#next = undefined;
+    this.#slots.push(next);
+    next.answer(outcome);
+  }
+
+  /** Drops the waiting request, since the client has disconnected. */
+  dropNext(): void {
+    this.#next = undefined;
+  }
+
+  /** Updates `rev` from the outcome of a request. */
+  learn(outcome: Outcome): void {
+    const rev = outcome.ok ? outcome.rev : Number(outcome.error.mod ?? 0);
+    if (rev > this.#rev) this.#rev = rev;
+  }
+
+  /** Sends the replies that wait for no earlier one. When none is left, begins the waiting request. */
+  advance(): void {
+    for (let first = this.#slots[0]; first?.reply !== undefined; first = this.#slots[0]) {
+      this.#slots.shift();
+      this.#owner.send(first.reply);
+      first.onSent?.();
+    }
+    const next = this.#next;
+    if (next === undefined || this.#slots.length > 0) return;
+    this.#next = undefined;
+    this.#begin(next, routeOf(next.request));
+  }
+}

@@ -1,0 +1,63 @@
+import { createCipheriv, createDecipheriv, createHmac, randomBytes } from 'node:crypto';
+import type { Access } from '../state/access.ts';
+
+const CIPHER = 'aes-256-gcm';
+const NONCE_BYTES = 12;
+const TAG_BYTES = 16;
+/** Passwords are padded to a multiple of this many bytes, so that a token does not tell how long its password is. */
+const BLOCK = 64;
+
+/** What a client logs in with. */
+export interface Credentials {
+  readonly user: string;
+  readonly password: string;
+}
+
+/**
+ * A text that a client can send in place of its user and password: the number of the login, and the password, encrypted
+ * with a key that is derived from its hash. Every node has the hash, so every node accepts the token, and none has to
+ * remember it. It ends with the password or the user, since the number of the login does.
+ *
+ * The hash alone is not enough to make a token, since the node checks the password in it. Otherwise everybody who may
+ * make a backup could act as any user. Undefined when the login has ended.
+ */
+export function tokenOf(access: Access, login: number, password: string): string | undefined {
+  const key = keyOf(access, login);
+  if (key === undefined) return undefined;
+  const text = Buffer.from(password);
+  const padded = Buffer.alloc(Math.ceil((text.length + 2) / BLOCK) * BLOCK);
+  padded.writeUInt16BE(text.length);
+  text.copy(padded, 2);
+  const nonce = randomBytes(NONCE_BYTES);
+  const cipher = createCipheriv(CIPHER, key, nonce, { authTagLength: TAG_BYTES });
+  const encrypted = Buffer.concat([nonce, cipher.update(padded), cipher.final(), cipher.getAuthTag()]);
+  return `${login}.${encrypted.toString('base64url')}`;
+}
+
+/** The user and the password that a token stands for; undefined if it is not valid, or its login has ended. */
+export function credentialsIn(access: Access, token: string): Credentials | undefined {
+  const [, login = '', encoded = ''] = /^([1-9]\d{0,15})\.([\w-]+)$/.exec(token) ?? [];
+  const user = access.nameOf(Number(login));
+  const key = keyOf(access, Number(login));
+  const encrypted = Buffer.from(encoded, 'base64url');
+  if (user === undefined || key === undefined || encrypted.length < NONCE_BYTES + BLOCK + TAG_BYTES)
+    return undefined;
+  const nonce = encrypted.subarray(0, NONCE_BYTES);
+  const decipher = createDecipheriv(CIPHER, key, nonce, { authTagLength: TAG_BYTES });
+  decipher.setAuthTag(encrypted.subarray(-TAG_BYTES));
+  const padded = decipher.update(encrypted.subarray(NONCE_BYTES, -TAG_BYTES));
+  try {
+    decipher.final();
+  } catch {
+    return undefined; // It was not made with this key.
+  }
+  return { user, password: padded.toString('utf8', 2, 2 + padded.readUInt16BE()) };
+}
+
+/** The key for the tokens of a login; undefined if it has ended, or its user has no password. */
+function keyOf(access: Access, login: number): Buffer | undefined {
+  const user = access.user(access.nameOf(login) ?? '');
+  // A user also has the login of a certificate, which needs no token.
+  if (user === undefined || user.login !== login || user.hash === '') return undefined;
+  return createHmac('sha256', user.hash).update(`raftline token ${login}`).digest();
+}

@@ -1,0 +1,199 @@
+/*
+ * Backpressure for large replies. A request reserves the estimated size of its reply before it is executed, and releases
+ * it when the reply has left for the client. While its connection or the node has too much reserved, it waits. So replies
+ * are built only as fast as clients read them. Estimates can be wrong: the hard limit for unread replies is the `Backlog`.
+ */
+import type { Socket } from 'node:net';
+import type { Backlog, Recipient } from '../api/lines/output.ts';
+
+/** Smaller replies need no reservation. The limits for pending requests bound them. */
+export const LARGE_REPLY_BYTES = 4_096;
+/** The requests of a connection wait while it has reserved this many bytes, unless the budget of the node is small. */
+const MAX_CONNECTION_BYTES = 4_194_304;
+/** Replies up to this size can use the headroom, so that a slow reader of a huge reply does not block them. */
+const MAX_ORDINARY_REPLY_BYTES = 4_194_304;
+/** The fraction of the budget that ordinary replies can always reserve, even if huge ones have taken all of it. */
+const HEADROOM = 0.25;
+
+/** Frees a reservation, or stops waiting for it. Only the first call has an effect. */
+export type Release = () => void;
+
+/** The reservations of all connections of a server. */
+export class ReplyBudget {
+  readonly maxConnectionBytes: number;
+  readonly #maxBytes: number;
+  readonly #backlog: Backlog;
+  readonly #holders = new Set<ReplyQueue>();
+  /** The connections whose next request waits only for this budget. */
+  readonly #waiting: ReplyQueue[] = [];
+  #reserved = 0;
+  /** The part of `#reserved` that is for ordinary replies. */
+  #ordinary = 0;
+  #tookNewest = false;
+  #isScheduled = false;
+
+  /** Half of the backlog is left for pushes, small replies and errors of estimates. */
+  constructor(backlog: Backlog) {
+    this.#backlog = backlog;
+    this.#maxBytes = backlog.maxBytes / 2;
+    this.maxConnectionBytes = Math.min(MAX_CONNECTION_BYTES, this.#maxBytes / 8);
+  }
+
+  /** Whether a request may start without overtaking another. */
+  isAvailable(bytes: number): boolean {
+    return this.#admits(bytes) && this.#waiting.length === 0;
+  }
+
+  #admits(bytes: number): boolean {
+    if (this.#reserved < this.#maxBytes) return true;
+    return bytes <= MAX_ORDINARY_REPLY_BYTES && this.#ordinary < this.#maxBytes * HEADROOM;
+  }
+
+  /** Adds one reservation of a connection. `bytes` is negative for its release. */
+  add(queue: ReplyQueue, bytes: number): void {
+    this.#reserved += bytes;
+    if (Math.abs(bytes) <= MAX_ORDINARY_REPLY_BYTES) this.#ordinary += bytes;
+    if (queue.reserved > 0) this.#holders.add(queue);
+    else this.#holders.delete(queue);
+    if (bytes < 0) this.#schedule();
+  }
+
+  /** Calls `startNext` of the connection when it has its turn. */
+  enqueue(queue: ReplyQueue): void {
+    this.#waiting.push(queue);
+    this.#schedule();
+  }
+
+  /** While requests wait, disconnects the clients that hold reservations and do not read. Called regularly. */
+  sweep(): void {
+    if (this.#waiting.length === 0 || this.#reserved < this.#maxBytes) return;
+    for (const { recipient } of this.#holders) if (this.#backlog.isStalled(recipient)) recipient.cutOff();
+    // A huge request may have been cancelled, with an ordinary one behind it.
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || this.#waiting.length === 0) return;
+    this.#isScheduled = true;
+    setImmediate(this.#startWaiting);
+  }
+
+  /**
+   * The oldest and the newest connection take turns. So nobody waits for ever, and a client need not wait until a
+   * thousand earlier ones have each been found not to read.
+   */
+  readonly #startWaiting = (): void => {
+    // A connection that comes back during the loop waits for the next one, so that the event loop goes on.
+    const requeued: ReplyQueue[] = [];
+    const fits = (queue: ReplyQueue) => this.#admits(queue.nextBytes);
+    while (this.#admits(0)) {
+      const index = this.#tookNewest ? this.#waiting.findIndex(fits) : this.#waiting.findLastIndex(fits);
+      if (index === -1) break;
+      this.#tookNewest = !this.#tookNewest;
+      const [queue] = this.#waiting.splice(index, 1);
+      if (queue !== undefined) requeued.push(queue);
+      queue?.startNext();
+    }
+    this.#isScheduled = false;
+    for (const queue of requeued) queue.rejoin();
+  };
+}
+
+interface Reservation {
+  readonly bytes: number;
+  readonly start: () => void;
+}
+
+/** The reservations of one connection. They are granted in the order of their requests. */
+export class ReplyQueue {
+  readonly recipient: Recipient;
+  readonly #budget: ReplyBudget;
+  readonly #waiting = new Set<Reservation>();
+  readonly #granted = new Set<Reservation>();
+  #reserved = 0;
+  /** True from `ReplyBudget.enqueue` until `rejoin`. */
+  #isEnqueued = false;
+  #isClosed = false;
+
+  constructor(budget: ReplyBudget, recipient: Recipient, socket: Socket) {
+    this.#budget = budget;
+    this.recipient = recipient;
+    this.#isClosed = socket.destroyed;
+    socket.once('close', () => this.#close());
+  }
+
+  get reserved(): number {
+    return this.#reserved;
+  }
+
+  /** The size of the first reservation that waits; 0 if none does. */
+  get nextBytes(): number {
+    const [next] = this.#waiting;
+    return next?.bytes ?? 0;
+  }
+
+  /** Calls `start` when there is room for the reply, perhaps at once, unless the connection closes first. */
+  reserve(bytes: number, start: (release: Release) => void): Release {
+    const release = () => this.#release(reservation);
+    const reservation = { bytes, start: () => start(release) };
+    if (this.#isClosed) return release;
+    if (this.#waiting.size === 0 && this.#hasRoom && this.#budget.isAvailable(bytes))
+      this.#grant(reservation);
+    else {
+      this.#waiting.add(reservation);
+      this.#enqueue();
+    }
+    return release;
+  }
+
+  /** The budget has room for the next request. */
+  startNext(): void {
+    const [next] = this.#waiting;
+    if (next === undefined) return;
+    this.#waiting.delete(next);
+    this.#grant(next);
+  }
+
+  /** This connection has had its turn, and asks for another if it needs one. */
+  rejoin(): void {
+    this.#isEnqueued = false;
+    this.#enqueue();
+  }
+
+  get #hasRoom(): boolean {
+    return this.#reserved < this.#budget.maxConnectionBytes;
+  }
+
+  #enqueue(): void {
+    if (this.#isEnqueued || this.#waiting.size === 0 || !this.#hasRoom) return;
+    this.#isEnqueued = true;
+    this.#budget.enqueue(this);
+  }
+
+  #grant(reservation: Reservation): void {
+    this.#granted.add(reservation);
+    this.#reserved += reservation.bytes;
+    this.#budget.add(this, reservation.bytes);
+    reservation.start();
+  }
+
+  #release(reservation: Reservation): void {
+    this.#waiting.delete(reservation);
+    if (!this.#granted.delete(reservation)) return;
+    this.#reserved -= reservation.bytes;
+    this.#budget.add(this, -reservation.bytes);
+    this.#enqueue();
+  }
+
+  #close(): void {
+    this.#isClosed = true;
+    this.#waiting.clear();
+    for (const reservation of this.#granted) this.#release(reservation);
+  }
+}
+
+/** Calls `done` when everything written to the socket so far has left this process, or never will. */
+export function afterWrites(socket: Socket, done: () => void): void {
+  if (socket.writableLength === 0 || !socket.writable) done();
+  else socket.write('', done);
+}

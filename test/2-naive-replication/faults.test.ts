@@ -1,3 +1,0 @@
-import { naiveReplication } from '../shared/naive-replication.ts';
-
-naiveReplication(2);

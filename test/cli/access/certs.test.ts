@@ -1,0 +1,170 @@
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, unlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { makeCertificates } from '../../../cli/access/certificates.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { Program } from '../../shared/program.ts';
+
+describe('raftline certs', () => {
+  let directory: string;
+  const nodes = [
+    { id: 'n1', address: '10.0.0.1:7001' },
+    { id: 'n2', address: 'db.example:7001' },
+  ];
+
+  before(async () => {
+    directory = join(mkdtempSync(join(tmpdir(), 'raftline-test-')), 'new');
+    expect(await makeCertificates(directory, { nodes, days: 30 })).to.deep.equal(['n1', 'n2', 'admin']);
+  });
+  after(() => rmSync(join(directory, '..'), { recursive: true, force: true }));
+
+  const read = (name: string) => new X509Certificate(readFileSync(join(directory, `${name}.crt`)));
+
+  it('only their owner can read the new files', function () {
+    if (process.platform === 'win32') this.skip(); // files have no modes there
+    const files = readdirSync(directory);
+    expect(files).to.have.length(8);
+    for (const file of files) expect(statSync(join(directory, file)).mode & 0o777, file).to.equal(0o600);
+  });
+
+  it('one authority signs all certificates', () => {
+    const authority = read('ca');
+    for (const name of ['n1', 'n2', 'admin'])
+      expect(read(name).verify(authority.publicKey), name).to.equal(true);
+  });
+
+  it('the certificate of a node has its id and addresses, and that of a user only the name', () => {
+    const n2 = read('n2');
+    for (const name of ['n2.node.raftline', 'db.example', 'localhost'])
+      expect(n2.checkHost(name)).to.equal(name);
+    expect(read('n1').checkIP('10.0.0.1')).to.equal('10.0.0.1');
+    expect(read('admin').subjectAltName).to.equal(undefined);
+    expect(read('admin').subject).to.equal('CN=admin');
+  });
+
+  it('existing certificates are renewed by the same authority, and a conflicting name is refused', async () => {
+    const before = ['ca', 'n1', 'admin'].map(name => read(name).serialNumber);
+    expect(await makeCertificates(directory, { days: 60 })).to.have.members(['n1', 'n2', 'admin']);
+    const [ca, n1, admin] = ['ca', 'n1', 'admin'].map(name => read(name).serialNumber);
+    expect([ca === before[0], n1 === before[1], admin === before[2]]).to.deep.equal([true, false, false]);
+    expect(read('n2').checkHost('db.example')).to.equal('db.example');
+    const refusal = (options: object) =>
+      makeCertificates(directory, { days: 1, ...options }).then(
+        () => 'none',
+        error => error.message,
+      );
+    expect(await refusal({ users: ['n1'] })).to.include('n1 is the name of a node');
+    expect(await refusal({ nodes: [{ id: 'admin', address: 'x:1' }] })).to.include('is the name of a user');
+    writeFileSync(join(directory, 'app.crt'), 'damaged');
+    expect(await refusal({})).to.match(/app\.crt is not a certificate: remove it, and create it again/);
+    unlinkSync(join(directory, 'app.crt'));
+    unlinkSync(join(directory, 'ca.key'));
+    expect(await refusal({ users: ['app'] })).to.match(/ca\.key is missing/);
+  });
+
+  describe('replacing the authority', () => {
+    let folder: string;
+    const files = (name: string) => readFileSync(join(folder, name));
+    const make = (options = {}) => makeCertificates(folder, { days: 30, ...options });
+
+    beforeEach(async () => {
+      folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+      await make({ nodes });
+    });
+    afterEach(() => rmSync(folder, { recursive: true }));
+
+    it('new certificates are signed by the authority whose key is present, wherever it is in ca.crt', async () => {
+      const own = files('ca.crt');
+      const earlier = readFileSync(join(directory, 'ca.crt'));
+      for (const both of [`${earlier}${own}`, `${own}${earlier}`]) {
+        writeFileSync(join(folder, 'ca.crt'), both);
+        await make();
+        const certificate = new X509Certificate(files('n1.crt'));
+        expect(certificate.verify(new X509Certificate(own).publicKey)).to.equal(true);
+      }
+    });
+
+    it('a copy of the previous authority is left unchanged', async () => {
+      writeFileSync(join(folder, 'old-ca.crt'), readFileSync(join(directory, 'ca.crt')));
+      expect(await make()).to.have.members(['n1', 'n2', 'admin']);
+      expect(files('old-ca.crt')).to.deep.equal(readFileSync(join(directory, 'ca.crt')));
+      expect(await make({ users: ['old-ca'] }).catch(error => error.message)).to.include(
+        'old-ca is the name of the authority',
+      );
+    });
+
+    it('a key of another authority or with a password is refused', async () => {
+      const key = createPrivateKey(files('ca.key'));
+      writeFileSync(join(folder, 'ca.key'), files('n1.key'));
+      expect(await make().catch(error => error.message)).to.match(
+        /ca\.key does not belong to ca\.crt: restore/,
+      );
+      writeFileSync(
+        join(folder, 'ca.key'),
+        key.export({ type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: 'x' }),
+      );
+      expect(await make().catch(error => error.message)).to.match(
+        /ca\.key .*its key is encrypted with a password/,
+      );
+    });
+
+    it('a key without its certificate is never replaced', async () => {
+      const key = files('ca.key');
+      unlinkSync(join(folder, 'ca.crt'));
+      expect(await make({ nodes }).catch(error => error.message)).to.include('has ca.key, but no ca.crt');
+      expect(files('ca.key')).to.deep.equal(key);
+    });
+  });
+
+  it('a directory that cannot be created is reported', async () => {
+    if (process.platform !== 'linux') return;
+    const error = await makeCertificates('/proc/raftline/certs', { days: 1 }).then(() => undefined, String);
+    expect(error).to.include('ENOENT');
+  });
+
+  it('--user names the owner of a new certificate, and certs asks for no password', async () => {
+    const folder = join(directory, '..', 'user');
+    const variables = { RAFTLINE_USER: 'me', RAFTLINE_PASSWORD: '', RAFTLINE_PASSWORD_FILE: '' };
+    for (const args of [
+      ['--nodes', 'n1=127.0.0.1:7001'],
+      ['--user', 'app'],
+    ]) {
+      const made = new Program(['certs', folder, ...args], 'ignore', variables);
+      expect((await made.exit).status, made.errors).to.equal(0);
+    }
+    expect(readdirSync(folder)).to.include('app.crt');
+  });
+
+  it('the printed commands begin with npx if certs was started with it', async () => {
+    const folder = join(directory, '..', 'clone');
+    const made = new Program(['certs', folder, '--nodes', 'n1=127.0.0.1:7001'], 'ignore', {
+      npm_command: 'exec',
+    });
+    expect((await made.exit).status).to.equal(0);
+    expect(made.output).to.include('\n  npx raftline serve --id n1 ').and.include('\n  npx raftline status ');
+  });
+
+  it('the printed commands work when they are pasted into a shell', async () => {
+    const folder = join(directory, '..', 'pasted');
+    // An npx that runs these tests would make the commands begin with npx.
+    const made = new Program(['certs', folder, '--nodes', `n1=${await freeAddress()}`], 'ignore', {
+      npm_command: '',
+    });
+    expect((await made.exit).status).to.equal(0);
+    const [start = '', ask = ''] = made.output.split('\n').filter(line => line.startsWith('  raftline '));
+    const wordsOf = (line: string) => line.trim().split(' ').slice(1);
+    const node = new Program([...wordsOf(start).map(word => word.replace('./n1', join(folder, 'data')))]);
+    try {
+      await eventually('it listens', () => node.output.includes('listens on'));
+      await eventually('it leads', async () => {
+        const asked = new Program(wordsOf(ask));
+        return (await asked.exit).status === 0;
+      });
+    } finally {
+      await node.end();
+    }
+  });
+});

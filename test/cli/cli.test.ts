@@ -1,0 +1,503 @@
+import { execFile, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { closeSync, mkdtempSync, openSync, rmSync, writeFileSync } from 'node:fs';
+import { connect as dial } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { promisify } from 'node:util';
+import { expect } from 'chai';
+import { VERBS } from '../../bin/verbs.ts';
+import { get } from '../../cli/keys/keys.ts';
+import { SHELL_VERBS } from '../../cli/program/arguments.ts';
+import { promptHelp, verbHelp } from '../../cli/program/help.ts';
+import { noteLab, usualAddresses } from '../../cli/program/lab-addresses.ts';
+import { allVerbs } from '../../cli/program/program.ts';
+import { DEFAULT_ADDRESS } from '../../cli/program/verb.ts';
+import { CLIENT_VERBS, loadClientVerbs } from '../../cli/program/verbs.ts';
+import { connect } from '../../client/client.ts';
+import { slowness } from '../../sim/patience.ts';
+import type { RunningNode } from '../../src/node/options.ts';
+import { parseAddress } from '../../src/wire/address.ts';
+import { VERSION } from '../../src/wire/version.ts';
+import { freeAddress } from '../../tools/shared/free-ports.ts';
+import { startNode } from '../shared/nodes.ts';
+import {
+  PROGRAM,
+  Program,
+  type Ran,
+  type RunOptions,
+  raftline,
+  runHere,
+  startProgram,
+} from '../shared/program.ts';
+import { refusal, reply, type Scripted, scripted } from '../shared/scripted-server.ts';
+
+describe('the command line', () => {
+  let node: RunningNode;
+
+  before(async () => {
+    node = await startNode(0);
+  });
+
+  after(() => node.close());
+
+  /** Runs a command against the node, in a process of its own where that has something to read. */
+  const run = (args: readonly string[], { input }: RunOptions = {}): Promise<Ran> => {
+    const env = { RAFTLINE_ADDRESS: node.address };
+    return input === undefined ? runHere(args, env) : raftline(args, { input, env });
+  };
+
+  /** What the node answers to a line without the client between. */
+  async function rawReply(line: string): Promise<string> {
+    const [host = '', port] = node.address.split(':');
+    const socket = dial(Number(port), host);
+    let text = '';
+    socket.on('data', chunk => {
+      text += chunk;
+    });
+    socket.end(`${line}\n`);
+    await once(socket, 'close');
+    return text;
+  }
+
+  it('the verbs set, get, list and remove work on keys', async () => {
+    expect(await run(['set', '/app/db', 'postgres'])).to.deep.equal({
+      status: 0,
+      out: '/app/db is set, mod 1\n',
+      err: '',
+    });
+    expect(await run(['get', '/app/db'])).to.deep.equal({ status: 0, out: 'postgres\n', err: '' });
+    await run(['set', '/app/n', '007']);
+    expect((await run(['list'])).out).to.equal('/app/db\n/app/n\n');
+    expect((await run(['list', '/app/', '--values'])).out).to.equal('/app/db\tpostgres\n/app/n\t007\n');
+    expect((await run(['list', '/', '--depth', '1'])).out).to.equal('/app/\n');
+    expect(await run(['list', '/none'])).to.deep.equal({ status: 0, out: '', err: '' });
+    expect((await run(['remove', '/app/n'])).out).to.equal('/app/n is removed\n');
+    expect((await run(['remove', '/app/', '--prefix'])).out).to.equal('1 key removed\n');
+  });
+
+  it('put, rm, del, delete and ls are aliases, and --quiet prints only the requested data', async () => {
+    expect((await run(['put', '/alias/a', '1'])).out).to.match(/^\/alias\/a is set, mod \d+\n$/);
+    expect(await run(['put', '/alias/b', '2', '--quiet'])).to.deep.equal({ status: 0, out: '', err: '' });
+    expect((await run(['ls', '/alias/', '--quiet'])).out).to.equal('/alias/a\n/alias/b\n');
+    expect(await run(['rm', '/alias/a', '--quiet'])).to.deep.equal({ status: 0, out: '', err: '' });
+    expect((await run(['del', '/alias/b'])).out).to.equal('/alias/b is removed\n');
+    expect((await run(['delete', '/alias/b'])).err).to.include('there is no such key');
+    for (const verb of ['get', 'rm'])
+      expect(await run([verb, '/alias/a', '--quiet'])).to.deep.equal({ status: 1, out: '', err: '' });
+    expect((await run(['help', 'put'])).out)
+      .to.include('usage: raftline set')
+      .and.include('Also called put.');
+  });
+
+  it('set --if-changed does not write a value that the key already has', async () => {
+    await run(['set', '/same', 'a']);
+    const before = (await run(['get', '/same', '--json'])).out;
+    expect((await run(['set', '/same', 'a', '--if-changed'])).out).to.equal('/same has this value already\n');
+    expect((await run(['get', '/same', '--json'])).out).to.equal(before);
+    expect((await run(['set', '/same', 'b', '--if-changed'])).out).to.match(/^\/same is set, mod \d+\n$/);
+    expect((await run(['set', '/new', 'b', '--if-changed'])).status).to.equal(0);
+  });
+
+  it('remove --prefix asks for --yes before it removes all keys', async () => {
+    for (let n = 0; n < 12; n += 1) await run(['set', `/many/${n}`, '']);
+    for (const prefix of ['', '/', '//']) {
+      const { status, err } = await run(['remove', prefix, '--prefix']);
+      if (prefix === '//') expect(status).to.equal(1);
+      else {
+        expect(status, prefix).to.equal(2);
+        expect(err).to.match(/: \d+ keys begin with ("")?\/?, which has no name in it.* add --yes/);
+      }
+    }
+    expect((await run(['remove', '/many/', '--prefix'])).out).to.equal('12 keys removed\n');
+    expect((await run(['remove', '/', '--prefix', '--yes'])).status).to.equal(0);
+    expect((await run(['ls'])).out).to.equal('');
+  });
+
+  it('without --address, a command tries the nodes of the running lab', async () => {
+    const home = mkdtempSync(join(tmpdir(), 'raftline-home-'));
+    const env = { XDG_STATE_HOME: home, RAFTLINE_ADDRESS: '' };
+    const before = process.env.XDG_STATE_HOME;
+    process.env.XDG_STATE_HOME = home;
+    try {
+      const remove = noteLab([await freeAddress(), node.address, DEFAULT_ADDRESS]);
+      expect(usualAddresses()).to.include(`,${node.address},`);
+      expect((await raftline(['set', '/lab', 'found'], { env })).err).to.equal('');
+      expect((await run(['get', '/lab'])).out).to.equal('found\n');
+      remove();
+      expect(usualAddresses()).to.equal(DEFAULT_ADDRESS);
+      // Neither what a killed lab has left, nor what names other machines.
+      const note = (pid: number, addresses: string[]) =>
+        writeFileSync(join(home, 'raftline', 'lab.json'), JSON.stringify({ pid, addresses }));
+      note(2 ** 22 + 1, [DEFAULT_ADDRESS, node.address]);
+      expect(usualAddresses()).to.equal(DEFAULT_ADDRESS);
+      note(process.pid, [DEFAULT_ADDRESS, '10.0.0.1:7001']);
+      expect(usualAddresses()).to.equal(DEFAULT_ADDRESS);
+    } finally {
+      if (before === undefined) delete process.env.XDG_STATE_HOME;
+      else process.env.XDG_STATE_HOME = before;
+      rmSync(home, { recursive: true });
+    }
+  });
+
+  it('columns, colours and questions appear at a terminal only, never in a pipe', async function () {
+    if (spawnSync('script', ['-qec', 'true', '/dev/null']).status !== 0) {
+      process.stderr.write(
+        '      skipped: there is no program that makes a terminal (script, of util-linux)\n',
+      );
+      this.skip();
+    }
+    for (let n = 0; n < 12; n += 1) await run(['set', `/person/${n}`, 'v']);
+    const atTerminal = async (line: string, answer = '', more = {}) => {
+      // Node shows no colours where CI is set.
+      const { NO_COLOR: _, CI: __, ...own } = process.env;
+      const env = { ...own, RAFTLINE_ADDRESS: node.address, SHELL: '/bin/sh', TERM: 'xterm', ...more };
+      const child = spawn('script', ['-qec', `"${process.execPath}" "${PROGRAM}" ${line}`, '/dev/null'], {
+        env,
+      });
+      let shown = '';
+      child.stdout.on('data', text => {
+        shown += text;
+        // The terminal shows the answer, too, so there is more to come.
+        if (answer !== '' && shown.includes('[y/N]') && !child.stdin.writableEnded)
+          child.stdin.end(`${answer}\n`);
+      });
+      const [status] = await once(child, 'close');
+      return { status, shown: shown.replaceAll('\r', '') };
+    };
+    const list = 'list /person/1 --values';
+    expect((await atTerminal(list)).shown).to.equal(
+      '\u001b[1mKEY         VALUE\u001b[0m\n/person/1   v\n/person/10  v\n/person/11  v\n',
+    );
+    expect((await atTerminal(list, '', { NO_COLOR: '1' })).shown).to.match(/^KEY {9}VALUE\n/);
+    expect((await run(['list', '/person/11', '--values'])).out).to.equal('/person/11\tv\n');
+    const no = await atTerminal('remove /person/ --prefix', 'n');
+    expect(no.status).to.equal(1);
+    expect(no.shown).to.include('12 keys begin with /person/. Remove them all? [y/N]');
+    expect((await atTerminal('remove /person/ --prefix', 'y')).shown).to.include('12 keys removed');
+  });
+
+  it('a missing key or a failed condition exits with 1, and prints to standard error', async () => {
+    await run(['set', '/held', 'a']);
+    for (const [args, words] of [
+      [['get', '/absent'], `raftline: get /absent at ${node.address}: there is no such key\n`],
+      [['remove', '/absent'], `raftline: remove /absent at ${node.address}: there is no such key\n`],
+      [['remove', '/ab', '--prefix'], `raftline: remove /ab at ${node.address}: no key begins with /ab\n`],
+      [['set', '/held', 'b', '--if-absent'], '/held already exists'],
+      [['set', '/held', 'b', '--if-mod', '0'], '(CONFLICT)'],
+    ] as const) {
+      const { status, out, err } = await run(args);
+      expect({ status, out }).to.deep.equal({ status: 1, out: '' });
+      expect(err).to.include(words);
+      expect(err.split('\n')).to.have.length(2);
+    }
+  });
+
+  it('get --default replaces the value of a missing key, but not an answer', async () => {
+    await run(['set', '/empty', '']);
+    expect(await run(['get', '/absent', '--default', '80'])).to.deep.equal({
+      status: 0,
+      out: '80\n',
+      err: '',
+    });
+    expect(await run(['get', '/empty', '--default', '80'])).to.include({ status: 0, out: '\n' });
+    const alone = ['get', '/absent', '--default', '80', '--address', await freeAddress()];
+    expect(await run(alone)).to.include({ status: 3, out: '' });
+  });
+
+  it('the error for a missing key names the one with another slash, or the keys below it', async () => {
+    await run(['set', '/folder/db', 'a']);
+    for (const [args, words] of [
+      [['get', 'folder/db'], 'there is no such key, but there is /folder/db\n'],
+      [['get', '/folder'], 'there is no such key, but there are keys below /folder/\n'],
+      [['remove', '/folder/'], 'there is no such key, but there are keys below /folder/\n'],
+      [['get', '/folder/d'], 'there is no such key\n'],
+      [
+        ['get', '“/folder/db”'],
+        'there is no such key; “ is a part of its name here: write plain quotes (")\n',
+      ],
+    ] as const)
+      expect((await run(args)).err).to.include(words);
+    expect((await run(['get', '/folder', '--quiet'])).err).to.equal('');
+    expect(await run(['list', 'folder/'])).to.deep.equal({
+      status: 0,
+      out: '',
+      err: 'raftline: list folder/: no key begins with it, but some begin with /folder/\n',
+    });
+  });
+
+  it('set --if-mod writes when the key is at that revision', async () => {
+    const { mod } = JSON.parse((await run(['set', '/cas', 'a', '--if-absent', '--json'])).out);
+    expect((await run(['set', '/cas', 'b', '--if-mod', String(mod)])).status).to.equal(0);
+    expect((await run(['get', '/cas'])).out).to.equal('b\n');
+  });
+
+  it('--json prints the reply line of the node unchanged, errors included', async () => {
+    for (const [args, line] of [
+      [['get', '/held'], '{"op":"get","key":"/held","id":1}'],
+      [['get', '/absent'], '{"op":"get","key":"/absent","id":1}'],
+      [
+        ['set', '/held', 'b', '--if-absent'],
+        '{"op":"set","key":"/held","value":"b","if":{"absent":true},"id":1}',
+      ],
+      [['list', '/he', '--values'], '{"op":"list","prefix":"/he","values":true,"id":1}'],
+      [['remove', '/absent'], '{"op":"remove","key":"/absent","id":1}'],
+      [['ping'], '{"op":"ping","id":1}'],
+      [['hello'], '{"op":"hello","id":1}'],
+    ] as const) {
+      expect((await run([...args, '--json'])).out, args.join(' ')).to.equal(await rawReply(line));
+    }
+    expect(JSON.parse((await run(['status', '--json'])).out)).to.include({
+      ok: true,
+      node: 'n1',
+      role: 'single',
+    });
+  });
+
+  it('set KEY - reads the value from standard input to the last byte', async () => {
+    for (const input of ['two\nlines\n', '語'.repeat(150_000)]) {
+      expect((await run(['set', '/in', '-'], { input })).status).to.equal(0);
+      expect((await run(['get', '/in'])).out).to.equal(`${input}\n`);
+      expect((await run(['get', '/in', '--raw'])).out).to.equal(input);
+    }
+    const nothing = await run(['set', '/in', '-'], { input: '' });
+    expect(nothing).to.include({ status: 2, out: '' });
+    expect(nothing.err).to.include('standard input is empty, and nothing was written');
+    expect(await run(['set', '/in/new', '-'], { input: '' }), 'no value is lost').to.include({ status: 0 });
+    const empty = new Program(['set', '/in', '-'], 'ignore', { RAFTLINE_ADDRESS: node.address });
+    expect((await empty.exit).status, 'an empty file is meant').to.equal(0);
+    expect((await run(['get', '/in'])).out).to.equal('\n');
+    expect((await run(['set', '/in'])).err)
+      .to.include('the value is missing')
+      .and.include('set KEY -');
+    const large = await run(['set', '/in', '-'], { input: Buffer.alloc(1_000_001, 'x') });
+    expect(large).to.include({ status: 2, out: '' });
+    expect(large.err).to.include('1000000 bytes');
+    const bad = await run(['set', '/in', '-'], { input: Buffer.from([0x61, 0xff]) });
+    expect(bad.status).to.equal(2);
+    expect(bad.err).to.include('not UTF-8').and.include('add --bytes');
+  });
+
+  it('a file of any bytes comes back with get --bytes', async () => {
+    for (const file of [Buffer.from([0x61, 0, 0xff, 0x0a]), Buffer.from('text\n')]) {
+      expect((await run(['set', '/file', '-', '--bytes'], { input: file })).status).to.equal(0);
+      const args = [PROGRAM, 'get', '/file', '--bytes', '--address', node.address];
+      const { stdout } = await promisify(execFile)(process.execPath, args, { encoding: 'buffer' });
+      expect(stdout.equals(file)).to.equal(true);
+    }
+    expect((await run(['get', '/file'])).out, 'text stays text').to.equal('text\n\n');
+    const given = await run(['set', '/file', 'x', '--bytes']);
+    expect(given).to.include({ status: 2, out: '' });
+    expect(given.err).to.include('--bytes is for standard input');
+    const large = await run(['set', '/file', '-', '--bytes'], { input: Buffer.alloc(749_971, 0xff) });
+    expect(large.err).to.include('749971 bytes').and.include('at most 749970');
+  });
+
+  it('list --values prints each key and its value on one line, quoted if necessary', async () => {
+    await run(['set', '/odd/a\nb', 'x\u001b[31m\ty']);
+    await run(['set', '/odd/b', '"x"']);
+    await run(['set', '/odd/c', '']);
+    await run(['set', '/odd/d', 'x ']);
+    await run(['set', '/odd/e', "it's"]);
+    const { out } = await run(['list', '/odd/', '--values']);
+    expect(out.split('\n')).to.deep.equal([
+      '"/odd/a\\nb"\t"x\\u001b[31m\\ty"',
+      '/odd/b\t"\\"x\\""',
+      '/odd/c\t""',
+      '/odd/d\t"x "',
+      "/odd/e\tit's",
+      '',
+    ]);
+    const { err } = await run(['get', '/odd/c\nd']);
+    expect(err)
+      .to.include('get "/odd/c\\nd" at')
+      .and.match(/^[^\n]*\n$/);
+  });
+
+  it('arguments that are not UTF-8 are refused', function () {
+    if (process.platform !== 'linux') {
+      process.stderr.write('      skipped: only Linux tells a program the bytes it was started with\n');
+      this.skip();
+    }
+    const { status, stderr } = spawnSync('sh', [
+      '-c',
+      '"$0" "$1" get "$(printf "a\\377")"',
+      process.execPath,
+      PROGRAM,
+    ]);
+    expect({ status, err: String(stderr) }).to.deep.equal({
+      status: 2,
+      err: 'raftline: an argument is not UTF-8; keys and values are text\n',
+    });
+  });
+
+  it('list prints all pages of a long list, and ends quietly when its pipe is closed', async () => {
+    const client = connect(node.address, { timeout: 60_000 });
+    await Promise.all(Array.from({ length: 20_000 }, (_, n) => client.set(`/long/${n}`, '')));
+    await client.close();
+    expect((await run(['list', '/long/'])).out.split('\n')).to.have.length(20_001);
+    const child = startProgram(['list', '/long/'], { RAFTLINE_ADDRESS: node.address });
+    let err = '';
+    child.stderr.on('data', chunk => {
+      err += chunk;
+    });
+    // What `head -1` does: it takes a line, and goes.
+    child.stdout.once('data', () => child.stdout.destroy());
+    const [status, signal] = await once(child, 'close');
+    expect({ status, signal, err }).to.deep.equal({ status: 0, signal: null, err: '' });
+  });
+
+  it('a failed write to standard output is reported on one line, with exit status 3', async () => {
+    await run(['set', '/full', 'v']);
+    for (const args of [['get', '/full'], ['list', '/'], ['export'], ['--version']]) {
+      const full = openSync('/dev/full', 'w');
+      const env = { ...process.env, RAFTLINE_ADDRESS: node.address };
+      const child = spawn(process.execPath, [PROGRAM, ...args], { env, stdio: ['ignore', full, 'pipe'] });
+      closeSync(full);
+      let err = '';
+      child.stderr?.on('data', chunk => {
+        err += chunk;
+      });
+      const [status] = await once(child, 'close');
+      expect({ status, err }, args.join(' ')).to.deep.equal({
+        status: 3,
+        err: 'raftline: standard output finds the disk full (ENOSPC): free some space, and run this again\n',
+      });
+    }
+  });
+
+  it('every verb has a help page', async function () {
+    this.timeout(20_000);
+    const clientVerbs = await loadClientVerbs();
+    expect(clientVerbs.map(verb => verb.name)).to.deep.equal(Object.keys(CLIENT_VERBS));
+    const verbs = await allVerbs(VERBS);
+    const { out, status } = await raftline(['--help']);
+    expect(status).to.equal(0);
+    expect(out, 'each verb has its place').not.to.include('\nMore\n');
+    for (const verb of verbs) {
+      expect(out).to.match(new RegExp(`^  ${verb.name}\\b`, 'm'));
+      expect(verbHelp(verb)).to.match(new RegExp(`^usage: raftline ${verb.name}\\b`));
+    }
+    const pages = [out, promptHelp(clientVerbs), ...verbs.map(verbHelp)];
+    for (const line of pages.join('\n').split('\n')) expect(line.length, line).to.be.at.most(100);
+    const shell = verbs.map(({ name }) => name).filter(name => !Object.hasOwn(CLIENT_VERBS, name));
+    expect(SHELL_VERBS).to.have.members(shell);
+    for (const args of [
+      ['help', 'get'],
+      ['get', '--help'],
+    ]) {
+      expect(await raftline(args)).to.deep.equal({ status: 0, out: `${verbHelp(get)}\n`, err: '' });
+    }
+    for (const word of ['--version', 'version'])
+      expect(await raftline([word])).to.deep.equal({ status: 0, out: `${VERSION}\n`, err: '' });
+  });
+
+  it('help describes a common flag as each verb uses it', async () => {
+    const verbs = await loadClientVerbs();
+    const flagOf = (name: string, flag: string) => verbs.find(verb => verb.name === name)?.flags[flag]?.about;
+    expect(flagOf('get', 'timeout')).to.include('(5000)');
+    expect(flagOf('change-membership', 'timeout')).to.include('(60000)');
+    expect(flagOf('watch', 'json')).to.include('each event');
+    expect(flagOf('lock', 'json')).to.include('only COMMAND prints');
+  });
+
+  it('a usage error names the wrong word and suggests the nearest valid one', async () => {
+    for (const [args, words] of [
+      [['gte', '/k'], 'did you mean get?'],
+      [['frobnicate'], 'the verbs are get, set'],
+      [['get', '--jsn', '/k'], 'did you mean --json?'],
+      [['--verson'], 'did you mean --version?'],
+      [[], 'raftline --help'],
+      [['set', '/k', 'v', '--if-absent', '--if-mod', '1'], 'give one of'],
+      [['get', '/k', '--address', 'nowhere'], 'nowhere:7001'],
+      [['add-learner'], 'add-learner: --node is missing'],
+      [['get', ''], 'get "" at'],
+      [['get', 'x'.repeat(1_025)], 'TOO_LARGE'],
+    ] as const) {
+      const { status, out, err } = await run(args);
+      expect({ status, out }, args.join(' ')).to.deep.equal({ status: 2, out: '' });
+      expect(err)
+        .to.include(words)
+        .and.match(/^raftline: [^\n]*\n$/);
+    }
+    const { err } = await raftline(['ping'], { env: { RAFTLINE_ADDRESS: 'bad' } });
+    expect(err).to.include('RAFTLINE_ADDRESS: "bad" is not an address');
+    const { err: other } = await raftline(['ping'], { env: { RAFTLINE_TLS_CA: '/none' } });
+    expect(other).to.equal(
+      `raftline: RAFTLINE_TLS_CA: ${resolve('/none')} is not there (ENOENT): check the name\n`,
+    );
+  });
+
+  it('with no reachable node, a command exits with 3 and gives the reason for every address', async () => {
+    const [one, two] = [await freeAddress(), await freeAddress()];
+    const { status, err } = await run(['get', '/k', '--address', `${one},${two}`]);
+    expect(status).to.equal(3);
+    expect(err).to.equal(
+      `raftline: get /k: no node answers: ${one} refused the connection (ECONNREFUSED), ${two} refused the ` +
+        'connection (ECONNREFUSED); start a node there (raftline serve), or name another with --address\n',
+    );
+  });
+
+  it('the exit status follows from the error code', async () => {
+    let answer: object = {};
+    const server: Scripted = await scripted((request, socket) => reply(socket, request.id, answer));
+    for (const [code, retry, expected] of [
+      ['NO_LEADER', true, 3],
+      ['INTERNAL', false, 3],
+      ['DENIED', false, 4],
+      ['UNAUTHENTICATED', false, 4],
+      ['WRONG_STAGE', false, 2],
+      ['CONFLICT', false, 1],
+      ['A_CODE_OF_TOMORROW', false, 3],
+    ] as const) {
+      answer = refusal(code, true, retry);
+      const timeout = String(Math.ceil(150 * slowness()));
+      const { status, err } = await run(['get', '/k', '--address', server.address, '--timeout', timeout]);
+      expect(status, code).to.equal(expected);
+      expect(err).to.include(`get /k at ${server.address}: ${code} it is (${code})`);
+    }
+    await server.close();
+  });
+
+  it('--timeout limits how long a command waits', async () => {
+    const silent = await scripted(() => {});
+    const timeout = String(Math.ceil(100 * slowness()));
+    const { status, err } = await run(['set', '/k', 'v', '--address', silent.address, '--timeout', timeout]);
+    expect(status).to.equal(3);
+    expect(err).to.include(`did not answer within ${timeout} ms`).and.include('may or may not have happened');
+    await silent.close();
+  });
+
+  it('--address takes several addresses, also of IPv6, and may come before the verb', async function () {
+    const dead = await freeAddress();
+    const found = await run(['--address', `${dead},tcp://${node.address}`, 'ping']);
+    expect(found.out).to.match(new RegExp(`^pong from ${node.address} after \\d+\\.\\d ms\n$`));
+    const six = await startNode(0, { listen: parseAddress('[::1]:0') }).catch(() => undefined);
+    if (six === undefined) {
+      process.stderr.write('      skipped in part: this machine has no IPv6 loopback\n');
+      this.skip();
+    }
+    expect((await run(['set', '/six', '6', '--address', six.address])).status).to.equal(0);
+    await six.close();
+  });
+
+  it('hello shows the id, address, version and role of a node', async () => {
+    const { out } = await run(['hello']);
+    expect(out)
+      .to.include(`n1 at ${node.address}: raftline ${VERSION}, protocol 1`)
+      .and.include('role     single');
+  });
+
+  it('status --watch refreshes each second until Ctrl-C', async function () {
+    if (process.platform === 'win32') this.skip(); // only a console can send Ctrl-C there
+    const child = startProgram(['status', '--watch'], { RAFTLINE_ADDRESS: node.address });
+    let looks = 0;
+    child.stdout.on('data', chunk => {
+      looks += String(chunk).split('REACHABLE').length - 1;
+      if (looks >= 2) child.kill('SIGINT');
+    });
+    const [status, signal] = await once(child, 'close');
+    expect({ status, signal }).to.deep.equal({ status: 0, signal: null });
+    expect(looks).to.equal(2);
+  });
+});

@@ -1,0 +1,114 @@
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { NodeProcess } from '../../../lab/cluster/node-process.ts';
+import { askOf, eventually, leaderOf, startCluster } from '../../shared/cluster.ts';
+import { patientClient } from '../../shared/patient-client.ts';
+import { raftline } from '../../shared/program.ts';
+
+describe('raftline recover --survivor', function () {
+  this.timeout(60_000);
+  let data: string;
+  let cluster: Cluster;
+  let survivor: NodeProcess | undefined;
+  let newcomer: NodeProcess | undefined;
+  const ask = askOf(() => cluster);
+
+  beforeEach(async () => {
+    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    cluster = await startCluster({ nodes: 3, data });
+  });
+  afterEach(async () => {
+    await Promise.all([survivor?.stop(), newcomer?.stop()]);
+    survivor = undefined;
+    newcomer = undefined;
+    await cluster.stop();
+    rmSync(data, { recursive: true, force: true });
+  });
+
+  const recover = (...flags: string[]) => raftline(['recover', '--data', join(data, 'n2'), ...flags]);
+
+  /** Writes something, waits until n2 has it, and kills every node. */
+  async function loseAll(): Promise<void> {
+    await leaderOf(cluster.ids, ask);
+    const client = patientClient(cluster.addresses);
+    for (let number = 0; number < 20; number += 1) await client.set(`/kept/${number}`, `${number}`);
+    await client.close();
+    await eventually('n2 has it all', async () => (await ask('n2', { op: 'status' })).keys === 20);
+    await Promise.all(cluster.nodes.map(node => node.kill()));
+  }
+
+  it('without --yes, recover lists what may be lost, and changes nothing', async () => {
+    await loseAll();
+    const { status, out } = await recover('--survivor');
+    expect(status).to.equal(0);
+    expect(out)
+      .to.match(/voters are n1, n2, n3/)
+      .and.match(/are lost/)
+      .and.match(/Nothing was changed/);
+    await Promise.all(cluster.nodes.map(node => node.start()));
+    await leaderOf(cluster.ids, ask);
+    expect((await ask('n1', { op: 'get', key: '/kept/7' })).value).to.equal('7');
+  });
+
+  it('recover refuses the directory of a running node, and one that is no data directory', async () => {
+    const running = await recover('--survivor', '--yes');
+    expect(running.status).to.equal(2);
+    expect(running.err).to.match(/a node runs on .*: .*stop every node first/);
+    const none = await raftline(['recover', '--data', join(data, 'no such'), '--survivor']);
+    expect(none.status).to.equal(2);
+    expect(none.err).to.match(/^raftline: recover: .* is not a data directory/);
+    const unsaid = await recover('--yes');
+    expect(unsaid.status).to.equal(2);
+    expect(unsaid.err).to.match(/--survivor/);
+  });
+
+  it('recover --yes makes the node the only member of a new cluster, which ignores the old members', async () => {
+    await loseAll();
+    const before = readFileSync(join(data, 'n2', 'node.json'), 'utf8');
+    const { status, out } = await recover('--survivor', '--yes');
+    expect(status).to.equal(0);
+    expect(out).to.match(/n2 is the only member of cluster/);
+
+    // With or without the list of nodes as it was.
+    await cluster.node('n2').start();
+    await leaderOf(['n2'], ask);
+    await cluster.node('n2').stop();
+    const { address } = cluster.node('n2');
+    survivor = new NodeProcess({ id: 'n2', address }, { flags: ['--data', join(data, 'n2')] });
+    await survivor.start();
+    await Promise.all(['n1', 'n3'].map(id => cluster.node(id).start()));
+    await leaderOf(['n2'], ask);
+    const client = patientClient(address);
+    for (let number = 0; number < 20; number += 1) {
+      expect((await client.get(`/kept/${number}`)).value).to.equal(`${number}`);
+    }
+    const { mod } = await client.set('/kept/on', 'yes');
+    expect(mod, 'beyond what the lost members may have given out').to.equal(1_000_000_000_021);
+    expect(await ask('n2', { op: 'watch', prefix: '/', from: 21 })).to.have.nested.property(
+      'error.code',
+      'COMPACTED',
+    );
+    expect((await client.grant(60)).lease).to.be.above(1_000_000_000_000);
+    await client.close();
+    const after = await ask('n2', { op: 'status' });
+    expect(after.members.map(({ id }: { id: string }) => id)).to.deep.equal(['n2']);
+    expect(before).not.to.include(after.cluster);
+    // The others still are a majority of the old cluster; it goes on without n2, and neither hears of the other.
+    await leaderOf(['n1', 'n3'], ask);
+    expect((await ask('n1', { op: 'get', key: '/kept/on' })).value).to.equal(null);
+
+    // In the new cluster an old id is as good as a new one, on an empty data directory.
+    await cluster.node('n1').kill();
+    const own = { id: 'n1', address: cluster.node('n1').address };
+    newcomer = new NodeProcess(own, { flags: ['--data', join(data, 'n1 anew'), '--join', address] });
+    await newcomer.start();
+    await eventually('it votes', async () => {
+      const { members } = await ask('n2', { op: 'status' });
+      return members.some(({ id, role }: { id: string; role: string }) => id === 'n1' && role === 'voter');
+    });
+    expect((await ask('n1', { op: 'get', key: '/kept/on' })).value).to.equal('yes');
+  });
+});

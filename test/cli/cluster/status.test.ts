@@ -1,0 +1,339 @@
+import { expect } from 'chai';
+import { describe as describeStatus, findings, isAtWork, type Seen } from '../../../cli/cluster/status.ts';
+import type { MemberStatus, StatusReply } from '../../../client/results.ts';
+import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { raftline } from '../../shared/program.ts';
+import { reply, scripted } from '../../shared/scripted-server.ts';
+
+const address = (id: string) => `10.0.0.${id.slice(1)}:7001`;
+
+/** A cluster of three as n1, its leader, sees it. */
+function statusOf(id: string, changes: Partial<StatusReply> = {}): StatusReply {
+  const members = ['n1', 'n2', 'n3'].map((member): MemberStatus => {
+    return { id: member, address: address(member), role: 'voter', ...(id === 'n1' && { lag: 0 }) };
+  });
+  return {
+    ok: true,
+    rev: 12,
+    node: id,
+    address: address(id),
+    version: '0.1.0',
+    cluster: 'c1',
+    stage: 6,
+    role: id === 'n1' ? 'leader' : 'follower',
+    term: 4,
+    leader: { id: 'n1', address: address('n1') },
+    commit: 40,
+    applied: 40,
+    log: { first: 1, last: 40, bytes: 4_000 },
+    snapshot: { index: 0, term: 0, bytes: 0 },
+    keys: 1_234,
+    connections: 1,
+    watches: 0,
+    uptime: 93_784,
+    members,
+    ...changes,
+  };
+}
+
+function seen(statuses: Readonly<Record<string, StatusReply | string>>): Seen[] {
+  return Object.entries(statuses).map(([id, status]) => {
+    const member: MemberStatus = { id, address: address(id), role: 'voter' };
+    return typeof status === 'string' ? { member, why: status } : { member, status };
+  });
+}
+
+const n1 = statusOf('n1');
+const n2 = statusOf('n2');
+const n3 = statusOf('n3');
+const refused = (id: string) => `${address(id)} refused the connection (ECONNREFUSED)`;
+
+describe('the output of raftline status', () => {
+  it('status at a removed node says only to stop it', () => {
+    const notice = 'n2 was removed from its cluster: stop it';
+    expect(findings({ ...n2, removed: true, notice }, seen({ n2 }))).to.deep.equal([notice]);
+  });
+
+  it('status prints a table with a row for every member', () => {
+    const text = describeStatus(n1, seen({ n1, n2, n3: refused('n3') }));
+    expect(text.split('\n')).to.deep.equal([
+      'n1 at 10.0.0.1:7001 of cluster c1: revision 12, 1,234 keys; stage 6, version 0.1.0, up 1 d 2 h',
+      '',
+      'MEMBER  ADDRESS        ROLE      TERM  COMMIT  APPLIED  LAG  REACHABLE',
+      'n1      10.0.0.1:7001  leader       4      40       40    0  yes',
+      'n2      10.0.0.2:7001  follower     4      40       40    0  yes',
+      'n3      10.0.0.3:7001  voter        –       –        –    0  NO',
+      '',
+      'n3 does not answer: 10.0.0.3:7001 refused the connection (ECONNREFUSED).',
+      '2 of 3 voters answer: one more failure, and writes stop.',
+    ]);
+  });
+
+  it('status fails when the leader cannot commit, even if the leader hides its status', () => {
+    const notice = 'the cluster cannot commit writes';
+    const leader = statusOf('n1', { stalled: ['commit'], notice });
+    expect(isAtWork(n2, seen({ n1: leader, n2, n3 }))).to.equal(false);
+    expect(findings(n2, seen({ n1: leader, n2, n3 }))).to.deep.equal([`${notice}.`]);
+    const follower = statusOf('n2', { stalled: ['commit'], notice });
+    const hidden = seen({ n1: 'log in first', n2: follower, n3 }).map(each =>
+      each.status === undefined ? { ...each, isUp: true as const } : each,
+    );
+    expect(isAtWork(follower, hidden)).to.equal(false);
+  });
+
+  it('a stuck voter does not count towards the majority', () => {
+    const members = n1.members.map(member => (member.id === 'n3' ? { ...member, stuck: true } : member));
+    const leader = statusOf('n1', { members });
+    const statuses = seen({ n1: leader, n2, n3 });
+    expect(isAtWork(leader, statuses)).to.equal(true);
+    expect(findings(leader, statuses)).to.deep.equal([
+      'n3 does not count towards the majority: one more failure, and writes stop.',
+    ]);
+  });
+
+  it('status fails when most disks are stalled, although a leader of an earlier version reports nothing', () => {
+    const stalled = (id: string) => statusOf(id, { stalled: ['disk'] });
+    const statuses = seen({ n1, n2: stalled('n2'), n3: stalled('n3') });
+    expect(isAtWork(n1, statuses)).to.equal(false);
+    expect(findings(n1, statuses)).to.deep.equal([
+      'n2, n3 do not count towards the majority: the cluster cannot commit writes.',
+    ]);
+  });
+
+  it('status names what is refused while the level is held', () => {
+    const hold = { since: Date.UTC(2026, 11, 24, 2, 10), refused: ['add', 'set-role limits'] };
+    const statuses = seen({ n1, n2: statusOf('n2', { level: 3, hold }), n3 });
+    expect(findings(n1, statuses)).to.deep.equal([
+      'All is well: all 3 members answer, and n1 leads.',
+      'The level is held at 3 since 2026-12-24 02:10 UTC, so every node can go back to the earlier version. raftline hold-level off releases it. Refused until then: add, set-role limits.',
+    ]);
+  });
+
+  it('a member that has lost its data does not count as an available voter', () => {
+    const one = statusOf('n1', { origin: 'o1' });
+    const notice = 'n3 has lost its data';
+    const statuses = seen({ n1: one, n2: refused('n2'), n3: statusOf('n3', { notice, leader: null }) });
+    const said = findings({ ...one, role: 'candidate', leader: null }, statuses);
+    expect(said).to.include(`${notice}.`);
+    expect(said.join('\n')).to.match(
+      /Only 1 of 3 voters answers, and 2 are needed.* raftline recover --help\./,
+    );
+  });
+
+  it('status reports members with different states after the same entry', () => {
+    const one = statusOf('n1', { hash: 'a-12' });
+    const same = statusOf('n2', { hash: 'a-12' });
+    const other = statusOf('n3', { hash: 'b-12' });
+    expect(findings(one, seen({ n1: one, n2: same, n3: other }))).to.deep.equal([
+      'n3 and n1, n2 hold different states after entry 40, as no two members may: keep a copy of each data directory ' +
+        'before anything else, and compare them with raftline log --data DIR.',
+    ]);
+    const behindIt = statusOf('n3', { hash: 'b-11', applied: 39 });
+    expect(findings(one, seen({ n1: one, n2: same, n3: behindIt }))[0]).to.match(/^All is well/);
+  });
+
+  const former = statusOf('n2', { role: 'leader', term: 3, leader: { id: 'n2', address: address('n2') } });
+  const behind = statusOf('n1', {
+    members: n1.members.map(member => (member.id === 'n3' ? { ...member, lag: 5_210 } : member)),
+  });
+  const elsewhere = statusOf('n2', {
+    role: 'leader',
+    cluster: 'c2',
+    leader: { id: 'n2', address: address('n2') },
+  });
+  const adrift = statusOf('n2', { role: 'candidate', term: 5, leader: null });
+  const lost = 'n3 has lost its data, and so its votes: remove it with remove-node';
+  const wiped = statusOf('n3', { role: 'candidate', leader: null, notice: lost });
+  const deafTo3 = statusOf('n1', {
+    notice: lost,
+    members: n1.members.map(member => ({ ...member, active: member.id !== 'n3' })),
+  });
+  for (const [title, statuses, said] of [
+    [
+      'a member has lost its data, and is not listened to',
+      { n1: deafTo3, n2, n3: wiped },
+      [
+        `${lost}.`,
+        'n3 knows no leader; n1 leads in term 4.',
+        'n1 leads, but does not hear n3, which answers from here: one more failure, and writes stop.',
+      ],
+    ],
+    [
+      'a member has lost its data, and waits for a cluster',
+      { n1, n2, n3: statusOf('n3', { role: 'uninitialised', cluster: null, notice: lost }) },
+      [`${lost}.`, '2 of 3 voters answer: one more failure, and writes stop.'],
+    ],
+    [
+      'all is well, but one failure would be too many',
+      { n1, n2 },
+      [
+        'All is well: all 2 members answer, and n1 leads.',
+        'Two voters, and both are needed: when one fails, writes stop. Three outlast the loss of one.',
+      ],
+    ],
+    ['all is well', { n1, n2, n3 }, ['All is well: all 3 members answer, and n1 leads.']],
+    [
+      'a majority is lost',
+      { n1, n2: refused('n2'), n3: refused('n3') },
+      [
+        'n2 does not answer: 10.0.0.2:7001 refused the connection (ECONNREFUSED).',
+        'n3 does not answer: 10.0.0.3:7001 refused the connection (ECONNREFUSED).',
+        'Only 1 of 3 voters answers, and 2 are needed: no writes and no linearizable reads until more are back. If they are lost for good, see raftline recover --help.',
+      ],
+    ],
+    [
+      'a majority works, although it does not answer from here',
+      {
+        n1: statusOf('n1', { members: n1.members.map(member => ({ ...member, active: true })) }),
+        n2: 'it did not answer',
+        n3: 'it did not answer',
+      },
+      [
+        'n2 does not answer: it did not answer.',
+        'n3 does not answer: it did not answer.',
+        'Only 1 of 3 voters answers from here; n1 leads and has heard a majority lately, so writes go on.',
+      ],
+    ],
+    [
+      'a former leader does not know the new one yet',
+      { n1, n2: former, n3 },
+      ['n2 takes n2 for the leader; n1 leads in term 4.'],
+    ],
+    ['a member knows no leader', { n1, n2: adrift, n3 }, ['n2 knows no leader; n1 leads in term 4.']],
+    [
+      'no member leads',
+      { n2: adrift },
+      ['No member that answers is the leader: writes wait until there is one.'],
+    ],
+    ['a member is far behind', { n1: behind, n2, n3 }, ['n3 is 5,210 entries behind the leader.']],
+    [
+      'another node answers at the address of a member',
+      { n1, n2: n3, n3 },
+      [
+        'At 10.0.0.2:7001, where n2 should be, is n3.',
+        '2 of 3 voters answer: one more failure, and writes stop.',
+      ],
+    ],
+    [
+      'a member belongs to another cluster, and its leader does not count',
+      { n1: statusOf('n1', { role: 'follower' }), n2: elsewhere, n3 },
+      [
+        'n2 belongs to another cluster (c2), and does not count in this one.',
+        'There are two clusters, and each may have data that the other lacks. n1 has revision 12 and 1,234 keys of cluster c1. n2 has revision 12 and 1,234 keys of cluster c2. Keep every data directory, and choose one: raftline recover --help tells how.',
+        '2 of 3 voters answer: one more failure, and writes stop.',
+        'No member that answers is the leader: writes wait until there is one.',
+      ],
+    ],
+    [
+      'one member was removed, and another belongs to no cluster yet',
+      { n1, n2: statusOf('n2', { removed: true }), n3: statusOf('n3', { cluster: null }) },
+      [
+        'n2 says that it was removed from the cluster.',
+        'n3 belongs to no cluster yet.',
+        'Only 1 of 3 voters answers, and 2 are needed: no writes and no linearizable reads until more are back. If they are lost for good, see raftline recover --help.',
+      ],
+    ],
+  ] as const) {
+    it(`status reports that ${title}`, () => {
+      const [asked = n1] = Object.values(statuses).filter(one => typeof one === 'object');
+      expect(findings(asked, seen(statuses))).to.deep.equal(said);
+    });
+  }
+
+  it('a removed node or one of another cluster appears without log indexes', () => {
+    const text = describeStatus(n1, seen({ n1, n2: elsewhere, n3: statusOf('n3', { removed: true }) }));
+    expect(text).to.match(/^n2 +10.0.0.2:7001 +another cluster +– +– +– +0 {2}yes$/m);
+    expect(text).to.match(/^n3 +10.0.0.3:7001 +removed +– +– +– +0 {2}yes$/m);
+  });
+
+  it('a cluster is healthy with a leader that hears a majority', () => {
+    const deaf = statusOf('n1', {
+      members: n1.members.map(member => ({ ...member, active: member.id === 'n1' })),
+    });
+    for (const [statuses, expected] of [
+      [{ n1, n2, n3 }, true],
+      [{ n1, n2, n3: refused('n3') }, true],
+      [{ n1, n2: refused('n2'), n3: refused('n3') }, false],
+      [{ n2, n3, n1: refused('n1') }, false],
+      [{ n1: deaf, n2, n3 }, false],
+      [{ n1, n2: elsewhere, n3: elsewhere }, false],
+      [{ n1: statusOf('n1', { role: 'single' }) }, true],
+    ] as const) {
+      const [asked = n1] = Object.values(statuses).filter(one => typeof one === 'object');
+      expect(isAtWork(asked, seen(statuses)), JSON.stringify(Object.keys(statuses))).to.equal(expected);
+    }
+  });
+
+  it('a member that hides its status from remote clients still counts as available', () => {
+    const why = 'without access control, this node serves only clients on its own machine';
+    const hidden = (id: string): Seen => {
+      return { member: { id, address: address(id), role: 'voter' }, why, isUp: true };
+    };
+    const statuses = [hidden('n1'), ...seen({ n2 }), hidden('n3')];
+    expect(isAtWork(n2, statuses)).to.equal(true);
+    expect(findings(n2, statuses)).to.deep.equal([
+      'All is well: all 3 members answer, and n1 leads.',
+      `n1, n3 show no more from here: ${why}.`,
+    ]);
+    const leaderless = statusOf('n2', { leader: null, role: 'candidate' });
+    expect(isAtWork(leaderless, [hidden('n1'), ...seen({ n2: leaderless }), hidden('n3')])).to.equal(false);
+  });
+
+  it('status reports two clusters that began with the same list of nodes as a fault', () => {
+    const [first, second] = [statusOf('n1', { origin: 'o1' }), statusOf('n2', { origin: 'o2' })];
+    const statuses = seen({ n1: first, n2: second, n3: statusOf('n3', { origin: 'o1' }) });
+    expect(isAtWork(first, statuses)).to.equal(false);
+    const said = findings(first, statuses).join('\n');
+    expect(said)
+      .to.match(/n1 has revision 12 and 1,234 keys of cluster c1, origin o1/)
+      .and.match(/n2 has revision 12 and 1,234 keys of cluster c1, origin o2/)
+      .and.match(/raftline recover --help/);
+  });
+
+  it('when most voters have lost their data, status recommends recover, not remove-node', () => {
+    const alone = statusOf('n1', { role: 'candidate', leader: null });
+    const wipedAt = (id: string) =>
+      statusOf(id, {
+        ...{ role: 'uninitialised', cluster: null, leader: null, lost: true },
+        notice: `${id} has lost its data, and so its votes: run raftline remove-node ${id}`,
+      });
+    const statuses = seen({ n1: alone, n2: wipedAt('n2'), n3: wipedAt('n3') });
+    const said = findings(alone, statuses).join('\n');
+    expect(said).to.match(/^n2, n3 have lost their data\. n1 still has it.*recover --data DIR --survivor/);
+    expect(said).not.to.include('remove-node');
+    expect(isAtWork(alone, statuses)).to.equal(false);
+  });
+
+  it('status of a single node does not mention majorities', () => {
+    const single = statusOf('n1', { role: 'single' });
+    expect(findings(single, seen({ n1: single }))).to.deep.equal([
+      'This is a single node with one copy of the data: no other node can take over when it fails.',
+    ]);
+    const waiting = statusOf('n1', { role: 'uninitialised', members: [] });
+    expect(findings(waiting, seen({ n1: waiting }))[0]).to.include('belongs to no cluster yet');
+  });
+
+  it('status asks every member, and names one that does not answer', async () => {
+    const dead = await freeAddress();
+    const members: MemberStatus[] = [];
+    const statusHere = (id: string) => statusOf(id, { members, address: '' });
+    const one = await scripted((request, socket) => reply(socket, request.id, statusHere('n1')));
+    const two = await scripted((request, socket) => reply(socket, request.id, statusHere('n2')));
+    members.push(
+      { id: 'n1', address: one.address, role: 'voter', lag: 0 },
+      { id: 'n2', address: two.address, role: 'voter', lag: 3 },
+      { id: 'n3', address: dead, role: 'voter', lag: 9 },
+    );
+    const { status, out } = await raftline(['status', '--address', one.address]);
+    expect(status).to.equal(0);
+    expect(out).to.match(/^n2 .* 3 {2}yes$/m);
+    expect(out).to.match(/^n3 .* 9 {2}NO$/m);
+    expect(out).to.include(`n3 does not answer: ${dead} refused the connection (ECONNREFUSED).`);
+    expect(one.heard, 'the node that was asked is not asked twice').to.have.length(1);
+    await two.close();
+    // A minority is all that is left, and that is what the exit status says.
+    expect((await raftline(['status', '--address', one.address])).status).to.equal(1);
+    expect((await raftline(['status', '--json', '--address', one.address])).status).to.equal(0);
+    await one.close();
+  });
+});

@@ -1,0 +1,522 @@
+import { type ChildProcessWithoutNullStreams, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { hostname, tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { slowness } from '../../../sim/patience.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { isAlive, PROGRAM, type Ran, type RunOptions, raftline, runHere } from '../../shared/program.ts';
+import { all } from '../../shared/scripted-server.ts';
+import { RealCluster } from '../../client/recipes/real-cluster.ts';
+
+/** A program that runs on, with what it has printed so far. */
+interface Running {
+  readonly child: ChildProcessWithoutNullStreams;
+  readonly out: string[];
+  readonly err: string[];
+  readonly ended: Promise<{ status: number | null; signal: NodeJS.Signals | null }>;
+}
+
+describe('the command line of transactions, watches, leases, locks, elections and services', function () {
+  this.timeout(90_000).slow(15_000);
+  const real = RealCluster.forSuite();
+  const programs: ChildProcessWithoutNullStreams[] = [];
+
+  afterEach(() => {
+    for (const child of programs.splice(0)) child.kill('SIGKILL');
+  });
+
+  const env = () => ({ RAFTLINE_ADDRESS: real.cluster.addresses.join(',') });
+  /** In a process of its own where it has something to read, or a command that prints. */
+  const run = (args: readonly string[], options: RunOptions = {}): Promise<Ran> =>
+    options.input === undefined && !args.includes('--')
+      ? runHere(args, env())
+      : raftline(args, { ...options, env: env() });
+
+  function begin(...args: string[]): Running {
+    const own = { env: { ...process.env, ...env() }, timeout: 90_000 };
+    const child = spawn(process.execPath, [PROGRAM, ...args], own);
+    programs.push(child);
+    const lines = (text: string) => text.split('\n').slice(0, -1);
+    let out = '';
+    let err = '';
+    child.stdout.on('data', chunk => {
+      out += chunk;
+    });
+    child.stderr.on('data', chunk => {
+      err += chunk;
+    });
+    const ended = once(child, 'close').then(([status, signal]) => ({ status, signal }));
+    return {
+      child,
+      ended,
+      get out() {
+        return lines(out);
+      },
+      get err() {
+        return lines(err);
+      },
+    };
+  }
+
+  describe('add', () => {
+    it('add prints the new number, and refuses text that is not a number', async () => {
+      expect(await run(['add', '/add/a'])).to.deep.equal({ status: 0, out: '1\n', err: '' });
+      expect((await run(['add', '/add/a', '-3', '--quiet'])).out).to.equal('-2\n');
+      expect(JSON.parse((await run(['add', '/add/a', '10', '--json'])).out)).to.include({ value: '8' });
+      await run(['add', '/add/b', '--ttl', '600']);
+      expect(JSON.parse((await run(['get', '/add/b', '--json'])).out)).to.have.property('lease');
+      const wrong = await run(['add', '/add/a', '1.5']);
+      expect(wrong).to.include({ status: 2, out: '' });
+      expect(wrong.err).to.include('BY must be an integer');
+      await run(['set', '/add/a', 'text']);
+      const text = await run(['add', '/add/a']);
+      expect(text).to.include({ status: 2, out: '' });
+      expect(text.err).to.include('cannot add to /add/a: its value is not an integer');
+    });
+  });
+
+  describe('txn', () => {
+    it('txn prints the results of a transaction, and exits with 1 if its conditions fail', async () => {
+      await run(['set', '/txn/a', '1']);
+      const input = JSON.stringify({
+        if: { key: '/txn/a', value: '1' },
+        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+        then: [
+          { op: 'set', key: '/txn/a', value: '2' },
+          { op: 'get', key: '/txn/a' },
+        ],
+        else: [{ op: 'get', key: '/txn/a' }],
+      });
+      const done = await run(['txn'], { input });
+      expect(done, done.err).to.include({ status: 0, err: '' });
+      const [set, get] = done.out.split('\n').map(line => (line === '' ? {} : JSON.parse(line)));
+      expect(set).to.have.property('mod');
+      expect(get).to.include({ key: '/txn/a', value: '2' });
+      expect((await run(['txn', '-'], { input: '{"then":[]}' })).status).to.equal(0);
+      const not = await run(['txn', input]);
+      expect(not.status).to.equal(1);
+      expect(JSON.parse(not.out)).to.include({ value: '2' });
+      expect(not.err).to.include('the conditions do not hold; "else" was done');
+      const line = JSON.parse((await run(['txn', input, '--json'])).out);
+      expect(line).to.include({ ok: true, succeeded: false });
+    });
+
+    it('txn reads UTF-8 and UTF-16 files with Windows line ends', async () => {
+      const text = '\ufeff{\r\n"then":[{"op":"set","key":"/txn/saved","value":"ä"}]\r\n}';
+      for (const input of [Buffer.from(text), Buffer.from(text, 'utf16le')])
+        expect((await run(['txn'], { input })).status).to.equal(0);
+      expect((await run(['get', '/txn/saved'])).out).to.equal('ä\n');
+    });
+
+    it('an invalid transaction is refused with its position and the reason', async () => {
+      for (const [input, words] of [
+        ['{', 'this is not JSON at character 2'],
+        ['{\n"then": [1,]\n}', 'this is not JSON at line 2, character 11: nothing follows this comma'],
+        [Buffer.from('{"é":1}', 'latin1'), 'standard input, line 1, has bytes that are not UTF-8'],
+        ['[]', 'an object with "then"'],
+        ['{"op":"set"}', 'another operation, "set": write it as {"then":[{"op":…}]}'],
+        ['{"than":[]}', 'did you mean "then"?'],
+        ['{}', 'needs "then"'],
+      ] as const) {
+        const { status, err } = await run(['txn'], { input });
+        expect(status, String(input)).to.equal(2);
+        expect(err).to.include(words);
+      }
+    });
+  });
+
+  describe('watch', () => {
+    it('watch prints a line for each event from a revision on, until Ctrl-C', async () => {
+      const { mod } = JSON.parse((await run(['set', '/w/a', 'x\ny', '--json'])).out);
+      const watch = begin('watch', '/w/', '--from', String(mod));
+      await eventually('the past is there', () => watch.out.length === 1);
+      await run(['set', '/w/b', '2']);
+      await run(['set', '/elsewhere', '']);
+      await run(['remove', '/w/', '--prefix']);
+      await eventually('all is there', () => watch.out.length === 4);
+      watch.child.kill('SIGINT');
+      expect(await watch.ended).to.deep.equal({ status: 0, signal: null });
+      expect(watch.out.map(line => line.split('\t').slice(1))).to.deep.equal([
+        ['set', '/w/a', '"x\\ny"'],
+        ['set', '/w/b', '2'],
+        ['remove', '/w/a'],
+        ['remove', '/w/b'],
+      ]);
+      expect(watch.out[2]?.split('\t')[0]).to.equal(watch.out[3]?.split('\t')[0]);
+      expect(watch.err).to.deep.equal([]);
+    });
+
+    it('watch --json prints events as JSON, and continues when the leader is killed', async () => {
+      const [leader = '', ...others] = await real.idsFromLeader();
+      const addresses = [leader, ...others].map(id => real.cluster.node(id).address).join(',');
+      const { mod } = JSON.parse((await run(['set', '/wj/a', '1', '--json'])).out);
+      const watch = begin('watch', '/wj/', '--json', '--from', String(mod), '--address', addresses);
+      await eventually('it has begun', () => watch.out.length === 1);
+      expect(JSON.parse(watch.out[0] ?? '')).to.include({ rev: mod, type: 'set', key: '/wj/a', value: '1' });
+      await real.cluster.node(leader).kill();
+      await eventually('it takes changes', async () => (await run(['set', '/wj/b', '2'])).status === 0);
+      await eventually('it is there', () => watch.out.length >= 2);
+      expect(JSON.parse(watch.out[1] ?? '')).to.include({ key: '/wj/b' });
+    });
+
+    it('watch --cluster prints each new leader', async () => {
+      const [leader = ''] = await real.idsFromLeader();
+      const watch = begin('watch', '--cluster');
+      const leaders = () =>
+        watch.out.filter(line => line.startsWith('leader\t')).map(line => line.split('\t')[1]);
+      await eventually('the leader is there', () => leaders().at(-1) === leader);
+      expect(watch.out.findLast(line => line.startsWith('leader\t'))).to.match(
+        /^leader\tn\d\t127\.0\.0\.1:\d+\tterm \d+$/,
+      );
+      const to = real.cluster.ids.find(id => id !== leader) ?? '';
+      await eventually('it leads', async () => (await run(['transfer-leader', to])).status === 0);
+      await eventually('the next is there', () => leaders().at(-1) === to);
+    });
+
+    it('watch reports invalid arguments, and exits with 3 if no node answers', async () => {
+      for (const [args, words] of [
+        [['watch'], 'which keys?'],
+        [['watch', '/a', '--cluster'], 'stands alone'],
+        [['watch', '/a', '--from', '0'], 'from 1'],
+      ] as const) {
+        const { status, err } = await run(args);
+        expect(status).to.equal(2);
+        expect(err).to.include(words);
+      }
+      const { status, err } = await run(['watch', '/a', '--address', await freeAddress()]);
+      expect(status).to.equal(3);
+      expect(err).to.include('no node answers');
+    });
+  });
+
+  describe('lease', () => {
+    it('the verbs lease grant, renew, list and revoke manage a lease', async () => {
+      const granted = await run(['lease', 'grant', '60']);
+      expect(granted.out).to.match(/^lease \d+, 60 s\n$/);
+      const [, id = ''] = /^lease (\d+)/.exec(granted.out) ?? [];
+      await run(['set', '/lease/a', '1', '--lease', id]);
+      expect((await run(['lease', 'renew', id])).out).to.equal(`lease ${id} is renewed, 60 s\n`);
+      expect((await run(['lease', 'list'])).out).to.match(
+        new RegExp(`^${id}\t60 s\t\\d+ s left\t1 key$`, 'm'),
+      );
+      expect((await run(['lease', 'revoke', id])).out).to.equal(`lease ${id} is revoked\n`);
+      expect((await run(['get', '/lease/a'])).status).to.equal(1);
+      const again = await run(['lease', 'renew', id]);
+      expect(again.status).to.equal(1);
+      expect(again.err).to.include('(LEASE_NOT_FOUND)');
+    });
+
+    it('invalid lease arguments are refused with the reason', async () => {
+      for (const [args, words] of [
+        [['lease', 'grnat', '5'], 'did you mean grant?'],
+        [['lease', 'grant'], 'TTL is missing'],
+        [['lease', 'renew', 'x'], 'ID must be a positive integer'],
+        [['lease', 'list', '7'], 'takes no further words'],
+      ] as const) {
+        const { status, err } = await run(args);
+        expect(status, args.join(' ')).to.equal(2);
+        expect(err).to.include(words);
+      }
+    });
+  });
+
+  describe('lock', () => {
+    it('lock runs a command with the fence in its environment, and exits with its status', async () => {
+      const script = 'echo "$RAFTLINE_FENCE $RAFTLINE_LOCK_KEY $1"; exit 7';
+      const { status, out, err } = await run(['lock', 'cli', '--', 'sh', '-c', script, 'sh', '--flag']);
+      expect({ status, err }).to.deep.equal({ status: 7, err: '' });
+      expect(out).to.match(/^\d+ \/locks\/cli\/\d+ --flag\n$/);
+      expect((await run(['list', '/locks/cli/'])).out).to.equal('');
+      expect((await run(['lock', 'cli', '--', 'sh', '-c', 'kill -9 $$'])).status).to.equal(128 + 9);
+      const missing = await run(['lock', 'cli', '--', '/no/such/command']);
+      expect(missing.status).to.equal(127);
+      expect(missing.err).to.include('/no/such/command').and.include('cannot be run');
+      expect((await run(['lock', 'cli'])).status).to.equal(2);
+      expect((await run(['lock', 'cli', 'ls'])).err).to.include('put the command after --');
+    });
+
+    it('lock waits for the previous holder, forwards signals, and releases when its command has ended', async () => {
+      const script = 'trap "echo over; exit 5" TERM; echo in; while :; do sleep 0.05; done';
+      const first = begin('lock', 'signal', '--', 'sh', '-c', script);
+      await eventually('it runs', () => first.out.includes('in'));
+      const wait = String(Math.ceil(slowness()));
+      const refused = await run(['lock', 'signal', '--wait', wait, '--', 'echo', 'never']);
+      expect(refused).to.include({ status: 75, out: '' });
+      expect(refused.err).to.include(`held by another, ${hostname()} ${first.child.pid}`);
+      const second = begin('lock', 'signal', '--', 'echo', 'mine');
+      const user = real.client();
+      await eventually('it waits', async () => (await all(user.list('/locks/signal/'))).length === 2);
+      first.child.kill('SIGTERM');
+      expect(await first.ended).to.deep.equal({ status: 5, signal: null });
+      expect(first.out).to.deep.equal(['in', 'over']);
+      expect(await second.ended).to.deep.equal({ status: 0, signal: null });
+      expect(second.out).to.deep.equal(['mine']);
+    });
+
+    for (const [end, script, stop] of [
+      ['a signal', 'sleep 600 & echo $!; wait', 'SIGTERM'],
+      ['its own end', 'sleep 600 & echo $!', undefined],
+      ['kill -9 of raftline, before another may have the lock', 'sleep 600 & echo $!; wait', 'SIGKILL'],
+    ] as const) {
+      it(`the child processes of a lock command end at ${end}`, async function () {
+        this.retries(2); // raftline may be killed in the moment between the start of its command and that of its guard
+        const name = `children-${stop}`;
+        const lock = begin('lock', name, '--ttl', '60', '--', 'sh', '-c', script);
+        await eventually('it runs', () => lock.out.length === 1);
+        if (stop !== undefined) lock.child.kill(stop);
+        await eventually('its child has ended', () => !isAlive(Number(lock.out[0])));
+        const isHeld = (await run(['list', `/locks/${name}/`])).out !== '';
+        if (stop === 'SIGKILL') expect(isHeld).to.equal(true);
+        await lock.ended;
+      });
+    }
+
+    it('Ctrl-C at a terminal reaches the command of a lock only once', async function () {
+      if (spawnSync('script', ['-qec', 'true', '/dev/null']).status !== 0) {
+        process.stderr.write('skipped: there is no program that makes a terminal (script, of util-linux)\n');
+        this.skip();
+      }
+      const command = `trap 'echo told; told=1' INT; echo ready; while [ -z "$told" ]; do sleep 0.1; done; sleep 0.5; exit 9`;
+      // With `exec`, no shell is left that Ctrl-C would end as well: not every shell replaces itself by its last command.
+      const line = `exec "${process.execPath}" "${PROGRAM}" lock terminal -- sh -c "$COMMAND"`;
+      const terminal = spawn('script', ['-qec', line, '/dev/null'], {
+        env: { ...process.env, ...env(), COMMAND: command },
+      });
+      programs.push(terminal);
+      let out = '';
+      terminal.stdout.on('data', chunk => {
+        out += chunk;
+      });
+      await eventually('it runs', () => out.includes('ready'));
+      terminal.stdin.write('\x03');
+      expect((await once(terminal, 'close'))[0], out).to.equal(9);
+      expect(out.match(/told/g)).to.have.length(1);
+    });
+
+    it('Ctrl-C ends a lock together with its command, and a waiting lock leaves the queue', async () => {
+      const user = real.client();
+      const queue = () => all(user.list('/locks/leave/'));
+      const held = begin('lock', 'leave', '--', 'sleep', '60');
+      await eventually('it is held', async () => (await queue()).length === 1);
+      const [key] = await queue();
+      const waiting = ['SIGINT', 'SIGTERM'] as const;
+      const programs = waiting.map(() => begin('lock', 'leave', '--', 'echo', 'never'));
+      await eventually('they wait', async () => (await queue()).length === 3);
+      for (const [at, signal] of waiting.entries()) programs[at]?.child.kill(signal);
+      const ends = await Promise.all(programs.map(({ ended }) => ended));
+      expect(ends.map(({ status }) => status)).to.deep.equal([130, 143]);
+      expect(await queue()).to.deep.equal([key]);
+      held.child.kill('SIGINT');
+      expect(await held.ended).to.deep.equal({ status: 130, signal: null });
+      expect(await queue()).to.deep.equal([]);
+    });
+
+    it('lock --wait 0 fails at once if another client holds the lock', async () => {
+      const args = ['lock', 'once', '--wait', '0', '--json', '--', 'echo', 'mine'];
+      expect(await run(args)).to.deep.equal({ status: 0, out: 'mine\n', err: '' });
+      const held = await real.client().lock('once');
+      const refused = await run(args);
+      expect(refused).to.include({ status: 75, out: '' });
+      expect(refused.err).to.include('held by another');
+      const chosen = await run([...args.slice(0, 4), '--conflict-exit-code', '9', '--', 'echo', 'mine']);
+      expect(chosen).to.include({ status: 9, out: '' });
+      await held.release();
+    });
+
+    it('lock --once runs its command until it has succeeded on one machine, and then never again', async () => {
+      const args = (script: string) => ['lock', 'nightly', '--once', 'day 1', '--', 'sh', '-c', script];
+      const first = begin(...args('echo in; read -r _; exit 5'));
+      await eventually('it runs', () => first.out.includes('in'));
+      const second = begin(...args('echo mine'));
+      const waiting = begin(...args('echo never'));
+      const user = real.client();
+      const queue = () => all(user.list('/locks/once/nightly/'));
+      await eventually('the others wait', async () => (await queue()).length === 3);
+      waiting.child.kill('SIGTERM');
+      expect(await waiting.ended).to.deep.equal({ status: 143, signal: null });
+      first.child.stdin.end('\n');
+      expect(await first.ended).to.deep.equal({ status: 5, signal: null });
+      expect(await second.ended).to.deep.equal({ status: 0, signal: null });
+      expect([second.out, waiting.out]).to.deep.equal([['mine'], []]);
+      expect(await run(args('echo never'))).to.deep.equal({ status: 0, out: '', err: '' });
+      expect(await queue()).to.deep.equal([]);
+      const isMine = await user.once('nightly', 'day 1', () => {});
+      expect(isMine, 'programs know the same runs').to.equal(false);
+    });
+
+    it('Ctrl-C ends lock --once when its command has succeeded and no node can be told', async () => {
+      const command = ['--', 'sh', '-c', 'echo in; read -r _'];
+      const timeout = ['--timeout', String(Math.ceil(500 * slowness()))];
+      const lock = begin('lock', 'untold', '--once', '1', '--ttl', '60', ...timeout, ...command);
+      await eventually('it runs', () => lock.out.includes('in'));
+      for (const node of real.cluster.nodes) node.pause();
+      lock.child.stdin.end('\n');
+      await eventually('it waits for a node', () => lock.err.join().includes('waits until a node answers'));
+      lock.child.kill('SIGINT');
+      expect(await lock.ended).to.deep.equal({ status: 130, signal: null });
+    });
+
+    it('an unreachable cluster is not reported as a lock that is held', async () => {
+      const [, ...others] = await real.idsFromLeader();
+      for (const id of others) real.cluster.node(id).pause();
+      const waits = await run(['lock', 'silent', '--wait', '1', '--', 'echo', 'never']);
+      expect(waits).to.include({ status: 3, out: '' });
+      expect(waits.err).to.match(/^raftline: lock silent at \S+: no answer within 1 s/);
+      const asks = await run(['lock', 'silent', '--wait', '0', '--timeout', '500', '--', 'echo', 'never']);
+      expect(asks).to.include({ status: 3, out: '' });
+      expect(asks.err).not.to.include('held by another');
+    });
+
+    it('a lost lock ends its command', async () => {
+      const script = 'trap "" TERM; echo in; while :; do sleep 0.05; done';
+      const lock = begin('lock', 'lost', '--ttl', '2', '--', 'sh', '-c', script);
+      await eventually('it runs', () => lock.out.includes('in'));
+      for (const node of real.cluster.nodes) node.pause();
+      expect(await lock.ended).to.deep.equal({ status: 3, signal: null });
+      expect(lock.err.join('\n')).to.include('lock lost is lost').and.include('ending sh');
+    });
+  });
+
+  describe('export and import', () => {
+    it('export leaves out keys with a lease, and reports how many', async () => {
+      const user = real.client();
+      await user.set('/copy/config', '1');
+      await user.set('/copy/alive', '2', { lease: (await user.grant(60)).lease });
+      const { out, err } = await run(['export', '/copy/']);
+      expect(out).to.equal('{"key":"/copy/config","value":"1"}\n');
+      expect(err).to.match(/^raftline: export: 1 key left out .*\n$/);
+      const whole = await run(['export', '/copy/', '--leased']);
+      expect(whole.out).to.match(/^\{"key":"\/copy\/alive","value":"2","lease":\d+\}\n.*config.*\n$/);
+      await user.remove({ prefix: '/copy/' });
+      const back = await run(['import'], { input: whole.out });
+      expect(back).to.include({ status: 0, out: '1 key imported\n' });
+      expect(back.err).to.match(/^raftline: import: 1 key skipped .*\n$/);
+      expect(await all(user.list('/copy/'))).to.deep.equal(['/copy/config']);
+    });
+  });
+
+  describe('elect', () => {
+    it('elect leads until Ctrl-C, and then the next candidate leads', async () => {
+      const first = begin('elect', 'cli', 'one');
+      await eventually('it leads', () => first.out.length === 1);
+      expect(first.out[0]).to.match(/^one leads cli, fence \d+$/);
+      const second = begin('elect', 'cli', 'two', '--json');
+      const user = real.client();
+      await eventually('it waits', async () => (await all(user.list('/elections/cli/'))).length === 2);
+      expect((await user.leader('cli'))?.value).to.equal('one');
+      first.child.kill('SIGINT');
+      expect(await first.ended).to.deep.equal({ status: 0, signal: null });
+      await eventually('the next leads', () => second.out.length === 1);
+      expect(JSON.parse(second.out[0] ?? '')).to.include({ name: 'cli', value: 'two' });
+      second.child.kill('SIGTERM');
+      expect(await second.ended).to.deep.equal({ status: 0, signal: null });
+    });
+
+    it('elect without a value prints the leader, and with a command leads until that ends', async () => {
+      expect(await run(['elect', 'command'])).to.include({ status: 1, out: '' });
+      const script = 'echo "$RAFTLINE_FENCE $RAFTLINE_LOCK_KEY"; read -r line; exit 6';
+      const leads = begin('elect', 'command', 'me', '--', 'sh', '-c', script);
+      await eventually('it runs', () => leads.out.length === 1);
+      expect(await run(['elect', 'command'])).to.deep.equal({ status: 0, out: 'me\n', err: '' });
+      const { fence, key } = JSON.parse((await run(['elect', 'command', '--json'])).out);
+      expect(leads.out[0]).to.equal(`${fence} ${key}`);
+      leads.child.stdin.end('\n');
+      expect(await leads.ended).to.deep.equal({ status: 6, signal: null });
+      expect((await run(['elect', 'command'])).status).to.equal(1);
+    });
+
+    it('elect exits with 3 when the leadership is lost', async () => {
+      const lead = begin('elect', 'lost', 'one', '--ttl', '60');
+      await eventually('it leads', () => lead.out.length === 1);
+      const user = real.client();
+      await user.remove((await user.leader('lost'))?.key ?? '');
+      expect(await lead.ended).to.deep.equal({ status: 3, signal: null });
+      expect(lead.err.join('\n')).to.include('the leadership is lost');
+    });
+  });
+
+  describe('register and services', () => {
+    it('register announces an instance until Ctrl-C, and services lists and follows the instances', async () => {
+      expect(await run(['services', 'cli'])).to.include({ status: 1, out: '' });
+      const follow = begin('services', 'cli', '--watch');
+      const one = begin('register', 'cli', 'one', '10.0.0.1:80', '--meta', '{"zone":"a"}');
+      await eventually('it is registered', () => one.out.length === 1);
+      expect(one.out[0]).to.equal('one of cli is registered at 10.0.0.1:80');
+      await eventually('it comes', () => follow.out.length === 1);
+      expect((await run(['services', 'cli'])).out).to.equal('one\t10.0.0.1:80\t{"zone":"a"}\n');
+      expect(JSON.parse((await run(['services', 'cli', '--json'])).out)).to.deep.equal({
+        id: 'one',
+        address: '10.0.0.1:80',
+        meta: { zone: 'a' },
+      });
+      const other = begin('register', 'cli', 'one', 'elsewhere');
+      await eventually('it says that it is taken over', () => one.err.length === 1);
+      expect(one.err[0]).to.include('one of cli is taken over by another, registered at elsewhere');
+      other.child.kill('SIGINT');
+      expect(await other.ended).to.deep.equal({ status: 0, signal: null });
+      await eventually('it is registered again', () => one.out.length === 2);
+      expect(one.out[1]).to.equal(one.out[0]);
+      one.child.kill('SIGINT');
+      expect(await one.ended).to.deep.equal({ status: 0, signal: null });
+      await eventually('it goes', () => follow.out.length === 5);
+      follow.child.kill('SIGINT');
+      expect(await follow.ended).to.deep.equal({ status: 0, signal: null });
+      const up = 'up\tone\t10.0.0.1:80\t{"zone":"a"}';
+      expect(follow.out).to.deep.equal([up, 'up\tone\telsewhere', 'down\tone', up, 'down\tone']);
+    });
+
+    it('an instance is withdrawn while its check fails, and before its command ends', async () => {
+      const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+      const healthy = join(folder, 'healthy');
+      const services = async () => (await run(['services', 'checked'])).out;
+      const script = 'trap "echo told; read -r line; exit 4" TERM; echo in; while :; do sleep 0.05; done';
+      const check = ['--check', `test -e ${healthy}`, '--every', '50ms'];
+      const one = begin('register', 'checked', 'one', 'a:1', ...check, '--', 'sh', '-c', script);
+      await eventually('its check has failed', () => one.err.length === 1);
+      expect(one.err[0]).to.include('one of checked is not registered: its check exits with 1');
+      expect(await services()).to.equal('');
+      for (let times = 0; times < 2; times += 1) {
+        writeFileSync(healthy, '');
+        await eventually('it is there', async () => (await services()) === 'one\ta:1\n');
+        expect((await run(['services'])).out).to.match(/^checked\t1 instance$/m);
+        if (times > 0) break;
+        rmSync(healthy);
+        await eventually('it is gone', async () => (await services()) === '');
+      }
+      one.child.kill('SIGTERM');
+      await eventually('its command is told', () => one.out.includes('told'));
+      expect(await services(), 'nobody is sent there any more').to.equal('');
+      one.child.stdin.end('\n');
+      expect(await one.ended).to.deep.equal({ status: 4, signal: null });
+      rmSync(folder, { recursive: true });
+    });
+
+    it('register refuses an invalid id or invalid metadata', async () => {
+      const meta = await run(['register', 'cli', 'one', 'a', '--meta', '{']);
+      expect(meta).to.include({ status: 2 });
+      expect(meta.err).to.include('--meta is not JSON');
+      const id = await run(['register', 'cli', 'one/two', 'a']);
+      expect(id).to.include({ status: 2 });
+      expect(id.err).to.include('nor have a /');
+    });
+  });
+
+  describe('the prompt', () => {
+    it('the prompt offers the verbs of the recipes, except those that need the terminal', async () => {
+      const input = [
+        `txn '{"then":[{"op":"set","key":"/prompt/a","value":"1"}]}'`,
+        'txn',
+        'lock a -- ls',
+        'get /prompt/a',
+        '',
+      ].join('\n');
+      const { status, out, err } = await run(['repl'], { input });
+      expect(status).to.equal(0);
+      expect(out.split('\n').at(-2)).to.equal('1');
+      expect(err).to.include('txn: give the transaction after the verb').and.include('run it from a shell');
+    });
+  });
+});

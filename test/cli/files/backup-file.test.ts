@@ -1,0 +1,343 @@
+import { spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import {
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import type { Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { gunzipSync, gzipSync } from 'node:zlib';
+import { expect } from 'chai';
+import { SnapshotSource } from '../../../src/disk/snapshot-format.ts';
+import { imageOf } from '../../../src/state/image.ts';
+import { Store } from '../../../src/state/store.ts';
+import { NO_CONFIGURATION } from '../../../src/raft/configuration.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
+import { raftline, runHere, startProgram } from '../../shared/program.ts';
+import { type Heard, OK, refusal, reply, type Scripted, scripted } from '../../shared/scripted-server.ts';
+
+/** What a backup of an empty store is. */
+const TEXT = (() => {
+  const position = { index: 1, term: 1 };
+  const head = { ...position, configuration: NO_CONFIGURATION, base: position };
+  return new SnapshotSource(head, imageOf(new Store())).read(() => false);
+})();
+const CHUNK = `${JSON.stringify({ chunk: TEXT })}\n`;
+const DONE = `${JSON.stringify({ ok: true, rev: 1, applied: 1, hash: 'abc' })}\n`;
+
+/** Where a backup is written to, from a server that does as a node would. */
+describe('the file that raftline backup writes', function () {
+  this.timeout(30_000);
+  let folder: string;
+  let file: string;
+  let node: Scripted;
+  const servers: Scripted[] = [];
+
+  async function served(...how: Parameters<typeof scripted>): Promise<Scripted> {
+    const server = await scripted(...how);
+    servers.push(server);
+    return server;
+  }
+  function act({ op, id }: Heard, socket: Socket): void {
+    if (op === 'backup') socket.write(CHUNK + DONE);
+    else reply(socket, id, OK);
+  }
+  const backUp = (path: string, address = node.address) => {
+    const run = path === '-' || path === '/dev/stdout' ? raftline : runHere;
+    return run(['backup', path, '--address', address]);
+  };
+  const asked = () => node.heard.filter(({ op }) => op === 'backup').length;
+
+  beforeEach(async () => {
+    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    file = join(folder, 'all.ndjson');
+    node = await served(act);
+  });
+  afterEach(async () => {
+    await Promise.all(servers.splice(0).map(server => server.close()));
+    rmSync(folder, { recursive: true, force: true });
+  });
+
+  it('only its user can read a backup, which replaces an older file in one step', async () => {
+    writeFileSync(file, 'old', { mode: 0o644 });
+    writeFileSync(`${file}.tmp`, 'mine', { mode: 0o644 });
+    expect(await backUp(file)).to.include({ status: 0, err: '' });
+    expect(readFileSync(file, 'utf8')).to.equal(TEXT);
+    expect(statSync(file).mode & 0o777).to.equal(0o600);
+    expect(readFileSync(`${file}.tmp`, 'utf8')).to.equal('mine');
+    expect(readdirSync(folder)).to.have.members(['all.ndjson', 'all.ndjson.tmp']);
+  });
+
+  it('two backups can write to the same file at once', async () => {
+    const ends = await Promise.all([backUp(file), backUp(file)]);
+    for (const end of ends) expect(end, end.err).to.include({ status: 0, err: '' });
+    expect(readFileSync(file, 'utf8')).to.equal(TEXT);
+    expect(readdirSync(folder)).to.deep.equal(['all.ndjson']);
+  });
+
+  it('a backup to a symbolic link writes the target of the link', async () => {
+    mkdirSync(join(folder, 'far'));
+    symlinkSync('far/target', file);
+    for (const _ of ['first', 'again']) {
+      expect(await backUp(file)).to.include({ status: 0, err: '' });
+      expect(readlinkSync(file)).to.equal('far/target');
+      expect(readFileSync(join(folder, 'far/target'), 'utf8')).to.equal(TEXT);
+      rmSync(join(folder, 'far/target'));
+      writeFileSync(join(folder, 'far/target'), 'old');
+    }
+    expect(readdirSync(join(folder, 'far'))).to.deep.equal(['target']);
+  });
+
+  it('a backup can write to a pipe or a device, and does not replace it', async () => {
+    expect(spawnSync('mkfifo', [file]).status).to.equal(0);
+    const [read, ran] = await Promise.all([readFile(file, 'utf8'), backUp(file)]);
+    expect(ran, ran.err).to.include({ status: 0, err: '' });
+    expect(read).to.equal(TEXT);
+    expect(lstatSync(file).isFIFO()).to.equal(true);
+    // A link to it: were it replaced after all, the machine would not miss it.
+    const device = join(folder, 'device');
+    symlinkSync('/dev/null', device);
+    expect(await backUp(device)).to.include({ status: 0, err: '' });
+    expect(lstatSync('/dev/null').isCharacterDevice()).to.equal(true);
+    symlinkSync('/dev/full', join(folder, 'full'));
+    const full = await backUp(join(folder, 'full'));
+    expect(full).to.include({ status: 2, out: '' });
+    expect(full.err).to.include('backup: ').and.include('/full finds the disk full (ENOSPC)');
+  });
+
+  it('a backup to standard output prints nothing else there', async () => {
+    for (const name of ['-', '/dev/stdout']) {
+      const { status, out, err } = await backUp(name);
+      expect(status, err).to.equal(0);
+      expect(out).to.equal(TEXT);
+      expect(err).to.include(`${name}: revision 1`);
+    }
+  });
+
+  it('a backup to a name that ends with .gz is compressed, and is never left incomplete', async () => {
+    const broken = await served(({ op, id }, socket) => {
+      if (op === 'backup') socket.end(CHUNK);
+      else reply(socket, id, OK);
+    });
+    const compressed = `${file}.gz`;
+    expect(await backUp(compressed, `${broken.address},${node.address}`)).to.include({ status: 0, err: '' });
+    expect(gunzipSync(readFileSync(compressed)).toString()).to.equal(TEXT);
+    expect((await backUp(compressed, broken.address)).status).to.equal(3);
+    expect(gunzipSync(readFileSync(compressed)).toString()).to.equal(TEXT);
+    expect(readdirSync(folder)).to.deep.equal(['all.ndjson.gz']);
+  });
+
+  it('--json prints the reply with its hash, or the error', async () => {
+    const args = ['backup', file, '--json', '--address'];
+    expect(await raftline([...args, node.address])).to.deep.equal({ status: 0, out: DONE, err: '' });
+    const refuses = await served(({ op, id }, socket) => {
+      reply(socket, id, op === 'backup' ? refusal('BUSY', true, true) : OK);
+    });
+    const { status, out, err } = await raftline([...args, refuses.address]);
+    expect(status).to.equal(3);
+    expect(JSON.parse(out).error).to.include({ code: 'BUSY' });
+    expect(err).to.include('(BUSY)');
+  });
+
+  it('an invalid file name is refused before a node is asked', async () => {
+    symlinkSync('circle', join(folder, 'circle'));
+    for (const [path, words] of [
+      [folder, `backup: ${folder} is a directory: name a file`],
+      [`${file}/`, `backup: ${file}/ does not name a file`],
+      [join(folder, 'none', 'a'), `${join(folder, 'none')} is not there (ENOENT)`],
+      [join(folder, 'circle'), 'circle leads in a circle of symbolic links (ELOOP)'],
+      [join(folder, 'a'.repeat(300)), 'has a name that is too long (ENAMETOOLONG)'],
+    ] as const) {
+      const { status, err } = await backUp(path);
+      expect(status, err).to.equal(2);
+      expect(err)
+        .to.include(words)
+        .and.match(/^raftline: .+\n$/);
+    }
+    expect(asked()).to.equal(0);
+    expect(readdirSync(folder)).to.deep.equal(['circle']);
+  });
+
+  it('a closed pipe makes a backup to standard output fail', async () => {
+    let begin = () => {};
+    node = await served(({ op, id }, socket) => {
+      if (op !== 'backup') reply(socket, id, OK);
+      else begin = () => void socket.write(CHUNK + DONE);
+    });
+    const child = startProgram(['backup', '/dev/stdout', '--address', node.address]);
+    let words = '';
+    child.stderr.on('data', text => {
+      words += text;
+    });
+    await eventually('it is under way', () => asked() === 1);
+    child.stdout.destroy();
+    begin();
+    const [status] = await once(child, 'close');
+    expect([status, words]).to.satisfy(() => status !== 0 && words.startsWith('raftline: backup'));
+  });
+
+  it('an interrupted backup leaves the previous file unchanged', async () => {
+    node = await served(({ op, id }, socket) => {
+      if (op === 'backup') socket.write(CHUNK);
+      else reply(socket, id, OK);
+    });
+    writeFileSync(file, 'old');
+    for (const [at, signal] of (['SIGINT', 'SIGTERM', 'SIGHUP'] as const).entries()) {
+      const child = startProgram(['backup', file, '--address', node.address]);
+      await eventually('it is under way', async () => asked() === at + 1);
+      expect(readdirSync(folder)).to.have.length(2);
+      child.kill(signal);
+      expect(await once(child, 'exit')).to.deep.equal([null, signal]);
+      expect(readdirSync(folder)).to.deep.equal(['all.ndjson']);
+    }
+    const half = CHUNK.slice(0, -5);
+    for (const last of [CHUNK, `${CHUNK}${half}`, half]) {
+      node = await served(({ op, id }, socket) => {
+        if (op === 'backup') socket.end(last);
+        else reply(socket, id, OK);
+      });
+      const broken = await backUp(file);
+      expect(broken).to.include({ status: 3, out: '' });
+      expect(broken.err).to.include('broke off in the middle');
+      expect(readdirSync(folder)).to.deep.equal(['all.ndjson']);
+    }
+    expect(readFileSync(file, 'utf8')).to.equal('old');
+    expect(existsSync(`${file}.tmp`)).to.equal(false);
+  });
+
+  it('a backup uses the next node when the first one does not answer', async () => {
+    const mute = await served(null);
+    const ran = await backUp(file, `${mute.address},${node.address}`);
+    expect(ran, ran.err).to.include({ status: 0, err: '' });
+    expect(readFileSync(file, 'utf8')).to.equal(TEXT);
+    const alone = await backUp(join(folder, 'none'), mute.address);
+    expect(alone).to.include({ status: 3, out: '' });
+    expect(alone.err).to.include(`${mute.address} did not answer within`);
+  });
+
+  long.it('a backup uses the next node when its connection goes silent', async () => {
+    const dead = await served(({ op, id }, socket) => {
+      if (op === 'backup') socket.write(`${CHUNK.slice(0, 40)}`);
+      else if (id !== ('alive' as unknown)) reply(socket, id, OK);
+    });
+    expect(await backUp(file, `${dead.address},${node.address}`)).to.include({ status: 0, err: '' });
+    expect(dead.heard.map(({ op }) => op)).to.include('ping');
+  });
+
+  long.it('a backup waits for a slow node that still answers other requests', async () => {
+    const slow = await served((request, socket) => {
+      if (request.op === 'backup') setTimeout(() => socket.write(CHUNK + DONE), 14_000);
+      else reply(socket, request.id, OK);
+    });
+    expect(await backUp(file, slow.address)).to.include({ status: 0, err: '' });
+  });
+
+  it('a backup starts again at the only node when its connection is lost', async () => {
+    let isLost = false;
+    const only = await served((request, socket) => {
+      if (request.op !== 'backup' || isLost) return act(request, socket);
+      isLost = true;
+      socket.end(CHUNK);
+    });
+    expect(await backUp(file, only.address)).to.include({ status: 0, err: '' });
+    expect(isLost).to.equal(true);
+  });
+
+  it('an interrupted backup starts again at the next node, unless output has already been written', async () => {
+    const broken = await served(({ op, id }, socket) => {
+      if (op === 'backup') socket.end(CHUNK);
+      else reply(socket, id, OK);
+    });
+    const both = `${broken.address},${node.address}`;
+    expect(await backUp(file, both)).to.include({ status: 0, err: '' });
+    expect(readFileSync(file, 'utf8')).to.equal(TEXT);
+    const { status, out, err } = await backUp('/dev/stdout', both);
+    expect({ status, out }).to.deep.equal({ status: 3, out: TEXT });
+    expect(err).to.include('broke off in the middle');
+  });
+});
+
+/** The lines of a backup with these keys. */
+function backupOf(...keys: readonly (readonly [key: string, value: string])[]): string {
+  const store = new Store();
+  for (const [key, value] of keys) {
+    store.put(key, value);
+    store.commit();
+  }
+  const position = { index: 9, term: 2 };
+  const head = { ...position, configuration: NO_CONFIGURATION, base: position };
+  return new SnapshotSource(head, imageOf(store)).read(() => false);
+}
+
+describe('raftline backup --check', () => {
+  const whole = backupOf(['/app/db', 'pg'], ['/app/ä', 'ü']);
+  let folder: string;
+  let file: string;
+
+  beforeEach(() => {
+    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    file = join(folder, 'all.ndjson');
+    writeFileSync(file, whole);
+  });
+  afterEach(() => rmSync(folder, { recursive: true, force: true }));
+
+  it('a sound backup is described, compressed or not, from a file or a pipe, without a node or a login', async () => {
+    const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
+    const content = `revision 2, 2 keys, ${Buffer.byteLength(whole)} bytes`;
+    expect(await runHere(['backup', '--check', file], env)).to.deep.equal({
+      status: 0,
+      out: `${file}: ${content}\n`,
+      err: '',
+    });
+    const compressed = `${file}.gz`;
+    writeFileSync(compressed, gzipSync(whole));
+    expect((await runHere(['backup', compressed, '--check'], env)).out).to.include(
+      `${compressed}: ${content}`,
+    );
+    const input = readFileSync(compressed);
+    const piped = await raftline(['backup', '--check', '-'], { input, env });
+    expect(piped).to.deep.equal({ status: 0, out: `standard input: ${content}\n`, err: '' });
+    const { out } = await runHere(['backup', '--check', '--json', file], env);
+    const { sha256, ...others } = JSON.parse(out);
+    expect(others).to.deep.equal({
+      rev: 2,
+      keys: 2,
+      bytes: Buffer.byteLength(whole),
+    });
+    expect(whole).to.include(sha256);
+  });
+
+  it('a damaged backup is refused with the place and the reason, and exit status 2', async () => {
+    const lines = whole.split('\n');
+    const third = Buffer.byteLength(lines.slice(0, 2).join('\n')) + 1;
+    for (const [content, words] of [
+      [whole.replace('"pg"', '"pq"'), `is damaged at byte ${third}: the checksum`],
+      [lines.slice(0, 4).join('\n'), 'it ends before its last record'],
+      [gzipSync(whole).subarray(0, 200), 'is a damaged gzip file: unexpected end of file'],
+      ['', 'is empty'],
+      ['a: 1\n', 'does not begin like a backup: is it another file?'],
+      ['{"key":"/a","value":"b"}\n', 'is what raftline export prints: use raftline import'],
+    ] as const) {
+      writeFileSync(file, content);
+      const { status, out, err } = await runHere(['backup', '--check', file]);
+      expect({ status, out }).to.deep.equal({ status: 2, out: '' });
+      expect(err).to.include(`backup: ${file} ${words.startsWith('it') ? 'is damaged at byte' : words}`);
+      expect(err).to.include(words);
+    }
+    const missing = await runHere(['backup', '--check', join(folder, 'none')]);
+    expect(missing).to.include({ status: 2, out: '' });
+    expect(missing.err).to.include('none is not there (ENOENT)');
+  });
+});

@@ -1,0 +1,912 @@
+import { spawnSync } from 'node:child_process';
+import { getEventListeners } from 'node:events';
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { gzipSync } from 'node:zlib';
+import { expect } from 'chai';
+import { draftOf } from '../../../cli/files/files.ts';
+import { Changes } from '../../../cli/watching/watch.ts';
+import { type Cached, type Client, connect } from '../../../client/client.ts';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { connectedLeader, eventually, leniency, startCluster } from '../../shared/cluster.ts';
+import { PROGRAM, Program, type Ran, raftline, runHere, startProgram } from '../../shared/program.ts';
+import { all } from '../../shared/scripted-server.ts';
+
+/** Revisions that the node remembers. */
+const REMEMBERED = 400;
+
+describe('managing configuration from the command line', function () {
+  this.timeout(60_000).slow(10_000);
+  let folder: string;
+  let cluster: Cluster;
+  let client: Client;
+  let env: { RAFTLINE_ADDRESS: string };
+
+  before(async () => {
+    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    const flags = ['--history-revisions', String(REMEMBERED)];
+    cluster = await startCluster({ nodes: 1, data: join(folder, 'data'), flags });
+    await connectedLeader(cluster);
+    env = { RAFTLINE_ADDRESS: cluster.addresses.join() };
+    client = connect(cluster.addresses);
+  });
+  after(async () => {
+    await client.close();
+    await cluster.stop();
+    rmSync(folder, { recursive: true });
+  });
+
+  const run = (...args: string[]): Promise<Ran> => runHere(args, env);
+  const pipe = (input: string | Buffer, ...args: string[]): Promise<Ran> => raftline(args, { input, env });
+  const revision = async () => (await client.get('/none')).rev;
+  const at = (...names: string[]) => join(folder, ...names);
+  function write(path: string, content: string | Buffer): string {
+    mkdirSync(dirname(at(path)), { recursive: true });
+    writeFileSync(at(path), content);
+    return at(path);
+  }
+  const contentOf = (prefix: string) => all(client.list(prefix, { values: true }));
+
+  describe('importing and exporting a directory', () => {
+    const FILES = {
+      'db.yaml': 'port: 5432\n',
+      'deep/er/ä ö': 'no newline',
+      empty: '',
+      'crlf.properties': 'a=b\r\n',
+    };
+
+    it('files can be imported as keys and exported again unchanged, and equal ones are not written', async () => {
+      for (const [path, text] of Object.entries(FILES)) write(`one/${path}`, text);
+      write('one/.git/config', 'not for anybody');
+      write('one/..data/db.yaml', 'where Kubernetes keeps it');
+      const first = await run('import', at('one'), '--prefix', '/one');
+      expect(first).to.deep.equal({ status: 0, out: '4 keys imported\n', err: '' });
+      for (const [path, text] of Object.entries(FILES))
+        expect((await client.get(`/one/${path}`)).value).to.equal(text);
+
+      const rev = await revision();
+      expect((await run('import', at('one'), '--prefix', '/one')).out).to.equal(
+        '0 keys imported, 4 keys unchanged\n',
+      );
+      expect(await revision()).to.equal(rev);
+
+      const out = await run('export', '/one/', '--to', at('two'));
+      expect(out).to.deep.equal({ status: 0, out: '4 files written\n', err: '' });
+      for (const [path, text] of Object.entries(FILES))
+        expect(readFileSync(at('two', path), 'utf8')).to.equal(text);
+      const { mtimeNs } = statSync(at('two', 'db.yaml'), { bigint: true });
+      await client.set('/one/empty', 'no more');
+      expect((await run('export', '/one', '--to', at('two'))).out).to.equal(
+        '1 file written, 3 files unchanged\n',
+      );
+      expect(statSync(at('two', 'db.yaml'), { bigint: true }).mtimeNs).to.equal(mtimeNs);
+    });
+
+    it('a file in UTF-8 keeps its byte-order mark, one in UTF-16 is converted, and export rewrites neither', async () => {
+      write('saved/a', Buffer.from('\ufeffgrün\r\n'));
+      write('saved/b', Buffer.from('\ufeffgrün', 'utf16le'));
+      write('saved/.DS_Store', Buffer.from([0, 0, 0, 1, 0xff]));
+      write('saved/._a', Buffer.from([0, 5, 0x16, 7, 0xff]));
+      expect((await run('import', at('saved'), '--prefix', '/saved/')).out).to.equal('2 keys imported\n');
+      expect((await contentOf('/saved/')).map(({ value }) => value)).to.deep.equal([
+        '\ufeffgrün\r\n',
+        'grün',
+      ]);
+      const out = await run('export', '/saved/', '--to', at('saved'), '--prune');
+      expect(out).to.deep.equal({ status: 0, out: '0 files written, 2 files unchanged\n', err: '' });
+      expect(readdirSync(at('saved'))).to.have.length(4);
+    });
+
+    it('--prune removes keys and files without a source, but never keys with a lease', async () => {
+      write('sync/a', '1');
+      await client.set('/sync/old', '');
+      await client.set('/sync/alive', '', { lease: (await client.grant(600)).lease });
+      await run('import', at('sync'), '--prefix', '/sync/');
+      expect(await all(client.list('/sync/'))).to.have.length(3);
+      const pruned = await run('import', at('sync'), '--prefix', '/sync/', '--prune');
+      expect(pruned.out).to.equal('0 keys imported, 1 key unchanged, 1 key removed\n');
+      expect(await all(client.list('/sync/'))).to.deep.equal(['/sync/a', '/sync/alive']);
+
+      write('sync/deep/stale', '');
+      const kept = await run('export', '/sync/', '--to', at('sync'));
+      expect(kept.err)
+        .to.include('1 key left out')
+        .and.include('1 file in')
+        .and.include('--prune removes them');
+      expect((await run('export', '/sync/', '--to', at('sync'), '--prune')).out).to.include('1 file removed');
+      expect(readdirSync(at('sync'))).to.deep.equal(['a']);
+    });
+
+    it('--prune is refused if it would delete a whole store or directory', async () => {
+      mkdirSync(at('nothing'));
+      const before = await contentOf('');
+      for (const [args, words] of [
+        [['--prune'], 'the whole store'],
+        [['--prune', '--prefix', '/'], 'the whole store'],
+        [['--prune', '--prefix', '/one/'], 'has no files'],
+      ] as const) {
+        const { status, err } = await run('import', at('nothing'), ...args);
+        expect(status, err).to.equal(2);
+        expect(err).to.include(words);
+      }
+      expect(await contentOf('')).to.deep.equal(before);
+      write('mine/file', 'mine');
+      const { err } = await run('export', '/typo/', '--to', at('mine'), '--prune');
+      expect(err).to.include('would remove all files');
+      expect(readdirSync(at('mine'))).to.deep.equal(['file']);
+    });
+
+    it('a binary file is refused by its name, and nothing is imported', async () => {
+      write('pictures/a.txt', 'text');
+      write('pictures/logo.png', Buffer.from([0x89, 0x50, 0xff]));
+      symlinkSync('nowhere', at('pictures', 'broken'));
+      symlinkSync('/', at('pictures', 'disk'));
+      const { status, err } = await run('import', at('pictures'), '--prefix', '/pictures/');
+      expect(status).to.equal(2);
+      expect(err)
+        .to.include('logo.png, line 1, has bytes that are not UTF-8')
+        .and.include('broken has a name that is not UTF-8, or is a broken link')
+        .and.include('disk is not a file');
+      expect(await all(client.list('/pictures/'))).to.deep.equal([]);
+    });
+
+    it('keys that cannot be file names are reported, and nothing is exported', async () => {
+      for (const [keys, words] of [
+        [['db', 'db/host'], '/odd/db would be a file and also a folder, because of /odd/db/host'],
+        [[''], '/odd/ cannot be a file, because of its part ""'],
+        [['../up'], '../up cannot be a file, because of its part ..'],
+        [['a//b'], 'a//b cannot be a file, because of its part ""'],
+        [['end/'], 'end/ cannot be a file'],
+        [['.git/config'], 'cannot be a file, because of its part .git'],
+        [['x'.repeat(256)], 'cannot be a file'],
+      ] as const) {
+        await client.remove({ prefix: '/odd/' });
+        for (const key of keys) await client.set(`/odd/${key}`, '');
+        const { status, err } = await run('export', '/odd/', '--to', at('odd'));
+        expect(status).to.equal(2);
+        expect(err).to.include(words);
+        expect(existsSync(at('odd'))).to.equal(false);
+      }
+    });
+
+    it('export does not follow symbolic links out of its directory', async () => {
+      mkdirSync(at('outside'));
+      mkdirSync(at('linked'));
+      write('outside/file', 'mine');
+      symlinkSync(at('outside'), at('linked', 'deep'));
+      symlinkSync(at('outside', 'file'), at('linked', 'file'));
+      for (const key of ['deep/a', 'file']) {
+        await client.remove({ prefix: '/linked/' });
+        await client.set(`/linked/${key}`, 'theirs');
+        expect((await run('export', '/linked/', '--to', at('linked'))).status, key).to.equal(2);
+      }
+      expect(readdirSync(at('outside'))).to.deep.equal(['file']);
+      expect(readFileSync(at('outside', 'file'), 'utf8')).to.equal('mine');
+    });
+  });
+
+  describe('import', () => {
+    const base64 = (text: string | Buffer) => Buffer.from(text).toString('base64');
+
+    it('import recognises the formats of Consul and etcdctl', async () => {
+      const consul = [
+        { key: 'app/', flags: 0, value: '' },
+        { key: 'app/db', flags: 0, value: base64('pg\n') },
+        { key: 'app/ä', flags: 42, value: base64('ü') },
+      ];
+      const first = await pipe(JSON.stringify(consul, null, '\t'), 'import', '--prefix', '/consul/');
+      expect(first).to.deep.equal({ status: 0, out: '2 keys imported\n', err: '' });
+      const etcd = {
+        header: { cluster_id: 1, revision: 5 },
+        kvs: [
+          { key: base64('/etcd/a'), value: base64('1') },
+          { key: base64('/etcd/empty') },
+          { key: base64('/etcd/alive'), value: base64('1'), lease: 7 },
+        ],
+        count: 3,
+      };
+      const second = await pipe(`${JSON.stringify(etcd)}\n`, 'import');
+      expect(second).to.include({ status: 0, out: '2 keys imported\n' });
+      expect(second.err).to.include('1 key skipped because of a lease');
+      const found = [...(await contentOf('/consul/')), ...(await contentOf('/etcd/'))];
+      expect(found.map(({ key, value }) => [key, value])).to.deep.equal([
+        ['/consul/app/db', 'pg\n'],
+        ['/consul/app/ä', 'ü'],
+        ['/etcd/a', '1'],
+        ['/etcd/empty', ''],
+      ]);
+      const binary = [{ key: 'app/cert.der', flags: 0, value: '/wA=' }];
+      expect(await pipe(JSON.stringify(binary), 'import')).to.include({ status: 0 });
+      const { value } = await client.get('app/cert.der');
+      expect(value).to.equal('data:application/octet-stream;base64,/wA=');
+    });
+
+    it('import asks for --format if the values could be base64', async () => {
+      const list = [
+        { key: '/list/replicas', value: '3' },
+        { key: '/list/country', value: 'US' },
+      ];
+      for (const [name, text] of [
+        ['list.json', JSON.stringify(list, null, 2)],
+        ['objects.json', list.map(item => JSON.stringify(item, null, 2)).join('\n')],
+      ] as const) {
+        await client.remove({ prefix: '/list/' });
+        expect((await run('import', write(name, Buffer.from(`\ufeff${text}`, 'utf16le')))).status).to.equal(
+          0,
+        );
+        expect((await client.get('/list/replicas')).value).to.equal('3');
+        expect((await client.get('/list/country')).value).to.equal('US');
+      }
+      const either = write('either.json', JSON.stringify([{ key: '/list/a', value: '8080' }]));
+      const refused = await run('import', either);
+      expect(refused).to.include({ status: 2, out: '' });
+      expect(refused.err).to.include('say --format raftline or --format consul; nothing was written');
+      for (const [format, value] of [
+        ['raftline', '8080'],
+        ['consul', 'data:application/octet-stream;base64,8080'],
+      ] as const) {
+        await run('import', either, '--format', format);
+        expect((await client.get('/list/a')).value).to.equal(value);
+      }
+    });
+
+    it('a list of words that end with a newline is not taken for base64', async () => {
+      const list = ['prod\n', 'DEV1\n'].map(value => ({ key: `/words/${value.trim()}`, value }));
+      expect((await run('import', write('words.json', JSON.stringify(list)))).status).to.equal(0);
+      expect((await contentOf('/words/')).map(({ value }) => value)).to.deep.equal(['DEV1\n', 'prod\n']);
+    });
+
+    it('YAML in the syntax of JSON is not taken for an export', async () => {
+      for (const [text, keys] of [
+        ['{"key":"a","value":"b","port":80}', ['/flow/key', '/flow/port', '/flow/value']],
+        ['{key: a, value: b} # flow style', ['/flow/key', '/flow/value']],
+      ] as const) {
+        await run('import', write('flow.yaml', text), '--prefix', '/flow/', '--prune');
+        expect(await all(client.list('/flow/'))).to.deep.equal(keys);
+      }
+    });
+
+    it('an invalid list is refused with its line, and nothing is imported', async () => {
+      const item = '{"key":"/wrong/a","value":"1"}';
+      for (const [text, words] of [
+        [`[${item},\n]`, 'line 1 is not JSON: nothing follows this comma'],
+        [`[${item}\n${item}]`, 'line 2 is not JSON: a comma is missing'],
+        [`[\n${item}`, 'line 2 is not JSON: the text ends here, and the closing ] is missing'],
+        [`[\n${item.slice(0, -1)}`, 'line 2 is not JSON: the text ends here, and the closing } is missing'],
+        [`[${item},\n 7]`, 'line 2 does not fit: only objects with "key" and "value" belong here'],
+        ['[{\n"key":"/wrong/a",\n"value":NaN}]', 'line 3 is not JSON: a text needs "double quotes"'],
+        [`[${item},\n{"key":"/wrong/b"}]`, 'line 2 is not an object with "key" and "value"'],
+        ['hello', 'name its format with --format'],
+      ] as const) {
+        const { status, err } = await run('import', write('wrong.json', text));
+        expect(status, text).to.equal(2);
+        expect(err, text).to.include(words).and.include('nothing was written');
+      }
+      expect(await all(client.list('/wrong/'))).to.deep.equal([]);
+    });
+
+    it('the error for a configuration file of another name asks for its format', async () => {
+      for (const text of ['[db]\nhost=a\n', 'db:\n  host: a\n', '# shop\nHOST=a\n'])
+        expect((await run('import', write('app.conf', text))).err).to.include(
+          'name its format with --format',
+        );
+    });
+
+    it('import reads what gzip has compressed, and says how to get the keys of a backup', async () => {
+      const keys = gzipSync('{"key":"/zipped/a","value":"1"}\n');
+      expect((await run('import', write('keys.ndjson.gz', keys))).out).to.equal('1 key imported\n');
+      expect((await pipe(keys, 'import')).out).to.equal('0 keys imported, 1 key unchanged\n');
+      const cut = await run('import', write('cut.gz', keys.subarray(0, -9)));
+      expect(cut.status).to.equal(2);
+      expect(cut.err).to.include('cut.gz is a damaged gzip file').and.include('nothing was written');
+      for (const name of ['saved.ndjson', 'saved.ndjson.gz']) {
+        expect((await run('backup', at(name))).status).to.equal(0);
+        const { status, err } = await run('import', at(name));
+        expect(status).to.equal(2);
+        expect(err).to.include(`raftline export --from ${at(name)} | raftline import`);
+      }
+    });
+
+    it('an input of zero bytes is an error without --allow-empty, but an export without keys is not', async () => {
+      for (const content of ['', gzipSync('')]) {
+        const refused = await run('import', write('zero.ndjson', content));
+        expect(refused.status).to.equal(2);
+        expect(refused.err).to.include('zero.ndjson is empty').and.include('--allow-empty');
+        expect((await run('import', at('zero.ndjson'), '--allow-empty')).out).to.equal('0 keys imported\n');
+      }
+      expect((await pipe('', 'import')).err).to.include('standard input is empty');
+      const leased = '{"key":"/leased","value":"","lease":7}';
+      const sorted = '{"count":0,"header":{"revision":2}}';
+      for (const text of ['[]', '\n', sorted, '{"header":{"cluster_id":1,"revision":2},"count":0}', leased])
+        expect(await run('import', write('none.json', text))).to.include({
+          status: 0,
+          out: '0 keys imported\n',
+        });
+    });
+
+    it('--allow-empty does not let an empty file prune every key', async () => {
+      await client.set('/emptied/a', '1');
+      const ran = await run(
+        'import',
+        write('zero.env', ''),
+        '--prefix',
+        '/emptied/',
+        '--prune',
+        '--allow-empty',
+      );
+      expect(ran.status).to.equal(2);
+      expect(await all(client.list('/emptied/'))).to.deep.equal(['/emptied/a']);
+    });
+
+    it('import puts one slash between a prefix and a key, unless the prefix ends in the middle of a name', async () => {
+      for (const [key, prefix, wanted] of [
+        ['app/db', '/copy', '/copy/app/db'],
+        ['/app/db', '/copy', '/copy/app/db'],
+        ['/app/db', '/copy/', '/copy/app/db'],
+        ['db', '/copy/web_', '/copy/web_db'],
+        ['app:db', '/copy/x:', '/copy/x:app:db'],
+      ] as const) {
+        await client.remove({ prefix: '/copy' });
+        await run('import', write('keys.ndjson', JSON.stringify({ key, value: '' })), '--prefix', prefix);
+        expect(await all(client.list('/copy'))).to.deep.equal([wanted]);
+      }
+    });
+
+    it('each setting in a file becomes a key, and --prune removes keys of deleted settings', async () => {
+      const header = '{"header":{"title":"My site"},"port":80}';
+      expect((await run('import', write('site.json', header), '--prefix', '/site/')).status).to.equal(0);
+      expect((await contentOf('/site/')).map(({ key, value }) => [key, value])).to.deep.equal([
+        ['/site/header/title', 'My site'],
+        ['/site/port', '80'],
+      ]);
+      const yaml = write('site.yaml', Buffer.from('\ufeffport: 80\r\nname: ä\r\n', 'utf16le'));
+      const pruned = await run('import', yaml, '--prefix', '/site', '--prune');
+      expect(pruned.out).to.equal('1 key imported, 1 key unchanged, 1 key removed\n');
+      expect((await client.get('/site/name')).value).to.equal('ä');
+      const piped = await pipe('A=1\n', 'import', '--format', 'env', '--prefix', '/site/');
+      expect(piped.out).to.equal('1 key imported\n');
+      const refused = await run('import', write('site.yaml', 'a: 1\na: 2\n'), '--prefix', '/site/');
+      expect(refused.err).to.include('site.yaml cannot be read as yaml').and.include('line 2');
+      expect((await run('import', yaml, '--prune')).err).to.include('the whole store');
+    });
+
+    it('import --compare prints what an import would change, and writes nothing', async () => {
+      const yaml = write('compared.yaml', 'same: a\nother: new\nnone: b\n');
+      for (const [key, value] of Object.entries({ same: 'a', other: 'old', old: 'c' }))
+        await client.set(`/compared/${key}`, value);
+      const rev = await revision();
+      const args = ['import', yaml, '--prefix', '/compared/', '--compare'];
+      const lines = 'different\t/compared/other\told\tnew\nmissing\t/compared/none\t\tb\n';
+      expect(await run(...args)).to.deep.equal({ status: 1, out: lines, err: '' });
+      expect((await run(...args, '--prune')).out).to.equal(`${lines}extra\t/compared/old\tc\t\n`);
+      expect(JSON.parse((await run(...args, '--json')).out.split('\n')[1] ?? '')).to.deep.equal({
+        state: 'missing',
+        key: '/compared/none',
+        now: null,
+        value: 'b',
+      });
+      expect(await run(...args, '--prune', '--quiet')).to.deep.equal({ status: 1, out: '', err: '' });
+      const all = await run('import', yaml, '--compare', '--prune');
+      expect(all.out, 'nothing would be lost, so the whole store needs no --yes').to.include(
+        'extra\t/compared/old',
+      );
+      expect(await revision()).to.equal(rev);
+      await run('import', yaml, '--prefix', '/compared/', '--prune');
+      const equal = { status: 0, out: '3 keys compared: equal\n', err: '' };
+      expect(await run(...args, '--prune')).to.deep.equal(equal);
+      await client.set('/compared/same', 'a', { ttl: 600 });
+      expect((await run(...args)).out).to.equal('leased\t/compared/same\ta\ta\n');
+    });
+
+    it('import reads a pipe that is larger than its memory, and the last value of a repeated key counts', async () => {
+      const value = 'x'.repeat(250_000);
+      const lines = Array.from({ length: 80 }, (_, n) =>
+        JSON.stringify({ key: `/pipe/${n % 79}`, value: `${n}${value}` }),
+      );
+      const heap = { ...env, NODE_OPTIONS: '--max-old-space-size=40' };
+      const ran = await raftline(['import'], { input: `[${lines.join(',\n')}]`, env: heap });
+      expect(ran).to.deep.equal({ status: 0, out: '79 keys imported\n', err: '' });
+      expect((await client.get('/pipe/0')).value?.slice(0, 3)).to.equal('79x');
+      await client.remove({ prefix: '/pipe/' });
+    });
+
+    it('import writes many keys in few revisions', async () => {
+      const before = await revision();
+      const lines = Array.from({ length: 1_000 }, (_, n) =>
+        JSON.stringify({ key: `/batch/${n % 999}`, value: `${n}` }),
+      );
+      expect((await pipe(lines.join('\n'), 'import')).out).to.equal('999 keys imported\n');
+      expect((await revision()) - before).to.equal(8);
+      expect((await client.get('/batch/0')).value).to.equal('999');
+      const large = Array.from({ length: 4 }, (_, n) =>
+        JSON.stringify({ key: `/large/${n}`, value: 'x'.repeat(500_000) }),
+      );
+      expect((await pipe(large.join('\n'), 'import')).out).to.equal('4 keys imported\n');
+    });
+  });
+
+  it('history and get --rev show earlier values while a node has them in its history', async () => {
+    await client.set('/past/first', '');
+    const revs: number[] = [];
+    for (const value of ['one', 'two\nlines']) revs.push((await client.set('/past/a', value)).mod);
+    const removed = (await client.remove('/past/a')).rev;
+    await client.set('/past/other', '');
+    const [first = 0, second = 0] = revs;
+    expect(await run('history', '/past/a')).to.deep.equal({
+      status: 0,
+      out: `${first}\tset\tone\n${second}\tset\t"two\\nlines"\n${removed}\tremove\n`,
+      err: '',
+    });
+    expect((await run('get', '/past/a', '--rev', String(first))).out).to.equal('one\n');
+    expect((await run('get', '/past/a', '--rev', String(second))).out).to.equal('two\nlines\n');
+    for (const rev of [first - 1, removed, removed + 1])
+      expect(await run('get', '/past/a', '--rev', String(rev)), String(rev)).to.include({
+        status: 1,
+        out: '',
+      });
+    expect((await run('get', '/past/a', '--rev', '999999')).err).to.include('the store is at revision');
+    expect((await run('history', '/never')).status).to.equal(1);
+
+    for (let n = 0; n < REMEMBERED + 50; n += 50)
+      await Promise.all(Array.from({ length: 50 }, () => client.set('/past/noise', '')));
+    const late = await run('get', '/past/a', '--rev', String(first));
+    expect(late.status).to.equal(1);
+    expect(late.err).to.match(
+      /what \/past\/a was at revision \d+ is forgotten; nodes know .* from revision \d+ on/,
+    );
+    // One that has not changed since is still known.
+    const { mod } = await client.get('/past/other');
+    expect((await run('get', '/past/other', '--rev', String(mod))).status).to.equal(0);
+    expect((await run('history', '/past/noise')).err).to.match(
+      /what happened before revision \d+ is forgotten/,
+    );
+  });
+
+  it('set --ttl writes a key that expires', async () => {
+    const ttl = Math.ceil(leniency());
+    expect((await run('set', '/ttl/a', 'x', '--ttl', String(ttl))).out).to.match(
+      new RegExp(`^/ttl/a is set, mod \\d+, for ${ttl} s\n$`),
+    );
+    expect((await client.get('/ttl/a')).value).to.equal('x');
+    await eventually('it is gone', async () => (await client.get('/ttl/a')).value === null);
+    await run('set', '/ttl/a', 'x', '--ttl', '600');
+    expect((await run('set', '/ttl/a', 'x', '--if-changed')).out, 'it would go').to.include('is set');
+    expect((await client.get('/ttl/a')).lease).to.equal(undefined);
+    expect((await run('set', '/ttl/a', 'x', '--if-changed')).out).to.include('has this value already');
+  });
+
+  it('edit writes the edited value, unless the key has changed meanwhile', async () => {
+    const editor = write('editor', `#!/bin/sh\n"$DO" "$1"\n`);
+    chmodSync(editor, 0o755);
+    const edit = (script: string) => {
+      chmodSync(write('do', `#!/bin/sh\n${script}\n`), 0o755);
+      return runHere(['edit', '/edit/site.conf'], { ...env, VISUAL: editor, DO: at('do') });
+    };
+    expect((await edit('echo "port 80" > "$1"')).out).to.equal('/edit/site.conf is set\n');
+    expect((await client.get('/edit/site.conf')).value).to.equal('port 80');
+    expect(
+      (await edit('tail -c 1 "$1" | od -c | grep -q "\\\\\\\\n" && sed -i s/80/81/ "$1"')).status,
+    ).to.equal(0);
+    expect((await client.get('/edit/site.conf')).value).to.equal('port 81');
+    expect((await edit('true')).out).to.equal('/edit/site.conf is unchanged\n');
+    expect(await edit('echo no > "$1"; exit 1')).to.include({ status: 2, out: '' });
+    const other = `"${process.execPath}" "${PROGRAM}" set /edit/site.conf theirs --quiet; echo mine > "$1"`;
+    const late = await edit(other);
+    expect(late.status).to.equal(1);
+    const [, file = ''] = /your text is in (\S+)/.exec(late.err) ?? [];
+    expect(readFileSync(file, 'utf8')).to.equal('mine\n');
+    rmSync(dirname(file), { recursive: true });
+    expect((await client.get('/edit/site.conf')).value).to.equal('theirs');
+  });
+
+  it('env passes keys as environment variables to a command, and refuses names that collide', async () => {
+    await client.set('/env/db/host', 'pg');
+    await client.set('/env/GREETING', "it's\nme");
+    const printed = await run('env', '/env/');
+    expect(printed.out).to.equal('GREETING="it\'s\nme"\nDB_HOST=pg\n');
+    const script = `${printed.out}printf %s "$GREETING"`;
+    expect(String(spawnSync('sh', ['-c', script]).stdout)).to.equal("it's\nme");
+    const command = ['sh', '-c', 'echo "$DB_HOST $GREETING"; exit 7'];
+    expect(await pipe('', 'env', '/env/', '--', ...command)).to.deep.equal({
+      status: 7,
+      out: "pg it's\nme\n",
+      err: '',
+    });
+    await client.set('/env/db-host', '');
+    expect((await run('env', '/env/')).err).to.include('would both be DB_HOST');
+    expect(await run('env', '/none/', '--', 'false')).to.include({ status: 1, out: '' });
+  });
+
+  it('the variables that env prints are the same for a shell and in a .env file', async () => {
+    const texts = { A: "it's", B: 'a "b" $HOME #c', C: "it's\nme  ", D: ' C:\\new', E: '', F: '`x`' };
+    for (const [name, text] of Object.entries(texts)) await client.set(`/printed/${name}`, text);
+    const { out } = await run('env', '/printed/');
+    expect(
+      (await run('import', write('printed.env', out), '--prefix', '/printed/', '--compare')).out,
+    ).to.equal('6 keys compared: equal\n');
+    await client.set('/printed/G', `'"$`);
+    const script = `${(await run('env', '/printed/')).out}printf %s "$G$D$C"`;
+    expect(String(spawnSync('sh', ['-c', script]).stdout)).to.equal(`'"$${texts.D}${texts.C}`);
+  });
+
+  it('env forwards a signal even if it comes as soon as its command has begun', async () => {
+    await client.set('/early/port', '80');
+    const command = ['sh', '-c', 'kill $PPID; exec sleep 60'];
+    // Several at once keep the machine busy, so that a command may be faster than the program that runs it.
+    const all = Array.from(
+      { length: 6 },
+      () => new Program(['env', '/early', '--', ...command], 'ignore', env),
+    );
+    try {
+      for (const { exit } of all) expect(await exit).to.deep.equal({ status: 143, signal: null });
+    } finally {
+      await Promise.all(all.map(running => running.end()));
+    }
+  });
+
+  it('env /app takes the keys below /app/, and not those of /application', async () => {
+    await client.set('/names/app/db', 'mine');
+    await client.set('/names/app/web_port', '80');
+    await client.set('/names/application/db', 'theirs');
+    await client.set('/names/app-old/db', 'old');
+    expect((await run('env', '/names/app')).out).to.equal('DB=mine\nWEB_PORT=80\n');
+    expect((await run('env', '/names/app/')).out).to.equal('DB=mine\nWEB_PORT=80\n');
+    expect((await run('env', '/names/app/web_')).out).to.equal('PORT=80\n');
+    expect((await run('env', '/names/a')).err).to.include('env /names/a/ at');
+  });
+
+  it('env refuses a key that would replace PATH by accident', async () => {
+    await client.set('/accident/path', '/data');
+    const ran = await run('env', '/accident/', '--', 'true');
+    expect(ran).to.include({ status: 2, out: '' });
+    expect(ran.err).to.include('/accident/path would replace PATH');
+    expect((await run('env', '/accident/')).status).to.equal(2);
+    expect((await run('env', '/accident/', '--json', '--', 'true')).status).to.equal(2);
+    expect((await run('env', '/accident/', '--json')).out).to.equal('{"PATH":"/data"}\n');
+    await client.set('/meant/PATH', '/bin');
+    await client.set('/meant/log/path', '/log');
+    expect((await run('env', '/meant/')).out).to.equal('PATH=/bin\nLOG_PATH=/log\n');
+  });
+
+  it('env --watch restarts its command when a variable has changed, but not for keys that are wrong', async () => {
+    await client.set('/again/port', '80');
+    const command = ['sh', '-c', 'echo "port $PORT"; exec sleep 60'];
+    const running = new Program(
+      ['env', '/again', '--watch', '--splay', '50ms', '--', ...command],
+      'ignore',
+      env,
+    );
+    try {
+      await running.says(/port 80\n/);
+      await client.set('/again/port', '80');
+      await client.set('/again/Port', '81');
+      await eventually('the fault is reported', () =>
+        running.errors.includes('would both be PORT: rename one'),
+      );
+      await client.remove('/again/Port');
+      await client.set('/again/port', '82');
+      await running.says(/port 82\n/);
+      expect(running.output).to.equal('port 80\nport 82\n');
+      expect(running.errors).to.include('sh is restarted, since PORT changed');
+      running.child.kill('SIGTERM');
+      expect(await running.exit).to.deep.equal({ status: 143, signal: null });
+    } finally {
+      await running.end();
+    }
+    expect(await run('env', '/again', '--watch', '--', 'sh', '-c', 'exit 7')).to.include({ status: 7 });
+    expect((await run('env', '/again', '--watch')).err).to.include('put it after --');
+  });
+
+  it('a SIGHUP during a restart of env --watch ends it if the command has no handler for that signal', async () => {
+    await client.set('/hangup/port', '80');
+    const restarted = async (port: number, onHangup: string) => {
+      const script = `process.on('SIGTERM', () => console.log('ends')); ${onHangup}
+        setInterval(() => {}, 1_000); console.log('port', process.env.PORT);`;
+      const command = [process.execPath, '-e', script];
+      const running = new Program(['env', '/hangup', '--watch', '--', ...command], 'ignore', env);
+      await running.says(/port \d+\n/);
+      await client.set('/hangup/port', String(port));
+      await running.says(/ends\n/);
+      running.child.kill('SIGHUP');
+      return running;
+    };
+    const ended = await restarted(81, '');
+    try {
+      const isOver = () => ended.child.exitCode !== null || ended.output.includes('port 81');
+      await eventually('it has ended or restarted', isOver);
+      expect(ended.output).to.equal('port 80\nends\n');
+      expect(await ended.exit).to.deep.equal({ status: 129, signal: null });
+    } finally {
+      await ended.end();
+    }
+    // A server that reads its settings again at SIGHUP has the latest ones after the restart.
+    const reloaded = await restarted(82, "process.on('SIGHUP', () => process.exit());");
+    try {
+      await reloaded.says(/port 82\n/);
+      reloaded.child.kill('SIGHUP');
+      expect((await reloaded.exit).status).to.equal(0);
+    } finally {
+      await reloaded.end();
+    }
+  });
+
+  it('env --splay may be 0, or longer than the longest timer', async () => {
+    await client.set('/splay/port', '80');
+    const script = `"${process.execPath}" "${PROGRAM}" set /splay/port 81 --quiet; "${process.execPath}" "${PROGRAM}" get /splay/port`;
+    const watched = (splay: string, ...command: string[]) =>
+      raftline(['env', '/splay', '--watch', '--splay', splay, '--', ...command], { env });
+    expect(await watched('0', 'printenv', 'PORT')).to.deep.equal({ status: 0, out: '80\n', err: '' });
+    expect(await watched('3000000d', 'sh', '-c', script)).to.deep.equal({ status: 0, out: '81\n', err: '' });
+  });
+
+  describe('render', () => {
+    it('render writes a file from keys and services, and runs a command only if the file has changed', async () => {
+      const template = write(
+        'site.liquid',
+        `port {{ "/render/port" | key: "80" }};
+{% assign hosts = "/render/hosts/" | keys %}{% for host in hosts %}{{ host.name }}={{ host.value }};{% endfor %}
+{% assign web = "render" | service %}{% for one in web %}server {{ one.address }};{% endfor %}
+`,
+      );
+      await client.set('/render/hosts/a', '1');
+      await client.set('/render/hosts/b', '2');
+      await client.register('render', { id: 'x', address: '10.0.0.1:80' });
+      const text = 'port 80;\na=1;b=2;\nserver 10.0.0.1:80;\n';
+      expect(await run('render', template)).to.deep.equal({ status: 0, out: text, err: '' });
+      const out = write('site.conf', 'old');
+      chmodSync(out, 0o640);
+      const count = at('reloads');
+      const args = ['render', template, '--out', out, '--then', `echo x >> ${count}; exit 3`];
+      const first = await run(...args);
+      expect(first.status).to.equal(3);
+      expect(first.err).to.include('site.conf is written, but').and.include('exited with 3');
+      expect(readFileSync(out, 'utf8')).to.equal(text);
+      expect(statSync(out).mode & 0o777).to.equal(0o640);
+      expect(await run(...args)).to.deep.equal({ status: 0, out: `${out} is unchanged\n`, err: '' });
+      expect(readFileSync(count, 'utf8')).to.equal('x\n');
+
+      await client.set('/render/port', 'eighty');
+      const check = ['--check', 'grep -q "port [0-9]" "$RAFTLINE_FILE"'];
+      const refused = await run(...args, ...check);
+      expect(refused.status).to.equal(1);
+      expect(refused.err).to.include('site.conf was not changed: grep');
+      expect(readFileSync(out, 'utf8')).to.equal(text);
+      await client.set('/render/port', '81');
+      expect((await run(...args, ...check)).out).to.equal(`${out} is written\n`);
+      expect(readFileSync(out, 'utf8')).to.include('port 81;');
+      expect(readdirSync(folder).filter(name => name.startsWith('.'))).to.deep.equal([]);
+      const device = at('device');
+      symlinkSync('/dev/null', device);
+      expect((await run('render', template, '--out', device)).status).to.equal(0);
+      expect(statSync('/dev/null').isFile()).to.equal(false);
+    });
+
+    it('render writes into a file that is mounted by itself, as in a container', async function () {
+      const out = write('mounted.conf', 'old');
+      if (spawnSync('mount', ['--bind', out, out]).status !== 0) this.skip();
+      try {
+        const template = write('mounted.liquid', 'new');
+        expect(await run('render', template, '--out', out)).to.include({ status: 0, err: '' });
+        expect(readFileSync(out, 'utf8')).to.equal('new');
+        expect(readdirSync(folder).filter(name => name.endsWith('.tmp'))).to.deep.equal([]);
+      } finally {
+        spawnSync('umount', [out]);
+      }
+    });
+
+    it('a mounted file that belongs to another user is written, too, if its mode allows that', function () {
+      const place = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
+      const file = join(place, 'file');
+      writeFileSync(file, 'old');
+      for (const path of [place, file]) chmodSync(path, 0o777);
+      if (spawnSync('mount', ['--bind', file, file]).status !== 0) this.skip();
+      process.seteuid?.(12_345);
+      try {
+        draftOf(file, 'new', { mayOverwrite: true })?.keep();
+      } finally {
+        process.seteuid?.(0);
+        spawnSync('umount', [file]);
+      }
+      expect(readFileSync(file, 'utf8')).to.equal('new');
+      rmSync(place, { recursive: true });
+    });
+
+    it('a file that this user may write, in a folder where they may create none, is overwritten', function () {
+      if (process.getuid?.() !== 0) this.skip();
+      const place = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
+      const file = join(place, 'file');
+      writeFileSync(file, 'old');
+      chmodSync(place, 0o755);
+      chmodSync(file, 0o666);
+      process.seteuid?.(12_345);
+      try {
+        const draft = draftOf(file, 'new', { mayOverwrite: true });
+        expect(readFileSync(draft?.draft ?? '', 'utf8'), 'for --check').to.equal('new');
+        draft?.keep();
+        expect(existsSync(draft?.draft ?? '')).to.equal(false);
+        expect(() => draftOf(file, 'newer')).to.throw('EACCES');
+      } finally {
+        process.seteuid?.(0);
+      }
+      expect(readFileSync(file, 'utf8')).to.equal('new');
+      rmSync(place, { recursive: true });
+    });
+
+    it('render reports a missing key or a template error with its line, and writes nothing', async () => {
+      const out = write('kept.conf', 'old');
+      await client.set('/several/a', '1');
+      for (const [template, status, words] of [
+        ['\n{{ "/render/none" | key }}', 1, /, line 2, column \d+: there is no key \/render\/none; .*/],
+        ['{% if %', 2, /, line 1, column \d+: /],
+        ['{{ nothing }}', 2, /wrong.liquid, line 1, column 4: undefined variable: nothing\n/],
+        ['{{ key "/a" }}', 2, /consul-template writes it: here it is {{ "\/app\/db" \| key }}/],
+        ['{{ env "HOME" }}', 2, /line 1, column 1: this is no text, .* as in env.HOME/],
+        ['{{ "/several/" | keys }}', 2, /add \| json/],
+        ['{{ "x" | constructor }}', 2, /undefined filter/],
+        [
+          '{{ /app/db }}',
+          2,
+          /column 4: invalid value .*; write a key in plain quotes: {{ "\/app\/db" \| key }}/,
+        ],
+        ['{{ “/app/db” | key }}', 2, /write a key in plain quotes/],
+      ] as const) {
+        const ran = await run('render', write('wrong.liquid', template), '--out', out);
+        expect(ran, template).to.include({ status, out: '' });
+        expect(ran.err).to.match(words);
+      }
+      expect(readFileSync(out, 'utf8')).to.equal('old');
+    });
+
+    it('render writes nothing for nil, and lists of texts as one text', async () => {
+      const template = write(
+        'nil.liquid',
+        '[{{ "/render/none" | key: nil }}{{ blank }}][{{ "a,b" | split: "," }}]',
+      );
+      expect(await run('render', template)).to.deep.equal({ status: 0, out: '[][ab]', err: '' });
+    });
+
+    it('render reads templates in UTF-8 and UTF-16, and refuses other encodings', async () => {
+      const out = write('encoded.conf', 'old');
+      write('part.liquid', Buffer.from('\ufeff ß', 'utf16le'));
+      const text = '\ufeffname = Größe{% include "part.liquid" %}\r\n';
+      for (const saved of [Buffer.from(text), Buffer.from(text, 'utf16le')]) {
+        const ran = await run('render', write('saved.liquid', saved));
+        expect(ran).to.deep.equal({ status: 0, out: 'name = Größe ß\r\n', err: '' });
+      }
+      write('latin.liquid', Buffer.from('a\nGröße', 'latin1'));
+      write('whole.liquid', '{% include "latin.liquid" %}');
+      for (const template of ['latin.liquid', 'whole.liquid']) {
+        const refused = await run('render', at(template), '--out', out);
+        expect(refused).to.include({ status: 2, out: '' });
+        expect(refused.err).to.include('latin.liquid, line 2, has bytes that are not UTF-8');
+        expect(refused.err).not.to.include('\ufffd');
+      }
+      expect(readFileSync(out, 'utf8')).to.equal('old');
+    });
+
+    it('the default filter applies to environment variables that are not set', async () => {
+      const template = write(
+        'default.liquid',
+        '{{ env.RENDER_NONE | default: "y" }}{{ env.RENDER_SET | default: "y" }}{% if env.RENDER_NONE %}1{% endif %}',
+      );
+      expect((await runHere(['render', template], { ...env, RENDER_SET: 'x' })).out).to.equal('yx');
+      expect((await run('render', write('strict.liquid', '{{ env.RENDER_NONE }}'))).err).to.include(
+        'undefined variable: env.RENDER_NONE',
+      );
+    });
+
+    it('a filter in a tag that would ignore it is refused with the correct form', async () => {
+      write('part.liquid', '{{ v }}');
+      for (const [template, words] of [
+        ['{% for u in "/a/" | keys %}{{ u.value }}{% endfor %}', 'found = "/a/" | keys %} before it'],
+        ['{% tablerow u in "/a/" | keys %}{% endtablerow %}', 'found = "/a/" | keys %} before it'],
+        ['{% render "part.liquid", v: "/a" | key %}', 'found = "/a" | key %} before it'],
+        ['{% include "part.liquid", v: "/a" | key %}', 'found = "/a" | key %} before it'],
+      ] as const) {
+        const { status, err } = await run('render', write('loop.liquid', template));
+        expect(status).to.equal(2);
+        expect(err).to.include('loop.liquid, line 1').and.include(`{% assign ${words}`);
+      }
+      const piped = '{% for u in "a|b" %}{{ u }}{% endfor %}';
+      expect((await run('render', write('loop.liquid', piped))).out).to.equal('a|b');
+    });
+
+    it('render --watch continues after a key was missing', async () => {
+      const template = write('watched.liquid', '{{ "/watched/a" | key }}{{ "/watched/b" | key }}');
+      const out = at('watched.conf');
+      await client.set('/watched/a', '1');
+      const child = startProgram(
+        ['render', template, '--out', out, '--watch', '--then', `cat ${out}; echo`],
+        env,
+      );
+      let shown = '';
+      let err = '';
+      child.stdout.on('data', text => {
+        shown += text;
+      });
+      child.stderr.on('data', text => {
+        err += text;
+      });
+      await eventually('it says what is missing', () => err.includes('there is no key /watched/b'));
+      expect(existsSync(out)).to.equal(false);
+      await client.set('/watched/b', '2');
+      await eventually('it is written', () => shown.includes('12\n'));
+      await client.txn({
+        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+        then: [
+          { op: 'set', key: '/watched/a', value: '3' },
+          { op: 'set', key: '/watched/b', value: '4' },
+        ],
+      });
+      await eventually('it is written again', () => shown.includes('34\n'));
+      child.kill('SIGTERM');
+      const status = await new Promise(resolve => child.on('close', resolve));
+      expect(status).to.equal(0);
+      expect(
+        shown
+          .split('\n')
+          .filter(line => /^\d+$/.test(line))
+          .at(-1),
+      ).to.equal('34');
+    });
+  });
+
+  it('waiting for many changes leaves no abort listeners', async () => {
+    let tell = () => {};
+    const cache = { onChange: (listener: () => void) => (tell = listener), ended: new Promise(() => {}) };
+    const changes = new Changes();
+    changes.follow(cache as unknown as Cached);
+    const { signal } = new AbortController();
+    for (let nth = 0; nth < 20; nth += 1) {
+      const next = changes.next(signal);
+      tell();
+      await next;
+    }
+    expect(getEventListeners(signal, 'abort')).to.have.length(0);
+  });
+
+  it('watch with a command runs it once at a time, always for the last change, and reports its failures', async () => {
+    await client.set('/run/n', '0');
+    const log = at('runs');
+    const wait = `while [ ! -e ${at('go')} ]; do sleep 0.05; done`;
+    const script = `echo "begin $RAFTLINE_REV" >> ${log}; cat >> ${log}; ${wait}; echo end >> ${log}; exit 5`;
+    const child = startProgram(['watch', '/run/', '--', 'sh', '-c', script], env);
+    let err = '';
+    child.stderr.on('data', text => {
+      err += text;
+    });
+    const lines = () => (existsSync(log) ? readFileSync(log, 'utf8').split('\n').slice(0, -1) : []);
+    await eventually('it runs at the start', () => lines().length >= 2);
+    let mod = 0;
+    for (let n = 1; n <= 20; n += 1) mod = (await client.set('/run/n', String(n))).mod;
+    expect(lines(), 'the first run has not ended').to.have.length(2);
+    write('go', '');
+    const last = JSON.stringify({ key: '/run/n', value: '20', mod });
+    await eventually(
+      'it has run with the last value',
+      () => lines().at(-1) === 'end' && lines().includes(last),
+    );
+    await client.remove({ prefix: '/run/' });
+    await eventually('it runs without keys', () => /\nbegin \d+\nend$/.test(lines().join('\n')));
+    child.kill('SIGINT');
+    expect(await new Promise(resolve => child.on('close', resolve))).to.equal(0);
+    const kinds = lines().map(line => line.replace(/ .*|\{.*/, ''));
+    expect(kinds.filter(kind => kind !== '').join(' ')).to.match(/^(begin end ?)+$/);
+    expect(kinds.filter(kind => kind === 'end').length).to.be.within(3, 6);
+    expect(err).to.match(/^raftline: watch \/run\/: sh exited with 5 at revision \d+\n/);
+    const missing = await run('watch', '/run/', '--', '/no/such/command');
+    expect(missing.status).to.equal(127);
+  });
+});

@@ -1,0 +1,161 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { connect } from '../../../client/client.ts';
+import { startStore, type TestStore } from '../../../client/testing.ts';
+import type { RunningNode } from '../../../src/node/options.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { startNode } from '../../shared/nodes.ts';
+import { raftline, runHere } from '../../shared/program.ts';
+
+const KEYS: readonly (readonly [key: string, value: string])[] = [
+  ['/app/db', 'pg'],
+  ['/app/ä', 'ü\u2028\u2029'],
+  ['/app/\u{1f600}', '{"json":"in \\"quotes\\""}'],
+  ['__proto__', 'no prototype'],
+  ['/line\nbreak', 'a\r\nb\u0000'],
+];
+
+describe('raftline export and import', () => {
+  let node: RunningNode;
+  let address: string[];
+
+  beforeEach(async () => {
+    node = await startNode(0);
+    address = ['--address', node.address];
+  });
+  afterEach(() => node.close());
+
+  async function fill(keys: readonly (readonly [string, string])[]): Promise<void> {
+    const client = await LineClient.connect(node.address);
+    for (const [key, value] of keys) expect((await client.ask({ op: 'set', key, value })).ok).to.equal(true);
+    await client.close();
+  }
+
+  it('an export that is imported again restores every key and value exactly', async () => {
+    await fill(KEYS);
+    const { status, out, err } = await raftline(['export', ...address]);
+    expect({ status, err }).to.deep.equal({ status: 0, err: '' });
+    const lines = out.trimEnd().split('\n');
+    expect(lines).to.have.length(KEYS.length);
+    const before = await raftline(['list', '--values', ...address]);
+    await raftline(['remove', '', '--prefix', '--yes', ...address]);
+    const imported = await raftline(['import', ...address], { input: out });
+    expect(imported).to.deep.equal({ status: 0, out: '5 keys imported\n', err: '' });
+    expect(await raftline(['list', '--values', ...address])).to.deep.equal(before);
+  });
+
+  it('import --json prints its counts as JSON, and export prints the same with --json', async () => {
+    await fill(KEYS);
+    const { status, out } = await raftline(['export', '--json', ...address]);
+    expect(status).to.equal(0);
+    expect(out).to.equal((await raftline(['export', ...address])).out);
+    const imported = await raftline(['import', '--json', ...address], { input: out });
+    const reply = '{"imported":0,"unchanged":5,"removed":0}\n';
+    expect(imported).to.deep.equal({ status: 0, out: reply, err: '' });
+  });
+
+  it('export takes a prefix, and import accepts Windows line ends and empty lines', async () => {
+    const many = Array.from({ length: 2_500 }, (_, at) => [`/many/${at}`, `${at}`] as const);
+    const input = `\r\n${many.map(([key, value]) => JSON.stringify({ key, value, mod: 7 })).join('\r\n')}\n\n`;
+    expect(await raftline(['import', ...address], { input })).to.include({
+      status: 0,
+      out: '2,500 keys imported\n',
+    });
+    await fill([['/other', 'x']]);
+    const { out } = await raftline(['export', '/many/', ...address]);
+    expect(out.trimEnd().split('\n')).to.have.length(2_500);
+  });
+
+  it('export --as names the keys below another prefix, with one slash between', async () => {
+    await fill([
+      ['/staging/db', 'pg'],
+      ['/staging-old/db', 'x'],
+    ]);
+    for (const [from, to, lines] of [
+      ['/staging/', '/production/', '{"key":"/production/db","value":"pg"}\n'],
+      ['/staging', '/production', '{"key":"/production/db","value":"pg"}\n'],
+      ['/staging/', '', '{"key":"db","value":"pg"}\n'],
+      ['/staging/d', '/copy/', ''],
+      ['/staging-', '/new-', '{"key":"/new-old/db","value":"x"}\n'],
+    ] as const)
+      expect((await runHere(['export', from, '--as', to, ...address])).out).to.equal(lines);
+    const refused = await runHere(['export', '/staging/', '--as', '/x/', '--to', 'folder', ...address]);
+    expect(refused).to.include({ status: 2, out: '' });
+  });
+
+  it('an invalid line makes import fail with its number, and nothing is written', async () => {
+    const good = (at: number) => JSON.stringify({ key: `/k/${at}`, value: 'v' });
+    const cases: readonly (readonly [input: string | Buffer, words: RegExp])[] = [
+      [`${good(1)}\n{"key":"/x",\n${good(2)}\n`, /line 2 is not JSON/],
+      [`${good(1)}\n\nnull\n${good(2)}\n`, /line 3 is not a JSON object: null/],
+      [`${good(1)}\n{"key":"/x"}\n`, /line 2 is not an object with "key" and "value"/],
+      [`${good(1)}\n{"key":"","value":""}\n`, /line 2: .*BAD_REQUEST/],
+      [
+        Buffer.concat([Buffer.from(`${good(1)}\n`), Buffer.from([0x22, 0xff, 0x0a])]),
+        /line 2, has bytes that are not UTF-8/,
+      ],
+      [`${good(1)}\n{"key":"/x","value":"${'x'.repeat(1_100_000)}"}\n`, /line 2, is longer than/],
+    ];
+    for (const [input, words] of cases) {
+      const { status, out, err } = await raftline(['import', ...address], { input });
+      expect(status, err).to.equal(2);
+      expect(out).to.equal('');
+      expect(err)
+        .to.match(words)
+        .and.to.match(/^raftline: import.*nothing was written\n$/);
+    }
+    expect((await raftline(['list', ...address])).out).to.equal('');
+  }).timeout(60_000);
+
+  it('--progress reports how many keys were read and imported', async () => {
+    const input = Array.from({ length: 5_000 }, (_, at) => `{"key":"/k/${at}","value":"v"}\n`).join('');
+    const { status, err } = await raftline(['import', '--progress', ...address], { input });
+    expect(status).to.equal(0);
+    expect(err).to.match(/^([\d,]+ keys? read\n)*([\d,]+ of 5,000 keys imported\n)+$/);
+  });
+
+  it('a node that does not answer makes export exit with 3', async () => {
+    const { status, err } = await raftline(['export', '--address', '127.0.0.1:1']);
+    expect(status).to.equal(3);
+    expect(err).to.include('127.0.0.1:1');
+  });
+});
+
+describe('raftline export --from a backup', function () {
+  this.timeout(60_000);
+  let folder: string;
+  let node: TestStore;
+
+  before(async () => {
+    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    node = await startStore();
+  });
+  after(async () => {
+    await node.close();
+    rmSync(folder, { recursive: true, force: true });
+  });
+
+  it('an export from a backup is the same as from its cluster, and asks no node', async () => {
+    const client = connect(node.address);
+    for (const [key, value] of KEYS) await client.set(key, value);
+    await client.set('/app/leased', 'x', { ttl: 600 });
+    await client.close();
+    const backup = join(folder, 'all.ndjson.gz');
+    expect(await runHere(['backup', backup, '--address', node.address])).to.include({ status: 0 });
+    const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
+    for (const args of [[], ['/app/'], ['--leased'], ['/none/']]) {
+      const expected = await raftline(['export', ...args, '--address', node.address]);
+      expect(expected.status).to.equal(0);
+      expect(await raftline(['export', ...args, '--from', backup], { env })).to.deep.equal(expected);
+    }
+    const files = await runHere(['export', '/app/', '--from', backup, '--to', join(folder, 'app')], env);
+    expect(files).to.include({ status: 0, out: '3 files written\n' });
+    expect(readFileSync(join(folder, 'app/db'), 'utf8')).to.equal('pg');
+    writeFileSync(backup, readFileSync(backup).subarray(0, 200));
+    const damaged = await raftline(['export', '--from', '-'], { env, input: readFileSync(backup) });
+    expect(damaged).to.include({ status: 2, out: '' });
+    expect(damaged.err).to.include('export: standard input is a damaged gzip file');
+  });
+});

@@ -1,0 +1,460 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { CopiedPrefix } from '../../../cli/files/copied-prefix.ts';
+import { Mirror, type MirrorEvents, MirrorRefused } from '../../../cli/files/mirroring.ts';
+import { type Client, connect } from '../../../client/client.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { freePorts } from '../../../tools/shared/free-ports.ts';
+import { long } from '../../shared/long.ts';
+import { cheapHash } from '../../shared/passwords.ts';
+import { patientClient } from '../../shared/patient-client.ts';
+import { Program, runHere } from '../../shared/program.ts';
+
+/** A node in a process of its own, which can be killed and started again. */
+class Store {
+  readonly address: string;
+  readonly client: Client;
+  readonly #flags: readonly string[];
+  #program: Program | undefined;
+
+  private constructor(address: string, flags: readonly string[]) {
+    this.address = address;
+    this.#flags = flags;
+    this.client = patientClient(address, { user: '' });
+  }
+
+  static async start(...flags: string[]): Promise<Store> {
+    const [port] = await freePorts(1);
+    const store = new Store(`127.0.0.1:${port}`, flags);
+    await store.again();
+    return store;
+  }
+
+  /** Starts it, and resolves when it serves. */
+  async again(): Promise<void> {
+    const nodes = this.#flags.includes('--data') ? ['--nodes', `n1=${this.address}`] : [];
+    this.#program = new Program(['serve', '--listen', this.address, ...nodes, ...this.#flags], 'ignore');
+    await this.client.get('/');
+  }
+
+  async kill(): Promise<void> {
+    await this.#program?.end();
+  }
+
+  /** Lets the node shut down, so that it removes its temporary data. */
+  async close(): Promise<void> {
+    await this.client.close();
+    this.#program?.child.kill();
+    await this.#program?.exit;
+  }
+
+  /** All keys with their values, without those of mirrors. */
+  async content(): Promise<Record<string, string | null>> {
+    const found: Record<string, string | null> = {};
+    for await (const { key, value } of this.client.list('', { values: true }))
+      if (!key.startsWith('/mirrors/')) found[key] = value;
+    return found;
+  }
+}
+
+/** A mirror at work in this process. */
+class Running {
+  readonly mirror: Mirror;
+  readonly told: string[] = [];
+  readonly ended: Promise<void>;
+  readonly #stop = new AbortController();
+  readonly #clients: readonly Client[];
+
+  constructor(
+    source: Store,
+    target: Store,
+    { from = '/app/', to, overwrites = false }: { from?: string; to?: string; overwrites?: boolean } = {},
+  ) {
+    this.#clients = [source, target].map(({ address }) => connect(address, { user: '', failFast: true }));
+    const [one, other] = this.#clients as [Client, Client];
+    const events: MirrorEvents = {
+      waits: () => this.told.push('waits'),
+      continues: () => this.told.push('continues'),
+      compared: ({ written, removed }) => this.told.push(`${written} written, ${removed} removed`),
+      interrupted: () => this.told.push('interrupted'),
+    };
+    const prefix = new CopiedPrefix(from, to ?? from);
+    this.mirror = new Mirror({ source: one, target: other, prefix, overwrites, events });
+    this.ended = this.mirror.run(this.#stop.signal);
+    this.ended.catch(() => {});
+  }
+
+  async stop(): Promise<void> {
+    this.#stop.abort();
+    await this.ended.catch(() => {});
+    await Promise.all(this.#clients.map(client => client.close()));
+  }
+}
+
+describe('raftline mirror', function () {
+  this.timeout(120_000);
+  let source: Store;
+  let target: Store;
+  const running: Running[] = [];
+
+  before(async () => {
+    source = await Store.start('--temporary', '--history-revisions', '20');
+    target = await Store.start('--temporary');
+  });
+  after(() => Promise.all([source.close(), target.close()]));
+  beforeEach(() => Promise.all([source, target].map(({ client }) => client.remove({ prefix: '' }))));
+  afterEach(() => Promise.all(running.splice(0).map(each => each.stop())));
+
+  function mirror(...args: ConstructorParameters<typeof Running>): Running {
+    const begun = new Running(...args);
+    running.push(begun);
+    return begun;
+  }
+  async function copied(expected: Record<string, string>): Promise<void> {
+    let found = '';
+    await eventually(
+      () => `the copy is ${JSON.stringify(expected)} and not ${found}`,
+      async () => {
+        found = JSON.stringify(await target.content());
+        return found === JSON.stringify(expected);
+      },
+    );
+  }
+  const verb = (...args: string[]) =>
+    runHere(['mirror', '/app/', '--address', source.address, '--to', target.address, ...args]);
+
+  it('a copy gets every key without a lease, and then each change in one revision', async () => {
+    const { client } = source;
+    for (const key of ['/app/a', '/app/b', '/other']) await client.set(key, '1');
+    await client.set('/app/leased', 'x', { ttl: 600 });
+    const { done } = mirror(source, target, { to: '/copy/' }).mirror;
+    await copied({ '/copy/a': '1', '/copy/b': '1' });
+    const { rev } = await target.client.get('/copy/a');
+    // Later versions have to read this.
+    const { cluster, origin, rev: last } = await source.client.status();
+    await eventually('the position says up to which revision the copy is complete', async () => {
+      const { at, ...position } = JSON.parse(
+        (await target.client.get('/mirrors/copy/position')).value ?? '{}',
+      );
+      return (
+        JSON.stringify(position) === JSON.stringify({ from: '/app/', cluster, origin, rev: last }) &&
+        !Number.isNaN(Date.parse(at))
+      );
+    });
+    await client.transaction(tx => {
+      tx.set('/app/a', '2');
+      tx.remove('/app/b');
+      tx.set('/app/c', '2');
+    });
+    await copied({ '/copy/a': '2', '/copy/c': '2' });
+    for await (const update of target.client.watch('/copy/', { from: rev + 1 })) {
+      expect(update.type === 'events' && update.events).to.have.length(3);
+      break;
+    }
+    // The copy of a key that gets a lease would stay for ever when the lease ends while the mirror is away.
+    await client.set('/app/a', '3', { ttl: 600 });
+    await copied({ '/copy/c': '2' });
+    await client.set('/app/a', '4');
+    await copied({ '/copy/a': '4', '/copy/c': '2' });
+    await client.remove({ prefix: '/app/' });
+    await copied({});
+    await eventually('only keys of the copy count as removed', () => done.removed === 4);
+  });
+
+  it('a mirror that is started again continues after its last change, and applies none twice', async () => {
+    const { client } = source;
+    await client.set('/app/a', '0');
+    const first = mirror(source, target);
+    await copied({ '/app/a': '0' });
+    await first.stop();
+    const { rev } = await target.client.get('/app/a');
+    for (let count = 1; count <= 10; count += 1) await client.set(`/app/${count % 2}`, String(count));
+    await client.remove('/app/a');
+    const second = mirror(source, target);
+    await copied({ '/app/0': '10', '/app/1': '9' });
+    expect(second.told).to.deep.equal(['continues']);
+    const seen: string[] = [];
+    for await (const update of target.client.watch('/app/', { from: rev + 1 })) {
+      if (update.type === 'reset') throw new Error('the changes are no longer known');
+      for (const event of update.events)
+        seen.push(event.type === 'set' ? `${event.key} ${event.value}` : 'removed');
+      if (seen.includes('removed')) break; // the last change
+    }
+    // Several changes may have been written together. Then only the last of each key is seen.
+    expect(seen).to.include.members(['/app/0 10', '/app/1 9']);
+    expect(new Set(seen).size, seen.join()).to.equal(seen.length);
+  });
+
+  it('a mirror whose source has forgotten the changes since writes only the differences, removals too', async () => {
+    const { client } = source;
+    for (const key of ['/app/gone', '/app/same', '/app/changed']) await client.set(key, '1');
+    const first = mirror(source, target);
+    await copied({ '/app/changed': '1', '/app/gone': '1', '/app/same': '1' });
+    await first.stop();
+    await client.remove('/app/gone');
+    await client.set('/app/changed', '2');
+    for (let count = 0; count < 50; count += 1) await client.set('/other', String(count));
+    const { mod } = await target.client.get('/app/same');
+    const second = mirror(source, target);
+    await copied({ '/app/changed': '2', '/app/same': '1' });
+    await eventually('it has compared', () => second.told.includes('1 written, 1 removed'));
+    expect((await target.client.get('/app/same')).mod).to.equal(mod);
+  });
+
+  it('the second of two mirrors for one copy waits, and takes over', async () => {
+    const first = mirror(source, target);
+    await source.client.set('/app/a', '1');
+    await copied({ '/app/a': '1' });
+    const second = mirror(source, target);
+    await eventually('the second waits', () => second.told.includes('waits'));
+    await first.stop();
+    await source.client.set('/app/a', '2');
+    await copied({ '/app/a': '2' });
+    await eventually('the second has written it', () => second.mirror.done.written > 0);
+  });
+
+  it('other keys under the name of the copy, and a copy of something else, are replaced only when told so', async () => {
+    await source.client.set('/app/a', '1');
+    await target.client.set('/app/mine', 'x');
+    const refused = async (running: Running) => {
+      const error = await running.ended.catch((why: unknown) => why);
+      expect(error).to.be.instanceOf(MirrorRefused);
+    };
+    await refused(mirror(source, target));
+    expect(await target.content()).to.deep.equal({ '/app/mine': 'x' });
+    const first = mirror(source, target, { overwrites: true });
+    await copied({ '/app/a': '1' });
+    await first.stop();
+    await refused(mirror(source, target, { from: '/other/', to: '/app/' }));
+    // The same addresses, but a cluster that knows nothing of the earlier one: an empty original must not empty the copy.
+    const anew = await Store.start('--temporary');
+    try {
+      await refused(mirror(anew, target));
+    } finally {
+      await anew.close();
+    }
+    await refused(mirror(source, source, { to: '/app/copy/' }));
+    expect(await target.content()).to.deep.equal({ '/app/a': '1' });
+  });
+
+  it('a copy of other keys cannot lie in another copy, since each mirror would remove keys of the other', async () => {
+    const { client } = source;
+    for (const key of ['/app/a', '/web/b']) await client.set(key, '1');
+    const refused = async ({ ended }: Running, words: string) => {
+      const error = await ended.catch((why: unknown) => why);
+      expect(error).to.be.instanceOf(MirrorRefused).with.property('message').that.includes(words);
+    };
+    const outer = mirror(source, target);
+    await copied({ '/app/a': '1' });
+    await refused(
+      mirror(source, target, { from: '/web/', to: '/app/web/' }),
+      'remove /mirrors/app/position there',
+    );
+    await outer.stop();
+    await target.client.remove({ prefix: '' });
+    const inner = mirror(source, target, { from: '/web/', to: '/app/web/' });
+    await copied({ '/app/web/b': '1' });
+    await refused(mirror(source, target, { overwrites: true }), 'remove /mirrors/app/web/position there');
+    await inner.stop();
+    expect(await target.content()).to.deep.equal({ '/app/web/b': '1' });
+  });
+
+  it('two mirrors may copy the same keys to the same names, one of them more than the other', async () => {
+    for (const key of ['/app/a', '/app/web/b']) await source.client.set(key, '1');
+    mirror(source, target);
+    await copied({ '/app/a': '1', '/app/web/b': '1' });
+    const inner = mirror(source, target, { from: '/app/web/' });
+    await eventually('the second works, too', () => inner.told.includes('0 written, 0 removed'));
+  });
+
+  it('--compare names what differs, and --status says how far the copy is behind', async () => {
+    for (const key of ['/app/a', '/app/b', '/app/c']) await source.client.set(key, '1');
+    expect((await verb('--status')).status).to.equal(1);
+    const first = mirror(source, target);
+    await copied({ '/app/a': '1', '/app/b': '1', '/app/c': '1' });
+    expect(await verb('--compare')).to.deep.equal({ status: 0, out: '3 keys compared: equal\n', err: '' });
+    await source.client.set('/app/leased', 'x', { ttl: 600 });
+    expect((await verb('--compare')).out).to.equal('3 keys compared (1 with a lease left out): equal\n');
+    await eventually('it is up to date', async () => (await verb('--status')).out.includes('up to date'));
+    await first.stop();
+    await source.client.remove('/app/a');
+    await source.client.set('/app/b', '2');
+    await source.client.set('/app/d', '1');
+    expect((await verb('--status')).out)
+      .to.include('3 changes behind')
+      .and.to.include('no mirror is running');
+    expect(JSON.parse((await verb('--status', '--json')).out)).to.include({ behind: 3, mirror: null });
+    const compared = await verb('--compare');
+    expect(compared).to.include({ status: 1, out: 'extra\t/app/a\ndifferent\t/app/b\nmissing\t/app/d\n' });
+  });
+
+  it('each cluster has its own user, who needs only the rights to the keys', async () => {
+    const own = await Promise.all([Store.start('--temporary'), Store.start('--temporary')]);
+    const [one, other] = own;
+    const rights = [{ read: ['/app/'] }, { write: ['/copy/', '/mirrors/copy/'] }];
+    let program: Program | undefined;
+    try {
+      await one.client.set('/app/a', '1');
+      for (const [at, { client }] of own.entries()) {
+        await client.request('set-role', { role: 'mirror', ...rights[at] });
+        const hash = cheapHash(`secret-${at}`);
+        await client.request('set-user', { user: `user-${at}`, hash, roles: ['mirror'] });
+        await client.request('set-user', { user: 'root', hash, all: true });
+        await client.request('access', { on: true });
+      }
+      const env = {
+        RAFTLINE_ADDRESS: `raftline://user-0@${one.address}`,
+        RAFTLINE_PASSWORD: 'secret-0',
+        RAFTLINE_TO_PASSWORD: 'secret-1',
+      };
+      const args = ['mirror', '/app', '--as', '/copy', '--to', `raftline://user-1@${other.address}`];
+      program = new Program([...args, '--json'], 'ignore', env);
+      await program.says(/"event":"compared","keys":1,/);
+      expect(await runHere([...args, '--compare'], env)).to.include({ status: 0 });
+      const denied = await runHere([...args, '--compare'], { ...env, RAFTLINE_TO_PASSWORD: 'secret-0' });
+      expect(denied.status).to.equal(4);
+      expect(denied.err, 'names the cluster that refuses').to.include(`--to ${other.address}: `);
+    } finally {
+      await program?.end();
+      await Promise.all(own.map(store => store.close()));
+    }
+  });
+
+  it('a mirror whose user has few rights refuses to copy into a larger copy, or says that there may be one', async () => {
+    const own = await Store.start('--temporary');
+    let program: Program | undefined;
+    try {
+      await source.client.set('/app/a', '1');
+      await source.client.set('/web/b', '2');
+      const outer = mirror(source, own, { to: '/copy/' });
+      await eventually('it copies', () => outer.told.length > 0);
+      await outer.stop();
+      const hash = cheapHash('secret');
+      const role = { role: 'copier', write: ['/copy/', '/mirrors/copy/'] };
+      await own.client.request('set-role', role);
+      await own.client.request('set-user', { user: 'copier', hash, roles: ['copier'] });
+      await own.client.request('set-user', { user: 'root', hash, all: true });
+      const root = connect(`raftline://root@${own.address}`, { password: 'secret' });
+      await root.request('access', { on: true });
+      const env = { RAFTLINE_ADDRESS: source.address, RAFTLINE_TO_PASSWORD: 'secret' };
+      const refusal = async () => {
+        program = new Program(
+          ['mirror', '/web', '--as', '/copy/web', '--to', `raftline://copier@${own.address}`],
+          'ignore',
+          env,
+        );
+        // Its exit status may be known before its last words are read.
+        let hasEnded = false;
+        void program.exit.then(() => {
+          hasEnded = true;
+        });
+        await eventually('it is refused', () => hasEnded || program?.output !== '');
+        return `${program.output}${program.errors}`;
+      };
+      expect(await refusal()).to.include('copies of different keys, one within the other');
+      await root.set('/copy/web/c', '3');
+      await root.request('set-role', { ...role, write: ['/copy/web/', '/mirrors/copy/web/'] });
+      expect(await refusal())
+        .to.include('has other keys already, such as /copy/web/c')
+        .and.include('which may belong to a larger copy: let this user read /mirrors/ to find out');
+      await root.close();
+    } finally {
+      await program?.end();
+      await own.close();
+    }
+  });
+
+  long.it('a mirror and nodes that are killed while others write lose and repeat nothing', async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    const stores = await Promise.all(['a', 'b'].map(name => Store.start('--data', join(folder, name))));
+    const [one, other] = stores as [Store, Store];
+    const args = ['mirror', '/app/', '--address', one.address, '--to', other.address];
+    let program = new Program(args, 'ignore');
+    let isOver = false;
+    let count = 0;
+    const writing = (async () => {
+      for (; !isOver; count += 1) {
+        if (count % 90 === 0) await one.client.remove({ prefix: '/app/1' });
+        else await one.client.set(`/app/${count % 40}`, String(count));
+      }
+    })();
+    const stop = new AbortController();
+    const backwards: string[] = [];
+    const watching = (async () => {
+      const last = new Map<string, number>();
+      for await (const update of other.client.watch('/app/', { from: 1, signal: stop.signal })) {
+        if (update.type === 'reset') continue;
+        for (const event of update.events) {
+          if (event.type !== 'set') continue;
+          const value = Number(event.value);
+          if (value <= (last.get(event.key) ?? -1)) backwards.push(`${event.key}: ${value}`);
+          last.set(event.key, value);
+        }
+      }
+    })().catch(() => {});
+    try {
+      const hasGoneOn = async () => {
+        const { mod } = await other.client.get('/mirrors/app/position');
+        const begun = count;
+        await eventually('it goes on', async () => {
+          const now = await other.client.get('/mirrors/app/position');
+          return now.mod > mod + 5 && count > begun;
+        });
+      };
+      for (let round = 0; round < 2; round += 1) {
+        await hasGoneOn();
+        await program.end();
+        program = new Program(args, 'ignore');
+        await hasGoneOn();
+        for (const store of stores) {
+          await store.kill();
+          await store.again();
+          await hasGoneOn();
+        }
+      }
+      isOver = true;
+      await writing;
+      await eventually('the copy is equal', async () => (await runHere([...args, '--compare'])).status === 0);
+      expect(backwards).to.deep.equal([]);
+    } finally {
+      isOver = true;
+      stop.abort();
+      await watching;
+      await program.end();
+      await Promise.all(stores.map(store => store.close()));
+      rmSync(folder, { recursive: true, force: true });
+    }
+  });
+
+  long.it('a source that was restored from a backup is compared, and its copy follows it', async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    const data = join(folder, 'data');
+    const backup = join(folder, 'all.ndjson.gz');
+    const one = await Store.start('--data', data);
+    try {
+      await one.client.set('/app/a', 'old');
+      expect((await runHere(['backup', backup, '--address', one.address])).status).to.equal(0);
+      await one.client.set('/app/a', 'new');
+      await one.client.set('/app/b', 'new');
+      const begun = mirror(one, target);
+      await copied({ '/app/a': 'new', '/app/b': 'new' });
+      await one.kill();
+      rmSync(data, { recursive: true });
+      const restored = await runHere(['restore', backup, '--data', data, '--nodes', `n1=${one.address}`]);
+      expect(restored.status, restored.err).to.equal(0);
+      await one.again();
+      await copied({ '/app/a': 'old' });
+      await eventually('it has compared', () => begun.told.at(-1) === '1 written, 1 removed');
+      await eventually('a client that knew the earlier cluster writes again', async () => {
+        const written = await one.client.set('/app/c', '1').catch(({ code }) => code);
+        return written !== 'CLUSTER_MISMATCH';
+      });
+      await copied({ '/app/a': 'old', '/app/c': '1' });
+    } finally {
+      await one.close();
+      rmSync(folder, { recursive: true, force: true });
+    }
+  });
+});

@@ -1,0 +1,282 @@
+import { spawnSync } from 'node:child_process';
+import {
+  chownSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { gzipSync } from 'node:zlib';
+import { expect } from 'chai';
+import { lockDirectory } from '../../../src/disk/data-directory.ts';
+import { restore } from '../../../src/disk/restore.ts';
+import { parseAddress } from '../../../src/wire/address.ts';
+import { askOf, eventually, leaderOf, startCluster } from '../../shared/cluster.ts';
+import { freeAddresses } from '../../../tools/shared/free-ports.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { startNode } from '../../shared/nodes.ts';
+import { type Ran, raftline, runHere } from '../../shared/program.ts';
+import { failureOf } from '../../shared/scripted-server.ts';
+import { flip } from '../../src/disk/snapshot-kit.ts';
+
+/** A new cluster from the file that a snapshot or a backup is. */
+describe('raftline restore', function () {
+  this.timeout(60_000);
+  let folder: string;
+  let backup: string;
+  let cluster: string;
+
+  before(async () => {
+    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    const data = join(folder, 'original');
+    const old = await startCluster({ stage: 7, nodes: 1, data });
+    const ask = askOf(() => old);
+    const leader = await leaderOf(old.ids, ask);
+    for (const key of ['/a', '/ä', '/\u{1f600}', '__proto__'])
+      await ask(leader, { op: 'set', key, value: `of ${key}` });
+    await ask(leader, { op: 'remove', key: '/a' });
+    await ask(leader, { op: 'grant', ttl: 600 });
+    await ask(leader, { op: 'session' });
+    const { index, term } = await ask(leader, { op: 'snapshot' });
+    cluster = (await ask(leader, { op: 'hello' })).cluster;
+    backup = join(folder, 'backup.ndjson');
+    writeFileSync(backup, readFileSync(join(data, leader, 'snapshots', `${index}-${term}.ndjson`)));
+    await old.stop();
+  });
+  after(() => rmSync(folder, { recursive: true }));
+
+  it('a restored backup makes a new cluster that continues from its revision', async () => {
+    const nodes = (await freeAddresses(3)).map((address, at) => ({ id: `m${at}`, address }));
+    const list = nodes.map(({ id, address }) => `${id}=${address}`).join(',');
+    const dataOf = (id: string) => join(folder, 'restored', id);
+    const hashes = new Set<string | undefined>();
+    for (const { id } of nodes) {
+      const ran = await raftline(['restore', backup, '--data', dataOf(id), '--id', id, '--nodes', list]);
+      expect(ran, ran.err).to.include({ status: 0, err: '' });
+      hashes.add(/hash (\S+)/.exec(ran.out)?.[1]);
+    }
+    expect(hashes, 'every member begins with the same state').to.have.property('size', 1);
+    const start = () =>
+      Promise.all(
+        nodes.map(({ id, address }) =>
+          startNode(7, { id, listen: parseAddress(address), nodes, data: dataOf(id) }),
+        ),
+      );
+    const JUMP = 1_000_000_000_000;
+    for (const [at, key] of ['/first', '/second'].entries()) {
+      // With its list, as at any start: the directory knows that it was restored for it.
+      const running = await start();
+      const [{ address = '' } = {}] = nodes;
+      await eventually(
+        'it takes changes',
+        async () => (await LineClient.ask(address, { op: 'set', key, value: 'x' })).ok,
+      );
+      expect((await LineClient.ask(address, { op: 'get', key: '/\u{1f600}' })).value).to.equal(
+        'of /\u{1f600}',
+      );
+      expect((await LineClient.ask(address, { op: 'get', key: '/a' })).value).to.equal(null);
+      // Whoever has outlived the old cluster may know numbers from after the backup: none of them is given again.
+      expect((await LineClient.ask(address, { op: 'get', key })).mod).to.equal(JUMP + 6 + at);
+      expect((await LineClient.ask(address, { op: 'grant', ttl: 60 })).lease).to.equal(JUMP + 2 + at);
+      expect((await LineClient.ask(address, { op: 'session' })).session).to.equal(JUMP + 2 + at);
+      expect((await LineClient.ask(address, { op: 'watch', prefix: '/', from: 7 })).error?.code).to.equal(
+        'COMPACTED',
+      );
+      const { changes } = await LineClient.ask(address, { op: 'changes', key: '/\u{1f600}' });
+      expect(changes, 'what happened in the old cluster can still be looked up').to.have.length(1);
+      expect(
+        (await LineClient.ask(address, { op: 'renew', lease: 1 })).ok,
+        'a lease of the backup is kept',
+      ).to.equal(true);
+      const late = { op: 'set', key, value: 'late', session: 1, seq: 1 };
+      expect((await LineClient.ask(address, late)).error?.code, 'and a session is not').to.equal(
+        'SESSION_EXPIRED',
+      );
+      const ids = await Promise.all(
+        nodes.map(async node => (await LineClient.ask(node.address, { op: 'hello' })).cluster),
+      );
+      expect(new Set(ids).size).to.equal(1);
+      expect(ids[0]).not.to.equal(cluster);
+      await Promise.all(running.map(node => node.close()));
+    }
+  });
+
+  it('files restored by root belong to the owner of the directory or of its parent', async function () {
+    if (process.getuid?.() !== 0) this.skip();
+    const owned = join(folder, 'owned');
+    mkdirSync(join(owned, 'empty'), { recursive: true });
+    chownSync(owned, 12_345, 12_345);
+    chownSync(join(owned, 'empty'), 23_456, 23_456);
+    for (const [name, user] of [
+      ['empty', 23_456],
+      ['new', 12_345],
+      ['deep/below', 12_345],
+    ] as const) {
+      const data = join(owned, name);
+      const ran = await runHere(['restore', backup, '--data', `${data}/`, '--nodes', 'a=127.0.0.1:1']);
+      expect(ran, ran.err).to.include({ status: 0 });
+      const files = ['', ...(readdirSync(data, { recursive: true }) as string[])];
+      expect(files).to.include('node.json');
+      for (const file of files) expect(statSync(join(data, file)).uid, `${name}/${file}`).to.equal(user);
+    }
+    expect(statSync(join(owned, 'deep')).uid).to.equal(12_345);
+  });
+
+  it('restore fills a volume, and begins again after an interrupted restore', async () => {
+    const data = join(folder, 'volume');
+    mkdirSync(join(data, 'lost+found'), { recursive: true });
+    mkdirSync(join(data, 'restoring', 'log'), { recursive: true });
+    const isMounted = spawnSync('mount', ['--bind', data, data]).status === 0; // otherwise it is a directory like any other
+    try {
+      const ran = await runHere(['restore', backup, '--data', data, '--nodes', 'n1=127.0.0.1:1']);
+      expect(ran, ran.err).to.include({ status: 0 });
+      expect(readdirSync(data).sort()).to.deep.equal(
+        ['lock', 'log', 'lost+found', 'node.json', 'snapshots', 'vote.ndjson'].sort(),
+      );
+    } finally {
+      if (isMounted) spawnSync('umount', [data]);
+    }
+  });
+
+  it('a node does not begin without data where a restore was interrupted', async () => {
+    const data = join(folder, 'interrupted');
+    mkdirSync(join(data, 'restoring', 'snapshots'), { recursive: true });
+    const ran = await raftline(['serve', '--listen', '127.0.0.1:0', '--data', data]);
+    expect(ran).to.include({ status: 1, out: '' });
+    expect(ran.err).to.include('run raftline restore again');
+    expect(readdirSync(data).sort()).to.deep.equal(['lock', 'restoring']);
+  });
+
+  it('restore changes nothing in a directory that a node has begun to use while the backup was read', async () => {
+    const data = join(folder, 'begun');
+    const options = { backup, data, id: 'n1', nodes: [{ id: 'n1', address: '127.0.0.1:1' }] };
+    mkdirSync(data);
+    const lock = await lockDirectory(data, () => {});
+    expect((await failureOf(restore(options))).message).to.include('in use by another process');
+    lock.release();
+    const restoring = failureOf(restore(options));
+    writeFileSync(join(data, 'vote.ndjson'), 'a vote');
+    expect((await restoring).message).to.include('is not empty');
+    expect(readFileSync(join(data, 'vote.ndjson'), 'utf8')).to.equal('a vote');
+  });
+
+  it('restore reads a backup from a pipe, and one that gzip has compressed', async () => {
+    const text = readFileSync(backup);
+    const compressed = join(folder, 'backup.ndjson.gz');
+    writeFileSync(compressed, gzipSync(text));
+    const data = (name: string) => ['--data', join(folder, 'piped', name), '--nodes', 'a=127.0.0.1:1'];
+    const plain = await raftline(['restore', '-', ...data('plain')], { input: text });
+    expect(plain, plain.err).to.include({ status: 0, err: '' });
+    const piped = await raftline(['restore', '-', ...data('gzip')], { input: gzipSync(text) });
+    const named = await runHere(['restore', compressed, ...data('named')]);
+    const restored = ({ out }: Ran) => out.replace(/^.*?: /, '');
+    expect([piped, named].map(restored)).to.deep.equal([restored(plain), restored(plain)]);
+
+    const cut = await raftline(['restore', '-', ...data('cut')], { input: gzipSync(text).subarray(0, -20) });
+    expect(cut).to.include({ status: 2, out: '' });
+    expect(cut.err).to.include('standard input is a damaged gzip file');
+    const half = await raftline(['restore', '-', ...data('half')], { input: text.subarray(0, 400) });
+    expect(half.err).to.include('standard input is damaged at byte');
+    expect((await raftline(['restore', '-', ...data('none')])).err).to.include('standard input is empty');
+    expect(readdirSync(join(folder, 'piped')).sort()).to.deep.equal(['gzip', 'named', 'plain']);
+  });
+
+  it('restore accepts changed line ends and encodings, and refuses changed content', async () => {
+    const text = readFileSync(backup, 'utf8');
+    const restore = async (name: string, content: string | Buffer) => {
+      const file = join(folder, name);
+      writeFileSync(file, content);
+      const ran = await runHere([
+        'restore',
+        file,
+        '--data',
+        join(folder, 'saved', name),
+        '--nodes',
+        'a=127.0.0.1:1',
+      ]);
+      return ran.status === 0 ? ran.out.replace(/^.*?: /, '') : ran.err;
+    };
+    const right = await restore('as it was', text);
+    const crlf = text.replaceAll('\n', '\r\n');
+    const saved = {
+      'with CR LF': crlf,
+      'without its last newline': text.trimEnd(),
+      'with CR LF, without the last': crlf.trimEnd(),
+      'with spaces at the ends of its lines': text.replaceAll('\n', ' \n'),
+      'with empty lines at its end': `${text}\n \n`,
+      'with a byte-order mark': `\ufeff${text}`,
+      'in UTF-16': Buffer.from(`\ufeff${crlf}`, 'utf16le'),
+      'with CR LF, compressed': gzipSync(crlf),
+    };
+    for (const [name, content] of Object.entries(saved))
+      expect(await restore(name, content), name).to.equal(right);
+
+    const lines = text.trimEnd().split('\n');
+    const changed = {
+      'without its last line': [lines.slice(0, -1).join('\r\n'), /: it ends before its last record/],
+      'without the end of its last line': [crlf.slice(0, -9), /: it ends before its last record/],
+      'without a line': [lines.toSpliced(3, 1).join('\r\n'), /is damaged at byte/],
+      'with a changed value': [crlf.replace('of /ä', 'of /a'), /checksum/],
+      'with a line after its last': [`${crlf}more`, /data after its last record/],
+      'in UTF-16 without a mark': [Buffer.from(text, 'utf16le'), /is UTF-16 without a byte-order mark/],
+    } as const;
+    for (const [name, [content, words]] of Object.entries(changed)) {
+      expect(await restore(name, content), name)
+        .to.match(words)
+        .and.include('Nothing was written');
+      expect(existsSync(join(folder, 'saved', name)), name).to.equal(false);
+    }
+  });
+
+  it('restore refuses a directory that is not empty, a damaged file and an invalid list of nodes', async () => {
+    const data = join(folder, 'taken');
+    mkdirSync(data);
+    writeFileSync(join(data, 'mine.txt'), 'mine');
+    const list = ['--id', 'a', '--nodes', 'a=127.0.0.1:1'];
+    const taken = await raftline(['restore', backup, '--data', data, ...list]);
+    expect(taken).to.include({ status: 2, out: '' });
+    expect(taken.err).to.include('is not empty');
+
+    const broken = join(folder, 'broken.ndjson');
+    writeFileSync(broken, readFileSync(backup));
+    flip(broken, 400);
+    const target = join(folder, 'never');
+    const damaged = await raftline(['restore', broken, '--data', target, ...list]);
+    expect(damaged.status).to.equal(2);
+    expect(damaged.err)
+      .to.include(broken)
+      .and.to.match(/damaged at byte \d+/);
+
+    const exported = join(folder, 'exported.ndjson');
+    writeFileSync(exported, '{"key":"/a","value":"1"}\n');
+    const other = await raftline(['restore', exported, '--data', target, ...list]);
+    expect(other).to.include({ status: 2 });
+    expect(other.err).to.include(`${exported} is what raftline export prints: use raftline import`);
+
+    const missing = await raftline(['restore', join(folder, 'none'), '--data', target, ...list]);
+    expect(missing).to.deep.equal({
+      status: 2,
+      out: '',
+      err: `raftline: restore: ${join(folder, 'none')} is not there (ENOENT): check the name\n`,
+    });
+    const stranger = await raftline([
+      'restore',
+      backup,
+      '--data',
+      target,
+      '--id',
+      'z',
+      '--nodes',
+      'a=127.0.0.1:1',
+    ]);
+    expect(stranger.status).to.equal(2);
+    expect(stranger.err).to.include('which of a');
+    expect(existsSync(target)).to.equal(false);
+  });
+});

@@ -1,0 +1,82 @@
+import { statSync } from 'node:fs';
+import { expect } from 'chai';
+import { Scratch } from '../../src/disk/journal-kit.ts';
+import { raftline } from '../../shared/program.ts';
+import { failureOf } from '../../shared/scripted-server.ts';
+import { compact, flip, keyedEntries, snapshotsIn, writeSnapshot } from '../../src/disk/snapshot-kit.ts';
+
+const scratch = new Scratch();
+afterEach(() => scratch.clean());
+
+/** A log up to 60, which a snapshot of 50 stands for save for two entries. */
+async function compacted(): Promise<string> {
+  const path = scratch.directory();
+  const bench = await scratch.open(path);
+  bench.write({ vote: { term: 1, votedFor: null }, entries: keyedEntries(1, 50) });
+  await bench.durable(bench.write({ commit: 50 }));
+  await compact(bench, { index: 50, term: 1 });
+  await bench.durable(bench.write({ entries: keyedEntries(51, 60), commit: 60 }));
+  await bench.close();
+  return path;
+}
+
+/** A log of 5 entries that began anew behind a snapshot of 70, which came from another node. */
+async function begunAnew(): Promise<string> {
+  const path = scratch.directory();
+  const bench = await scratch.open(path);
+  bench.write({ vote: { term: 2, votedFor: null }, entries: keyedEntries(1, 5) });
+  await writeSnapshot(bench, { index: 70, term: 2 }, 0);
+  bench.write({ begins: { index: 70, term: 2 }, commit: 70 });
+  await bench.durable(bench.write({ entries: keyedEntries(71, 73, 2) }));
+  await bench.close();
+  return path;
+}
+
+describe('raftline log after a compaction', () => {
+  it('the output names the snapshot that replaces the beginning of the log', async () => {
+    const { status, out, err } = await raftline(['log', '--data', await compacted()]);
+    expect({ status, err }).to.deep.equal({ status: 0, err: '' });
+    const [, snapshot, first, ...rest] = out.trimEnd().split('\n');
+    expect(snapshot).to.equal(
+      'a snapshot replaces the log up to entry 50 of term 1; entries from 49 on are kept for followers',
+    );
+    expect(first).to.match(/^ +49 {2}term 1/);
+    expect(rest.at(-1)).to.match(/committed up to 60$/);
+  });
+
+  it('--from prints entries before the snapshot while they are still on the disk', async () => {
+    const { out } = await raftline(['log', '--data', await compacted(), '--from', '10']);
+    expect(out.split('\n')[2]).to.match(/^ +10 {2}term 1/);
+  });
+
+  it('the output shows where the log restarts behind an installed snapshot', async () => {
+    const path = await begunAnew();
+    const whole = await raftline(['log', '--data', path, '--from', '1']);
+    expect(whole.out).to.include('the log restarts after a snapshot of entry 70 of term 2\n      71  term 2');
+    expect(whole.out).not.to.include('replaced');
+    const left = await raftline(['log', '--data', path]);
+    expect(left.out).not.to.match(/^ +5 /m);
+  });
+
+  it('a damaged snapshot is skipped with a warning if the log does not need it', async () => {
+    const path = await compacted();
+    const [name = ''] = snapshotsIn(path);
+    flip(`${path}/snapshots/${name}`, 20);
+    const { status, out, err } = await raftline(['log', '--data', path]);
+    expect(status).to.equal(0);
+    expect(err).to.include(name);
+    expect(out).to.match(/^ +1 {2}term 1/m);
+  });
+
+  it('a damaged snapshot that the log needs is reported with the error that serve would give', async () => {
+    const path = await begunAnew();
+    const [name = ''] = snapshotsIn(path);
+    const file = `${path}/snapshots/${name}`;
+    flip(file, statSync(file).size - 20);
+    const { message } = await failureOf(scratch.open(path));
+    expect(message).to.include(name).and.include('the log does not go on from no older one');
+    const { status, out, err } = await raftline(['log', '--data', path]);
+    expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
+    expect(out).to.include('a snapshot replaces the log up to entry 70 of term 2');
+  });
+});

@@ -1,0 +1,209 @@
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { serve } from '../../../cli/nodes/serve.ts';
+import { variableOf, withSettings } from '../../../cli/nodes/settings.ts';
+import { parseCall } from '../../../cli/program/arguments.ts';
+import { UsageError } from '../../../cli/program/verb.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { Program, runHere } from '../../shared/program.ts';
+
+describe('the settings of serve', () => {
+  let folder: string;
+  let file: string;
+
+  beforeEach(() => {
+    folder = mkdtempSync(join(tmpdir(), 'raftline-settings-'));
+    file = join(folder, 'raftline.conf');
+  });
+
+  afterEach(() => rmSync(folder, { recursive: true }));
+
+  const flags = (args: readonly string[], env: NodeJS.ProcessEnv = {}) =>
+    withSettings(serve, parseCall(serve, args), env).flags;
+
+  it('command line flags override environment variables, which override the settings file', () => {
+    writeFileSync(
+      file,
+      '# of all nodes\n\ntick = 10\nheartbeat=20\n RAFTLINE_ELECTION_TIMEOUT = 30\ndata =\n',
+    );
+    const env = { RAFTLINE_CONFIG: file, RAFTLINE_HEARTBEAT: '21', RAFTLINE_TICK: '11', RAFTLINE_ID: '' };
+    expect(flags(['--tick', '12'], env)).to.include({ tick: 12, heartbeat: 21, 'election-timeout': 30 });
+    expect(flags(['--tick', '12'], env)).to.not.have.any.keys('id', 'data');
+    expect(flags(['--config', file]).tick).to.equal(10);
+  });
+
+  it('only the strongest source decides how a node enters a cluster', () => {
+    const env = { RAFTLINE_NODES: 'n1=127.0.0.1:7001', RAFTLINE_DATA: '/data' };
+    expect(flags(['--join', '127.0.0.1:7002'], env))
+      .to.include({ data: '/data' })
+      .and.not.have.any.keys('nodes');
+  });
+
+  it('variables that Kubernetes creates for a service are ignored', () => {
+    expect(
+      flags([], { RAFTLINE_PORT: 'tcp://10.0.0.1:7001', RAFTLINE_SERVICE_HOST: '10.0.0.1' }),
+    ).to.deep.equal(flags([]));
+  });
+
+  for (const [text, words] of [
+    ['tick = soon', /line 1: serve: --tick must be milliseconds from 1/],
+    ['tick = 1\ntick = 2', /line 2: tick is given twice/],
+    ['\nnodez = n1', /line 2: .*did you mean nodes\?/],
+    ['serve --tick 1', /line 1: write NAME = VALUE/],
+  ] as const) {
+    it(`the error for an invalid settings file names the line: ${JSON.stringify(text)}`, () => {
+      writeFileSync(file, text);
+      expect(() => flags(['--config', file])).to.throw(words);
+    });
+  }
+
+  const nodes = 'n1=127.0.0.1:7001,n2=127.0.0.1:7002';
+  const written: [text: string | Buffer, meant: Record<string, unknown>][] = [
+    // As systemd reads it from EnvironmentFile=, see systemd.exec(5).
+    ['RAFTLINE_DATA="./data"', { data: './data' }],
+    ["RAFTLINE_DATA = './my data' ", { data: './my data' }],
+    ['RAFTLINE_DATA="a \\"b\\" \\$c \\d"', { data: 'a "b" $c \\d' }],
+    ["RAFTLINE_DATA='C:\\data'", { data: 'C:\\data' }],
+    ['RAFTLINE_DATA=./my\\ data\\#1', { data: './my data#1' }],
+    ['RAFTLINE_DATA=./my data', { data: './my data' }],
+    ["RAFTLINE_DATA=./bob's", { data: "./bob's" }],
+    [`RAFTLINE_NODES=${nodes.replace(',', ',\\\n')}\nid=n2`, { nodes, id: 'n2' }],
+    [`RAFTLINE_NODES="${nodes.replace(',', ',\\\r\n')}"\r\nid=n2`, { nodes, id: 'n2' }],
+    ['# a comment \\\n; another\nid=n1', { id: 'n1' }],
+    // As a shell reads it.
+    ['export RAFTLINE_DATA="./data" # of this node', { data: './data' }],
+    ['data=a#b;c', { data: 'a#b;c' }],
+    ['data = ./data # not C:\\\nid = n1', { data: './data', id: 'n1' }],
+    // As people write INI.
+    ['[node]\ndata = ./data ; of this node\n[timing] # of all\ntick = 10', { data: './data', tick: 10 }],
+    ['data = "./a ; b" ; of this node', { data: './a ; b' }],
+    ['data = C:\\data', { data: 'C:\\data' }],
+    ['data = C:\\(x)\\_n 1\\ # here\nid = n1', { data: 'C:\\(x)\\_n 1\\', id: 'n1' }],
+    ['data = D:\\data\\\nid = n1', { data: 'D:\\data\\', id: 'n1' }],
+    ['data = \\\\disks\\$1', { data: '\\\\disks\\$1' }],
+    ['data = ; not yet\nhttp =\nid = n1', { id: 'n1' }],
+    ['tick =\ntick = 10', { tick: 10 }],
+    // As editors save it.
+    ['\ufeffid = n1\r\ntick = 10\r\n', { id: 'n1', tick: 10 }],
+    [Buffer.from('\ufeffdata = ./Größe\r\n', 'utf16le'), { data: './Größe' }],
+    ...['true', 'yes', 'on', '1', 'YES', '"1"'].map((word): (typeof written)[number] => [
+      `RAFTLINE_INSECURE=${word}`,
+      { insecure: true },
+    ]),
+    ['RAFTLINE_INSECURE=0\ntls-optional = no', { insecure: false, 'tls-optional': false }],
+  ];
+  for (const [text, meant] of written)
+    it(`a settings file with ${JSON.stringify(String(text))} means ${JSON.stringify(meant)}`, () => {
+      writeFileSync(file, text);
+      const { config, ...found } = flags(['--config', file]);
+      expect(found).to.deep.equal(meant);
+    });
+
+  for (const [text, words] of [
+    ['data = "./data', /line 1: put the whole value between two "/],
+    ['id = n1\ndata = "./data" 2', /line 2: put the whole value between two "/],
+    ['data = “./data”', /line 1: “ is no quote here/],
+    [
+      'nodes = n1=127.0.0.1:7001,\\\nn2=127.0.0.1:7002\n\nidd = n1',
+      /line 4: idd is no flag of serve: did you mean id\?/,
+    ],
+    ['insecure = maybe', /line 1: insecure is "maybe": write true or false/],
+    [Buffer.from('id = n1\ndata = ./Größe', 'latin1'), /line 2, has bytes that are not UTF-8/],
+  ] as const)
+    it(`an ambiguous line in a settings file is refused: ${JSON.stringify(String(text))}`, () => {
+      writeFileSync(file, text);
+      expect(() => flags(['--config', file])).to.throw(UsageError, words);
+    });
+
+  it('a line without a value in the settings file has no effect, and the operator is told so', () => {
+    writeFileSync(file, 'id = n1\netcd =\nhttp = "" # later\ntick =\n');
+    const settled = withSettings(serve, parseCall(serve, ['--config', file]), { RAFTLINE_TICK: '10' });
+    expect(settled.flags).to.deep.equal({ config: file, id: 'n1', tick: 10 });
+    const words = 'has no value, so this line has no effect: add the value, or remove the line';
+    expect(settled.notices).to.deep.equal([
+      `${file}, line 2: etcd ${words}`,
+      `${file}, line 3: http ${words}`,
+    ]);
+  });
+
+  it('a stronger source can turn off a flag that a weaker one turns on', () => {
+    writeFileSync(file, 'insecure = yes\n');
+    expect(flags(['--config', file], { RAFTLINE_INSECURE: 'no' }).insecure).to.equal(false);
+    expect(flags(['--insecure=false'], { RAFTLINE_INSECURE: '1' }).insecure).to.equal(false);
+  });
+
+  it('quotes around the value of a variable are removed, as docker run --env-file leaves them', () => {
+    expect(flags([], { RAFTLINE_DATA: '"/data"', RAFTLINE_INSECURE: '1' })).to.include({
+      data: '/data',
+      insecure: true,
+    });
+  });
+
+  it('a data directory that an earlier version named with a trailing comment is still found', () => {
+    const meant = join(folder, 'data');
+    const earlier = `${meant} ; of n1`;
+    writeFileSync(file, `data = ${earlier}\n`);
+    const settled = () => withSettings(serve, parseCall(serve, ['--config', file]), {});
+    const store = (path: string) => {
+      mkdirSync(path);
+      writeFileSync(join(path, 'node.json'), '');
+    };
+    expect(settled()).to.deep.include({ notices: [], flags: { config: file, data: meant } });
+    store(earlier);
+    expect(settled().flags.data).to.equal(earlier);
+    expect(settled().notices.join()).to.match(
+      /conf, line 1: the data is in ".* ; of n1": stop the node, and rename/,
+    );
+    store(meant);
+    expect(settled()).to.deep.include({ notices: [], flags: { config: file, data: meant } });
+  });
+
+  it('the error names an invalid variable, and a settings file that does not exist', () => {
+    expect(() => flags([], { RAFTLINE_TICK: 'soon' })).to.throw(
+      /^RAFTLINE_TICK: serve: --tick must be milliseconds from 1/,
+    );
+    expect(() => flags(['--config', file])).to.throw(/--config .*raftline.conf is not there/);
+    for (const flag of Object.keys(serve.flags)) expect(variableOf(flag)).to.match(/^RAFTLINE_[A-Z_]+$/);
+  });
+
+  it('a data path with ~ or a shell variable is refused', async () => {
+    for (const data of ['~/data', '$HOME/data', `\${HOME}/data`]) {
+      writeFileSync(file, `data = ${data}\n`);
+      const { status, err } = await runHere(['serve', '--config', file]);
+      expect([status, err]).to.deep.equal([
+        2,
+        `raftline: serve: --data ${data}: only a shell replaces ~ and variables: write the whole path\n`,
+      ]);
+    }
+  });
+
+  it('variables alone can start a node, which notifies systemd when it listens', async () => {
+    const told = join(folder, 'told');
+    writeFileSync(
+      join(folder, 'systemd-notify'),
+      `#!/bin/sh\necho "$@" > '${told}.new' && mv '${told}.new' '${told}'\n`,
+      { mode: 0o755 },
+    );
+    const env = {
+      RAFTLINE_STAGE: '0',
+      RAFTLINE_LISTEN: '127.0.0.1:0',
+      NOTIFY_SOCKET: '/none',
+      PATH: `${folder}:${process.env.PATH}`,
+    };
+    const node = new Program(['serve'], 'ignore', env);
+    try {
+      await node.says(/stage 0/);
+      await eventually('systemd is told', () => {
+        try {
+          return readFileSync(told, 'utf8') === '--ready\n';
+        } catch {
+          return false;
+        }
+      });
+    } finally {
+      await node.end();
+    }
+  });
+});

@@ -1,0 +1,106 @@
+import { expect } from 'chai';
+import { get, list, set } from '../../../cli/keys/keys.ts';
+import { parseCall } from '../../../cli/program/arguments.ts';
+import { UsageError, type Verb } from '../../../cli/program/verb.ts';
+import { splitWords } from '../../../cli/program/words.ts';
+
+describe('parsing the arguments of a verb', () => {
+  for (const [args, words, flags] of [
+    [['/n', '007'], ['/n', '007'], {}],
+    [['/n', '0x10'], ['/n', '0x10'], {}],
+    [['/n', '1e3'], ['/n', '1e3'], {}],
+    [['/n', '-5'], ['/n', '-5'], {}],
+    [['/n', '-x=1'], ['/n', '-x=1'], {}],
+    [['/n', '-'], ['/n', '-'], {}],
+    [['/n', ''], ['/n', ''], {}],
+    [['', ''], ['', ''], {}],
+    [['/n', 'true', '--json'], ['/n', 'true'], { json: true }],
+    [['/n', '--json', 'true'], ['/n', 'true'], { json: true }],
+    [['--if-absent', '/n', 'false'], ['/n', 'false'], { 'if-absent': true }],
+    [['--json=false', '/n', 'v'], ['/n', 'v'], {}],
+    [['--json', '--json', '/n', 'v'], ['/n', 'v'], { json: true }],
+    [['/n', 'v', '--if-mod', '0'], ['/n', 'v'], { 'if-mod': 0 }],
+    [['/n', 'v', '--if-mod=41'], ['/n', 'v'], { 'if-mod': 41 }],
+    [['/n', 'v', '--timeout', '500'], ['/n', 'v'], { timeout: 500 }],
+    [['/n', 'v', '--timeout=30s'], ['/n', 'v'], { timeout: 30_000 }],
+    [['/n', 'v', '--address=a:1,b:2'], ['/n', 'v'], { address: 'a:1,b:2' }],
+    [['/n', 'v', '--address', '007'], ['/n', 'v'], { address: '007' }],
+    [['--', '--n', '--json'], ['--n', '--json'], {}],
+    [['/n', '--', '--'], ['/n', '--'], {}],
+    [['__proto__', 'constructor'], ['__proto__', 'constructor'], {}],
+  ] as const) {
+    it(`set ${args.map(arg => JSON.stringify(arg)).join(' ')} is parsed into its words and flags`, () => {
+      expect(parseCall(set, args)).to.deep.equal({ words, flags, rest: [] });
+    });
+  }
+
+  for (const [verb, args, words] of [
+    [get, ['--jsn', '/k'], 'did you mean --json?'],
+    [get, ['--adress', 'a:1', '/k'], 'did you mean --address?'],
+    [get, ['--__proto__', '/k'], 'there is no flag --__proto__'],
+    [get, ['--no-json', '/k'], 'there is no flag --no-json'],
+    [set, ['/k', '--verbose'], 'if it is meant as it is, put -- before it'],
+    [set, ['/k', 'v', '—ttl', '5'], 'write --ttl with two plain hyphens'],
+    [set, ['/k', '“two', 'words”'], 'write plain quotes (") around'],
+    [get, [], 'get KEY'],
+    [get, ['/a', '/b'], '"/b" is too much'],
+    [get, ['-j', '/k'], '-j is no flag'],
+    [get, ['/k', '--timeout'], '--timeout needs a value (MS)'],
+    [get, ['--timeout', '--json', '/k'], '--timeout needs a value (MS)'],
+    [get, ['/k', '--timeout', '0'], 'milliseconds from 1, or a time such as 30s or 5m, not "0"'],
+    [get, ['/k', '--timeout', '1.5'], 'milliseconds from 1, or a time such as 30s or 5m, not "1.5"'],
+    [get, ['/k', '--timeout='], 'milliseconds from 1, or a time such as 30s or 5m, not ""'],
+    [get, ['/k', '--timeout', '99999999999999999999'], 'milliseconds from 1'],
+    [get, ['/k', '--timeout', '1', '--timeout', '2'], '--timeout is given 2 times'],
+    [get, ['/k', '--json=maybe'], '--json is on or off'],
+    [list, ['--depth', '0'], 'an integer from 1, not "0"'],
+  ] as const) {
+    it(`the error for ${verb.name} ${args.join(' ')} says how to write it correctly`, () => {
+      expect(() => parseCall(verb, args))
+        .to.throw(UsageError)
+        .with.property('message')
+        .that.includes(words)
+        .and.includes(`raftline ${verb.name} --help`);
+    });
+  }
+
+  it('a verb without words does not offer to take an unknown flag as one', () => {
+    const status: Verb = { ...get, name: 'status', words: [0, 0] };
+    for (const flag of ['--port', '-p'])
+      expect(() => parseCall(status, [flag]))
+        .to.throw(UsageError)
+        .with.property('message')
+        .that.does.not.include('put --');
+  });
+
+  it('arguments behind -- are not parsed for a verb that runs a command', () => {
+    const lock: Verb = { ...get, name: 'lock', takesCommand: true };
+    expect(parseCall(lock, ['name', '--', 'make', '--json', '-5'])).to.deep.equal({
+      words: ['name'],
+      flags: {},
+      rest: ['make', '--json', '-5'],
+    });
+  });
+});
+
+describe('splitting a line of the prompt into words', () => {
+  for (const [line, words] of [
+    ['get  /a', ['get', '/a']],
+    ['set /a "two words"', ['set', '/a', 'two words']],
+    ['set /a \'two "words"\'', ['set', '/a', 'two "words"']],
+    ['set /a "line\\nline \\u00e9"', ['set', '/a', 'line\nline é']],
+    ['set /a ""', ['set', '/a', '']],
+    ['set /a" b"c', ['set', '/a bc']],
+    ['set /a \\n$x#y', ['set', '/a', '\\n$x#y']],
+    ['\tget /語\t', ['get', '/語']],
+  ] as const) {
+    it(`the prompt splits ${JSON.stringify(line)} into its words`, () =>
+      expect(splitWords(line)).to.deep.equal(words));
+  }
+
+  it('an open quote or an invalid JSON string is refused', () => {
+    expect(() => splitWords('set /a "b')).to.throw(UsageError, 'not closed');
+    expect(() => splitWords("set /a 'b")).to.throw(UsageError, 'not closed');
+    expect(() => splitWords('set /a "\\x"')).to.throw(UsageError, 'not a JSON string');
+  });
+});

@@ -1,0 +1,113 @@
+import { spawn, spawnSync } from 'node:child_process';
+import { text } from 'node:stream/consumers';
+import { expect } from 'chai';
+import { connect } from '../../../client/client.ts';
+import type { RunningNode } from '../../../src/node/options.ts';
+import { startNode } from '../../shared/nodes.ts';
+import { PROGRAM, raftline } from '../../shared/program.ts';
+
+const isInstalled = (shell: string) => spawnSync(shell, ['-c', 'true']).status === 0;
+
+describe('shell completion', () => {
+  let node: RunningNode;
+
+  before(async () => {
+    node = await startNode(1);
+    const client = connect(node.address);
+    for (const key of ['/app/db', '/app/dx/1', '/other', '/app/with space']) await client.set(key, 'v');
+    await client.close();
+  });
+
+  after(() => node.close());
+
+  /** Has a shell run lines behind its own completion script. */
+  async function run(shell: string, lines: string): Promise<string[]> {
+    const { out: script } = await raftline(['completion', shell]);
+    // A person waits half a second for the keys. This machine may have much else to do.
+    expect(script).to.include('--timeout 500');
+    const out = script.replace('--timeout 500', '--timeout 30000');
+    const [begin, program] = {
+      fish: ['function raftline; ', '"$NODE" "$PROGRAM" $argv; end'],
+      powershell: ['function raftline { ', '& $env:NODE $env:PROGRAM @args }'],
+    }[shell] ?? ['raftline() { ', '"$NODE" "$PROGRAM" "$@"; }'];
+    const env = { ...process.env, NODE: process.execPath, PROGRAM, RAFTLINE_ADDRESS: node.address };
+    // The node is in this process, which has to go on.
+    const child = spawn(
+      shell === 'powershell' ? 'pwsh' : shell,
+      ['-c', `${out}\n${begin}${program}\n${lines}`],
+      { env },
+    );
+    const texts = Promise.all([text(child.stdout), text(child.stderr)]);
+    const [stdout, stderr] = await texts;
+    expect(stderr).to.equal('');
+    return stdout.split('\n').filter(line => line !== '');
+  }
+
+  const cases: [line: string, found: readonly string[]][] = [
+    ['ge', ['get']],
+    ['trans', ['transfer-leader']],
+    ['pu', ['put']],
+    ['get --r', ['--raw', '--rev']],
+    ['rm --pre', ['--prefix']],
+    ['get /a', ['/app/']],
+    ['get --raw /app/d', ['/app/db', '/app/dx/']],
+    ['lease re', ['renew', 'revoke']],
+    ['serve --log-format ', ['text', 'json']],
+    ['set /other v', []],
+    ['lock x -- ge', []],
+  ];
+
+  it('bash completes verbs, flags, flag values, and keys one level at a time', async function () {
+    if (!isInstalled('bash')) this.skip();
+    const lines = cases.map(([line]) => {
+      const words = ['raftline', ...line.split(' ')].map(word => `'${word}'`);
+      return `COMP_WORDS=(${words.join(' ')}); COMP_CWORD=${words.length - 1}; _raftline; echo "= \${COMPREPLY[*]}"`;
+    });
+    const found = await run('bash', lines.join('\n'));
+    expect(found).to.deep.equal(cases.map(([, words]) => `= ${words.join(' ')}`));
+  });
+
+  it('fish completes with a description of each word', async function () {
+    if (!isInstalled('fish')) this.skip();
+    expect(await run('fish', "complete -C 'raftline trans'")).to.deep.equal([
+      'transfer-leader\thands leadership to another node',
+    ]);
+    expect(await run('fish', "complete -C 'raftline get /app/d'")).to.deep.equal(['/app/db', '/app/dx/']);
+    expect((await run('fish', "complete -C 'raftline get --ra'"))[0]).to.match(/^--raw\t/);
+  });
+
+  it('zsh loads its completion script without an error', async function () {
+    if (!isInstalled('zsh')) this.skip();
+    expect(await run('zsh', '')).to.deep.equal([]);
+  });
+
+  it('PowerShell completes verbs, flags, flag values, and keys one level at a time', async function () {
+    if (spawnSync('pwsh', ['-v']).status !== 0) this.skip();
+    const lines = cases.map(([line]) => {
+      const text = `'raftline ${line}'`;
+      return `"= " + ((TabExpansion2 ${text} ${text}.Length).CompletionMatches.CompletionText -join ' ')`;
+    });
+    const found = await run('powershell', lines.join('\n'));
+    expect(found).to.deep.equal(cases.map(([, words]) => `= ${words.join(' ')}`));
+  });
+
+  it('an unknown shell is refused with a list of the supported ones', async () => {
+    const { status, err } = await raftline(['completion', 'csh']);
+    expect(status).to.equal(2);
+    expect(err).to.include('bash, zsh, fish');
+  });
+
+  it('the manual page has every verb and flag', async function () {
+    const { out } = await raftline(['--man']);
+    expect(out)
+      .to.match(/^\.TH RAFTLINE 1/)
+      .and.include('.SS transfer\\-leader')
+      .and.include('.B \\-\\-log\\-format text|json');
+    if (spawnSync('groff', ['--version']).status !== 0) this.skip();
+    const { stderr } = spawnSync('groff', ['-man', '-Tutf8', '-Kutf8', '-ww', '-z'], {
+      input: out,
+      encoding: 'utf8',
+    });
+    expect(stderr).to.equal('');
+  });
+});

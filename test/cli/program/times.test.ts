@@ -1,0 +1,57 @@
+import { expect } from 'chai';
+import { localTime, parseTime, secondsIn } from '../../../cli/program/times.ts';
+
+/** Noon and a bit, local time. */
+const NOW = new Date(2026, 11, 22, 12, 30, 15);
+const HOUR = 3_600_000;
+
+describe('times as people type them', () => {
+  for (const [text, expected] of [
+    ['yesterday', new Date(2026, 11, 21)],
+    ['today', new Date(2026, 11, 22)],
+    ['now', NOW],
+    ['yesterday 18:00', new Date(2026, 11, 21, 18)],
+    ['18:00', new Date(2026, 11, 22, 18)],
+    ['9:05:07', new Date(2026, 11, 22, 9, 5, 7)],
+    ['2026-12-22', new Date(2026, 11, 22)],
+    ['2026-12-22 18:00', new Date(2026, 11, 22, 18)],
+    [' 2026-1-2   8:00 ', new Date(2026, 0, 2, 8)],
+    ['2026-12-22T18:00:05.25', new Date(2026, 11, 22, 18, 0, 5, 250)],
+    ['2026-12-22T18:00:00Z', new Date(Date.UTC(2026, 11, 22, 18))],
+    ['2026-12-22 18:00 +01:30', new Date(Date.UTC(2026, 11, 22, 16, 30))],
+    ['2026-12-22T18:00-0800', new Date(Date.UTC(2026, 11, 23, 2))],
+    ['2h', new Date(NOW.getTime() - 2 * HOUR)],
+    ['90 s ago', new Date(NOW.getTime() - 90_000)],
+    ['7d', new Date(NOW.getTime() - 7 * 24 * HOUR)],
+  ] as const) {
+    it(`${JSON.stringify(text)} is ${localTime(expected.getTime())} at ${localTime(NOW.getTime())}`, () => {
+      expect(parseTime(text, NOW)).to.equal(expected.getTime());
+    });
+  }
+
+  for (const text of [
+    ...['', 'tomorrow', '22.12.2026', '12/22/2026', '2026-02-30', '2026-13-01', '2026-12-22 25:00', '18:60'],
+    ...[
+      '2026-12-22 18',
+      '2026',
+      '1766512345',
+      '2 weeks',
+      '2026-12-22 18:00 CET',
+      '18:00Z',
+      '-2h',
+      '2026-12-22 18:00 x',
+    ],
+  ]) {
+    it(`${JSON.stringify(text)} is no time`, () => {
+      expect(parseTime(text, NOW)).to.equal(undefined);
+    });
+  }
+
+  it('a number of seconds may have a unit', () => {
+    const texts = ['30', '0', '90s', '5m', '12h', '1d', '1.5', '500ms', '-1', 'soon', ''];
+    expect(secondsIn('99999999999999'), 'so long, milliseconds are no exact numbers').to.equal(
+      99_999_999_999_999,
+    );
+    expect(texts.map(secondsIn)).to.deep.equal([30, 0, 90, 300, 43_200, 86_400, ...Array(5).fill(undefined)]);
+  });
+});

@@ -1,0 +1,124 @@
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { replaceFile } from '../../../cli/files/files.ts';
+import { isFileName } from '../../../cli/files/key-folder.ts';
+import { ownLineEnds } from '../../../cli/keys/edit.ts';
+import { UsageError } from '../../../cli/program/verb.ts';
+import { changedByGitBash, inAscii, lostQuotes, startOf } from '../../../cli/program/windows.ts';
+
+describe('the command line on Windows', () => {
+  let folder: string;
+  beforeEach(() => {
+    folder = mkdtempSync(join(tmpdir(), 'raftline-'));
+    // npm installs a shell script, a batch file and a script for PowerShell.
+    for (const name of ['npm', 'npm.cmd', 'npm.ps1', 'node.exe', 'node.cmd'])
+      writeFileSync(join(folder, name), '');
+  });
+  afterEach(() => rmSync(folder, { recursive: true }));
+
+  const start = (...words: string[]) => startOf(words, `"/no/folder";${folder}`, 'win32');
+
+  it('a program is started as it is, and a batch file by cmd', () => {
+    expect(start('node', 'a b')).to.deep.equal({ file: join(folder, 'node.exe'), args: ['a b'] });
+    expect(start('dir', '/b')).to.deep.equal({ file: 'dir', args: ['/b'] });
+    for (const name of ['npm', 'npm.cmd', join(folder, 'npm')]) {
+      const { args, windowsVerbatimArguments } = start(name, 'run', 'x');
+      expect(args.at(-1)).to.equal(`"${join(folder, 'npm.cmd')} run x"`);
+      expect(windowsVerbatimArguments).to.equal(true);
+    }
+    expect(startOf(['npm.cmd'], folder, 'linux')).to.deep.equal({ file: 'npm.cmd', args: [] });
+  });
+
+  for (const [text, written] of [
+    ['--port', '--port'],
+    ['--port=80', '"--port=80"'],
+    ['', '""'],
+    ['a b', '"a b"'],
+    ['a&calc', '"a&calc"'],
+    ['"&calc', '"""&calc"'],
+    ['\\"&calc', '"\\\\""&calc"'],
+    ['C:\\a b\\', '"C:\\a b\\\\"'],
+    ['%PATH%', '"%%cd:~,%PATH%%cd:~,%"'],
+    ['!PATH!^', '"!PATH!^"'],
+  ] as const)
+    it(`a batch file gets the argument ${JSON.stringify(text)} unchanged`, () => {
+      const name = join(folder, 'npm.cmd');
+      expect(start('npm', text).args.at(-1)).to.equal(`"${name} ${written}"`);
+    });
+
+  it('on Windows, a batch file gets all arguments as they were given', function () {
+    if (process.platform !== 'win32') this.skip();
+    const script = `@"${process.execPath}" -p "JSON.stringify(process.argv.slice(1))" -- %*\r\n`;
+    writeFileSync(join(folder, 'args.cmd'), script);
+    const words = ['a b', '', 'c"d', '"&echo x', 'a\\', 'a b\\', '\\"', '^&|<>()!', '--a=b', 'ü'];
+    const { file, args, ...how } = startOf(['args', ...words], folder);
+    const { stdout } = spawnSync(file, args, { ...how, encoding: 'utf8' });
+    expect(JSON.parse(stdout)).to.deep.equal(words);
+  });
+
+  it('a line break cannot begin another command in a batch file', () => {
+    expect(() => start('npm', 'a\ncalc')).to.throw('no argument with a line break');
+    expect(start('node', 'a\nb').args).to.deep.equal(['a\nb']);
+  });
+
+  it('a file that another program has open is replaced as soon as that program closes it', () => {
+    const inUse = (code: string) => () => {
+      throw Object.assign(new Error(code), { code });
+    };
+    const answers = [inUse('EBUSY'), inUse('EPERM'), () => {}];
+    const rename = () => answers.shift()?.();
+    replaceFile('draft', 'file', { rename, platform: 'win32' });
+    expect(answers).to.have.length(0);
+    const refused = () => replaceFile('draft', 'file', { rename: inUse('EPERM'), platform: 'win32' });
+    expect(refused).to.throw(UsageError, 'another program has it open');
+    expect(() => replaceFile('draft', 'file', { rename: inUse('EPERM'), platform: 'linux' })).to.throw(
+      'EPERM',
+    );
+  });
+
+  it('a key whose name Windows would change or take for a device becomes no file there', () => {
+    for (const name of ['con', 'NUL.txt', 'com1', 'a.', 'a ', 'a:b', 'a\\b', 'a\tb', '..\\a']) {
+      expect(isFileName(name, 'win32'), name).to.equal(false);
+      if (!name.startsWith('..')) expect(isFileName(name, 'linux'), name).to.equal(true);
+    }
+    for (const name of ['.env', 'console', 'com', 'a b', 'ü'])
+      expect(isFileName(name, 'win32'), name).to.equal(true);
+  });
+
+  it('a key that Git Bash has turned into a path is noticed, and the path of a command is not', () => {
+    const env = { SHELL: 'C:\\Program Files\\Git\\usr\\bin\\bash.exe' };
+    const key = 'C:/Program Files/Git/app/db';
+    expect(changedByGitBash(['get', key], env)).to.equal(key);
+    for (const EXEPATH of ['C:\\Program Files\\Git', 'C:\\Program Files\\Git\\bin'])
+      expect(changedByGitBash(['get', key], { EXEPATH, SHELL: '/usr/bin/bash' })).to.equal(key);
+    expect(changedByGitBash(['import', 'C:/Program Files/x'], env)).to.equal(undefined);
+    expect(changedByGitBash(['import', 'a', `--prefix=${key}`], env)).to.equal(`--prefix=${key}`);
+    expect(changedByGitBash(['lock', 'a', '--', key], env)).to.equal(undefined);
+    expect(changedByGitBash(['get', key], { ...env, MSYS_NO_PATHCONV: '1' })).to.equal(undefined);
+    expect(changedByGitBash(['get', '/usr/bin/x'], { SHELL: '/usr/bin/bash' })).to.equal(undefined);
+  });
+
+  it('JSON without its quotes is explained by the shell of Windows', () => {
+    for (const text of ['{a:1}', "'{then:[]}'", '{ a-b : x }']) {
+      expect(lostQuotes(text, 'win32'), text).to.include('write \\" for each');
+      expect(lostQuotes(text, 'linux')).to.equal('');
+    }
+    for (const text of ['{"a":1}', '{{ name }}', 'a:b', '{}'])
+      expect(lostQuotes(text, 'win32'), text).to.equal('');
+  });
+
+  it('JSON in ASCII has the same meaning', () => {
+    const json = JSON.stringify({ key: '/ü', value: 'a\t😀' });
+    expect(inAscii(json)).to.match(/^[\x20-\x7e]+$/);
+    expect(JSON.parse(inAscii(json))).to.deep.equal(JSON.parse(json));
+  });
+
+  it('a value keeps its line ends when an editor of Windows has changed them', () => {
+    expect(ownLineEnds('a\r\nb\r\n', 'a\n', 'win32')).to.equal('a\nb\n');
+    expect(ownLineEnds('a\r\nb\r\n', 'a\r\n', 'win32')).to.equal('a\r\nb\r\n');
+    expect(ownLineEnds('a\r\nb\r\n', 'a\n', 'linux')).to.equal('a\r\nb\r\n');
+  });
+});

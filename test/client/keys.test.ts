@@ -1,0 +1,157 @@
+import { expect } from 'chai';
+import { type ClientError, connect } from '../../client/client.ts';
+import { eventually, leniency } from '../shared/cluster.ts';
+import { all, failureOf } from '../shared/scripted-server.ts';
+import { RealCluster } from './recipes/real-cluster.ts';
+
+describe('the short ways to a key', function () {
+  this.timeout(90_000).slow(20_000);
+  const real = RealCluster.forSuite();
+
+  it('a key can be written for a time, and a refused write leaves no lease behind', async () => {
+    const client = real.client();
+    await client.set('/short/ttl', '1', { ttl: Math.ceil(leniency()) });
+    expect((await client.get('/short/ttl')).lease).to.be.a('number');
+    await eventually('it is gone', async () => (await client.get('/short/ttl')).value === null);
+    const refused = client.set('/short/ttl', '1', { ttl: 60, if: { exists: true } });
+    expect(await failureOf<ClientError>(refused)).to.include({ code: 'CONFLICT' });
+    await eventually('its lease is gone', async () => (await all(client.leases())).length === 0);
+    const both = client.set('/short/ttl', '1', { ttl: 60, lease: 1 });
+    expect(await failureOf<ClientError>(both)).to.include({ code: 'BAD_REQUEST' });
+  });
+
+  it('a key is created once, whoever else tries', async () => {
+    const users = Array.from({ length: 5 }, () => real.client());
+    const made = await Promise.all(users.map((user, at) => user.create('/short/new', String(at))));
+    expect(made.filter(Boolean)).to.have.length(1);
+    const [user] = users as [(typeof users)[0]];
+    expect((await user.get('/short/new')).value).to.equal(String(made.indexOf(true)));
+    const withCondition = user.create('/short/new', '1', { if: { exists: true } } as object);
+    expect(await failureOf<ClientError>(withCondition)).to.include({ code: 'BAD_REQUEST' });
+  });
+
+  it('many keys are read in one request, and come back in the order asked for', async () => {
+    const client = real.client();
+    await client.set('/short/a', '1');
+    const [missing, a] = await client.getMany(['/short/missing', '/short/a']);
+    expect([missing.value, a.value]).to.deep.equal([null, '1']);
+  });
+
+  it('each result of a txn has the type of its operation', async () => {
+    const client = real.client();
+    await client.set('/short/t', '1');
+    const reply = await client.txn({
+      if: { key: '/short/t', value: '1' },
+      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+      then: [
+        { op: 'set', key: '/short/t', value: '2' },
+        { op: 'get', key: '/short/t' },
+      ],
+      else: [{ op: 'list', prefix: '/short/t' }],
+    });
+    if (!reply.succeeded) throw new Error(`there are other keys: ${reply.results[0].keys}`);
+    const [written, read] = reply.results;
+    const mod: number = written.mod;
+    const value: string | null = read.value;
+    expect([mod, value]).to.deep.equal([reply.rev, '2']);
+  });
+
+  it('the error for a program without an address says what to do', () => {
+    for (const addresses of [undefined, null])
+      expect(() => connect(addresses as never)).to.throw(
+        /^connect needs the addresses of nodes, and got none: write/,
+      );
+  });
+});
+
+describe('a namespace of the client', function () {
+  this.timeout(90_000).slow(20_000);
+  const real = RealCluster.forSuite();
+
+  it('a namespace has the keys below its prefix, whether they begin with a slash or not', async () => {
+    const client = real.client();
+    const app = client.namespace('/app/');
+    await client.set('/other', '1');
+    await app.set('a', '1');
+    await app.set('/b/c', '2');
+    expect(await all(client.list('/app'))).to.deep.equal(['/app/a', '/app/b/c']);
+    expect(await all(app.list())).to.deep.equal(['a', 'b/c']);
+    expect(await all(app.list('/', { limit: 1 }))).to.deep.equal(['/a', '/b/c']);
+    expect(await all(app.list('', { values: true, limit: 1 }))).to.have.length(2);
+    expect(await app.get('b/c')).to.include({ key: 'b/c', value: '2' });
+    expect((await app.history('a')).events.map(({ key }) => key)).to.deep.equal(['a']);
+    expect(JSON.parse(await app.requestLine('get', { key: 'a' }))).to.include({ key: 'a', value: '1' });
+    expect((await client.namespace('/app').namespace('b').get('c')).value).to.equal('2');
+    expect(await app.remove({ prefix: '' })).to.include({ removed: 2 });
+    expect((await client.get('/other')).value).to.equal('1');
+  });
+
+  it('a name that a namespace lists can be read, also if it begins with a slash', async () => {
+    const client = real.client();
+    const names = ['/odd//a', '/odd//b', '/odd/a', '/odd/b'];
+    for (const name of names) await client.set(name, name);
+    const odd = client.namespace('/odd');
+    const listed = await all(odd.list('', { limit: 1 }));
+    expect(listed).to.have.length(names.length);
+    expect(await Promise.all(listed.map(async name => (await odd.get(name)).value))).to.deep.equal(names);
+  });
+
+  it('a namespace has conditions, transactions, watches, caches and settings of its own', async () => {
+    const client = real.client();
+    const app = client.namespace('/full/');
+    const cache = app.cached('');
+    const settings = app.settings('', { size: 1 });
+    await Promise.all([cache.ready, settings.$ready]);
+    const updates = app.watch('/', { initial: true });
+    expect((await updates.next()).value).to.deep.include({ type: 'reset', entries: [] });
+    await app.transaction(async tx => {
+      tx.set('size', String(Number(await tx.get('size')) + 5));
+    });
+    const { value } = await updates.next();
+    expect(value?.type === 'events' && value.events[0]).to.include({ key: '/size', value: '5' });
+    await updates.return();
+    await eventually('both have it', () => cache.get('size') === '5' && settings.size === 5);
+    const condition = { key: 'size', value: '5' };
+    const { results } = await app.txn({
+      if: condition,
+      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+      then: [
+        { op: 'get', key: '/size' },
+        { op: 'list', values: true },
+      ],
+    });
+    expect(results[0]).to.include({ key: '/size', value: '5' });
+    expect(results[1]?.entries).to.have.length(1);
+    expect((await app.set('other', '1', { if: condition })).ok).to.equal(true);
+  });
+
+  it('a transaction in a namespace reads what it has written, with or without a slash before the key', async () => {
+    const app = real.client().namespace('/spelt/');
+    await app.set('a', '1');
+    const read = await app.transaction(async tx => {
+      const before = await tx.get('/a');
+      tx.set('a', '2');
+      const after = await tx.get('/a');
+      tx.remove('/a');
+      return [before, after, await tx.get('a')];
+    });
+    expect(read).to.deep.equal(['1', '2', null]);
+    expect((await app.get('a')).value).to.equal(null);
+  });
+
+  it('a namespace has locks, elections and services apart from those of the store', async () => {
+    const client = real.client();
+    const app = client.namespace('/apart/');
+    const outer = await client.lock('job');
+    const inner = await app.lock('job', { wait: 0 });
+    await app.set('job', 'done', { if: inner.guard });
+    expect(await all(client.list('/apart/locks/job/'))).to.have.length(1);
+    await app.register('web', { id: 'a', address: '10.0.0.1:80' });
+    expect([...(await app.serviceCounts())]).to.deep.equal([['web', 1]]);
+    expect([...(await client.serviceCounts())]).to.deep.equal([]);
+    await inner.release();
+    await outer.release();
+    await app.close();
+    expect(await failureOf<ClientError>(client.get('/a'))).to.include({ code: 'SHUTTING_DOWN' });
+  });
+});

@@ -1,0 +1,99 @@
+import { execFile, spawnSync } from 'node:child_process';
+import { promisify } from 'node:util';
+import { expect } from 'chai';
+import { connect } from '../../client/client.ts';
+import { eventually } from '../shared/cluster.ts';
+import { freeAddress } from '../../tools/shared/free-ports.ts';
+import { RealCluster } from './recipes/real-cluster.ts';
+
+const CLIENT = new URL('../../client/client.js', import.meta.url).href;
+
+describe('the events of a client', function () {
+  this.timeout(90_000).slow(20_000);
+  const real = RealCluster.forSuite();
+
+  it('events show which node the client uses, and why it has left the previous one', async () => {
+    const [first = '', ...others] = real.cluster.ids;
+    const addressOf = (id: string) => real.cluster.node(id).address;
+    const client = real.client(undefined, { timeout: 30_000 });
+    const events: string[] = [];
+    client.on('connected', ({ address }) => events.push(`connected ${address}`));
+    client.on('disconnected', ({ address, reason }) => events.push(`disconnected ${address} ${reason}`));
+    await client.set('/a', '1');
+    await eventually('the first connection is reported', () => events.length > 0);
+    expect(events).to.deep.equal([`connected ${addressOf(first)}`]);
+    await real.cluster.node(first).kill();
+    await client.set('/a', '2');
+    await eventually('the next connection is reported', () => events.length > 2);
+    expect(events[1]).to.match(new RegExp(`^disconnected ${addressOf(first)} (closed|reset) the connection`));
+    expect(others.map(id => `connected ${addressOf(id)}`)).to.include(events[2]);
+    const { length } = events;
+    await client.close();
+    expect(events, 'closing it is no news').to.have.length(length);
+  });
+
+  it('an unreachable cluster is reported once', async () => {
+    const addresses = [await freeAddress(), await freeAddress()];
+    const client = connect(addresses, { timeout: 300 });
+    const reasons: string[] = [];
+    client.on('disconnected', ({ reason }) => reasons.push(reason));
+    await client.get('/a').catch(() => {});
+    expect(reasons).to.deep.equal(['refused the connection (ECONNREFUSED)']);
+    await client.close();
+  });
+
+  it('an event reports each new leader until its listener is removed', async () => {
+    const [leader = ''] = await real.idsFromLeader();
+    const client = real.client(real.cluster.ids.filter(id => id !== leader));
+    const leaders: (string | null)[] = [];
+    const stop = client.on('leader', ({ id }) => leaders.push(id));
+    await eventually('the present one is told', () => leaders[0] === leader);
+    await real.cluster.node(leader).kill();
+    await eventually('the next one is told', () => ![leader, null].includes(leaders.at(-1) ?? null));
+    const { length } = leaders;
+    stop();
+    await real.cluster.node(leader).start();
+    await client.request('transfer', { to: leader }).catch(() => {});
+    expect(leaders).to.have.length(length);
+  });
+
+  it('DEBUG=raftline* prints the events of a client, without values and passwords', async () => {
+    const program = `
+      import { connect } from ${JSON.stringify(CLIENT)};
+      const client = connect(process.argv[1], { shuffle: false, user: 'app', password: 'battery staple' });
+      await client.set('/a', 'very secret');
+      await client.get('/a');
+      await client.close();`;
+    const dead = await freeAddress();
+    const [node = ''] = real.cluster.addresses;
+    const args = ['--input-type=module', '-e', program, `${dead},${node}`];
+    const run = (DEBUG: string) =>
+      promisify(execFile)(process.execPath, args, { env: { ...process.env, DEBUG }, timeout: 60_000 });
+    const { stderr } = await run('raftline*');
+    for (const line of [
+      `connects to ${dead}`,
+      `leaves ${dead}: it refused the connection (ECONNREFUSED)`,
+      `connects to ${node}`,
+      `uses ${node}`,
+    ])
+      expect(stderr).to.contain(`raftline:client ${line}`);
+    expect(stderr).not.to.match(/secret|staple/);
+    const forgotten = `
+      import { connect } from ${JSON.stringify(CLIENT)};
+      function saveSettings() {
+        connect(process.argv[1], { failFast: true }).set('/a', '1');
+      }
+      saveSettings();`;
+    const crash = spawnSync(process.execPath, ['--input-type=module', '-e', forgotten, dead], {
+      env: { ...process.env, DEBUG: 'raftline*' },
+      encoding: 'utf8',
+      timeout: 60_000,
+    });
+    expect(crash.stderr, 'an error that nobody awaits').to.match(
+      /ClientError: no node.*\n[\s\S]* at saveSettings/,
+    );
+    expect((await run('express:*, raftline:client')).stderr).to.contain('connects to');
+    for (const others of ['other', 'raftline', 'raftline*,-raftline:client'])
+      expect((await run(others)).stderr, others).to.equal('');
+  });
+});

@@ -1,0 +1,67 @@
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createServer, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { type ClientError, connect } from '../../client/client.ts';
+import { slowness } from '../../sim/patience.ts';
+import { freePort } from '../../tools/shared/free-ports.ts';
+import { startNode } from '../shared/nodes.ts';
+import { failureOf } from '../shared/scripted-server.ts';
+import { closingAfterEach } from './recipes/closing.ts';
+
+/** One name for several nodes, as that of a headless service is. */
+describe('a host name with several addresses', function () {
+  this.timeout(30_000);
+  const closing = closingAfterEach();
+  const [FIRST, SECOND, THIRD] = ['127.0.0.2', '127.0.0.3', '127.0.0.4'] as const;
+  let port: number;
+
+  beforeEach(async () => {
+    port = await freePort();
+  });
+
+  /** A node of stage 1 at an address of its own, at the same port as all others. */
+  const nodeAt = async (host: string) => closing(await startNode(1, { listen: { host, port } }));
+  const named = (hosts: () => readonly string[], options = {}) =>
+    closing(connect(`nodes.test:${port}`, { lookup: async () => hosts(), ...options }));
+
+  it('the client tries the next address if one refuses connections or does not answer', async () => {
+    const sockets = new Set<Socket>();
+    const mute = createServer(socket => sockets.add(socket)).listen(port, SECOND);
+    closing({
+      close: () => {
+        for (const socket of sockets) socket.destroy();
+        mute.close();
+      },
+    });
+    await once(mute, 'listening');
+    await nodeAt(THIRD);
+    const user = named(() => [FIRST, SECOND, THIRD], { failFast: true });
+    expect(await user.set('/a', '1')).to.include({ rev: 1 });
+    expect(user.address).to.equal(`${THIRD}:${port}`);
+  });
+
+  it('the client tries the next address if one belongs to a node without a cluster', async () => {
+    const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    closing({ close: () => rmSync(data, { recursive: true }) });
+    closing(await startNode(8, { listen: { host: FIRST, port }, data }));
+    await nodeAt(SECOND);
+    const user = named(() => [FIRST, SECOND], { failFast: true });
+    expect((await user.get('/a')).value).to.equal(null);
+  });
+
+  it('the name is resolved again for each round, and the error lists all its addresses', async () => {
+    let hosts: readonly string[] = [FIRST, SECOND];
+    const user = named(() => hosts);
+    const error = await failureOf<ClientError>(user.get('/a', { timeout: Math.ceil(200 * slowness()) }));
+    expect(error.message)
+      .to.include(`${FIRST}:${port} (nodes.test:${port}) refused the connection`)
+      .and.include(`${SECOND}:${port} (nodes.test:${port}) refused the connection`);
+    await nodeAt(THIRD);
+    const asked = user.get('/a');
+    hosts = [THIRD];
+    expect((await asked).value).to.equal(null);
+  });
+});

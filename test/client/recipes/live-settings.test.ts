@@ -1,0 +1,105 @@
+import { expect } from 'chai';
+import type { ClientError, SettingProblem, Validator } from '../../../client/client.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { failureOf } from '../../shared/scripted-server.ts';
+import { RealCluster } from './real-cluster.ts';
+
+interface Banner {
+  readonly text: string;
+}
+
+/** A validator as the standard describes it. That of real libraries is tried with the package. */
+function validator<Value>(check: (value: Value) => string | undefined): Validator<Value> {
+  const validate = (value: unknown) => {
+    const message = check(value as Value);
+    return message === undefined ? { value: value as Value } : { issues: [{ message }] };
+  };
+  return { '~standard': { version: 1, vendor: 'test', validate } };
+}
+
+describe('live settings in the client', function () {
+  this.timeout(90_000).slow(20_000);
+  const real = RealCluster.forSuite();
+
+  it('a setting has the type of its default, and follows its key', async () => {
+    const client = real.client();
+    const defaults = {
+      pageSize: 20,
+      isOpen: true,
+      name: 'shop',
+      hosts: ['a'],
+      banner: null as Banner | null,
+    };
+    const settings = client.settings('/typed/', defaults);
+    expect({ ...settings }, 'before they are loaded').to.deep.equal(defaults);
+    await settings.$ready;
+    expect(settings.$isCurrent).to.equal(true);
+    const changes: unknown[] = [];
+    settings.$onChange(changed => changes.push(...changed.map(({ name, value }) => [name, value])));
+    const pageSize: number = settings.pageSize;
+    expect(pageSize).to.equal(20);
+    await client.transaction(tx => {
+      tx.set('/typed/pageSize', '50');
+      tx.set('/typed/isOpen', 'no');
+      tx.set('/typed/name', '7');
+      tx.set('/typed/hosts', '["b","c"]');
+      tx.set('/typed/banner', '{"text":"Sale"}');
+      tx.set('/typed/other', 'is no setting');
+    });
+    await eventually('all have changed', () => settings.banner?.text === 'Sale');
+    const now = { pageSize: 50, isOpen: false, name: '7', hosts: ['b', 'c'], banner: { text: 'Sale' } };
+    expect({ ...settings }).to.deep.equal(now);
+    expect(Object.fromEntries(changes as [string, unknown][])).to.deep.equal(now);
+    await client.remove({ prefix: '/typed/' });
+    await eventually('the defaults are back', () => settings.banner === null);
+    expect({ ...settings }).to.deep.equal(defaults);
+    expect(changes).to.have.length(10);
+    settings.$close();
+    expect(settings.$isCurrent).to.equal(false);
+  });
+
+  it('a setting keeps its last valid value when its key becomes invalid, and reports the problem', async () => {
+    const client = real.client();
+    const problems: SettingProblem[] = [];
+    const settings = client.settings(
+      '/checked',
+      { size: 20, hosts: ['a'], isOpen: true, port: 80 },
+      {
+        validate: { port: validator<number>(port => (port < 65_536 ? undefined : 'too large')) },
+        onInvalid: problem => problems.push(problem),
+      },
+    );
+    await client.set('/checked/size', '30');
+    await eventually('a good value is used', () => settings.size === 30);
+    for (const [name, text, words] of [
+      ['size', 'many', 'is not a number'],
+      ['size', '', 'is not a number'],
+      ['hosts', 'b, c', 'is not JSON'],
+      ['hosts', '{}', 'is not a JSON array'],
+      ['isOpen', 'maybe', 'is neither true nor false'],
+      ['port', '70000', 'is not valid (too large)'],
+    ]) {
+      await client.set(`/checked/${name}`, text as string);
+      const message = `"/checked/${name}" ${words}: the setting keeps its last value`;
+      await eventually(message, () => problems.at(-1)?.message === message);
+    }
+    expect({ ...settings }).to.deep.equal({ size: 30, hosts: ['a'], isOpen: true, port: 80 });
+    await client.set('/checked/port', '8080');
+    await eventually('it goes on with the next good value', () => settings.port === 8_080);
+    expect(problems).to.have.length(6);
+  });
+
+  it('a default of an unsupported type and a reserved name are refused', () => {
+    const client = real.client();
+    for (const defaults of [{ id: 1n }, { run: () => {} }, { $ready: 1 }])
+      expect(() => client.settings('/wrong/', defaults)).to.throw(/^the setting "/);
+  });
+
+  it('a program cannot assign to a setting', async () => {
+    const settings = real.client().settings('/fixed/', { size: 1 }) as { size: number };
+    const change = async () => {
+      settings.size = 2;
+    };
+    expect(await failureOf<ClientError>(change())).to.be.instanceOf(TypeError);
+  });
+});

@@ -1,0 +1,260 @@
+import { type ChildProcess, spawn } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import split2 from 'split2';
+import type { Client, ClientError, Turn } from '../../../client/client.ts';
+import { slowness } from '../../../sim/patience.ts';
+import { eventually, leniency } from '../../shared/cluster.ts';
+import { all, failureOf } from '../../shared/scripted-server.ts';
+import { RealCluster } from './real-cluster.ts';
+
+const WORKER = fileURLToPath(new URL('once-worker.js', import.meta.url));
+
+/** Resolves when the signal is aborted. */
+const aborted = (signal: AbortSignal) =>
+  eventually('the work is told to stop', () => signal.aborted).then(() => undefined);
+
+describe('once: work that is done by one instance', function () {
+  this.timeout(90_000).slow(20_000);
+  const real = RealCluster.forSuite();
+  const children: ChildProcess[] = [];
+
+  afterEach(() => {
+    for (const child of children.splice(0)) child.kill('SIGKILL');
+  });
+
+  /** Another process that does the work, and what it has said so far. */
+  function worker(name: string, ttl = 2) {
+    const args = [WORKER, real.cluster.addresses.join(','), name, 'run', String(ttl)];
+    const child = spawn(process.execPath, args, { stdio: ['pipe', 'pipe', 'inherit'] });
+    children.push(child);
+    const said: Record<string, unknown>[] = [];
+    child.stdout.pipe(split2()).on('data', (line: string) => said.push(JSON.parse(line)));
+    const says = (field: string) =>
+      eventually(`the worker says "${field}"`, () => said.some(one => field in one));
+    return { child, said, says };
+  }
+
+  const waiting = async (user: Client, name: string) =>
+    (await all(user.list(`/locks/once/${name}/run/`))).length;
+
+  it('exactly one of several instances does the work, and later ones skip it', async () => {
+    const users = Array.from({ length: 5 }, () => real.client());
+    let runs = 0;
+    const work = async () => {
+      runs += 1;
+      await eventually('all instances wait', async () => (await waiting(real.client(), 'shared')) === 5);
+    };
+    const results = await Promise.all(users.map(user => user.once('shared', 'run', work)));
+    expect(results.filter(Boolean)).to.have.length(1);
+    expect(await real.client().once('shared', 'run', work)).to.equal(false);
+    expect(runs).to.equal(1);
+    expect(await real.client().once('shared', 'next run', async () => {})).to.equal(true);
+  });
+
+  it('another instance takes over when the process that does the work is killed', async () => {
+    const first = worker('killed');
+    await first.says('began');
+    const fences: number[] = [];
+    const second = real.client().once('killed', 'run', async ({ fence }) => fences.push(fence));
+    await eventually('the second waits', async () => (await waiting(real.client(), 'killed')) === 2);
+    expect(fences).to.deep.equal([]);
+    first.child.kill('SIGKILL');
+    expect(await second).to.equal(true);
+    expect(fences[0]).to.be.greaterThan(Number(first.said[0]?.began));
+  });
+
+  it('the lock is renewed while the work takes longer than its ttl', async () => {
+    const user = real.client();
+    const ttl = Math.ceil(leniency());
+    const began = performance.now();
+    const work = ({ signal }: Turn) =>
+      eventually('twice the ttl has passed', () => {
+        expect(signal.aborted).to.equal(false);
+        return performance.now() - began > 2_000 * ttl;
+      });
+    const both = [user, real.client()].map(each => each.once('long', 'run', work, { ttl }));
+    expect((await Promise.all(both)).filter(Boolean)).to.have.length(1);
+    expect((await user.get('/once/long/run')).value).to.match(/^done by /);
+  });
+
+  it('a paused instance cannot write after another one has taken over', async function () {
+    if (process.platform === 'win32') this.skip(); // it cannot pause a process
+    const first = worker('paused', 1);
+    await first.says('began');
+    first.child.kill('SIGSTOP');
+    const user = real.client();
+    const work = ({ guard, fence }: Turn) => user.set('/done/paused', String(fence), { if: guard });
+    expect(await user.once('paused', 'run', work)).to.equal(true);
+    const { value } = await user.get('/done/paused');
+    first.child.stdin.write('end\n');
+    first.child.kill('SIGCONT');
+    await first.says('done');
+    expect(first.said.slice(1)).to.deep.equal([{ aborted: true }, { done: false }]);
+    expect((await user.get('/done/paused')).value).to.equal(value);
+  });
+
+  it('work that is completed after its lock was lost is not done again', async () => {
+    const user = real.client(undefined, { timeout: Math.ceil(1_000 * slowness()) });
+    let runs = 0;
+    const work = async ({ signal }: Turn) => {
+      runs += 1;
+      for (const node of real.cluster.nodes) node.pause();
+      await aborted(signal);
+      for (const node of real.cluster.nodes) node.resume();
+    };
+    expect(await user.once('outage', 'run', work, { ttl: Math.ceil(leniency()) })).to.equal(true);
+    expect(await user.once('outage', 'run', work)).to.equal(false);
+    expect(runs).to.equal(1);
+  });
+
+  it('work that fails is tried by the next instance until all attempts are used', async () => {
+    const users = Array.from({ length: 4 }, () => real.client());
+    let runs = 0;
+    const work = async () => {
+      runs += 1;
+      throw new Error(`fault ${runs}`);
+    };
+    const errors = await Promise.all(
+      users.map(user => failureOf(user.once('faulty', 'run', work, { attempts: 2 }))),
+    );
+    const messages = errors.map(({ message }) => message).sort();
+    expect(messages.slice(0, 2)).to.deep.equal(['fault 1', 'fault 2']);
+    for (const message of messages.slice(2)) expect(message).to.contain('has begun 2 times');
+    expect(runs).to.equal(2);
+    const [user] = users as [Client];
+    expect(await failureOf<ClientError>(user.once('faulty', 'run', work, { attempts: 2 }))).to.include({
+      code: 'CONFLICT',
+      definite: true,
+      retry: false,
+    });
+    await user.remove('/once/faulty/run');
+    expect(await user.once('faulty', 'run', async () => {})).to.equal(true);
+  });
+
+  it('the record of the work is removed after the time given by keep', async () => {
+    const user = real.client();
+    expect(await user.once('forgotten', 'run', async () => {}, { keep: 1 })).to.equal(true);
+    await eventually(
+      'the record is gone',
+      async () => (await user.get('/once/forgotten/run')).value === null,
+    );
+    expect(await all(user.list('/locks/once/forgotten/'))).to.deep.equal([]);
+    expect(await user.once('forgotten', 'run', async () => {})).to.equal(true);
+  });
+
+  it('work is skipped if its record was written by hand', async () => {
+    const user = real.client();
+    await user.set('/once/skipped/run', 'not this year');
+    expect(await user.once('skipped', 'run', () => expect.fail('it was skipped'))).to.equal(false);
+  });
+
+  it('a missing name or id and an unknown option are refused', async () => {
+    const user = real.client();
+    for (const [name, id] of [
+      ['', 'run'],
+      ['name', ''],
+    ] as const)
+      expect(await failureOf<ClientError>(user.once(name, id, async () => {}))).to.include({
+        code: 'BAD_REQUEST',
+      });
+    for (const options of [{ keep: 0 }, { attempts: 0 }, { attempts: 1.5 }])
+      expect(await failureOf<ClientError>(user.once('a', 'b', async () => {}, options))).to.include({
+        code: 'BAD_REQUEST',
+      });
+    const misspelt = { kept: 5 } as object;
+    expect((await failureOf(user.once('a', 'b', async () => {}, misspelt))).message).to.contain('kept');
+  });
+});
+
+describe('lead: work that is done by the leader', function () {
+  this.timeout(90_000).slow(20_000);
+  const real = RealCluster.forSuite();
+
+  it('the work begins again with a higher fence each time the leadership is lost, until it returns', async () => {
+    const user = real.client();
+    const fences: number[] = [];
+    const work = async ({ signal, fence, guard }: Turn) => {
+      fences.push(fence);
+      if (fences.length === 3) return 'finished';
+      await user.remove(guard.key);
+      await aborted(signal);
+      if (fences.length === 2) throw signal.reason;
+      return 'stopped';
+    };
+    expect(await user.lead('lost', 'me', work)).to.equal('finished');
+    expect(fences).to.deep.equal([...new Set(fences)].sort((a, b) => a - b));
+    expect(fences).to.have.length(3);
+    expect(await user.leader('lost')).to.equal(null);
+  });
+
+  it('the work begins again after a guarded write fails because the leadership is lost', async () => {
+    const user = real.client();
+    let runs = 0;
+    const work = async ({ guard }: Turn) => {
+      runs += 1;
+      if (runs === 1) await user.remove(guard.key);
+      await user.set('/lead-test/guarded', String(runs), { if: guard });
+    };
+    await user.lead('guarded', 'me', work);
+    expect((await user.get('/lead-test/guarded')).value).to.equal('2');
+  });
+
+  it('the work begins again after an outage that is longer than the timeout of a request', async () => {
+    const user = real.client(undefined, { timeout: Math.ceil(600 * slowness()) });
+    let runs = 0;
+    const work = async ({ signal }: Turn) => {
+      runs += 1;
+      if (runs === 2) return;
+      for (const node of real.cluster.nodes) node.pause();
+      await aborted(signal);
+      const failed = await failureOf<ClientError>(user.get('/any'));
+      expect(failed).to.include({ code: 'TIMEOUT' });
+      for (const node of real.cluster.nodes) node.resume();
+    };
+    await user.lead('outage', 'me', work, { ttl: Math.ceil(leniency()) });
+    expect(runs).to.equal(2);
+  });
+
+  it('an exception in the work ends the leadership, and another client takes over', async () => {
+    const [one, two] = [real.client(), real.client()];
+    const first = one.lead('faulty', 'one', async () => {
+      throw new Error('a fault');
+    });
+    expect((await failureOf(first)).message).to.equal('a fault');
+    expect(await two.lead('faulty', 'two', async () => (await two.leader('faulty'))?.value)).to.equal('two');
+  });
+
+  it('closing the client ends lead without an error, for a leader and for a candidate', async () => {
+    const [one, two] = [real.client(), real.client()];
+    const leads = one.lead('closed', 'one', async ({ signal }) => {
+      await aborted(signal);
+      throw signal.reason;
+    });
+    await eventually('the first leads', async () => (await two.leader('closed'))?.value === 'one');
+    const waits = two.lead('closed', 'two', () => expect.fail('it leads'));
+    const places = () => all(real.client().list('/elections/closed/'));
+    await eventually('the second waits', async () => (await places()).length === 2);
+    await two.close();
+    await one.close();
+    expect(await Promise.all([leads, waits])).to.deep.equal([undefined, undefined]);
+  });
+
+  it('lead ends when it is aborted', async () => {
+    const user = real.client();
+    const stop = new AbortController();
+    await user.lead(
+      'told',
+      'me',
+      async ({ signal }) => {
+        stop.abort();
+        await aborted(signal);
+      },
+      { signal: stop.signal },
+    );
+    expect(await user.leader('told')).to.equal(null);
+    expect(await failureOf(user.lead('told', 'me', aborted as never, { signal: stop.signal }))).to.include({
+      name: 'AbortError',
+    });
+  });
+});

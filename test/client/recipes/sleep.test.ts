@@ -1,0 +1,16 @@
+import { expect } from 'chai';
+import { sleep } from '../../../client/recipes/context.ts';
+
+describe('pauses beyond the longest timer of Node.js', () => {
+  it('a pause of 30 days does not end at once, but when its signal is aborted', async () => {
+    const abort = new AbortController();
+    let isOver = false;
+    const pause = sleep(30 * 86_400_000, abort.signal).then(() => {
+      isOver = true;
+    });
+    await sleep(20, undefined); // a timer that fires at once is over long before
+    expect(isOver).to.equal(false);
+    abort.abort();
+    await pause;
+  });
+});

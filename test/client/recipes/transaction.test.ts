@@ -1,0 +1,313 @@
+import { expect } from 'chai';
+import { type ClientError, connect, type Transaction } from '../../../client/client.ts';
+import { slowness } from '../../../sim/patience.ts';
+import { all, failureOf, reply, scripted } from '../../shared/scripted-server.ts';
+import { RealCluster } from './real-cluster.ts';
+
+describe('transactions in the client', function () {
+  this.timeout(90_000).slow(20_000);
+  const real = RealCluster.forSuite();
+
+  it('a transaction is applied in one revision, and reads its own changes', async () => {
+    const user = real.client();
+    await user.remove({ prefix: '/t/' });
+    await user.set('/t/a', '1');
+    const came = await user.transaction(async tx => {
+      expect(await tx.get('/t/a')).to.equal('1');
+      expect(await tx.get('/t/none')).to.equal(null);
+      tx.set('/t/a', '2');
+      tx.set('/t/b', 'new');
+      expect(await tx.get('/t/a')).to.equal('2');
+      tx.remove('/t/b');
+      expect(await tx.get('/t/b')).to.equal(null);
+      tx.set('/t/c', 'too');
+      return 'done';
+    });
+    expect(came).to.equal('done');
+    const entries = await all(user.list('/t/', { values: true }));
+    expect(entries.map(({ key, value }) => [key, value])).to.deep.equal([
+      ['/t/a', '2'],
+      ['/t/c', 'too'],
+    ]);
+    expect(new Set(entries.map(({ mod }) => mod)), 'one revision').to.have.property('size', 1);
+  });
+
+  it('add counts without a transaction, and its key expires with its ttl', async () => {
+    const user = real.client();
+    await user.remove({ prefix: '/count/' });
+    const sums = await Promise.all(Array.from({ length: 100 }, () => user.add('/count/a', 1, { ttl: 600 })));
+    expect(sums.map(({ value }) => value).sort((a, b) => a - b)).to.deep.equal(
+      Array.from({ length: 100 }, (_, n) => n + 1),
+    );
+    const { lease = 0 } = await user.get('/count/a');
+    await user.revoke(lease);
+    expect(await user.add('/count/a', -5, { if: { absent: true }, prev: true })).to.include({
+      value: -5,
+      prev: null,
+    });
+    expect((await user.add('/count/a')).value).to.equal(-4);
+    await user.set('/count/a', 'text');
+    expect(await failureOf<ClientError>(user.add('/count/a'))).to.include({ code: 'BAD_REQUEST' });
+  });
+
+  it('a transaction adds to a number without reading it, so others that add do not get in its way', async () => {
+    const user = real.client();
+    await user.remove({ prefix: '/adds/' });
+    await user.set('/adds/a', '1');
+    let runs = 0;
+    await user.transaction(async tx => {
+      runs += 1;
+      for (let count = 0; count < 200; count += 1) tx.add('/adds/a');
+      tx.add('/adds/new', -2, { ttl: 600 });
+      tx.set('/adds/set', '5');
+      tx.add('/adds/set', 2);
+      await user.add('/adds/a', 10);
+      expect(await tx.get('/adds/set')).to.equal('7');
+      expect(await tx.get('/adds/new')).to.equal('-2');
+    });
+    expect(runs).to.equal(1);
+    const found = await user.getMany(['/adds/a', '/adds/new', '/adds/set']);
+    expect(found.map(({ value }) => value)).to.deep.equal(['211', '-2', '7']);
+    expect(found[1]?.lease).to.be.a('number');
+    const sum = await user.transaction(async tx => {
+      tx.add('/adds/a', 3);
+      return tx.get('/adds/a');
+    });
+    expect([sum, (await user.get('/adds/a')).value]).to.deep.equal(['214', '214']);
+  });
+
+  it('a transaction removes a prefix, and what it writes there later stays', async () => {
+    const user = real.client();
+    for (const app of [user, user.namespace('/prefixes/')]) {
+      for (const key of ['/in/a', '/in/b', '/out']) await app.set(key, 'old');
+      await app.transaction(async tx => {
+        tx.set('/in/c', 'lost');
+        tx.remove({ prefix: '/in/' });
+        expect(await tx.get('/in/a')).to.equal(null);
+        expect(await tx.get('/in/c')).to.equal(null);
+        tx.set('/in/b', 'new');
+        tx.add('/in/d', 4);
+        expect(await tx.get('/in/d')).to.equal('4');
+      });
+      const found = await app.getMany(['/in/a', '/in/b', '/in/c', '/in/d', '/out']);
+      expect(found.map(({ value }) => value)).to.deep.equal([null, 'new', null, '4', 'old']);
+    }
+  });
+
+  it('a key of a namespace that begins with a slash of its own is the same inside a transaction', async () => {
+    const app = real.client().namespace('/slashes/');
+    for (const key of ['a', '//a', '//b']) await app.set(key, key);
+    await app.transaction(async tx => {
+      expect(await tx.get('//a')).to.equal('//a');
+      tx.remove({ prefix: '//' });
+      tx.set('//b', 'new');
+    });
+    const found = await app.getMany(['a', '//a', '//b']);
+    expect(found.map(({ value }) => value)).to.deep.equal(['a', null, 'new']);
+  });
+
+  it('100 transactions of one client that collide all succeed, in whatever order they read their keys', async () => {
+    const user = real.client();
+    const keys = ['/collide/a', '/collide/b'] as const;
+    await user.txn({
+      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+      then: keys.map(key => ({ op: 'set', key, value: '1000' }) as const),
+    });
+    const transfer = async (_: unknown, nth: number) => {
+      const [from, to] = nth % 2 === 0 ? keys : ([keys[1], keys[0]] as const);
+      await user.transaction(
+        async tx => {
+          tx.set(from, String(Number(await tx.get(from)) - (nth + 1)));
+          tx.set(to, String(Number(await tx.get(to)) + (nth + 1)));
+        },
+        { timeout: 60_000 },
+      );
+    };
+    await Promise.all(Array.from({ length: 100 }, transfer));
+    // 1 goes to b, 2 go to a, 3 to b …: of each pair, a gets one more than it gives.
+    const entries = await all(user.list('/collide/', { values: true }));
+    expect(entries.map(({ value }) => value)).to.deep.equal(['1050', '950']);
+  });
+
+  it('no transaction fails for a value that another one has sent, and that never was in the store', async () => {
+    let txns = 0;
+    let held: (() => void) | undefined;
+    const server = await scripted(({ op, id }, socket) => {
+      held?.();
+      held = undefined;
+      if (op === 'get') reply(socket, id, { ok: true, rev: 1, key: '/stock', value: '1', mod: 1 });
+      else {
+        txns += 1;
+        const answer = () => reply(socket, id, { ok: true, rev: 2, succeeded: txns > 3, results: [] });
+        // The first two collide. Then one is sent, and the other finds what it will leave behind.
+        if (txns === 3) held = answer;
+        else answer();
+      }
+    });
+    const user = connect(server.address, { session: false });
+    const buy = () =>
+      user.transaction(async tx => {
+        if ((await tx.get('/stock')) === '0') throw new Error('sold out');
+        tx.set('/stock', '0');
+      });
+    await Promise.all([buy(), buy()]);
+    await user.close();
+    await server.close();
+    expect(txns).to.be.at.least(4);
+  });
+
+  it('a transaction with a misspelt condition is refused', async () => {
+    const user = real.client();
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    const misspelt = { iff: { key: '/x', mod: 7 }, then: [{ op: 'set', key: '/x', value: '1' }] };
+    expect(await failureOf<ClientError>(user.txn(misspelt as never))).to.include({ code: 'BAD_REQUEST' });
+    expect((await user.get('/x')).value).to.equal(null);
+  });
+
+  it('a transaction whose function throws changes nothing', async () => {
+    const user = real.client();
+    await user.set('/fail/a', '1');
+    const error = await failureOf(
+      user.transaction(tx => {
+        tx.set('/fail/a', '2');
+        throw new Error('changed my mind');
+      }),
+    );
+    expect(error.message).to.equal('changed my mind');
+    expect((await user.get('/fail/a')).value).to.equal('1');
+  });
+
+  it('a transaction runs again if a key that it has read was changed', async () => {
+    const user = real.client();
+    await user.set('/again/a', '1');
+    let runs = 0;
+    await user.transaction(async tx => {
+      runs += 1;
+      const value = await tx.get('/again/a');
+      if (runs === 1) await user.set('/again/a', '10');
+      tx.set('/again/b', `saw ${value}`);
+    });
+    expect(runs).to.equal(2);
+    expect((await user.get('/again/b')).value).to.equal('saw 10');
+  });
+
+  it('a transaction that reads several keys sees them as of one revision', async () => {
+    const user = real.client();
+    await user.set('/read/a', '1');
+    let runs = 0;
+    const read = await user.transaction(async tx => {
+      runs += 1;
+      const a = await tx.get('/read/a');
+      if (runs === 1) {
+        await user.transaction(other => {
+          other.set('/read/a', '2');
+          other.set('/read/b', '2');
+        });
+      }
+      return [a, await tx.get('/read/b')];
+    });
+    expect(read, 'not 1 and 2, which were never there together').to.deep.equal(['2', '2']);
+  });
+
+  it('a transaction ends at its timeout or when it is aborted, and changes nothing', async () => {
+    const user = real.client();
+    await user.set('/late/a', '1');
+    const never = new Promise<never>(() => {});
+    const works = [
+      () => never,
+      async (tx: Transaction) => {
+        tx.set('/late/a', '2');
+        await new Promise(resolve => setTimeout(resolve, 400));
+      },
+    ];
+    for (const work of works) {
+      const late = await failureOf<ClientError>(user.transaction(work, { timeout: 100 }));
+      expect(late).to.include({ code: 'TIMEOUT', definite: true });
+      const raised = await failureOf(user.transaction(work, { signal: AbortSignal.timeout(100) }));
+      expect(raised.name).to.equal('AbortError');
+    }
+    await new Promise(resolve => setTimeout(resolve, 500));
+    expect((await user.get('/late/a')).value).to.equal('1');
+  });
+
+  it('a transaction that cannot read fails with the reason, and its timeout may be longer than any timer', async () => {
+    const lost = connect('127.0.0.1:1');
+    const read = (tx: Transaction) => tx.get('/a');
+    expect(await failureOf<ClientError>(lost.transaction(read, { timeout: 300 }))).to.include({
+      code: 'NODE_UNREACHABLE',
+    });
+    await lost.close();
+    const slow = () => new Promise<string>(resolve => setTimeout(resolve, 50, 'done'));
+    expect(await real.client().transaction(slow, { timeout: 3_000_000_000 })).to.equal('done');
+  });
+
+  it('a transaction that always conflicts ends at its timeout, or when it is aborted', async () => {
+    const user = real.client();
+    const work = async (tx: {
+      get(key: string): Promise<string | null>;
+      set(key: string, value: string): void;
+    }) => {
+      await tx.get('/busy/a');
+      await user.set('/busy/a', 'again');
+      tx.set('/busy/b', '1');
+    };
+    const timeout = Math.ceil(400 * slowness());
+    const late = await failureOf<ClientError>(user.transaction(work, { timeout }));
+    expect(late).to.include({ code: 'CONFLICT', definite: true, retry: true });
+    const abort = new AbortController();
+    const running = failureOf<ClientError>(user.transaction(work, { signal: abort.signal }));
+    abort.abort();
+    expect(await running).to.include({ name: 'AbortError' });
+  });
+
+  it('a transaction that conflicted before its timeout ends with CONFLICT', async () => {
+    let reads = 0;
+    const server = await scripted(({ op, id }, socket) => {
+      reads += Number(op === 'get');
+      if (op === 'txn') reply(socket, id, { ok: true, rev: 2, succeeded: false, results: [] });
+      else if (reads === 1) reply(socket, id, { ok: true, rev: 1, key: '/a', value: '1', mod: 1 });
+    });
+    const user = connect(server.address, { session: false });
+    const work = async (tx: Transaction) => tx.set('/a', `${await tx.get('/a')}1`);
+    const timeout = Math.ceil(400 * slowness());
+    const late = await failureOf<ClientError>(user.transaction(work, { timeout }));
+    await user.close();
+    await server.close();
+    expect(late).to.include({ code: 'CONFLICT', definite: true, retry: true });
+    // The last read may be sent again over another connection, since it gets no answer.
+    expect(reads).to.be.at.least(2);
+  });
+
+  it('a transaction whose own condition fails is refused, and does not run again', async () => {
+    const user = real.client();
+    await user.set('/guard/a', '1');
+    let runs = 0;
+    const work = (tx: { set(key: string, value: string): void }) => {
+      runs += 1;
+      tx.set('/guard/b', '1');
+    };
+    await user.transaction(work, { if: { key: '/guard/a', value: '1' } });
+    const refused = await failureOf<ClientError>(
+      user.transaction(work, {
+        if: [
+          { key: '/guard/a', exists: true },
+          { key: '/guard/a', value: '2' },
+        ],
+      }),
+    );
+    expect(refused).to.include({ code: 'CONFLICT', definite: true, retry: false });
+    expect(refused.failure.key).to.equal('/guard/a');
+    expect(runs).to.equal(2);
+  });
+
+  it('a transaction with too many changes is refused with the limit', async () => {
+    const user = real.client();
+    const error = await failureOf<ClientError>(
+      user.transaction(tx => {
+        for (let n = 0; n < 129; n += 1) tx.set(`/many/${n}`, '');
+      }),
+    );
+    expect(error).to.include({ code: 'BAD_REQUEST' });
+    expect(error.message).to.include('128 changes');
+  });
+});

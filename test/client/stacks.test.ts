@@ -1,0 +1,64 @@
+import { expect } from 'chai';
+import { type Client, connect } from '../../client/client.ts';
+import { freeAddress } from '../../tools/shared/free-ports.ts';
+import { failureOf, refusal, reply, scripted } from '../shared/scripted-server.ts';
+import { closingAfterEach } from './recipes/closing.ts';
+
+/** The lines of a stack without those of Node.js itself, which may begin it. */
+const withoutNode = (stack: string) => stack.split('\n').filter(line => !line.includes('(node:'));
+
+describe('the stack of a client error', () => {
+  const closing = closingAfterEach();
+
+  async function refusedClient(): Promise<Client> {
+    const node = closing(
+      await scripted((request, socket) => reply(socket, request.id, refusal('DENIED', true, false))),
+    );
+    return closing(connect(node.address));
+  }
+
+  it('the stack begins with the line of the caller, followed by the functions that await it', async () => {
+    const client = await refusedClient();
+    async function saveSettings() {
+      await client.set('/a', '1');
+    }
+    async function start() {
+      await Promise.all([saveSettings()]);
+    }
+    const { stack = '' } = await failureOf(start());
+    const [message, first, ...others] = withoutNode(stack);
+    expect(message).to.equal('ClientError: DENIED it is');
+    expect(first).to.match(/at async saveSettings \(.*stacks\.test\.(js|ts):\d+:\d+\)/);
+    expect(others.join('\n')).to.match(/at async Promise\.all .*\n.*at async start /);
+  });
+
+  it('the stack of a failed watch, lock or transaction names the caller', async () => {
+    const client = await refusedClient();
+    const calls = {
+      async followKeys() {
+        for await (const _ of client.watch('/a/')) break;
+      },
+      async takeLock() {
+        await client.lock('a');
+      },
+      // The work of a transaction has read the key, so its own line says more than that of the transaction.
+      async moveMoney() {
+        await client.transaction(async function moveMoney(tx) {
+          tx.set('/a', (await tx.get('/a')) ?? '');
+        });
+      },
+    };
+    for (const [name, call] of Object.entries(calls))
+      expect((await failureOf(call())).stack).to.match(new RegExp(`at async .*${name} .*stacks\\.test`));
+  });
+
+  it('the stack names the caller if no node was reached', async () => {
+    const client = closing(connect(await freeAddress(), { failFast: true }));
+    async function readSettings() {
+      await client.get('/a');
+    }
+    const [message, first] = withoutNode((await failureOf(readSettings())).stack ?? '');
+    expect(message).to.match(/^ClientError: no node answers/);
+    expect(first).to.match(/at async readSettings/);
+  });
+});

@@ -1,0 +1,125 @@
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { joinCluster } from '../../cli/cluster/join.ts';
+import { type ClientError, connect } from '../../client/client.ts';
+import { Security } from '../../src/net/security.ts';
+import { MemberCluster } from '../stages/8-membership/member-cluster.ts';
+import { eventually } from '../shared/cluster.ts';
+import { freeAddress } from '../../tools/shared/free-ports.ts';
+import { long } from '../shared/long.ts';
+import { runHere } from '../shared/program.ts';
+import { failureOf } from '../shared/scripted-server.ts';
+import { closingAfterEach } from './recipes/closing.ts';
+
+describe('a client whose addresses lead to two clusters', function () {
+  this.timeout(60_000);
+  const closing = closingAfterEach();
+  let cluster: MemberCluster;
+  let warnings: string[];
+  let directory: string;
+  const onWarning = ({ message }: Error): void => void warnings.push(message);
+  const start = (id: string): Promise<void> => cluster.start(id, { transport: 'grpc' });
+  const addresses = (ids: readonly string[], scheme = ''): string[] =>
+    ids.map(id => scheme + cluster.address(id));
+
+  beforeEach(async () => {
+    warnings = [];
+    process.on('warning', onWarning);
+    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    cluster = new MemberCluster();
+    for (const id of ['a', 'b']) {
+      await start(id);
+      await cluster.initialise(id);
+      await cluster.set(id, '/name', id);
+    }
+  });
+  afterEach(async () => {
+    process.off('warning', onWarning);
+    await cluster.close();
+    rmSync(directory, { recursive: true });
+  });
+
+  for (const scheme of ['', 'grpc://']) {
+    it(`reads and writes fail until only one cluster is left${scheme && ', over gRPC too'}`, async () => {
+      // The first gRPC connection of a process loads the library, which the survey should not wait for.
+      await closing(connect(addresses(['b'], scheme))).ping();
+      const client = closing(connect(addresses(['a', 'b'], scheme), { shuffle: false }));
+      for (const request of [
+        () => client.get('/name'),
+        () => client.set('/name', 'x'),
+        () => client.status(),
+      ]) {
+        const error = await failureOf<ClientError>(request());
+        expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
+        expect(error.message).to.include(cluster.address('a')).and.to.include(cluster.address('b'));
+      }
+      await cluster.stop('b');
+      expect((await client.get('/name')).value).to.equal('a');
+      await client.set('/name', 'x');
+    });
+  }
+
+  it('commands fail and name both clusters', async () => {
+    const file = join(directory, 'backup');
+    const commands = [
+      [['status'], 1],
+      [['get', '/name'], 2],
+      [['set', '/name', 'x'], 2],
+      [['watch', '/'], 2],
+      [['backup', file], 2],
+    ] as const;
+    for (const [args, exitCode] of commands) {
+      const { status, out, err } = await runHere([...args, '--address', addresses(['a', 'b']).join(',')]);
+      expect([status, out], args[0]).to.deep.equal([exitCode, '']);
+      expect(err).to.include('the addresses lead to two clusters');
+    }
+    expect(existsSync(file)).to.equal(false);
+  });
+
+  it('a node joins neither cluster', async () => {
+    const secretFile = join(directory, 'secret');
+    writeFileSync(secretFile, 'a secret that is long enough');
+    const security = new Security('c', { secretFile, isInsecure: true });
+    const self = { id: 'c', address: await freeAddress() };
+    const options = { self, through: addresses(['a', 'b']), wantsVote: true, say: () => {} };
+    for (const credentials of [{}, { security }]) {
+      const joining = joinCluster({ ...options, ...credentials, signal: new AbortController().signal });
+      expect((await failureOf<Error>(joining)).message).to.include('the addresses lead to two clusters');
+    }
+    security.close();
+  });
+
+  long.it(
+    'a client keeps its cluster and its lock when it fails over to the address of a second one',
+    async () => {
+      for (const id of ['n1', 'n2', 'n3']) await start(id);
+      await cluster.initialise('n1', 'n2', 'n3');
+      await cluster.stop('b');
+      const client = closing(
+        connect(addresses(['n1', 'b', 'n2', 'n3']), { shuffle: false, timeout: 30_000 }),
+      );
+      await cluster.ask('n1', { op: 'transfer-leader', to: 'n2' });
+      await client.set('/name', 'n');
+      const lock = await client.lock('job', { ttl: 60 });
+      await start('b');
+      await cluster.leader('b');
+      await cluster.stop('n1');
+      expect((await client.get('/name')).value).to.equal('n');
+      expect(lock.isHeld).to.equal(true);
+      await eventually('it warns', () => warnings.some(message => message.includes('two clusters')));
+      await lock.release();
+    },
+  );
+
+  long.it('a leftover node without a leader causes a warning, and no error', async () => {
+    for (const id of ['n1', 'n2']) await start(id);
+    await cluster.initialise('n1', 'n2');
+    await cluster.stop('n2');
+    await eventually('n1 has no leader', async () => (await cluster.status('n1')).leader === null);
+    const client = closing(connect(addresses(['a', 'n1']), { shuffle: false }));
+    expect((await client.get('/name')).value).to.equal('a');
+    await eventually('it warns', () => warnings.some(message => message.includes('no leader')));
+  });
+});

@@ -1,0 +1,294 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import {
+  type Client,
+  type ClientError,
+  type ClientOptions,
+  connect,
+  type WatchUpdate,
+} from '../../client/client.ts';
+import { LEVEL } from '../../src/state/command-levels.ts';
+import type { RunningNode } from '../../src/node/options.ts';
+import { onEvents } from '../../src/ports/events.ts';
+import { parseAddress } from '../../src/wire/address.ts';
+import { eventually } from '../shared/cluster.ts';
+import { freePort } from '../../tools/shared/free-ports.ts';
+import { LineClient } from '../../tools/shared/line-client.ts';
+import { long } from '../shared/long.ts';
+import { forkNode, startNode } from '../shared/nodes.ts';
+import { cheapHash } from '../shared/passwords.ts';
+import { type RunOptions, raftline } from '../shared/program.ts';
+import { failureOf, refusal, reply, scripted } from '../shared/scripted-server.ts';
+
+/** What the recipes need for a program that is called jobs. */
+const JOBS = {
+  write: [
+    '/jobs/',
+    '/locks/jobs/',
+    '/elections/jobs/',
+    '/services/jobs/',
+    '/once/jobs/',
+    '/locks/once/jobs/',
+  ],
+};
+
+describe('the client with a user and password', function () {
+  this.timeout(60_000);
+  const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+  const clients: Client[] = [];
+  let node: RunningNode;
+  let root: LineClient;
+
+  before(async () => {
+    const port = await freePort();
+    const nodes = [{ id: 'n1', address: `127.0.0.1:${port}` }];
+    const grpcListen = { host: '127.0.0.1', port: 0 };
+    node = await startNode(8, { data, nodes, listen: { host: '127.0.0.1', port }, grpcListen });
+    root = await LineClient.connect(node.address);
+    await eventually('users are known', async () => (await root.ask('status')).level === LEVEL);
+    await must({ op: 'set-role', role: 'jobs', ...JOBS });
+    await must({ op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
+    await must({ op: 'set-user', user: 'app', hash: cheapHash('first'), roles: ['jobs'] });
+    await must({ op: 'access', on: true });
+    await must({ op: 'auth', user: 'root', password: 'root' });
+  });
+  afterEach(async () => {
+    await Promise.all(clients.splice(0).map(client => client.close().catch(() => {})));
+  });
+  after(async () => {
+    await root.close();
+    await node.close();
+    rmSync(data, { recursive: true, force: true });
+  });
+
+  async function must(request: object): Promise<void> {
+    const reply = await root.ask(request);
+    expect(reply.ok, JSON.stringify(reply)).to.equal(true);
+  }
+
+  function clientOf(options: ClientOptions, address = node.address): Client {
+    const client = connect(address, options);
+    clients.push(client);
+    return client;
+  }
+
+  for (const way of ['lines', 'gRPC']) {
+    it(`locks, elections, services and caches need rights to their own prefixes only, over ${way}`, async () => {
+      const address = way === 'gRPC' ? `grpc://${node.grpcAddress}` : `raftline://${node.address}`;
+      const app = clientOf({ user: 'app', password: 'first' }, address);
+      const cache = app.cached('/jobs/');
+      await cache.ready;
+      const lock = await app.lock('jobs');
+      await app.set('/jobs/last', way, { if: lock.guard });
+      await lock.release();
+      await eventually('the cache has it', () => cache.get('/jobs/last') === way);
+      const leadership = await app.elect('jobs', 'me');
+      expect((await app.leader('jobs'))?.value).to.equal('me');
+      await leadership.resign();
+      expect(await app.once('jobs', way, async () => {})).to.equal(true);
+      const registration = await app.register('jobs', { id: 'a', address: '10.0.0.1:80' });
+      const services = app.services('jobs');
+      await services.ready;
+      expect(services.list().map(({ id }) => id)).to.deep.equal(['a']);
+      await registration.withdraw();
+      await app.transaction(async tx => tx.set('/jobs/count', `${(await tx.get('/jobs/count')) ?? 0}1`));
+      const { code, failure } = (await failureOf(app.lock('other'))) as ClientError;
+      expect([code, failure.right]).to.deep.equal(['DENIED', 'write']);
+    });
+  }
+
+  it('a wrong password fails with UNAUTHENTICATED, and is not tried again and again', async () => {
+    const stranger = clientOf({ user: 'app', password: 'wrong' });
+    const { code, message } = (await failureOf(stranger.get('/jobs/last'))) as ClientError;
+    expect(code).to.equal('UNAUTHENTICATED');
+    expect(message)
+      .to.match(/the name of the user or the password is wrong/)
+      .and.not.include('wrong password');
+  });
+
+  it('a client and its watches continue with the new password in its password file', async () => {
+    const file = join(data, 'password');
+    writeFileSync(file, 'first\n', { mode: 0o600 });
+    process.env.RAFTLINE_PASSWORD_FILE = file;
+    try {
+      const app = clientOf({ user: 'app' });
+      const stop = new AbortController();
+      const updates = app.watch('/jobs/', { signal: stop.signal });
+      const heard: WatchUpdate[] = [];
+      const listening = (async () => {
+        for await (const update of updates) heard.push(update);
+      })().catch(error => error);
+      await app.set('/jobs/a', 'before');
+      await eventually('the watch hears', () => heard.length > 0);
+      writeFileSync(file, 'second\n');
+      await must({ op: 'set-user', user: 'app', hash: cheapHash('second') });
+      await app.set('/jobs/a', 'after');
+      await eventually('the watch goes on', () => heard.length > 1);
+      stop.abort();
+      expect((await listening).name).to.equal('AbortError');
+    } finally {
+      delete process.env.RAFTLINE_PASSWORD_FILE;
+      await must({ op: 'set-user', user: 'app', hash: cheapHash('first') });
+    }
+  });
+
+  it('a request that was refused for an old login is sent again after the new one', async () => {
+    const file = join(data, 'next-password');
+    const ended = refusal('UNAUTHENTICATED', true, false);
+    let password = '';
+    let held: (() => void) | undefined;
+    const server = await scripted(({ op, id, key, password: sent }, socket) => {
+      if (op === 'auth') {
+        password = String(sent);
+        reply(socket, id);
+        // The login overtakes the answer to a request that was sent before it.
+        held?.();
+      } else if (password === 'second') reply(socket, id);
+      else if (key === '/held') held = () => reply(socket, id, ended);
+      else reply(socket, id, ended);
+    });
+    process.env.RAFTLINE_PASSWORD_FILE = file;
+    try {
+      writeFileSync(file, 'first\n', { mode: 0o600 });
+      const app = clientOf({ user: 'app' }, server.address);
+      await app.ping().catch(() => {});
+      writeFileSync(file, 'second\n');
+      const values = await Promise.all([app.get('/held'), app.get('/other')]);
+      expect(values.map(({ value }) => value)).to.deep.equal(['v', 'v']);
+    } finally {
+      delete process.env.RAFTLINE_PASSWORD_FILE;
+      await server.close();
+    }
+  });
+
+  /** Runs a command with a long timeout: passwords are slow to check, above all when other tests run. */
+  const run = (args: readonly string[], options: RunOptions) =>
+    raftline([...args, '--timeout', '60000'], options);
+
+  it('users are managed from the command line, and a denied request exits with 4', async () => {
+    const env = { RAFTLINE_ADDRESS: node.address, RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
+    const made = await run(['user', 'set', 'new', '--roles', 'jobs'], { env, input: 'typed\n' });
+    expect(made).to.deep.equal({ status: 0, out: 'user new is set\n', err: '' });
+    const own = { ...env, RAFTLINE_PASSWORD: 'typed' };
+    const [listed, denied, who, wrong] = await Promise.all([
+      run(['users'], { env }),
+      run(['--user', 'new', 'get', '/secret'], { env: own }),
+      run(['whoami', '--address', `raftline://new@${node.address}`], {
+        env: { ...own, RAFTLINE_USER: '' },
+      }),
+      run(['get', '/jobs/a'], { env: own }),
+    ]);
+    const unlisted = await run(['--user', 'new', 'list', '/jobs'], { env: own });
+    expect(unlisted.err)
+      .to.include('may not read all of /jobs;')
+      .and.match(/write \/jobs\/\n$/);
+    expect(listed.out).to.equal('app\tjobs\nnew\tjobs\nroot\tall\n');
+    expect(denied.status).to.equal(4);
+    expect(denied.err).to.match(/new may not read \/secret; .*--read.*\(DENIED\)/);
+    expect(who.out).to.equal(`new may write ${JOBS.write.join(' ')}\n`);
+    expect(wrong.status).to.equal(4);
+    expect([listed, denied, who, wrong].map(({ err }) => err).join()).not.to.include('typed');
+  });
+
+  it('whoami says that a login was refused', async () => {
+    const env = { RAFTLINE_ADDRESS: node.address, RAFTLINE_PASSWORD: 'wrong' };
+    const wrong = await run(['whoami', '--user', 'app'], { env });
+    expect(wrong.out).to.equal('nobody: the login as app was refused; check the name and the password\n');
+    expect((await run(['whoami'], { env })).out).to.equal(
+      'nobody: log in with --user NAME, or set RAFTLINE_USER\n',
+    );
+  });
+
+  it('a password is the same in any encoding of its file', async () => {
+    const env = { RAFTLINE_ADDRESS: node.address, RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
+    const file = join(data, 'saved-password');
+    const set = (input: Buffer) => run(['user', 'set', 'saved', '--roles', 'jobs'], { env, input });
+    for (const saved of [
+      Buffer.from('\ufeffGrün staple\r\n', 'utf16le'),
+      Buffer.from('\ufeffGrün staple\r\n'),
+      Buffer.from('Grün staple'),
+    ]) {
+      expect((await set(saved)).status).to.equal(0);
+      const typed = { ...env, RAFTLINE_USER: 'saved', RAFTLINE_PASSWORD: 'Grün staple' };
+      expect((await run(['whoami'], { env: typed })).out).to.include('saved may');
+      writeFileSync(file, saved);
+      const fromFile = { ...typed, RAFTLINE_PASSWORD: '', RAFTLINE_PASSWORD_FILE: file };
+      expect((await run(['whoami'], { env: fromFile })).out).to.include('saved may');
+    }
+    const latin1 = Buffer.from('Grün\n', 'latin1');
+    const refused = await set(latin1);
+    expect(refused.status).to.equal(2);
+    expect(refused.err).to.include('standard input, line 1, has bytes that are not UTF-8');
+    writeFileSync(file, latin1);
+    const unread = { ...env, RAFTLINE_PASSWORD: '', RAFTLINE_PASSWORD_FILE: file };
+    expect((await run(['whoami'], { env: unread })).err).to.include('saved-password, line 1, has bytes');
+    expect((await run(['user', 'remove', 'saved'], { env })).status).to.equal(0);
+  });
+
+  long.it(
+    'a login that takes longer than the usual timeout of a request is not taken for a refused one',
+    async () => {
+      await must({ op: 'set-user', user: 'patient', hash: cheapHash('right'), roles: ['jobs'] });
+      // Each of these passwords takes a fifth of a second, and they are checked one after the other.
+      const others = await Promise.all(Array.from({ length: 31 }, () => LineClient.connect(node.address)));
+      try {
+        for (const [at, other] of others.entries())
+          other.send({ op: 'auth', user: `user${at}`, password: 'guess' });
+        await LineClient.ask(node.address, 'ping'); // all of them have been read
+        const patient = clientOf({ user: 'patient', password: 'right', timeout: 60_000 });
+        expect(await patient.request('whoami')).to.include({ user: 'patient' });
+      } finally {
+        await Promise.all(others.map(other => other.close()));
+      }
+    },
+  );
+
+  it('reset-user in the data directory of a node restores access after a lost password', async () => {
+    await node.close();
+    const { status } = await raftline(['reset-user', 'rescued', '--data', data], { input: 'again\n' });
+    expect(status).to.equal(0);
+    const events: string[] = [];
+    const forget = onEvents(({ event }) => events.push(event));
+    node = await startNode(8, { data, listen: parseAddress(node.address) });
+    const stranger = await LineClient.connect(node.address);
+    await eventually('the user is there', async () => {
+      const { error } = await stranger.ask({ op: 'auth', user: 'rescued', password: 'again' });
+      return error === undefined;
+    });
+    expect((await stranger.ask({ op: 'whoami' })).all).to.equal(true);
+    expect(events).to.include('user-reset');
+    forget();
+    await stranger.close();
+  });
+
+  long.it('a client gets all its changes applied during a flood of logins', async () => {
+    const port = await freePort();
+    const nodes = [{ id: 'n1', address: `127.0.0.1:${port}` }];
+    const listen = { host: '127.0.0.1', port };
+    const busy = await forkNode(8, { data: join(data, 'busy'), nodes, listen });
+    const attackers: LineClient[] = [];
+    let isOver = false;
+    try {
+      const app = clientOf({}, busy.address);
+      let logins = 0;
+      while (attackers.length < 100) attackers.push(await LineClient.connect(busy.address));
+      const flood = attackers.map(async attacker => {
+        while (!isOver) {
+          const guess = { user: `user${logins % 5}`, password: `guess ${logins}` };
+          await attacker.ask({ op: 'auth', ...guess, timeout: 500 }).catch(() => {});
+          logins += 1;
+        }
+      });
+      // `npm run bench -- --table logins` measures how long a change takes.
+      for (let count = 0; count < 200 || logins < 500; count += 1) await app.set('/a', `${count}`);
+      isOver = true;
+      await Promise.all(flood);
+    } finally {
+      isOver = true;
+      await Promise.all(attackers.map(attacker => attacker.close()));
+      await busy.kill();
+    }
+  });
+});

@@ -1,0 +1,155 @@
+import { once } from 'node:events';
+import { expect } from 'chai';
+import type { ClientError } from '../../client/client.ts';
+import { slowness } from '../../sim/patience.ts';
+import { eventually } from '../shared/cluster.ts';
+import { long } from '../shared/long.ts';
+import { failureOf } from '../shared/scripted-server.ts';
+import { RealCluster } from './recipes/real-cluster.ts';
+
+/** Milliseconds that a request may take here, so that a test sees what happens after that. */
+const shortTimeout = () => Math.ceil(200 * slowness());
+
+describe('a client that starts before its cluster', function () {
+  this.timeout(90_000).slow(20_000);
+  const real = RealCluster.forSuite();
+
+  const warnings: string[] = [];
+  const hear = ({ name, message }: Error) => warnings.push(`${name}: ${message}`);
+  before(() => process.on('warning', hear));
+  after(() => process.off('warning', hear));
+
+  long.it(
+    'without a timeout, caches, watches, services, registrations, candidates and work for one instance wait for the cluster, with a warning',
+    async () => {
+      await real.client().set('/early/level', 'debug');
+      await Promise.all(real.cluster.nodes.map(node => node.kill()));
+      const client = real.client();
+      const cache = client.cached('/early/');
+      const loaded = cache.ready;
+      const services = client.services('early');
+      const update = client.watch('/early/w').next();
+      const registration = client.register('early', { id: 'one', address: '10.0.0.1:80' });
+      const leadership = client.elect('early', 'me');
+      const work = client.once('early', 'run', () => {});
+      const refused = await failureOf<ClientError>(client.get('/early/level'));
+      expect(refused, 'a single request still has its time').to.include({ code: 'NODE_UNREACHABLE' });
+      for (const what of [
+        'the watch of "/early/"',
+        'the watch of "/early/w"',
+        'the watch of "/services/early/"',
+        'the registration of "early/one"',
+        'a candidate in the election "early"',
+        'the work "once/early/run"',
+      ]) {
+        const words = `RaftlineWarning: ${what} waits for the store: no node answers: `;
+        await eventually(`${what} says that it waits`, () => warnings.some(one => one.startsWith(words)));
+      }
+      expect(cache.isCurrent).to.equal(false);
+
+      await Promise.all(real.cluster.nodes.map(node => node.start()));
+      await loaded;
+      expect(cache.get('/early/level')).to.equal('debug');
+      expect(cache.isCurrent).to.equal(true);
+      expect((await registration).isThere).to.equal(true);
+      expect((await leadership).isHeld).to.equal(true);
+      expect(await work).to.equal(true);
+      await eventually('the instance is found', () => services.list().length === 1);
+      const writer = real.client();
+      let isHeard = false;
+      void update.then(() => {
+        isHeard = true;
+      });
+      await eventually('the watch has begun', async () => {
+        await writer.set('/early/w', '1');
+        return isHeard;
+      });
+    },
+  );
+
+  it('a call that waits for the cluster ends when it is aborted or the client is closed', async () => {
+    await Promise.all(real.cluster.nodes.map(node => node.kill()));
+    const client = real.client();
+    const stop = new AbortController();
+    const interrupted = client.watch('/a', { signal: stop.signal }).next();
+    const candidate = client.elect('a', 'me', { signal: stop.signal });
+    const work = client.once('a', 'run', () => {}, { signal: stop.signal });
+    const ended = client.watch('/a').next();
+    const cache = client.cached('/a');
+    const registration = client.register('a', { id: 'a', address: 'a' });
+    stop.abort();
+    for (const call of [interrupted, candidate, work])
+      expect(await failureOf<ClientError>(call)).to.include({ name: 'AbortError' });
+    const failures = Promise.all([failureOf<ClientError>(cache.ready), failureOf<ClientError>(registration)]);
+    await client.close();
+    expect(await ended).to.deep.equal({ value: undefined, done: true });
+    for (const failure of await failures) expect(failure).to.include({ code: 'SHUTTING_DOWN' });
+  });
+
+  it('an explicit timeout ends the wait of a caller, but settings, lead, once and a cache that nobody awaits keep trying', async () => {
+    await real.client().set('/late/size', '7');
+    await Promise.all(real.cluster.nodes.map(node => node.kill()));
+    const client = real.client(undefined, { timeout: shortTimeout() }).namespace('/late/');
+    const cache = client.cached('');
+    const settings = client.settings('/', { size: 1 });
+    const work = [client.lead('a', 'me', async () => true), client.once('a', 'run', () => {})];
+    const calls = [
+      client.cached('/a').ready,
+      client.services('a').ready,
+      client.watch('/a').next(),
+      client.watchCluster().next(),
+      client.register('a', { id: 'a', address: 'a' }),
+      client.elect('a', 'me'),
+    ];
+    for (const failure of await Promise.all(calls.map(call => failureOf<ClientError>(call))))
+      expect(failure).to.include({ code: 'NODE_UNREACHABLE' });
+
+    await Promise.all(real.cluster.nodes.map(node => node.start()));
+    expect(await Promise.all(work)).to.deep.equal([true, true]);
+    await eventually('both are loaded', () => cache.get('size') === '7' && settings.size === 7);
+  });
+
+  long.it(
+    'a standby with an explicit timeout campaigns again after an outage that outlasts its lease',
+    async () => {
+      const holder = await real.client().elect('standby', 'first', { ttl: 600 });
+      const client = real.client(undefined, { timeout: shortTimeout() });
+      let isWaiting = false;
+      const options = { ttl: 1, onWait: () => (isWaiting = true) };
+      const standby = client.elect('standby', 'second', options);
+      await eventually('the standby waits', () => isWaiting);
+      const warned = once(process, 'warning');
+      await Promise.all(real.cluster.nodes.map(node => node.kill()));
+      const [warning] = await Promise.race([warned, standby.then(() => [])]);
+      expect(warning.message).to.include('a candidate in the election "standby" waits');
+      await Promise.all(real.cluster.nodes.map(node => node.start()));
+      await holder.resign();
+      expect((await standby).isHeld).to.equal(true);
+    },
+  );
+
+  it('with failFast, no call waits for the cluster', async () => {
+    await Promise.all(real.cluster.nodes.map(node => node.kill()));
+    const client = real.client(undefined, { failFast: true });
+    const calls = [
+      client.cached('/a').ready,
+      client.watch('/a').next(),
+      client.elect('a', 'me'),
+      client.once('a', 'run', () => {}),
+    ];
+    for (const failure of await Promise.all(calls.map(call => failureOf<ClientError>(call))))
+      expect(failure).to.include({ code: 'NODE_UNREACHABLE' });
+  });
+
+  it('a cache without a reachable node keeps its entries, and is marked as not current', async () => {
+    const client = real.client();
+    await client.set('/kept/a', '1');
+    const cache = client.cached('/kept/');
+    await cache.ready;
+    await Promise.all(real.cluster.nodes.map(node => node.kill()));
+    await eventually('it is not current', () => !cache.isCurrent);
+    expect(cache.get('/kept/a')).to.equal('1');
+    await Promise.all(real.cluster.nodes.map(node => node.start()));
+    await eventually('it is current again', () => cache.isCurrent);
+  });
+});

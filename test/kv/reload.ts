@@ -1,9 +1,0 @@
-import { ImageReader, imageOf } from '../../src/kv/image.ts';
-import type { Store } from '../../src/kv/store.ts';
-
-/** The store that a node loads from a snapshot of this one. */
-export function reload(store: Store): Store {
-  const reader = new ImageReader();
-  for (const record of imageOf(store)) reader.take(JSON.parse(JSON.stringify(record)));
-  return reader.finish();
-}

@@ -1,0 +1,41 @@
+import { spawnSync } from 'node:child_process';
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+
+const root = fileURLToPath(new URL('../../../../', import.meta.url));
+
+describe('a clone on Windows', () => {
+  it('files keep their line ends when git converts those of text', function () {
+    const folder = mkdtempSync(join(tmpdir(), 'raftline-line-ends-'));
+    const git = (...args: string[]) => spawnSync('git', ['-C', folder, '-c', 'core.autocrlf=true', ...args]);
+    try {
+      if (git('init').status !== 0) this.skip();
+      cpSync(join(root, '.gitattributes'), join(folder, '.gitattributes'));
+      const file = join(folder, 'chapter.ts');
+      writeFileSync(file, 'one\ntwo\n');
+      git('add', '.');
+      rmSync(file);
+      git('checkout', '--', '.');
+      expect(readFileSync(file, 'utf8')).to.equal('one\ntwo\n');
+    } finally {
+      rmSync(folder, { recursive: true });
+    }
+  });
+
+  it('a flag that npm has consumed is refused with a command that PowerShell passes on', () => {
+    const windows = 'data:text/javascript,Object.defineProperty(process,"platform",{value:"win32"})';
+    const args = ['--import', windows, join(root, 'tools', 'build', 'raftline.mjs'), 'start'];
+    const env = { ...process.env, npm_config_nodes: 'true' };
+    const { stderr } = spawnSync(process.execPath, args, { env, encoding: 'utf8' });
+    expect(stderr).to.include('npm start "--" --nodes');
+  });
+
+  it('the scripts of npm need no Unix shell', () => {
+    const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+    for (const [name, script] of Object.entries(scripts))
+      expect(script, name).to.match(/^node scripts\/raftline\.mjs [a-z]+(?: --[a-z]+)?$/);
+  });
+});

@@ -1,0 +1,218 @@
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { createServer, Server } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { Cluster, type ClusterOptions } from '../../../lab/cluster/cluster.ts';
+import { ask, type NodeProcess, StartFailure } from '../../../lab/cluster/node-process.ts';
+import { FIRST_STAGE_WITH_DATA, STAGES } from '../../../stages/stages.ts';
+import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
+import { isAlive } from '../../shared/program.ts';
+
+const has = (stage: number) => STAGES.some(each => each.number === stage);
+
+describe('a test cluster of real processes', () => {
+  const started: Cluster[] = [];
+
+  async function start(options: ClusterOptions, by = Cluster.start): Promise<Cluster> {
+    const cluster = await by(options);
+    started.push(cluster);
+    return cluster;
+  }
+
+  afterEach(async () => {
+    for (const cluster of started.splice(0)) await cluster.stop();
+  });
+
+  const value = async (node: NodeProcess): Promise<unknown> =>
+    JSON.parse(await ask(node.address, '{"op":"get","key":"/a","read":"stale"}', 30_000)).value;
+  const set = (node: NodeProcess, text: string, timeout = 30_000) =>
+    ask(node.address, JSON.stringify({ op: 'set', key: '/a', value: text, timeout }), timeout + 1_000);
+
+  it('a node process shows whether it was stopped, was killed or ended by itself', async () => {
+    const ends: string[] = [];
+    const cluster = await start({ stage: 0, onEnd: node => ends.push(node.id) });
+    const node = cluster.node('n1');
+    expect([node.state, node.exit]).to.deep.equal(['running', undefined]);
+    await node.stop();
+    expect([node.state, node.exit]).to.deep.equal(['stopped', { status: 0, signal: null }]);
+    await node.start();
+    await node.kill();
+    expect([node.state, node.exit]).to.deep.equal(['killed', { status: null, signal: 'SIGKILL' }]);
+    expect(node.pid).to.equal(undefined);
+    await node.restart();
+    expect(ends).to.deep.equal([]);
+    process.kill(node.pid ?? 0, 'SIGTERM');
+    await eventually('it is heard of', () => ends.length === 1);
+    expect([node.state, node.exit]).to.deep.equal(['ended', { status: 0, signal: null }]);
+  });
+
+  it('a failed start leaves no process, and its error contains the output of the node', async () => {
+    const attempt = Cluster.start({ stage: 0, flags: ['--transport', 'pigeon'] });
+    const failure = await attempt.then(
+      () => undefined,
+      (error: unknown) => error,
+    );
+    expect(failure).to.be.instanceOf(StartFailure);
+    expect((failure as StartFailure).message).to.contain('n1 ended with status 2 before it listened');
+    expect((failure as StartFailure).message).to.contain('there is no such transport');
+  });
+
+  it('the ports of a node that is down are not used by other clusters', async () => {
+    const one = await start({ stage: 0 });
+    await one.node('n1').kill();
+    const two = await start({ stage: 0, firstPort: Number(one.addresses[0]?.split(':')[1]) });
+    expect(two.addresses).not.to.deep.equal(one.addresses);
+    await one.node('n1').restart();
+  });
+
+  it('ports that the system keeps for itself are left out', async () => {
+    const refused: unknown[] = [];
+    const { listen } = Server.prototype;
+    Server.prototype.listen = function (this: Server, ...args: unknown[]) {
+      if (refused.length > 0) return Reflect.apply(listen, this, args);
+      refused.push(args[0]);
+      const error = Object.assign(new Error('listen EACCES: permission denied'), { code: 'EACCES' });
+      setImmediate(() => this.emit('error', error));
+      return this;
+    };
+    try {
+      const cluster = await start({ stage: 0 });
+      expect(Number(cluster.addresses[0]?.split(':')[1])).to.be.greaterThan(Number(refused[0]));
+    } finally {
+      Server.prototype.listen = listen;
+    }
+  });
+
+  it('a restart reports that the address of the node is in use', async () => {
+    const cluster = await start({ stage: 0 });
+    const node = cluster.node('n1');
+    await node.kill();
+    const squatter = createServer();
+    await new Promise<void>(resolve => {
+      squatter.listen(Number(node.address.split(':')[1]), '127.0.0.1', resolve);
+    });
+    const message = await node.restart().then(
+      () => '',
+      (error: Error) => error.message,
+    );
+    expect(message).to.contain(`${node.address} is in use`);
+    await new Promise(resolve => squatter.close(resolve));
+    await node.restart();
+  });
+
+  it('a cluster without a running node has no leader', async () => {
+    const cluster = await start({ stage: 0 });
+    expect((await cluster.leader())?.id).to.equal('n1');
+    await cluster.node('n1').kill();
+    expect(await cluster.leader(50)).to.equal(undefined);
+  });
+
+  it('stopping a cluster also stops paused nodes', async () => {
+    const cluster = await start({ stage: 0 });
+    const pid = cluster.node('n1').pid ?? 0;
+    cluster.node('n1').pause();
+    await cluster.stop();
+    expect(isAlive(pid)).to.equal(false);
+    expect(cluster.node('n1').exit).to.deep.equal({ status: 0, signal: null });
+  });
+
+  it('a node can be paused where the system has no SIGSTOP', async () => {
+    const system = Object.getOwnPropertyDescriptor(process, 'platform') as PropertyDescriptor;
+    Object.defineProperty(process, 'platform', { ...system, value: 'win32' });
+    try {
+      const cluster = await start({ stage: 0 });
+      const node = cluster.node('n1');
+      const isSilent = (timeout: number) =>
+        node.ask('{"op":"ping"}', timeout).then(
+          () => false,
+          () => true,
+        );
+      node.pause();
+      await eventually('it is paused', () => isSilent(300));
+      const reply = node.ask('{"op":"ping"}', 30_000);
+      node.resume();
+      expect(await reply).to.contain('"ok":true');
+      node.pause();
+      await node.stop();
+      expect(node.exit).to.deep.equal({ status: 0, signal: null });
+    } finally {
+      Object.defineProperty(process, 'platform', system);
+    }
+  });
+
+  describe('at stage 2', () => {
+    before(function () {
+      if (!has(2)) this.skip();
+    });
+
+    it('a link can be cut in one direction', async () => {
+      const cluster = await start({ stage: 2, nodes: 3 });
+      const [n1, n2, n3] = ['n1', 'n2', 'n3'].map(id => cluster.node(id)) as [
+        NodeProcess,
+        NodeProcess,
+        NodeProcess,
+      ];
+      expect(await cluster.leader()).to.equal(n1);
+      await set(n1, 'old');
+      await eventually('all have it', async () => (await value(n2)) === 'old' && (await value(n3)) === 'old');
+      cluster.cut('n1', 'n2');
+      await set(n1, 'new', 500);
+      await eventually('n3 hears of it', async () => (await value(n3)) === 'new');
+      expect(await value(n2)).to.equal('old');
+      cluster.heal();
+      await eventually('n2 hears of it', async () => (await value(n2)) === 'new');
+    });
+
+    it('an invalid partition is refused, and cuts no link', async () => {
+      const cluster = await start({ stage: 2, nodes: 3 });
+      expect(() => cluster.partition([['n1'], ['n4']])).to.throw('there is no node "n4"');
+      expect(() => cluster.partition([['n1'], ['n1', 'n2']])).to.throw('n1 cannot be on two sides');
+      expect(cluster.cuts).to.deep.equal([]);
+    });
+  });
+
+  describe('with data', () => {
+    const stage = STAGES.find(each => each.number >= 6)?.number;
+    let data: string;
+
+    before(function () {
+      if (stage === undefined || stage < FIRST_STAGE_WITH_DATA) this.skip();
+    });
+
+    beforeEach(() => {
+      data = mkdtempSync(join(tmpdir(), 'raftline-cluster-'));
+    });
+
+    afterEach(async () => {
+      for (const cluster of started.splice(0)) await cluster.stop();
+      rmSync(data, { recursive: true });
+    });
+
+    it('a cluster with a data directory keeps its data when every node is killed', async () => {
+      const cluster = await start({ stage: stage ?? 6, nodes: 3, data }, startCluster);
+      expect(await set(cluster.node('n2'), 'kept')).to.contain('"ok":true');
+      await Promise.all(cluster.nodes.map(node => node.kill()));
+      await Promise.all(cluster.nodes.map(node => node.restart()));
+      const reply = await ask(cluster.node('n3').address, '{"op":"get","key":"/a","timeout":30000}', 31_000);
+      expect(JSON.parse(reply).value).to.equal('kept');
+      expect(existsSync(join(data, 'n3', 'node.json'))).to.equal(true);
+    });
+
+    it('the larger side of a partition elects another leader', async () => {
+      const cluster = await start({ stage: stage ?? 6, nodes: 3, data }, startCluster);
+      const leader = cluster.node(await connectedLeader(cluster));
+      await set(leader, 'before');
+      const status = async (id: string) => JSON.parse(await ask(cluster.node(id).address, 'status', 30_000));
+      const others = cluster.ids.filter(id => id !== leader.id);
+      cluster.partition([[leader.id], others]);
+      await eventually('there is another', async () => {
+        const seen = (await status(others[0] ?? '')).leader;
+        return seen !== null && seen.id !== leader.id;
+      });
+      expect(await set(cluster.node(others[0] ?? ''), 'after')).to.contain('"ok":true');
+      cluster.heal();
+      await eventually('the old leader follows', async () => (await value(leader)) === 'after');
+    });
+  });
+});

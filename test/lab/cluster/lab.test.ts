@@ -1,0 +1,453 @@
+import { spawn, spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { createServer, type Server } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import type { LabCluster } from '../../../lab/cluster/commands.ts';
+import { waysIn } from '../../../lab/cluster/lab.ts';
+import { ask } from '../../../lab/cluster/node-process.ts';
+import { blocks } from '../../../lab/cluster/ports.ts';
+import { Session } from '../../../lab/cluster/session.ts';
+import { FIRST_STAGE_WITH_DATA, STAGES } from '../../../stages/stages.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
+import { isAlive, LabProgram, Program } from '../../shared/program.ts';
+
+const root = fileURLToPath(new URL('../../../../', import.meta.url));
+
+describe('raftline lab', () => {
+  const started: LabProgram[] = [];
+
+  async function lab(args: readonly string[], stdin?: 'pipe' | 'ignore'): Promise<LabProgram> {
+    const program = await LabProgram.start(args, stdin);
+    started.push(program);
+    return program;
+  }
+
+  afterEach(async () => {
+    for (const program of started.splice(0)) {
+      await program.end();
+      await program.nodesAreGone();
+    }
+  });
+
+  /** Asks for the status until it fits: a node may need longer for its answer than the lab waits, and a leader, too. */
+  async function status(program: LabProgram, pattern: RegExp): Promise<RegExpExecArray> {
+    let found: RegExpExecArray | null = null;
+    await eventually(`status shows ${pattern}`, async () => {
+      const before = program.output.length;
+      const fits = () => {
+        found = pattern.exec(program.output.slice(before));
+        return found !== null;
+      };
+      program.child.stdin?.write('status\n');
+      await eventually('it fits', fits, 2_000).catch(() => {});
+      return found !== null;
+    });
+    return found as unknown as RegExpExecArray;
+  }
+
+  describe('with one node', () => {
+    it('the lab executes commands from standard input in order, and ends at quit', async () => {
+      const program = await lab(['0']);
+      program.child.stdin?.end(
+        'set /a "x  y"\nget /a\nlist / --depth 1\nremove /a\nget /a\n{"op":"ping","id":7}\nquit\nget /b\n',
+      );
+      expect((await program.exit).status).to.equal(0);
+      const replies = program.output.split('quit ends it all\n')[1]?.trim().split('\n') ?? [];
+      expect(replies.map(line => JSON.parse(line.replace(/^n1 {2}/, '')))).to.deep.equal([
+        { ok: true, rev: 1, mod: 1 },
+        { ok: true, rev: 1, key: '/a', value: 'x  y', create: 1, mod: 1, version: 1 },
+        { ok: true, rev: 1, keys: ['/a'], next: null },
+        { ok: true, rev: 2, removed: 1 },
+        { ok: true, rev: 2, key: '/a', value: null, create: 0, mod: 0, version: 0 },
+        { id: 7, ok: true, rev: 2, pong: true },
+      ]);
+      await program.nodesAreGone();
+    });
+
+    it('a comment at the end of a command is ignored', async () => {
+      const program = await lab(['0']);
+      await program.answers('ping   # whoever can be reached', /n1 .*"pong":true/);
+      // A reply that a person asks for by a word is laid out for reading.
+      await program.answers(
+        '@n1 status   # this very node',
+        /n1 {2}\{\n {2}"ok":true,\n[\s\S]*\n {2}"role":"single",\n/,
+      );
+      await program.answers('@n1 set /a "b # c"   # not within quotes', /n1 .*"mod":1/);
+      await program.answers('@n1 {"op":"get","key":"/a # b"}', /n1 .*"key":"\/a # b"/);
+    });
+
+    it('--secure starts nodes that require TLS and a client certificate', async () => {
+      const program = await lab(['8', '--nodes', '1', '--secure']);
+      await program.answers('whoami', /admin may do everything/);
+      await program.answers('set /a 1', /"mod":\d/);
+      const variables = [...program.output.matchAll(/export (RAFTLINE_TLS_\w+)=(\S+)/g)];
+      const env = { ...process.env, ...Object.fromEntries(variables.map(([, name, path]) => [name, path])) };
+      const [, address = ''] = /n1 +(127\.0\.0\.1:\d+)/.exec(program.output) ?? [];
+      const get = (environment: NodeJS.ProcessEnv) => {
+        const args = [join(root, 'dist/raftline.cjs'), 'get', '/a', '--address', address];
+        return spawnSync(process.execPath, args, { env: environment, encoding: 'utf8' });
+      };
+      expect(get(env).stdout).to.equal('1\n');
+      expect(get(process.env).stderr).to.include('this node speaks TLS');
+      program.child.stdin?.end('quit\n');
+      expect((await program.exit).status).to.equal(0);
+      expect(existsSync(env.RAFTLINE_TLS_CA ?? '')).to.equal(false);
+    });
+
+    it('after a login, the lab sends all requests as that user', async () => {
+      const program = await lab(['8', '--nodes', '1']);
+      await program.answers('{"op":"set-user","user":"root","password":"a b","all":true}', /"ok":true/);
+      await program.answers('{"op":"access","on":true}', /"ok":true/);
+      await program.answers('get /a', /UNAUTHENTICATED/);
+      await program.answers('status', /n1 .*needs a login[\s\S]*log in with \{"op":"auth"/);
+      await program.answers('{"op":"auth","user":"root","password":"a b"}', /"user":"root"/);
+      await program.answers('get /a', /"value":null/);
+      await status(program, /n1 .*leader/);
+      await program.answers('whoami', /root may do everything/);
+    });
+
+    it('the lab does not show passwords', async () => {
+      const told: string[] = [];
+      const node = { id: 'n1', state: 'running', ask: async () => '{"ok":true,"rev":1}' };
+      const session = new Session({ nodes: [node] } as unknown as LabCluster, line => told.push(line));
+      await session.execute('{"op":"auth","user":"root","password":"a \\"b"}');
+      expect(told).to.deep.equal(['{"op":"auth","user":"root","password":"…"}']);
+    });
+
+    it('the lab prints a command for nc that works', async () => {
+      const program = await lab(['0']);
+      const [, text = '', host = '', port = ''] =
+        /printf '(.*)' \| nc -N (\S+) (\d+)/.exec(program.output) ?? [];
+      const lines = text.split('\\n').filter(line => line !== '');
+      expect(lines).to.have.length(2);
+      for (const line of lines) expect(await ask(`${host}:${port}`, line, 30_000)).to.contain('"ok":true');
+    });
+
+    it('the lab says where the clients of etcd connect', async () => {
+      const program = await lab(['8', '--nodes', '1']);
+      const [, address] = /^for etcdctl and all other clients of etcd: (\S+)$/m.exec(program.output) ?? [];
+      const response = await fetch(`http://${address}/health`);
+      expect(await response.json()).to.deep.equal({ health: 'true', reason: '' });
+    });
+
+    it('kill and restart work on a single node, which loses its data at stage 0', async () => {
+      const program = await lab(['0']);
+      const [node] = program.nodes;
+      await program.answers('set /a 1', /"ok":true/);
+      await program.answers('kill n1', /n1 is killed/);
+      expect(isAlive(node?.pid ?? 0)).to.equal(false);
+      await program.answers('status', /n1 .*killed +-/);
+      await program.answers('get /a', /no node runs/);
+      await program.answers('@n1 get /a', /n1 \(it is killed\): nobody listens there/);
+      const [, pid] = await program.answers('restart n1', /n1 runs again \(pid (\d+)\)/);
+      expect(Number(pid)).not.to.equal(node?.pid);
+      await program.answers('get /a', /"value":null/);
+      await program.answers('stop n1', /n1 is stopped/);
+      await program.answers('status', /n1 .*stopped +-/);
+      await program.answers('kill n1', /n1 does not run: it is stopped/);
+    });
+
+    it('a paused node does not answer until it is resumed', async () => {
+      const program = await lab(['0']);
+      await program.answers('pause n1', /n1 is paused/);
+      await program.answers('@n1 {"op":"ping","timeout":1}', /n1 \(it is paused\): no answer within/);
+      await program.answers('resume n1', /n1 goes on/);
+      await program.answers('ping', /"pong":true/);
+    });
+
+    it('a node that ends by itself is reported with its last output', async () => {
+      const program = await lab(['0']);
+      process.kill(program.nodes[0]?.pid ?? 0, 'SIGKILL');
+      await program.says(/n1 was ended by SIGKILL, and nobody here stopped it/);
+      await program.answers('status', /n1 .*was ended by SIGKILL/);
+      await program.answers('restart n1', /n1 runs again/);
+    });
+
+    it('add and remove change the members of the cluster', async () => {
+      const program = await lab(['8', '--nodes', '3']);
+      await program.answers('set n2 a key', /"ok":true/);
+      const [, pid] = await program.answers('add', /n4 at \S+ votes now \(pid (\d+)\)/);
+      program.nodes.push({ id: 'n4', address: '', pid: Number(pid) });
+      // Not on n1's way, which is asked, to n2, which may lead.
+      await program.answers('cut n3 n2', /cut: n3 → n2/);
+      await program.answers('delay n2 1ms', /n2 is 1 ms away/);
+      await program.answers('remove n2', /n2 is no longer a member; members: n1, n3, n4/);
+      await program.answers('restart n2', /n2 was removed from the cluster: add brings a new node/);
+      await program.answers('add n2', /n2 was removed, and its id cannot be used again/);
+      await program.answers('add n3', /n3 is a node already/);
+      await program.answers('add n9 n10', /one at a time/);
+      await program.answers('add /visits', /"value":"1"/);
+      await program.answers('add /visits -3', /"value":"-2"/);
+      await program.answers('get n2', /"value":"a key"/);
+      await program.answers('remove n2', /"removed":1/);
+      await program.answers('add n9', /n9 at \S+ votes now/);
+      const before = program.output.length;
+      await status(program, /n9 .*(follower|leader)/);
+      await program.answers('ping', /pong/);
+      expect(program.output.slice(before), 'what was said of n2 went with it').not.to.match(/cut|away/);
+      // Taken out by someone else, it runs on.
+      await program.answers('@n1 {"op":"remove-node","node":"n9"}', /"ok":true/);
+      await eventually('it knows', async () => {
+        const [row] = await program.answers('status', /n9 .*\n/);
+        return / removed /.test(row);
+      });
+    });
+
+    const mistakes: [line: string, words: RegExp][] = [
+      ['stauts', /there is no command stauts: did you mean status\?/],
+      ['kill n7', /there is no node "n7": did you mean n1\?/],
+      ['status n1', /usage: status; @n2 status asks one node/],
+      ['heal n1', /usage: heal/],
+      ['quit n1', /usage: quit/],
+      ['kill', /which node\? There are n1/],
+      ['get', /usage: get KEY/],
+      ['get /a --fresh', /get has no --fresh; usage: get KEY/],
+      ['set /a 1 --if-mod 3', /CONFLICT/],
+      ['set /a 1 --if-mod x', /BAD_REQUEST/],
+      ['{"op":', /BAD_JSON/],
+      ['resume n1', /n1 is not paused: it is running/],
+      ['restart nobody', /there is no node "nobody"/],
+      ['delay n1 soon', /usage: delay n3 200ms/],
+      ['cut n1 n1', /usage: cut n1 n2/],
+      ['partition n1 | n1', /n1 cannot be on two sides at once/],
+      ['@n1 dance', /a node is asked get, set/],
+      ['add', /members change from stage 8 on; this cluster runs stage 0/],
+      ['__proto__', /there is no command __proto__/],
+    ];
+    it('an invalid command is answered with advice, and the lab continues', async () => {
+      const program = await lab(['0']);
+      for (const [line, words] of mistakes) await program.answers(line, words);
+      await program.answers('help', /partition n1,n2 \| n3,n4,n5/);
+      await program.answers('use n1', /asks n1/);
+      await program.answers('ping', /pong/);
+    });
+
+    for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
+      const test = signal === 'SIGTERM' ? it : long.it;
+      test(`${signal} stops the lab and its nodes, with exit status 0`, async () => {
+        const program = await lab(['0']);
+        program.child.kill(signal);
+        expect((await program.exit).status).to.equal(0);
+        expect(program.nodes.filter(node => isAlive(node.pid))).to.deep.equal([]);
+      });
+    }
+
+    long.it('the lab keeps running when standard input ends without quit', async () => {
+      const piped = await lab(['0']);
+      piped.child.stdin?.end('ping\n');
+      await piped.says(/pong/);
+      const empty = await lab(['0'], 'ignore');
+      for (const program of [piped, empty]) {
+        expect(await ask(program.nodes[0]?.address ?? '', 'ping', 30_000)).to.contain('pong');
+        program.child.kill('SIGTERM');
+        expect((await program.exit).status).to.equal(0);
+      }
+    });
+
+    it('killing the lab ends all its nodes, even paused ones', async () => {
+      const program = await lab(['0']);
+      await program.answers('pause n1', /n1 is paused/);
+      program.child.kill('SIGKILL');
+      await program.exit;
+      await program.nodesAreGone();
+    });
+
+    it('killing a lab that is still starting ends its nodes', async function () {
+      if (childrenOf(process.pid) === undefined) return this.skip();
+      const program = new Program(['lab', '0'], 'ignore');
+      const children = () => childrenOf(program.pid);
+      let pids: number[] = [];
+      await eventually('a node is there', () => {
+        pids = children() ?? [];
+        return pids.length > 0;
+      });
+      program.child.kill('SIGKILL');
+      await program.exit;
+      await eventually('it is gone', () => !pids.some(isAlive));
+    });
+
+    long.it('the lab uses other ports if the default ones are busy, so that two labs can run', async () => {
+      const servers: Server[] = [];
+      const canOpen = (port = 0) =>
+        new Promise<boolean>(resolve => {
+          const server = createServer().on('error', () => resolve(false));
+          servers.push(server.listen(port, '127.0.0.1', () => resolve(true)));
+        });
+      // Another lab that has reserved the usual ports may need one again for a node that is down. It may also end at any time, and
+      // then only the rest is certain.
+      const [usual] = blocks(7_001, 1);
+      const isOurs = (await canOpen(usual?.claim)) && (await canOpen(7_001));
+      const [one, two] = await Promise.all([lab(['0']), lab(['0'])]);
+      for (const program of [one, two]) {
+        if (isOurs) expect(program.output).to.contain('the usual ports from 7001 are in use');
+        await program.answers('ping', /pong/);
+      }
+      expect(one.nodes[0]?.address).not.to.equal(two.nodes[0]?.address);
+      for (const server of servers) server.close();
+    });
+  });
+
+  describe('with data', () => {
+    before(function () {
+      if ((STAGES.at(-1)?.number ?? 0) < FIRST_STAGE_WITH_DATA) this.skip();
+    });
+
+    it('the lab deletes its temporary data directory, and keeps one given with --data', async () => {
+      const own = await lab(['--nodes', '1']);
+      const [, folder = ''] = /^data: (.*) \(removed at the end\)$/m.exec(own.output) ?? [];
+      expect(existsSync(join(folder, 'n1', 'node.json'))).to.equal(true);
+      await own.answers('set /a 1', /"ok":true/);
+      own.child.stdin?.write('quit\n');
+      expect((await own.exit).status).to.equal(0);
+      expect(existsSync(folder)).to.equal(false);
+
+      const given = mkdtempSync(join(tmpdir(), 'raftline-given-'));
+      try {
+        const first = await lab(['--nodes', '1', '--data', given]);
+        await first.answers('set /a kept', /"ok":true/);
+        first.child.kill('SIGTERM');
+        await first.exit;
+        expect(existsSync(join(given, 'n1', 'node.json'))).to.equal(true);
+      } finally {
+        rmSync(given, { recursive: true });
+      }
+    });
+  });
+
+  it('at other ports than the usual ones, the lab says what npx raftline needs', () => {
+    const [setting] = waysIn(['127.0.0.1:7101', '127.0.0.1:7102'], {}, 'linux');
+    expect(setting).to.equal('export RAFTLINE_ADDRESS=127.0.0.1:7101,127.0.0.1:7102    # for npx raftline');
+  });
+
+  it('the lab names a way in that needs neither nc nor a Unix shell on Windows', async () => {
+    const program = await lab(['--nodes', '1', '--secure']);
+    const variables = program.output.matchAll(/^ {2}export (RAFTLINE_TLS_\w+)=(.+)$/gm);
+    const certificate = Object.fromEntries(Array.from(variables, ([, name, value]) => [name, value]));
+    const addresses = program.nodes.map(({ address }) => address);
+    const [command = '', ...lines] = waysIn(addresses, certificate, 'win32');
+    const words = Array.from(
+      command.matchAll(/"([^"]+)"|(\S+)/g),
+      ([, quoted, word]) => quoted ?? word ?? '',
+    );
+    expect(words.slice(0, 2)).to.deep.equal(['npx', 'raftline']);
+    const raftline = new Program(words.slice(2), 'pipe');
+    raftline.child.stdin?.end(`${lines.join('\n')}\n`);
+    expect((await raftline.exit).status, raftline.errors).to.equal(0);
+    expect(raftline.output).to.contain('"value":"pg"');
+  });
+
+  describe('under npm start', () => {
+    before(function () {
+      this.timeout(60_000);
+      if (spawnSync('npm', ['--version']).error !== undefined) this.skip();
+    });
+
+    for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
+      const test = signal === 'SIGTERM' ? it : long.it;
+      test(`no process remains when npm gets ${signal}`, async () => {
+        const npm = spawn('npm', ['start', '--', '0'], { cwd: root, stdio: ['ignore', 'pipe', 'ignore'] });
+        let output = '';
+        npm.stdout.on('data', chunk => {
+          output += chunk;
+        });
+        await eventually(
+          () => `the lab starts: ${output}`,
+          () => output.includes('quit ends it all'),
+        );
+        const pid = Number(/^n1 +\S+ +(\d+)$/m.exec(output)?.[1]);
+        expect(isAlive(pid)).to.equal(true);
+        npm.kill(signal);
+        await eventually('the node is gone', () => !isAlive(pid));
+      });
+    }
+  });
+
+  const wrong: [title: string, args: string[], words: RegExp][] = [
+    ['a stage that does not exist yet', ['99'], /there is no stage 99 yet: there are 0, 1/],
+    ['an invalid stage', ['six'], /"six" is not the number of a stage/],
+    ['a lab without nodes', ['0', '--nodes', '0'], /a lab has 1 to/],
+    ['several nodes at stage 0', ['0', '--nodes', '3'], /stage 0 \(.*\) runs one node/],
+  ];
+  for (const [title, args, words] of wrong) {
+    it(`raftline lab refuses ${title} with exit status 2`, async () => {
+      const program = new Program(['lab', ...args]);
+      expect((await program.exit).status).to.equal(2);
+      expect(program.errors).to.match(words);
+    });
+  }
+
+  describe('with several nodes', () => {
+    it('a node far away knows the new user of a certificate when it turns access control on', async () => {
+      const program = await lab(['8', '--nodes', '3', '--secure']);
+      const [, leader = ''] = await status(program, /(n\d) .*running +leader/);
+      const far = leader === 'n3' ? 'n2' : 'n3';
+      await program.answers(`delay ${far} 200ms`, /is 200 ms away/);
+      await program.answers(`@${leader} {"op":"access","on":false}`, /"ok":true/);
+      await program.answers(`@${leader} {"op":"remove-user","user":"admin"}`, /"ok":true/);
+      await program.answers(`@${far} get /a`, /"value":null/); // now it has removed the user, too
+      await program.answers(`@${leader} {"op":"set-user","user":"admin","all":true}`, /"ok":true/);
+      await program.answers(`@${far} {"op":"access","on":true}`, /"ok":true/);
+    });
+
+    it('status has a row for each node, and kill and restart take several nodes', async () => {
+      const program = await lab(['2', '--nodes', '3']);
+      expect(program.nodes.map(node => node.id)).to.deep.equal(['n1', 'n2', 'n3']);
+      await status(program, /n1 .*leader[\s\S]*n2 .*follower[\s\S]*n3 .*follower/);
+      await program.answers('kill n2,n3', /n2 is killed\nn3 is killed/);
+      await program.answers('status', /n1 .*running[\s\S]*n2 .*killed[\s\S]*n3 .*killed/);
+      await program.answers('restart n2 n3', /n2 runs again .*\nn3 runs again/);
+    });
+
+    it('a partitioned node shows the old value until the partition is healed', async () => {
+      const program = await lab(['2', '--nodes', '3']);
+      // A follower that is not connected is never told, at this stage, so it is written until n3 has it.
+      const reaches = (text: string) =>
+        eventually(`n3 has ${text}`, async () => {
+          await program.answers(`@n1 set /a ${text}`, /"ok":true/);
+          const [reply] = await program.answers('@n3 get /a --stale', /"value":.*\n/);
+          return reply.includes(`"${text}"`);
+        });
+      await reaches('old');
+      await program.answers('partition n1,n2 | n3', /cut: n1,n2 \| n3/);
+      await program.answers('status', /cut: n1,n2 \| n3/);
+      await program.answers('@n1 {"op":"set","key":"/a","value":"new","timeout":500}', /n1.*\n/);
+      await program.answers('@n3 get /a --stale', /"value":"old"/);
+      await program.answers('heal', /no link is cut/);
+      await reaches('newest');
+    });
+
+    it('delay slows down the links of a node', async () => {
+      const program = await lab(['2', '--nodes', '3']);
+      await program.answers('set /a 1', /"ok":true/);
+      await program.answers('delay n2 300ms', /n2 is 300 ms away/);
+      await program.answers('delay n3 300ms', /n3 is 300 ms away/);
+      const began = performance.now();
+      await program.answers('@n2 set /a 2', /"ok":true/);
+      expect(performance.now() - began).to.be.at.least(299);
+      await program.answers('heal', /n2 is 300 ms away still: delay n2 0 ends that/);
+    });
+
+    long.it(
+      'killing the lab ends all its nodes, even if one of them is paused and another one was killed',
+      async () => {
+        const program = await lab(['2', '--nodes', '3']);
+        await program.answers('pause n2', /paused/);
+        await program.answers('kill n3', /killed/);
+        program.child.kill('SIGKILL');
+        await program.exit;
+        await program.nodesAreGone();
+      },
+    );
+  });
+});
+
+/** The processes that a process has started; undefined where the system does not tell. */
+function childrenOf(pid: number): number[] | undefined {
+  const path = `/proc/${pid}/task/${pid}/children`;
+  if (!existsSync('/proc/self/task')) return undefined;
+  return existsSync(path) ? readFileSync(path, 'utf8').split(' ').filter(Boolean).map(Number) : [];
+}

@@ -1,0 +1,137 @@
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { PROJECT } from '../../../lab/exercises/exercise.ts';
+import { EXERCISES } from '../../../lab/exercises/catalog.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
+
+const FOLDER = `.raftline/exercises-${process.pid}`;
+const FILE = join(PROJECT, FOLDER, '2-majority', 'naive-replication.ts');
+const ORIGINALS = ['stages/2-naive-replication/naive-replication.ts'].flatMap(file => [
+  file,
+  `dist/${file.replace('.ts', '.js')}`,
+]);
+const WRONG = 'proposal.written.size === this.#followers.length';
+const RIGHT = 'proposal.written.size + 1 >= majority';
+
+/** A run of `npm run learn`, without npm. */
+class Learn {
+  readonly child: ChildProcess;
+  readonly exit: Promise<number | null>;
+  output = '';
+
+  constructor(...args: readonly string[]) {
+    const env = { ...process.env, RAFTLINE_EXERCISES: FOLDER, NO_COLOR: '1' };
+    this.child = spawn(process.execPath, [join(PROJECT, 'dist/lab/exercises/main.js'), ...args], { env });
+    for (const stream of [this.child.stdout, this.child.stderr])
+      stream?.on('data', text => {
+        this.output += text;
+      });
+    this.exit = once(this.child, 'close').then(([status]) => status);
+  }
+}
+
+const says = (run: Learn, text: string) =>
+  eventually(
+    () => `"${text}" is printed after ${run.output}`,
+    () => run.output.includes(text),
+  );
+
+function edit(from: string, to: string): void {
+  const text = readFileSync(FILE, 'utf8');
+  expect(text).to.include(from);
+  writeFileSync(
+    FILE,
+    text.replace(from, () => to),
+  );
+}
+
+long.describe('npm run learn', function () {
+  this.timeout(60_000);
+  let runs: Learn[] = [];
+  const learn = (...args: readonly string[]) => {
+    const run = new Learn(...args);
+    runs.push(run);
+    return run;
+  };
+
+  afterEach(async () => {
+    for (const { child } of runs) child.kill();
+    await Promise.all(runs.map(({ exit }) => exit));
+    runs = [];
+    rmSync(join(PROJECT, FOLDER), { recursive: true, force: true });
+  });
+
+  it('the list has every exercise, and names the next one', async () => {
+    const list = learn();
+    expect(await list.exit).to.equal(0);
+    for (const { name, title } of EXERCISES) expect(list.output).to.include(name).and.include(title);
+    expect(list.output).to.include(`0 of ${EXERCISES.length} are done. Next: npm run learn 0/get`);
+  });
+
+  it('an exercise is judged each time its file is saved, until every test passes', async () => {
+    const before = ORIGINALS.map(file => readFileSync(join(PROJECT, file), 'utf8'));
+    const run = learn('2/majority');
+    await says(run, 'Judging your file');
+    await says(run, '3 of 6 tests fail.');
+    edit(WRONG, 'proposal.written.size >= majority');
+    await says(run, '4 of 6 tests fail.');
+    edit('proposal.written.size >= majority', RIGHT);
+    expect(await run.exit).to.equal(0);
+    expect(run.output).to.include('Done: all 6 tests pass.').and.include('What production does');
+    expect(run.output, 'the next one, and not the first').to.include('Next: npm run learn 3/varint');
+    expect(ORIGINALS.map(file => readFileSync(join(PROJECT, file), 'utf8'))).to.deep.equal(before);
+    const list = learn();
+    await list.exit;
+    expect(list.output).to.match(/done +2\/majority/);
+  });
+
+  it('with --once, the exit status says whether every test passes', async () => {
+    expect(await learn('2/majority', '--once').exit).to.equal(1);
+    edit(WRONG, `proposal.written.size + 1 >= majorty`);
+    const misspelt = learn('2/majority', '--once');
+    expect(await misspelt.exit).to.equal(1);
+    expect(misspelt.output).to.include('majorty');
+    edit('majorty', 'majority');
+    expect(await learn('2/majority', '--once').exit).to.equal(0);
+  });
+
+  it('a file may have the line ends of Windows, and a byte order mark', async () => {
+    await learn('2/majority', '--hint').exit;
+    edit(WRONG, RIGHT);
+    writeFileSync(FILE, `\ufeff${readFileSync(FILE, 'utf8').replaceAll('\n', '\r\n')}`);
+    const run = learn('2/majority', '--once');
+    expect(await run.exit, run.output).to.equal(0);
+  });
+
+  it('hints open one by one', async () => {
+    const [first = '', second = ''] = EXERCISES.find(({ name }) => name === '2/majority')?.hints ?? [];
+    const words = (text: string) => text.slice(0, 30);
+    const one = learn('2/majority', '--hint');
+    await one.exit;
+    expect(one.output).to.include(words(first)).and.not.include(words(second));
+    const two = learn('2/majority', '--hint');
+    await two.exit;
+    expect(two.output).to.include(words(first)).and.include(words(second));
+  });
+
+  it('a file is kept when its exercise begins again', async () => {
+    await learn('2/majority', '--hint').exit;
+    edit(WRONG, RIGHT);
+    await learn('2/majority', '--again', '--hint').exit;
+    expect(readFileSync(FILE, 'utf8')).to.include(WRONG);
+    expect(readFileSync(`${FILE}.old`, 'utf8')).to.include(RIGHT);
+  });
+
+  it('an unknown exercise or flag is refused, and makes no file', async () => {
+    for (const args of [['9/nothing'], ['2/majority', '--solve']]) {
+      const run = learn(...args);
+      expect(await run.exit).to.equal(2);
+      expect(run.output).to.include('raftline: there is no');
+    }
+    expect(existsSync(join(PROJECT, FOLDER))).to.equal(false);
+  });
+});

@@ -1,0 +1,240 @@
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { expect } from 'chai';
+import {
+  brokenSourceOf,
+  type Exercise,
+  fileOf,
+  folderOf,
+  MARK,
+  moved,
+  PROJECT,
+  scenarioOf,
+  sourceOf,
+  trialsOf,
+} from '../../../lab/exercises/exercise.ts';
+import { EXERCISES } from '../../../lab/exercises/catalog.ts';
+import { show } from '../../../lab/exercises/film.ts';
+import { COPIES, isPassed, judge, type Verdict, withAttempt } from '../../../lab/exercises/judge.ts';
+import { settingsFor } from '../../../lab/exercises/workplace.ts';
+import type { Scene } from '../../../sim/core/scene.ts';
+import { SCENARIOS } from '../../../sim/scenarios.ts';
+import { placeOf } from '../../../lab/web/address.ts';
+import { long } from '../../shared/long.ts';
+
+/** Judges a text as if it were the learner's file. */
+function judged(exercise: Exercise, text: string): Promise<Verdict> {
+  return judge(exercise, { text, folder: folderOf(exercise), path: fileOf(exercise) });
+}
+
+/** The exercise with only the first of its tests. If that one fails, all of them together fail, too. */
+function withFirstTrial(exercise: Exercise): Exercise {
+  // The scenario that catches a bug comes before the others.
+  return { ...exercise, trials: exercise.kind === 'find the bug' ? [] : exercise.trials.slice(0, 1) };
+}
+
+/** Correct solutions that are not those of production: the code of the rule, and what may stand in its place. */
+const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
+  ['0/get', '  return { ok: true, rev: store.rev, key, ...(store.get(key) ?? ABSENT) };'],
+  ['0/compare-and-set', "  if (![undefined, mod].includes(condition.mod)) return 'was written since';"],
+  ['2/majority', 'if ((proposal.written.size + 1) * 2 > nodes) {'],
+  [
+    '3/varint',
+    `  let end = from;
+  while ((bytes[end] ?? 0) >= 128) end += 1;
+  return [[...bytes.subarray(from, end + 1)].reduceRight((sum, byte) => sum * 128 + (byte % 128), 0), end + 1];`,
+  ],
+  [
+    '4/entry-before',
+    'const before = log.termAt(prevIndex);\n    const isSame = before !== undefined && before === prevTerm;\n    if (!isSame) {',
+  ],
+  [
+    '4/conflict',
+    `let fresh = 0;
+    while (fresh < entries.length && log.termAt(prevIndex + 1 + fresh) === entries[fresh]?.term) fresh += 1;
+    if (fresh === entries.length) fresh = -1;`,
+  ],
+  ['4/majority', '  return numbers.toSorted((a, b) => b - a)[Math.floor(numbers.length / 2)] ?? 0;'],
+  ['6/patience', 'this.#timeout = Math.round(electionTicks * (1 + this.#random()));'],
+  [
+    '6/up-to-date',
+    'const isUpToDate = lastTerm === last.term ? lastIndex >= last.index : lastTerm > last.term;',
+  ],
+  ['7/for-the-others', 'if (isHeldFor(id)) return [match];\n      return [];'],
+  ['8/joint', 'const sets = [voters, old].filter(set => set !== undefined);\n  return new Quorum(...sets);'],
+];
+
+/** Mistakes that people are likely to make, in the place of the rule. */
+const MISTAKES: readonly (readonly [name: string, code: string])[] = [
+  ['4/majority', '  return numbers.toSorted((a, b) => b - a)[Math.ceil(numbers.length / 2) - 1] ?? 0;'],
+  [
+    '5/stale-read',
+    'if (!quorum.agrees(voter => voter === id || (progress.get(voter)?.round ?? 0) > reached)) return;',
+  ],
+  // No empty log gets a vote, so most tests wait for a leader that never comes.
+  [
+    '6/up-to-date',
+    'const isUpToDate = lastTerm > last.term || (lastTerm === last.term && lastIndex > last.index);',
+  ],
+  ['6/no-op', 'this.#replication.propose([NO_OP]);'],
+  ['7/for-the-others', 'return [match];'],
+  ['8/joint', 'return new Quorum([...voters, ...(old ?? [])]);'],
+  ['8/one-change', 'const isSettled = commit >= configurationIndex;'],
+];
+
+describe('the exercises', () => {
+  after(() => rmSync(COPIES, { recursive: true, force: true }));
+
+  it('every exercise has its place in the sources, and its tests exist', () => {
+    for (const exercise of EXERCISES) {
+      expect(brokenSourceOf(exercise), exercise.name).to.not.equal(sourceOf(exercise));
+      for (const trial of trialsOf(exercise)) {
+        if ('scenario' in trial) {
+          expect(SCENARIOS.map(({ name }) => name)).to.include(trial.scenario);
+          continue;
+        }
+        const text = readFileSync(join(PROJECT, 'test', `${trial.file}.test.ts`), 'utf8');
+        for (const title of trial.titles ?? []) expect(text, exercise.name).to.include(title);
+      }
+    }
+  });
+
+  it('the place of a rule has its text, and the place of a bug shows nothing', () => {
+    for (const exercise of EXERCISES) {
+      const lines = brokenSourceOf(exercise).split('\n');
+      expect(lines.filter(line => / ;?$/.test(line))).to.deep.equal([]);
+      const rule = lines.findIndex(line => line.includes(MARK));
+      expect(rule !== -1, exercise.name).to.equal(exercise.kind === 'write the rule');
+      if (rule !== -1)
+        expect(lines[rule - 1], 'no other comment gives the rule away').to.not.match(/^ *\/\/ /);
+    }
+  });
+
+  it('exercises have different names, in the order of the stages', () => {
+    const names = EXERCISES.map(({ name }) => name);
+    expect(new Set(names)).to.have.property('size', names.length);
+    const stages = names.map(name => Number.parseInt(name, 10));
+    expect(stages).to.deep.equal(stages.toSorted((a, b) => a - b));
+  });
+
+  it('the page of each stage leads to its exercises', () => {
+    const stages = readdirSync(join(PROJECT, 'stages'));
+    for (const { name } of EXERCISES) {
+      const stage = stages.find(folder => folder.startsWith(`${name[0]}-`)) ?? '';
+      const page = readFileSync(join(PROJECT, 'stages', stage, 'README.md'), 'utf8');
+      expect(page).to.match(new RegExp(`npm run learn ${name}\\b`));
+    }
+  });
+
+  it('every file that a learner gets compiles', function () {
+    this.timeout(120_000);
+    const folder = `.raftline/learn/types-${process.pid}`;
+    const root = join(PROJECT, folder);
+    try {
+      const files = EXERCISES.map(exercise => {
+        const name = `${exercise.name.replace('/', '-')}-${basename(fileOf(exercise))}`;
+        mkdirSync(root, { recursive: true });
+        writeFileSync(join(root, name), moved(brokenSourceOf(exercise), folderOf(exercise), folder));
+        return name;
+      });
+      writeFileSync(join(root, 'tsconfig.json'), settingsFor(...files));
+      const compiler = join(PROJECT, 'node_modules', 'typescript', 'bin', 'tsc');
+      expect(execFileSync(process.execPath, [compiler, '-p', root], { encoding: 'utf8' })).to.equal('');
+    } finally {
+      rmSync(root, { recursive: true, force: true });
+    }
+  });
+
+  long.it(
+    'the film of a bug names the rule that is broken, and its page has the learner’s file',
+    async () => {
+      const exercise = EXERCISES.find(({ name }) => name === '6/old-votes') as Exercise;
+      const text = `${brokenSourceOf(exercise)}// a line of the learner\n`;
+      const shown = await show(exercise, { text, folder: folderOf(exercise), path: fileOf(exercise) });
+      try {
+        expect(shown?.violation).to.include('a leader was elected by a majority');
+        const map = await fetch(new URL('stages/6-election/election.js.map', shown?.address));
+        expect(await map.text()).to.include('a line of the learner');
+        const { hash } = new URL(shown?.address ?? '');
+        expect(placeOf(hash)).to.include({ show: 'film', of: scenarioOf(exercise) });
+      } finally {
+        await shown?.close();
+      }
+    },
+  );
+
+  long.it('the film of a broken rule ends with the violation', async () => {
+    const exercise = EXERCISES.find(({ name }) => name === '6/old-votes') as Exercise;
+    const text = brokenSourceOf(exercise);
+    const attempt = { text, folder: folderOf(exercise), path: fileOf(exercise) };
+    const { leaders, happenings } = await withAttempt(exercise, attempt, async tree => {
+      const { Film } = await import(pathToFileURL(join(tree, 'sim', 'film.js')).href);
+      const film = new Film(scenarioOf(exercise));
+      film.goTo(film.end);
+      return film.scene as Scene;
+    });
+    expect(leaders.map(({ id }) => id)).to.deep.equal(['n1']);
+    expect(happenings.at(-1)).to.include({ news: 'alarm' });
+  });
+
+  long.describe('each exercise', () => {
+    for (const exercise of EXERCISES) {
+      it(`the file that the learner gets does not pass ${exercise.name}`, async () => {
+        const hole = await judged(withFirstTrial(exercise), brokenSourceOf(exercise));
+        expect(hole.trouble).to.equal(undefined);
+        expect(hole.failures).to.not.deep.equal([]);
+      });
+    }
+
+    // The exercises with another correct solution prove it with that one.
+    const others = new Set(OTHER_SOLUTIONS.map(([name]) => name));
+    const rest = EXERCISES.filter(({ name }) => !others.has(name));
+    for (const file of new Set(rest.map(fileOf))) {
+      it(`the production code of ${file} passes its exercises`, async () => {
+        const exercises = rest.filter(exercise => fileOf(exercise) === file);
+        const trials = new Map(exercises.flatMap(trialsOf).map(trial => [JSON.stringify(trial), trial]));
+        const all = { ...(exercises[0] as Exercise), trials: [...trials.values()] };
+        const verdict = await judged(all, sourceOf(all));
+        expect(verdict.trouble).to.equal(undefined);
+        expect(verdict.failures).to.deep.equal([]);
+        expect(isPassed(verdict)).to.equal(true);
+      });
+    }
+
+    /** The exercise of this name, and its file with other code in the place of the rule. */
+    const solved = (name: string, code: string) => {
+      const exercise = EXERCISES.find(other => other.name === name);
+      if (exercise?.kind !== 'write the rule') throw new Error(`${name} has no rule to write`);
+      return { exercise, text: sourceOf(exercise).replace(exercise.code, () => code) };
+    };
+
+    it('a failure names the line of an exception, also where paths have backslashes', async () => {
+      const stack = 'Error: mine\n    at C:\\raftline\\src\\kv\\queries.ts:7:3';
+      const code = `throw Object.assign(new Error('mine'), { stack: ${JSON.stringify(stack)} });`;
+      const { exercise, text } = solved('0/get', code);
+      const [failure] = (await judged(exercise, text)).failures;
+      expect(failure?.place).to.equal('src/state/queries.ts:7');
+    });
+
+    for (const [name, code] of MISTAKES) {
+      it(`a likely mistake does not pass ${name}, and the tests say what is wrong`, async () => {
+        const { exercise, text } = solved(name, code);
+        const verdict = await judged(withFirstTrial(exercise), text);
+        expect(verdict.trouble).to.equal(undefined);
+        expect(verdict.failures).to.not.deep.equal([]);
+      });
+    }
+
+    for (const [name, code] of OTHER_SOLUTIONS) {
+      it(`another correct solution passes ${name}`, async () => {
+        const { exercise, text } = solved(name, code);
+        const verdict = await judged(exercise, text);
+        expect(verdict.trouble).to.equal(undefined);
+        expect(verdict.failures).to.deep.equal([]);
+        expect(isPassed(verdict)).to.equal(true);
+      });
+    }
+  });
+});

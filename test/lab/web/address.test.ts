@@ -1,0 +1,33 @@
+import { expect } from 'chai';
+import { type Place, placeOf } from '../../../lab/web/address.ts';
+
+/** Each form of address that a released page had or this one has. */
+const ADDRESSES: Readonly<Record<string, Place>> = {
+  '': { show: 'welcome' },
+  '#lab': { show: 'lab' },
+  '#first-tour': { show: 'first-tour' },
+  '#votes': { show: 'votes' },
+  '#split-vote': { show: 'election', name: 'split-vote' },
+  '#stage-8': { show: 'sandbox', stage: 8, seed: undefined },
+  '#stage-6-17': { show: 'sandbox', stage: 6, seed: 17 },
+  '#tour-2': { show: 'tour', stage: 2 },
+  '#figure-8-overwritten': { show: 'story', name: 'figure-8-overwritten' },
+  '#seed=12': { show: 'film', of: 12, at: undefined },
+  '#seed=12&at=5s': { show: 'film', of: 12, at: 5_000 },
+  '#seed=12&at=5.25': { show: 'film', of: 12, at: 5_250 },
+  '#scenario=a%20leader%20(Figure%208)': { show: 'film', of: 'a leader (Figure 8)', at: undefined },
+  '#scenario=a%20leader&at=5s': { show: 'film', of: 'a leader', at: 5_000 },
+};
+
+describe('addresses within the page', () => {
+  for (const [address, place] of Object.entries(ADDRESSES)) {
+    it(`the address ${address || 'without #'} still shows the same`, () => {
+      expect(placeOf(address)).to.deep.equal(place);
+    });
+  }
+
+  it('an unknown address is recognised as such', () => {
+    for (const address of ['#tour-9', '#stage-1', '#stage-12', '#seed=x', '#%', '#A b'])
+      expect(placeOf(address).show, address).to.equal('nothing');
+  });
+});

@@ -1,0 +1,33 @@
+import { expect } from 'chai';
+import { FIRST_TOUR } from '../../../lab/web/first-tour.ts';
+import { GLOSSARY, piecesOf } from '../../../lab/web/glossary.ts';
+
+describe('explaining the terms of Raft in a text', () => {
+  it('each term is explained once, in any of its forms', () => {
+    const found = (text: string) => piecesOf(text).flatMap(({ text: word, entry }) => (entry ? [word] : []));
+    expect(found('A majority commits it. Majorities have committed.')).to.deep.equal(['majority', 'commits']);
+    expect(found('It determines votes, and a quorum votes in terms.')).to.deep.equal([
+      'votes',
+      'quorum',
+      'terms',
+    ]);
+  });
+
+  it('the explained text has the same words as the original', () => {
+    for (const text of ['Term 2', 'No word of it.', 'A vote', ''])
+      expect(
+        piecesOf(text)
+          .map(piece => piece.text)
+          .join(''),
+      ).to.equal(text);
+  });
+
+  it('every explained term appears in the first tour', () => {
+    const texts = FIRST_TOUR.flatMap(({ intro, steps }) => [
+      intro,
+      ...steps.flatMap(({ text, seen }) => [text, seen]),
+    ]);
+    const entries = new Set(piecesOf(texts.join(' ')).flatMap(({ entry }) => entry ?? []));
+    expect(entries).to.deep.equal(new Set(Object.values(GLOSSARY)));
+  });
+});

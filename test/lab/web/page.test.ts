@@ -1,0 +1,406 @@
+import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { expect } from 'chai';
+import type { Browser, Page } from 'playwright-core';
+import { PageServer } from '../../../lab/cluster/page-server.ts';
+import { FIRST_TOUR } from '../../../lab/web/first-tour.ts';
+import { TOURS } from '../../../lab/web/stage-tours.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
+import { LabProgram } from '../../shared/program.ts';
+import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from './browser.ts';
+
+/** The clock of a page without a lab runs so many times faster. */
+const SPEED = 6;
+
+/** Bytes that the first view may take over the wire. */
+const FIRST_VIEW = 150_000;
+
+/** What axe-core finds. */
+interface AxeResults {
+  readonly violations: readonly {
+    readonly id: string;
+    readonly nodes: readonly { readonly html: string }[];
+  }[];
+}
+
+const leaders = (page: Page) =>
+  page.$$eval('.node.leader', nodes => nodes.map(node => node.getAttribute('data-node') ?? ''));
+
+/** Types a command at the page. */
+async function type(page: Page, line: string): Promise<void> {
+  await page.fill('#line', line);
+  await page.press('#line', 'Enter');
+}
+
+/** What each node has under a key, as the table shows it. */
+function valuesOf(page: Page, key: string): Promise<string[]> {
+  return page.$$eval(
+    '#keys tbody tr',
+    (rows, wanted) => {
+      const row = rows.find(each => each.querySelector('th')?.textContent === wanted);
+      return [...(row?.querySelectorAll('td') ?? [])].map(cell => cell.textContent ?? '');
+    },
+    key,
+  );
+}
+
+/** Whether every node has this value under a key. */
+async function isEverywhere(page: Page, key: string, value: string): Promise<boolean> {
+  const values = await valuesOf(page, key);
+  return values.length > 0 && values.every(each => each === value);
+}
+
+const until = (what: string, holds: () => Promise<boolean>) => eventually(what, holds, 40_000);
+
+long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})` : ''}`, function () {
+  this.timeout(120_000).slow(20_000);
+  let browser: Browser;
+  let faults: string[] = [];
+
+  before(async function () {
+    if (CHROMIUM === undefined) this.skip();
+    browser = await openBrowser();
+  });
+
+  after(() => browser?.close());
+
+  async function open(address: string, speed?: number): Promise<Page> {
+    const opened = await openPage(browser, address, speed);
+    faults = opened.faults;
+    return opened.page;
+  }
+
+  afterEach(() => {
+    expect(faults.splice(0), 'errors in the browser').to.deep.equal([]);
+  });
+
+  describe('the page of a lab', () => {
+    let lab: LabProgram;
+    let page: Page;
+
+    before(async () => {
+      lab = await LabProgram.start(['8']);
+      page = await open(/http:\/\/\S+token=\S+/.exec(lab.output)?.[0] ?? '');
+      // Until the lab has answered, the page shows a simulated cluster: first without a clock, and its time has a slider.
+      await page.locator('.clock').waitFor();
+      await page.locator('.track').waitFor({ state: 'hidden' });
+      await until('a leader is shown', async () => (await leaders(page)).length === 1);
+    });
+
+    after(async () => {
+      await page?.close();
+      await lab?.end();
+      await lab?.nodesAreGone();
+    });
+
+    it('a click kills the leader, another node is elected, and all nodes get later changes', async () => {
+      const [leader = ''] = await leaders(page);
+      await page.click(`[data-node=${leader}]`);
+      await page.click('#actions button:has-text("Kill")');
+      await until('another leads', async () => {
+        const [next] = await leaders(page);
+        return next !== undefined && next !== leader;
+      });
+      await type(page, 'set /app/db pg');
+      await page.click('#actions button:has-text("Restart")');
+      await until('all have the key', () => isEverywhere(page, '/app/db', 'pg'));
+      const rows = () =>
+        page.$$eval('.logs .log', logs => logs.map(log => log.querySelectorAll('.committed').length));
+      await until('all logs are as long', async () => new Set(await rows()).size === 1);
+    });
+
+    it('commands typed at the prompt appear on the page, and those of the page at the prompt', async () => {
+      await lab.answers('set /by prompt', /"ok":true/);
+      await until('the page shows it', () => isEverywhere(page, '/by', 'prompt'));
+      await type(page, 'set /by page');
+      await lab.says(/page> set \/by page\n/);
+    });
+
+    it('a line drawn across the ring partitions the cluster, and a click heals it', async () => {
+      const box = (await page.locator('#ring').boundingBox()) ?? { x: 0, y: 0, width: 0, height: 0 };
+      const at = (x: number, y: number) => [box.x + box.width * x, box.y + box.height * y] as const;
+      await page.mouse.move(...at(0.06, 0.3));
+      await page.mouse.down();
+      await page.mouse.move(...at(0.5, 0.34), { steps: 4 });
+      await page.mouse.move(...at(0.94, 0.3), { steps: 4 });
+      await page.mouse.up();
+      await page.locator('.lane.cut').first().waitFor({ state: 'attached' });
+      await lab.says(/cut: /);
+      await page.click('#actions button:has-text("Heal links")');
+      await page.locator('.lane.cut').first().waitFor({ state: 'detached' });
+    });
+
+    it('a value with HTML is shown as text', async () => {
+      const hostile = '<img src=x onerror="document.title=1"></td><script>document.title=2</script>';
+      await type(page, JSON.stringify({ op: 'set', key: '/<b>x', value: hostile }));
+      await until(
+        'it is shown',
+        async () => (await valuesOf(page, '/<b>x'))[0]?.startsWith('<img src=x') === true,
+      );
+      expect(
+        await page.locator('#keys img, #keys b, #logs img, #happenings img, #answer img').count(),
+      ).to.equal(0);
+      expect(await page.title()).to.match(/^raftline/);
+    });
+
+    it('a button begins and ends continuous writing', async () => {
+      await page.click('#actions button:has-text("Keep writing")');
+      const counter = async () => Number((await valuesOf(page, '/load/1'))[0]);
+      await until('a key has changed again', async () => (await counter()) > 4);
+      await page.click('#actions button:has-text("Stop writing")');
+      await page.locator('#actions button:has-text("Keep writing")').waitFor();
+    });
+
+    it('slow motion makes single messages of real nodes visible', async () => {
+      await type(page, 'speed 1/10');
+      const count = () => page.locator('#ring .message.heartbeat').count();
+      await until('a heartbeat is on its way', async () => (await count()) > 0);
+      await type(page, 'speed 1');
+      await until('they are too quick again', async () => (await count()) === 0);
+    });
+  });
+
+  describe('the page without a lab', () => {
+    let server: PageServer;
+    let address: string;
+    /** One page for most tests, since it takes longer to load than to test. */
+    let page: Page;
+
+    before(async () => {
+      server = new PageServer();
+      address = await server.open();
+      page = await open(address, SPEED);
+    });
+
+    after(async () => {
+      await page?.close();
+      await server?.close();
+    });
+
+    /** Shows another part of the page, from its beginning. */
+    async function show(name: string): Promise<void> {
+      await page.evaluate(`location.hash = 'elsewhere'`);
+      await page.locator('#guide:has-text("#elsewhere")').waitFor();
+      await page.evaluate(`location.hash = '${name}'`);
+      await page.locator('#guide:not(:has-text("#elsewhere"))').waitFor();
+    }
+
+    /** Shows a new cluster of the last stage. */
+    async function showCluster(): Promise<void> {
+      await show('votes');
+      await until('the leader of the last test is gone', async () => (await leaders(page)).length === 0);
+      await show('stage-8');
+      await page.locator('.node.leader').waitFor();
+    }
+
+    it('the first view needs less than 150 kB', async () => {
+      const first = await browser.newPage();
+      const session = await first.context().newCDPSession(first);
+      let bytes = 0;
+      await session.send('Network.enable');
+      session.on('Network.loadingFinished', ({ encodedDataLength }) => {
+        bytes += encodedDataLength;
+      });
+      await first.goto(address, { waitUntil: 'networkidle' });
+      await first.locator('.node.leader').waitFor();
+      expect(bytes).to.be.within(10_000, FIRST_VIEW);
+      await first.close();
+    });
+
+    it('the legend has only the messages of the stage', async () => {
+      const words = () =>
+        page.$$eval('#legend span', items => items.map(item => item.lastChild?.textContent ?? '').join(', '));
+      const legends = {
+        'stage-2': 'change, written, request',
+        'stage-5': 'heartbeat, entries, on disk, request',
+        'stage-8': 'heartbeat, entries, on disk, vote for me?, vote, request',
+      };
+      for (const [place, legend] of Object.entries(legends)) {
+        await show(place);
+        await until(`the legend of ${place}`, async () => (await words()) === legend);
+      }
+    });
+
+    it('the page can be used with the keyboard alone', async () => {
+      await showCluster();
+      const [leader = ''] = await leaders(page);
+      await page.keyboard.press('Space');
+      const clock = () => page.locator('.clock').textContent();
+      const before = await clock();
+      await page.keyboard.press(leader.slice(1));
+      expect(await page.locator('.node:focus').getAttribute('data-node')).to.equal(leader);
+      await page.keyboard.press('k');
+      await page.locator(`.node.killed[data-node=${leader}]`).waitFor();
+      expect(await clock()).to.equal(before);
+      await until('time goes on step by step', async () => {
+        await page.keyboard.press('ArrowRight');
+        return (await clock()) !== before;
+      });
+      // The page may draw a step later than the next key comes, so time can be turned back too far.
+      await until('time is turned back to when the node led', async () => {
+        const isKilled = (await page.locator('.node.killed').count()) > 0;
+        if (!isKilled && (await leaders(page)).join() === leader) return true;
+        await page.keyboard.press(isKilled ? 'ArrowLeft' : 'ArrowRight');
+        return false;
+      });
+    });
+
+    it('one large button begins the first tour, which leads to the game about votes', async () => {
+      await show('');
+      expect(await page.locator('#guide').textContent()).to.match(/^Five computers keep the same data/);
+      await page.click('#guide .large');
+      for (const { ask, look } of FIRST_TOUR.flatMap(({ steps }) => steps)) {
+        expect(look).to.include('changes');
+        await page.locator('#changes-card .committed').first().waitFor();
+        await page.click(`#guide .ask button:text-is("${ask.answers[ask.right]}")`);
+        await page.click('#guide button:has-text("Do it")');
+        await page.locator('#guide .verdict:has-text("As you said.")').waitFor();
+        await page.click('#guide button:has-text("Next")');
+      }
+      const logs = await page.$$eval('#changes-card tr', rows =>
+        rows.map(row => [...row.querySelectorAll('.committed')].map(box => box.textContent).join(' ')),
+      );
+      expect(logs).to.deep.equal(Array(5).fill('10 11 15'));
+      await page.click('#guide a.large');
+      const give = (voter: string, candidate: string) =>
+        page.click(`#guide button[aria-label="${voter} votes for ${candidate}"]`);
+      for (const voter of ['n1', 'n3', 'n4']) await give(voter, 'n1');
+      for (const voter of ['n2', 'n5', 'n4']) await give(voter, 'n2');
+      await page.locator('.node.wrong[data-node=n4]').waitFor();
+      expect(await leaders(page)).to.deep.equal(['n1', 'n2']);
+    });
+
+    it('a failed computer gives no answer in the first tour, which does not look like an empty log', async () => {
+      await show('first-tour');
+      await page.click('#guide .ask button:text-is("No answer")');
+      await page.click('#guide button:has-text("Do it")');
+      await page.locator('#changes-card tr:has-text("n1") td:text-is("no answer")').waitFor();
+    });
+
+    it('a command is executed when time continues, also after a click on a slider', async () => {
+      await showCluster();
+      await type(page, 'speed 1');
+      // The click stops the time; the page then draws the moment that was clicked.
+      await page.click('.track');
+      await page.locator('#time button[aria-label=Go]').waitFor();
+      const clock = () => page.locator('.clock').textContent();
+      const stopped = await clock();
+      await type(page, 'set /app/db pg');
+      await page.locator('#answer:has-text("Time stands still")').waitFor();
+      expect(await clock()).to.equal(stopped);
+      await page.click('.track');
+      await page.keyboard.press('Space');
+      await page.locator('#answer:has-text(\'"ok":true\')').waitFor();
+    });
+
+    it('time passes in a cluster that is shown after a long time without a touch', async () => {
+      const { page: other } = await openPage(browser, address, 10 * SPEED);
+      await other.locator('#time button[aria-label=Go]').waitFor({ state: 'attached' });
+      await other.evaluate(`location.hash = 'stage-8'`);
+      const clock = async () => Number.parseFloat((await other.locator('.clock').textContent()) ?? '');
+      // The cluster begins with its first second behind it.
+      await until('time passes', async () => (await clock()) > 1);
+      await other.close();
+    });
+
+    it('an unknown address is reported', async () => {
+      for (const name of ['tour-9', 'no-such-story']) {
+        await show(name);
+        await page.locator(`#guide:has-text("There is nothing at #${name}")`).waitFor();
+      }
+    });
+
+    it('the table of keys says how many there are, and a click on a key shows its whole value of 100 kB', async () => {
+      await showCluster();
+      await type(page, 'speed 1');
+      const sets = Array.from({ length: 100 }, (_, at) => `{"op":"set","key":"/k/${at}","value":"${at}"}`);
+      await type(page, `{"op":"txn","then":[${sets}]}`);
+      await page.locator('#keys-count:has-text("100 keys")').waitFor();
+      await type(page, `set /a ${'x'.repeat(100_000)}end`);
+      await page.click('#keys tbody button:text-is("/a")');
+      await page.locator('#answer:has-text("xend")').waitFor();
+    });
+
+    it('a tour that cannot be loaded says so', async () => {
+      const other = await browser.newPage();
+      await other.route('**/walk-view.js', route => route.abort());
+      await other.goto(address);
+      await other.click('#guide .large');
+      await other.locator('#guide:has-text("cannot be loaded")').waitFor();
+      await other.close();
+    });
+
+    it('every link between nodes can be selected and cut with the keyboard', async () => {
+      await showCluster();
+      const links = page.locator('.lane[tabindex]');
+      expect(await links.count()).to.equal(10);
+      await links.first().focus();
+      await page.keyboard.press('Enter');
+      await until('it is cut', async () => (await page.locator('.lane.cut').count()) === 2);
+    });
+
+    it('the page passes the accessibility checks on large and small screens, light and dark', async () => {
+      const found: string[] = [];
+      const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+      await page.evaluate(axe);
+      for (const name of ['', 'first-tour', 'votes', 'stage-8-7', 'tour-6', 'figure-7']) {
+        await show(name);
+        for (const [width, height, colorScheme] of [
+          [1280, 720, 'light'],
+          [390, 844, 'dark'],
+        ] as const) {
+          await page.setViewportSize({ width, height });
+          await page.emulateMedia({ colorScheme });
+          const violations = await page.evaluate(async () => {
+            const { axe: checker } = globalThis as unknown as { axe: { run(): Promise<AxeResults> } };
+            const results = await checker.run();
+            return results.violations.map(
+              ({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html).join(' ')}`,
+            );
+          });
+          found.push(...violations.map(text => `#${name}, ${width} pixels wide, ${colorScheme}: ${text}`));
+        }
+      }
+      await page.setViewportSize({ width: 1280, height: 720 });
+      expect(found.join('\n')).to.equal('');
+    });
+
+    it('the address can name a scenario, and the page shows the code of the last step', async () => {
+      await show('figure-8-overwritten');
+      await page.locator('#guide option:checked:has-text("Figure 8")').waitFor({ state: 'attached' });
+      await page.keyboard.press('Space');
+      await page.locator('#time button[aria-label=Go]').waitFor();
+      await until('somebody has begun to lead', async () => {
+        const before = await page.content();
+        await page.keyboard.press('ArrowRight');
+        const isDrawn = async () => (await page.content()) !== before;
+        // A step in the same moment may look like the one before.
+        await eventually('the step is drawn', isDrawn, 2_000).catch(() => {});
+        return (await leaders(page)).length > 0;
+      });
+      await page.locator(`.rule .it:has-text("this.#state.role = 'leader'")`).waitFor();
+      expect(await page.locator('#rule-place').textContent()).to.match(/^election\.ts:\d+/);
+    });
+
+    long.it('the tour of a stage can be completed, and its fault repeated at the next', async function () {
+      this.timeout(600_000);
+      // The last two: one is followed by another stage. lab/web/tour takes every step of all tours in simulated clusters.
+      for (const { stage, steps, next } of TOURS.slice(-2)) {
+        await show(`tour-${stage}`);
+        await type(page, 'speed 1');
+        for (const { ask } of steps) {
+          await page.click(`#guide .ask button:text-is("${ask.answers[ask.right]}")`);
+          await page.click('#guide button:has-text("Do it")');
+          await page.click('#guide button:text-matches("Next|Why")');
+        }
+        await page.locator('#guide b:has-text("Why")').waitFor();
+        if (next !== undefined) {
+          await page.click('#guide button:has-text("Repeat this")');
+          await type(page, 'speed 1');
+          await page.locator('#guide .seen').waitFor();
+        }
+      }
+    });
+  });
+});

@@ -1,0 +1,148 @@
+import { existsSync, readFileSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { type Clock, PacedClock } from '../../../src/ports/clock.ts';
+import { Sandbox } from '../../../lab/web/sandbox.ts';
+import { USUAL_RULES } from '../../../lab/web/usual-rules.ts';
+
+const root = fileURLToPath(new URL('../../../../', import.meta.url));
+
+describe('the simulated cluster in the browser', () => {
+  it('time that is turned back repeats the same history until a new command is given', async () => {
+    const sandbox = new Sandbox({ stage: 8, size: 5, seed: 4 });
+    sandbox.goTo(1_500);
+    void sandbox.execute('set /a 1');
+    await Promise.resolve();
+    sandbox.goTo(1_900);
+    void sandbox.execute('status');
+    await Promise.resolve();
+    sandbox.goTo(2_000);
+    const [leader] = sandbox.scene.leaders;
+    void sandbox.execute(`kill ${leader?.id}`);
+    await Promise.resolve();
+    sandbox.goTo(6_000);
+    const stateOf = () =>
+      [...sandbox.scene.nodes.values()].map(({ id, process, view }) => ({ id, process, view }));
+    const before = stateOf();
+    const told = sandbox.scene.happenings.map(({ text }) => text);
+    sandbox.goTo(1_700);
+    expect(sandbox.scene.leaders).to.deep.equal([leader]);
+    sandbox.goTo(6_000);
+    expect(stateOf()).to.deep.equal(before);
+    expect(sandbox.scene.happenings.map(({ text }) => text)).to.deep.equal(told);
+    sandbox.goTo(1_700);
+    void sandbox.execute('set /b 2');
+    await Promise.resolve();
+    sandbox.goTo(6_000);
+    expect(sandbox.scene.leaders, 'nobody is killed this time').to.deep.equal([leader]);
+  });
+
+  it('a request is answered even if time was turned back meanwhile', async () => {
+    const sandbox = new Sandbox({ stage: 8, size: 3, seed: 1 });
+    sandbox.goTo(2_000);
+    const answer = sandbox.execute('set /a 1');
+    sandbox.goTo(1_500);
+    sandbox.goTo(4_000);
+    expect(await answer).to.match(/"ok":true/);
+  });
+
+  it('a request to a paused node is reported as unanswered', async () => {
+    const sandbox = new Sandbox({ stage: 8, size: 3, seed: 1 });
+    sandbox.goTo(1_200);
+    await sandbox.execute('pause n2');
+    const answer = sandbox.execute('@n2 get /a');
+    await Promise.resolve();
+    sandbox.goTo(8_000);
+    expect(await answer).to.match(/^n2 \(it is paused\): no answer/);
+  });
+
+  it('the simulated cluster answers lab commands like a real lab', async () => {
+    const sandbox = new Sandbox({ stage: 7, size: 3, seed: 1 });
+    sandbox.goTo(1_200);
+    expect(await sandbox.execute('kill n2')).to.equal('n2 is killed');
+    expect(await sandbox.execute('kill n2')).to.match(/^n2 is killed/);
+    expect(await sandbox.execute('kill n9')).to.match(/there is no node "n9"/);
+    expect(await sandbox.execute('partition n1 | n3')).to.equal('cut: n1 | n3 | n2');
+    expect(await sandbox.execute('add')).to.match(/members change from stage 8 on/);
+    expect(await sandbox.execute('speed 1/20')).to.equal('20 times slower than real');
+    expect(await sandbox.execute('status')).to.match(/n2 .*killed[\s\S]*slow motion, 1\/20/);
+  });
+
+  it('leases and watches survive the death of the leader', async () => {
+    const sandbox = new Sandbox({ stage: 8, size: 5, seed: 1 });
+    const ask = async (line: string) => {
+      const reply = sandbox.execute(line);
+      await Promise.resolve();
+      sandbox.goTo(sandbox.scene.now + 1_000);
+      return JSON.parse((await reply).replace(/^\S+ +/, ''));
+    };
+    sandbox.goTo(2_000);
+    const [leader] = sandbox.scene.leaders;
+    const other = sandbox.ids.find(id => id !== leader?.id);
+    expect(await ask(`@${other} {"op":"watch","prefix":"/app/"}`)).to.deep.include({ ok: true, watch: 1 });
+    const { lease } = await ask(`@${other} {"op":"grant","ttl":5}`);
+    await ask(`@${other} {"op":"set","key":"/app/lock","value":"me","lease":${lease}}`);
+    await sandbox.execute(`kill ${leader?.id}`);
+    sandbox.goTo(sandbox.scene.now + 12_000);
+    expect(await ask(`@${other} get /app/lock`)).to.include({ value: null });
+    const told = sandbox.scene.happenings.filter(({ news }) => news === 'told').map(({ text }) => text);
+    expect(
+      told.some(text => text.includes('"type":"set","key":"/app/lock"')),
+      told.join(),
+    ).to.equal(true);
+    expect(
+      told.some(text => text.includes('"type":"remove","key":"/app/lock"')),
+      told.join(),
+    ).to.equal(true);
+  });
+
+  it('status shows a partition by its sides, and other cuts one by one', async () => {
+    const sandbox = new Sandbox({ stage: 7, size: 5, seed: 1 });
+    sandbox.goTo(1_200);
+    const cuts = async () =>
+      (await sandbox.execute('status')).split('\n').find(line => line.startsWith('cut:'));
+    await sandbox.execute('partition n4,n1 | n2,n3');
+    expect(await cuts()).to.equal('cut: n1,n4 | n2,n3 | n5');
+    await sandbox.execute('mend n5 n1');
+    expect(await cuts()).to.match(/^cut: .*n1 → n5/);
+    await sandbox.execute('heal');
+    expect(await cuts()).to.equal(undefined);
+  });
+
+  it('heal names the nodes that are still paused', async () => {
+    const sandbox = new Sandbox({ stage: 7, size: 3, seed: 1 });
+    sandbox.goTo(1_200);
+    await sandbox.execute('pause n3');
+    expect(await sandbox.execute('heal')).to.equal('no link is cut\nn3 is paused still: resume n3 ends that');
+  });
+});
+
+describe('the line of code that the page shows for each event', () => {
+  for (const [news, [file, words]] of Object.entries(USUAL_RULES)) {
+    it(`the line for ${news} exists exactly once`, () => {
+      expect(existsSync(`${root}${file}`), file).to.equal(true);
+      expect(readFileSync(`${root}${file}`, 'utf8').split(words)).to.have.length(2);
+    });
+  }
+});
+
+describe('slow motion', () => {
+  it('slow motion stretches running timers, and the clock still shows real time', () => {
+    const begun: number[] = [];
+    const stopped: number[] = [];
+    const every = (milliseconds: number) => {
+      begun.push(milliseconds);
+      return { stop: () => void stopped.push(milliseconds) };
+    };
+    const real: Clock = { date: () => 0, now: () => 7, soon: run => run(), after: every, every };
+    const clock = new PacedClock(real);
+    const timer = clock.every(50, () => {});
+    clock.pace = 0.1;
+    clock.after(20, () => {});
+    clock.pace = 1;
+    timer.stop();
+    expect(begun).to.deep.equal([50, 500, 200, 50]);
+    expect(stopped).to.deep.equal([50, 500, 50]);
+    expect(clock.now()).to.equal(7);
+  });
+});

@@ -1,0 +1,93 @@
+import { expect } from 'chai';
+import { ELECTION_TOURS, FIRST_TOUR } from '../../../lab/web/first-tour.ts';
+import type { Sandbox } from '../../../lab/web/sandbox.ts';
+import { TOURS } from '../../../lab/web/stage-tours.ts';
+import type { Tour } from '../../../lab/web/tour.ts';
+import { clusterFor, Walk } from '../../../lab/web/walk.ts';
+import { long } from '../../shared/long.ts';
+
+/** Milliseconds of simulated time that anything may take to be seen. */
+const PATIENCE = 40_000;
+const FRAME = 20;
+/** Each seed is another cluster, with other leaders and other elections. */
+const SEEDS = 3;
+const MORE_SEEDS = 20;
+
+/** Lets simulated time pass until the walk has seen what it waits for. */
+async function see(walk: Walk, sandbox: Sandbox, seed: number): Promise<void> {
+  const end = sandbox.scene.now + PATIENCE;
+  while (!walk.look()) {
+    if (sandbox.scene.now >= end) {
+      const news = sandbox.scene.happenings.map(({ text }) => text).slice(-12);
+      throw new Error(`stage ${sandbox.stage}, seed ${seed}, step ${walk.at + 1}: ${news.join('; ')}`);
+    }
+    sandbox.goTo(sandbox.scene.now + FRAME);
+    await Promise.resolve(); // the commands that were given begin here
+  }
+}
+
+async function play(tour: Tour, seed: number): Promise<void> {
+  const sandbox = clusterFor(tour, tour.stage, seed);
+  const walk = new Walk(tour, sandbox, line => sandbox.execute(line));
+  for (const _ of tour.steps) {
+    walk.do();
+    await see(walk, sandbox, seed);
+    walk.next();
+  }
+}
+
+async function playNext(tour: Tour, seed: number): Promise<void> {
+  if (tour.next === undefined) return;
+  const sandbox = clusterFor(tour, tour.next.stage, seed);
+  await see(new Walk(tour, sandbox, line => sandbox.execute(line), true), sandbox, seed);
+}
+
+async function playAll(play: (tour: Tour, seed: number) => Promise<void>, tour: Tour, seeds: number) {
+  for (let seed = 1; seed <= seeds; seed += 1) await play(tour, seed);
+}
+
+describe('each step of the tour shows what its text says, whichever node leads', () => {
+  for (const tour of TOURS) {
+    it(`the tour of stage ${tour.stage} shows what it says: ${tour.title}`, () => playAll(play, tour, SEEDS));
+    long.it(`the tour of stage ${tour.stage} works in ${MORE_SEEDS} clusters`, () =>
+      playAll(play, tour, MORE_SEEDS),
+    );
+    const { next } = tour;
+    if (next === undefined) continue;
+    it(`the fault of the tour does not occur at stage ${next.stage}`, () => playAll(playNext, tour, SEEDS));
+    long.it(`the fault of the tour does not occur at stage ${next.stage}, in ${MORE_SEEDS} clusters`, () =>
+      playAll(playNext, tour, MORE_SEEDS),
+    );
+  }
+
+  it('a step of the tour can be repeated after other commands', async () => {
+    const tour = TOURS[0] as Tour;
+    const sandbox = clusterFor(tour, 2, 1);
+    const walk = new Walk(tour, sandbox, line => sandbox.execute(line));
+    walk.do();
+    await see(walk, sandbox, 1);
+    walk.next();
+    await sandbox.execute('kill n4');
+    walk.do();
+    await see(walk, sandbox, 1);
+    expect(walk.phase).to.equal('seen');
+  });
+});
+
+describe('the first tour, whichever node leads', () => {
+  for (const tour of [...FIRST_TOUR, ...Object.values(ELECTION_TOURS)]) {
+    it(`the first tour shows what it says: ${tour.title}`, () => playAll(play, tour, SEEDS));
+    long.it(`the first tour works in ${MORE_SEEDS} clusters: ${tour.title}`, () =>
+      playAll(play, tour, MORE_SEEDS),
+    );
+  }
+
+  it('each step of every tour asks for a prediction', () => {
+    for (const { steps } of [...FIRST_TOUR, ...Object.values(ELECTION_TOURS), ...TOURS]) {
+      for (const { ask, text } of steps) {
+        expect(ask.answers.length, text).to.be.within(2, 3);
+        expect(ask.answers[ask.right], text).to.be.a('string');
+      }
+    }
+  });
+});

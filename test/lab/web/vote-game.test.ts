@@ -1,0 +1,35 @@
+import { expect } from 'chai';
+import { VoteGame } from '../../../lab/web/vote-game.ts';
+
+/** A game after these votes, each as voter and candidate. */
+function gameWith(...votes: readonly (readonly [voter: string, candidate: string])[]): VoteGame {
+  const game = new VoteGame();
+  for (const vote of votes) game.toggle(...vote);
+  return game;
+}
+
+describe('the game about votes', () => {
+  it('a term never has two leaders while each node votes once', () => {
+    // Each of the five votes for n1, for n2, or not at all.
+    for (let way = 0; way < 3 ** 5; way += 1) {
+      const game = new VoteGame();
+      for (const [at, voter] of game.voters.entries()) {
+        const candidate = game.candidates[Math.floor(way / 3 ** at) % 3];
+        if (candidate !== undefined) game.toggle(voter, candidate);
+      }
+      expect(game.twice).to.deep.equal([]);
+      expect(game.scene.leaders.length).to.be.below(2);
+    }
+  });
+
+  it('the node that would have to vote twice for two leaders is marked', () => {
+    const game = gameWith(['n1', 'n1'], ['n3', 'n1'], ['n4', 'n1'], ['n2', 'n2'], ['n5', 'n2'], ['n4', 'n2']);
+    expect(game.scene.leaders.map(({ id }) => id)).to.deep.equal(['n1', 'n2']);
+    expect(game.twice).to.deep.equal(['n4']);
+    expect([...game.scene.remarks.keys()]).to.deep.equal(['n4']);
+    expect(game.outcome).to.match(/^Both would lead, but n4 would have to vote twice/);
+    game.toggle('n4', 'n2');
+    expect(game.scene.remarks.size).to.equal(0);
+    expect(game.outcome).to.match(/^n1 leads/);
+  });
+});

@@ -1,0 +1,169 @@
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { status } from '@grpc/grpc-js';
+import { expect } from 'chai';
+import { LEVEL } from '../../src/state/command-levels.ts';
+import { ERRORS, type ErrorCode, failure } from '../../src/wire/errors.ts';
+import { METHODS, type Method, type Shape, shapeOf, statusOf, toMessage } from '../../src/wire/grpc.ts';
+import { CONDITION, KEY_OPS } from '../../src/wire/key-ops.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
+import { COMMON_FIELDS, OPS, type Op } from '../../src/wire/ops.ts';
+import { STAGES } from '../../stages/stages.ts';
+import { eventually } from '../shared/cluster.ts';
+import { freePort } from '../../tools/shared/free-ports.ts';
+import { LineClient } from '../../tools/shared/line-client.ts';
+import { startNode } from '../shared/nodes.ts';
+
+/**
+ * Operations that gRPC itself is: the end of the call of a watch, the end of the channel, and the metadata of calls. And
+ * `progress` is about all watches of a connection, which here have a call each.
+ */
+const OPS_OF_GRPC = ['unwatch', 'quit', 'auth', 'progress'];
+/** Operations of the cluster that the node asked carries out itself. */
+const OPS_OF_ONE_NODE = ['init', 'snapshot'];
+
+/** Operations whose examples need other nodes, roles and users that exist, or an upgrade that is under way. */
+const NEED_OTHERS = [
+  'access',
+  'add-learner',
+  'change-membership',
+  'hold-level',
+  'init',
+  'remove-node',
+  'remove-user',
+  'set-user',
+  'transfer-leader',
+];
+
+/** Where to mend a difference. */
+const IN_SCHEMA = 'the methods of the services in proto/raftline.proto';
+const FORWARDED = 'the operations of AnyRequest and AnyReply in proto/raftline.proto';
+
+const fieldsOf = ({ fields }: Shape): string[] => fields.map(field => field.key);
+
+describe('the gRPC schema and the line protocol', () => {
+  it('both transports have the same operations', () => {
+    const onLines = Object.keys(OPS).filter(op => !OPS_OF_GRPC.includes(op));
+    const inSchema = new Set(METHODS.map(method => method.op));
+    expect([...inSchema].sort(), IN_SCHEMA).to.deep.equal(onLines.sort());
+  });
+
+  it('PROTOCOL.md mentions every operation', () => {
+    const text = readFileSync(new URL('../../../PROTOCOL.md', import.meta.url), 'utf8');
+    const missing = Object.keys(OPS).filter(op => !text.includes(`\`${op}\``));
+    expect(missing, 'operations that PROTOCOL.md lacks').to.deep.equal([]);
+  });
+
+  const built = METHODS.filter(({ op }) => Object.hasOwn(OPS, op));
+  for (const { op, service, name, request, fixed } of built) {
+    it(`${op} has the same fields on lines and in ${service}.${name}`, () => {
+      const { required, optional }: Op = OPS[op as keyof typeof OPS];
+      const names = Object.keys({ ...required, ...optional, ...COMMON_FIELDS });
+      // What a method of its own says needs no field there, and what is of the other method has none here.
+      const others = METHODS.filter(method => method.op === op && method.name !== name);
+      const elsewhere = others.flatMap(method => Object.keys(method.fixed));
+      const shared = others.length === 0 ? names : names.filter(field => fieldsOf(request).includes(field));
+      const wanted = shared.filter(field => !Object.hasOwn(fixed, field) && !elsewhere.includes(field));
+      expect(fieldsOf(request).sort()).to.deep.equal(wanted.sort());
+    });
+  }
+
+  const parts: [what: string, names: readonly string[], shape: string][] = [
+    ['a condition', Object.keys(CONDITION), 'Condition'],
+    ['a set of limits', Object.keys(LIMITS), 'Limits'],
+    ...Object.entries(KEY_OPS).map(([op, { required, optional }]): [string, string[], string] => [
+      `${op} in a transaction`,
+      Object.keys({ ...required, ...optional }),
+      `${op.slice(0, 1).toUpperCase()}${op.slice(1)}Step`,
+    ]),
+  ];
+  for (const [what, names, shape] of parts) {
+    it(`${what} has the same fields on both transports`, () => {
+      expect(fieldsOf(shapeOf(shape)).sort()).to.deep.equal([...names].sort());
+    });
+  }
+
+  it('docs/grpc.md has the gRPC status of every error', () => {
+    const page = readFileSync(new URL('../../../docs/grpc.md', import.meta.url), 'utf8');
+    const listed = [...page.matchAll(/^\| `([A-Z_]+)` \| `([A-Z_]+)` \|/gm)].map(([, code, name]) => [
+      code,
+      name,
+    ]);
+    const statuses = Object.keys(ERRORS).map(code => [
+      code,
+      status[statusOf(failure(code as ErrorCode, '')).code],
+    ]);
+    expect(listed).to.deep.equal(statuses);
+  });
+
+  it('every comment of proto/raftline.proto can be read without the one before it', () => {
+    const schema = readFileSync(new URL('../../../proto/raftline.proto', import.meta.url), 'utf8');
+    expect(schema.match(/^ *\/\/ (?:….*|.*…|As in .*)$/gm) ?? []).to.deep.equal([]);
+  });
+
+  it('transactions have the same operations on both transports', () => {
+    expect([...shapeOf('TxnOp').variants.keys()].sort()).to.deep.equal(Object.keys(KEY_OPS).sort());
+  });
+
+  it('an operation with two gRPC methods lacks no field', () => {
+    for (const [op, { required, optional }] of Object.entries(OPS) as [string, Op][]) {
+      const methods: readonly Method[] = METHODS.filter(method => method.op === op);
+      if (methods.length < 2) continue;
+      const known = methods.flatMap(method => [...fieldsOf(method.request), ...Object.keys(method.fixed)]);
+      expect(known).to.include.members(Object.keys({ ...required, ...optional, ...COMMON_FIELDS }));
+    }
+  });
+
+  it('every operation that the leader answers can be forwarded', () => {
+    const [requests, replies] = ['AnyRequest', 'AnyReply'].map(name => shapeOf(name).variants);
+    const ofLeader = (Object.entries(OPS) as [string, Op][]).filter(
+      ([op, { kind }]) => ['read', 'change', 'cluster'].includes(kind) && !OPS_OF_ONE_NODE.includes(op),
+    );
+    expect([...(requests?.keys() ?? [])].sort(), FORWARDED).to.deep.equal(ofLeader.map(([op]) => op).sort());
+    expect([...(requests?.keys() ?? [])], FORWARDED).to.deep.equal([...(replies?.keys() ?? [])]);
+    for (const [op, field] of requests ?? []) {
+      const method = METHODS.find(each => each.op === op);
+      expect(field.shape, op).to.equal(method?.request);
+      expect(replies?.get(op)?.shape, op).to.equal(method?.reply);
+    }
+  });
+
+  it('replies to the example requests have the same fields on both transports', async () => {
+    const data = mkdtempSync(join(tmpdir(), 'raftline-parity-'));
+    const listen = { host: '127.0.0.1', port: await freePort() };
+    const nodes = [{ id: 'n1', address: `${listen.host}:${listen.port}` }];
+    const node = await startNode(STAGES.at(-1)?.number ?? 0, { data, nodes, listen });
+    const client = await LineClient.connect(node.address);
+    try {
+      await eventually('it takes every change', async () => (await client.ask('status')).level === LEVEL);
+      const failed: string[] = [];
+      const missing: string[] = [];
+      for (const { op, reply: shape } of METHODS) {
+        const { kind, example }: Op = OPS[op as keyof typeof OPS];
+        if (kind === 'watch' || kind === 'backup') continue;
+        const { ok, id, ...fields } = await client.ask(JSON.parse(example));
+        if (!ok) failed.push(op);
+        try {
+          if (ok) toMessage(shape, fields);
+        } catch (error) {
+          missing.push((error as Error).message);
+        }
+      }
+      expect(missing, 'fields that proto/raftline.proto lacks').to.deep.equal([]);
+      expect(failed.sort(), 'operations whose example fails').to.deep.equal(NEED_OTHERS);
+    } finally {
+      await client.close();
+      await node.close();
+      rmSync(data, { recursive: true, force: true });
+    }
+  });
+
+  it('every request field in the schema shows whether it was set', () => {
+    for (const { request } of METHODS) {
+      for (const field of request.fields) {
+        expect(field.isOptional || field.isRepeated, `${request.name}.${field.name}`).to.equal(true);
+      }
+    }
+  });
+});

@@ -1,0 +1,40 @@
+import { Dice } from '../../sim/core/dice.ts';
+import { LogGenerator, type LogOptions } from '../../sim/generator/log.ts';
+import { Model } from '../../sim/model.ts';
+import { type Command, LEVEL } from '../../src/state/command-levels.ts';
+import { apply, applySlowly } from '../../src/state/commands.ts';
+import type { Store } from '../../src/state/store.ts';
+import type { Outcome } from '../../src/wire/reply.ts';
+
+export const LEVELS: readonly number[] = Array.from({ length: LEVEL }, (_, at) => at + 1);
+
+export interface Workload extends Partial<LogOptions> {
+  readonly seed: number;
+  readonly length: number;
+}
+
+/** A model and the generator that follows it. With every other seed, keys have no common prefix. */
+export function startLog({ seed, ...options }: Workload): { model: Model; generator: LogGenerator } {
+  const model = new Model();
+  const root = seed % 2 === 0 ? '/app/' : '';
+  return { model, generator: new LogGenerator(new Dice(seed), model, { root, level: LEVEL, ...options }) };
+}
+
+export function generateLog(workload: Workload): Command[] {
+  const { model, generator } = startLog(workload);
+  return Array.from({ length: workload.length }, () => {
+    const command = generator.next();
+    model.apply(command);
+    return command;
+  });
+}
+
+/** Applies a command as a node does: in steps on a copy of the store, if it touches many keys. */
+export function applyLikeNode(store: Store, command: Command): Outcome {
+  const steps = applySlowly(store, command);
+  if (steps === undefined) return apply(store, command);
+  for (;;) {
+    const { done, value } = steps.next();
+    if (done === true) return value;
+  }
+}

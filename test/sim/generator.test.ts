@@ -1,0 +1,83 @@
+import { expect } from 'chai';
+import { abbreviate } from '../../sim/model/replies.ts';
+import { COMMAND_LEVELS, levelOf } from '../../src/state/command-levels.ts';
+import type { Fields } from '../../src/wire/fields.ts';
+import { CONDITION, KEY_OPS } from '../../src/wire/key-ops.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
+import { OPS } from '../../src/wire/ops.ts';
+import { checkRequest } from '../../src/wire/request.ts';
+import { generateLog, LEVELS, startLog } from './generated-log.ts';
+
+type Content = Readonly<Record<string, unknown>>;
+
+/** A node replaces a password with its hash before the log. Configurations come from sim/operator.ts. */
+const NOT_FOR_THE_STORE = /^(set-user password$|configure )/;
+const LAST_STAGE = 8;
+
+/** The names of all fields in a command, as `COMMAND_LEVELS` has them, and of their short string values, as `set keep=both`. */
+function namesIn(content: Content, owner = String(content.op)): string[] {
+  return Object.entries(content).flatMap(([field, value]) => {
+    const names = [`${owner} ${field}`];
+    if (typeof value === 'string' && value.length < 10) names.push(`${owner} ${field}=${value}`);
+    if (field === 'limits') return [...names, ...namesIn(value as Content, field)];
+    if (field !== 'if' && field !== 'then' && field !== 'else') return names;
+    const items = value as readonly Content[];
+    return [...names, ...items.flatMap(item => namesIn(item, field === 'if' ? field : `txn ${item.op}`))];
+  });
+}
+
+/** The values of the fields that take one of a few words. Their `type` lists the words. */
+function choicesIn(owner: string, fields: Fields): string[] {
+  return Object.entries(fields).flatMap(([field, { type }]) =>
+    /^"[^"]+"( or "[^"]+")*$/.test(type)
+      ? type.split(' or ').map(word => `${owner} ${field}=${JSON.parse(word)}`)
+      : [],
+  );
+}
+
+describe('the generator of commands', () => {
+  it('every operation, field and condition that can enter the log is generated', () => {
+    const log = [1, 2, 3].flatMap(seed => generateLog({ seed, length: 2_000 }));
+    const generated = new Set(log.flatMap(command => namesIn({ ...command })));
+    const writes = Object.entries(OPS).filter(([, { kind }]) => kind === 'change');
+    // A leader adds these to any write, and one code path handles each of them for all operations.
+    const envelope = /^(\S+) (at|epoch|who|session|seq|answered)$/;
+    const expected = [
+      ...Object.keys(COMMAND_LEVELS).map(name =>
+        name.replace(envelope, (all, op, field) => (op in OPS ? `set ${field}` : all)),
+      ),
+      ...writes.flatMap(([op, spec]) => choicesIn(op, { ...spec.required, ...spec.optional })),
+      ...Object.entries(KEY_OPS).flatMap(([op, spec]) =>
+        choicesIn(`txn ${op}`, { ...spec.required, ...spec.optional }),
+      ),
+      ...choicesIn('if', CONDITION),
+    ];
+    expect(expected).to.include.members(['renew leases', 'txn range by=value', 'if is=<', 'limits bytes']);
+    const missing = expected.filter(name => !generated.has(name) && !NOT_FOR_THE_STORE.test(name));
+    expect(missing, 'add these to sim/generator, and their rules to sim/model').to.deep.equal([]);
+  });
+
+  it('a node accepts every generated request, and some reach its size limits', () => {
+    const { model, generator } = startLog({ seed: 4, length: 0, largeShare: 0.02, bulkShare: 0.01 });
+    let longestLine = 0;
+    for (let count = 0; count < 600; count += 1) {
+      model.apply(generator.next());
+      for (const request of [generator.requests.write(), generator.requests.read()]) {
+        const line = JSON.stringify(request);
+        longestLine = Math.max(longestLine, Buffer.byteLength(line));
+        expect(() => checkRequest(JSON.parse(line), LAST_STAGE), abbreviate(request)).not.to.throw();
+      }
+    }
+    expect(longestLine).to.be.within(LIMITS.value, LIMITS.line);
+  });
+
+  it('a log has no command above its feature level', () => {
+    for (const level of LEVELS)
+      expect(Math.max(...generateLog({ seed: 5, length: 200, level }).map(levelOf))).to.equal(level);
+  });
+
+  it('equal seeds give equal logs', () => {
+    const logOf = (seed: number): string => JSON.stringify(generateLog({ seed, length: 200 }));
+    expect(logOf(6)).to.equal(logOf(6)).and.not.equal(logOf(8));
+  });
+});

@@ -1,0 +1,263 @@
+import { expect } from 'chai';
+import { Director, type DirectorOptions, play } from '../../sim/director.ts';
+import { MS } from '../../sim/event-loop.ts';
+import type { SimNode } from '../../sim/sim-node.ts';
+import { onEvents } from '../../src/ports/events.ts';
+import type { NodeStatus } from '../../src/api/lines/status.ts';
+
+/** A stall must be reported within this time. */
+const REPORT_WITHIN_MS = 8_000;
+const WRITE_INTERVAL_MS = 250;
+/** Snapshots are taken on request, leave no log behind, and are sent in small chunks. */
+const SNAPSHOT_LIMITS = { entries: 100_000, bytes: 67_108_864, tail: 0, catchUp: 0, piece: 300 };
+
+function statusOf({ id, process }: SimNode): NodeStatus {
+  if (process === undefined) throw new Error(`${id} is down`);
+  return process.node.status;
+}
+
+function stallDisk({ disk }: SimNode): void {
+  disk.stalls = () => true;
+}
+
+/** A simulated cluster that n1 leads, and what its nodes log. */
+class Cluster {
+  readonly driver: Director;
+  readonly log: string[] = [];
+  #writes = 0;
+
+  constructor(driver: Director) {
+    this.driver = driver;
+  }
+
+  /** The stalls of the running nodes that have some. */
+  get stalls(): Record<string, readonly string[]> {
+    const running = this.driver.nodes.filter(({ isRunning }) => isRunning).map(statusOf);
+    return Object.fromEntries(running.flatMap(({ node, stalled }) => (stalled ? [[node, stalled]] : [])));
+  }
+
+  get stuckMembers(): string[] {
+    return statusOf(this.driver.node(1)).members.flatMap(({ id, stuck }) => (stuck ? [id] : []));
+  }
+
+  get warnings(): string[] {
+    return this.log.filter(line => line.startsWith('warn'));
+  }
+
+  /** Sends writes to n1 for this long, without waiting for replies. */
+  write(durationMs = REPORT_WITHIN_MS): void {
+    for (let elapsed = 0; elapsed < durationMs; elapsed += WRITE_INTERVAL_MS) {
+      this.#writes += 1;
+      this.driver.set(this.driver.node(1), `/key/${this.#writes}`, 'x'.repeat(100));
+      this.driver.elapse(WRITE_INTERVAL_MS);
+    }
+  }
+
+  /** Stops n3 and compacts the leader's log, so that n3 needs a snapshot when it starts. */
+  leaveThirdBehind(): void {
+    const { driver } = this;
+    driver.world.kill(driver.node(3));
+    this.write();
+    driver.done(driver.ask(driver.node(1), { op: 'snapshot' }), 'a snapshot');
+    this.log.length = 0;
+  }
+}
+
+/** Runs a test, repairs all faults, and checks that every stall is over then. */
+function simulate(
+  test: (cluster: Cluster, ...nodes: SimNode[]) => void,
+  options: Partial<DirectorOptions> = {},
+): Cluster {
+  const cluster = new Cluster(new Director({ size: 3, ...options }));
+  const stopListening = onEvents(({ level, node, message }) =>
+    cluster.log.push(`${level} ${node}: ${message}`),
+  );
+  try {
+    const violation = play(cluster.driver, driver => {
+      driver.start();
+      driver.establish(driver.node(1));
+      driver.level();
+      driver.elapse(500);
+      test(cluster, ...driver.nodes);
+      driver.recover();
+      driver.elapse(1_000);
+      expect(cluster.stalls).to.deep.equal({});
+      expect(driver.nodes.flatMap(node => statusOf(node).notice ?? [])).to.deep.equal([]);
+    });
+    expect(violation?.message).to.equal(undefined);
+  } finally {
+    stopListening();
+  }
+  return cluster;
+}
+
+describe('health is derived from progress', () => {
+  it('when fsync stalls on both followers, every node reports it, and logs once when it begins and when it ends', () => {
+    const { log, warnings } = simulate((cluster, _n1, n2, n3) => {
+      stallDisk(n2);
+      stallDisk(n3);
+      cluster.write();
+      const atFollower = ['disk', 'commit'];
+      expect(cluster.stalls).to.deep.equal({ n1: ['commit'], n2: atFollower, n3: atFollower });
+      expect(cluster.stuckMembers).to.deep.equal(['n2', 'n3']);
+      cluster.driver.recover();
+      cluster.driver.elapse(11_000);
+    });
+    expect(warnings).to.include.members([
+      'warn n1: the cluster cannot commit writes: its leader n1 has waited over 5 s for n2, n3 to store them',
+      'warn n2: the disk of n2 is stalled: a write has waited over 5 s for fsync, so check that disk',
+      'warn n3: the cluster cannot commit writes: see the status or the log of its leader n1',
+    ]);
+    expect(warnings).to.have.length(7);
+    expect(log).to.include.members(warnings.map(line => line.replace(/^warn (n\d): /, 'info $1: solved: ')));
+  });
+
+  it('one write that cannot be committed is enough to report a stall', () => {
+    simulate((cluster, n1, n2, n3) => {
+      stallDisk(n2);
+      stallDisk(n3);
+      cluster.driver.set(n1, '/a', '1');
+      cluster.driver.elapse(30_000);
+      expect(cluster.stalls.n1).to.deep.equal(['commit']);
+    });
+  });
+
+  it('a leader whose own disk stalls reports only that, since its followers still commit', () => {
+    simulate((cluster, n1) => {
+      stallDisk(n1);
+      cluster.write();
+      expect(cluster.stalls).to.deep.equal({ n1: ['disk'] });
+    });
+  });
+
+  it('a single node whose disk stalls cannot commit', () => {
+    simulate(
+      (cluster, n1) => {
+        stallDisk(n1);
+        cluster.write();
+        expect(cluster.stalls).to.deep.equal({ n1: ['disk', 'commit'] });
+      },
+      { size: 1 },
+    );
+  });
+
+  it('a cluster whose disks are all full cannot commit, and says why', () => {
+    simulate((cluster, ...nodes) => {
+      for (const { disk } of nodes) disk.room = 0;
+      cluster.write();
+      expect(Object.keys(cluster.stalls)).to.deep.equal(['n1', 'n2', 'n3']);
+      expect(cluster.warnings).to.include(
+        'warn n1: the cluster cannot commit writes: the disk of its leader n1 is full',
+      );
+      expect(cluster.warnings.join()).to.not.contain('fsync');
+      for (const { disk } of nodes) disk.room = Number.POSITIVE_INFINITY;
+    });
+  });
+
+  it('disks that work, but are too slow for writes to succeed, are reported without flapping', () => {
+    simulate((cluster, ...nodes) => {
+      const { latency } = (nodes[0] as SimNode).disk;
+      for (const { disk } of nodes) disk.latency = 8_000 * MS;
+      cluster.write(20_000);
+      for (let second = 0; second < 10; second += 1) {
+        cluster.write(1_000);
+        expect(cluster.stalls.n1).to.include('commit');
+      }
+      for (const { disk } of nodes) disk.latency = latency;
+      cluster.driver.elapse(20_000);
+    });
+  });
+
+  it('a follower that gets heartbeats but no entries is stuck, and knows it', () => {
+    simulate((cluster, _n1, _n2, n3) => {
+      cluster.driver.lose((_from, to, { type }) => to === n3.id && type === 'append');
+      cluster.write();
+      expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
+      expect(cluster.stuckMembers).to.deep.equal(['n3']);
+    });
+  });
+
+  it('a follower stays stuck while its connection breaks again and again', () => {
+    simulate((cluster, _n1, _n2, n3) => {
+      let isBroken = false;
+      cluster.driver.lose(
+        (from, to, { type }) => (to === n3.id && type === 'append') || (isBroken && from === n3.id),
+      );
+      for (let round = 0; round < 5; round += 1) {
+        for (isBroken of [true, false]) cluster.write(1_500);
+      }
+      expect(cluster.stuckMembers).to.deep.equal(['n3']);
+    });
+  });
+
+  it('a follower that hears its leader, but is not heard, knows it even in an idle cluster', () => {
+    simulate((cluster, _n1, _n2, n3) => {
+      cluster.driver.lose(from => from === n3.id);
+      cluster.driver.elapse(REPORT_WITHIN_MS);
+      expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
+    });
+  });
+
+  it('a follower whose memory is used up is stuck, and does not blame the network', () => {
+    simulate((cluster, _n1, _n2, n3) => {
+      n3.memory.isUsedUp = true;
+      cluster.write();
+      expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
+      expect(statusOf(n3).notice).to.match(/^the memory of n3 is used up[^;]*$/);
+      n3.memory.isUsedUp = false;
+    });
+  });
+
+  it('a follower that never completes a snapshot is stuck', () => {
+    simulate(
+      (cluster, _n1, _n2, n3) => {
+        cluster.leaveThirdBehind();
+        cluster.driver.lose((_from, _to, message) => message.type === 'install' && message.offset > 1_000);
+        cluster.driver.world.start(n3);
+        cluster.driver.elapse(REPORT_WITHIN_MS);
+        expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
+      },
+      { limits: SNAPSHOT_LIMITS },
+    );
+  });
+
+  it('a follower that receives a snapshot slowly but steadily raises no alarm', () => {
+    simulate(
+      (cluster, n1, _n2, n3) => {
+        const { driver } = cluster;
+        cluster.leaveThirdBehind();
+        let allowedBytes = 0;
+        driver.lose((_from, _to, message) => message.type === 'install' && message.offset > allowedBytes);
+        driver.world.start(n3);
+        for (; allowedBytes < 3_000; allowedBytes += 200) driver.elapse(1_000);
+        expect(statusOf(n3).applied).to.be.below(statusOf(n1).snapshot.index);
+        expect(cluster.warnings).to.deep.equal([]);
+      },
+      { limits: SNAPSHOT_LIMITS },
+    );
+  });
+
+  it('an idle cluster, slow disks and slow links raise no alarm', () => {
+    const { warnings } = simulate((cluster, ...nodes) => {
+      cluster.driver.elapse(15_000);
+      for (const { disk } of nodes) disk.latency = 500 * MS;
+      cluster.driver.moveApart(100);
+      cluster.write(15_000);
+    });
+    expect(warnings).to.deep.equal([]);
+  });
+
+  it('a node that was paused does not blame its disk for the time', () => {
+    const { warnings } = simulate(
+      ({ driver }, n1) => {
+        stallDisk(n1);
+        driver.set(n1, '/a', '1');
+        driver.elapse(500);
+        driver.world.pause(n1, 20_000);
+        driver.elapse(21_000);
+      },
+      { size: 1 },
+    );
+    expect(warnings).to.deep.equal([]);
+  });
+});

@@ -1,0 +1,95 @@
+import { isDeepStrictEqual } from 'node:util';
+import { expect } from 'chai';
+import { compareStrings } from '../../sim/model/keys.ts';
+import { abbreviate, type ExpectedReply, matches } from '../../sim/model/replies.ts';
+import { checkState } from '../../sim/same-state.ts';
+import { UNBOUNDED_HISTORY } from '../../src/state/history.ts';
+import { readStore } from '../../src/state/queries.ts';
+import { Store } from '../../src/state/store.ts';
+import type { Outcome } from '../../src/wire/reply.ts';
+import { long } from '../shared/long.ts';
+import { applyLikeNode, LEVELS, startLog, type Workload } from './generated-log.ts';
+
+const COMMANDS_PER_STATE_CHECK = 20;
+
+/** Applies a random log to the store and the model, with a read after each command. Returns the error codes that occurred. */
+function compareWithModel(workload: Workload): Set<string> {
+  const { model, generator } = startLog(workload);
+  const store = new Store(undefined, UNBOUNDED_HISTORY);
+  const codes = new Set<string>();
+  for (let index = 1; index <= workload.length; index += 1) {
+    const where = `entry ${index} of seed ${workload.seed}`;
+    const check = (request: object, outcome: Outcome, expected: ExpectedReply): void => {
+      if (!outcome.ok) {
+        const { code, resource, limit } = outcome.error;
+        codes.add(code).add(`${code} ${resource ?? limit}`);
+      }
+      const hasNoOtherFields =
+        !outcome.ok || Object.keys(outcome).length === Object.keys(expected.fields).length + 1;
+      if (matches(outcome, expected) && hasNoOtherFields) return;
+      expect.fail(
+        `${where}: ${abbreviate(request)}\nstore: ${abbreviate(outcome)}\nmodel: ${abbreviate(expected)}`,
+      );
+    };
+    const command = generator.next();
+    const { rev: previous } = model;
+    check(command, applyLikeNode(store, command), model.apply(command).reply);
+    for (let rev = previous + 1; rev <= model.rev; rev += 1) {
+      const events = [...(store.history.at(rev) ?? [])].sort((a, b) => compareStrings(a.key, b.key));
+      const expected = model.keys.changesOf(rev).map(({ key, after, before }) => ({
+        key,
+        entry: after.value === null ? undefined : after,
+        prev: before.value === null ? undefined : before,
+      }));
+      if (!isDeepStrictEqual(events, expected)) expect(events, where).to.deep.equal(expected);
+    }
+    const read = generator.requests.read();
+    const login = generator.requests.login(read);
+    check({ ...read, login }, readStore(store, read, login), model.read(read, login));
+    if (index % COMMANDS_PER_STATE_CHECK === 0) checkState(where, store, model);
+  }
+  return codes;
+}
+
+describe('the store compared with the model', () => {
+  for (const level of LEVELS) {
+    it(`random commands and reads get the replies of the model at feature level ${level}`, () => {
+      compareWithModel({ seed: level, length: 500, level });
+    });
+  }
+
+  it('random commands reach every error of the store, and agree with the model', () => {
+    const codes = [11, 12, 13, 14].flatMap(seed => [...compareWithModel({ seed, length: 1_000 })]);
+    expect(codes).to.include.members([
+      ...['BAD_REQUEST', 'TOO_LARGE', 'CONFLICT', 'COMPACTED', 'FUTURE_REV', 'KEY_NOT_FOUND'],
+      ...['LEASE_EXISTS', 'LEASE_NOT_FOUND', 'SESSION_EXPIRED', 'UNAUTHENTICATED', 'DENIED'],
+      ...['keys', 'bytes', 'leases', 'sessions'].map(resource => `LIMIT_REACHED ${resource}`),
+    ]);
+  });
+
+  it('values of up to 1 MB get the replies of the model', () => {
+    compareWithModel({ seed: 21, length: 200, largeShare: 0.15 });
+  });
+
+  it('ranges with hundreds of keys get the replies of the model', () => {
+    compareWithModel({ seed: 24, length: 80, bulkShare: 0.15 });
+  });
+
+  long.it('ranges with thousands of keys get the replies of the model', () => {
+    compareWithModel({ seed: 22, length: 200, bulkShare: 0.5 });
+  });
+
+  long.it('transactions at the limits on work get the replies of the model', function () {
+    this.timeout(300_000);
+    const codes = compareWithModel({ seed: 23, length: 150, heavyShare: 0.08 });
+    expect([...codes]).to.include.members([`TOO_LARGE ${2 ** 21}`, `TOO_LARGE ${2 ** 32}`]);
+  });
+
+  long.it('the store agrees with the model in many more logs', function () {
+    this.timeout(300_000);
+    for (let seed = 100; seed < 110; seed += 1) compareWithModel({ seed, length: 2_000 });
+    for (let seed = 200; seed < 202; seed += 1) {
+      compareWithModel({ seed, length: 400, largeShare: 0.2 });
+    }
+  });
+});

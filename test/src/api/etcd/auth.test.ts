@@ -1,0 +1,160 @@
+import { Client, credentials, Metadata } from '@grpc/grpc-js';
+import { expect } from 'chai';
+import type { Etcd3 } from 'etcd3';
+import { eventually } from '../../../shared/cluster.ts';
+import { cheapHash } from '../../../shared/passwords.ts';
+import { EtcdCluster } from './etcd-cluster.ts';
+
+/** The message of the error that a call ends with. */
+async function messageOf(call: Promise<unknown>): Promise<string> {
+  return call.then(
+    () => 'no error',
+    ({ message }: Error) => message,
+  );
+}
+
+describe('the users and roles of a cluster, for clients of etcd', function () {
+  this.timeout(60_000);
+  let cluster: EtcdCluster;
+  let client: Etcd3;
+
+  before(async () => {
+    cluster = await EtcdCluster.start();
+    client = cluster.client('n1');
+  });
+
+  after(() => cluster.close());
+
+  const rolesOf = async () => (await cluster.ask('n1', { op: 'roles' })).roles;
+  const grant = (role: string, key: string, end: string, permType: 'Read' | 'Write' | 'Readwrite') =>
+    client.auth.roleGrantPermission({
+      name: role,
+      perm: { permType, key: Buffer.from(key), range_end: Buffer.from(end) },
+    });
+
+  it('permissions for prefixes become rights of a role, and come back as they were granted', async () => {
+    const role = await client.role('web').create();
+    await role.grant({ permission: 'Read', range: client.range({ prefix: '/app/' }) });
+    await role.grant({ permission: 'Readwrite', range: client.range({ prefix: '/app/web/' }) });
+    expect(await rolesOf()).to.deep.equal([
+      { role: 'web', read: ['/app/'], write: ['/app/web/'], cluster: false, all: false },
+    ]);
+    const permissions = await role.permissions();
+    expect(permissions.map(({ permission }) => permission)).to.deep.equal(['Read', 'Readwrite']);
+    expect(permissions[0]?.range).to.deep.equal(client.range({ prefix: '/app/' }));
+    for (const permission of permissions) await role.revoke(permission);
+    expect(await role.permissions()).to.deep.equal([]);
+    await role.delete();
+  });
+
+  it('parallel grants to one role are all kept, whichever nodes get them', async () => {
+    const role = await client.role('many').create();
+    const prefixes = ['/a/', '/b/', '/c/', '/d/', '/e/', '/f/'];
+    const ranges = prefixes.map(prefix => client.range({ prefix }));
+    const roles = ['n1', 'n2', 'n3'].map(id => cluster.client(id).role('many'));
+    await Promise.all(ranges.map((range, at) => roles[at % 3]?.grant({ permission: 'Read', range })));
+    expect((await role.permissions()).map(({ range }) => range)).to.have.deep.members(ranges);
+    await role.delete();
+  });
+
+  it('a permission that no role of raftline can express is refused, and changes nothing', async () => {
+    const role = await client.role('exact').create();
+    expect(await messageOf(grant('exact', '/app/db', '', 'Read'))).to.include('single key');
+    expect(await messageOf(grant('exact', '/a', '/c', 'Read'))).to.include('no prefix');
+    expect(await messageOf(grant('exact', '/a', '/b', 'Write'))).to.include('grant readwrite');
+    expect(await role.permissions()).to.deep.equal([]);
+    await role.delete();
+  });
+
+  it('users and roles have the errors of etcd', async () => {
+    const user = await client.user('ann').create('a password');
+    const errors: Readonly<Record<string, () => Promise<unknown>>> = {
+      'user name already exists': () => client.user('ann').create('other'),
+      'user name not found': () => client.user('bob').delete(),
+      'role name not found': () => user.addRole('web'),
+      'role is not granted to the user': () => user.removeRole('web'),
+      'user name is empty': () => client.user('').create('a password'),
+      'role name is empty': () => client.role('').create(),
+      'authentication is not enabled': () => client.auth.authenticate({ name: 'ann', password: 'x' }),
+      'root user does not exist': () => client.auth.authEnable(),
+    };
+    for (const [text, call] of Object.entries(errors))
+      expect(await messageOf(call())).to.include(`etcdserver: ${text}`);
+    await user.delete();
+  });
+
+  describe('while access control is on', () => {
+    const login = { auth: { username: 'root', password: 'secret' } };
+    let root: Etcd3;
+
+    before(async () => {
+      const passwords = { root: 'secret', ann: 'first' };
+      for (const [user, password] of Object.entries(passwords))
+        await cluster.ask('n1', { op: 'set-user', user, hash: cheapHash(password) });
+      await client.user('root').addRole('root');
+      await client.auth.authEnable();
+      root = cluster.client('n1', login);
+    });
+
+    after(async () => {
+      await root.auth.authDisable();
+      for (const name of ['root', 'ann']) await client.user(name).delete();
+    });
+
+    /** Asks a node who `name` is, as whoever a token belongs to. */
+    const ask = (id: string, token?: string, name = 'ann') => {
+      const metadata = new Metadata();
+      if (token !== undefined) metadata.set('token', token);
+      const asker = new Client(cluster.address(id), credentials.createInsecure());
+      const request = Buffer.from([0x0a, name.length, ...Buffer.from(name)]);
+      const bytes = (each: Buffer) => each;
+      return new Promise<string>(resolve => {
+        asker.makeUnaryRequest('/etcdserverpb.Auth/UserGet', bytes, bytes, request, metadata, error => {
+          asker.close();
+          resolve(error === null ? 'answered' : `${error.code} ${error.details}`);
+        });
+      });
+    };
+    const everywhere = (token?: string, name?: string) =>
+      Promise.all(['n1', 'n2', 'n3'].map(id => ask(id, token, name)));
+    const all = (answer: string) => [answer, answer, answer];
+
+    it('every node accepts a token, until the user has a new password', async () => {
+      const { token } = await client.auth.authenticate({ name: 'ann', password: 'first' });
+      expect(await everywhere(token)).to.deep.equal(all('answered'));
+      await root.auth.userChangePassword({ name: 'ann', password: 'second' });
+      await eventually('the token has ended', async () => (await ask('n3', token)) !== 'answered');
+      expect(await everywhere(token)).to.deep.equal(all('16 etcdserver: invalid auth token'));
+      const again = await client.auth.authenticate({ name: 'ann', password: 'second' });
+      expect(await everywhere(again.token)).to.deep.equal(all('answered'));
+    });
+
+    it('a call without a token, with a wrong one or without the right gets the error of etcd', async () => {
+      const { token } = await client.auth.authenticate({ name: 'root', password: 'secret' });
+      expect(await everywhere()).to.deep.equal(all('3 etcdserver: user name is empty'));
+      expect(await everywhere('lol')).to.deep.equal(all('16 etcdserver: invalid auth token'));
+      expect(await everywhere(`${token}x`)).to.deep.equal(all('16 etcdserver: invalid auth token'));
+      const ann = cluster.client('n2', { auth: { username: 'ann', password: 'second' } });
+      expect(await messageOf(ann.getUsers())).to.include('etcdserver: permission denied');
+      expect(await messageOf(root.user('root').delete())).to.include('etcdserver: invalid auth management');
+    });
+
+    it('users see themselves and their own roles, and no others', async () => {
+      for (const role of ['own', 'other']) await root.role(role).create();
+      await root.user('ann').addRole('own');
+      const ann = cluster.client('n3', { auth: { username: 'ann', password: 'second' } });
+      expect((await ann.user('ann').roles()).map(({ name }) => name)).to.deep.equal(['own']);
+      expect(await ann.role('own').permissions()).to.deep.equal([]);
+      const denied = 'etcdserver: permission denied';
+      expect(await messageOf(ann.role('other').permissions())).to.include(denied);
+      expect(await messageOf(ann.user('root').roles())).to.include(denied);
+    });
+
+    it('a wrong password and an unknown user get the same error', async () => {
+      for (const name of ['ann', 'nobody']) {
+        const message = await messageOf(client.auth.authenticate({ name, password: 'wrong' }));
+        expect(message).to.include('authentication failed, invalid user ID or password');
+      }
+    });
+  });
+});

@@ -1,0 +1,103 @@
+import { expect } from 'chai';
+import { eventually } from '../../../shared/cluster.ts';
+import { EtcdNode } from './etcd-node.ts';
+import { RawClient } from './raw-client.ts';
+
+interface Leader {
+  readonly key: Buffer;
+  readonly rev: number;
+  readonly lease: number;
+}
+
+describe('the election service of etcd', () => {
+  let node: EtcdNode;
+  let elections: RawClient;
+
+  before(async () => {
+    node = await EtcdNode.start();
+    elections = new RawClient(node.address, 'v3electionpb.Election');
+  });
+
+  after(async () => {
+    elections.close();
+    await node.close();
+  });
+
+  const campaign = async (name: string, value: string) => {
+    const { lease } = await node.ask({ op: 'grant', ttl: 60 });
+    const call = elections.call('Campaign', { name, value, lease });
+    return { call, lease, won: call.then(({ leader }) => leader as Leader) };
+  };
+  const leaderOf = async (name: string) => {
+    const { kv } = await elections.call('Leader', { name });
+    return String((kv as { value: Buffer }).value);
+  };
+  const detailsOf = (call: Promise<unknown>) =>
+    call.then(
+      () => 'no error',
+      ({ details }) => details,
+    );
+  const candidates = async (name: string) => (await node.ask({ op: 'list', prefix: `${name}/` })).keys.length;
+
+  it('a client that holds its own elections can win before anything was stored', async () => {
+    expect((await node.ask({ op: 'ping' })).rev).to.equal(0);
+    const first = node.client().election('first', 10).campaign('one');
+    await first.wait();
+    await first.resign();
+  });
+
+  it('the candidates win one after the other, each when the one before resigns', async () => {
+    const first = await campaign('boss', 'one');
+    const leader = await first.won;
+    expect(String(leader.key)).to.equal(`boss/${first.lease.toString(16)}`);
+    const second = await campaign('boss', 'two');
+    await eventually('it waits', async () => (await candidates('boss')) === 2);
+    expect(await leaderOf('boss')).to.equal('one');
+    await elections.call('Resign', { leader });
+    await elections.call('Resign', { leader: await second.won });
+    expect(await detailsOf(leaderOf('boss'))).to.equal('election: no leader');
+  });
+
+  it('a leader can change its value, and nobody else', async () => {
+    const { won } = await campaign('word', 'old');
+    const leader = await won;
+    await elections.call('Proclaim', { leader, value: 'new' });
+    expect(await leaderOf('word')).to.equal('new');
+    const { lease } = await node.ask({ op: 'get', key: String(leader.key) });
+    expect(lease).to.equal(leader.lease);
+    await elections.call('Resign', { leader });
+    const late = elections.call('Proclaim', { leader, value: 'late' });
+    expect(await detailsOf(late)).to.equal('election: not leader');
+    expect(await detailsOf(elections.call('Proclaim', { value: 'x' }))).to.include('"leader" field');
+  });
+
+  it('a candidate that gives up leaves no key behind, and one whose key was removed does not win', async () => {
+    const leader = await (await campaign('gone', 'one')).won;
+    const [quitter, removed] = [await campaign('gone', 'two'), await campaign('gone', 'three')];
+    await eventually('both wait', async () => (await candidates('gone')) === 3);
+    quitter.call.cancel();
+    expect(await detailsOf(quitter.won)).to.include('ancelled');
+    await eventually('its key is gone', async () => (await candidates('gone')) === 2);
+    await node.ask({ op: 'revoke', lease: removed.lease });
+    expect(await detailsOf(removed.won)).to.equal('election: not leader');
+    await elections.call('Resign', { leader });
+  });
+
+  it('an observer sees each leader and each of its values', async () => {
+    const seen: string[] = [];
+    const observer = elections.stream('Observe', { name: 'seen' });
+    observer.on('data', ({ kv }) => seen.push(String(kv.value))).on('error', () => {});
+    const sees = (...values: string[]) =>
+      eventually(`it sees ${values}`, () => String(seen) === String(values));
+    const leader = await (await campaign('seen', 'one')).won;
+    await sees('one');
+    await elections.call('Proclaim', { leader, value: 'more' });
+    await sees('one', 'more');
+    const next = await campaign('seen', 'two');
+    await elections.call('Resign', { leader });
+    await sees('one', 'more', 'two');
+    await elections.call('Resign', { leader: await next.won });
+    observer.cancel();
+    await eventually('its watches end', async () => (await node.ask({ op: 'status' })).watches === 0);
+  });
+});

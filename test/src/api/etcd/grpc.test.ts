@@ -1,0 +1,66 @@
+import { once } from 'node:events';
+import { type ClientHttp2Session, connect } from 'node:http2';
+import { expect } from 'chai';
+import { IncomingBytes } from '../../../../src/api/etcd/incoming-bytes.ts';
+import { EtcdNode } from './etcd-node.ts';
+
+/** The key `/a` in a RangeRequest. */
+const KEY = [0x0a, 2, 0x2f, 0x61];
+
+describe('messages of gRPC', () => {
+  let node: EtcdNode;
+  let client: ClientHttp2Session;
+
+  before(async () => {
+    node = await EtcdNode.start();
+    client = connect(`http://${node.address}`);
+  });
+
+  after(async () => {
+    client.destroy();
+    await node.close();
+  });
+
+  /** Sends pieces of a request, each in a frame of its own, and resolves with the status and the message. */
+  async function ask(pieces: readonly Buffer[], headers = {}): Promise<string> {
+    const stream = client.request({ ':method': 'POST', ':path': '/etcdserverpb.KV/Range', ...headers });
+    for (const piece of pieces) await new Promise(resolve => stream.write(piece, resolve));
+    const end = {};
+    stream
+      .on('response', found => Object.assign(end, found))
+      .on('trailers', found => Object.assign(end, found));
+    stream.end();
+    stream.resume();
+    await once(stream, 'close');
+    const { 'grpc-status': status, 'grpc-message': message } = end as Record<string, string>;
+    return `${status} ${decodeURIComponent(message ?? '')}`.trim();
+  }
+
+  it('takes a message that arrives byte by byte', async () => {
+    const bytes = [0, 0, 0, 0, KEY.length, ...KEY].map(byte => Buffer.from([byte]));
+    expect(await ask(bytes)).to.equal('0');
+  });
+
+  it('refuses bytes that are no request, and one that is cut off', async () => {
+    expect(await ask([Buffer.from([0, 0, 0, 0, 2, 0x0a, 9])])).to.match(
+      /^13 the request is no RangeRequest: /,
+    );
+    expect(await ask([Buffer.from([0, 0, 0, 0, 9, 0x0a])])).to.equal('13 the request is cut off');
+  });
+
+  it('ignores a timeout that is no number', async () => {
+    const message = Buffer.from([0, 0, 0, 0, KEY.length, ...KEY]);
+    expect(await ask([message], { 'grpc-timeout': 'soonS' })).to.equal('0');
+  });
+
+  it('keeps a million pieces in little more than their bytes, and leaves taken messages as they are', () => {
+    const incoming = new IncomingBytes();
+    const piece = Buffer.from('x');
+    for (let count = 0; count < 1_000_000; count += 1) incoming.keep(incoming.with(piece), 0);
+    const all = incoming.with(Buffer.from('yz'));
+    const taken = all.subarray(999_999, 1_000_001);
+    incoming.keep(all, 1_000_001);
+    incoming.with(Buffer.from('...'));
+    expect([String(taken), incoming.size]).to.deep.equal(['xy', 4]);
+  });
+});

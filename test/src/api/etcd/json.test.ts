@@ -1,0 +1,130 @@
+import type { MethodDefinition } from '@grpc/grpc-js';
+import { expect } from 'chai';
+import { methodsOf } from '../../../../src/api/etcd/codec.ts';
+import { jsonInSteps, jsonOf, messageFrom } from '../../../../src/api/etcd/json-messages.ts';
+import { EtcdNode } from './etcd-node.ts';
+import { kv } from './key-client.ts';
+
+const { request, reply } = methodsOf('etcdserverpb.KV').get('Range') ?? {};
+
+describe('JSON for clients of etcd', () => {
+  let node: EtcdNode;
+
+  before(async () => {
+    node = await EtcdNode.start();
+  });
+
+  after(() => node.close());
+
+  async function ask(path: string, body: string | null = '{}', headers = {}) {
+    const method = body === null ? 'GET' : 'POST';
+    const response = await fetch(`http://${node.address}${path}`, { method, body, headers });
+    return { status: response.status, content: JSON.parse(await response.text()) };
+  }
+
+  it('answers with the names of the schema, 64-bit numbers as texts, and nothing that is 0', async () => {
+    const { status, content } = await ask('/v3/maintenance/status');
+    const { header, version, ...rest } = content;
+    expect([status, version]).to.deep.equal([200, '3.6.0']);
+    expect(header).to.have.all.keys('cluster_id', 'member_id', 'raft_term', 'revision');
+    expect(rest).to.include({ leader: header.member_id, raftTerm: header.raft_term });
+  });
+
+  it('has the same methods under the earlier prefixes, and takes a request without a body', async () => {
+    for (const prefix of ['v3', 'v3beta', 'v3alpha']) {
+      expect((await ask(`/${prefix}/maintenance/status`, '')).status).to.equal(200);
+    }
+  });
+
+  it('takes a newline behind a request', async () => {
+    const { status, content } = await ask('/v3/kv/range', '{"key":"L2E="}\n');
+    expect([status, content.kvs]).to.deep.equal([200, undefined]);
+  });
+
+  it('tells its version and its health without a request', async () => {
+    expect((await ask('/version', null)).content.etcdcluster).to.equal('3.6.0');
+    expect((await ask('/health', null)).content).to.deep.equal({ health: 'true', reason: '' });
+  });
+
+  it('has the errors of etcd', async () => {
+    const wrong = await ask('/v3/maintenance/status', '{"a":');
+    expect([wrong.status, wrong.content.code]).to.deep.equal([400, 3]);
+    expect(wrong.content.message).to.equal(wrong.content.error);
+    const unknown = await ask('/v3/maintenance/nothing');
+    expect([unknown.status, unknown.content.message]).to.deep.equal([404, 'Not Found']);
+  });
+
+  it('says that keys are in base64 to those who have written them as they are', async () => {
+    const { status, content } = await ask('/v3/kv/range', '{"key":"/app/db"}');
+    expect([status, content.code]).to.deep.equal([400, 3]);
+    expect(content.message).to.match(/not UTF-8.*write keys and values in base64/);
+  });
+
+  it('does not wait for silent connections when the node stops', async () => {
+    const stopped = await EtcdNode.start();
+    await (await fetch(`http://${stopped.address}/version`)).text();
+    // After three seconds a node closes all connections.
+    const began = performance.now();
+    await stopped.close();
+    expect(performance.now() - began).to.be.below(3_000);
+  });
+
+  it('answers no web page', async () => {
+    const { status, content } = await ask('/v3/maintenance/status', '{}', { origin: 'http://localhost' });
+    expect([status, content.code]).to.deep.equal([403, 7]);
+  });
+
+  it('reads fields by both names, base64 of both alphabets, and numbers as texts', () => {
+    if (request === undefined) throw new Error('there is no Range');
+    const read = (input: object) => messageFrom(request, input);
+    expect(read({ key: '_-8', range_end: 'AA==', limit: '5', sort_order: 'DESCEND' })).to.deep.include({
+      key: Buffer.from([255, 239]),
+      rangeEnd: Buffer.from([0]),
+      limit: 5,
+      sortOrder: 2,
+    });
+    expect(read({ rangeEnd: 'AA', revision: 7, unknown: 1, keysOnly: null })).to.deep.include({
+      rangeEnd: Buffer.from([0]),
+      revision: 7,
+    });
+    expect(read({ revision: '9223372036854775807' })).to.include({ revision: '9223372036854775807' });
+    expect(() => read({ key: 5 })).to.throw('"key" must be a text in base64');
+    expect(() => read({ limit: 'x' })).to.throw('"limit" must be an integer');
+  });
+
+  it('writes bytes as base64, also if they are a text', () => {
+    if (reply === undefined) throw new Error('there is no Range');
+    const kvs = [{ key: '/ä', value: Buffer.from([1]), lease: '9223372036854775807', version: 0 }, {}];
+    expect(jsonOf(reply, { kvs, more: false, count: 1 })).to.deep.equal({
+      kvs: [{ key: 'L8Ok', value: 'AQ==', lease: '9223372036854775807' }, {}],
+      count: '1',
+    });
+  });
+
+  it('a long reply is encoded in steps, and is the same as in one go', () => {
+    const kvs = Array.from({ length: 10_000 }, (_, at) => ({ key: `k${at}`, value: 'v', modRevision: at }));
+    const range = { header: { revision: 5 }, kvs, more: true, count: 20_000 };
+    const txn = { header: {}, succeeded: true, responses: [{ responseRange: range }, { responsePut: {} }] };
+    for (const [name, message] of Object.entries({ Range: range, Txn: txn })) {
+      const method = methodsOf('etcdserverpb.KV').get(name);
+      if (method === undefined) throw new Error(`there is no ${name}`);
+      const text = finish(jsonInSteps(method.reply, message));
+      expect(JSON.parse(text.parts.join(''))).to.deep.equal(jsonOf(method.reply, message));
+      const bytes = finish(method.encodeInSteps(message));
+      const decoded = decode(name, Buffer.concat(bytes.parts));
+      expect(decoded).to.deep.equal(decode(name, method.encode(message).subarray(5)));
+      for (const { steps } of [text, bytes]) expect(steps).to.be.at.least(4);
+    }
+  });
+});
+
+function finish<Part>(work: Generator<void, readonly Part[]>): { parts: readonly Part[]; steps: number } {
+  for (let steps = 0; ; steps += 1) {
+    const { done, value } = work.next();
+    if (done === true) return { parts: value, steps };
+  }
+}
+
+function decode(method: string, bytes: Buffer): unknown {
+  return (kv[method] as MethodDefinition<unknown, unknown>).responseDeserialize(bytes);
+}

@@ -1,0 +1,61 @@
+import { fileURLToPath } from 'node:url';
+import { Client, credentials, type MethodDefinition, type ServiceDefinition } from '@grpc/grpc-js';
+import { loadSync } from '@grpc/proto-loader';
+
+const folder = fileURLToPath(new URL('../../../../../proto/etcd', import.meta.url));
+const options = { includeDirs: [folder], longs: Number, enums: Number, defaults: true };
+/** The service `KV`, as a library reads its file. */
+export const kv = loadSync('rpc.proto', options)['etcdserverpb.KV'] as ServiceDefinition;
+
+type Method = MethodDefinition<unknown, unknown>;
+export type KeyMethod = 'Range' | 'Put' | 'DeleteRange' | 'Txn' | 'Compact';
+
+/** Calls the methods of `KV` as they are, without a client library. Byte strings (`latin1`) stand for fields of bytes. */
+export class KeyClient {
+  readonly #client: Client;
+
+  constructor(address: string) {
+    this.#client = new Client(address, credentials.createInsecure());
+  }
+
+  /** Resolves with the reply, or with the code and the text of the error. The header becomes its revision. */
+  call(method: KeyMethod, request: object): Promise<object> {
+    const { path, requestSerialize, responseDeserialize } = kv[method as keyof ServiceDefinition] as Method;
+    return new Promise(resolve => {
+      this.#client.makeUnaryRequest(
+        path,
+        requestSerialize,
+        responseDeserialize,
+        toBytes(request),
+        (error, reply) => {
+          if (error === null) resolve(plain(reply) as object);
+          else resolve({ code: error.code, error: error.details });
+        },
+      );
+    });
+  }
+
+  close(): void {
+    this.#client.close();
+  }
+}
+
+/** Turns all texts of a request into bytes. */
+function toBytes(value: unknown): unknown {
+  if (typeof value === 'string') return Buffer.from(value, 'latin1');
+  if (Array.isArray(value)) return value.map(toBytes);
+  if (typeof value !== 'object' || value === null) return value;
+  return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, toBytes(item)]));
+}
+
+function plain(value: unknown): unknown {
+  if (value instanceof Uint8Array) return Buffer.from(value).toString('latin1');
+  if (Array.isArray(value)) return value.map(plain);
+  if (typeof value !== 'object' || value === null) return value;
+  const { header, ...fields } = value as Record<string, unknown>;
+  const revision = header ? { revision: (header as { revision: number }).revision } : {};
+  return {
+    ...revision,
+    ...Object.fromEntries(Object.entries(fields).map(([name, item]) => [name, plain(item)])),
+  };
+}

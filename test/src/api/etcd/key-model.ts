@@ -1,0 +1,318 @@
+import type { Random } from '../../../../tools/shared/random.ts';
+
+/**
+ * What etcd says about keys, as plainly as possible: lists that are searched from end to end. Keys and values are byte
+ * strings (`latin1`), whose order is that of `<`.
+ */
+export interface KeyValue {
+  readonly key: string;
+  readonly value: string;
+  readonly createRevision: number;
+  readonly modRevision: number;
+  readonly version: number;
+}
+
+interface Range {
+  readonly key: string;
+  readonly rangeEnd?: string;
+}
+export interface RangeRequest extends Range {
+  readonly limit?: number;
+  readonly revision?: number;
+  readonly sortOrder?: number;
+  readonly sortTarget?: number;
+  readonly serializable?: boolean;
+  readonly keysOnly?: boolean;
+  readonly countOnly?: boolean;
+  readonly minModRevision?: number;
+  readonly maxModRevision?: number;
+  readonly minCreateRevision?: number;
+  readonly maxCreateRevision?: number;
+}
+export interface PutRequest {
+  readonly key: string;
+  readonly value?: string;
+  readonly lease?: number;
+  readonly prevKv?: boolean;
+  readonly ignoreValue?: boolean;
+  readonly ignoreLease?: boolean;
+}
+export interface DeleteRangeRequest extends Range {
+  readonly prevKv?: boolean;
+}
+export interface Compare extends Range {
+  readonly result: number;
+  readonly target: number;
+  readonly version?: number;
+  readonly createRevision?: number;
+  readonly modRevision?: number;
+  readonly value?: string;
+}
+export interface RequestOp {
+  readonly requestRange?: RangeRequest;
+  readonly requestPut?: PutRequest;
+  readonly requestDeleteRange?: DeleteRangeRequest;
+  readonly requestTxn?: TxnRequest;
+}
+export interface TxnRequest {
+  readonly compare: readonly Compare[];
+  readonly success: readonly RequestOp[];
+  readonly failure: readonly RequestOp[];
+}
+
+const NUMBERS = ['version', 'createRevision', 'modRevision'] as const;
+const ABSENT: KeyValue = { key: '', value: '', createRevision: 0, modRevision: 0, version: 0 };
+
+/** The keys of one etcd, and what it answers. An error has etcd's text. */
+export class KeyModel {
+  /** The keys at each revision from the first on, in order. */
+  readonly #states: (readonly KeyValue[])[] = [[]];
+  readonly #first: number;
+
+  /** `first`: the revision of the empty store. */
+  constructor(first: number) {
+    this.#first = first;
+  }
+
+  get revision(): number {
+    return this.#first + this.#states.length - 1;
+  }
+
+  range(request: RangeRequest) {
+    return { revision: this.revision, ...rangeOf(this.#at(request.revision), request) };
+  }
+
+  put(request: PutRequest) {
+    return this.#carryOut([{ requestPut: request }]).responses[0]?.responsePut;
+  }
+
+  deleteRange(request: DeleteRangeRequest) {
+    return this.#carryOut([{ requestDeleteRange: request }]).responses[0]?.responseDeleteRange;
+  }
+
+  txn(request: TxnRequest) {
+    for (const branch of [request.success, request.failure]) checkWrites(writesOf(branch, []));
+    const { succeeded, ops } = decide(this.#present, request);
+    return { succeeded, ...this.#carryOut(ops) };
+  }
+
+  get #present(): readonly KeyValue[] {
+    return this.#states.at(-1) ?? [];
+  }
+
+  #at(revision = 0): readonly KeyValue[] {
+    if (revision <= 0) return this.#present;
+    const state = this.#states[revision - this.#first];
+    if (state === undefined) throw new Error('etcdserver: mvcc: required revision is a future revision');
+    return state;
+  }
+
+  #carryOut(ops: readonly Chosen[]) {
+    const before = this.revision;
+    const next = before + 1;
+    check(this.#present, ops);
+    let keys = this.#present;
+    let revision = before;
+    const run = (chosen: readonly Chosen[]): readonly Response[] => chosen.map(runOne);
+    const runOne = (op: Chosen): Response => {
+      if ('ops' in op) return { responseTxn: { succeeded: op.succeeded, responses: run(op.ops) } };
+      const { requestRange, requestPut, requestDeleteRange } = op;
+      if (requestRange !== undefined) return { responseRange: { revision, ...rangeOf(keys, requestRange) } };
+      if (requestPut !== undefined) {
+        const { key, value = '', ignoreValue = false, prevKv = false } = requestPut;
+        const prev = keys.find(each => each.key === key);
+        const { createRevision, version, value: old } = prev ?? { ...ABSENT, createRevision: next };
+        const set = {
+          key,
+          value: ignoreValue ? old : value,
+          createRevision,
+          modRevision: next,
+          version: version + 1,
+        };
+        keys = [...keys.filter(each => each.key !== key), set].sort(byKey);
+        revision = next;
+        return { responsePut: { revision, prevKv: prevKv ? (prev ?? null) : null } };
+      }
+      const gone = keys.filter(each => isWithin(each.key, requestDeleteRange ?? { key: '' }));
+      keys = keys.filter(each => !gone.includes(each));
+      if (gone.length > 0) revision = next;
+      const prevKvs = requestDeleteRange?.prevKv ? gone : [];
+      return { responseDeleteRange: { revision, deleted: gone.length, prevKvs } };
+    };
+    const responses = run(ops);
+    if (revision === next) this.#states.push(keys);
+    return { revision, responses };
+  }
+}
+
+interface RangeResponse {
+  readonly kvs: readonly KeyValue[];
+  readonly count: number;
+  readonly more: boolean;
+}
+interface Response {
+  readonly responseRange?: RangeResponse & { readonly revision: number };
+  readonly responsePut?: { readonly revision: number; readonly prevKv: KeyValue | null };
+  readonly responseDeleteRange?: {
+    readonly revision: number;
+    readonly deleted: number;
+    readonly prevKvs: readonly KeyValue[];
+  };
+  readonly responseTxn?: { readonly succeeded: boolean; readonly responses: readonly Response[] };
+}
+
+/** An operation that is carried out: an inner transaction is decided. */
+type Chosen = Omit<RequestOp, 'requestTxn'> | Decision;
+interface Decision {
+  readonly succeeded: boolean;
+  readonly ops: readonly Chosen[];
+}
+
+function byKey(a: KeyValue, b: KeyValue): number {
+  return a.key < b.key ? -1 : a.key > b.key ? 1 : 0;
+}
+
+function isWithin(key: string, { key: from, rangeEnd = '' }: Range): boolean {
+  if (rangeEnd === '') return key === from;
+  return key >= from && (rangeEnd === '\0' || key < rangeEnd);
+}
+
+const COLUMNS = ['key', 'version', 'createRevision', 'modRevision', 'value'] as const;
+
+function rangeOf(keys: readonly KeyValue[], request: RangeRequest): RangeResponse {
+  const { limit = 0, sortOrder = 0, sortTarget = 0, keysOnly = false, countOnly = false } = request;
+  const all = keys.filter(({ key }) => isWithin(key, request));
+  if (countOnly) return { kvs: [], count: all.length, more: false };
+  const is = (number: number, least = 0, most = 0) => number >= least && (most === 0 || number <= most);
+  const found = all.filter(
+    ({ createRevision, modRevision }) =>
+      is(modRevision, request.minModRevision, request.maxModRevision) &&
+      is(createRevision, request.minCreateRevision, request.maxCreateRevision),
+  );
+  const column = COLUMNS[sortTarget] ?? 'key';
+  const sign = sortOrder === 2 ? -1 : 1;
+  found.sort((a, b) => (a[column] < b[column] ? -sign : a[column] > b[column] ? sign : 0));
+  const more = limit > 0 && found.length > limit;
+  const kvs = more ? found.slice(0, limit) : found;
+  return { kvs: keysOnly ? kvs.map(each => ({ ...each, value: '' })) : kvs, count: all.length, more };
+}
+
+/** Chooses the operations of a transaction and of the inner ones, all by the keys from before. */
+function decide(keys: readonly KeyValue[], { compare, success, failure }: TxnRequest): Decision {
+  const succeeded = compare.every(each => holds(keys, each));
+  const chosen = succeeded ? success : failure;
+  const ops = chosen.map(op => (op.requestTxn === undefined ? op : decide(keys, op.requestTxn)));
+  return { succeeded, ops };
+}
+
+function holds(keys: readonly KeyValue[], compare: Compare): boolean {
+  const found = keys.filter(({ key }) => isWithin(key, compare));
+  const number = NUMBERS[compare.target];
+  if (found.length === 0 && number === undefined) return false;
+  return (found.length === 0 ? [ABSENT] : found).every(keyValue => {
+    const [a, b] =
+      number === undefined ? [keyValue.value, compare.value ?? ''] : [keyValue[number], compare[number] ?? 0];
+    return [a === b, a > b, a < b, a !== b][compare.result];
+  });
+}
+
+/** What etcd checks by the keys from before, too. */
+function check(keys: readonly KeyValue[], ops: readonly Chosen[]): void {
+  for (const op of ops) {
+    if ('ops' in op) check(keys, op.ops);
+    else if (op.requestPut !== undefined) {
+      const { key, lease = 0, ignoreValue = false, ignoreLease = false } = op.requestPut;
+      if (lease !== 0) throw new Error('etcdserver: requested lease not found');
+      if ((ignoreValue || ignoreLease) && keys.every(each => each.key !== key))
+        throw new Error('etcdserver: key not found');
+    }
+  }
+}
+
+/** A put or a deletion, and where it stands: at each level its place in the list, and then the branch of the inner transaction. */
+interface Write {
+  readonly op: RequestOp;
+  readonly path: readonly number[];
+}
+
+function writesOf(ops: readonly RequestOp[], above: readonly number[]): readonly Write[] {
+  return ops.flatMap((op, at) => {
+    const path = [...above, at];
+    if (op.requestTxn === undefined) return [{ op, path }];
+    const { success, failure } = op.requestTxn;
+    return [...writesOf(success, [...path, 0]), ...writesOf(failure, [...path, 1])];
+  });
+}
+
+/** Refuses two writes of one key. */
+function checkWrites(writes: readonly Write[]): void {
+  for (const {
+    op: { requestPut },
+    path,
+  } of writes) {
+    if (requestPut === undefined) continue;
+    for (const { op: other, path: way } of writes) {
+      const fork = path.findIndex((step, at) => step !== way[at]);
+      // A fork at an odd place is between the branches of an inner transaction: only one is carried out.
+      if (fork === -1 || fork % 2 === 1) continue;
+      const isDirect = path.length === fork + 1 || way.length === fork + 1;
+      const isLater = (way[fork] ?? 0) > (path[fork] ?? 0);
+      const { requestPut: put, requestDeleteRange: deletion } = other;
+      const isDeleted =
+        deletion !== undefined && deletion.rangeEnd !== '\0' && isWithin(requestPut.key, deletion);
+      if (put?.key === requestPut.key || (isDeleted && (isDirect || !isLater)))
+        throw new Error('etcdserver: duplicate key given in txn request');
+    }
+  }
+}
+
+/** The bytes of п, and its first byte with the next one: the end of its prefix. */
+const KEYS = ['a', 'a\0', 'ab', 'b', '\xd0\xbf', '\xd0\xbf/1', '\xf0\x9f\x98\x80'];
+const ENDS = ['\0', 'a\0', 'b', 'c', '\xd0\xc0', '\xff', '\x80', '\xf0\x9f'];
+const VALUES = ['', '1', '2', '10'];
+
+/** A random request, or an operation of a transaction. `revision`: of the store, roughly. */
+export function randomOp(random: Random, revision: number, depth = 0): RequestOp {
+  const key = random.pick(KEYS);
+  const range = random.chance(0.6) ? { key, rangeEnd: random.pick(ENDS) } : { key };
+  const near = () => Math.max(0, revision - random.below(8));
+  const kind = random.next();
+  if (kind < 0.4) {
+    const ignoreValue = random.chance(0.1);
+    const value = ignoreValue ? '' : random.pick(VALUES);
+    const lease = random.chance(0.03) ? 77 : 0;
+    const ignoreLease = lease === 0 && random.chance(0.1);
+    return { requestPut: { key, value, lease, ignoreValue, ignoreLease, prevKv: random.chance(0.3) } };
+  }
+  if (kind < 0.5) {
+    // An etcd ends if a transaction deletes all keys behind another, and then keeps the lease of one of them.
+    const bounded = depth > 0 && range.rangeEnd === '\0' ? { key } : range;
+    return { requestDeleteRange: { ...bounded, prevKv: random.chance(0.5) } };
+  }
+  if (kind < 0.65 || depth > 2) {
+    const sortOrder = random.below(3);
+    return {
+      requestRange: {
+        ...range,
+        limit: random.below(4),
+        sortOrder,
+        // Without an order, etcd sorts by other numbers than the key only what is within the limit.
+        sortTarget: sortOrder === 0 ? 0 : random.below(5),
+        keysOnly: random.chance(0.2),
+        countOnly: random.chance(0.1),
+        ...(depth === 0 && random.chance(0.3) && { revision: near() + random.below(2) }),
+        ...(random.chance(0.2) && { minModRevision: near(), maxModRevision: near() }),
+        ...(random.chance(0.2) && { minCreateRevision: near(), maxCreateRevision: near() }),
+      },
+    };
+  }
+  const ops = () => Array.from({ length: random.below(4) }, () => randomOp(random, revision, depth + 1));
+  const compare = () => {
+    const target = random.below(4);
+    const name = ([...NUMBERS, 'value'] as const)[target] ?? 'value';
+    const operand = name === 'value' ? random.pick(VALUES) : name === 'version' ? random.below(3) : near();
+    return { ...range, key: random.pick(KEYS), result: random.below(4), target, [name]: operand };
+  };
+  const conditions = Array.from({ length: random.below(3) }, compare);
+  return { requestTxn: { compare: conditions, success: ops(), failure: ops() } };
+}

@@ -1,0 +1,289 @@
+import { expect } from 'chai';
+import { methodsOf } from '../../../../src/api/etcd/codec.ts';
+import { keysOf } from '../../../../src/api/etcd/keys.ts';
+import { withSeed } from '../../../../tools/shared/random.ts';
+import { EtcdNode } from './etcd-node.ts';
+import { KeyClient, type KeyMethod } from './key-client.ts';
+import { compareWithModel } from './key-comparison.ts';
+
+interface Range {
+  readonly kvs: readonly { readonly key: string }[];
+  readonly count: number;
+  readonly more: boolean;
+}
+
+interface Txn {
+  readonly responses: readonly { readonly responseRange?: Range }[];
+}
+
+const put = (key: string, more: object = {}) => ({ requestPut: { key, value: '1', ...more } });
+const remove = (key: string, rangeEnd = '') => ({ requestDeleteRange: { key, rangeEnd } });
+const txn = (...success: readonly object[]) => ({ requestTxn: { success } });
+const DUPLICATE = 'duplicate key given in txn request';
+
+/** Requests that etcd refuses, with the status code and its text after `etcdserver: `. Clients compare both. */
+const REFUSED: readonly (readonly [method: KeyMethod, request: object, code: number, text: string])[] = [
+  ['Range', { key: '' }, 3, 'key is not provided'],
+  ['Range', { key: 'a', sortTarget: 5 }, 3, 'invalid sort option'],
+  ['Range', { key: 'a', revision: 1_000_000 }, 11, 'mvcc: required revision is a future revision'],
+  ['Put', { value: '1' }, 3, 'key is not provided'],
+  ['Put', { key: 'a', value: '1', ignoreValue: true }, 3, 'value is provided'],
+  ['Put', { key: 'a', lease: 7, ignoreLease: true }, 3, 'lease is provided'],
+  ['Put', { key: 'absent', ignoreValue: true }, 3, 'key not found'],
+  ['Put', { key: 'absent', lease: 7 }, 5, 'requested lease not found'],
+  ['Put', { key: 'k'.repeat(1_025) }, 3, 'request is too large'],
+  ['DeleteRange', { key: '' }, 3, 'key is not provided'],
+  ['Txn', { success: [{}] }, 3, 'key not found'],
+  ['Txn', { success: Array(129).fill(remove('a')) }, 3, 'too many operations in txn request'],
+  [
+    'Txn',
+    { success: [...Array(64).fill(remove('a')), txn(...Array(65).fill(remove('a')))] },
+    3,
+    'too many operations in txn request',
+  ],
+  ['Txn', { success: [put('a'), put('a')] }, 3, DUPLICATE],
+  ['Txn', { failure: [put('b'), remove('a', 'c')] }, 3, DUPLICATE],
+  ['Txn', { success: [txn(put('a')), put('a')] }, 3, DUPLICATE],
+  ['Txn', { success: [txn(remove('a')), txn(put('a'))] }, 3, DUPLICATE],
+];
+
+describe('the keys of etcd', () => {
+  let node: EtcdNode;
+  let client: KeyClient;
+
+  before(async () => {
+    node = await EtcdNode.start();
+    client = new KeyClient(node.address);
+  });
+
+  after(async () => {
+    client.close();
+    await node.close();
+  });
+
+  it('random requests get the replies of etcd', () =>
+    withSeed(random => compareWithModel(client, random, 150)));
+
+  it('requests that etcd refuses get its status codes and texts', async () => {
+    for (const [method, request, code, text] of REFUSED) {
+      const reply = await client.call(method, request);
+      expect(reply, `${method} ${JSON.stringify(request)}`).to.deep.equal({
+        code,
+        error: `etcdserver: ${text}`,
+      });
+    }
+  });
+
+  it('a long range is one reply, of one revision, in which others get their turn', async () => {
+    const keys = Array.from({ length: 10_000 }, (_, at) => `long/${String(at).padStart(5, '0')}`);
+    for (let at = 0; at < keys.length; at += 100) {
+      const success = keys.slice(at, at + 100).map(key => put(key));
+      await client.call('Txn', { success });
+    }
+    const all = { key: 'long/', rangeEnd: 'long0' };
+    const read = async (request: object) => (await client.call('Range', { ...all, ...request })) as Range;
+    const [whole] = await Promise.all([read({}), client.call('Put', { key: 'long/99999', value: '2' })]);
+    const names = whole.kvs.map(({ key }) => key).filter(key => key !== 'long/99999');
+    expect(names).to.deep.equal(keys);
+    await client.call('DeleteRange', { key: 'long/99999' });
+    const last = await read({ sortOrder: 2, limit: 9_000 });
+    expect(last.kvs.map(({ key }) => key)).to.deep.equal(keys.slice(1_000).reverse());
+    expect([last.more, last.count]).to.deep.equal([true, 10_000]);
+    const bare = await read({ keysOnly: true, limit: 10_000 });
+    expect([bare.kvs.length, bare.more]).to.deep.equal([10_000, false]);
+    const newest = await read({ sortTarget: 2, sortOrder: 2 });
+    expect(newest.kvs.map(({ key }) => key).slice(98, 101)).to.deep.equal(
+      [9_998, 9_999, 9_800].map(at => keys[at]),
+    );
+    const first = await read({ sortTarget: 2, sortOrder: 2, limit: 3, keysOnly: true });
+    expect(first.kvs.map(({ key }) => key)).to.deep.equal(keys.slice(9_900, 9_903));
+    expect([first.more, first.count, newest.count]).to.deep.equal([true, 10_000, 10_000]);
+    const [inTxn] = ((await client.call('Txn', { success: [{ requestRange: all }] })) as Txn).responses;
+    expect(inTxn?.responseRange).to.deep.equal(await read({}));
+    const json = await fetch(`http://${node.address}/v3/kv/txn`, {
+      method: 'POST',
+      body: JSON.stringify({ success: [{ request_range: { key: 'bG9uZy8=', range_end: 'bG9uZzA=' } }] }),
+    });
+    const { responses } = (await json.json()) as { responses: [{ response_range: Range }] };
+    const { kvs, count } = responses[0].response_range;
+    expect(kvs.map(({ key }) => atob(key))).to.deep.equal(keys);
+    expect(count).to.equal('10000');
+    await client.call('DeleteRange', all);
+  });
+
+  it('a key has the same revisions in etcd and on lines', async () => {
+    const etcd = node.client();
+    await node.ask({ op: 'set', key: '/app/db', value: 'mysql' });
+    const { header } = await etcd.put('/app/db').value('pg');
+    const entry = await node.ask({ op: 'get', key: '/app/db' });
+    expect([entry.value, entry.mod, entry.version]).to.deep.equal(['pg', Number(header.revision), 2]);
+    await node.ask({ op: 'set', key: '/app/größe', value: '10' });
+    expect(await etcd.getAll().prefix('/app/').strings()).to.deep.equal({
+      '/app/db': 'pg',
+      '/app/größe': '10',
+    });
+  });
+
+  it('a key that is not UTF-8 is refused, and a range may end within a character', async () => {
+    const { code, error } = (await client.call('Put', { key: '\xff' })) as { code: number; error: string };
+    expect(code).to.equal(3);
+    expect(error).to.include('the key is not UTF-8');
+    // The end of a prefix has the last byte plus one, which is no text here.
+    await client.call('Put', { key: '\xd1\xbf/1' });
+    const { count } = (await client.call('Range', { key: '\xd1\xbf', rangeEnd: '\xd1\xc0' })) as Range;
+    expect(count).to.equal(1);
+  });
+
+  it('a value of any bytes comes back as it was, and is a data URL for clients of raftline', async () => {
+    const url = 'data:application/octet-stream;base64,/wA=';
+    const values = ['\xff\x00', url, 'text', '\xc3'];
+    for (const [at, value] of values.entries()) await client.call('Put', { key: `/bytes/${at}`, value });
+    const range = { key: '/bytes/', rangeEnd: '/bytes0' };
+    const valuesOf = async (more = {}) => {
+      const { kvs } = (await client.call('Range', { ...range, ...more })) as { kvs: { value: string }[] };
+      return kvs.map(({ value }) => value);
+    };
+    expect(await valuesOf()).to.deep.equal(values);
+    expect(await valuesOf({ sortTarget: 4 }), 'in the order of their bytes').to.deep.equal(values.toSorted());
+    expect((await node.ask({ op: 'get', key: '/bytes/0' })).value).to.equal(url);
+
+    await node.ask({ op: 'set', key: '/bytes/4', value: url });
+    const compare = { key: '/bytes/4', target: 3, value: '\xff\x00' };
+    const success = [put('/bytes/4', { value: '\xfe', prevKv: true })];
+    const { responses } = (await client.call('Txn', { compare: [compare], success })) as {
+      responses: [{ responsePut: { prevKv: { value: string } } }];
+    };
+    expect(responses[0].responsePut.prevKv.value).to.equal('\xff\x00');
+    const ordered = await client.call('Txn', { compare: [{ ...compare, result: 1 }] });
+    expect(ordered).to.deep.equal({
+      code: 3,
+      error: 'raftline compares the order of values only with text; = and != take any bytes',
+    });
+  });
+
+  it('both branches of an inner transaction may write a key, and an earlier one what a later one removes', async () => {
+    const branches = { requestTxn: { success: [put('x')], failure: [put('x')] } };
+    const { responses } = (await client.call('Txn', { success: [branches, txn(remove('x'))] })) as {
+      responses: [];
+    };
+    expect(responses).to.have.length(2);
+  });
+
+  it('a range is sorted by its own order if no order is given', async () => {
+    for (const [key, value] of ['s1', 's2', 's3'].entries())
+      await client.call('Put', { key: value, value: String(3 - key) });
+    const sorted = (await client.call('Range', { key: 's', rangeEnd: 't', sortTarget: 4 })) as Range;
+    expect(sorted.kvs.map(({ key }) => key)).to.deep.equal(['s3', 's2', 's1']);
+  });
+
+  it('a transaction that only reads adds no entry to the log', async () => {
+    await client.call('Put', { key: 'r', value: '1' });
+    const { commit } = await node.ask({ op: 'status' });
+    const reads = [{ requestRange: { key: 'r' } }, { requestRange: { key: 'r', rangeEnd: 's' } }];
+    const { responses } = (await client.call('Txn', { success: reads })) as Txn;
+    expect(responses.map(({ responseRange }) => responseRange?.count)).to.deep.equal([1, 1]);
+    expect((await node.ask({ op: 'status' })).commit).to.equal(commit);
+  });
+
+  it('the numbers of leases stay exact, and can be compared', async () => {
+    const lease = '7587862094990313479';
+    const { kv } = node.client();
+    await node.ask({ op: 'grant', ttl: 600, lease });
+    await kv.put({ key: Buffer.from('owned'), value: Buffer.from('1'), lease });
+    const has = async (number: string) => {
+      const compare = {
+        key: Buffer.from('owned'),
+        result: 'Equal',
+        target: 'Lease',
+        lease: number,
+      } as const;
+      return (await kv.txn({ compare: [compare] })).succeeded;
+    };
+    expect([await has(lease), await has('7587862094990313478'), await has('-1')]).to.deep.equal([
+      true,
+      false,
+      false,
+    ]);
+    expect((await kv.range({ key: Buffer.from('owned') })).kvs[0]?.lease).to.equal(lease);
+  });
+
+  it('after a compaction its revision is the first that can be watched and read', async () => {
+    const { revision: before } = (await client.call('Put', { key: 'c', value: '1' })) as { revision: number };
+    const revision = before + 1;
+    await client.call('Put', { key: 'c', value: '2' });
+    await client.call('Put', { key: 'c', value: '3' });
+    expect(await client.call('Compact', { revision })).to.deep.equal({ revision: revision + 1 });
+    const watcher = await node.client().watch().key('c').startRevision(`${revision}`).watcher();
+    const first = await new Promise<string>(resolve => watcher.on('put', ({ value }) => resolve(`${value}`)));
+    expect(first).to.equal('2');
+    await watcher.cancel();
+    const watch = await node.ask({ op: 'watch', key: 'c', from: before });
+    expect(watch.error).to.include({ code: 'COMPACTED', compacted: before });
+    const { kvs } = (await client.call('Range', { key: 'c', revision })) as Range;
+    expect(kvs).to.have.length(1);
+    const gone = 'etcdserver: mvcc: required revision has been compacted';
+    for (const reply of [
+      await client.call('Range', { key: 'c', revision: before }),
+      await client.call('Compact', { revision }),
+    ])
+      expect(reply).to.deep.equal({ code: 11, error: gone });
+    const future = 'etcdserver: mvcc: required revision is a future revision';
+    expect(await client.call('Compact', { revision: 1e9 })).to.deep.equal({ code: 11, error: future });
+  });
+
+  it('the present revision can be read, whatever was compacted', async () => {
+    const { revision: rev } = (await client.call('Put', { key: 'p', value: '1' })) as { revision: number };
+    await node.ask({ op: 'compact', rev });
+    const { kvs } = (await client.call('Range', { key: 'p', revision: rev })) as Range;
+    expect(kvs).to.have.length(1);
+  });
+
+  it('a range may be longer than a line', async () => {
+    const value = 'v'.repeat(500_000);
+    for (const key of ['l1', 'l2', 'l3']) await client.call('Put', { key, value });
+    const { kvs, more } = (await client.call('Range', { key: 'l', rangeEnd: 'm' })) as Range;
+    expect([kvs.length, more]).to.deep.equal([3, false]);
+  });
+
+  it('the ranges of a transaction that only reads are refused if they are too long together', async () => {
+    const value = 'v'.repeat(500_000);
+    for (const key of ['t1', 't2']) await client.call('Put', { key, value });
+    const reads = (count: number) => Array(count).fill({ requestRange: { key: 't', rangeEnd: 'u' } });
+    const { responses } = (await client.call('Txn', { success: reads(2) })) as Txn;
+    expect(responses.map(({ responseRange }) => responseRange?.kvs.length)).to.deep.equal([2, 2]);
+    const refused = (await client.call('Txn', { success: reads(128) })) as { code: number; error: string };
+    expect(refused.code).to.equal(8);
+    expect(refused.error).to.include('read them one after the other');
+  });
+
+  it('a range that is too long for a reply is refused if the client has set no limit', async () => {
+    const reply = { rev: 1, entries: [], count: 2, more: true };
+    const full = { send: async () => reply, header: () => ({}) } as unknown as Parameters<typeof keysOf>[0];
+    const range = methodsOf('etcdserverpb.KV').get('Range');
+    const read = (...bytes: number[]) =>
+      keysOf(full).Range(range?.decode(Buffer.from(bytes)) as never, {} as never);
+    const [key, limit] = [
+      [10, 1, 97, 18, 1, 98],
+      [24, 1],
+    ];
+    expect((await read(...key, ...limit)).more).to.equal(true);
+    expect(await read(...key).catch(error => error.message)).to.include('with a limit');
+  });
+
+  it('a sorted range with a limit has no more bytes than a reply can have', async () => {
+    const value = 'v'.repeat(1_000_000);
+    const entries = Array.from({ length: 100 }, (_, at) => ({ key: `k${at}`, value }));
+    const node = {
+      send: async ({ by }: { by?: string }) =>
+        by === undefined
+          ? { rev: 1, entries, count: 100, more: false }
+          : { rev: 1, entries: entries.slice(0, 60), count: 100, more: true },
+      header: () => ({}),
+    } as unknown as Parameters<typeof keysOf>[0];
+    // The keys from `k` to `l`, at most 100, sorted by their last change.
+    const bytes = Buffer.from([10, 1, 107, 18, 1, 108, 24, 100, 40, 1, 48, 3]);
+    const request = methodsOf('etcdserverpb.KV').get('Range')?.decode(bytes) as never;
+    const { kvs, more } = await keysOf(node).Range(request, {} as never);
+    expect([kvs?.length, more]).to.deep.equal([60, true]);
+  });
+});

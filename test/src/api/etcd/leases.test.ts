@@ -1,0 +1,87 @@
+import { expect } from 'chai';
+import { eventually } from '../../../shared/cluster.ts';
+import { EtcdNode } from './etcd-node.ts';
+import { RawClient } from './raw-client.ts';
+
+const LARGEST = '9223372036854775807';
+
+describe('the leases of etcd', () => {
+  let node: EtcdNode;
+  let leases: RawClient;
+
+  before(async () => {
+    node = await EtcdNode.start();
+    leases = new RawClient(node.address, 'etcdserverpb.Lease');
+  });
+
+  after(async () => {
+    leases.close();
+    await node.close();
+  });
+
+  const detailsOf = (call: Promise<unknown>) =>
+    call.then(
+      () => 'no error',
+      // The package `etcd3` has all in the message.
+      ({ code, details, message }) => (code === undefined ? message : `${code} ${details}`),
+    );
+
+  it('a lease has the number that the client chooses, up to 63 bits, or one of the node', async () => {
+    const client = node.client().leaseClient;
+    const { ID, TTL } = await client.leaseGrant({ TTL: 30, ID: LARGEST });
+    expect([ID, TTL]).to.deep.equal([LARGEST, '30']);
+    const own = await client.leaseGrant({ TTL: 30 });
+    expect((await client.leaseLeases()).leases).to.deep.equal([{ ID: own.ID }, { ID: LARGEST }]);
+    expect(await detailsOf(client.leaseGrant({ TTL: 30, ID: LARGEST }))).to.include('lease already exists');
+    for (const { ID: lease } of (await client.leaseLeases()).leases) await client.leaseRevoke({ ID: lease });
+    expect((await client.leaseLeases()).leases).to.deep.equal([]);
+  });
+
+  it('the time of a lease is at least 2 s and at most a year', async () => {
+    expect(await leases.call('LeaseGrant', { TTL: 1 })).to.include({ TTL: 2 });
+    expect(await leases.call('LeaseGrant', { TTL: 0 })).to.include({ TTL: 2 });
+    const late = leases.call('LeaseGrant', { TTL: 9_000_000_001 });
+    expect(await detailsOf(late)).to.equal('11 etcdserver: too large lease TTL');
+  });
+
+  it('time to live tells the seconds that are left and the keys, and -1 for a lease that is gone', async () => {
+    const { ID } = await leases.call('LeaseGrant', { TTL: 40 });
+    for (const key of ['/b', '/a']) await node.ask({ op: 'set', key, value: 'x', lease: ID });
+    const { keys, ...times } = await leases.call('LeaseTimeToLive', { ID, keys: true });
+    expect((keys as Buffer[]).map(String)).to.deep.equal(['/a', '/b']);
+    expect(times).to.include({ ID, grantedTTL: 40 });
+    expect(times.TTL).to.be.within(30, 40);
+    expect((await leases.call('LeaseTimeToLive', { ID })).keys).to.deep.equal([]);
+    await leases.call('LeaseRevoke', { ID });
+    expect((await node.ask({ op: 'get', key: '/a' })).value).to.equal(null);
+    expect(await leases.call('LeaseTimeToLive', { ID })).to.include({ ID, TTL: -1, grantedTTL: 0 });
+    const again = leases.call('LeaseRevoke', { ID });
+    expect(await detailsOf(again)).to.equal('5 etcdserver: requested lease not found');
+  });
+
+  it('renewals of many clients take one entry of the log, and one of a lease that is gone answers 0', async () => {
+    const ids = [];
+    for (let count = 0; count < 20; count += 1) ids.push((await leases.call('LeaseGrant', { TTL: 30 })).ID);
+    const answers: unknown[] = [];
+    const streams = [...ids, 987_654, -1].map(ID => {
+      const stream = leases.talk('LeaseKeepAlive');
+      stream.on('data', answer => answers.push([answer.ID, answer.TTL]));
+      return { ID, stream };
+    });
+    const { applied } = await node.ask({ op: 'status' });
+    for (const { ID, stream } of streams) stream.write({ ID });
+    await eventually('all are answered', () => answers.length === 22);
+    expect(answers).to.have.deep.members([...ids.map(ID => [ID, 30]), [987_654, 0], [-1, 0]]);
+    expect((await node.ask({ op: 'status' })).applied - applied).to.be.below(10);
+    for (const { stream } of streams) stream.end();
+  });
+
+  it('a client keeps a lease alive, and loses it when the lease is revoked', async () => {
+    const lease = node.client().lease(2);
+    const id = await lease.grant();
+    const lost = new Promise(resolve => lease.on('lost', resolve));
+    await new Promise(resolve => lease.once('keepaliveSucceeded', resolve));
+    await node.ask({ op: 'revoke', lease: Number(id) });
+    expect(await lost).to.be.an('error');
+  });
+});

@@ -1,0 +1,151 @@
+import { expect } from 'chai';
+import { slowness } from '../../../../sim/patience.ts';
+import type { Call, EtcdNode } from '../../../../src/api/etcd/call.ts';
+import { errorOf } from '../../../../src/api/etcd/errors.ts';
+import { Queue } from '../../../../src/api/etcd/queue.ts';
+import { failure } from '../../../../src/wire/errors.ts';
+import type { Request } from '../../../../src/wire/ops.ts';
+import { eventually } from '../../../shared/cluster.ts';
+import { EtcdCluster } from './etcd-cluster.ts';
+import { type RawCall, RawClient } from './raw-client.ts';
+
+describe('the queue of a lock', () => {
+  it('a client keeps its place while no node leads', async () => {
+    const asked: string[] = [];
+    const send = async ({ op }: Request) => {
+      asked.push(op);
+      // Another client is before this one until there is a leader again.
+      if (op === 'txn') return { rev: 7, results: [{ create: 0 }, {}, { entries: [{ key: 'jobs/1' }] }] };
+      if (asked.length < 4) throw errorOf(failure('NO_LEADER', 'no leader is known here'));
+      if (asked.length < 6) throw errorOf(failure('TIMEOUT', 'the leader has not answered'));
+      return { rev: 8, create: 7, entries: [] };
+    };
+    const call = { onCancelled: () => () => {} } as unknown as Call;
+    const place = await new Queue({ send } as unknown as EtcdNode, 'jobs', 'lost').enter(2, '', call);
+    expect(place).to.deep.equal({ key: 'jobs/2', lease: 2, create: 7, rev: 8 });
+    expect(asked).to.deep.equal(['txn', ...Array(3).fill(['get', 'range']).flat()]);
+  });
+});
+
+describe('the lock service of etcd', function () {
+  this.timeout(60_000);
+  let cluster: EtcdCluster;
+  let locks: Readonly<Record<string, RawClient>>;
+
+  before(async () => {
+    cluster = await EtcdCluster.start();
+    const ids = cluster.nodes.ids;
+    locks = Object.fromEntries(ids.map(id => [id, new RawClient(cluster.address(id), 'v3lockpb.Lock')]));
+  });
+
+  after(async () => {
+    for (const client of Object.values(locks)) client.close();
+    await cluster.close();
+  });
+
+  /** A new lease, on a node that runs. */
+  const grant = async (ttl = 60) => (await cluster.ask('n1', { op: 'grant', ttl })).lease as number;
+  const lock = (name: string, lease: number, node = 'n1') =>
+    locks[node]?.call('Lock', { name, lease }) as RawCall;
+  const unlock = (key: unknown, node = 'n1') => locks[node]?.call('Unlock', { key: String(key) });
+  const keysOf = async (name: string) =>
+    (await cluster.ask('n1', { op: 'list', prefix: `${name}/` })).keys as string[];
+
+  it('the holder has a key with the number of its lease, and the others follow in the order they came', async () => {
+    const leases = [await grant(), await grant(), await grant(), await grant()];
+    const { key, header } = await lock('jobs', leases[0] ?? 0);
+    expect(String(key)).to.equal(`jobs/${leases[0]?.toString(16)}`);
+    // A node answers a ping at once, maybe before it has applied the change.
+    expect(header).to.include({ revision: (await cluster.ask('n1', { op: 'get', key: String(key) })).rev });
+    const order: number[] = [];
+    const waiting = [];
+    for (const [at, lease] of leases.slice(1).entries()) {
+      const node = `n${at + 1}`;
+      const held = lock('jobs', lease, node).then(async reply => {
+        order.push(lease);
+        await unlock(reply.key, node);
+      });
+      waiting.push(held);
+      await eventually('it waits', async () => (await keysOf('jobs')).length === at + 2);
+    }
+    expect(order).to.deep.equal([]);
+    await unlock(key);
+    await Promise.all(waiting);
+    expect(order).to.deep.equal(leases.slice(1));
+    expect(await keysOf('jobs')).to.deep.equal([]);
+  });
+
+  it('a client that holds the lock gets it again at once', async () => {
+    const lease = await grant();
+    const first = await lock('twice', lease);
+    const second = await lock('twice', lease, 'n2');
+    expect(second.key).to.deep.equal(first.key);
+    await unlock(first.key);
+  });
+
+  it('a waiter that gives up leaves no key behind', async () => {
+    const { key } = await lock('left', await grant());
+    const waiter = lock('left', await grant(), 'n2');
+    await eventually('it waits', async () => (await keysOf('left')).length === 2);
+    waiter.cancel();
+    await waiter.catch(() => {});
+    await eventually('its key is gone', async () => (await keysOf('left')).length === 1);
+    await unlock(key);
+  });
+
+  it('a cancelled call leaves the place of a later one for the same lease alone', async () => {
+    const { key } = await lock('moved', await grant());
+    const lease = await grant();
+    const early = lock('moved', lease, 'n2');
+    await eventually('it waits', async () => (await keysOf('moved')).length === 2);
+    const version = async () =>
+      (await cluster.ask('n1', { op: 'get', key: `moved/${lease.toString(16)}` })).version;
+    const late = lock('moved', lease, 'n3');
+    await eventually('the later one waits, too', async () => (await version()) === 2);
+    early.cancel();
+    await early.catch(() => {});
+    await unlock(key);
+    expect(await keysOf('moved')).to.deep.equal([String((await late).key)]);
+    await unlock((await late).key);
+  });
+
+  it('a waiter whose lease ends gets an error at once', async () => {
+    const { key } = await lock('ended', await grant());
+    const lease = await grant();
+    const waiter = lock('ended', lease, 'n2').catch(error => error);
+    await eventually('it waits', async () => (await keysOf('ended')).length === 2);
+    await cluster.ask('n3', { op: 'revoke', lease });
+    expect((await waiter).details).to.equal('mutex: session is expired');
+    await unlock(key);
+  });
+
+  it('an unknown lease is refused, and without one the lock has a new lease', async () => {
+    const refused = await lock('none', 999).catch(error => error);
+    expect([refused.code, refused.details]).to.deep.equal([2, 'etcdserver: requested lease not found']);
+    const { key } = await lock('none', 0);
+    expect((await cluster.ask('n1', { op: 'get', key: String(key) })).lease).to.be.a('number');
+    await unlock(key);
+  });
+
+  it('the first of the waiters gets the lock when the holder and the leader were killed', async () => {
+    const leader = await cluster.leader();
+    const [one = '', other = ''] = cluster.nodes.ids.filter(id => id !== leader);
+    // The lease must last until both wait, also on a busy machine.
+    await lock('killed', await grant(Math.ceil(2 * slowness())), leader);
+    const entries = async () => {
+      const { entries: all } = await cluster.ask(one, { op: 'list', prefix: 'killed/', values: true });
+      return all as readonly { readonly key: string; readonly create: number }[];
+    };
+    const waiting = [one, other].map(async node => lock('killed', await grant(), node));
+    await eventually('both wait', async () => (await entries()).length === 3);
+    await cluster.nodes.node(leader).kill();
+    const { key } = await Promise.race(waiting);
+    const left = await entries();
+    expect(left.map(({ create }) => create).sort((a, b) => a - b)[0]).to.equal(
+      left.find(entry => entry.key === String(key))?.create,
+    );
+    await unlock(key, one);
+    await Promise.all(waiting);
+    await cluster.nodes.node(leader).start();
+  });
+});

@@ -1,0 +1,123 @@
+import { expect } from 'chai';
+import { Etcd3 } from 'etcd3';
+import { MemberCluster } from '../../../stages/8-membership/member-cluster.ts';
+import { eventually } from '../../../shared/cluster.ts';
+import { startNode } from '../../../shared/nodes.ts';
+
+const IDS = ['n1', 'n2', 'n3'];
+
+describe('the members, for clients of etcd', () => {
+  const cluster = new MemberCluster();
+  const clients: Etcd3[] = [];
+
+  const clientOf = (id: string) => {
+    const client = new Etcd3({ hosts: cluster.etcdAddress(id) });
+    clients.push(client);
+    return client;
+  };
+
+  before(async () => {
+    for (const [at, id] of IDS.entries()) {
+      // The last one has no port for etcd, and the second listens on all addresses.
+      const host = at === 0 ? '127.0.0.1' : '0.0.0.0';
+      await cluster.start(id, at === 2 ? {} : { etcd: { host, port: 0 } });
+    }
+    await cluster.initialise(...IDS);
+  });
+
+  after(async () => {
+    for (const client of clients) client.close();
+    await cluster.close();
+  });
+
+  it('are listed with the addresses at which clients reach them', async () => {
+    const port = cluster.etcdAddress('n2').split(':')[1];
+    const wanted = {
+      n1: [`http://${cluster.etcdAddress('n1')}`],
+      n2: [`http://127.0.0.1:${port}`],
+      n3: [],
+    };
+    for (const id of ['n1', 'n2']) {
+      const client = clientOf(id);
+      await eventually(`${id} knows all addresses`, async () => {
+        const { members } = await client.cluster.memberList({});
+        const found = Object.fromEntries(members.map(({ name, clientURLs }) => [name, clientURLs]));
+        return JSON.stringify(found) === JSON.stringify(wanted);
+      });
+    }
+  });
+
+  it('have the same ids in each reply of each node', async () => {
+    const [first, second] = await Promise.all(['n1', 'n2'].map(id => clientOf(id).cluster.memberList({})));
+    expect(first?.members).to.deep.equal(second?.members);
+    expect(first?.header.cluster_id).to.equal(second?.header.cluster_id);
+    const own = (reply: typeof first) => reply?.members.find(({ ID }) => ID === reply.header.member_id)?.name;
+    expect([own(first), own(second)]).to.deep.equal(['n1', 'n2']);
+  });
+
+  it('change their leader on request, at the leader alone', async () => {
+    await eventually('n1 leads', async () => {
+      const leader = await cluster.leader();
+      if (leader !== 'n1') await cluster.ask(leader, { op: 'transfer-leader', to: 'n1' });
+      return leader === 'n1';
+    });
+    const { members } = await clientOf('n1').cluster.memberList({});
+    const targetID = members.find(({ name }) => name === 'n2')?.ID ?? '';
+    const refusal = await clientOf('n2')
+      .maintenance.moveLeader({ targetID })
+      .catch(error => error);
+    expect(refusal.message).to.include('etcdserver: not leader');
+    await clientOf('n1').maintenance.moveLeader({ targetID });
+    await eventually('n2 leads', async () => (await cluster.leader()) === 'n2');
+  });
+
+  it('have no alarm while there is space, and nothing to defragment', async () => {
+    const { maintenance } = clientOf('n1');
+    expect((await maintenance.alarm({ action: 'Get' })).alarms).to.deep.equal([]);
+    await maintenance.defragment();
+  });
+
+  it('tell their state while nobody leads, also before the first change', async () => {
+    const pair = new MemberCluster();
+    try {
+      await pair.start('a', { etcd: { host: '127.0.0.1', port: 0 } });
+      await pair.start('b');
+      await pair.initialise('a', 'b');
+      await pair.stop('b');
+      await eventually('nobody leads', async () => (await pair.status('a')).leader === null);
+      const client = new Etcd3({ hosts: pair.etcdAddress('a') });
+      clients.push(client);
+      // The node answers a read when it has waited for a leader long enough.
+      const answers = [pair.ask('a', { op: 'get', key: '/a' }), client.maintenance.status()];
+      expect(await Promise.race<object>(answers)).to.include({ leader: '0' });
+      // Revision 0 would mean "now" to a client that continues from there.
+      const read = await client
+        .get('/a')
+        .serializable(true)
+        .exec()
+        .catch(error => error);
+      expect(read.message).to.include('no leader');
+    } finally {
+      await pair.close();
+    }
+  });
+
+  it('have no leader in a stage without a log, where an empty store answers, too', async () => {
+    const node = await startNode(0, { etcd: { host: '127.0.0.1', port: 0 } });
+    try {
+      const client = new Etcd3({ hosts: node.etcdAddress ?? '' });
+      clients.push(client);
+      expect(await client.get('/a')).to.equal(null);
+      await client.put('/a').value('1');
+      expect(await client.get('/a').string()).to.equal('1');
+    } finally {
+      await node.close();
+    }
+  });
+
+  it('are changed with raftline, as the errors say', async () => {
+    const { cluster: members } = clientOf('n1');
+    const failure = await members.memberRemove({ ID: '1' }).catch(error => error);
+    expect(failure.message).to.match(/UNIMPLEMENTED: raftline has no MemberRemove: .*raftline remove-node/);
+  });
+});

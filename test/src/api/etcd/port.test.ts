@@ -1,0 +1,99 @@
+import { readFileSync } from 'node:fs';
+import { connect as connectPlain } from 'node:net';
+import { text } from 'node:stream/consumers';
+import { connect } from 'node:tls';
+import { expect } from 'chai';
+import { Etcd3 } from 'etcd3';
+import { parseAddress } from '../../../../src/wire/address.ts';
+import { MemberCluster } from '../../../stages/8-membership/member-cluster.ts';
+import { TestCertificates } from '../../../shared/certificates.ts';
+import { EtcdNode } from './etcd-node.ts';
+
+describe('the port for clients of etcd', () => {
+  let node: EtcdNode;
+
+  before(async () => {
+    node = await EtcdNode.start();
+  });
+
+  after(() => node.close());
+
+  it('answers Maintenance.Status, with a header that names the revision and the term', async () => {
+    await node.ask({ op: 'set', key: '/app/db', value: 'pg' });
+    const { header, version, leader, raftTerm } = await node.client().maintenance.status();
+    const { term } = await node.ask({ op: 'status' });
+    expect(version).to.match(/^3\.6\./);
+    expect([header.revision, header.raft_term, raftTerm]).to.deep.equal(['1', String(term), String(term)]);
+    expect(leader).to.equal(header.member_id);
+  });
+
+  it('says which methods it does not have', async () => {
+    const failure = await node
+      .client()
+      .cluster.memberRemove({ ID: '1' })
+      .catch(error => error);
+    expect(failure.message).to.include('12 UNIMPLEMENTED');
+  });
+
+  it('names the right port to a client that sends lines', async () => {
+    for (const line of ['{"op":"get","key":"/app/db"}', 'ping']) {
+      const socket = connectPlain(parseAddress(node.address)).setEncoding('utf8');
+      socket.write(`${line}\n`);
+      const { ok, error } = JSON.parse(await text(socket));
+      expect([ok, error.code]).to.deep.equal([false, 'BAD_REQUEST']);
+      expect(error.message).to.match(
+        /speaks gRPC, and JSON over HTTP, .*: send them to port \d+ \(serve --listen\)/,
+      );
+    }
+  });
+
+  it('ends streams when the node stops, so that clients go on to another one', async () => {
+    const stopped = await EtcdNode.start();
+    const response = await fetch(`http://${stopped.address}/v3/watch`, {
+      method: 'POST',
+      body: '{"create_request":{"key":"L2E="}}',
+    });
+    const client = stopped.client();
+    const watcher = await client.watch().key('/a').create();
+    const disconnected = new Promise<Error>(resolve => watcher.on('disconnected', resolve));
+    const [, lines] = await Promise.all([stopped.close(), response.text()]);
+    const [created, end] = lines
+      .trim()
+      .split('\n')
+      .map(line => JSON.parse(line));
+    expect(created.result.created).to.equal(true);
+    expect(end.error).to.include({ grpc_code: 14, http_code: 503, message: 'etcdserver: server stopped' });
+    expect((await disconnected).message).to.include('etcdserver: server stopped');
+    await watcher.cancel(); // or it would try again for ever
+  });
+
+  it('has TLS when the node has, for gRPC and for JSON', async () => {
+    const certificates = await TestCertificates.make();
+    const cluster = new MemberCluster();
+    cluster.connect = address => certificates.connect(address, 'n1');
+    const ca = readFileSync(certificates.path('ca.crt'));
+    try {
+      const security = certificates.security('n1');
+      await cluster.start('n1', { security, etcd: { host: '127.0.0.1', port: 0 } });
+      await cluster.initialise('n1');
+      const address = cluster.etcdAddress('n1');
+      const typed = connect({ ...parseAddress(address), ca, servername: 'localhost' });
+      typed.write('ping\n');
+      expect(JSON.parse(await text(typed)).error.message).to.include('send them to port');
+      const client = new Etcd3({
+        hosts: `https://localhost:${parseAddress(address).port}`,
+        credentials: { rootCertificate: ca },
+      });
+      const { members } = await client.cluster.memberList({});
+      client.close();
+      expect(members[0]?.clientURLs).to.deep.equal([`https://${address}`]);
+      // A client that knows both protocols gets HTTP/1.1, since it will want JSON.
+      const socket = connect({ ...parseAddress(address), ca, ALPNProtocols: ['h2', 'http/1.1'] });
+      socket.end('GET /health HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n');
+      expect(await text(socket)).to.match(/^HTTP\/1\.1 200 [\s\S]*"health":"true"/);
+    } finally {
+      await cluster.close();
+      certificates.remove();
+    }
+  });
+});

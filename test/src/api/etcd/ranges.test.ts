@@ -1,0 +1,65 @@
+import { expect } from 'chai';
+import { leastText, rangeBetween } from '../../../../src/api/etcd/ranges.ts';
+import { sorted } from '../../../../src/api/etcd/sorting.ts';
+import { byCodePoint } from '../../../../src/wire/text.ts';
+import { withSeed } from '../../../../tools/shared/random.ts';
+
+describe('the ranges of etcd as ranges of texts', () => {
+  it('the same texts lie behind any bytes and behind the first text that is not before them', () =>
+    withSeed(random => {
+      const alphabet = [
+        '\0',
+        'a',
+        '\x7f',
+        '\x80',
+        'п',
+        '\u07ff',
+        '\u0800',
+        '\ud7ff',
+        '\ue000',
+        '\uffff',
+        '😀',
+        '\u{10ffff}',
+      ];
+      const units = [
+        0, 0x61, 0x7f, 0x80, 0x90, 0x9f, 0xa0, 0xbf, 0xc0, 0xc2, 0xd0, 0xdf, 0xe0, 0xed, 0xef, 0xf0, 0xf4,
+        0xff,
+      ];
+      for (let time = 0; time < 5_000; time += 1) {
+        const rest = Array.from({ length: random.below(4) }, () => random.pick(units));
+        const bytes = Buffer.concat([Buffer.from(random.text(alphabet, 2)), Buffer.from(rest)]);
+        const least = leastText(bytes);
+        for (const text of [random.text(alphabet, 3), random.text(alphabet, 4), least ?? '\u{10ffff}']) {
+          const isBehind = least !== undefined && byCodePoint(text, least) >= 0;
+          expect(isBehind, `${bytes.toString('hex')} ${text}`).to.equal(
+            Buffer.from(text).compare(bytes) >= 0,
+          );
+        }
+      }
+    }));
+
+  it('the end of a prefix may lie within a character', () => {
+    // etcd's clients add one to the last byte: п is D0 BF, and D0 C0 is no text.
+    expect(rangeBetween(Buffer.from('п'), Buffer.from([0xd0, 0xc0]))).to.deep.equal({ key: 'п', to: 'р' });
+    expect(rangeBetween(Buffer.from('a/'), Buffer.from('a0'))).to.deep.equal({ key: 'a/', to: 'a0' });
+  });
+
+  it('an end of one zero byte, and one behind the last text, mean all keys from the first on', () => {
+    expect(rangeBetween(Buffer.from('a'), Buffer.from([0]))).to.deep.equal({ key: 'a', to: '' });
+    expect(rangeBetween(Buffer.from('a'), Buffer.from([0xff]))).to.deep.equal({ key: 'a', to: '' });
+  });
+});
+
+describe('the order of a range', () => {
+  it('many keys are sorted in steps, and equal ones keep their order', () =>
+    withSeed(random => {
+      const keys = Array.from({ length: 7_000 }, (_, at) => ({ key: `${at}`, version: random.below(50) }));
+      for (const isReversed of [false, true]) {
+        const work = sorted(keys, 'version', isReversed);
+        let step = work.next();
+        for (; step.done !== true; step = work.next());
+        const sign = isReversed ? -1 : 1;
+        expect(step.value).to.deep.equal([...keys].sort((a, b) => sign * (a.version - b.version)));
+      }
+    }));
+});

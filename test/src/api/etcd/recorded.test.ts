@@ -1,0 +1,30 @@
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { runScript } from '../../../../tools/compat/scripts.ts';
+import { EtcdNode } from './etcd-node.ts';
+
+/** What etcd answers to the script. After a change of the script, npm run compat -- apisix --save test/src/api/etcd writes it anew. */
+const RECORDED = fileURLToPath(new URL('../../../../../test/src/api/etcd/apisix.txt', import.meta.url));
+
+describe('requests that etcd has answered', () => {
+  let node: EtcdNode;
+  let directory: string;
+  before(async () => {
+    node = await EtcdNode.start();
+    directory = mkdtempSync(join(tmpdir(), 'raftline-recorded-'));
+  });
+  after(async () => {
+    await node.close();
+    rmSync(directory, { recursive: true, force: true });
+  });
+
+  it('JSON over HTTP, as APISIX sends it, gets the recorded answers of etcd', async function () {
+    if (spawnSync('curl', ['--version']).error) this.skip();
+    const answers = await runScript('apisix.sh', { ENDPOINT: node.address, DIR: directory });
+    expect(answers).to.deep.equal(readFileSync(RECORDED, 'utf8').trimEnd().split('\n'));
+  });
+});

@@ -1,0 +1,416 @@
+import { fileURLToPath } from 'node:url';
+import { type ClientDuplexStream, credentials, loadPackageDefinition, Metadata } from '@grpc/grpc-js';
+import { loadSync } from '@grpc/proto-loader';
+import { expect } from 'chai';
+import { eventually } from '../../../shared/cluster.ts';
+import { long } from '../../../shared/long.ts';
+import { EtcdNode } from './etcd-node.ts';
+
+// biome-ignore lint/suspicious/noExplicitAny: the schema makes these types
+type Any = any;
+
+const folder = fileURLToPath(new URL('../../../../../proto/etcd', import.meta.url));
+const definition = loadSync('rpc.proto', { includeDirs: [folder], longs: Number, enums: String });
+const { Watch } = loadPackageDefinition(definition).etcdserverpb as Any;
+
+/** The call of a client, message by message. */
+class Stream {
+  readonly #client: Any;
+  readonly call: ClientDuplexStream<object, Any>;
+  readonly #messages: AsyncIterator<Any>;
+
+  constructor(address: string, token?: string) {
+    this.#client = new Watch(address, credentials.createInsecure());
+    const metadata = new Metadata();
+    if (token !== undefined) metadata.set('token', token);
+    this.call = this.#client.Watch(metadata);
+    this.#messages = this.call[Symbol.asyncIterator]();
+  }
+
+  create(...requests: object[]): void {
+    for (const createRequest of requests) this.call.write({ createRequest });
+  }
+
+  /** The next message: its bytes as text, its header as the revision, and without fields that are 0 or false. */
+  async next(): Promise<Any> {
+    const { value, done } = await this.#messages.next();
+    if (done) throw new Error('the stream has ended');
+    const { header, ...message } = value;
+    return { rev: header.revision, ...readable(message) };
+  }
+
+  /** The status with which the call ends. */
+  async ending(): Promise<Any> {
+    for (;;) {
+      const error = await this.#messages.next().then(
+        ({ done }) => (done ? { code: 0 } : undefined),
+        failure => failure,
+      );
+      if (error !== undefined) return error;
+    }
+  }
+
+  close(): void {
+    this.call.on('error', () => {});
+    this.call.cancel();
+    this.#client.close();
+  }
+}
+
+function readable(value: Any): Any {
+  if (Buffer.isBuffer(value)) return value.toString();
+  if (Array.isArray(value)) return value.map(readable);
+  if (typeof value !== 'object' || value === null) return value;
+  return Object.fromEntries(
+    Object.entries(value)
+      .map(([name, field]) => [name, readable(field)])
+      .filter(([, field]) => field !== 0 && field !== false && field !== ''),
+  );
+}
+
+/** The key after all keys with a prefix, as clients compute it. */
+function endOf(prefix: string): Buffer {
+  const end = Buffer.from(prefix);
+  end[end.length - 1] = (end.at(-1) ?? 0) + 1;
+  return end;
+}
+
+function everythingOf(prefix: string): object {
+  return { key: Buffer.from(prefix), rangeEnd: endOf(prefix) };
+}
+
+describe('watches of etcd clients', () => {
+  let node: EtcdNode;
+  const streams: Stream[] = [];
+
+  const open = (): Stream => {
+    const stream = new Stream(node.address);
+    streams.push(stream);
+    return stream;
+  };
+  const set = async (key: string, value = ''): Promise<number> =>
+    Number((await node.ask({ op: 'set', key, value })).rev);
+  /** Writes so many values behind each other, and resolves with the first revision. */
+  const setMany = async (count: number, prefix: string, value = ''): Promise<number> => {
+    const keys = Array.from({ length: count }, (_, at) => `${prefix}${at}`);
+    node.lines.send(...keys.map(key => ({ op: 'set', key, value })));
+    const [first] = await node.lines.replies(count);
+    return Number(first?.rev);
+  };
+  const remove = async (key: string): Promise<number> => Number((await node.ask({ op: 'remove', key })).rev);
+
+  before(async () => {
+    node = await EtcdNode.start({ history: { revisions: 300, characters: 50_000_000 } });
+  });
+
+  afterEach(() => {
+    for (const stream of streams.splice(0)) stream.close();
+  });
+
+  after(() => node.close());
+
+  it('a watch of an empty store can be continued from the revision that it begins with', async () => {
+    const stream = open();
+    stream.create({ key: Buffer.from('/first') });
+    const { rev: begun } = await stream.next();
+    const rev = await set('/first');
+    const again = open();
+    again.create({ key: Buffer.from('/first'), startRevision: begun });
+    await again.next();
+    expect(await again.next()).to.include({ rev });
+  });
+
+  it('a watch gets the changes of its keys, and what was there before if it wants that', async () => {
+    const stream = open();
+    const rev = await set('/kv/other');
+    stream.create({ ...everythingOf('/kv/a'), prevKv: true }, { key: Buffer.from('/kv/a') });
+    expect(await stream.next()).to.deep.equal({ rev, created: true });
+    expect(await stream.next()).to.deep.equal({ rev, watchId: 1, created: true });
+    await set('/kv/a', 'x');
+    await set('/kv/other');
+    await set('/kv/a', 'y');
+    await remove('/kv/a');
+    const kv = { key: '/kv/a', createRevision: rev + 1 };
+    const [x, y] = [
+      { ...kv, modRevision: rev + 1, version: 1, value: 'x' },
+      { ...kv, modRevision: rev + 3, version: 2, value: 'y' },
+    ];
+    const gone = { type: 'DELETE', kv: { key: '/kv/a', modRevision: rev + 4 } };
+    const messages = [];
+    while (messages.length < 6) messages.push(await stream.next());
+    expect(messages.filter(({ watchId }) => watchId === undefined)).to.deep.equal([
+      { rev: rev + 1, events: [{ kv: x }] },
+      { rev: rev + 3, events: [{ kv: y, prevKv: x }] },
+      { rev: rev + 4, events: [{ ...gone, prevKv: y }] },
+    ]);
+    expect(messages.filter(({ watchId }) => watchId === 1)).to.deep.equal([
+      { rev: rev + 1, watchId: 1, events: [{ kv: x }] },
+      { rev: rev + 3, watchId: 1, events: [{ kv: y }] },
+      { rev: rev + 4, watchId: 1, events: [gone] },
+    ]);
+  });
+
+  it('a range has the keys between its ends, which may be any bytes', async () => {
+    const keys = ['/r/a', '/r/a/', '/r/a/b', '/r/b', '/r/é', '/r/ê', '/r/\u{1f600}', '/s'];
+    const bytes = (...parts: (string | number)[]) =>
+      Buffer.concat(parts.map(part => (typeof part === 'string' ? Buffer.from(part) : Buffer.of(part))));
+    const zero = bytes(0);
+    const ranges: [what: object, wanted: string[]][] = [
+      [{ key: bytes('/r/a') }, ['/r/a']],
+      [everythingOf('/r/a'), ['/r/a', '/r/a/', '/r/a/b']],
+      [{ key: bytes('/r/a/'), rangeEnd: endOf('/r/a') }, ['/r/a/', '/r/a/b']],
+      [{ key: bytes('/r/a/'), rangeEnd: bytes('/r/b') }, ['/r/a/', '/r/a/b']],
+      [{ key: bytes('/r/a'), rangeEnd: bytes('/r/a', 0) }, ['/r/a']],
+      [{ key: bytes('/r/a/c'), rangeEnd: bytes('/r/é') }, ['/r/b']],
+      [{ key: bytes('/r/', 0xc3), rangeEnd: bytes('/r/', 0xc3, 0xaa) }, ['/r/é']],
+      [{ key: bytes('/r/', 0xc3), rangeEnd: bytes('/r/', 0xff) }, ['/r/é', '/r/ê', '/r/\u{1f600}']],
+      [{ key: bytes('/r/é'), rangeEnd: zero }, ['/r/é', '/r/ê', '/r/\u{1f600}', '/s']],
+      [{ key: zero, rangeEnd: zero }, keys],
+      [{ rangeEnd: zero }, keys],
+    ];
+    const stream = open();
+    stream.create(...ranges.map(([range], at) => ({ ...range, watchId: at + 1 })));
+    for (const _ of ranges) expect(await stream.next()).to.include({ created: true });
+    for (const key of keys) await set(key);
+    const told = ranges.map((): string[] => []);
+    for (let left = ranges.flatMap(([, wanted]) => wanted).length; left > 0; left -= 1) {
+      const { watchId, events } = await stream.next();
+      told[watchId - 1]?.push(...events.map(({ kv }: Any) => kv.key));
+    }
+    expect(told).to.deep.equal(ranges.map(([, wanted]) => wanted));
+  });
+
+  it('a watch begins at any revision, also a later one, and leaves out what is filtered', async () => {
+    const first = await set('/from/a');
+    await set('/from/b');
+    await remove('/from/a');
+    const range = everythingOf('/from/');
+    const stream = open();
+    stream.create(
+      { ...range, watchId: 1, startRevision: first, filters: ['NODELETE'] },
+      { ...range, watchId: 2, startRevision: first + 2 },
+      { ...range, watchId: 3, startRevision: first + 4, filters: ['NOPUT'] },
+    );
+    const told: Record<number, number[]> = { 1: [], 2: [], 3: [] };
+    const take = async (count: number) => {
+      for (let left = count; left > 0; left -= 1) {
+        const { watchId, events = [] } = await stream.next();
+        told[watchId]?.push(...events.map(({ kv }: Any) => kv.modRevision - first));
+      }
+    };
+    await take(6); // three of them say that a watch is created
+    expect(told).to.deep.equal({ 1: [0, 1], 2: [2], 3: [] });
+    await remove('/from/b');
+    await set('/from/c');
+    await remove('/from/c');
+    await take(5);
+    expect(told).to.deep.equal({ 1: [0, 1, 4], 2: [2, 3, 4, 5], 3: [5] });
+  });
+
+  it('a watch that cannot begin is refused, and the others of the stream go on', async () => {
+    const stream = open();
+    const key = Buffer.from('/refused');
+    const rev = await set('/refused');
+    stream.create(
+      { key, watchId: 5 },
+      { key, watchId: 5 },
+      { key, rangeEnd: key },
+      { key: Buffer.of(0xff) },
+      { key, startRevision: -1 },
+    );
+    expect(await stream.next()).to.deep.equal({ rev, watchId: 5, created: true });
+    for (const reason of ['duplicate watch ID', 'range is empty', 'not UTF-8']) {
+      const { cancelReason, ...refusal } = await stream.next();
+      expect(refusal).to.deep.equal({ rev, watchId: -1, created: true, canceled: true });
+      expect(cancelReason).to.include(reason);
+    }
+    expect(await stream.next()).to.include({ watchId: -1, canceled: true });
+    await set('/refused');
+    expect(await stream.next()).to.include({ watchId: 5 });
+  });
+
+  it('a watch from before the history says where the client can continue', async () => {
+    const rev = (await setMany(700, '/old')) + 699;
+    const stream = open();
+    const range = everythingOf('/old');
+    stream.create({ ...range, startRevision: 1 });
+    expect(await stream.next()).to.deep.equal({ rev, created: true });
+    const { compactRevision, ...ended } = await stream.next();
+    expect(ended).to.deep.equal({ rev, canceled: true });
+    stream.create({ ...range, startRevision: compactRevision });
+    expect(await stream.next()).to.include({ created: true });
+    expect((await stream.next()).rev).to.equal(compactRevision);
+  });
+
+  long.it(
+    'a revision of very many keys arrives whole: as one message, filtered, or in fragments',
+    async () => {
+      await setMany(20_001, '/many/');
+      const stream = open();
+      const filtered = { key: Buffer.from('/many/1'), rangeEnd: Buffer.from('/many/3') };
+      stream.create(everythingOf('/many/'), filtered, { ...everythingOf('/many/'), fragment: true });
+      for (let created = 0; created < 3; created += 1) await stream.next();
+      const { rev } = await node.ask({ op: 'remove', prefix: '/many/' });
+      await set('/many/1');
+      const messages: Any[][] = [[], [], []];
+      for (let later = 0; later < 3; ) {
+        const message = await stream.next();
+        if (message.rev === rev) messages[message.watchId ?? 0]?.push(message);
+        else later += 1;
+      }
+      const [whole = [], part = [], fragments = []] = messages;
+      expect(whole.map(({ events }) => events.length)).to.deep.equal([20_001]);
+      expect(part.map(({ events }) => events.length)).to.deep.equal([12_223]);
+      expect(fragments.length).to.be.greaterThan(1);
+      expect(fragments.findIndex(({ fragment }) => !fragment)).to.equal(fragments.length - 1);
+      expect(fragments.flatMap(({ events }) => events)).to.deep.equal(whole[0].events);
+    },
+  );
+
+  long.it(
+    'a watch that resumes at very many keys, too large for a default client, ends as compacted',
+    async () => {
+      await setMany(20_001, '/many/', 'x'.repeat(200));
+      const { rev } = await node.ask({ op: 'remove', prefix: '/many/' });
+      const stream = open();
+      stream.create({ ...everythingOf('/many/'), prevKv: true, startRevision: rev });
+      await stream.next();
+      expect(await stream.next()).to.deep.equal({ rev, canceled: true, compactRevision: Number(rev) + 1 });
+      stream.create({ ...everythingOf('/many/'), startRevision: rev });
+      await stream.next();
+      expect((await stream.next()).events).to.have.length(20_001);
+    },
+  );
+
+  long.it('a watch without events can be continued after many changes of other keys', async () => {
+    const stream = open();
+    const key = Buffer.from('/idle');
+    stream.create({ key });
+    await stream.next();
+    const last = (await setMany(3_000, '/busy/')) + 2_999;
+    const progress = await stream.next(); // comes after 10 seconds without an event
+    expect(progress).to.deep.equal({ rev: last });
+    stream.create({ key, startRevision: last + 1 });
+    expect(await stream.next()).to.deep.equal({ rev: last, watchId: 1, created: true });
+  });
+
+  it('a canceled watch gets nothing more, and its number is free', async () => {
+    const stream = open();
+    const create = { key: Buffer.from('/canceled'), watchId: 3 };
+    stream.create(create);
+    stream.call.write({ cancelRequest: { watchId: 3 } });
+    stream.call.write({ cancelRequest: { watchId: 4 } });
+    stream.create(create);
+    const messages = [await stream.next(), await stream.next(), await stream.next()];
+    expect(messages.map(({ rev, ...message }) => message)).to.deep.equal([
+      { watchId: 3, created: true },
+      { watchId: 3, canceled: true },
+      { watchId: 3, created: true },
+    ]);
+    const rev = await set('/canceled');
+    stream.call.write({ cancelRequest: { watchId: 3 } });
+    expect((await stream.next()).events).to.have.length(1);
+    expect(await stream.next()).to.deep.equal({ rev, watchId: 3, canceled: true });
+  });
+
+  it('progress comes when all watches of the stream have got everything', async () => {
+    const stream = open();
+    const first = await set('/progress/a');
+    const rev = await set('/other');
+    const range = everythingOf('/progress/');
+    stream.create({ ...range, startRevision: first }, { ...range, startRevision: rev, progressNotify: true });
+    stream.call.write({ progressRequest: {} });
+    const messages = [];
+    for (let last: Any; last?.watchId !== -1; messages.push(last)) last = await stream.next();
+    expect(messages.filter(({ created }) => !created)).to.have.deep.members([
+      { rev: first, events: messages.find(({ events }) => events)?.events },
+      { rev, watchId: 1 },
+      { rev, watchId: -1 },
+    ]);
+  });
+
+  it('the changes of a revision come in one message, or in fragments if the client wants them', async () => {
+    await setMany(6, '/whole/', 'x'.repeat(340_000));
+    const stream = open();
+    const range = { ...everythingOf('/whole/'), prevKv: true };
+    stream.create(range, { ...range, fragment: true });
+    for (const _ of [1, 2]) expect(await stream.next()).to.include({ created: true });
+    const { rev } = await node.ask({ op: 'remove', prefix: '/whole/' });
+    const messages = [await stream.next(), await stream.next(), await stream.next()];
+    const told = messages.map(({ events, ...message }) => ({ ...message, events: events.length }));
+    expect(told).to.deep.equal([
+      { rev, events: 6 },
+      { rev, watchId: 1, fragment: true, events: 4 },
+      { rev, watchId: 1, events: 2 },
+    ]);
+  });
+
+  it('a reader that is too slow is sent away, and misses nothing when it comes back', async () => {
+    const slow = open();
+    const range = everythingOf('/slow/');
+    slow.create(range);
+    expect(await slow.next()).to.include({ created: true });
+    // So many that the buffers of the client cannot take them all, even if the disk is slow and they come one by one.
+    const count = 60;
+    const first = await setMany(count, '/slow/', 'x'.repeat(500_000));
+    await eventually(
+      'the stalled watch is closed',
+      async () => (await node.ask({ op: 'status' })).watches === 0,
+    );
+    const told: number[] = [];
+    const error = await (async () => {
+      for (;;) told.push((await slow.next()).rev);
+    })().catch(failure => failure);
+    expect(error).to.include({ code: 14 });
+    const again = open();
+    again.create({ ...range, startRevision: (told.at(-1) ?? first) + 1 });
+    await again.next();
+    while (told.at(-1) !== first + count - 1) told.push((await again.next()).rev);
+    expect(told).to.deep.equal(Array.from({ length: count }, (_, at) => first + at));
+  });
+
+  it('a watch needs the right to its keys, and ends when the right ends', async () => {
+    const guarded = await EtcdNode.start();
+    const clients: Stream[] = [];
+    try {
+      const login = { user: 'ann', password: 'secret' };
+      const steps = [
+        { op: 'set-role', role: 'web', read: ['/app/'] },
+        { op: 'set-user', ...login, roles: ['web'] },
+        { op: 'set-user', user: 'root', password: 'secret', all: true },
+        { op: 'auth', user: 'root', password: 'secret' },
+        { op: 'access', on: true },
+      ];
+      for (const step of steps) expect(await guarded.ask(step)).to.include({ ok: true });
+      const { token } = await guarded.client().auth.authenticate({ name: 'ann', password: 'secret' });
+      for (const known of [token, undefined]) clients.push(new Stream(guarded.address, known));
+      const [ann, nobody] = clients as [Stream, Stream];
+      nobody.create(everythingOf('/app/'));
+      expect(await nobody.next()).to.include({ watchId: -1, canceled: true });
+      ann.create(everythingOf('/app/'), everythingOf('/'));
+      expect(await ann.next()).to.include({ created: true });
+      const cancelReason = 'etcdserver: permission denied';
+      expect(await ann.next()).to.include({ watchId: -1, cancelReason });
+      await guarded.ask({ op: 'set-role', role: 'web', read: [] });
+      await guarded.ask({ op: 'set', key: '/app/db', value: 'x' });
+      const { rev, ...ended } = await ann.next();
+      expect(ended).to.deep.equal({ canceled: true, cancelReason });
+    } finally {
+      for (const client of clients) client.close();
+      await guarded.close();
+    }
+  });
+
+  it('the client library of Node.js follows a prefix', async () => {
+    const watcher = await node.client().watch().prefix('/library/').create();
+    const told = new Promise(resolve => {
+      const events: string[] = [];
+      watcher.on('put', ({ key, value }) => events.push(`${key}=${value}`));
+      watcher.on('delete', ({ key }) => resolve([...events, `${key}`]));
+    });
+    await set('/library/a', 'b');
+    await remove('/library/a');
+    expect(await told).to.deep.equal(['/library/a=b', '/library/a']);
+    await watcher.cancel();
+  });
+});

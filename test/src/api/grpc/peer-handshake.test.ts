@@ -1,0 +1,288 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { type AddressInfo, connect, type Socket } from 'node:net';
+import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
+import { expect } from 'chai';
+import { clusterOf } from '../../../../src/disk/data-directory.ts';
+import { dialGrpc } from '../../../../src/api/grpc/outgoing-call.ts';
+import { CONVERSE, type PeerMessages } from '../../../../src/api/grpc/peer-stream.ts';
+import type { RunningNode } from '../../../../src/node/options.ts';
+import { OPEN } from '../../../../src/net/security.ts';
+import { parseAddress } from '../../../../src/wire/address.ts';
+import { failureIn } from '../../../../src/wire/grpc.ts';
+import { eventually } from '../../../shared/cluster.ts';
+import { freePort } from '../../../../tools/shared/free-ports.ts';
+import { LineClient } from '../../../../tools/shared/line-client.ts';
+import { long } from '../../../shared/long.ts';
+import { startNode } from '../../../shared/nodes.ts';
+import { GrpcClient, plain } from '../../../stages/3-protobuf/grpc-client.ts';
+
+const NODES = [
+  { id: 'n1', address: '127.0.0.1:1' },
+  { id: 'n2', address: '127.0.0.1:2' },
+];
+const GREETING = { protocol: 1, cluster: clusterOf(NODES), from: 'n2', to: 'n1' };
+
+describe('calls of other nodes over gRPC', () => {
+  let node: RunningNode;
+  let client: GrpcClient;
+
+  beforeEach(async () => {
+    node = await startNode(3, { nodes: NODES });
+    client = new GrpcClient(node.address);
+  });
+  afterEach(async () => {
+    client.close();
+    await node.close();
+  });
+
+  type Stream = ClientDuplexStream<PeerMessages, PeerMessages>;
+
+  function call(...first: object[]): {
+    stream: Stream;
+    heard: object[];
+    ended: Promise<ServiceError | null>;
+  } {
+    const stream: Stream = client.client.makeBidiStreamRequest(
+      CONVERSE.path,
+      CONVERSE.requestSerialize as (messages: PeerMessages) => Buffer,
+      CONVERSE.responseDeserialize as (bytes: Buffer) => PeerMessages,
+    );
+    const heard: object[] = [];
+    stream.on('data', ({ messages }: PeerMessages) => heard.push(...(messages.map(plain) as object[])));
+    const ended = new Promise<ServiceError | null>(resolve => {
+      stream.on('error', resolve).on('end', () => resolve(null));
+    });
+    for (const message of first) stream.write({ messages: [message as Record<string, unknown>] });
+    return { stream, heard, ended };
+  }
+
+  async function isWell(): Promise<void> {
+    expect(await LineClient.ask(node.address, 'ping')).to.include({ ok: true });
+  }
+
+  it('a connection is closed when the process at its other end has ended', async () => {
+    const { host, port } = parseAddress(node.address);
+    const socket = connect({ host, port });
+    const settings = Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]);
+    socket.write(Buffer.concat([Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'), settings]));
+    await once(socket, 'data');
+    socket.end();
+    await once(socket, 'end');
+  });
+
+  it('a node that speaks gRPC refuses a peer that uses lines, and says to start both with the same --transport', async () => {
+    const lines = await LineClient.connect(node.address);
+    lines.send({ op: 'peer', ...GREETING });
+    const { error } = JSON.parse(await lines.line());
+    expect(error).to.include({
+      code: 'CLUSTER_MISMATCH',
+      retry: false,
+      message: 'n2 speaks lines to other nodes, and n1 gRPC: start both with the same --transport',
+    });
+    await lines.close();
+    await isWell();
+  });
+
+  it('a connection that ends before its transport is known is closed', async () => {
+    for (const said of ['', 'PRI * HT']) {
+      const socket = connect(Number(node.address.split(':')[1]), '127.0.0.1', () => socket.end(said));
+      socket.resume();
+      await once(socket, 'close');
+    }
+    await isWell();
+  });
+
+  it('a handshake from a member of the cluster is accepted', async () => {
+    const { heard, stream } = call({ greeting: GREETING });
+    await eventually('it is welcomed', () => heard.length > 0);
+    expect(heard[0]).to.have.property('welcome').that.includes({ node: 'n1', protocol: 1 });
+    stream.cancel();
+  });
+
+  const strangers: [title: string, greeting: object, words: RegExp][] = [
+    ['of another cluster', { ...GREETING, cluster: 'other' }, /belongs to cluster .*, not "other"/],
+    ['for another node', { ...GREETING, to: 'n9' }, /this is n1, not "n9"/],
+    ['from a node that is no member', { ...GREETING, from: 'n9' }, /knows no node "n9"/],
+    ['of another version', { ...GREETING, protocol: 2 }, /speaks version 1/],
+    ['without any field', {}, /speaks version 1/],
+  ];
+  for (const [title, greeting, words] of strangers) {
+    it(`a handshake ${title} is refused with the reason`, async () => {
+      const { ended } = call({ greeting });
+      const error = await ended;
+      const refusal = failureIn(error?.details ?? '', name => error?.metadata.get(name)[0]?.toString());
+      expect(refusal?.code).to.equal('CLUSTER_MISMATCH');
+      expect(refusal?.message).to.match(words);
+    });
+  }
+
+  it('a message before the handshake is refused', async () => {
+    const { ended } = call({ heartbeat: { term: 99 } });
+    expect((await ended)?.metadata.get('raftline-code')).to.deep.equal(['CLUSTER_MISMATCH']);
+  });
+
+  it('an invalid message ends the call of its sender, and the node continues to serve', async () => {
+    const messages: object[] = [
+      {},
+      { replicate: { number: 1 } },
+      { replicate: { number: 1, command: { get: { key: '/a' } } } },
+      { replicate: { number: 1, command: { set: { key: '', value: '' } } } },
+      { forward: { number: 1, patience: 1 } },
+      { forwarded: { number: 1, error: { details: '{' } } },
+      { greeting: GREETING },
+    ];
+    for (const message of messages) {
+      const { heard, stream, ended } = call({ greeting: GREETING });
+      await eventually('it is welcomed', () => heard.length > 0);
+      stream.write({ messages: [message as Record<string, unknown>] });
+      expect(await ended, JSON.stringify(message)).to.be.instanceOf(Error);
+      await isWell();
+    }
+  });
+
+  it('a forwarded request is answered on the call that brought it', async () => {
+    const { heard, stream } = call({ greeting: GREETING });
+    stream.write({
+      messages: [{ forward: { number: 7, patience: 1_000, request: { list: { values: true } } } }],
+    });
+    await eventually('it answers', () => heard.length > 1);
+    expect(heard[1]).to.have.property('forwarded').that.deep.includes({ number: 7 });
+    stream.cancel();
+  });
+
+  it('a new call from a node replaces its previous one', async () => {
+    const first = call({ greeting: GREETING });
+    await eventually('the first is welcomed', () => first.heard.length > 0);
+    const second = call({ greeting: GREETING });
+    await eventually('the second is welcomed', () => second.heard.length > 0);
+    expect(await first.ended).to.be.instanceOf(Error);
+    second.stream.cancel();
+  });
+
+  it('clients can still use the line protocol, however their bytes arrive', async () => {
+    const lines = await LineClient.connect(node.address);
+    for (const byte of '{"op":"ping"}\n') {
+      lines.bytes(byte);
+      await new Promise(resolve => setImmediate(resolve));
+    }
+    expect(await lines.reply()).to.include({ pong: true });
+    await lines.close();
+    const other = await LineClient.connect(node.address);
+    other.bytes('PRI * is no request\nping\n');
+    expect((await other.reply()).error?.code).to.equal('BAD_JSON');
+    expect(await other.reply()).to.include({ pong: true });
+    await other.close();
+  });
+
+  it('an HTTP/1 request is closed at once, and no line of its body is executed', async () => {
+    const lines = await LineClient.connect(node.address);
+    lines.bytes('POST / HTTP/1.1\r\n\r\n{"op":"set","key":"/http","value":"1"}\n');
+    await lines.ending();
+    expect((await client.ask('Get', { key: '/http' })).reply.value).to.equal(null);
+  });
+
+  it('an unfinished HTTP/2 preface times out', async () => {
+    await node.close();
+    node = await startNode(3, { nodes: NODES, idleMidLine: 300 });
+    const { host, port } = parseAddress(node.address);
+    const socket = connect({ host, port });
+    const closed = new Promise(resolve => socket.on('close', resolve));
+    socket.on('error', () => {});
+    socket.write('PRI * HTT');
+    await closed;
+    await isWell();
+  });
+});
+
+describe('a gRPC link to another node', () => {
+  const dial = dialGrpc(undefined, OPEN);
+
+  it('a link connects once, and refuses a message that the schema lacks', async () => {
+    const node = await startNode(3, { nodes: NODES });
+    const peer = { id: 'n1', address: node.address };
+    const events = { ups: 0, downs: 0 };
+    const listener = {
+      up: () => {
+        events.ups += 1;
+      },
+      down: () => {
+        events.downs += 1;
+      },
+      answered: () => {},
+    };
+    const good = dial(peer, { op: 'peer', ...GREETING } as never, listener);
+    try {
+      await eventually('it is up', () => good.isUp);
+      expect(events).to.deep.equal({ ups: 1, downs: 0 });
+      expect(good.send({ header: { type: 'heartbeat', term: 1, commit: 0, round: 1 }, lines: [] })).to.equal(
+        true,
+      );
+      // The schema has no place for it: it is not sent, and nothing breaks.
+      expect(good.send({ header: { type: 'no such', term: 1 }, lines: [] })).to.equal(false);
+    } finally {
+      good.close();
+      await node.close();
+    }
+  });
+
+  long.it('a link asks a slow proxy once, and connects when the proxy answers', async () => {
+    const node = await startNode(3, { nodes: NODES });
+    const asked: Socket[] = [];
+    const proxy = createServer().on('connect', (_, socket) => asked.push(socket as Socket));
+    await once(proxy.listen(0, '127.0.0.1'), 'listening');
+    const { port } = proxy.address() as AddressInfo;
+    const through = dialGrpc(`http://n2@127.0.0.1:${port}`, OPEN);
+    const peer = { id: 'n1', address: node.address };
+    const events = { up: () => {}, down: () => {}, answered: () => {} };
+    const link = through(peer, { op: 'peer', ...GREETING } as never, events);
+    try {
+      await eventually('the link asks', () => asked.length > 0);
+      // Longer than an attempt may take without a proxy.
+      await new Promise(resolve => setTimeout(resolve, 3_000));
+      link.redial();
+      const [socket] = asked as [Socket];
+      const { host, port: target } = parseAddress(node.address);
+      const far = connect(target, host, () => socket.write('HTTP/1.1 200 OK\r\n\r\n'));
+      far
+        .on('error', () => {})
+        .pipe(socket.on('error', () => {}))
+        .pipe(far);
+      await eventually('the link is up', () => link.isUp);
+      expect(asked).to.have.length(1);
+    } finally {
+      link.close();
+      await node.close();
+      for (const socket of asked) socket.destroy();
+      proxy.close();
+    }
+  });
+
+  it('a link without a connection refuses messages, and reconnects on its own', async () => {
+    const listen = { host: '127.0.0.1', port: await freePort() };
+    let node = await startNode(3, { nodes: NODES, listen });
+    let ups = 0;
+    let downs = 0;
+    const link = dial({ id: 'n1', address: node.address }, { op: 'peer', ...GREETING } as never, {
+      up: () => {
+        ups += 1;
+      },
+      down: () => {
+        downs += 1;
+      },
+      answered: () => {},
+    });
+    try {
+      await eventually('it is up', () => ups === 1);
+      await node.close();
+      await eventually('it is down', () => downs === 1);
+      expect(link.isUp).to.equal(false);
+      expect(link.send({ header: { type: 'timeout-now', term: 1 }, lines: [] })).to.equal(false);
+      node = await startNode(3, { nodes: NODES, listen });
+      await eventually('it is up again', () => ups === 2);
+    } finally {
+      link.close();
+      await node.close();
+    }
+  });
+});

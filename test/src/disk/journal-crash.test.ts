@@ -1,0 +1,207 @@
+import { spawn, spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import type { Entry, Vote } from '../../../src/raft/log.ts';
+import { ALL } from '../../shared/long.ts';
+import { FaultyDisk } from './journal-faults.ts';
+import { type Bench, entry, Scratch, texts, turn } from './journal-kit.ts';
+
+const scratch = new Scratch();
+afterEach(() => scratch.clean());
+
+/** Numbers from a seed (mulberry32), each from 0 to n. */
+function dice(seed: number): (n: number) => number {
+  let state = seed;
+  return n => {
+    state = (state + 0x6d2b79f5) | 0;
+    let mixed = Math.imul(state ^ (state >>> 15), state | 1);
+    mixed ^= mixed + Math.imul(mixed ^ (mixed >>> 7), mixed | 61);
+    return Math.floor((((mixed ^ (mixed >>> 14)) >>> 0) / 4_294_967_296) * (n + 1));
+  };
+}
+
+/** What a node may have after a crash: each state that its log and its vote went through, in order. */
+class Model {
+  /** The log after each entry that was ever written, and the votes. */
+  readonly logs: string[][] = [[]];
+  readonly votes: Vote[] = [{ term: 0, votedFor: null }];
+  log: Entry[] = [];
+  commit = 0;
+  /** What each mark promises: a place in `logs` and one in `votes`. */
+  readonly marks: { readonly log: number; readonly vote: number }[] = [{ log: 0, vote: 0 }];
+
+  get term(): number {
+    return this.votes.at(-1)?.term ?? 0;
+  }
+
+  cast(vote: Vote): void {
+    this.votes.push(vote);
+  }
+
+  append(entries: readonly Entry[]): void {
+    for (const next of entries) {
+      this.log = [...this.log.slice(0, next.index - 1), next];
+      this.logs.push(texts(this.log));
+    }
+  }
+
+  marked(): void {
+    this.marks.push({ log: this.logs.length - 1, vote: this.votes.length - 1 });
+  }
+
+  /** A model that begins with what was recovered. */
+  static after({ vote, entries, commit }: Bench['opened']['recovered']): Model {
+    const model = new Model();
+    model.cast(vote);
+    model.append(entries);
+    model.commit = commit;
+    model.marks[0] = { log: model.logs.length - 1, vote: 1 };
+    return model;
+  }
+}
+
+/** Writes one batch that a core might write: now and then a new term, new entries, a new suffix, a commit point. */
+function writeSomething(bench: Bench, model: Model, roll: (n: number) => number): void {
+  let vote: Vote | undefined;
+  if (model.term === 0 || roll(9) === 0) {
+    vote = { term: model.term + 1, votedFor: roll(1) === 0 ? 'n1' : null };
+    model.cast(vote);
+  }
+  const isReplacing = roll(9) === 0;
+  const first = isReplacing ? model.commit + 1 + roll(model.log.length - model.commit) : model.log.length + 1;
+  const before = model.log[first - 2]?.term ?? 1;
+  const term = Math.max(before, model.term - roll(1));
+  const batch = Array.from({ length: roll(4) }, (_, at) => entry(first + at, term, 'x'.repeat(roll(60))));
+  model.append(batch);
+  if (roll(2) === 0) model.commit += roll(model.log.length - model.commit);
+  model.marked();
+  bench.write({ ...(vote ? { vote } : {}), entries: batch, commit: model.commit });
+}
+
+/** Checks that what was recovered is a state no older than the last that was promised. */
+function check(recovered: Bench['opened']['recovered'], model: Model, mark: number, words: string): void {
+  const promised = model.marks[mark];
+  const found = texts(recovered.entries).join('\n');
+  const log = model.logs.findLastIndex(state => state.join('\n') === found);
+  expect(log, `${words}: a log that never was`).to.be.at.least(0);
+  expect(log, `${words}: promised entries are gone`).to.be.at.least(promised?.log ?? 0);
+  const vote = model.votes.findLastIndex(
+    ({ term, votedFor }) => term === recovered.vote.term && votedFor === recovered.vote.votedFor,
+  );
+  expect(vote, `${words}: a promised vote is gone`).to.be.at.least(promised?.vote ?? 0);
+  expect(recovered.vote.term, `${words}: entries before their vote`).to.be.at.least(
+    recovered.entries.at(-1)?.term ?? 0,
+  );
+  expect(recovered.commit, words).to.be.at.most(Math.min(model.commit, recovered.entries.length));
+}
+
+describe('the journal: loss of power', () => {
+  it('a loss of power at any moment loses nothing that was reported durable', async () => {
+    let torn = 0;
+    for (let seed = 1; seed <= (ALL ? 25 : 8); seed += 1) {
+      const roll = dice(seed);
+      let path = scratch.directory();
+      let model = new Model();
+      for (let life = 1; life <= 5; life += 1) {
+        const disk = new FaultyDisk();
+        const bench = await scratch.open(path, { files: disk, segmentBytes: 700, voteFileBytes: 150 });
+        torn += bench.warnings.length;
+        disk.isHolding = true;
+        for (let steps = roll(60); steps >= 0; steps -= 1) {
+          if (roll(2) > 0) writeSomething(bench, model, roll);
+          else if (disk.waiting > 0) disk.finish(roll(disk.waiting - 1));
+          if (roll(3) === 0) await turn();
+        }
+        const next = scratch.directory();
+        disk.crash(path, next, roll);
+        const promised = bench.reported.at(-1) ?? 0;
+        disk.isHolding = false;
+        while (disk.waiting > 0) {
+          disk.finish();
+          await turn();
+        }
+        await bench.close();
+        const words = `seed ${seed}, life ${life}`;
+        expect(bench.fatal, words).to.deep.equal([]);
+        path = next;
+        const again = await scratch.open(path, { segmentBytes: 700, voteFileBytes: 150 });
+        const { recovered } = again.opened;
+        check(recovered, model, promised, words);
+        torn += again.warnings.length;
+        await again.close();
+        model = Model.after(recovered);
+      }
+    }
+    expect(torn, 'some records were torn').to.be.greaterThan(ALL ? 10 : 2);
+  });
+});
+
+describe('the journal: real processes and system calls', () => {
+  const writer = fileURLToPath(new URL('./journal-writer.js', import.meta.url));
+
+  it('a write is reported durable only after an fdatasync that began after it', function () {
+    if (spawnSync('strace', ['-V']).error !== undefined) {
+      process.stderr.write('skipped: strace is not installed, and shows what a process asks of its disk\n');
+      this.skip();
+    }
+    const path = scratch.directory();
+    const trace = join(dirname(path), 'trace');
+    const calls = 'trace=write,pwrite64,fdatasync,fsync';
+    const run = spawnSync('strace', [
+      '-f',
+      '-s',
+      '4000',
+      '-e',
+      calls,
+      '-o',
+      trace,
+      process.execPath,
+      writer,
+      path,
+      '40',
+    ]);
+    if (/ptrace|not permitted/i.test(run.stderr.toString())) this.skip();
+    expect(run.status, run.stderr.toString()).to.equal(0);
+    let written = 0;
+    const covering = new Map<string, number>();
+    let durable = 0;
+    let reports = 0;
+    for (const line of readFileSync(trace, 'utf8').split('\n')) {
+      const thread = line.split(' ')[0] ?? '';
+      const isEnd = line.endsWith('= 0');
+      if (/\b(fdatasync|fsync)\(/.test(line)) covering.set(thread, written);
+      if (/\b(fdatasync|fsync)[( ]/.test(line) && isEnd)
+        durable = Math.max(durable, covering.get(thread) ?? 0);
+      if (line.includes('pwrite64(')) {
+        for (const [, index] of line.matchAll(/ \[(\d+),/g)) written = Math.max(written, Number(index));
+      }
+      const report = /write\(1, "durable (\d+)/.exec(line)?.[1];
+      if (report !== undefined) {
+        reports += 1;
+        expect(Number(report), line).to.be.at.most(durable);
+      }
+    }
+    expect(reports).to.be.greaterThan(1);
+    expect(durable).to.be.greaterThan(40);
+  });
+
+  it('a process whose disk fails ends with an error message and exit status 1', async () => {
+    const path = scratch.directory();
+    const child = spawn(process.execPath, [writer, path, '3', 'EIO'], { stdio: ['ignore', 'pipe', 'pipe'] });
+    let said = '';
+    let reported = '';
+    child.stderr.on('data', (chunk: Buffer) => {
+      said += chunk.toString();
+    });
+    child.stdout.on('data', (chunk: Buffer) => {
+      reported += chunk.toString();
+    });
+    const status = await new Promise(resolve => child.once('close', resolve));
+    expect(status).to.equal(1);
+    expect(said).to.match(/^raftline: .*EIO.*this node stops.*\n$/);
+    expect(said).to.include(path);
+    expect(reported, 'nothing but the vote').to.match(/^(durable 0\n)?$/);
+  });
+});

@@ -1,0 +1,220 @@
+import { appendFileSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { expect } from 'chai';
+import { DataError } from '../../../src/disk/disk-errors.ts';
+import { encodeRecord } from '../../../src/disk/record.ts';
+import { ALL } from '../../shared/long.ts';
+import { contents, entries, Scratch, segments, texts } from './journal-kit.ts';
+
+const scratch = new Scratch();
+afterEach(() => scratch.clean());
+
+const vote = { term: 1, votedFor: 'n1' };
+
+/** A stopped node with a small log: three segments of three entries, and commit points. */
+async function stopped(): Promise<string> {
+  const path = scratch.directory();
+  const bench = await scratch.open(path, { segmentBytes: 100 });
+  bench.write({ vote });
+  for (let first = 1; first <= 7; first += 3) {
+    await bench.durable(bench.write({ entries: entries(first, first + 2), commit: first }));
+  }
+  await bench.close();
+  return path;
+}
+
+/** Why a directory cannot be opened; undefined if it can. */
+function problemOf(path: string): DataError | undefined {
+  try {
+    scratch.openAlone(path);
+    return undefined;
+  } catch (error) {
+    expect(error).to.be.instanceOf(DataError);
+    return error as DataError;
+  }
+}
+
+/** Opening must fail with this problem at this place, and must change nothing. */
+function refuses(path: string, file: string, offset?: number): DataError {
+  const before = contents(path);
+  const problem = problemOf(path);
+  if (problem === undefined) throw new Error(`${basename(file)} is damaged at ${offset}, and is accepted`);
+  expect(contents(path)).to.deep.equal(before);
+  expect(problem.file).to.equal(file);
+  if (offset !== undefined) {
+    expect(problem.offset, problem.message).to.equal(offset);
+    expect(problem.message).to.include(file).and.to.include(`byte ${offset}`);
+  }
+  return problem;
+}
+
+/** Where the line of a file that holds this byte begins. */
+function lineAt(bytes: Buffer, at: number): number {
+  return at === 0 ? 0 : bytes.lastIndexOf('\n', at - 1) + 1;
+}
+
+/** Of the bytes of a file, every one is tried with --all. */
+const STEP = ALL ? 1 : 7;
+
+describe('the journal: damaged files', () => {
+  it('a last record that was cut off by a crash is dropped with a warning, and the log continues there', async () => {
+    const path = await stopped();
+    const last = segments(path).at(-1) ?? '';
+    const whole = readFileSync(last);
+    for (let length = 0; length < whole.length; length += STEP) {
+      writeFileSync(last, whole.subarray(0, length));
+      const bench = scratch.openAlone(path);
+      const kept = whole.subarray(0, lineAt(whole, length));
+      expect(readFileSync(last, 'latin1'), 'cut back').to.equal(kept.toString('latin1'));
+      const count = kept.toString().match(/ \[/g)?.length ?? 0;
+      expect(texts(bench.opened.recovered.entries)).to.deep.equal(texts(entries(1, 6 + count)));
+      const isTorn = kept.length < length;
+      expect(bench.warnings).to.have.length(isTorn ? 1 : 0);
+      if (isTorn) expect(bench.warnings[0]).to.include(last).and.to.include(`byte ${kept.length}`);
+      await bench.durable(bench.write({ entries: entries(7 + count, 7 + count, 1, 'again') }));
+      await bench.close();
+      const again = scratch.openAlone(path);
+      expect(again.opened.recovered.entries.at(-1)?.command).to.include({ value: '1again' });
+      await again.close();
+    }
+  });
+
+  it('NUL bytes at the end of the log are dropped as a block that was never written', async () => {
+    const path = await stopped();
+    const last = segments(path).at(-1) ?? '';
+    const whole = readFileSync(last);
+    for (const kept of [whole.length, whole.length - 1, whole.length - 10]) {
+      writeFileSync(last, Buffer.concat([whole.subarray(0, kept), Buffer.alloc(600)]));
+      const bench = await scratch.open(path);
+      expect(bench.warnings).to.have.length(1);
+      expect(texts(bench.opened.recovered.entries)).to.deep.equal(texts(entries(1, 9)));
+      await bench.close();
+    }
+  });
+
+  it('a flipped bit in any file stops the start with its position, and nothing is cut off', async () => {
+    const path = await stopped();
+    const files = [join(path, 'node.json'), join(path, 'vote.ndjson'), ...segments(path)];
+    for (const file of files) {
+      const whole = readFileSync(file);
+      for (let at = 0; at < whole.length; at += STEP) {
+        const broken = Buffer.from(whole);
+        broken[at] = (whole[at] ?? 0) ^ (1 << (at % 8));
+        writeFileSync(file, broken);
+        refuses(path, file, lineAt(whole, at));
+      }
+      writeFileSync(file, whole);
+    }
+    expect((await scratch.open(path)).opened.recovered.entries).to.have.length(9);
+  });
+
+  it('NUL bytes before a valid record are reported as damage, since that record may be acknowledged', async () => {
+    const path = await stopped();
+    const last = segments(path).at(-1) ?? '';
+    const whole = readFileSync(last);
+    whole.fill(0, 20, 40);
+    writeFileSync(last, whole);
+    refuses(path, last, 0);
+  });
+
+  it('an incomplete record at the end of a segment that is not the last is reported as damage', async () => {
+    const path = await stopped();
+    const [first = ''] = segments(path);
+    const whole = readFileSync(first);
+    truncateSync(first, whole.length - 5);
+    refuses(path, first, lineAt(whole, whole.length - 5));
+  });
+
+  for (const which of [0, 1]) {
+    it(`the missing segment ${which + 1} of three is reported as damage`, async () => {
+      const path = await stopped();
+      const gone = segments(path)[which] ?? '';
+      rmSync(gone);
+      const message = refuses(path, which === 0 ? gone : (segments(path)[1] ?? '')).message;
+      expect(message).to.include('missing');
+    });
+  }
+
+  it('a missing log is reported as damage', async () => {
+    const path = await stopped();
+    rmSync(join(path, 'log'), { recursive: true });
+    refuses(path, join(path, 'log', '0000000000000001.ndjson'), 0);
+  });
+
+  it('a segment with the name of another one is reported as damage', async () => {
+    const path = await stopped();
+    const [, second = '', third = ''] = segments(path);
+    rmSync(second);
+    renameSync(third, second);
+    refuses(path, second, 0);
+  });
+
+  for (const [what, record] of [
+    ['a gap in the indexes', [11, 1, null]],
+    ['an entry of an earlier term than the one before', [10, 0, null]],
+    ['an entry in the place of a committed one', [7, 1, null]],
+    ['a commit point beyond the log', { commit: 10 }],
+    ['an entry with a later term than the last vote', [10, 2, null]],
+    ['a record of an unknown kind', { checkpoint: 9 }],
+    ['an entry without a command', [10, 1]],
+    ['an index that is no number', ['10', 1, null]],
+  ] as const) {
+    it(`${what} is reported as damage`, async () => {
+      const path = await stopped();
+      const last = segments(path).at(-1) ?? '';
+      const size = readFileSync(last).length;
+      appendFileSync(last, `${encodeRecord(record)}\n`);
+      const isVote = what.includes('vote');
+      const vote = join(path, 'vote.ndjson');
+      refuses(path, isVote ? vote : last, isVote ? readFileSync(vote).length : size);
+    });
+  }
+
+  it('a record with a valid checksum that is not JSON is reported as damage', async () => {
+    const path = await stopped();
+    const last = segments(path).at(-1) ?? '';
+    const size = readFileSync(last).length;
+    appendFileSync(last, '00000000 \n');
+    refuses(path, last, size);
+  });
+
+  it('an incomplete last vote is dropped, and any other damage to the vote file is reported', async () => {
+    const path = await stopped();
+    const file = join(path, 'vote.ndjson');
+    const whole = readFileSync(file, 'utf8');
+    writeFileSync(file, `${whole}${encodeRecord({ term: 2, vote: 'n2' }).slice(0, 20)}`);
+    const bench = await scratch.open(path);
+    expect(bench.opened.recovered.vote).to.deep.equal(vote);
+    expect(bench.warnings).to.have.length(1);
+    await bench.close();
+    expect(readFileSync(file, 'utf8')).to.equal(whole);
+    for (const record of [
+      { term: 1, vote: 'n2' },
+      { term: 0, vote: null },
+      { term: '2', vote: null },
+      [2, 'n2'],
+    ]) {
+      writeFileSync(file, `${whole}${encodeRecord(record)}\n`);
+      refuses(path, file, whole.length);
+    }
+    rmSync(file);
+    refuses(path, file, 0);
+  });
+
+  it('a data directory without its node.json is reported as damaged, not started as a new node', async () => {
+    const path = await stopped();
+    rmSync(join(path, 'node.json'));
+    refuses(path, join(path, 'node.json'), 0);
+  });
+
+  it('damage that is found when an old entry is read from the disk is reported with its position', async () => {
+    const path = await stopped();
+    const bench = await scratch.open(path);
+    const [first = ''] = segments(path);
+    const whole = readFileSync(first);
+    const at = lineAt(whole, 60);
+    whole[at + 20] = 0x21;
+    writeFileSync(first, whole);
+    expect(() => bench.storage.read(1, 9, 1e9)).to.throw(DataError, `${first} is damaged at byte ${at}`);
+  });
+});

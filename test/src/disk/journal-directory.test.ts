@@ -1,0 +1,323 @@
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import fs, { chmodSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import { basename, dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { DataError } from '../../../src/disk/disk-errors.ts';
+import { DISK } from '../../../src/disk/file-system.ts';
+import { encodeRecord } from '../../../src/disk/record.ts';
+import { LEVEL } from '../../../src/state/command-levels.ts';
+import { FaultyDisk } from './journal-faults.ts';
+import { type BenchOptions, contents, entries, entry, Scratch } from './journal-kit.ts';
+
+const scratch = new Scratch();
+afterEach(() => scratch.clean());
+
+const writer = fileURLToPath(new URL('./journal-writer.js', import.meta.url));
+
+/** Opening must fail, with nothing changed; gives what it says. */
+async function refusal(path: string, options: BenchOptions = {}): Promise<DataError> {
+  const before = contents(path);
+  const error = await scratch.open(path, options).then(
+    () => undefined,
+    (problem: unknown) => problem,
+  );
+  expect(error).to.be.instanceOf(DataError);
+  expect(contents(path)).to.deep.equal(before);
+  return error as DataError;
+}
+
+describe('the data directory: its owner and its creation', () => {
+  it('a node refuses the data directory of another node', async () => {
+    const path = scratch.directory();
+    await (await scratch.open(path)).close();
+    const error = await refusal(path, { node: 'n2' });
+    expect(error.problem).to.equal('foreign');
+    expect(error.message).to.include(path).and.to.include('n1').and.to.include('n2');
+  });
+
+  it('a node refuses the data directory of another cluster', async () => {
+    const path = scratch.directory();
+    const bench = await scratch.open(path);
+    expect(bench.opened.cluster).to.equal(null);
+    bench.opened.directory.join('c1');
+    await bench.close();
+    const again = await scratch.open(path);
+    expect(again.opened.cluster).to.equal('c1');
+    expect(() => again.opened.directory.join('c2')).to.throw(DataError, 'c1');
+    await again.close();
+    const error = await refusal(path, { cluster: 'c2' });
+    expect(error.problem).to.equal('foreign');
+    expect(error.message).to.include('c1').and.to.include('c2');
+    expect(error.message).to.include('start n1 without --nodes').and.not.to.include('empty');
+    const other = scratch.directory();
+    await (await scratch.open(other)).close();
+    const fresh = await scratch.open(other, { cluster: 'c3' });
+    expect(fresh.opened.cluster, 'a node without data has not begun a cluster').to.equal(null);
+    await fresh.close();
+  });
+
+  it('a node refuses a data directory in which it cannot create files', async function () {
+    if (process.getuid?.() === 0) {
+      process.stderr.write('skipped: root may make files in any directory\n');
+      this.skip();
+    }
+    const path = scratch.directory();
+    await (await scratch.open(path)).close();
+    chmodSync(join(path, 'snapshots'), 0o500);
+    const error = await refusal(path);
+    expect(error.problem).to.equal('unusable');
+    expect(error.message).to.match(
+      /permission denied.*snapshots.*give it, and everything in it, to the user/,
+    );
+  });
+
+  it('a data directory of a later format is refused and left unchanged', async () => {
+    const path = scratch.directory();
+    await (await scratch.open(path)).close();
+    const file = join(path, 'node.json');
+    writeFileSync(file, `${encodeRecord({ format: LEVEL + 1, node: 'n1', cluster: null, shards: 4 })}\n`);
+    const error = await refusal(path);
+    expect(error.problem).to.equal('future');
+    expect(error.message)
+      .to.include(file)
+      .and.to.include(`format ${LEVEL + 1}`);
+  });
+
+  it('a log with a command of a later version is refused and left unchanged', async () => {
+    const path = scratch.directory();
+    const bench = await scratch.open(path);
+    const command = { op: 'rename', key: '/a', to: '/b' };
+    const mark = bench.write({
+      vote: { term: 1, votedFor: null },
+      entries: [entry(1), { ...entry(2), command, line: undefined }],
+    });
+    await bench.durable(mark);
+    await bench.close();
+    const error = await refusal(path);
+    expect(error.problem).to.equal('future');
+    expect(error.message).to.match(
+      /entry 2 holds the command "rename".*use the version of raftline that wrote it/,
+    );
+  });
+
+  it('the other files of a new directory are durable before node.json has its name', async () => {
+    const path = scratch.directory();
+    const disk = new FaultyDisk();
+    await (await scratch.open(path, { files: disk })).close();
+    const named = disk.calls.indexOf('rename node.json');
+    expect(named).to.be.greaterThan(0);
+    expect(disk.calls.slice(0, named)).to.include(`fsyncNow ${basename(path)}`);
+  });
+
+  it('missing parent directories are created, and a failure to create them is reported', async () => {
+    const path = join(scratch.directory(), 'a', 'b', 'c');
+    await (await scratch.open(path)).close();
+    if (process.platform !== 'linux') return;
+    const error = await scratch.open('/proc/raftline/n1').then(
+      () => undefined,
+      (problem: unknown) => problem,
+    );
+    expect(String(error)).to.include('/proc/raftline');
+  });
+
+  it('two nodes can create the same parent directory at the same moment', async () => {
+    const path = join(scratch.directory(), 'n1');
+    const { mkdirSync: make } = fs;
+    fs.mkdirSync = ((directory: string, mode: number) => {
+      try {
+        return make(directory, mode);
+      } catch (error) {
+        if (directory === path) make(dirname(path), 0o700);
+        throw error;
+      }
+    }) as typeof make;
+    syncBuiltinESMExports();
+    try {
+      await (await scratch.open(path)).close();
+    } finally {
+      fs.mkdirSync = make;
+      syncBuiltinESMExports();
+    }
+  });
+
+  it('the names of new parent directories are synced', async () => {
+    const path = scratch.directory();
+    const { open } = DISK;
+    const opened: string[] = [];
+    DISK.open = (file, flags, mode) => {
+      opened.push(file);
+      return open(file, flags, mode);
+    };
+    try {
+      await (await scratch.open(join(path, 'x', 'y', 'z'))).close();
+    } finally {
+      DISK.open = open;
+    }
+    expect(opened).to.include.members([dirname(path), path, join(path, 'x'), join(path, 'x', 'y')]);
+  });
+
+  it('a data directory may be below a directory that its user cannot list', async () => {
+    const path = scratch.directory();
+    const disk = new FaultyDisk();
+    disk.failures.set(`open ${basename(dirname(path))}`, 'EACCES');
+    await (await scratch.open(path, { files: disk })).close();
+    expect(disk.failures.size, 'failures that did not happen').to.equal(0);
+  });
+
+  it('a path that is a file is refused with advice', async () => {
+    const path = scratch.directory();
+    writeFileSync(path, 'a file');
+    const error = await scratch.open(path).catch((problem: unknown) => problem);
+    expect(error).to.be.instanceOf(DataError).and.to.have.property('problem', 'unusable');
+    expect((error as DataError).message).to.include('exists already (EEXIST): name another place');
+  });
+
+  it('a disk that fails while the directory is opened is reported with advice', async () => {
+    const path = scratch.directory();
+    await (await scratch.open(path)).close();
+    const disk = new FaultyDisk();
+    disk.failures.set('fsyncNow vote.ndjson', 'EIO');
+    const error = await scratch.open(path, { files: disk }).catch((problem: unknown) => problem);
+    expect(error).to.be.instanceOf(DataError).and.to.have.property('problem', 'unusable');
+    expect((error as DataError).message)
+      .to.include(path)
+      .and.to.include('EIO')
+      .and.to.include('check the disk');
+  });
+
+  it('the next start completes a directory whose creation was interrupted at any moment', async () => {
+    const counting = new FaultyDisk();
+    await scratch.open(scratch.directory(), { files: counting });
+    for (let at = 0; at < counting.calls.length; at += 1) {
+      const path = scratch.directory();
+      const disk = new FaultyDisk();
+      disk.callsLeft = at;
+      const error = await scratch.open(path, { files: disk }).catch((problem: Error) => problem);
+      expect(error).to.be.instanceOf(Error).and.to.have.property('message', 'the power is gone');
+      const bench = await scratch.open(path);
+      expect(bench.opened.recovered.entries).to.deep.equal([]);
+      await bench.close();
+    }
+  });
+});
+
+describe('the data directory: its lock', () => {
+  it('a data directory can be opened only once at a time, also through a symbolic link', async () => {
+    const path = scratch.directory();
+    const bench = await scratch.open(path);
+    const link = join(dirname(path), 'link');
+    symlinkSync(path, link);
+    for (const name of [path, link]) {
+      const error = await refusal(name);
+      expect(error.problem).to.equal('in use');
+      expect(error.message).to.include(name);
+    }
+    await bench.close();
+    await scratch.open(link);
+  });
+
+  it('a lock that cannot be opened is reported as an unusable directory', async () => {
+    const path = scratch.directory();
+    mkdirSync(join(path, 'lock'), { recursive: true });
+    const error = await refusal(path);
+    expect(error.problem).to.equal('unusable');
+    expect(error.message).to.include(`${path} cannot be opened`);
+  });
+
+  it('a directory can be locked although its path is longer than a socket name may be', async () => {
+    const path = join(scratch.directory(), 'x'.repeat(120), 'y'.repeat(120));
+    mkdirSync(path, { recursive: true });
+    await scratch.open(path);
+    expect((await refusal(path)).problem).to.equal('in use');
+  });
+
+  it('a second process ends with an error, and the lock is free at once after kill -9', async () => {
+    const path = scratch.directory();
+    const first = spawn(process.execPath, [writer, path], { stdio: ['ignore', 'pipe', 'inherit'] });
+    try {
+      await new Promise(resolve => first.stdout.once('data', resolve));
+      const second = spawn(process.execPath, [writer, path], { stdio: ['ignore', 'ignore', 'pipe'] });
+      let said = '';
+      second.stderr.on('data', (chunk: Buffer) => {
+        said += chunk.toString();
+      });
+      const status = await new Promise(resolve => second.once('close', resolve));
+      expect(status).to.equal(1);
+      expect(said).to.include(`${path} is in use by another process`);
+    } finally {
+      const ended = new Promise(resolve => first.once('close', resolve));
+      first.kill('SIGKILL');
+      await ended;
+    }
+    await scratch.open(path);
+  });
+
+  it('only one of several containers that share a volume can open the directory', async function () {
+    // Without a network and process ids in common, as containers are.
+    const apart = ['--map-root-user', '--net', '--pid', '--fork', '--kill-child'];
+    if (spawnSync('unshare', [...apart, 'true']).status !== 0) {
+      process.stderr.write('skipped: this system does not let us make namespaces\n');
+      this.skip();
+    }
+    const path = scratch.directory();
+    for (let round = 0; round < 2; round += 1) {
+      const started = Array.from({ length: 5 }, () => {
+        const args = [...apart, process.execPath, writer, path];
+        const child = spawn('unshare', args, { stdio: ['ignore', 'pipe', 'pipe'] });
+        const holds = once(child.stdout, 'data').then(() => true);
+        const isRefused = once(child.stderr, 'data').then(([said]) => {
+          expect(String(said)).to.include('in use by another process');
+          return false;
+        });
+        // With its pipes everything that it has started has ended.
+        return { child, isHolder: Promise.race([holds, isRefused]), ended: once(child, 'close') };
+      });
+      try {
+        const holders = await Promise.all(started.map(({ isHolder }) => isHolder));
+        expect(holders.filter(Boolean)).to.have.length(1);
+      } finally {
+        for (const { child } of started) child.kill('SIGKILL');
+        await Promise.all(started.map(({ ended }) => ended));
+      }
+    }
+  });
+});
+
+describe('the journal: real processes', () => {
+  it('kill -9 loses nothing that was reported durable', async () => {
+    const path = scratch.directory();
+    let known = 0;
+    for (let round = 0; round < 4; round += 1) {
+      const child = spawn(process.execPath, [writer, path], { stdio: ['ignore', 'pipe', 'inherit'] });
+      let said = '';
+      const ended = new Promise(resolve => child.once('close', resolve));
+      await new Promise<void>(resolve => {
+        child.stdout.on('data', (chunk: Buffer) => {
+          said += chunk.toString();
+          if (said.length > 700 + 300 * round) resolve();
+        });
+        child.once('close', () => resolve());
+      });
+      child.kill('SIGKILL');
+      await ended;
+      const last = said.trimEnd().split('\n').at(-1) ?? '';
+      known = Math.max(known, Number(/^durable (\d+)$/.exec(last)?.[1] ?? known));
+      expect(known).to.be.greaterThan(0);
+      const bench = await scratch.open(path, { segmentBytes: 2_000 });
+      const { recovered } = bench.opened;
+      expect(recovered.entries.length).to.be.at.least(known);
+      expect(recovered.commit).to.be.at.most(recovered.entries.length);
+      expect(readFileSync(join(path, 'vote.ndjson'), 'utf8')).to.include(`{"term":${recovered.vote.term},`);
+      await bench.durable(
+        bench.write({
+          entries: entries(recovered.entries.length + 1, recovered.entries.length + 1, recovered.vote.term),
+        }),
+      );
+      known = recovered.entries.length + 1;
+      await bench.close();
+    }
+  });
+});

@@ -1,0 +1,311 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { eventually } from '../../shared/cluster.ts';
+import { FaultyDisk } from './journal-faults.ts';
+import {
+  type Bench,
+  type BenchOptions,
+  entries,
+  Scratch,
+  segments,
+  texts,
+  turn,
+  type Written,
+} from './journal-kit.ts';
+
+const scratch = new Scratch();
+afterEach(() => scratch.clean());
+
+const vote = { term: 1, votedFor: 'n1' };
+const SEGMENT = '0000000000000001.ndjson';
+
+/** A journal whose vote is durable, on a disk whose syncs the test finishes itself. */
+async function held(options: BenchOptions = {}): Promise<{ disk: FaultyDisk; bench: Bench; path: string }> {
+  const disk = new FaultyDisk();
+  const path = scratch.directory();
+  const bench = await scratch.open(path, { files: disk, ...options });
+  await bench.durable(bench.write({ vote }));
+  bench.reported.length = 0;
+  disk.calls.length = 0;
+  disk.isHolding = true;
+  return { disk, bench, path };
+}
+
+/** Lets everything finish, so that the journal can close. */
+async function release(disk: FaultyDisk): Promise<void> {
+  disk.isHolding = false;
+  while (disk.waiting > 0) {
+    disk.finish();
+    await turn();
+  }
+}
+
+describe('the journal: when writes are durable', () => {
+  it('a batch is reported durable only after a sync that began after its write', async () => {
+    const { disk, bench } = await held();
+    const first = bench.write({ entries: entries(1, 1) });
+    const second = bench.write({ entries: entries(2, 2) });
+    const third = bench.write({ entries: entries(3, 3) });
+    await turn();
+    expect(disk.waiting, 'one sync at a time').to.equal(1);
+    expect(bench.reported).to.deep.equal([]);
+    disk.finish();
+    expect(bench.reported).to.deep.equal([first]);
+    expect(disk.waiting).to.equal(1);
+    const fourth = bench.write({ entries: entries(4, 4) });
+    disk.finish();
+    expect(bench.reported, 'two batches share a sync').to.deep.equal([first, third]);
+    disk.finish();
+    expect(bench.reported).to.deep.equal([first, third, fourth]);
+    expect(second).to.be.lessThan(third);
+    await turn();
+    expect(disk.waiting).to.equal(0);
+    await release(disk);
+  });
+
+  it('entries are written to the page cache at once, even during a sync', async () => {
+    const { disk, bench, path } = await held();
+    bench.write({ entries: entries(1, 1) });
+    bench.write({ entries: entries(2, 2) });
+    const [segment = ''] = segments(path);
+    expect(readFileSync(segment, 'utf8').split('\n')).to.have.length(3);
+    await release(disk);
+  });
+
+  it('the entries of a batch are written only when its vote is durable', async () => {
+    const { disk, bench, path } = await held();
+    const marks = [
+      bench.write({ vote: { term: 2, votedFor: 'n2' }, entries: entries(1, 1, 2) }),
+      bench.write({ entries: entries(2, 2, 2) }),
+    ];
+    await turn();
+    const [segment = ''] = segments(path);
+    expect(readFileSync(segment, 'utf8')).to.equal('');
+    expect(disk.calls).to.deep.equal(['write vote.ndjson', 'fdatasync vote.ndjson']);
+    disk.finish();
+    expect(disk.calls.slice(2)).to.deep.equal([
+      `write ${SEGMENT}`,
+      `write ${SEGMENT}`,
+      `fdatasync ${SEGMENT}`,
+    ]);
+    expect(bench.reported).to.deep.equal([]);
+    disk.finish();
+    expect(bench.reported).to.deep.equal(marks.slice(1));
+    await release(disk);
+  });
+
+  it('a vote is reported durable only together with everything written before it', async () => {
+    const { disk, bench } = await held();
+    const first = bench.write({ entries: entries(1, 1) });
+    const second = bench.write({ vote: { term: 2, votedFor: null } });
+    expect(disk.waiting, 'different files sync side by side').to.equal(2);
+    disk.finish(1);
+    await turn();
+    expect(bench.reported).to.deep.equal([]);
+    disk.finish();
+    await turn();
+    expect(bench.reported).to.deep.equal([first, second]);
+    await release(disk);
+  });
+
+  it('a commit index alone needs no sync, and is reported in a later turn', async () => {
+    const { disk, bench } = await held();
+    bench.write({ entries: entries(1, 1) });
+    disk.finish();
+    bench.reported.length = 0;
+    disk.calls.length = 0;
+    const mark = bench.write({ commit: 1 });
+    expect(bench.reported).to.deep.equal([]);
+    await turn();
+    expect(bench.reported).to.deep.equal([mark]);
+    expect(disk.calls).to.deep.equal([]);
+    await release(disk);
+  });
+
+  it('a new segment begins only when the previous one is durable, and counts once its name is synced', async () => {
+    const { disk, bench } = await held({ segmentBytes: 100 });
+    bench.write({ entries: entries(1, 3) });
+    const last = bench.write({ entries: entries(4, 6) });
+    const name = '0000000000000004.ndjson';
+    await turn();
+    expect(disk.calls).to.deep.equal([`write ${SEGMENT}`, `fdatasync ${SEGMENT}`]);
+    disk.calls.length = 0;
+    disk.finish();
+    expect(disk.calls).to.deep.equal([`open ${name}`, 'fsync log']);
+    disk.finish();
+    expect(disk.calls.slice(2)).to.deep.equal([`write ${name}`, `fdatasync ${name}`]);
+    expect(bench.reported).not.to.include(last);
+    disk.finish();
+    expect(bench.reported).to.include(last);
+    await release(disk);
+  });
+
+  it('the commit index at the end of a full segment is synced before the next segment begins', async () => {
+    const { disk, bench } = await held({ segmentBytes: 100 });
+    disk.isHolding = false;
+    await bench.durable(bench.write({ entries: entries(1, 3) }));
+    const commits = () => disk.calls.filter(call => call === `write ${SEGMENT}`).length;
+    bench.write({ commit: 2 });
+    await eventually('a commit point that nothing follows is written', () => commits() === 2);
+    disk.calls.length = 0;
+    await bench.durable(bench.write({ entries: entries(4, 4) }));
+    expect(disk.calls.slice(0, 2)).to.deep.equal([`fdatasync ${SEGMENT}`, 'open 0000000000000004.ndjson']);
+  });
+
+  it('a vote file that has grown is replaced, and no vote is lost', async () => {
+    const disk = new FaultyDisk();
+    const path = scratch.directory();
+    const bench = await scratch.open(path, { files: disk, voteFileBytes: 200 });
+    for (let term = 1; term <= 40; term += 1) {
+      await bench.durable(bench.write({ vote: { term, votedFor: `n${term}` } }));
+      expect(readFileSync(join(path, 'vote.ndjson'), 'utf8')).to.include(
+        `{"term":${term},"vote":"n${term}"}\n`,
+      );
+    }
+    const at = disk.calls.indexOf('rename vote.ndjson');
+    expect(disk.calls.slice(at - 3, at + 2)).to.deep.equal([
+      'open vote.ndjson.tmp',
+      'write vote.ndjson.tmp',
+      'fdatasync vote.ndjson.tmp',
+      'rename vote.ndjson',
+      'fsync data',
+    ]);
+    await bench.close();
+    const { recovered } = (await scratch.open(path)).opened;
+    expect(recovered.vote).to.deep.equal({ term: 40, votedFor: 'n40' });
+  });
+
+  const failures: [what: string, call: string, batch: Written][] = [
+    ['sync of the log', `fdatasync ${SEGMENT}`, { entries: entries(1, 1) }],
+    ['write of the log', `write ${SEGMENT}`, { entries: entries(1, 1) }],
+    [
+      'sync of a vote',
+      'fdatasync vote.ndjson',
+      { vote: { term: 2, votedFor: null }, entries: entries(1, 1) },
+    ],
+    ['write of a vote', 'write vote.ndjson', { vote: { term: 2, votedFor: null } }],
+  ];
+  for (const [what, call, batch] of failures) {
+    it(`after a failed ${what}, the journal reports one fatal error, and writes nothing more`, async () => {
+      const { disk, bench } = await held();
+      disk.isHolding = false;
+      disk.failures.set(call, 'EIO');
+      bench.write(batch);
+      bench.write({ commit: 0 });
+      await turn();
+      await turn();
+      expect(bench.fatal).to.have.length(1);
+      expect(bench.fatal[0]?.message).to.include('EIO').and.to.include('this node stops');
+      const calls = disk.calls.length;
+      bench.write({ entries: entries(1, 2) });
+      await turn();
+      expect(disk.calls).to.have.length(calls);
+      expect(bench.reported).to.deep.equal([]);
+    });
+  }
+
+  it('a failed sync of the directory of a new segment is a fatal error', async () => {
+    const { disk, bench } = await held({ segmentBytes: 100 });
+    disk.isHolding = false;
+    await bench.durable(bench.write({ entries: entries(1, 3) }));
+    disk.failures.set('fsync log', 'EIO');
+    const mark = bench.write({ entries: entries(4, 4) });
+    await turn();
+    expect(bench.fatal).to.have.length(1);
+    expect(bench.reported).not.to.include(mark);
+  });
+
+  it('a sync that fails for lack of space is a fatal error, not a full disk', async () => {
+    const { disk, bench } = await held();
+    disk.isHolding = false;
+    disk.failures.set(`fdatasync ${SEGMENT}`, 'ENOSPC');
+    bench.write({ entries: entries(1, 1) });
+    await turn();
+    expect(bench.fatal).to.have.length(1);
+  });
+
+  it('closing the journal makes everything durable', async () => {
+    const { disk, bench, path } = await held();
+    const mark = bench.write({ vote: { term: 2, votedFor: null }, entries: entries(1, 5, 2) });
+    const closed = bench.close();
+    await release(disk);
+    await closed;
+    expect(bench.reported).to.include(mark);
+    expect(disk.descriptors).to.equal(0);
+    expect(texts((await scratch.open(path)).opened.recovered.entries)).to.deep.equal(texts(entries(1, 5, 2)));
+  });
+});
+
+describe('the journal: closing', () => {
+  it('a failed sync while closing is a fatal error', async () => {
+    const { disk, bench } = await held();
+    disk.isHolding = false;
+    await bench.durable(bench.write({ entries: entries(1, 1) }));
+    await bench.durable(bench.write({ commit: 1 }));
+    disk.failures.set(`fsyncNow ${SEGMENT}`, 'EIO');
+    await bench.close();
+    expect(bench.fatal).to.have.length(1);
+  });
+});
+
+describe('the journal: a full disk', () => {
+  it('a journal with a full disk loses nothing, acknowledges nothing, and continues when there is room', async () => {
+    const { disk, bench, path } = await held();
+    disk.isHolding = false;
+    await bench.durable(bench.write({ entries: entries(1, 3) }));
+    const [segment = ''] = segments(path);
+    const before = readFileSync(segment, 'utf8');
+    disk.room = 100;
+    const marks = [
+      bench.write({ entries: entries(4, 6), commit: 3 }),
+      bench.write({ vote: { term: 2, votedFor: 'n2' } }),
+      bench.write({ entries: entries(5, 8, 2) }),
+    ];
+    await turn();
+    expect(bench.storage.isFull).to.equal(true);
+    expect(readFileSync(segment, 'utf8'), 'cut back to the last whole record').to.equal(before);
+    expect(bench.reported.at(-1)).to.be.lessThan(marks[0] ?? 0);
+    expect(texts(bench.storage.read(4, 8, 1e9)), 'what waits can be read').to.deep.equal(
+      texts(entries(4, 4)),
+    );
+    expect(texts(bench.storage.read(5, 8, 1e9))).to.deep.equal(texts(entries(5, 5, 2)));
+    expect(texts(bench.storage.read(2, 8, 1e9))).to.deep.equal(texts(entries(2, 3)));
+    disk.room = Number.POSITIVE_INFINITY;
+    await bench.durable(marks[2] ?? 0);
+    expect(bench.storage.isFull).to.equal(false);
+    expect(bench.fatal).to.deep.equal([]);
+    await bench.close();
+    const { recovered } = (await scratch.open(path)).opened;
+    expect(texts(recovered.entries)).to.deep.equal(texts([...entries(1, 4), ...entries(5, 8, 2)]));
+    expect(recovered.vote).to.deep.equal({ term: 2, votedFor: 'n2' });
+  });
+
+  for (const [what, call] of [
+    ['a vote', 'write vote.ndjson'],
+    ['a new segment', 'open 0000000000000004.ndjson'],
+  ] as const) {
+    it(`${what} waits for room on a full disk`, async () => {
+      const { disk, bench, path } = await held({ segmentBytes: 100 });
+      disk.isHolding = false;
+      await bench.durable(bench.write({ entries: entries(1, 3) }));
+      disk.failures.set(call, 'ENOSPC');
+      const mark = bench.write({ vote: { term: 2, votedFor: null }, entries: entries(4, 4, 2) });
+      await turn();
+      expect(bench.storage.isFull).to.equal(true);
+      await bench.durable(mark);
+      await bench.close();
+      expect((await scratch.open(path)).opened.recovered.entries).to.have.length(4);
+    });
+  }
+
+  it('closing a journal with a full disk drops its waiting writes, which were never acknowledged', async () => {
+    const { disk, bench, path } = await held();
+    disk.isHolding = false;
+    disk.room = 10;
+    bench.write({ entries: entries(1, 3) });
+    await bench.close();
+    expect(bench.reported).to.deep.equal([]);
+    expect((await scratch.open(path)).opened.recovered.entries).to.deep.equal([]);
+  });
+});

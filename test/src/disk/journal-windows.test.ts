@@ -1,0 +1,122 @@
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { expect } from 'chai';
+import { underWindowsRules } from '../../../sim/windows-rules.ts';
+import { besideOthers, DISK, type FileSystem } from '../../../src/disk/file-system.ts';
+import { compact, keyedEntries, snapshotsIn, stateOf } from './snapshot-kit.ts';
+import { systemError } from './journal-faults.ts';
+import { type Bench, Scratch, segments } from './journal-kit.ts';
+
+const scratch = new Scratch();
+afterEach(() => scratch.clean());
+
+/** A disk on which a virus scanner opens every file that was closed. Windows then refuses two calls for this file. */
+function scannedDisk(): FileSystem {
+  const refusals = new Map<string, number>();
+  const paths = new Map<number, string>();
+  const check = (call: string, path: string) => {
+    const left = refusals.get(path) ?? 0;
+    refusals.set(path, left - 1);
+    if (left > 0) throw systemError(left % 2 === 0 ? 'EBUSY' : 'EPERM', call);
+  };
+  const calls = besideOthers({
+    open: (path, flags, mode) => {
+      if (flags.startsWith('w')) check('open', path);
+      const fd = DISK.open(path, flags, mode);
+      paths.set(fd, path);
+      return fd;
+    },
+    rename: (from, to) => {
+      check('rename', from);
+      check('rename', to);
+      DISK.rename(from, to);
+    },
+    remove: path => {
+      check('unlink', path);
+      DISK.remove(path);
+    },
+  });
+  const close = (fd: number) => {
+    DISK.close(fd);
+    refusals.set(paths.get(fd) ?? '', 2);
+  };
+  return { ...DISK, ...calls, close };
+}
+
+async function write(bench: Bench, from: number, to: number): Promise<void> {
+  for (let at = from; at <= to; at += 5) {
+    const vote = { term: at, votedFor: 'n1' };
+    await bench.durable(bench.write({ vote, entries: keyedEntries(at, at + 4), commit: at + 4 }));
+  }
+}
+
+describe('the journal on Windows', () => {
+  it('a node works while a virus scanner opens every file for a moment', async () => {
+    const path = scratch.directory();
+    const options = { files: scannedDisk(), segmentBytes: 700, voteFileBytes: 150 };
+    for (let life = 0; life < 3; life += 1) {
+      const bench = await scratch.open(path, options);
+      const last = bench.storage.extent.last;
+      for (const end of [last + 20, last + 40]) {
+        await write(bench, end - 19, end);
+        await compact(bench, { index: end, term: 1 });
+      }
+      await bench.close();
+      expect(bench.fatal).to.deep.equal([]);
+    }
+    const bench = await scratch.open(path, options);
+    expect(stateOf(bench).get('/19')?.value).to.equal('119 in 1');
+  });
+
+  it('a segment and a snapshot that another program has open are removed later', async () => {
+    const path = scratch.directory();
+    let isHeld = true;
+    const remove = (file: string) => !isHeld && DISK.remove(file);
+    const bench = await scratch.open(path, { files: { ...DISK, remove }, segmentBytes: 700 });
+    for (const end of [20, 40, 60, 80]) {
+      isHeld = end < 80;
+      await write(bench, end - 19, end);
+      await compact(bench, { index: end, term: 1 });
+      if (isHeld) expect(existsSync(segments(path)[0] ?? '')).to.equal(true);
+    }
+    expect(snapshotsIn(path)).to.deep.equal(['60-1.ndjson', '80-1.ndjson']);
+    expect(bench.storage.extent.first).to.equal(79);
+    expect(segments(path)[0]).to.not.match(/0001\.ndjson$/);
+    expect(bench.fatal).to.deep.equal([]);
+  });
+
+  it('a missing right is reported at once', () => {
+    let calls = 0;
+    const { open } = besideOthers({
+      ...DISK,
+      open: () => {
+        calls += 1;
+        throw systemError('EPERM', 'open');
+      },
+    });
+    expect(() => open('/', 'r+')).to.throw('EPERM');
+    expect(calls).to.equal(1);
+  });
+});
+
+describe('the rules of Windows in tests', () => {
+  it('an open file is not replaced, removed or moved with its directory, and only what can be written is synced', () => {
+    const files = underWindowsRules(DISK);
+    const path = scratch.directory();
+    const file = join(path, 'file');
+    const other = join(path, 'other');
+    mkdirSync(path);
+    writeFileSync(file, '');
+    writeFileSync(other, '');
+    const fd = files.open(file, 'r');
+    expect(() => files.fsyncNow(fd)).to.throw('EPERM');
+    expect(() => files.rename(other, file)).to.throw('EPERM');
+    expect(() => files.remove(file)).to.throw('EPERM');
+    expect(() => files.rename(path, `${path}-2`)).to.throw('EPERM');
+    expect(() => files.rename(path, dirname(path))).to.throw('EPERM');
+    files.rename(file, join(path, 'moved'));
+    files.close(fd);
+    files.rename(other, join(path, 'moved'));
+    expect(files.list(path)).to.deep.equal(['moved']);
+  });
+});

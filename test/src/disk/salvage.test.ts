@@ -1,0 +1,80 @@
+import { readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { expect } from 'chai';
+import { DataDirectory } from '../../../src/disk/data-directory.ts';
+import { DISK } from '../../../src/disk/file-system.ts';
+import { salvage } from '../../../src/disk/salvage.ts';
+import { contents, entries, Scratch, segments, texts } from './journal-kit.ts';
+
+const scratch = new Scratch();
+afterEach(() => scratch.clean());
+
+/** A stopped node with three segments of three entries, and a commit index after each three. */
+async function stopped(): Promise<string> {
+  const path = scratch.directory();
+  const bench = await scratch.open(path, { segmentBytes: 100 });
+  bench.write({ vote: { term: 3, votedFor: 'n1' } });
+  for (let first = 1; first <= 7; first += 3)
+    await bench.durable(bench.write({ entries: entries(first, first + 2), commit: first }));
+  await bench.close();
+  return path;
+}
+
+/** What is left of a directory. Reading it must change nothing. */
+function leftOf(path: string) {
+  const before = contents(path);
+  const { replay, loss, term, end } = salvage(DISK, new DataDirectory(DISK, path));
+  expect(contents(path)).to.deep.equal(before);
+  return { entries: texts(replay.entries), lost: loss?.last, commit: loss?.commit, term, end };
+}
+
+describe('recovering the entries of a damaged log', () => {
+  it('an undamaged log is recovered completely', async () => {
+    const all = { entries: texts(entries(1, 9)), lost: undefined, commit: undefined, term: 3, end: 9 };
+    expect(leftOf(await stopped())).to.deep.equal(all);
+  });
+
+  for (const [which, last] of [
+    [0, 1],
+    [1, 4],
+    [2, 7],
+  ] as const) {
+    it(`recovery keeps the entries before the first damaged record, here in segment ${which + 1} of three`, async () => {
+      const path = await stopped();
+      const segment = segments(path)[which] ?? '';
+      const bytes = readFileSync(segment);
+      const second = bytes.indexOf('\n') + 1;
+      bytes.fill(0, second, second + 20);
+      writeFileSync(segment, bytes);
+      const left = { entries: texts(entries(1, last)), lost: 9, commit: 7, term: 3, end: 9 };
+      expect(leftOf(path)).to.deep.equal(left);
+    });
+  }
+
+  it('recovery keeps the entries before a missing segment', async () => {
+    const path = await stopped();
+    rmSync(segments(path)[1] ?? '');
+    expect(leftOf(path)).to.deep.include({ entries: texts(entries(1, 3)), lost: 9, end: 9 });
+  });
+
+  it('damage within the last write is known to affect no committed entry', async () => {
+    const path = scratch.directory();
+    const bench = await scratch.open(path);
+    bench.write({ vote: { term: 1, votedFor: 'n1' } });
+    await bench.durable(bench.write({ entries: entries(1, 3) }));
+    await bench.durable(bench.write({ entries: entries(4, 9), commit: 3 }));
+    await bench.close();
+    const [segment = ''] = segments(path);
+    const bytes = readFileSync(segment);
+    bytes.fill(0, bytes.indexOf('"/4"'), bytes.indexOf('"/6"'));
+    writeFileSync(segment, bytes);
+    expect(leftOf(path)).to.deep.include({ entries: texts(entries(1, 3)), lost: 9, commit: 3 });
+  });
+
+  it('no entry can be recovered if the beginning of the log is missing', async () => {
+    const path = await stopped();
+    truncateSync(segments(path)[0] ?? '', 0);
+    expect(leftOf(path)).to.deep.include({ entries: [], lost: 9, end: 9 });
+    rmSync(segments(path)[0] ?? '');
+    expect(() => leftOf(path)).to.throw(/the segment that begins at or before entry 1 is missing/);
+  });
+});

@@ -1,0 +1,233 @@
+import { Socket } from 'node:net';
+import { expect } from 'chai';
+import type { Identity } from '../../../src/ports/requests.ts';
+import { AnonymousClients } from '../../../src/net/anonymous-clients.ts';
+import { Budget } from '../../../src/net/client-limits.ts';
+import { methodOf } from '../../stages/3-protobuf/grpc-client.ts';
+import { TestCertificates } from '../../shared/certificates.ts';
+import { eventually } from '../../shared/cluster.ts';
+import type { LineClient } from '../../../tools/shared/line-client.ts';
+import { long } from '../../shared/long.ts';
+import { cheapHash } from '../../shared/passwords.ts';
+import { framed, openCall, replySize, SmallNode, stringFields } from '../../shared/small-node.ts';
+import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
+
+const VALUE = 'v'.repeat(900_000);
+const PUT = '/etcdserverpb.KV/Put';
+const DEADLINE_MS = 30_000;
+
+const basic = (user: string, password = user): string =>
+  `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
+
+describe('clients that have not logged in', function () {
+  this.timeout(60_000);
+  let node: SmallNode;
+
+  async function logIn(user: string): Promise<LineClient> {
+    const client = await node.lines();
+    expect((await client.ask({ op: 'auth', user, password: user }, DEADLINE_MS)).ok).to.equal(true);
+    return client;
+  }
+
+  /** Adds a user whose password is its name, and takes its usual time to check. */
+  async function addUser(user: string): Promise<void> {
+    const request = { op: 'set-user', user, password: user, all: true };
+    expect((await (await logIn('root')).ask(request, DEADLINE_MS)).ok).to.equal(true);
+  }
+
+  function authenticate(name: string, password: string): Promise<Response> {
+    const body = JSON.stringify({ name, password });
+    return fetch(`http://${node.address('etcd')}/v3/auth/authenticate`, { method: 'POST', body });
+  }
+
+  before(async () => {
+    node = await SmallNode.start();
+    const client = await node.lines();
+    await client.ask({ op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
+    await client.ask({ op: 'auth', user: 'root', password: 'root' });
+    expect((await client.ask({ op: 'access', on: true })).ok).to.equal(true);
+  });
+  afterEach(() => node.closeConnections());
+  after(() => node.stop());
+
+  /** Each opens one connection that makes the node hold more than a megabyte. */
+  type Closable = { once(event: 'close', listener: () => void): unknown };
+  const halfMessage = framed(Buffer.alloc(2_000_000)).subarray(0, 1_500_000);
+  const manyCalls = (port: 'etcd' | 'grpc', path: string, count: number) => (): Closable => {
+    const session = node.http2(port);
+    for (let n = 0; n < count; n += 1) openCall(session, path);
+    return session;
+  };
+  const halfCall = (port: 'etcd' | 'grpc', path: string) => (): Closable => {
+    const session = node.http2(port);
+    openCall(session, path).write(halfMessage);
+    return session;
+  };
+  const FLOODS: Readonly<Record<string, () => Closable>> = {
+    'half-sent lines': () => node.send('lines', ' '.repeat(1_000_000)).resume(),
+    'half-sent gRPC requests': halfCall('grpc', methodOf('Set').definition.path),
+    'half-sent etcd requests': halfCall('etcd', PUT),
+    'half-sent JSON requests': () => {
+      const head = 'POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2000000\r\n\r\n';
+      return node.send('etcd', `${head}{"value":"${'v'.repeat(1_500_000)}`).resume();
+    },
+    'idle etcd watch streams': manyCalls('etcd', '/etcdserverpb.Watch/Watch', 100),
+    'idle gRPC streams': manyCalls('grpc', '/grpc.health.v1.Health/Watch', 100),
+    'lease renewals': () => {
+      const session = node.http2('etcd');
+      const renewals = Buffer.concat(Array<Buffer>(20_000).fill(framed(Buffer.from([8, 1]))));
+      openCall(session, '/etcdserverpb.Lease/LeaseKeepAlive').write(renewals);
+      return session;
+    },
+    'pipelined HTTP requests': () =>
+      node.send('http', 'GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n'.repeat(1_500)).resume(),
+  };
+
+  for (const [what, open] of Object.entries(FLOODS)) {
+    it(`${what} are limited by a budget of their own, and users are served`, async () => {
+      const user = await logIn('root');
+      let closed = 0;
+      for (let n = 0; n < 40; n += 1) {
+        open().once('close', () => {
+          closed += 1;
+        });
+      }
+      await eventually('those beyond the budget are closed', () => closed >= 20, 10_000);
+      for (const client of [user, await logIn('root')])
+        expect(await client.ask({ op: 'set', key: '/a', value: VALUE }, DEADLINE_MS)).to.include({
+          ok: true,
+        });
+      await eventually(
+        'none of it counts for users',
+        async () => (await node.metric('raftline_received_bytes')) === 0,
+      );
+    });
+  }
+
+  it('a password that is too long is rejected without a check', async () => {
+    const response = await node.get('/keys/a', { authorization: basic('root', 'p'.repeat(10_000)) });
+    expect(await response.text()).to.include('too long');
+  });
+
+  it('many clients can each send a large request right behind their login', async () => {
+    await addUser('lines');
+    const write = async () => {
+      const client = await node.lines();
+      client.send(
+        { op: 'auth', user: 'lines', password: 'lines' },
+        { op: 'set', key: '/a', value: VALUE, timeout: DEADLINE_MS },
+      );
+      return (await client.replies(2, DEADLINE_MS)).every(({ ok }) => ok);
+    };
+    expect(await Promise.all(Array.from({ length: 24 }, write))).to.not.include(false);
+  });
+
+  it('the first calls of a gRPC connection can be large', async () => {
+    await addUser('grpc');
+    const { path, requestSerialize } = methodOf('Set').definition;
+    const request = framed(requestSerialize({ key: '/a', value: VALUE, timeout: DEADLINE_MS }));
+    const session = node.http2('grpc');
+    const write = () => replySize(openCall(session, path, { authorization: basic('grpc') }).end(request));
+    expect(await Promise.all(Array.from({ length: 24 }, write))).to.not.include(-1);
+  });
+
+  it('an etcd connection with a token can have thousands of streams', async () => {
+    const { token } = (await (await authenticate('root', 'root')).json()) as { token: string };
+    const session = node.http2('etcd');
+    for (let n = 0; n < 2_000; n += 1) openCall(session, '/etcdserverpb.Watch/Watch', { token });
+    const request = framed(stringFields('/a', VALUE));
+    expect(await replySize(openCall(session, PUT, { token }).end(request))).to.be.above(0);
+  });
+
+  long.it(
+    'password guesses are throttled on every port, while tokens and open connections keep working',
+    async () => {
+      await addUser('victim');
+      const { token } = (await (await authenticate('victim', 'victim')).json()) as { token: string };
+      const { path, requestSerialize } = methodOf('Get').definition;
+      const get = (session: ReturnType<SmallNode['http2']>) =>
+        replySize(
+          openCall(session, path, { authorization: basic('victim') }).end(
+            framed(requestSerialize({ key: '/b' })),
+          ),
+        );
+      const established = node.http2('grpc');
+      expect(await get(established)).to.be.above(0);
+
+      const guessing = node.http2('grpc');
+      let guesses = 0;
+      const guess = () => {
+        guesses += 1;
+        const call = openCall(guessing, path, { authorization: basic('victim', `guess ${guesses}`) });
+        return replySize(call.end(framed(requestSerialize({ key: '/b' }))));
+      };
+      /** Resolves when one guess has found the queue full. */
+      const fillQueue = () => Promise.race(Array.from({ length: 50 }, guess));
+      const attempts: Readonly<Record<string, () => Promise<boolean>>> = {
+        lines: async () =>
+          (await (await node.lines()).ask({ op: 'auth', user: 'victim', password: 'victim' }, DEADLINE_MS))
+            .ok,
+        gRPC: async () => (await get(node.http2('grpc'))) > 0,
+        HTTP: async () => (await node.get('/keys/a', { authorization: basic('victim') })).ok,
+        etcd: async () => (await authenticate('victim', 'victim')).ok,
+      };
+      for (const [port, attempt] of Object.entries(attempts)) {
+        await fillQueue();
+        // An attempt may get a place that has just become free. It then waits behind the guesses.
+        const isAccepted = await Promise.race([attempt().catch(() => false), fillQueue().then(() => false)]);
+        expect(isAccepted, `the right password among guesses, over ${port}`).to.equal(false);
+      }
+      expect(await get(established)).to.be.above(0);
+      expect((await node.get('/keys/', { authorization: `Bearer ${token}` })).status).to.equal(200);
+      await logIn('root');
+    },
+  );
+});
+
+describe('a client certificate', () => {
+  it('becomes a login when the node learns of its user', () => {
+    const users = new Set<string | undefined>();
+    const service = {
+      isGuarded: true,
+      recognizes: (who: Identity | string) => users.has((who as Identity).user),
+    };
+    const clients = new AnonymousClients({ service, received: new Budget(1_000_000), now: () => 0 }, 500_000);
+    const account = clients.open(new Socket());
+    account.holder = { heldBytes: 0, identity: { user: 'app' }, evict: () => {} };
+    clients.sweep();
+    expect(account.isAnonymous).to.equal(true);
+    users.add('app');
+    clients.sweep();
+    expect(account.isAnonymous).to.equal(false);
+  });
+});
+
+describe('the connection limit with access control on', () => {
+  it('an idle client that has not logged in loses its slot to a new one, and a certificate is a login', async () => {
+    const certificates = await TestCertificates.make();
+    const cluster = new MemberCluster();
+    cluster.connect = address => certificates.connect(address, 'n1');
+    const clients: LineClient[] = [];
+    try {
+      await cluster.start('n1', { security: certificates.security('n1'), mostConnections: 6 });
+      await cluster.initialise('n1');
+      const connect = async (name?: string) => {
+        const client = await certificates.connect(cluster.address('n1'), name);
+        clients.push(client);
+        return client;
+      };
+      const certified = await connect('n1');
+      const root = { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true };
+      await eventually('it takes users', async () => (await certified.ask(root)).ok);
+      expect((await certified.ask({ op: 'access', on: true })).ok).to.equal(true);
+      for (let n = 0; n < 6; n += 1) await (await connect()).ask('ping');
+      const auth = { op: 'auth', user: 'root', password: 'root' };
+      await eventually('a user gets a slot', async () => (await (await connect()).ask(auth)).ok);
+      expect((await certified.ask({ op: 'get', key: '/a' })).ok).to.equal(true);
+    } finally {
+      await Promise.all(clients.map(client => client.close()));
+      await cluster.close();
+      certificates.remove();
+    }
+  });
+});

@@ -1,0 +1,144 @@
+import type { ClientHttp2Stream } from 'node:http2';
+import type { Socket } from 'node:net';
+import { expect } from 'chai';
+import { methodOf } from '../../stages/3-protobuf/grpc-client.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { long } from '../../shared/long.ts';
+import { BUDGET_BYTES, framed, openCall, replySize, SmallNode, stringFields } from '../../shared/small-node.ts';
+
+const VALUE = 'v'.repeat(900_000);
+const KEYS = 11;
+const RANGE = '/etcdserverpb.KV/Range';
+const UNREAD = 'raftline_unread_characters';
+const DEADLINE_MS = 60_000;
+
+const times = <Item>(count: number, make: (n: number) => Item): Item[] =>
+  Array.from({ length: count }, (_, n) => make(n));
+const base64 = (text: string): string => Buffer.from(text).toString('base64');
+
+async function fill(node: SmallNode): Promise<void> {
+  const client = await node.lines();
+  for (let n = 0; n < KEYS; n += 1)
+    expect((await client.ask({ op: 'set', key: `/big/${n}`, value: VALUE }, DEADLINE_MS)).ok).to.equal(true);
+}
+
+/** Resolves when so many bytes have come, or the connection has closed, with their number. */
+function receive(socket: Socket, bytes: number): Promise<number> {
+  return new Promise(resolve => {
+    socket.on('data', () => socket.bytesRead >= bytes && resolve(socket.bytesRead));
+    socket.on('close', () => resolve(socket.bytesRead));
+  });
+}
+
+describe('backpressure for large replies', function () {
+  this.timeout(300_000);
+  let node: SmallNode;
+
+  before(async () => {
+    node = await SmallNode.start();
+    await fill(node);
+  });
+  afterEach(async () => {
+    node.closeConnections();
+    await eventually('the replies are freed', async () => (await node.metric(UNREAD)) === 0);
+    await eventually(
+      'the requests are freed',
+      async () => (await node.metric('raftline_received_bytes')) === 0,
+    );
+  });
+  after(() => node.stop());
+
+  long.it('40 concurrent reads of a 10 MB prefix from one etcd client all finish', async () => {
+    const session = node.http2('etcd', { initialWindowSize: 4_194_304 });
+    const request = framed(stringFields('/big/', '/big0'));
+    const sizes = await Promise.all(times(40, () => replySize(openCall(session, RANGE).end(request))));
+    expect(Math.min(...sizes)).to.be.above(KEYS * VALUE.length);
+  });
+
+  long.it('40 concurrent reads of a 10 MB prefix with JSON all finish', async () => {
+    const body = JSON.stringify({ key: base64('/big/'), range_end: base64('/big0') });
+    const read = async () => {
+      const response = await fetch(`http://${node.address('etcd')}/v3/kv/range`, { method: 'POST', body });
+      return (await response.arrayBuffer()).byteLength;
+    };
+    expect(Math.min(...(await Promise.all(times(40, read))))).to.be.above(KEYS * VALUE.length);
+  });
+
+  /** Sends 2,000 reads, and returns a function that reads more replies than the budget has room for, and counts them. */
+  type UnreadReplies = () => () => Promise<number>;
+  const READ_LATER = 50;
+
+  const pipelined = (socket: Socket) => async () =>
+    Math.floor((await receive(socket, READ_LATER * VALUE.length)) / VALUE.length);
+  const multiplexed = (calls: ClientHttp2Stream[]) => async () => {
+    const sizes = await Promise.all(calls.map(replySize).slice(0, READ_LATER));
+    return sizes.filter(size => size > VALUE.length).length;
+  };
+  const PROTOCOLS: Readonly<Record<string, UnreadReplies>> = {
+    lines: () =>
+      pipelined(node.send('lines', times(2_000, id => `{"id":${id},"op":"get","key":"/big/0"}\n`).join(''))),
+    'lines, in transactions': () =>
+      pipelined(node.send('lines', '{"op":"txn","then":[{"op":"get","key":"/big/0"}]}\n'.repeat(2_000))),
+    HTTP: () =>
+      pipelined(node.send('http', 'GET /keys/big/0 HTTP/1.1\r\nHost: localhost\r\n\r\n'.repeat(2_000))),
+    'etcd with JSON': () => {
+      const body = JSON.stringify({ key: base64('/big/0') });
+      const head = `POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}`;
+      return pipelined(node.send('etcd', `${head}\r\n\r\n${body}`.repeat(2_000)));
+    },
+    'etcd with gRPC': () => {
+      const session = node.http2('etcd');
+      return multiplexed(times(2_000, () => openCall(session, RANGE).end(framed(stringFields('/big/0')))));
+    },
+    gRPC: () => {
+      const { path, requestSerialize } = methodOf('Get').definition;
+      const session = node.http2('grpc', { maxConcurrentStreams: 256 });
+      const request = framed(requestSerialize({ key: '/big/0' }));
+      return multiplexed(times(256, () => openCall(session, path).end(request)));
+    },
+  };
+
+  for (const [protocol, send] of Object.entries(PROTOCOLS)) {
+    it(`replies are built only as fast as their client reads them: ${protocol}`, async () => {
+      const readLater = send();
+      await eventually('replies wait', async () => (await node.metric(UNREAD)) > 0);
+      const other = await node.lines();
+      for (let n = 0; n < 5; n += 1) {
+        expect((await other.ask({ op: 'get', key: '/big/1' })).value).to.have.length(VALUE.length);
+        expect(await node.metric(UNREAD)).to.be.below(BUDGET_BYTES / 4);
+      }
+      expect(await readLater()).to.be.at.least(READ_LATER);
+    });
+  }
+
+  long.it('a client that reads is served while hundreds of connections do not read', async () => {
+    const request = framed(stringFields('/big/0'));
+    for (let n = 0; n < 300; n += 1) openCall(node.http2('etcd'), RANGE).end(request);
+    await eventually('the budget is in use', async () => (await node.metric(UNREAD)) > BUDGET_BYTES / 4);
+    const reader = await node.lines();
+    for (let n = 0; n < 3; n += 1) {
+      expect((await reader.ask({ op: 'get', key: '/big/1' }, DEADLINE_MS)).ok).to.equal(true);
+      expect(await node.metric(UNREAD)).to.be.below(BUDGET_BYTES);
+    }
+    expect(await node.metric('raftline_connections'), 'it did not wait for all of them').to.be.above(100);
+  });
+
+  long.it('a follower forwards transactions only as fast as their replies are read', async () => {
+    const nodes = await SmallNode.startCluster(3);
+    try {
+      const statuses = await Promise.all(nodes.map(each => LineClient.ask(each.address('lines'), 'status')));
+      const follower = nodes[statuses.findIndex(({ role }) => role === 'follower')] as SmallNode;
+      await fill(follower);
+      await LineClient.ask(follower.address('lines'), { op: 'get', key: '/big/0' });
+      const line = '{"op":"txn","timeout":60000,"then":[{"op":"get","key":"/big/0"}]}\n';
+      const unread = follower.send('lines', line.repeat(2_000));
+      const readers = times(12, () => receive(follower.send('lines', line.repeat(10)), 10 * VALUE.length));
+      expect(Math.min(...(await Promise.all(readers)))).to.be.at.least(10 * VALUE.length);
+      expect(await follower.metric(UNREAD)).to.be.below(BUDGET_BYTES / 4);
+      unread.destroy();
+    } finally {
+      await Promise.all(nodes.map(each => each.stop()));
+    }
+  });
+});

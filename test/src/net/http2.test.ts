@@ -1,0 +1,268 @@
+import { once } from 'node:events';
+import { type ClientHttp2Session, connect, type IncomingHttpHeaders } from 'node:http2';
+import { type AddressInfo, createServer, connect as dial, type Server, type Socket } from 'node:net';
+import { expect } from 'chai';
+import type { Headers } from '../../../src/net/hpack.ts';
+import { Http2Session, type Stream } from '../../../src/net/http2.ts';
+import { eventually } from '../../shared/cluster.ts';
+
+/** What the server has got on a stream. */
+interface Call {
+  readonly headers: Headers;
+  readonly stream: Stream;
+  bytes: number;
+  isCancelled: boolean;
+}
+
+interface Reply {
+  readonly headers: IncomingHttpHeaders;
+  readonly trailers: IncomingHttpHeaders;
+  readonly body: Buffer;
+}
+
+/** What every client sends first. */
+const PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
+
+describe('HTTP/2 for gRPC', () => {
+  let server: Server;
+  let calls: Call[] = [];
+  /** What each call is answered with, when the client has sent everything. */
+  let answer: (call: Call) => void;
+  let clients: ClientHttp2Session[] = [];
+  let unread = 0;
+  let hasRoom: (call: Call) => void;
+  /** The sizes of what the server has written. */
+  let writes: number[] = [];
+
+  beforeEach(async () => {
+    writes = [];
+    calls = [];
+    clients = [];
+    hasRoom = () => {};
+    answer = ({ stream }) => {
+      stream.write(Buffer.from('done'));
+      stream.end(0);
+    };
+    server = createServer(socket => {
+      socket.on('error', () => {});
+      const write = socket.write.bind(socket) as (bytes: Buffer, done: () => void) => boolean;
+      socket.write = ((bytes: Buffer, done: () => void) => {
+        writes.push(bytes.length);
+        return write(bytes, done);
+      }) as Socket['write'];
+      new Http2Session(
+        socket,
+        (stream, headers) => {
+          const call = { headers, stream, bytes: 0, isCancelled: false };
+          calls.push(call);
+          return {
+            received: bytes => {
+              call.bytes += bytes.length;
+            },
+            ended: () => answer(call),
+            cancelled: () => {
+              call.isCancelled = true;
+            },
+            hasRoom: () => hasRoom(call),
+            sweep: () => {},
+          };
+        },
+        bytes => {
+          unread = bytes;
+        },
+      );
+    });
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+  });
+
+  afterEach(() => {
+    for (const client of clients) client.destroy();
+    server.close();
+  });
+
+  const port = () => (server.address() as AddressInfo).port;
+
+  function open(settings = {}): ClientHttp2Session {
+    const client = connect(`http://127.0.0.1:${port()}`, { settings });
+    client.on('error', () => {});
+    clients.push(client);
+    return client;
+  }
+
+  async function ask(
+    client: ClientHttp2Session,
+    headers = {},
+    body: Buffer = Buffer.alloc(0),
+  ): Promise<Reply> {
+    const stream = client.request({ ':method': 'POST', ':path': '/a.B/C', ...headers });
+    stream.end(body);
+    const parts: Buffer[] = [];
+    let trailers = {};
+    stream
+      .on('data', part => parts.push(part))
+      .on('trailers', found => {
+        trailers = found;
+      });
+    const [answered] = await once(stream, 'response');
+    if (!stream.closed) await once(stream, 'close');
+    return { headers: answered, trailers, body: Buffer.concat(parts) };
+  }
+
+  it('answers many calls of a connection at once', async () => {
+    const client = open();
+    const replies = await Promise.all(Array.from({ length: 500 }, () => ask(client)));
+    for (const { headers, trailers, body } of replies) {
+      expect([headers[':status'], headers['content-type']]).to.deep.equal([200, 'application/grpc']);
+      expect([String(body), trailers['grpc-status']]).to.deep.equal(['done', '0']);
+    }
+  });
+
+  it('replies of every size arrive as they were sent, together and one by one', async () => {
+    const sizes = [1, 100, 3_000, 16_000, 16_384, 1, 16_375, 5_000, 12_000, 40_000, 7];
+    const contentOf = (size: string) => Buffer.alloc(Number(size), `${size} bytes `);
+    answer = ({ headers, stream }) => {
+      stream.write(contentOf(headers.get('size') ?? ''));
+      stream.end(0);
+    };
+    const client = open();
+    const check = async (size: number) => {
+      const { body } = await ask(client, { size: String(size) });
+      expect(body.equals(contentOf(String(size))), `${size} bytes`).to.equal(true);
+    };
+    for (const size of sizes) await check(size);
+    await Promise.all([...sizes, ...sizes].map(check));
+  });
+
+  it('sends a reply that is larger than all windows', async () => {
+    const large = Buffer.alloc(1_000_000, 'large');
+    answer = ({ stream }) => {
+      stream.write(large);
+      stream.write(Buffer.from('.'));
+      stream.end(0);
+    };
+    const { body, trailers } = await ask(open({ initialWindowSize: 1_000 }));
+    expect(body.equals(Buffer.concat([large, Buffer.from('.')]))).to.equal(true);
+    expect(trailers['grpc-status']).to.equal('0');
+    await eventually('nothing is unread', () => unread === 0);
+  });
+
+  it('goes on reading while a reply waits for a window', async () => {
+    const client = open({ initialWindowSize: 4_000_000 });
+    await once(client, 'connect');
+    client.setLocalWindowSize(4_000_000);
+    answer = ({ stream }) => {
+      stream.write(Buffer.alloc(12_000_000));
+      stream.end(0);
+    };
+    const { body } = await ask(client);
+    expect(body).to.have.length(12_000_000);
+  });
+
+  it('tells a stream each time when it has room again', async () => {
+    let left = 20;
+    hasRoom = ({ stream }) => {
+      for (; left > 0 && !stream.isFull; left -= 1) stream.write(Buffer.alloc(1_000_000));
+      if (left === 0) stream.end(0);
+    };
+    answer = hasRoom;
+    const { body } = await ask(open());
+    expect(body).to.have.length(20_000_000);
+  });
+
+  it('takes a request that is larger than all windows', async () => {
+    await ask(open(), {}, Buffer.alloc(20_000_000));
+    expect(calls[0]?.bytes).to.equal(20_000_000);
+  });
+
+  it('reads headers of every kind: with all characters, long ones, and repeated ones', async () => {
+    const client = open();
+    const every = String.fromCharCode(...Array.from({ length: 94 }, (_, at) => at + 33));
+    const long = 'long '.repeat(8_000).trim();
+    for (const headers of [{ every }, { every, long }, { every: `${every}!` }, { every }]) {
+      await ask(client, headers);
+      const got = calls.at(-1)?.headers;
+      for (const [name, value] of Object.entries(headers)) expect(got?.get(name)).to.equal(value);
+    }
+    // Enough to push the earlier ones out of the table that both sides keep.
+    for (let at = 0; at < 200; at += 1) await ask(client, { [`name-${at}`]: `value ${at}`, every });
+    expect(calls.at(-1)?.headers.get('name-199')).to.equal('value 199');
+    expect(calls.at(-1)?.headers.get('every')).to.equal(every);
+  });
+
+  it('is read by a client that remembers no headers', async () => {
+    const client = open({ headerTableSize: 0 });
+    for (let at = 0; at < 3; at += 1) {
+      const { headers, trailers } = await ask(client);
+      expect([headers['content-type'], trailers['grpc-status']]).to.deep.equal(['application/grpc', '0']);
+    }
+  });
+
+  it('sends an error in one frame, with any characters', async () => {
+    answer = ({ stream }) => stream.end(5, 'no key „ä“ at 100 %');
+    const { headers } = await ask(open());
+    expect(headers['grpc-status']).to.equal('5');
+    expect(decodeURIComponent(String(headers['grpc-message']))).to.equal('no key „ä“ at 100 %');
+  });
+
+  it('cuts off an error that does not fit a frame', async () => {
+    answer = ({ stream }) => stream.end(5, 'ä'.repeat(100_000));
+    const { headers } = await ask(open());
+    expect(decodeURIComponent(String(headers['grpc-message']))).to.match(/^ä{1000}/);
+  });
+
+  it('takes a call while thousands wait', async () => {
+    answer = ({ headers, stream }) => {
+      if (headers.get(':path') !== '/wait') stream.end(0);
+    };
+    const client = open();
+    for (let count = 0; count < 2_000; count += 1)
+      client.request({ ':method': 'POST', ':path': '/wait' }).on('error', () => {});
+    const { headers } = await ask(client);
+    expect(headers['grpc-status']).to.equal('0');
+  });
+
+  it('notices that a client gives up a call, or is gone', async () => {
+    answer = () => {};
+    const client = open();
+    const given = client.request({ ':method': 'POST', ':path': '/1' });
+    client.request({ ':method': 'POST', ':path': '/2' }).on('error', () => {});
+    await eventually('both are there', () => calls.length === 2);
+    given.on('error', () => {}).close(8);
+    await eventually('one is cancelled', () => calls[0]?.isCancelled === true);
+    expect(calls[1]?.isCancelled).to.equal(false);
+    client.destroy();
+    await eventually('the other is cancelled', () => calls[1]?.isCancelled === true);
+  });
+
+  it('the answer to a ping leaves with the reply to a call, and alone if there is none', async () => {
+    answer = ({ stream }) => setImmediate(() => stream.end(0));
+    const socket = dial(port(), '127.0.0.1');
+    await eventually('the server has begun', () => writes.length === 1);
+    const ping = Buffer.from([0, 0, 8, 6, 0, 0, 0, 0, 0, ...Buffer.from('the ping')]);
+    socket.write(Buffer.concat([Buffer.from(PREFACE), ping, Buffer.from([0, 0, 1, 1, 5, 0, 0, 0, 1, 0x82])]));
+    await eventually('the reply is there', () => writes.length === 2);
+    expect(writes[1]).to.be.greaterThan(ping.length);
+    socket.write(ping);
+    await eventually('the ping is answered', () => writes.length === 3);
+    expect(writes[2]).to.equal(ping.length);
+    socket.destroy();
+  });
+
+  it('closes a connection that breaks the rules', async () => {
+    const wrong = {
+      'no preface': Buffer.from('GET / HTTP/1.1\r\nhost: localhost\r\n\r\n'),
+      'a huge frame': Buffer.from([0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 1]),
+      'headers that refer to nothing': Buffer.from([0, 0, 1, 1, 4, 0, 0, 0, 1, 0xff]),
+      'a stream of the server': Buffer.from([0, 0, 1, 1, 4, 0, 0, 0, 2, 0x82]),
+      'data behind the end': Buffer.from([0, 0, 1, 1, 5, 0, 0, 0, 1, 0x82, 0, 0, 1, 0, 0, 0, 0, 0, 1, 0]),
+    };
+    answer = () => {};
+    for (const [name, bytes] of Object.entries(wrong)) {
+      const socket = dial(port(), '127.0.0.1');
+      socket.on('error', () => {}).resume();
+      socket.write(name === 'no preface' ? bytes : Buffer.concat([Buffer.from(PREFACE), bytes]));
+      await once(socket, 'close');
+    }
+    expect(calls.map(({ bytes }) => bytes)).to.deep.equal([0]);
+  });
+});

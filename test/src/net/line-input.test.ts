@@ -1,0 +1,268 @@
+import { once } from 'node:events';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { expect } from 'chai';
+import split2 from 'split2';
+import { Budget } from '../../../src/net/client-limits.ts';
+import { LineBuffer, LineInput, WholeLines } from '../../../src/net/line-input.ts';
+import { withSeed } from '../../../tools/shared/random.ts';
+
+/** What comes out for packets that come in, put together, and the fault it ends with, if any. */
+function through(packets: readonly Buffer[], limit: number, budget?: Budget) {
+  const chunks: Buffer[] = [];
+  const lines = new LineBuffer(chunk => chunks.push(chunk), limit, budget);
+  for (const packet of packets) lines.receive(packet);
+  lines.end();
+  return { chunks, text: Buffer.concat(chunks).toString('latin1'), fault: lines.fault };
+}
+
+const SOUND = Buffer.from('ab\n\n\u{1f600}é\r\n{"a":"€"}\nlast');
+const BAD = Buffer.concat([Buffer.from('ok\né\n'), Buffer.from([0x61, 0xc3, 0x0a]), Buffer.from('never\n')]);
+const LONG = Buffer.from('1234567890\n12345678901\nnever\n');
+
+describe('splitting received bytes into lines', () => {
+  it('lines are the same wherever packets are cut, and no chunk ends inside a character', () => {
+    for (let a = 0; a <= SOUND.length; a += 1) {
+      for (let b = a; b <= SOUND.length; b += 1) {
+        const packets = [SOUND.subarray(0, a), SOUND.subarray(a, b), SOUND.subarray(b)];
+        const { chunks, text, fault } = through(packets, 100);
+        expect([text, fault]).to.deep.equal([SOUND.toString('latin1'), undefined]);
+        for (const chunk of chunks.slice(0, -1)) expect(chunk.at(-1)).to.equal(0x0a);
+      }
+    }
+    const bytewise = through(
+      [...SOUND].map(byte => Buffer.from([byte])),
+      100,
+    );
+    expect(bytewise.text).to.equal(SOUND.toString('latin1'));
+  });
+
+  it('input ends behind the last valid line before a fault, wherever packets are cut', () => {
+    for (const [bytes, good, wanted] of [
+      [BAD, 'ok\n\u00c3\u00a9\n', 'BAD_ENCODING'],
+      [LONG, '1234567890\n', 'LINE_TOO_LONG'],
+    ] as const) {
+      for (let a = 0; a <= bytes.length; a += 1) {
+        for (let b = a; b <= bytes.length; b += 1) {
+          const packets = [bytes.subarray(0, a), bytes.subarray(a, b), bytes.subarray(b)];
+          const { text, fault } = through(packets, 10);
+          expect([text, fault], `${a} ${b}`).to.deep.equal([good, wanted]);
+        }
+      }
+    }
+  });
+
+  it('random bytes give the same lines in random packets as in one', () =>
+    withSeed(random => {
+      for (let time = 0; time < 300; time += 1) {
+        const bytes = Buffer.from(random.text(['a', 'é', '\u{1f600}', '\n', '\r', ' '], 200));
+        const packets: Buffer[] = [];
+        for (let at = 0; at < bytes.length; ) {
+          const to = at + 1 + random.below(20);
+          packets.push(bytes.subarray(at, to));
+          at = to;
+        }
+        const whole = through([bytes], 40);
+        const cut = through(packets, 40);
+        expect([cut.text, cut.fault]).to.deep.equal([whole.text, whole.fault]);
+        const lines = bytes.toString('latin1').split('\n');
+        const isLong = lines.some(line => line.length > 40);
+        expect(whole.fault).to.equal(isLong ? 'LINE_TOO_LONG' : undefined);
+        if (!isLong) expect(whole.text).to.equal(bytes.toString('latin1'));
+      }
+    }));
+
+  it('partial lines share a budget, and free their part of it when their connection ends', () => {
+    const budget = new Budget(50_000);
+    const long = Buffer.alloc(40_000, 'x');
+    const first = new LineBuffer(() => {}, 100_000, budget);
+    first.receive(long);
+    first.receive(long.subarray(0, 10_000));
+    const refused = through([long, long.subarray(0, 10_000)], 100_000, budget);
+    expect(refused).to.include({ fault: 'BUSY', text: '' });
+    const short = through([long.subarray(0, 10_000), Buffer.from('\n')], 100_000, budget);
+    expect(short.fault).to.equal(undefined);
+    first.clear();
+    expect(budget.reserve(50_000)).to.equal(true);
+    expect(budget.reserve(1)).to.equal(false);
+  });
+
+  it('partial lines of a trusted sender do not count towards the budget', () => {
+    const budget = new Budget(30_000);
+    const lines = new LineBuffer(() => {}, 40_000, budget);
+    lines.receive(Buffer.alloc(35_000, 'x'));
+    expect(budget.reserve(30_000)).to.equal(false);
+    lines.trust(100_000);
+    expect(budget.reserve(30_000)).to.equal(true);
+    lines.receive(Buffer.alloc(60_000, 'x'));
+    expect([lines.partial, lines.fault]).to.deep.equal([95_000, undefined]);
+    lines.clear();
+    expect(budget.reserve(1)).to.equal(false);
+  });
+});
+
+/** A connection's input, what it has handed on, and what its socket was told. */
+class Watched {
+  readonly seen: string[] = [];
+  /** Called with every line, before the next. */
+  hear: (line: string) => void = () => {};
+  readonly input = new LineInput(
+    { pause: () => this.seen.push('(socket paused)'), resume: () => this.seen.push('(socket resumed)') },
+    { onLine: line => this.#onLine(line), onEnd: () => this.seen.push(`(end: ${this.input.fault})`) },
+    100,
+    new Budget(1_000_000),
+  );
+
+  #onLine(line: string): void {
+    this.seen.push(line);
+    this.hear(line);
+  }
+}
+
+/** Bytes in use by this process's objects, with all garbage collected. */
+function heap(): number {
+  setFlagsFromString('--expose-gc');
+  (runInNewContext('gc') as () => void)();
+  return process.memoryUsage().heapUsed;
+}
+
+const turn = () => new Promise(resolve => setImmediate(resolve));
+
+describe('the input of a connection', () => {
+  it('lines arrive one by one, and an unfinished last line arrives when the input ends', () => {
+    const { input, seen } = new Watched();
+    input.receive(Buffer.from('one\n\ntwo\r\nth'));
+    input.receive(Buffer.from('ree\né€\u{1f600}\nla'));
+    input.end();
+    expect(seen).to.deep.equal(['one', '', 'two\r', 'three', 'é€\u{1f600}', 'la', '(end: undefined)']);
+  });
+
+  it('a paused input delivers no lines until it is resumed', async () => {
+    const watched = new Watched();
+    const { input, seen } = watched;
+    watched.hear = line => line === 'two' && input.pause();
+    input.receive(Buffer.from('one\ntwo\nthree\n'));
+    input.receive(Buffer.from('four\nfi'));
+    input.end();
+    expect(seen.splice(0)).to.deep.equal(['one', 'two', '(socket paused)']);
+    input.resume();
+    expect(seen).to.deep.equal([]);
+    await turn();
+    expect(seen).to.deep.equal(['three', 'four', 'fi', '(end: undefined)', '(socket resumed)']);
+  });
+
+  it('lines keep their order when a handler pauses and resumes the input', async () => {
+    const watched = new Watched();
+    const { input, seen } = watched;
+    watched.hear = () => {
+      input.pause();
+      input.resume();
+    };
+    input.receive(Buffer.from('one\ntwo\n'));
+    watched.hear = line => {
+      if (line === 'four') input.pause();
+    };
+    input.receive(Buffer.from('three\nfour\nfive\n'));
+    const heard = () => seen.filter(line => !line.startsWith('('));
+    await turn();
+    expect(heard()).to.deep.equal(['one', 'two', 'three', 'four']);
+    input.resume();
+    await turn();
+    expect(heard()).to.deep.equal(['one', 'two', 'three', 'four', 'five']);
+  });
+
+  it('a fault is reported once, after the lines before it', async () => {
+    const watched = new Watched();
+    const { input, seen } = watched;
+    watched.hear = () => input.pause();
+    input.receive(Buffer.concat([Buffer.from('one\ntwo\n'), Buffer.alloc(101, 'x')]));
+    input.receive(Buffer.from('never\n'));
+    for (let time = 0; time < 3; time += 1) {
+      input.resume();
+      await turn();
+    }
+    input.receive(Buffer.from('never\n'));
+    input.end();
+    // Paused again before it went on, its socket has stayed paused.
+    const paused = '(socket paused)';
+    const wanted = ['one', paused, 'two', paused, '(end: LINE_TOO_LONG)', '(socket resumed)'];
+    expect(seen).to.deep.equal(wanted);
+  });
+
+  it('a long line that was processed uses no memory while later lines wait', () => {
+    const before = heap();
+    const inputs = Array.from({ length: 40 }, () => {
+      const input: LineInput = new LineInput(
+        { pause: () => {}, resume: () => {} },
+        { onLine: line => line === 'stop' && input.pause(), onEnd: () => {} },
+        2_000_000,
+        new Budget(10_000_000),
+      );
+      for (let piece = 0; piece < 16; piece += 1) input.receive(Buffer.alloc(65_536, ' '));
+      input.receive(Buffer.from('\nstop\nwaits €\n'));
+      return input;
+    });
+    expect(heap() - before).to.be.below(20 * 1_048_576);
+    expect(inputs.every(input => input.isPaused)).to.equal(true);
+  });
+
+  it('long lines come as bytes, too, but only from a trusted sender: they take memory while they wait', () => {
+    const line = 'x'.repeat(3_000);
+    const seen: (string | undefined)[] = [];
+    const onLine = (_: string, bytes?: Buffer) => seen.push(bytes?.toString());
+    const source = { pause: () => {}, resume: () => {} };
+    const input = new LineInput(source, { onLine, onEnd: () => {} }, 5_000, new Budget(10_000));
+    input.receive(Buffer.from(`${line}\n`));
+    input.trust(5_000);
+    input.receive(Buffer.from(`short\n${line}\n`));
+    expect(seen.map(bytes => bytes?.length)).to.deep.equal([undefined, undefined, 3_001]);
+  });
+
+  it('a destroyed input delivers none of its waiting lines', async () => {
+    const watched = new Watched();
+    watched.hear = () => watched.input.pause();
+    watched.input.receive(Buffer.from('one\ntwo\n'));
+    watched.input.destroy();
+    watched.input.resume();
+    await turn();
+    watched.input.end();
+    expect(watched.seen).to.not.include('two').and.not.include('(end: undefined)');
+  });
+});
+
+describe('an input that one of its lines destroys', () => {
+  it('no line is delivered after the one that destroys the input, wherever packets are cut', () => {
+    for (const tail of ['never\n', 'never\n\xff\n']) {
+      const bytes = Buffer.from(`one\nbad\nnever\n${tail}`, 'latin1');
+      for (let at = 0; at <= bytes.length; at += 1) {
+        const watched = new Watched();
+        watched.hear = line => line === 'bad' && watched.input.destroy();
+        watched.input.receive(bytes.subarray(0, at));
+        watched.input.receive(bytes.subarray(at));
+        watched.input.end();
+        expect(watched.seen, `cut at ${at}`).to.deep.equal(['one', 'bad']);
+      }
+    }
+  });
+});
+
+describe('splitting a stream into lines', () => {
+  const linesOf = async (...chunks: string[]) => {
+    const whole = new WholeLines(10);
+    const out: string[] = [];
+    const lines = whole.pipe(split2('\n')).on('data', line => out.push(line));
+    for (const chunk of chunks) whole.write(chunk);
+    whole.end();
+    await once(lines, 'end');
+    return [out, whole.fault];
+  };
+
+  it('a stream gives the same lines as its whole text', async () => {
+    expect(await linesOf('one\ntw', 'o\nthree')).to.deep.equal([['one', 'two', 'three'], undefined]);
+  });
+
+  it('a stream gives no lines behind one that is too long', async () => {
+    const long = ['one\n12345678901', '23\n', 'never\n', 'x'.repeat(20)];
+    expect(await linesOf(...long)).to.deep.equal([['one'], 'LINE_TOO_LONG']);
+  });
+});

@@ -1,0 +1,175 @@
+import { expect } from 'chai';
+import { Access } from '../../../src/state/access.ts';
+import { type NodeEvent, onEvents } from '../../../src/ports/events.ts';
+import { timeoutOf } from '../../../src/ports/requests.ts';
+import { credentialsIn, tokenOf } from '../../../src/net/login-token.ts';
+import { hashOf, Logins } from '../../../src/net/logins.ts';
+import { PasswordCache } from '../../../src/net/password-cache.ts';
+import { long } from '../../shared/long.ts';
+import { cheapHash } from '../../shared/passwords.ts';
+
+/** Users whose password is their name. */
+function accessFor(...names: readonly string[]): Access {
+  return names.reduce((access, user) => {
+    const next = access.changed({ op: 'set-user', user, hash: cheapHash(user) }, undefined);
+    if (!(next instanceof Access)) throw new Error(next.reason);
+    return next;
+  }, new Access());
+}
+
+describe('logins', () => {
+  const access = accessFor('app', 'other');
+  const login = access.user('app')?.login;
+  /** What the node has told whoever looks after it. */
+  const events: NodeEvent[] = [];
+  let forget: () => void;
+
+  before(() => {
+    forget = onEvents(event => events.push(event));
+  });
+  after(() => forget());
+
+  it('a request with a password has a minute, since a busy node needs long for it, and others have five seconds', () => {
+    expect(timeoutOf({ op: 'auth' })).to.equal(60_000);
+    expect(timeoutOf({ op: 'set-user', timeout: 100 })).to.equal(100);
+    expect(timeoutOf({ op: 'set' })).to.equal(5_000);
+  });
+
+  it('a wrong password, a user without one and an unknown user get the same error', async () => {
+    const logins = new Logins(() => access);
+    expect(await logins.logIn('app', 'app', '10.0.0.1')).to.equal(login);
+    const answers = await Promise.all(
+      ['app', 'nobody', ''].map(name => logins.logIn(name, 'wrong', '10.0.0.1')),
+    );
+    expect(answers[0]).to.include({ code: 'UNAUTHENTICATED' });
+    for (const answer of answers) expect(answer).to.deep.equal(answers[0]);
+  });
+
+  it('simultaneous logins of one user compute one password hash', async () => {
+    const logins = new Logins(() => access);
+    const all = await Promise.all(
+      Array.from({ length: 1_000 }, () => logins.logIn('app', 'app', '10.0.0.1')),
+    );
+    expect(new Set(all)).to.deep.equal(new Set([login]));
+  });
+
+  it('wrong passwords from one network delay no other network', async () => {
+    const logins = new Logins(() => access);
+    await logins.logIn('app', 'app', '2001:db8::1');
+    let guesses = 0;
+    const flood = Array.from({ length: 100 }, async (_, guess) => {
+      const answer = await logins.logIn('app', `guess ${guess}`, `2001:db8:0:0:${guess}::1`);
+      guesses += 1;
+      return answer;
+    });
+    expect(await logins.logIn('app', 'app', '2001:db9::1')).to.equal(login);
+    expect(guesses, 'at once').to.equal(0);
+    expect(await logins.logIn('other', 'other', '10.0.0.2')).to.equal(access.user('other')?.login);
+    expect(guesses, 'in its turn').to.be.below(5);
+    const codes = new Set(
+      (await Promise.all(flood.slice(40))).map(answer => (answer as { code: string }).code),
+    );
+    expect(codes, 'beyond what may wait').to.deep.equal(new Set(['BUSY']));
+  });
+
+  it('wrong passwords from many networks do not lock out a user from another network', async () => {
+    const logins = new Logins(() => access);
+    for (let network = 0; network < 40; network += 1) {
+      for (let guess = 0; guess < 30; guess += 1)
+        void logins.logIn('app', `guess ${guess}`, `2001:db8:0:${network}::1`);
+    }
+    expect(await logins.logIn('other', 'other', '10.0.0.2')).to.equal(access.user('other')?.login);
+  });
+
+  it('a right password among many guesses is not recognised, although its user has logged in before', async () => {
+    const logins = new Logins(() => access);
+    await logins.logIn('app', 'app', '10.0.0.1');
+    for (let guess = 0; guess < 100; guess += 1) void logins.logIn('app', `guess ${guess}`, '10.0.0.1');
+    expect(await logins.logIn('app', 'app', '10.0.0.1')).to.include({ code: 'BUSY' });
+    expect(await logins.logIn('app', 'app', '10.0.0.1', true), 'from a token').to.equal(login);
+  });
+
+  it('a guess is not recognised by a pending login with the same password', async () => {
+    const logins = new Logins(() => access);
+    const guess = (n: number) => void logins.logIn('app', `guess ${n}`, '10.0.0.1');
+    guess(0);
+    const legitimate = logins.logIn('app', 'app', '10.0.0.1');
+    for (let n = 1; n < 100; n += 1) guess(n);
+    expect(await logins.logIn('app', 'app', '10.0.0.1')).to.include({ code: 'BUSY' });
+    expect(await legitimate).to.equal(login);
+  });
+
+  it('clients that repeat an outdated password delay nobody, not even at their own address', async () => {
+    const logins = new Logins(() => access);
+    await logins.logIn('app', 'app', '10.0.0.1');
+    let rejected = 0;
+    for (let n = 0; n < 3_000; n += 1) {
+      void logins.logIn('app', 'outdated', `10.0.1.${n % 200}`).then(() => {
+        rejected += 1;
+      });
+    }
+    const all = Array.from({ length: 1_000 }, (_, n) => logins.logIn('app', 'app', `10.0.1.${n % 250}`));
+    expect(new Set(await Promise.all(all))).to.deep.equal(new Set([login]));
+    expect(rejected).to.equal(0);
+  });
+
+  it('guesses from many addresses share a limit, which spares the addresses that the user has logged in from', () => {
+    const cache = new PasswordCache();
+    const fingerprint = (n: number) => Buffer.alloc(32, n);
+    const right = fingerprint(255);
+    cache.add(1, right, 'known');
+    for (let n = 0; n < 99; n += 1) cache.lookUp(1, fingerprint(n), `address ${n}`, 0);
+    expect(cache.lookUp(1, right, 'early', 0)).to.equal(true);
+    cache.lookUp(1, fingerprint(99), 'address 99', 0);
+    const hits = ['late', 'early', 'known'].map(address => cache.lookUp(1, right, address, 0));
+    expect(hits).to.deep.equal([false, true, true]);
+    expect(cache.lookUp(1, right, 'late', 1_000), 'a second later').to.equal(true);
+  });
+
+  long.it('repeated wrong passwords are reported with their address, but without the user', async () => {
+    const logins = new Logins(() => access);
+    const source = '10.0.0.9';
+    for (let guess = 0; !events.some(({ address }) => address === source); guess += 1) {
+      expect(guess).to.be.below(21);
+      await logins.logIn('app', `${guess}`, source);
+    }
+    expect(events.at(-1)?.message).to.equal('10.0.0.9 has sent 20 wrong passwords for one user');
+  });
+
+  it('password hashes have a random salt, and users can log in with them', async () => {
+    const [hash, again] = [await hashOf('secret'), await hashOf('secret')];
+    expect(hash)
+      .to.match(/^\$scrypt\$ln=14,r=8,p=5\$/)
+      .and.not.equal(again);
+    const next = access.changed({ op: 'set-user', user: 'new', hash }, undefined) as Access;
+    const logins = new Logins(() => next);
+    expect(await logins.logIn('new', 'secret', '10.0.0.1')).to.equal(next.user('new')?.login);
+  });
+
+  it('a token stands for a user and a password until the password changes or the user is removed', () => {
+    const token = tokenOf(access, login ?? 0, 'app') ?? '';
+    expect(credentialsIn(access, token)).to.deep.equal({ user: 'app', password: 'app' });
+    const changed = access.changed({ op: 'set-user', user: 'app', hash: cheapHash('app') }, undefined);
+    expect(credentialsIn(changed as Access, token)).to.equal(undefined);
+    const removed = access.changed({ op: 'remove-user', user: 'app' }, undefined);
+    expect(credentialsIn(removed as Access, token)).to.equal(undefined);
+    expect(tokenOf(removed as Access, login ?? 0, 'app')).to.equal(undefined);
+  });
+
+  it('a token that was changed, or has no known form, stands for nobody', () => {
+    const token = tokenOf(access, login ?? 0, 'app') ?? '';
+    const other = access.user('other')?.login;
+    const changed = [token.slice(0, -2), `${token}AA`, token.replace(/^\d+/, String(other))];
+    for (const wrong of [...changed, token.replace(/^\d+/, '0'), '', '1', '1.', `${login}.AAAA`, 'a b'])
+      expect(credentialsIn(access, wrong), wrong).to.equal(undefined);
+  });
+
+  it('the hash of a password is not enough for a token, and the length of a token tells nothing', async () => {
+    const forged = credentialsIn(access, tokenOf(access, login ?? 0, 'a guess') ?? '');
+    const { user = '', password = '' } = forged ?? {};
+    const logins = new Logins(() => access);
+    expect(await logins.logIn(user, password, '10.0.0.3')).to.include({ code: 'UNAUTHENTICATED' });
+    const lengths = ['a', 'ä'.repeat(31)].map(text => tokenOf(access, login ?? 0, text)?.length);
+    expect(lengths[0]).to.equal(lengths[1]);
+  });
+});

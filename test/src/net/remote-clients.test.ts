@@ -1,0 +1,113 @@
+import { expect } from 'chai';
+import type { Identity, Responder, Service } from '../../../src/ports/requests.ts';
+import { Security } from '../../../src/net/security.ts';
+import { LineServer } from '../../../src/api/lines/server.ts';
+import { type Failure, failure } from '../../../src/wire/errors.ts';
+import type { Request } from '../../../src/wire/ops.ts';
+import type { Outcome } from '../../../src/wire/reply.ts';
+import { TestCertificates } from '../../shared/certificates.ts';
+
+/** What a server answers a client that is known by so much, where the service itself answers everything. */
+function answered(
+  identity: Identity,
+  options: { isGuarded?: boolean; isInsecure?: boolean; security?: Security },
+  op = 'get',
+): string {
+  const service: Service = {
+    stage: 8,
+    isGuarded: options.isGuarded === true,
+    execute: (_, responder) => responder.answer({ ok: true, rev: 0 }),
+  };
+  const { security = new Security('n1', { isInsecure: options.isInsecure === true }) } = options;
+  const server = new LineServer(service, { security });
+  let outcome: Outcome | undefined;
+  const responder: Responder = {
+    deadline: 0,
+    identity,
+    answer: answer => {
+      outcome = answer;
+    },
+  };
+  server.serve({ op, key: '/a' } as Request, responder);
+  return outcome?.ok === false ? outcome.error.code : 'ok';
+}
+
+describe('a node without access control', () => {
+  it('only clients on the same machine are served, unless the node runs with --insecure', () => {
+    const away: Identity = { address: '10.0.0.2', isRemote: true };
+    expect(answered(away, {})).to.equal('UNAUTHENTICATED');
+    expect(answered(away, {}, 'ping')).to.equal('ok');
+    expect(answered(away, {}, 'auth')).to.equal('UNAUTHENTICATED');
+    expect(answered(away, { isInsecure: true })).to.equal('ok');
+    expect(answered(away, { isGuarded: true }), 'then the rights decide').to.equal('ok');
+    expect(answered({ ...away, node: 'n2' }, {}), 'another node').to.equal('ok');
+    expect(answered({ address: '127.0.0.1', isRemote: false }, {})).to.equal('ok');
+  });
+
+  it('a remote client with a certificate is served, and one without is refused while TLS is optional', async () => {
+    const certificates = await TestCertificates.make();
+    const security = certificates.security('n1', { clientAuth: true, isOptional: true });
+    try {
+      const away: Identity = { address: '10.0.0.2', isRemote: true };
+      expect(answered({ ...away, user: 'app' }, { security })).to.equal('ok');
+      expect(answered(away, { security })).to.equal('UNAUTHENTICATED');
+    } finally {
+      security.close();
+      certificates.remove();
+    }
+  });
+});
+
+describe('a client on another machine than the node', () => {
+  const away: Identity = { address: '10.0.0.2', isRemote: true };
+
+  const node: Service = {
+    stage: 8,
+    isGuarded: false,
+    execute: (_, responder) => responder.answer({ ok: true, rev: 0 }),
+  };
+
+  /** What a server with this service answers to a request from another machine. */
+  async function answerOf(service: Service, op = 'get'): Promise<string> {
+    const server = new LineServer(service, { security: new Security('n1') });
+    const outcome = await new Promise<Outcome>(answer => {
+      server.serve({ op, key: '/a' } as Request, { deadline: 0, identity: away, answer });
+    });
+    return outcome.ok ? 'ok' : outcome.error.code;
+  }
+
+  it('a node without a cluster refuses remote clients as uninitialised, since it knows no users', async () => {
+    const absence = failure('NOT_INITIALISED', 'n1 has lost its data');
+    for (const op of ['get', 'set', 'auth', 'status'])
+      expect(await answerOf({ ...node, absence }, op), op).to.equal('NOT_INITIALISED');
+  });
+
+  it('a remote client is refused only once the node knows that access control is off', async () => {
+    expect(await answerOf({ ...node, catchUp: async () => undefined })).to.equal('UNAUTHENTICATED');
+    const lag = failure('BUSY', 'too far behind');
+    expect(await answerOf({ ...node, catchUp: async () => lag })).to.equal('BUSY');
+    const late: { isGuarded: boolean } & Service = {
+      ...node,
+      isGuarded: false,
+      catchUp: async () => {
+        late.isGuarded = true;
+        return undefined;
+      },
+    };
+    expect(await answerOf(late)).to.equal('ok');
+  });
+
+  it('a remote client waits for a node that is about to join its cluster, like a local one', async () => {
+    const joining: { isGuarded: boolean; absence: Failure | undefined } & Service = {
+      ...node,
+      isGuarded: false,
+      absence: failure('NOT_INITIALISED', 'n1 has no data, and waits for n2'),
+      catchUp: async () => {
+        joining.absence = undefined;
+        joining.isGuarded = true;
+        return undefined;
+      },
+    };
+    expect(await answerOf(joining)).to.equal('ok');
+  });
+});

@@ -1,0 +1,47 @@
+import { Socket } from 'node:net';
+import { setImmediate as nextIteration } from 'node:timers/promises';
+import { expect } from 'chai';
+import { Backlog } from '../../../src/api/lines/output.ts';
+import { type Release, ReplyBudget, ReplyQueue } from '../../../src/net/reply-budget.ts';
+
+const MIB = 1_048_576;
+
+describe('a reply budget that one huge reply has filled', () => {
+  let budget: ReplyBudget;
+  let started: string[];
+  let releaseHuge: Release;
+
+  const connect = () => new ReplyQueue(budget, { cutOff: () => {} }, new Socket());
+  const reserve = (name: string, bytes: number, queue = connect()) =>
+    queue.reserve(bytes, () => started.push(name));
+
+  beforeEach(() => {
+    budget = new ReplyBudget(new Backlog(32 * MIB));
+    started = [];
+    releaseHuge = connect().reserve(20 * MIB, () => {});
+  });
+
+  it('ordinary replies start within the headroom, and huge ones wait', async () => {
+    reserve('huge', 20 * MIB);
+    const releases = Array.from({ length: 5 }, () => reserve('ordinary', MIB));
+    await nextIteration();
+    expect(started).to.deep.equal(Array(4).fill('ordinary'));
+    releases[0]?.();
+    await nextIteration();
+    expect(started).to.deep.equal(Array(5).fill('ordinary'));
+    releaseHuge();
+    await nextIteration();
+    expect(started.at(-1)).to.equal('huge');
+  });
+
+  it('an ordinary reply starts when the huge one before it is cancelled', async () => {
+    const queue = connect();
+    const cancel = reserve('huge', 20 * MIB, queue);
+    reserve('ordinary', MIB, queue);
+    await nextIteration();
+    cancel();
+    budget.sweep();
+    await nextIteration();
+    expect(started).to.deep.equal(['ordinary']);
+  });
+});

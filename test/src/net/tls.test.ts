@@ -1,0 +1,317 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { connect as connectPlain, type Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
+import { expect } from 'chai';
+import { makeCertificates } from '../../../cli/access/certificates.ts';
+import { connect } from '../../../client/client.ts';
+import { slowness } from '../../../sim/patience.ts';
+import type { RunningNode } from '../../../src/node/options.ts';
+import { parseAddress } from '../../../src/wire/address.ts';
+import { TestCertificates } from '../../shared/certificates.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { issue } from '../../shared/issuer.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { startNode } from '../../shared/nodes.ts';
+
+describe('TLS', () => {
+  let certificates: TestCertificates;
+  const nodes: RunningNode[] = [];
+  const sockets: Socket[] = [];
+
+  before(async () => {
+    certificates = await TestCertificates.make();
+  });
+  after(() => certificates.remove());
+  afterEach(async () => {
+    for (const socket of sockets.splice(0)) socket.destroy();
+    await Promise.all(nodes.splice(0).map(node => node.close()));
+  });
+
+  async function start(tls: object = {}, options: object = {}): Promise<string> {
+    const node = await startNode(0, { security: certificates.security('n1', tls), ...options });
+    nodes.push(node);
+    return node.address;
+  }
+
+  async function secured(address: string, name?: string, options: object = {}): Promise<LineClient> {
+    const client = await certificates.connect(address, name, options);
+    sockets.push(client.socket);
+    return client;
+  }
+
+  it('TLS carries the line protocol on the same port, with replies after a half-close', async () => {
+    const client = await secured(await start(), undefined, { allowHalfOpen: true });
+    client.send('ping', { op: 'set', key: '/a', value: '1' }, { op: 'get', key: '/a' });
+    client.end();
+    const replies = (await client.rest()).map(line => JSON.parse(line));
+    expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true, true]);
+    expect(replies[2].value).to.equal('1');
+  });
+
+  it('a client without TLS gets TLS_REQUIRED with the right scheme, and is disconnected', async () => {
+    const client = await LineClient.connect(await start());
+    client.send('ping', 'ping');
+    const lines = await client.rest();
+    expect(lines).to.have.length(1);
+    const { id, error } = JSON.parse(lines[0] ?? '');
+    expect(id).to.equal(null);
+    expect(error).to.include({ code: 'TLS_REQUIRED', definite: true, retry: false });
+    expect(error.message).to.include('raftlines://');
+  });
+
+  it('a TLS client of a node without certificates fails at once', async () => {
+    const node = await startNode(0);
+    nodes.push(node);
+    const failure = await secured(node.address).catch(error => error);
+    expect(failure.code).to.equal('ERR_SSL_WRONG_VERSION_NUMBER');
+  });
+
+  it('TLS before version 1.2 and renegotiation are refused', async () => {
+    const address = await start();
+    const old = await secured(address, undefined, {
+      maxVersion: 'TLSv1.1',
+      minVersion: 'TLSv1',
+      ciphers: 'ALL@SECLEVEL=0',
+    })
+      .then(() => 'accepted')
+      .catch(error => error.code);
+    expect(old).to.match(/^ERR_SSL|ECONNRESET/);
+    const client = await secured(address, undefined, { maxVersion: 'TLSv1.2' });
+    expect((await client.ask('ping')).pong).to.equal(true);
+    (client.socket as TLSSocket).renegotiate({}, () => {});
+    client.send('ping');
+    await client.ending();
+    expect((await (await secured(address)).ask('ping')).pong).to.equal(true);
+  });
+
+  it('an unfinished TLS handshake times out, and delays no other client', async () => {
+    // Longer than the handshake of a client that is in no way late.
+    const address = await start({}, { idleMidLine: 400 * slowness() });
+    // One byte, and the beginning of a greeting of 512 bytes.
+    const beginnings = [[0x16], [0x16, 0x03, 0x01, 0x02, 0x00, 0x01]];
+    const stuck = beginnings.map(bytes => {
+      const socket = connectPlain(parseAddress(address));
+      sockets.push(socket);
+      const client = new LineClient(socket);
+      client.bytes(Buffer.from(bytes));
+      return client;
+    });
+    expect((await (await secured(address)).ask('ping')).pong).to.equal(true);
+    // One that has closed its side as well, and one that has done so after the handshake.
+    stuck[0]?.end();
+    const halfOpen = await secured(address, undefined, { allowHalfOpen: true });
+    halfOpen.end();
+    for (const client of [...stuck, halfOpen]) await client.ending();
+  });
+
+  it('--tls-client-auth refuses a client without a certificate with UNAUTHENTICATED', async () => {
+    const address = await start({ clientAuth: true });
+    const stranger = await secured(address);
+    const [line = ''] = await stranger.rest();
+    expect(JSON.parse(line).error).to.include({ code: 'UNAUTHENTICATED' });
+    const client = await secured(address, 'app');
+    expect((await client.ask('ping')).pong).to.equal(true);
+  });
+
+  it('--tls-client-auth tells a client what is wrong with its certificate', async () => {
+    const authority = await issue('authority', { isAuthority: true });
+    const both = certificates.path('with-authority.crt');
+    writeFileSync(both, `${readFileSync(certificates.path('ca.crt'))}${authority.cert}`);
+    const address = await start({ ca: both, clientAuth: true });
+    for (const [options, words] of [
+      [{ issuer: authority, from: -9, to: -1 }, 'that of this client or its authority has ended'],
+      [{ issuer: authority, from: 1 }, 'that of this client is not valid yet'],
+      [{}, 'that of this client is from another authority'],
+    ] as const) {
+      const { cert, key } = await issue('app', options);
+      const [line = ''] = await (await secured(address, undefined, { cert, key })).rest();
+      expect(JSON.parse(line).error.message).to.include(`a certificate of its cluster: ${words}`);
+    }
+  });
+
+  it('a CA file may hold several authorities, so that one can be replaced without downtime', async () => {
+    const next = await TestCertificates.make();
+    try {
+      const both = certificates.path('both.crt');
+      writeFileSync(both, [certificates, next].map(each => readFileSync(each.path('ca.crt'))).join(''));
+      const address = await start({ ca: both, clientAuth: true });
+      const { cert, key } = next.files('app');
+      const options = { cert: readFileSync(cert), key: readFileSync(key) };
+      expect((await (await secured(address, undefined, options)).ask('ping')).pong).to.equal(true);
+      expect((await (await secured(address, 'app')).ask('ping')).pong).to.equal(true);
+    } finally {
+      next.remove();
+    }
+  });
+
+  it('certificates may come from an intermediate authority, in any order in their files', async () => {
+    const own = await TestCertificates.make();
+    try {
+      const root = await issue('root', { isAuthority: true });
+      const middle = await issue('middle', { isAuthority: true, issuer: root });
+      for (const name of ['n1', 'app']) {
+        const { cert, key } = await issue(name, { issuer: middle, nodes: name === 'n1' ? [name] : [] });
+        writeFileSync(own.path(`${name}.crt`), middle.cert + cert);
+        writeFileSync(own.path(`${name}.key`), key);
+      }
+      writeFileSync(own.path('ca.crt'), root.cert);
+      const node = await startNode(0, { security: own.security('n1', { clientAuth: true }) });
+      nodes.push(node);
+      const tls = {
+        ca: root.cert,
+        cert: readFileSync(own.path('app.crt')),
+        key: readFileSync(own.path('app.key')),
+      };
+      const client = connect(`raftlines://${node.address}`, { tls });
+      expect(await client.set('/a', '1')).to.have.property('rev', 1);
+      await client.close();
+    } finally {
+      own.remove();
+    }
+  });
+
+  it('changed certificate files are reloaded, and the old ones stay in use if the new ones are invalid', async () => {
+    const own = await TestCertificates.make(10);
+    try {
+      const node = await startNode(0, { security: own.security('n1') });
+      nodes.push(node);
+      const look = async () => {
+        const client = await own.connect(node.address);
+        const { serialNumber } = (client.socket as TLSSocket).getPeerCertificate();
+        const { notice = '' } = await client.ask('status');
+        await client.close();
+        return { serialNumber, notice };
+      };
+      const first = await look();
+      expect(first.notice).to.match(/certificate of n1 ends on \d{4}-\d\d-\d\d: renew it/);
+      const good = readFileSync(own.path('n1.key'));
+      writeFileSync(own.path('n1.key'), 'not a key');
+      await eventually('the broken key is told of', async () =>
+        (await look()).notice.includes('cannot be used'),
+      );
+      expect((await look()).serialNumber).to.equal(first.serialNumber);
+      writeFileSync(own.path('n1.key'), good);
+      await makeCertificates(own.directory, { days: 100 });
+      await eventually('the new certificate is in use', async () => {
+        const { serialNumber, notice } = await look();
+        return serialNumber !== first.serialNumber && notice === '';
+      });
+    } finally {
+      own.remove();
+    }
+  });
+
+  it('a changed CA file that does not fit the certificate of the node is not used, and status names it', async () => {
+    const own = await TestCertificates.make();
+    const authority = readFileSync(own.path('ca.crt'));
+    try {
+      const node = await startNode(0, { security: own.security('n1') });
+      nodes.push(node);
+      const notice = async () => {
+        // A client of the same authority, which the node would not know with the new file.
+        const client = await certified(node.address);
+        const status = await client.ask('status');
+        await client.close();
+        return String(status.notice);
+      };
+      const certified = (address: string) => own.connect(address, 'app', { ca: authority });
+      for (const [content, why] of [
+        [readFileSync(certificates.path('ca.crt')), 'it lacks the authority of '],
+        [authority.subarray(0, 300), 'its certificate at line 1 has no end'],
+        ['', 'it is empty'],
+      ] as const) {
+        writeFileSync(own.path('ca.crt'), content);
+        await eventually(why, async () =>
+          (await notice()).startsWith(`${own.path('ca.crt')} cannot be used: ${why}`),
+        );
+        expect(await notice()).to.match(/\. The earlier content stays in use at n1$/);
+      }
+      writeFileSync(own.path('ca.crt'), authority);
+      await eventually('the right file is in use', async () => (await notice()) === 'undefined');
+    } finally {
+      own.remove();
+    }
+  });
+
+  it('a node refuses to start with an invalid TLS file, and names the file', async () => {
+    const next = await TestCertificates.make();
+    const folder = next.directory;
+    try {
+      const wrong: [tls: object, file: string, why: string][] = [
+        [{ ca: next.path('ca.crt') }, next.path('ca.crt'), ' cannot be used: it lacks the authority of '],
+        [{ ca: folder }, folder, ' is a directory (EISDIR)'],
+        [{ key: next.path('n1.key') }, next.path('n1.key'), ' cannot be used: its key does not belong to'],
+        [
+          certificates.files('n2'),
+          certificates.path('n2.crt'),
+          ' cannot be used: its certificate is for n2, not',
+        ],
+        [
+          certificates.files('app'),
+          certificates.path('app.crt'),
+          ' cannot be used: its certificate is for a user',
+        ],
+        [{ cert: next.path('none.crt') }, next.path('none.crt'), ' is not there (ENOENT)'],
+      ];
+      for (const [tls, file, why] of wrong)
+        expect(() => certificates.security('n1', tls)).to.throw(`${file}${why}`);
+    } finally {
+      next.remove();
+    }
+  });
+
+  it('status warns of a CA or certificate that is about to expire, with advice for each', async () => {
+    const own = await TestCertificates.make();
+    try {
+      const notices: (string | undefined)[] = [];
+      for (const [authorityDays, days] of [
+        [5, 400],
+        [400, 5],
+        [400, 400],
+      ] as const) {
+        const authority = await issue('authority', { isAuthority: true, to: authorityDays });
+        const { cert, key } = await issue('n2', { nodes: ['n2'], issuer: authority, to: days });
+        writeFileSync(own.path('ca.crt'), authority.cert);
+        writeFileSync(own.path('n2.crt'), cert);
+        writeFileSync(own.path('n2.key'), key);
+        const security = own.security('n2');
+        notices.push(security.notice?.replace(/\d{4}-\d\d-\d\d/, 'DAY'));
+        security.close();
+      }
+      expect(notices).to.deep.equal([
+        'the authority of the TLS certificates ends on DAY: replace it as docs/security.md describes',
+        'the TLS certificate of n2 ends on DAY: renew it with raftline certs',
+        undefined,
+      ]);
+    } finally {
+      own.remove();
+    }
+  });
+
+  it('a valid certificate is not replaced by one that has expired', async () => {
+    const own = await TestCertificates.make();
+    try {
+      const authority = await issue('authority', { isAuthority: true });
+      const names = { nodes: ['n1'], issuer: authority };
+      const put = ({ cert, key }: { readonly cert: string; readonly key: string }) => {
+        writeFileSync(own.path('n1.crt'), cert);
+        writeFileSync(own.path('n1.key'), key);
+      };
+      writeFileSync(own.path('ca.crt'), authority.cert);
+      put(await issue('n1', names));
+      const node = await startNode(0, { security: own.security('n1') });
+      nodes.push(node);
+      put(await issue('n1', { ...names, from: -9, to: -1 }));
+      await eventually('the node says so', async () => {
+        const client = await own.connect(node.address);
+        const { notice = '' } = await client.ask('status');
+        await client.close();
+        return /n1\.crt cannot be used: its certificate ended on .*\. The earlier content stays in use at n1$/.test(
+          notice,
+        );
+      });
+    } finally {
+      own.remove();
+    }
+  });
+});

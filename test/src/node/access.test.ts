@@ -1,0 +1,380 @@
+import { Metadata } from '@grpc/grpc-js';
+import { expect } from 'chai';
+import { fromMessage, METHODS, type Message } from '../../../src/wire/grpc.ts';
+import { OPS, type OpName, type Right } from '../../../src/wire/ops.ts';
+import { checkRequest } from '../../../src/wire/request.ts';
+import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
+import { TestCertificates } from '../../shared/certificates.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { cheapHash } from '../../shared/passwords.ts';
+import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
+
+/** Whose right each is, and nobody else's but root's. */
+const ROLES = {
+  reader: { read: [''] },
+  writer: { write: [''] },
+  operator: { cluster: true },
+  nightly: { backup: true },
+  // Everything but users, roles and backups.
+  staff: { write: [''], cluster: true },
+  root: { all: true },
+};
+type User = keyof typeof ROLES | 'guest';
+
+const WITH: Readonly<Record<Right, User>> = {
+  ...{ none: 'guest', login: 'guest', read: 'reader', write: 'writer', parts: 'writer' },
+  ...{ cluster: 'operator', backup: 'nightly', all: 'root' },
+};
+const WITHOUT: Readonly<Record<Right, User | undefined>> = {
+  ...{ none: undefined, login: undefined, read: 'operator', write: 'reader', parts: 'reader' },
+  ...{ cluster: 'writer', backup: 'staff', all: 'staff' },
+};
+
+/** Requests that change nothing of what the others need. For all other operations it is the example of `help`. */
+const HARMLESS: { readonly [Name in OpName]?: object } = {
+  auth: { user: 'guest', password: 'guest' },
+  'set-user': { user: 'other', roles: [] },
+  'remove-user': { user: 'no-such-user' },
+  'set-role': { role: 'other' },
+  'remove-role': { role: 'no-such-role' },
+  'transfer-leader': { to: 'n9' },
+  'add-learner': { node: { id: 'n1', address: '127.0.0.1:1' } },
+  'change-membership': { members: ['n9'] },
+  'remove-node': { node: 'n9' },
+  init: { nodes: { n9: '127.0.0.1:1' } },
+};
+
+function requestOf(op: OpName): AnyRequest {
+  const request = HARMLESS[op];
+  return request === undefined ? JSON.parse(OPS[op].example) : { op, ...request };
+}
+
+interface AnyRequest {
+  readonly op: OpName;
+  readonly [field: string]: unknown;
+}
+
+/** How requests reach a node: each connection asks one thing after the other. */
+interface Asker {
+  ask(request: AnyRequest): Promise<Reply>;
+  close(): void;
+}
+
+async function overLines(connected: Promise<LineClient>, user?: string, password = user): Promise<Asker> {
+  const client = await connected;
+  if (user !== undefined) await client.ask({ op: 'auth', user, password });
+  return {
+    ask: async request => {
+      client.send({ id: request.op, ...request });
+      for (;;) {
+        const reply = await client.reply();
+        if (reply.id === request.op) return reply; // and not what a watch or a backup pushes
+      }
+    },
+    close: () => void client.close(),
+  };
+}
+
+async function overGrpc(address: string, user?: string, password = user): Promise<Asker> {
+  const client = new GrpcClient(address);
+  const metadata = new Metadata();
+  if (user !== undefined)
+    metadata.set('authorization', `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`);
+  return {
+    ask: async request => {
+      const { op, ...fields } = checkRequest({ ...request }, 8);
+      const method = METHODS.find(each => each.op === op);
+      if (method === undefined) throw new Error(`gRPC has no ${op}`);
+      const { name, definition, reply: shape } = method;
+      if (!definition.responseStream) return (await client.ask(name, fields, {}, metadata)).reply;
+      const stream = client.stream(name, fields, metadata);
+      return new Promise(resolve => {
+        stream.on('data', (message: Message) => {
+          stream.cancel();
+          resolve({ ok: true, ...fromMessage(shape, message) });
+        });
+        stream.on('error', ({ metadata: trailers }: { metadata: Metadata }) => {
+          const code = String(trailers.get('raftline-code')[0] ?? 'cancelled');
+          resolve({ ok: false, error: { code, message: '' } });
+        });
+      });
+    },
+    close: () => client.close(),
+  };
+}
+
+/** Of a watch, HTTP tells only that there was news. */
+async function overHttp(address: string, user?: string, password = user): Promise<Asker> {
+  const authorization = `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
+  return {
+    ask: async ({ op, key = '', prefix = '' }) => {
+      const which = op === 'get' ? `key=${key}` : `prefix=${prefix}`;
+      const url = `http://${address}/keys?${which}${op === 'watch' ? '&wait=0&timeout=1' : ''}`;
+      const response = await fetch(url, user === undefined ? {} : { headers: { authorization } });
+      const text = await response.text();
+      if (response.ok || response.status === 404) return { ok: true };
+      return { ok: false, error: { code: text.split(':')[0] ?? '', message: text } };
+    },
+    close: () => {},
+  };
+}
+
+const OVER_HTTP: readonly OpName[] = ['get', 'list', 'watch'];
+
+describe('access control on every interface', function () {
+  this.timeout(60_000);
+  /** The nodes take connections with TLS and without. */
+  let certificates: TestCertificates;
+  let cluster: MemberCluster;
+  let leader: string;
+  let follower: string;
+  let root: Asker;
+
+  before(async () => {
+    certificates = await TestCertificates.make();
+    cluster = new MemberCluster();
+    const ids = ['n1', 'n2'];
+    const http = { host: '127.0.0.1', port: 0 };
+    for (const id of ids) {
+      const security = certificates.security(id, { isOptional: true });
+      await cluster.start(id, { transport: 'grpc', security, http });
+    }
+    leader = await cluster.initialise(...ids);
+    follower = leader === 'n1' ? 'n2' : 'n1';
+    const setUp = await overLines(connect(leader));
+    const must = async (request: AnyRequest) =>
+      expect((await setUp.ask(request)).ok, JSON.stringify(request)).to.equal(true);
+    for (const [role, rights] of Object.entries(ROLES)) await must({ op: 'set-role', role, ...rights });
+    for (const user of [...Object.keys(ROLES), 'guest', 'leaver']) {
+      const role = user === 'leaver' ? 'root' : user;
+      const fields = { user, hash: cheapHash(user), roles: user === 'guest' ? [] : [role] };
+      await must({ op: 'set-user', ...fields });
+    }
+    await must({ op: 'access', on: true });
+    setUp.close();
+    root = await overLines(connect(leader), 'root');
+  });
+  after(async () => {
+    root.close();
+    await cluster.close();
+    certificates.remove();
+  });
+
+  function connect(id: string): Promise<LineClient> {
+    return LineClient.connect(cluster.address(id));
+  }
+
+  /** The replies to a `get` of clients with these certificates, from a node with access control and the user admin. */
+  async function askWith(names: string[], clientAuth: boolean): Promise<Reply[]> {
+    const own = new MemberCluster();
+    try {
+      const security = certificates.security('n3', { clientAuth, isOptional: true });
+      await own.start('n3', { security });
+      await own.ask('n3', { op: 'init', nodes: { n3: own.address('n3') } });
+      await own.leader('n3');
+      const must = async (request: AnyRequest) =>
+        eventually(JSON.stringify(request), async () => (await own.ask('n3', request)).ok === true);
+      await must({ op: 'set-user', user: 'admin', hash: cheapHash('admin'), all: true });
+      await must({ op: 'access', on: true });
+      const replies: Reply[] = [];
+      for (const name of names) {
+        const client = await certificates.connect(own.address('n3'), name);
+        replies.push(await client.ask({ op: 'get', key: '/a' }));
+        client.close();
+      }
+      return replies;
+    } finally {
+      await own.close();
+    }
+  }
+
+  it('a certificate whose user does not exist is refused with the command that creates the user', async () => {
+    const [admin, app] = await askWith(['admin', 'app'], true);
+    expect(admin?.ok).to.equal(true);
+    expect(app?.error?.message).to.match(/names the user app, .* raftline user set app$/);
+  });
+
+  it('without --tls-client-auth, a client that has only a certificate is told of this flag', async () => {
+    const [admin] = await askWith(['admin'], false);
+    expect(admin?.error?.code).to.equal('UNAUTHENTICATED');
+    expect(admin?.error?.message).to.match(/names the user admin, but .* --tls-client-auth/);
+  });
+
+  it('requests that follow a login in the same packet wait for it', async () => {
+    const client = await LineClient.connect(cluster.address(follower));
+    const login = { op: 'auth', user: 'reader', password: 'reader' };
+    client.send(login, { op: 'get', key: '/a' }, { ...login, password: 'wrong' }, { op: 'whoami' });
+    const [right, read, wrong, who] = await client.replies(4);
+    expect([right?.ok, read?.ok, wrong?.error?.code, who?.user]).to.deep.equal([
+      ...[true, true, 'UNAUTHENTICATED'],
+      // A login that fails changes nothing.
+      'reader',
+    ]);
+    client.send({ id: 1, op: 'auth', user: 'root', password: 'root' }, { id: 2, op: 'users' });
+    expect((await client.replies(2)).map(({ id, ok }) => [id, ok])).to.deep.equal([
+      [1, true],
+      [2, true],
+    ]);
+    await client.close();
+  });
+
+  it('a follower accepts the login of a new user as soon as it has answered the change', async () => {
+    const client = await connect(follower);
+    const login = (user: string) => ({ op: 'auth', user, password: user });
+    for (const user of ['first', 'second', 'third']) {
+      client.send(login('root'), { op: 'set-user', user, hash: cheapHash(user) }, login(user));
+      const replies = await client.replies(3);
+      expect(
+        replies.map(({ ok }) => ok),
+        JSON.stringify(replies),
+      ).to.deep.equal([true, true, true]);
+    }
+    await client.close();
+  });
+
+  it('status warns that strangers can pretend to be nodes while no --secret-file is set', async () => {
+    const { notice } = await root.ask({ op: 'status' });
+    expect(notice).to.match(/can pretend to be a node.*--secret-file/);
+  });
+
+  it('only users who may read everything see the state hash in status', async () => {
+    const hashFor = async (user: string) => {
+      const asker = await overLines(connect(follower), user);
+      const { ok, hash } = await asker.ask({ op: 'status' });
+      asker.close();
+      return [ok, typeof hash];
+    };
+    expect(await hashFor('reader')).to.deep.equal([true, 'string']);
+    expect(await hashFor('operator')).to.deep.equal([true, 'undefined']);
+    expect(await hashFor('guest')).to.deep.equal([true, 'undefined']);
+  });
+
+  it('a user without the right to set passwords cannot make the node compute password hashes', async () => {
+    const staff = await LineClient.connect(cluster.address(follower));
+    await staff.ask({ op: 'auth', user: 'staff', password: 'staff' });
+    const attempts = Array.from({ length: 100 }, (_, id) => ({
+      id,
+      op: 'set-user',
+      user: 'x',
+      password: 'x',
+    }));
+    staff.send(...attempts);
+    const admin = await overLines(connect(follower), 'root');
+    expect(await admin.ask({ op: 'set-user', user: 'other', password: 'other' })).to.include({ ok: true });
+    const codes = (await staff.replies(attempts.length)).map(({ error }) => error?.code);
+    expect(new Set(codes)).to.deep.equal(new Set(['DENIED']));
+    admin.close();
+    await staff.close();
+  });
+
+  it('a watch ends with DENIED when its user loses the right, before any later event is sent', async () => {
+    const watcher = await LineClient.connect(cluster.address(follower));
+    await watcher.ask({ op: 'auth', user: 'reader', password: 'reader' });
+    await watcher.ask({ op: 'watch', prefix: '/watched/' });
+    await root.ask({ op: 'set', key: '/watched/a', value: 'may be seen' });
+    expect((await watcher.reply()).events?.[0].value).to.equal('may be seen');
+    const admin = await LineClient.connect(cluster.address(leader));
+    await admin.ask({ op: 'auth', user: 'root', password: 'root' });
+    admin.send(
+      { op: 'set-role', role: 'reader', read: ['/watched/a'] },
+      { op: 'set', key: '/watched/b', value: 'is a secret' },
+    );
+    expect((await admin.replies(2)).map(({ ok }) => ok)).to.deep.equal([true, true]);
+    await admin.close();
+    const { watch, closed } = await watcher.reply();
+    expect([watch, closed?.code, closed?.right, closed?.prefix]).to.deep.equal([
+      1,
+      'DENIED',
+      'read',
+      '/watched/',
+    ]);
+    await root.ask({ op: 'set-role', role: 'reader', read: [''] });
+    await watcher.close();
+  });
+
+  const ways: readonly [name: string, open: (user?: string, password?: string) => Promise<Asker>][] = [
+    ['the leader', (...login) => overLines(connect(leader), ...login)],
+    ['a follower', (...login) => overLines(connect(follower), ...login)],
+    ['TLS', (...login) => overLines(certificates.connect(cluster.address(follower)), ...login)],
+    ['gRPC', (...login) => overGrpc(cluster.address(follower), ...login)],
+    ['HTTP', (...login) => overHttp(cluster.httpAddress(follower), ...login)],
+  ];
+  for (const [way, open] of ways) {
+    const ops = (Object.keys(OPS) as OpName[]).filter(
+      op =>
+        op !== 'quit' &&
+        (way !== 'gRPC' || METHODS.some(each => each.op === op)) &&
+        (way !== 'HTTP' || OVER_HTTP.includes(op)),
+    );
+    const guarded = ops.filter(op => OPS[op].right !== 'none');
+
+    /** Has every operation asked for, and returns what each answer was that is not as expected. */
+    const wrong = async (
+      of: readonly OpName[],
+      expected: string,
+      askerOf: (op: OpName) => Promise<Asker> | Asker,
+    ): Promise<string[]> => {
+      const look = async (op: OpName): Promise<string[]> => {
+        const { error } = await (await askerOf(op)).ask(requestOf(op));
+        const isDenial = error?.code === 'UNAUTHENTICATED' || error?.code === 'DENIED';
+        const said = isDenial ? error.code : 'allowed';
+        return said === expected ? [] : [`${op}: ${said} ${JSON.stringify(error)}`];
+      };
+      if (way === 'gRPC') return (await Promise.all(of.map(look))).flat();
+      const found: string[] = [];
+      for (const op of of) found.push(...(await look(op)));
+      return found;
+    };
+
+    describe(way, () => {
+      const askers = new Map<string, Promise<Asker>>();
+      const as = (user: string): Promise<Asker> => {
+        const asker = askers.get(user) ?? open(user);
+        askers.set(user, asker);
+        return asker;
+      };
+      after(async () => {
+        for (const asker of askers.values()) (await asker).close();
+      });
+
+      it('without a login, only requests that need no user are answered', async () => {
+        const nobody = await open();
+        expect(await wrong(guarded, 'UNAUTHENTICATED', () => nobody)).to.deep.equal([]);
+        const free = ops.filter(op => !guarded.includes(op));
+        expect(await wrong(free, 'allowed', () => nobody)).to.deep.equal([]);
+        nobody.close();
+      });
+
+      it('a wrong password gives the same error for known and unknown users', async () => {
+        for (const user of ['root', 'no-such-user']) {
+          const stranger = await open(user, 'wrong');
+          expect(await wrong(guarded.slice(0, 1), 'UNAUTHENTICATED', () => stranger)).to.deep.equal([]);
+          stranger.close();
+        }
+      });
+
+      it('each user can execute exactly the requests that their rights allow', async () => {
+        expect(await wrong(ops, 'allowed', op => as(WITH[OPS[op].right]))).to.deep.equal([]);
+        const refused = ops.filter(op => WITHOUT[OPS[op].right] !== undefined);
+        expect(await wrong(refused, 'DENIED', op => as(WITHOUT[OPS[op].right] ?? ''))).to.deep.equal([]);
+      });
+
+      it('a removed user can do nothing more on an open connection', async () => {
+        const leaver = await open('leaver');
+        expect((await leaver.ask({ op: way === 'HTTP' ? 'list' : 'users' })).ok).to.equal(true);
+        await root.ask({ op: 'remove-user', user: 'leaver' });
+        // A node decides these by what it knows itself, and may hear of the removal a moment later.
+        const ownOps = guarded.filter(op => OPS[op].kind === 'node' || op === 'init' || op === 'snapshot');
+        const others = guarded.filter(op => !ownOps.includes(op));
+        expect(await wrong(others, 'UNAUTHENTICATED', () => leaver)).to.deep.equal([]);
+        await eventually('the node has heard of it', async () => {
+          return (await wrong(ownOps, 'UNAUTHENTICATED', () => leaver)).length === 0;
+        });
+        leaver.close();
+        const again = { user: 'leaver', hash: cheapHash('leaver'), roles: ['root'] };
+        await root.ask({ op: 'set-user', ...again });
+      });
+    });
+  }
+});

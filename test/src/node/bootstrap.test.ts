@@ -1,0 +1,134 @@
+import { expect } from 'chai';
+import type { NodeOptions } from '../../../src/node/options.ts';
+import { type NodeAddress, parseAddress } from '../../../src/wire/address.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
+
+/** A request waits four election timeouts for a leader, so with this timing nearly for ever. */
+const PATIENT = { tick: 100, heartbeatTicks: 1, electionTicks: 6_000 };
+
+describe('the first start of a cluster with --nodes', function () {
+  this.timeout(60_000);
+  let cluster: MemberCluster;
+  let nodes: NodeAddress[];
+
+  beforeEach(async () => {
+    cluster = new MemberCluster();
+    nodes = [];
+    for (const id of ['n1', 'n2', 'n3']) nodes.push({ id, address: await freeAddress() });
+  });
+  afterEach(() => cluster.close());
+
+  const start = (id: string, options: Partial<NodeOptions> = {}) =>
+    cluster.start(id, { nodes, listen: listenOf(id), ...options });
+  const listenOf = (id: string) => parseAddress(nodes.find(node => node.id === id)?.address ?? '');
+  const list = () => Object.fromEntries(nodes.map(({ id, address }) => [id, address]));
+  const votersAt = async (id: string) =>
+    (await cluster.status(id)).members.filter(({ role }: { role: string }) => role === 'voter').length;
+  const isMember = (id: string) =>
+    eventually(`${id} follows a leader`, async () => (await cluster.status(id)).leader !== null);
+
+  it('a new cluster begins when all listed nodes have started, and status names the missing ones', async () => {
+    await start('n3');
+    await start('n1');
+    await eventually('n1 names n2', async () =>
+      /^n1 has no data, and waits for n2, .*: start it/.test((await cluster.status('n1')).notice),
+    );
+    expect(await cluster.status('n3')).to.include({ role: 'uninitialised', term: 0 });
+    await start('n2');
+    await Promise.all(['n1', 'n2', 'n3'].map(isMember));
+    expect(await cluster.set('n2', '/a', '1')).to.include({ ok: true });
+    expect((await cluster.status('n1')).notice).to.equal(undefined);
+  });
+
+  it('requests wait until the cluster has begun, and keep their order', async () => {
+    await start('n1', { timing: PATIENT });
+    const client = await LineClient.connect(cluster.address('n1'));
+    for (const value of ['1', '2']) client.send({ op: 'set', key: '/a', value, timeout: 60_000 });
+    client.send({ id: 1, op: 'status' });
+    expect(JSON.parse(await client.line(20_000))).to.include({ id: 1, role: 'uninitialised' });
+    client.send({ op: 'get', key: '/a', timeout: 60_000 });
+    await start('n2');
+    await start('n3');
+    for (const rev of [1, 2]) expect(JSON.parse(await client.line(20_000))).to.include({ ok: true, rev });
+    expect(JSON.parse(await client.line(20_000))).to.include({ value: '2' });
+    await client.close();
+  });
+
+  it('requests that wait for the cluster are answered when their node shuts down', async () => {
+    await start('n1', { timing: PATIENT });
+    const client = await LineClient.connect(cluster.address('n1'));
+    client.send({ op: 'get', key: '/a', timeout: 60_000 });
+    client.send({ id: 1, op: 'ping' });
+    expect(JSON.parse(await client.line(20_000))).to.include({ id: 1 });
+    await cluster.stop('n1');
+    expect(JSON.parse(await client.line(20_000)).error).to.include({ code: 'SHUTTING_DOWN', definite: true });
+    await client.close();
+  });
+
+  it('no request waits at a node whose cluster has begun without it', async () => {
+    await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
+    await Promise.all(['n1', 'n2', 'n3'].map(isMember));
+    const address = await freeAddress();
+    const more = [...nodes, { id: 'n4', address }];
+    await cluster.start('n4', { nodes: more, listen: parseAddress(address), timing: PATIENT });
+    const { error } = await cluster.ask('n4', { op: 'get', key: '/a', timeout: 60_000 });
+    expect(error).to.include({ code: 'NOT_INITIALISED', definite: true, retry: true });
+    expect(error?.message).to.contain('add it with raftline add-learner --node n4=');
+  });
+
+  it('init --force begins a cluster without a missing node, which can join later', async () => {
+    await start('n1');
+    await start('n2');
+    const refused = await cluster.ask('n1', { op: 'init', nodes: list() });
+    expect(refused.error).to.include({ code: 'NODE_UNREACHABLE', definite: true });
+    const begun = await cluster.ask('n1', { op: 'init', nodes: list(), force: true });
+    expect(begun.ok, JSON.stringify(begun)).to.equal(true);
+    await Promise.all(['n1', 'n2'].map(isMember));
+    expect(await cluster.set('n1', '/a', '1')).to.include({ ok: true });
+    await start('n3');
+    await isMember('n3');
+    expect(await votersAt('n3')).to.equal(3);
+    await cluster.agree('n1', 'n2', 'n3');
+  });
+
+  it('nodes that have lost their data one after the other do not begin a new cluster on their own', async () => {
+    await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
+    await Promise.all(['n1', 'n2', 'n3'].map(isMember));
+    expect(await cluster.set('n1', '/a', '1')).to.include({ ok: true });
+    for (const id of ['n1', 'n2', 'n3']) {
+      await cluster.stop(id);
+      cluster.wipe(id);
+      await start(id);
+      if (id !== 'n3') await eventually(`${id} knows`, async () => (await cluster.status(id)).lost === true);
+    }
+    await eventually('n3 says why it waits', async () =>
+      /since n1, n2 lost that of an earlier one/.test((await cluster.status('n3')).notice),
+    );
+    const refused = await cluster.ask('n3', { op: 'init', nodes: list() });
+    expect(refused.error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
+    for (const id of ['n1', 'n2', 'n3'])
+      expect(await cluster.status(id)).to.include({ role: 'uninitialised' });
+    expect((await cluster.ask('n3', { op: 'init', nodes: list(), force: true })).ok).to.equal(true);
+    await Promise.all(['n1', 'n2', 'n3'].map(isMember));
+  });
+
+  it('init is refused while a node still has the data that most others have lost', async () => {
+    await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
+    await Promise.all(['n1', 'n2', 'n3'].map(isMember));
+    await cluster.set('n1', '/a', '1');
+    await cluster.agree('n1', 'n2', 'n3');
+    for (const id of ['n2', 'n3']) {
+      await cluster.stop(id);
+      cluster.wipe(id);
+    }
+    // Without --nodes, they wait for init.
+    for (const id of ['n2', 'n3']) await cluster.start(id, { listen: listenOf(id) });
+    const { error } = await cluster.ask('n2', { op: 'init', nodes: list(), force: true });
+    expect(error).to.include({ code: 'ALREADY_INITIALISED', definite: true });
+    expect(error?.message).to.match(/n1 .* has data of this cluster/);
+    expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
+  });
+});

@@ -1,0 +1,112 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { askOf, eventually, mend, startCluster } from '../../shared/cluster.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+
+describe('a node of a cluster', function () {
+  this.timeout(60_000);
+  let cluster: Cluster;
+  let data: string;
+  let leader = '';
+  let follower = '';
+  const ask = askOf(() => cluster);
+
+  before(async () => {
+    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    cluster = await startCluster({ stage: 6, nodes: 3, data });
+  });
+  beforeEach(async () => {
+    leader = await mend(cluster);
+    follower = cluster.ids.find(id => id !== leader) ?? '';
+    await eventually('it is known', async () => (await ask(follower, { op: 'get', key: '/a' })).ok);
+  });
+  after(async () => {
+    await cluster.stop();
+    rmSync(data, { recursive: true, force: true });
+  });
+
+  for (const role of ['leader', 'follower']) {
+    it(`a ${role} that stops answers its pending requests first`, async () => {
+      const id = role === 'leader' ? leader : follower;
+      cluster.delay(leader, 100); // so that something is under way
+      const client = await LineClient.connect(cluster.node(id).address);
+      const lines = [1, 2, 3, 4].map(number => ({ op: 'set', key: `/a/${number}`, value: '1' }));
+      client.send({ op: 'ping' }, ...lines);
+      await client.line();
+      const stopped = cluster.node(id).stop();
+      const replies = (await client.rest()).map(line => JSON.parse(line));
+      expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true, true, true]);
+      await stopped;
+      expect(cluster.node(id).exit).to.include({ status: 0 });
+    });
+  }
+
+  it('a leader that stops transfers its leadership to another node if the first one does not take over', async () => {
+    // Of two nodes with equal logs, the first one is to take over.
+    const [slow = '', quick = ''] = cluster.ids.filter(id => id !== leader);
+    const client = await LineClient.connect(cluster.node(quick).address);
+    await client.ask({ op: 'watch', cluster: true });
+    cluster.node(slow).pause();
+    const stopped = cluster.node(leader).stop();
+    let next: string | null = leader;
+    while (next === leader || next === null) {
+      const { events = [] } = await client.reply(20_000);
+      for (const event of events) if (event.type === 'leader') next = event.id;
+    }
+    expect(next).to.equal(quick);
+    await stopped;
+    cluster.node(slow).resume();
+    await client.close();
+  });
+
+  it('a leader that stops without a majority reports an unknown outcome for its pending changes', async () => {
+    const client = await LineClient.connect(cluster.node(leader).address);
+    cluster.partition([[leader]]);
+    // At once: a leader that has missed its majority for a while refuses the change.
+    client.send({ op: 'ping' }, { op: 'set', key: '/a', value: '1' });
+    await client.line();
+    const stopped = cluster.node(leader).stop();
+    const [reply] = (await client.rest()).map(line => JSON.parse(line));
+    expect(reply.error).to.include({ definite: false });
+    await stopped;
+  });
+
+  it('a follower names the leader for a request that must not be forwarded', async () => {
+    const expected = {
+      code: 'NOT_LEADER',
+      definite: true,
+      leader: { id: leader, address: cluster.node(leader).address },
+    };
+    for (const request of [
+      { op: 'get', key: '/a' },
+      { op: 'list' },
+      { op: 'set', key: '/a', value: '1' },
+      { op: 'remove', key: '/a' },
+      { op: 'transfer-leader' },
+    ]) {
+      const { error } = await ask(follower, { ...request, forward: false });
+      expect(error, request.op).to.deep.include(expected);
+    }
+    expect(await ask(follower, { op: 'get', key: '/a', read: 'stale', forward: false })).to.include({
+      ok: true,
+    });
+    expect(await ask(leader, { op: 'get', key: '/a', forward: false })).to.include({ ok: true });
+  });
+
+  it('a leader stays in office while a client requests more pages than it reads', async () => {
+    const client = await LineClient.connect(cluster.node(leader).address);
+    const value = 'x'.repeat(500);
+    for (let key = 0; key < 2_000; key += 1) client.send({ id: key, op: 'set', key: `/k/${key}`, value });
+    for (let key = 0; key < 2_000; key += 1) await client.line();
+    const { term } = await ask(leader, { op: 'status' });
+    client.socket.pause();
+    for (let id = 0; id < 500; id += 1) client.send({ id, op: 'list', values: true, limit: 10_000 });
+    for (let ping = 0; ping < 20; ping += 1) expect((await ask(leader, { op: 'ping' })).ok).to.equal(true);
+    await eventually('time passes', async () => (await ask(leader, { op: 'get', key: '/k/1' })).ok);
+    expect(await ask(leader, { op: 'status' })).to.include({ role: 'leader', term });
+    client.reset();
+  });
+});

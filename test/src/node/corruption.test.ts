@@ -1,0 +1,186 @@
+import { chownSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { NodeProcess } from '../../../lab/cluster/node-process.ts';
+import { contents, segments } from '../disk/journal-kit.ts';
+import { askOf, eventually, leaderOf, startCluster } from '../../shared/cluster.ts';
+import { patientClient } from '../../shared/patient-client.ts';
+import { runHere } from '../../shared/program.ts';
+
+/** Fills the log of a stopped node with NULs from the entry of one key up to that of another. Returns the place. */
+function hole(data: string, from: number, to: number): string {
+  const [segment = ''] = segments(data);
+  const bytes = readFileSync(segment);
+  const start = bytes.lastIndexOf('\n', bytes.indexOf(`"/kept/${from}"`)) + 1;
+  bytes.fill(0, start, bytes.indexOf(`"/kept/${to}"`));
+  writeFileSync(segment, bytes);
+  return `${segment} is damaged at byte ${start}`;
+}
+
+/** The error with which a node refuses to start. */
+const refusalOf = (node: NodeProcess) =>
+  node.start().then(
+    () => 'none',
+    (error: Error) => error.message,
+  );
+
+/** Sets the keys `/kept/1` to `/kept/20`. */
+async function fill(cluster: Cluster): Promise<void> {
+  const client = patientClient(cluster.addresses);
+  for (let number = 1; number <= 20; number += 1) await client.set(`/kept/${number}`, `of ${number}`);
+  await client.close();
+}
+
+/** A cluster of one node has no other copy of its data. */
+describe('a single node with a damaged disk', function () {
+  this.timeout(60_000);
+  let folder: string;
+  let data: string;
+  let cluster: Cluster;
+  const ask = askOf(() => cluster);
+  const recover = (...flags: string[]) => runHere(['recover', '--data', data, '--survivor', ...flags]);
+
+  beforeEach(async () => {
+    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    data = join(folder, 'n1');
+    cluster = await startCluster({ nodes: 1, data: folder });
+    await leaderOf(cluster.ids, ask);
+    await fill(cluster);
+    await cluster.node('n1').kill();
+  });
+  afterEach(async () => {
+    await cluster.stop();
+    rmSync(folder, { recursive: true, force: true });
+  });
+
+  const start = () => cluster.node('n1').start();
+  const refusal = () => refusalOf(cluster.node('n1'));
+
+  it('raftline recover --yes keeps all entries before the damage in the log', async () => {
+    const place = hole(data, 12, 15);
+    const before = contents(data);
+    expect(await refusal())
+      .to.include(place)
+      .and.to.include('raftline recover shows what is left here');
+    const log = await runHere(['log', '--data', data]);
+    expect(log.status).to.equal(1);
+    expect(log.out, 'the entries after the hole').to.include('"/kept/11"').and.to.include('"/kept/20"');
+    const { status, out } = await recover();
+    expect(status).to.equal(0);
+    expect(out)
+      .to.include(place)
+      .and.to.match(/whole up to entry \d+\. The entries after that, up to \d+, are lost/);
+    expect(out, 'the log has commit indexes after the hole').to.include('clients were told are done');
+    expect(out).to.include('Nothing was changed');
+    expect(contents(data)).to.deep.equal(before);
+
+    const done = await recover('--yes');
+    expect(done, done.err).to.include({ status: 0, err: '' });
+    expect(done.out).to.include('n1 is the only member').and.to.include('.ndjson.damaged');
+    await start();
+    await leaderOf(['n1'], ask);
+    expect((await ask('n1', { op: 'get', key: '/kept/11' })).value).to.equal('of 11');
+    expect((await ask('n1', { op: 'get', key: '/kept/12' })).value).to.equal(null);
+    const { mod } = await ask('n1', { op: 'set', key: '/kept/12', value: 'again' });
+    expect(mod, 'no revision is used twice').to.be.above(1_000_000_000_000);
+    await cluster.node('n1').stop();
+    await start();
+    await leaderOf(['n1'], ask);
+    expect((await ask('n1', { op: 'get', key: '/kept/12' })).value).to.equal('again');
+  });
+
+  it('raftline recover replaces a lost or damaged vote file of a single node', async () => {
+    rmSync(join(data, 'vote.ndjson'));
+    expect(await refusal()).to.include('and with it the vote of this node');
+    expect((await recover()).out)
+      .to.include('vote.ndjson is damaged')
+      .and.not.to.include('lost');
+    expect(await recover('--yes')).to.include({ status: 0, err: '' });
+    await start();
+    await leaderOf(['n1'], ask);
+    expect((await ask('n1', { op: 'get', key: '/kept/20' })).value).to.equal('of 20');
+  });
+
+  it('raftline recover rebuilds node.json of a single node from its log', async () => {
+    writeFileSync(join(data, 'node.json'), 'not a record\n');
+    expect(await refusal()).to.include('node.json is damaged at byte 0');
+    expect((await recover()).out)
+      .to.include('node.json is damaged at byte 0')
+      .and.to.include('n1 at 127.0.0.1');
+    rmSync(join(data, 'node.json'));
+    expect((await recover('--id', 'n2')).err).to.include('say with --id which of n1 this node is');
+    expect(await recover('--yes')).to.include({ status: 0, err: '' });
+    await start();
+    await leaderOf(['n1'], ask);
+    expect((await ask('n1', { op: 'get', key: '/kept/20' })).value).to.equal('of 20');
+  });
+
+  it('raftline recover changes nothing if no entry can be recovered', async () => {
+    const [segment = ''] = segments(data);
+    writeFileSync(segment, Buffer.concat([Buffer.alloc(40), readFileSync(segment).subarray(40)]));
+    const before = contents(data);
+    const { status, err } = await recover('--yes');
+    expect(status).to.equal(2);
+    expect(err).to.include('nothing can be recovered here').and.to.include('another directory');
+    expect(contents(data)).to.deep.equal(before);
+  });
+
+  it('the user of a node can still read its files after root has recovered them', async function () {
+    if (process.getuid?.() !== 0) this.skip();
+    const user = 12_345;
+    const files = () =>
+      ['', ...(readdirSync(data, { recursive: true }) as string[])].map(name => join(data, name));
+    for (const file of files()) chownSync(file, user, user);
+    hole(data, 12, 15);
+    for (const flags of [[], ['--yes']]) {
+      expect((await recover(...flags)).status).to.equal(0);
+      for (const file of files()) expect(statSync(file).uid, file).to.equal(user);
+    }
+  });
+});
+
+describe('a member with a damaged disk in a cluster that has a leader', function () {
+  this.timeout(60_000);
+
+  it('a damaged member can join again under its id with an empty data directory', async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    const cluster = await startCluster({ nodes: 3, data: folder });
+    const ask = askOf(() => cluster);
+    let again: NodeProcess | undefined;
+    try {
+      await leaderOf(cluster.ids, ask);
+      await fill(cluster);
+      const damaged = cluster.node('n2');
+      await eventually('n2 has it all', async () => (await ask('n2', { op: 'status' })).keys === 20);
+      await damaged.kill();
+      const data = join(folder, 'n2');
+      hole(data, 12, 15);
+      const refusal = await refusalOf(damaged);
+      expect(refusal)
+        .to.include('If raftline status shows a leader at the other nodes')
+        .and.to.include('remove-node');
+      const { status, out } = await runHere(['recover', '--data', data, '--survivor']);
+      expect(status).to.equal(0);
+      expect(out).to.include('If the other nodes have a leader, stop here');
+
+      await leaderOf(['n1', 'n3'], ask);
+      const { address } = cluster.node('n1');
+      const removed = await runHere(['remove-node', 'n2', '--address', address]);
+      expect(removed, removed.err).to.include({ status: 0 });
+      const flags = ['--data', join(folder, 'n2 anew'), '--join', address];
+      again = new NodeProcess({ id: 'n2', address: damaged.address }, { flags });
+      await again.start();
+      await eventually('it votes, and has everything', async () => {
+        const { members = [], keys } = await ask('n2', { op: 'status' });
+        const own = members.find(({ id }: { id: string }) => id === 'n2');
+        return own?.role === 'voter' && keys === 20;
+      });
+    } finally {
+      await again?.stop();
+      await cluster.stop();
+      rmSync(folder, { recursive: true, force: true });
+    }
+  });
+});

@@ -1,0 +1,129 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { expect } from 'chai';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { slowness } from '../../../sim/patience.ts';
+import { askOf, eventually, finalAnswer, leniency, mend, startCluster } from '../../shared/cluster.ts';
+
+const TTL = 3;
+
+describe('leases and sessions of real nodes', function () {
+  this.timeout(120_000);
+  let cluster: Cluster;
+  let data: string;
+  let leader: string;
+  const ask = askOf(() => cluster);
+  /** The factor for the times of leases: elections take as long as the machine was slow when the cluster was started. */
+  const patience = () => Math.max(atStart, leniency());
+  let atStart = 1;
+  const others = () => cluster.ids.filter(id => id !== leader);
+
+  const answered = (id: string, request: object) => finalAnswer(ask, id, request);
+
+  /** Waits until a key is gone; returns when it was last seen, and first missed, on the clock of this process. */
+  async function gone(id: string, key: string): Promise<{ readonly seen: number; readonly missed: number }> {
+    for (let seen = performance.now(); ; await pause(20)) {
+      const asked = performance.now();
+      const { ok, value } = await ask(id, { op: 'get', key }).catch(() => ({ ok: false, value: undefined }));
+      if (!ok) continue;
+      if (value === null) return { seen, missed: performance.now() };
+      seen = asked;
+    }
+  }
+
+  before(async () => {
+    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    atStart = leniency();
+    cluster = await startCluster({ stage: 6, nodes: 3, data });
+  });
+  beforeEach(async () => {
+    leader = await mend(cluster);
+  });
+  after(async () => {
+    await cluster.stop();
+    rmSync(data, { recursive: true, force: true });
+  });
+
+  async function hashesAgree(): Promise<void> {
+    await eventually('all have applied the same, to the same effect', async () => {
+      const [first, ...rest] = await Promise.all(cluster.ids.map(id => ask(id, { op: 'hash' })));
+      return rest.every(({ applied, hash }) => applied === first?.applied && hash === first?.hash);
+    });
+  }
+
+  it('a lease keeps its time when the leader dies, and expires afterwards', async () => {
+    const [survivor = ''] = others();
+    const ttl = Math.round(TTL * patience());
+    const { lease } = await answered(leader, { op: 'grant', ttl });
+    await answered(leader, { op: 'set', key: '/leased', value: '', lease });
+    const sent = performance.now();
+    expect(await answered(survivor, { op: 'renew', lease })).to.include({ ok: true });
+    const renewed = performance.now();
+    await cluster.node(leader).kill();
+    await answered(survivor, { op: 'get', key: '/leased' });
+    // Without a leader no lease expires, and several elections may be necessary.
+    const due = Math.max(renewed + ttl * 1_000, performance.now());
+    const { seen, missed } = await gone(survivor, '/leased');
+    expect(missed - sent, 'too early').to.be.at.least(ttl * 1_000);
+    expect(seen - due, 'too late').to.be.lessThan(2_000 * slowness());
+    await cluster.node(leader).restart();
+    await hashesAgree();
+  });
+
+  it('a lease that is renewed during a pause of the leader is still valid when that leader continues', async () => {
+    const [survivor = ''] = others();
+    // Long enough for an election on a machine that is busy.
+    const ttl = Math.ceil(2 * TTL * patience());
+    const { lease } = await answered(survivor, { op: 'grant', ttl });
+    await answered(survivor, { op: 'set', key: '/leased', value: '', lease });
+    cluster.node(leader).pause();
+    const end = performance.now() + ttl * 1_000 + 2_000;
+    // What is passed on to a leader that sleeps is not answered: it has to be asked again before the time is up.
+    const renewal = { op: 'renew', lease, timeout: 500 };
+    for (; performance.now() < end; await pause(100))
+      expect(await answered(survivor, renewal)).to.include({ ok: true });
+    cluster.node(leader).resume();
+    for (const id of cluster.ids) {
+      expect(await answered(id, { op: 'get', key: '/leased' }), id).to.include({ value: '', lease });
+    }
+    const sent = performance.now();
+    await answered(leader, renewal);
+    const { missed } = await gone(leader, '/leased');
+    expect(missed - sent, 'too early').to.be.at.least(ttl * 1_000);
+    await hashesAgree();
+  });
+
+  it('a lease expires only when a majority is available', async () => {
+    const ttl = Math.round(patience());
+    const { lease } = await answered(leader, { op: 'grant', ttl });
+    expect(await answered(leader, { op: 'set', key: '/leased', value: '', lease })).to.include({ ok: true });
+    for (const id of others()) cluster.node(id).pause();
+    const due = performance.now() + ttl * 1_000;
+    await eventually('the lease has outlived its time', async () => {
+      const { role } = await ask(leader, { op: 'status' });
+      return role !== 'leader' && performance.now() > due;
+    });
+    expect(await ask(leader, { op: 'get', key: '/leased', read: 'stale' })).to.include({ value: '', lease });
+    for (const id of others()) cluster.node(id).resume();
+    await gone(leader, '/leased');
+    await hashesAgree();
+  });
+
+  it('a change in a session is applied once, whichever nodes get it and whichever node leads', async () => {
+    const { session } = await answered(leader, { op: 'session' });
+    const change = { op: 'set', key: '/once', value: 'v', prev: true, session, seq: 1 };
+    const first = await answered(leader, change);
+    expect(first).to.include({ ok: true, prev: null });
+    for (const id of cluster.ids) expect(await answered(id, change), id).to.deep.equal(first);
+    await cluster.node(leader).kill();
+    for (const id of others()) expect(await answered(id, change), id).to.deep.equal(first);
+    await cluster.node(leader).restart();
+    await Promise.all(cluster.nodes.map(node => node.kill()));
+    await Promise.all(cluster.nodes.map(node => node.restart()));
+    expect(await answered('n1', change)).to.deep.equal(first);
+    expect(await answered('n1', { op: 'get', key: '/once' })).to.include({ version: 1 });
+    await hashesAgree();
+  });
+});

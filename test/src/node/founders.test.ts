@@ -1,0 +1,90 @@
+import { expect } from 'chai';
+import { DataDirectory } from '../../../src/disk/data-directory.ts';
+import { DISK } from '../../../src/disk/file-system.ts';
+import { LEVEL } from '../../../src/state/command-levels.ts';
+import { parseAddress } from '../../../src/wire/address.ts';
+import { eventually, finalAnswer } from '../../shared/cluster.ts';
+import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
+
+describe('what init tells the founders about each other', function () {
+  this.timeout(60_000);
+  let cluster: MemberCluster;
+  let nodes: Record<string, string>;
+
+  beforeEach(async () => {
+    cluster = new MemberCluster();
+    nodes = { n1: await freeAddress(), n2: await freeAddress(), n3: await freeAddress() };
+  });
+  afterEach(() => cluster.close());
+
+  const start = (id: string, options: object = {}): Promise<void> =>
+    cluster.start(id, { listen: parseAddress(nodes[id] ?? ''), ...options });
+  const handshakeOfN3 = (id: string, to: string, fields: object): object => ({
+    op: 'peer',
+    protocol: 1,
+    cluster: id,
+    from: 'n3',
+    to,
+    address: nodes.n3,
+    member: 1,
+    level: LEVEL,
+    ...fields,
+  });
+
+  it('founders that have never met know the data directories of each other, so none can vote twice', async () => {
+    // No handshake gets through this proxy, at which nothing listens. `init` itself is sent by n1.
+    const peerProxy = `http://x@${await freeAddress()}`;
+    await Promise.all([start('n1'), start('n2', { peerProxy }), start('n3', { peerProxy })]);
+    const { cluster: id } = await cluster.ask('n1', { op: 'init', nodes });
+    const { instance } = await cluster.status('n3');
+    await Promise.all(['n2', 'n3'].map(node => cluster.stop(node)));
+    expect(new DataDirectory(DISK, cluster.directory('n2')).readIdentity()?.peers).to.include({
+      n3: instance,
+    });
+
+    await start('n2');
+    const reply = await cluster.ask('n2', handshakeOfN3(id, 'n2', { instance: 'wiped' }));
+    expect(reply.error?.message).to.match(/^n3 has lost its data/);
+  });
+
+  it('a node rejects an init that was prepared for its previous data directory', async () => {
+    await start('n2');
+    const reply = await cluster.ask('n2', {
+      op: 'init',
+      nodes,
+      instances: { n2: 'previous' },
+      forward: false,
+    });
+    expect(reply.error).to.include({ code: 'CLUSTER_MISMATCH' });
+    expect(await cluster.status('n2')).to.include({ role: 'uninitialised' });
+  });
+
+  it('init rejects malformed instances', async () => {
+    await start('n1');
+    for (const instances of [[], { n1: 1 }, { n1: '' }, { 'not an id': 'a' }])
+      expect((await cluster.ask('n1', { op: 'init', nodes, instances })).error?.code).to.equal('BAD_REQUEST');
+  });
+
+  it('after init --force without one node, the cluster has every feature and rejects an older version', async () => {
+    await Promise.all([start('n1'), start('n2')]);
+    const { cluster: id } = await cluster.ask('n1', { op: 'init', nodes, force: true });
+    // Whichever node leads must know this from its disk.
+    for (const node of ['n1', 'n2']) await cluster.stop(node);
+    await Promise.all([start('n1'), start('n2')]);
+    await eventually('both are at the highest level', async () =>
+      (await Promise.all(['n1', 'n2'].map(node => cluster.status(node)))).every(
+        ({ level }) => level === LEVEL,
+      ),
+    );
+    const user = { op: 'set-user', user: 'app', password: 'a long enough password' };
+    expect(await finalAnswer((node, request) => cluster.ask(node, request), 'n1', user)).to.include({
+      ok: true,
+    });
+
+    const older = await cluster.ask('n1', handshakeOfN3(id, 'n1', { instance: 'late', level: LEVEL - 1 }));
+    expect(older.error?.message).to.match(/n3" runs an earlier version/);
+    await start('n3', { nodes: Object.entries(nodes).map(([node, address]) => ({ id: node, address })) });
+    await cluster.agree('n1', 'n2', 'n3');
+  });
+});

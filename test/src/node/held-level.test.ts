@@ -1,0 +1,223 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { expect } from 'chai';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { DIST, makeVariant, NEXT_VERSION } from '../../../sim/variants.ts';
+import { LEVEL, type LevelHold } from '../../../src/state/command-levels.ts';
+import { ClusterLevel } from '../../../src/replica/cluster-level.ts';
+import { askOf, eventually, startCluster } from '../../shared/cluster.ts';
+import type { Reply } from '../../../tools/shared/line-client.ts';
+import { long } from '../../shared/long.ts';
+import { PROGRAM, runHere } from '../../shared/program.ts';
+
+/**
+ * The two versions: this one, and the next with an operation of its own. With RAFTLINE_EARLIER=dist/raftline.cjs of a
+ * clone of the last release: that release, and this version.
+ */
+const EARLIER = process.env.RAFTLINE_EARLIER;
+const NEW =
+  EARLIER === undefined
+    ? { op: 'put', key: '/new', value: 'by a new operation' }
+    : { op: 'add', key: '/new', by: 1 };
+
+const IDS = ['n1', 'n2', 'n3'];
+
+describe('the nodes that are told of a hold', () => {
+  /** The nodes that n1 tells. `known`: the levels of those that are connected to it. `up`: those that it is connected to. */
+  function toldBy(known: Readonly<Record<string, number>>, up: readonly string[]): string[] {
+    const nodes = { n1: 'a:1', n2: 'a:2', n3: 'a:3' };
+    const hold = { level: 3, since: 1 };
+    const level = new ClusterLevel({
+      store: { level: 3 },
+      state: { id: 'n1', role: 'follower', term: 1, leader: 'n2', configuration: { nodes } },
+      levelOf: (id: string) => known[id],
+      holds: { latest: () => hold, hold: () => true },
+      transport: { isUp: (id: string) => up.includes(id) },
+    } as unknown as ConstructorParameters<typeof ClusterLevel>[0]);
+    const told: string[] = [];
+    const forwarding = { forward: (_: object, __: object, { id }: { id: string }) => told.push(id) };
+    const responder = { deadline: 0, answer: () => {} };
+    level.holdEverywhere({}, responder, { forwarding, reads: {} } as never);
+    return told;
+  }
+
+  it('a node that was greeted before the hold is told, although its version is not known yet', () => {
+    expect(toldBy({ n2: 4 }, ['n2', 'n3'])).to.deep.equal(['n2', 'n3']);
+  });
+
+  it('nodes that are away and nodes of an earlier version are not asked', () => {
+    expect(toldBy({ n2: 4 }, ['n2'])).to.deep.equal(['n2']);
+    expect(toldBy({ n2: 4, n3: 3 }, ['n2', 'n3'])).to.deep.equal(['n2']);
+  });
+});
+
+it('a hold that a rise to the level of the earlier version has overtaken holds that level', () => {
+  const store = { level: 1, rev: 0 };
+  let hold: LevelHold | undefined;
+  const level = new ClusterLevel({
+    store,
+    state: { id: 'n1', role: 'leader', term: 1, configuration: { nodes: { n1: 'a:1' } } },
+    holds: {
+      latest: () => hold,
+      hold: (held: number) => {
+        hold = { level: held, since: 1 };
+        return true;
+      },
+    },
+  } as unknown as ConstructorParameters<typeof ClusterLevel>[0]);
+  const answers: unknown[] = [];
+  const reads = {
+    confirm(_: object, run: () => void) {
+      store.level = LEVEL - 1;
+      run();
+    },
+  };
+  level.holdEverywhere({}, { deadline: 0, answer: outcome => answers.push(outcome) }, { reads } as never);
+  expect(answers).to.deep.equal([{ ok: true, rev: 0, level: LEVEL - 1 }]);
+  expect(hold?.level).to.equal(LEVEL - 1);
+});
+
+long.describe('stage 8: an upgrade whose level is held', function () {
+  this.timeout(300_000);
+  const next = join(DIST, 'next', `held-${process.pid}`);
+  let later = PROGRAM;
+  let cluster: Cluster;
+  let data: string;
+  /** The level of the earlier version. */
+  let level: number;
+  const written: string[] = [];
+  const ask = askOf(() => cluster);
+
+  before(() => {
+    if (EARLIER !== undefined) return;
+    const tree = makeVariant(next, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], NEXT_VERSION);
+    later = join(tree, 'bin/raftline.js');
+  });
+  after(() => rmSync(next, { recursive: true, force: true }));
+  beforeEach(async () => {
+    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    written.length = 0;
+    cluster = await startCluster({ stage: 8, nodes: 3, data, program: EARLIER ?? PROGRAM });
+    // Access control needs the highest level of every released version.
+    await done('n1', { op: 'set-user', user: 'ann' });
+    level = (await ask('n1', { op: 'status' })).level;
+  });
+  afterEach(async () => {
+    await cluster.stop();
+    rmSync(data, { recursive: true, force: true });
+  });
+
+  /** Sends a request until it succeeds, since there may be no leader for a moment. */
+  async function done(id: string, request: object): Promise<Reply> {
+    let reply: Reply | undefined;
+    await eventually(
+      () => `${id} does ${JSON.stringify(request)}: ${JSON.stringify(reply)}`,
+      async () => {
+        reply = await ask(id, request).catch(() => undefined);
+        if (reply?.error?.retry === false) throw new Error(reply.error.message);
+        return reply?.ok === true;
+      },
+    );
+    return reply as Reply;
+  }
+
+  /** Starts a node again with a version of the program, and writes a key through it. */
+  async function restart(id: string, program: string): Promise<void> {
+    const node = cluster.node(id);
+    await node.stop();
+    node.program = program;
+    await node.start();
+    const key = `/written/${written.length}`;
+    await done(id, { op: 'set', key, value: id });
+    written.push(key);
+  }
+
+  const hold = (how: 'on' | 'off', id: string) =>
+    runHere(['hold-level', how, '--address', cluster.node(id).address]);
+
+  /** The later version with RAFTLINE_HOLD_LEVEL. */
+  function holding(): string {
+    const file = join(data, 'holding.mjs');
+    const program = JSON.stringify(pathToFileURL(later));
+    writeFileSync(file, `process.env.RAFTLINE_HOLD_LEVEL = 'yes';\nawait import(${program});\n`);
+    return file;
+  }
+
+  /** Upgrades all nodes. The level is held after the first, or from its start. */
+  async function upgrade(isHeldFromStart = false): Promise<void> {
+    await restart('n1', isHeldFromStart ? holding() : later);
+    if (!isHeldFromStart) {
+      const words = `the level of the cluster is held at ${level}: raftline hold-level off releases it\n`;
+      expect(await hold('on', 'n1')).to.deep.equal({ status: 0, out: words, err: '' });
+    }
+    for (const id of ['n2', 'n3']) await restart(id, later);
+    await eventually('the leader knows that all members know a higher level', async () => {
+      const statuses = await Promise.all(IDS.map(id => ask(id, { op: 'status' })));
+      const leader = statuses.find(({ role }) => role === 'leader');
+      return leader?.members.every((member: { level?: number }) => Number(member.level) > level) === true;
+    });
+  }
+
+  it('the level stays until it is released, whichever node leads, and a refusal says so', async () => {
+    await upgrade();
+    for (const id of IDS) {
+      await eventually(
+        `${id} leads`,
+        async () => (await ask(id, { op: 'transfer-leader', to: id })).leader?.id === id,
+      );
+      const { error } = await ask(id, NEW);
+      expect(error).to.include({ code: 'CHANGE_IN_PROGRESS', definite: true, retry: false });
+      expect(error?.message).to.match(/the level is held.*raftline hold-level off releases it/);
+      const status = await ask(id, { op: 'status' });
+      expect(status.level).to.equal(level);
+      expect(status.hold.refused).to.include(NEW.op);
+      expect(status.hold.since).to.be.within(Date.now() - 3_600_000, Date.now());
+    }
+    const shown = await runHere(['status', '--address', cluster.node('n1').address]);
+    expect(shown.out).to.match(
+      new RegExp(`The level is held at ${level} since .* Refused until then: .*${NEW.op}`),
+    );
+    const words = `the level of the cluster is ${level + 1}, and nobody holds it\n`;
+    expect(await hold('off', 'n1')).to.deep.equal({ status: 0, out: words, err: '' });
+    await done('n3', NEW);
+    expect((await ask('n2', { op: 'status' })).hold).to.equal(undefined);
+    const { error } = await ask('n1', { op: 'hold-level', on: true });
+    expect(error?.message).to.match(/already.*restore a backup/);
+  });
+
+  it('one node that is started with RAFTLINE_HOLD_LEVEL holds the level of the whole cluster', async () => {
+    await upgrade(true);
+    for (const id of IDS) {
+      const { error } = await ask(id, NEW);
+      expect(error?.message, id).to.match(/the level is held/);
+    }
+  });
+
+  it('every node can go back to the earlier version, with all that was written since', async () => {
+    await upgrade();
+    const { lease } = await done('n1', { op: 'grant', ttl: 3_600 });
+    await done('n2', { op: 'set', key: '/leased', value: '1', lease });
+    const { session } = await done('n3', { op: 'session' });
+    await done('n3', { op: 'set', key: '/once', value: '1', session, seq: 1 });
+    const [condition, removal] = [
+      { key: '/once', exists: true },
+      { op: 'remove', key: '/once' },
+    ];
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    await done('n1', { op: 'txn', if: condition, then: [removal] });
+    await done('n2', { op: 'set-role', role: 'web', read: ['/written/'] });
+    for (const id of IDS) await done(id, { op: 'snapshot' });
+    for (const id of IDS) await restart(id, EARLIER ?? PROGRAM);
+    for (const id of IDS) {
+      expect((await ask(id, NEW)).error?.code, 'the operation of the later version').to.equal('UNKNOWN_OP');
+      for (const key of written) expect((await done(id, { op: 'get', key })).value, key).to.be.a('string');
+      expect((await done(id, { op: 'get', key: '/leased' })).lease).to.equal(lease);
+    }
+    await eventually('all nodes have the same state', async () => {
+      const hashes = await Promise.all(IDS.map(id => ask(id, { op: 'hash' })));
+      return new Set(hashes.map(({ applied, hash }) => `${applied} ${hash}`)).size === 1;
+    });
+  });
+});

@@ -1,0 +1,174 @@
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import { expect } from 'chai';
+import type { Client } from '../../../client/client.ts';
+import { LEVEL } from '../../../src/state/command-levels.ts';
+import { Store } from '../../../src/state/store.ts';
+import type { Clock } from '../../../src/ports/clock.ts';
+import { RefusedLoginReports } from '../../../src/replica/refused-logins.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { cheapHash } from '../../shared/passwords.ts';
+import { patientClient } from '../../shared/patient-client.ts';
+import { PROGRAM, raftline } from '../../shared/program.ts';
+import { withSeed } from '../../../tools/shared/random.ts';
+import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
+
+describe('the past of a cluster', function () {
+  this.timeout(60_000);
+  let cluster: MemberCluster;
+  let leader: string;
+  let follower: string;
+  let client: Client;
+
+  before(async () => {
+    cluster = new MemberCluster();
+    for (const id of ['n1', 'n2'])
+      await cluster.start(id, { history: { revisions: 500, characters: 100_000_000 } });
+    leader = await cluster.initialise('n1', 'n2');
+    follower = leader === 'n1' ? 'n2' : 'n1';
+    client = patientClient(cluster.address(follower), { user: '' });
+  });
+  after(async () => {
+    await client.close();
+    await cluster.close();
+  });
+
+  async function keysNow(prefix: string): Promise<object[]> {
+    const entries: object[] = [];
+    for await (const entry of client.list(prefix, { values: true })) entries.push(entry);
+    return entries;
+  }
+
+  async function keysAt(prefix: string, when: number | Date): Promise<object[]> {
+    const entries: object[] = [];
+    for await (const entry of client.listAt(prefix, when)) entries.push(entry);
+    return entries;
+  }
+
+  it('the keys as of an earlier revision or time are exactly those that were there', () =>
+    withSeed(async random => {
+      const states: { rev: number; date: Date; entries: object[] }[] = [];
+      for (let step = 0; step < 5; step += 1) {
+        for (let change = 0; change < 8; change += 1) {
+          const key = `/past/${random.pick(['a', 'b', 'ä', '\uff5e', '\u{1f600}'])}${random.below(4)}`;
+          if (random.chance(0.3)) await client.remove(random.chance(0.2) ? { prefix: '/past/a' } : key);
+          else await client.set(key, `${step}`);
+        }
+        const { rev } = await client.get('/past/');
+        // The time of day is known to a tenth of a second.
+        await new Promise(resolve => setTimeout(resolve, 150));
+        const date = new Date();
+        await new Promise(resolve => setTimeout(resolve, 150));
+        states.push({ rev, date, entries: await keysNow('/past/') });
+      }
+      for (const { rev, date, entries } of states) {
+        expect(await keysAt('/past/', rev), `revision ${rev}`).to.deep.equal(entries);
+        expect(await keysAt('/past/', date), `${date.toISOString()}`).to.deep.equal(entries);
+      }
+    }));
+
+  it('keys that fill several pages come back after they were removed at once', async () => {
+    const value = 'x'.repeat(400_000);
+    await Promise.all(Array.from({ length: 5 }, (_, at) => client.set(`/large/${at}`, value)));
+    const before = await keysNow('/large/');
+    const { rev } = await client.remove({ prefix: '/large/' });
+    expect(await keysAt('/large/', rev - 1)).to.deep.equal(before);
+    expect(await keysAt('/large/', rev)).to.deep.equal([]);
+  });
+
+  it('raftline export --rev and --at print the keys as they were, and raftline changes what has happened', async () => {
+    const address = ['--address', cluster.address(follower)];
+    const { mod } = await client.set('/told/a', 'before');
+    await new Promise(resolve => setTimeout(resolve, 150));
+    const time = new Date().toISOString();
+    await new Promise(resolve => setTimeout(resolve, 150));
+    await client.remove('/told/a');
+    const line = '{"key":"/told/a","value":"before"}\n';
+    expect((await raftline(['export', '/told/', '--rev', `${mod}`, ...address])).out).to.equal(line);
+    expect((await raftline(['export', '/told/', '--at', time, ...address])).out).to.equal(line);
+    expect((await raftline(['export', '/told/', ...address])).out).to.equal('');
+    const { out, status } = await raftline(['changes', '/told/', '--since', '1h', ...address]);
+    const rows = out.split('\n').map(row => row.split('\t').slice(1));
+    expect([status, ...rows.slice(0, 2)]).to.deep.equal([
+      0,
+      ['', `${mod}`, 'set', '/told/a', 'before', ''],
+      ['', `${mod + 1}`, 'remove', '/told/a', '', 'before'],
+    ]);
+  });
+
+  it('at a terminal, raftline changes shortens a value with escaped characters, too', async function () {
+    const run = promisify(execFile);
+    const hasTerminals = await run('script', ['-qec', 'true', '/dev/null']).then(
+      () => true,
+      () => false,
+    );
+    if (!hasTerminals) this.skip();
+    await client.set('/wide/zeros', '\0'.repeat(100));
+    await client.set('/wide/words', 'a b '.repeat(100));
+    const line = `"${process.execPath}" "${PROGRAM}" changes /wide/ --address ${cluster.address(follower)}`;
+    const { stdout } = await run('script', ['-qec', line, '/dev/null']);
+    const values = stdout.split('\r\n').flatMap(row => row.match(/\/wide\/\w+ +(.*…)/)?.[1] ?? []);
+    expect(values).to.deep.equal([`"${'\\u0000'.repeat(7)}…`, `${'a b '.repeat(10)}…`]);
+  });
+
+  it('a state that the nodes have forgotten is refused with the oldest that is left, and the flag that keeps more', async () => {
+    const { mod } = await client.set('/first', '1');
+    for (let count = 0; count < 11; count += 1)
+      await Promise.all(Array.from({ length: 50 }, () => client.set('/next', '1')));
+    const address = ['--address', cluster.address(follower)];
+    for (const flags of [
+      ['--rev', `${mod}`],
+      ['--at', '2020-01-01'],
+    ]) {
+      const { status, out, err } = await raftline(['export', ...flags, ...address]);
+      expect([status, out]).to.deep.equal([1, '']);
+      expect(err).to.match(/oldest .* revision \d+, of 20\d\d-\d\d-\d\d \d\d:\d\d:\d\d; .*--history-time/);
+    }
+    const { err } = await raftline(['changes', '/', '--since', 'yesterday', ...address]);
+    expect(err).to.match(/up to revision \d+, of .* is forgotten .*--history-time/);
+  });
+
+  it('a login that any node refuses is among the changes, without the name if no user has it', async () => {
+    await client.request('set-user', { user: 'ann', hash: cheapHash('ann') });
+    const stranger = await LineClient.connect(cluster.address(follower));
+    const guess = { op: 'auth', user: 'ann', password: 'a guess' };
+    stranger.send(guess, guess, guess, { op: 'auth', user: 'my-password', password: 'ann' });
+    expect((await stranger.replies(4)).map(({ ok }) => ok)).to.deep.equal([false, false, false, false]);
+    await stranger.close();
+    const refused = async () => {
+      const logins: unknown[] = [];
+      for await (const change of client.changes('/', { since: new Date(Date.now() - 600_000) }))
+        if (change.type === 'access' && change.op === 'auth') logins.push([change.name, change.count]);
+      return JSON.stringify(logins);
+    };
+    let logins = '';
+    await eventually(
+      () => `all of them are listed: ${logins}`,
+      async () => {
+        logins = await refused();
+        return logins === '[["ann",3],[null,1]]' || logins === '[[null,1],["ann",3]]';
+      },
+    );
+  });
+
+  it('a flood of refused logins is one short entry of the log in a second', () => {
+    let now = 0;
+    const store = new Store();
+    const reports = new RefusedLoginReports({ store, clock: { now: () => now } as Clock });
+    const flood = () => {
+      for (let count = 0; count < 100_000; count += 1) reports.add(`user-${count % 1_000}`, 1, '10.0.0.7');
+    };
+    flood();
+    expect(reports.due, 'before all nodes know it').to.equal(undefined);
+    store.raise(LEVEL);
+    const logins = reports.due?.logins ?? [];
+    expect(logins).to.have.length.within(2, 100);
+    expect(logins.reduce((sum, [, count]) => sum + count, 0)).to.equal(100_000);
+    flood();
+    now = 999;
+    expect(reports.due).to.equal(undefined);
+    now = 1_000;
+    expect(reports.due?.logins).to.have.length(logins.length);
+  });
+});

@@ -1,0 +1,123 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import type { RunningNode } from '../../../src/node/options.ts';
+import { parseAddress } from '../../../src/wire/address.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { startNode } from '../../shared/nodes.ts';
+import { refusal, scripted } from '../../shared/scripted-server.ts';
+
+describe('nodes that wait for a cluster', function () {
+  this.timeout(30_000);
+  let data: string;
+  const running: RunningNode[] = [];
+
+  beforeEach(() => {
+    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+  });
+  afterEach(async () => {
+    await Promise.all(running.splice(0).map(node => node.close()));
+    rmSync(data, { recursive: true, force: true });
+  });
+
+  async function waiting(id: string): Promise<string> {
+    // Another process could take a port that the system chose, before the node starts again.
+    const listen = parseAddress(await freeAddress());
+    const node = await startNode(6, { id, listen, data: join(data, id) });
+    running.push(node);
+    return node.address;
+  }
+
+  it('a node without a cluster answers only requests about itself', async () => {
+    const address = await waiting('a');
+    expect(await LineClient.ask(address, { op: 'status' })).to.deep.include({
+      role: 'uninitialised',
+      cluster: null,
+      members: [],
+    });
+    expect((await LineClient.ask(address, { op: 'set', key: '/a', value: '1' })).error).to.include({
+      code: 'NOT_INITIALISED',
+    });
+    expect((await LineClient.ask(address, { op: 'get', key: '/a' })).error).to.include({
+      code: 'NOT_INITIALISED',
+    });
+  });
+
+  it('init at any node makes the listed nodes a cluster, which survives a restart', async () => {
+    const nodes = { a: await waiting('a'), b: await waiting('b'), c: await waiting('c') };
+    let reply: Reply | undefined;
+    // On a busy machine, a node may answer too late. Then the same request can be repeated.
+    await eventually(
+      () => `init succeeds: ${JSON.stringify(reply)}`,
+      async () => {
+        reply = await LineClient.ask(nodes.b, { op: 'init', nodes });
+        return reply.ok || reply.error?.code !== 'NODE_UNREACHABLE';
+      },
+    );
+    expect(reply?.ok, JSON.stringify(reply)).to.equal(true);
+    expect(reply?.members).to.have.length(3);
+    await eventually(
+      'they take changes',
+      async () => (await LineClient.ask(nodes.c, { op: 'set', key: '/a', value: '1' })).ok,
+    );
+    const { error } = await LineClient.ask(nodes.a, { op: 'init', nodes });
+    expect(error).to.include({ code: 'ALREADY_INITIALISED' });
+    expect(error?.message).to.contain('to begin another, give it another data directory, and keep this one');
+    for (const node of running.splice(0)) await node.close();
+    for (const [id, address] of Object.entries(nodes))
+      running.push(await startNode(6, { id, listen: parseAddress(address), data: join(data, id) }));
+    await eventually(
+      'they remember',
+      async () => (await LineClient.ask(nodes.a, { op: 'get', key: '/a' })).value === '1',
+    );
+  });
+
+  it('init with a wrong address changes no node', async () => {
+    const [a, b] = [await waiting('a'), await waiting('b')];
+    const { error } = await LineClient.ask(a, { op: 'init', nodes: { a, b, c: '127.0.0.1:1' } });
+    expect(error).to.include({ code: 'NODE_UNREACHABLE', definite: true, node: 'c' });
+    const swapped = await LineClient.ask(a, { op: 'init', nodes: { a, c: b } });
+    expect(swapped.error).to.include({ code: 'UNKNOWN_NODE', definite: true });
+    const without = await LineClient.ask(a, { op: 'init', nodes: { b } });
+    expect(without.error).to.include({ code: 'BAD_REQUEST' });
+    for (const address of [a, b])
+      expect((await LineClient.ask(address, { op: 'hello' })).role).to.equal('uninitialised');
+  });
+
+  it('init refuses a node that belongs to another cluster', async () => {
+    const [a, b] = [await waiting('a'), await waiting('b')];
+    expect((await LineClient.ask(a, { op: 'init', nodes: { a } })).ok).to.equal(true);
+    const { error } = await LineClient.ask(b, { op: 'init', nodes: { a, b } });
+    expect(error).to.include({ code: 'ALREADY_INITIALISED', definite: true });
+    expect((await LineClient.ask(b, { op: 'hello' })).role).to.equal('uninitialised');
+  });
+
+  it('the error of a partly completed init names the nodes that have begun', async () => {
+    const [n1, n2] = [await waiting('n1'), await waiting('n2')];
+    const quicker = await scripted(({ op }, socket) => {
+      const hello = { ok: true, rev: 0, node: 'n3', role: 'uninitialised', cluster: null };
+      socket.write(
+        `${JSON.stringify(op === 'hello' ? hello : refusal('ALREADY_INITIALISED', true, false))}\n`,
+      );
+    });
+    const { error } = await LineClient.ask(n1, { op: 'init', nodes: { n1, n2, n3: quicker.address } });
+    await quicker.close();
+    expect(error).to.deep.include({
+      code: 'ALREADY_INITIALISED',
+      definite: false,
+      retry: false,
+      begun: ['n2'],
+    });
+    expect(error?.message).to.contain('n2 began with this list').and.contain('another data directory');
+  });
+
+  it('init with one node begins a cluster of one', async () => {
+    const a = await waiting('a');
+    expect((await LineClient.ask(a, { op: 'init', nodes: { a } })).ok).to.equal(true);
+    await eventually('it leads', async () => (await LineClient.ask(a, { op: 'status' })).role === 'leader');
+    expect(await LineClient.ask(a, { op: 'set', key: '/a', value: '1' })).to.include({ ok: true, rev: 1 });
+  });
+});

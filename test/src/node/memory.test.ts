@@ -1,0 +1,182 @@
+import { spawnSync } from 'node:child_process';
+import { appendFileSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { NodeProcess } from '../../../lab/cluster/node-process.ts';
+import { encodeRecord, parseEntry } from '../../../src/disk/record.ts';
+import { Heap } from '../../../src/net/heap.ts';
+import { finalAnswer } from '../../shared/cluster.ts';
+import { freePort } from '../../../tools/shared/free-ports.ts';
+import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { long } from '../../shared/long.ts';
+
+/** Megabytes of heap that the node has, and characters of a value. */
+const HEAP = 80;
+const VALUE = 'x'.repeat(400_000);
+
+describe('the memory of a node', () => {
+  it('memory that was in use at the start of a node does not count as full', () => {
+    const heap = new Heap(160_000_000, () => 150_000_000);
+    heap.look({ bytes: 90_000_000 });
+    expect(heap.isFull).to.equal(false);
+    heap.look({ bytes: 100_000_000 });
+    expect(heap.isFull).to.equal(true);
+    heap.look({ bytes: 80_000_000 });
+    expect(heap.isFull).to.equal(false);
+  });
+});
+
+describe('the memory limit for the data of a node', () => {
+  /** The room in mebibytes that a process with these flags finds. */
+  function roomWith(...flags: string[]): number {
+    const heap = new URL('../../../src/net/heap.js', import.meta.url);
+    const script = `import(${JSON.stringify(heap)}).then(({ heapRoom }) => console.log(heapRoom() / 2 ** 20))`;
+    const { status, stdout, stderr } = spawnSync(process.execPath, [...flags, '-e', script], {
+      encoding: 'utf8',
+    });
+    expect(status, stderr).to.equal(0);
+    return Number(stdout);
+  }
+
+  it('the limit equals --max-old-space-size, whatever the size of the young generation', () => {
+    expect(roomWith('--max-old-space-size=80')).to.equal(80);
+    expect(roomWith('--max-old-space-size=300', '--max-semi-space-size=32')).to.equal(300);
+  });
+
+  it('the limit is not overestimated if the process cannot start a thread to measure it', () => {
+    const permission = process.allowedNodeEnvironmentFlags.has('--permission')
+      ? '--permission'
+      : '--experimental-permission';
+    const room = roomWith(permission, '--allow-fs-read=*', '--no-warnings', '--max-old-space-size=80');
+    expect(room).to.be.within(10, 80);
+  });
+});
+
+describe('a node with little memory', function () {
+  this.timeout(120_000);
+  let data: string;
+  let node: NodeProcess;
+
+  beforeEach(async () => {
+    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    const address = `127.0.0.1:${await freePort()}`;
+    const flags = ['--data', join(data, 'n1'), '--nodes', `n1=${address}`];
+    node = new NodeProcess({ id: 'n1', address }, { flags, nodeFlags: [`--max-old-space-size=${HEAP}`] });
+    await node.start();
+  });
+  afterEach(async () => {
+    await node.kill();
+    rmSync(data, { recursive: true, force: true });
+  });
+
+  async function within<T>(use: (ask: (request: object) => Promise<Reply>) => Promise<T>): Promise<T> {
+    const client = await LineClient.connect(node.address);
+    try {
+      return await use(async request => {
+        client.send(request);
+        return JSON.parse(await client.line(60_000)) as Reply;
+      });
+    } finally {
+      await client.close();
+    }
+  }
+
+  /** Sends a request again until its reply is final. */
+  function final(request: object): Promise<Reply> {
+    return finalAnswer((_id, each) => within(ask => ask({ ...each, timeout: 50_000 })), 'n1', request);
+  }
+
+  async function restart(): Promise<void> {
+    await node.kill();
+    await node.start();
+  }
+
+  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+  const txnOf = (op: object, session: number) => ({ op: 'txn', then: [op], session, seq: 1 });
+
+  long.it(
+    'a node loads a snapshot larger than its heap, in which many sessions retain the same value',
+    async () => {
+      const get = { op: 'get', key: '/big' };
+      await final({ op: 'set', key: '/big', value: VALUE });
+      for (let count = 0; count < 300; count += 1) {
+        const { session } = await final({ op: 'session' });
+        expect(await final(txnOf(get, session))).to.include({ ok: true });
+      }
+      await final({ op: 'set', key: '/big', value: 'changed' });
+      expect(await final({ op: 'snapshot' })).to.include({ ok: true });
+      await restart();
+      for (const session of [1, 300])
+        expect((await final(txnOf(get, session))).results[0].value === VALUE).to.equal(true);
+    },
+  );
+
+  long.it('read-only transactions are rejected before their retained results exhaust the heap', async () => {
+    for (let batch = 0; batch < 80; batch += 1) {
+      const then = Array.from({ length: 128 }, (_, at) => ({ op: 'set', key: `/${batch}/${at}`, value: '' }));
+      await final({ op: 'txn', then });
+    }
+    const range = { op: 'range', key: '/', to: '' };
+    const sessions: number[] = [];
+    while (sessions.length < 200) sessions.push((await final({ op: 'session' })).session);
+    const code = await within(async ask => {
+      for (const session of sessions) {
+        const { error } = await ask({ ...txnOf(range, session), timeout: 50_000 });
+        if (error !== undefined) return error.code;
+      }
+      return 'none';
+    });
+    expect(code).to.equal('NO_SPACE');
+    await restart();
+    expect((await final({ op: 'get', key: '/0/0' })).value).to.equal('');
+  });
+
+  long.it('a node replays a log that is larger than its heap', async () => {
+    await final({ op: 'set', key: '/config', value: VALUE });
+    const { term } = await final({ op: 'status' });
+    await node.kill();
+    // Version 0.3.0 counted such entries as 200 bytes each, and so took no snapshot between them.
+    const directory = join(data, 'n1', 'log');
+    const segment = join(directory, readdirSync(directory).sort().at(-1) ?? '');
+    const command = { op: 'add', key: '/count', by: 1, if: [{ key: '/config', value: VALUE }] };
+    let last = 0;
+    for (const line of readFileSync(segment, 'utf8').split('\n'))
+      last = Math.max(last, parseEntry(line)?.index ?? 0);
+    for (let count = 1; count <= 300; count += 1)
+      appendFileSync(segment, `${encodeRecord([last + count, term, command])}\n`);
+    await node.start();
+    expect((await final({ op: 'get', key: '/count' })).value).to.equal('300');
+  });
+
+  it('a node with little memory refuses new data before its heap is full, and restarts with all its data', async () => {
+    const { count, refusal } = await within(async ask => {
+      for (let number = 0; ; number += 1) {
+        const reply = await ask({ op: 'set', key: `/k/${number}`, value: `${number}${VALUE}` });
+        if (!reply.ok) return { count: number, refusal: reply.error };
+      }
+    });
+    expect(refusal).to.include({ code: 'NO_SPACE', definite: true, retry: true });
+    expect(count * VALUE.length).to.be.greaterThan((HEAP / 4) * 1_000_000);
+    for (let start = 0; start < 2; start += 1) {
+      await node.kill();
+      await node.start();
+    }
+    await within(async ask => {
+      let reply: Reply;
+      // It has to be elected again first, and then waits until everything that was acknowledged is applied.
+      do reply = await ask({ op: 'get', key: `/k/${count - 1}` });
+      while (reply.error?.retry === true);
+      expect(reply.value).to.have.length.greaterThan(VALUE.length);
+      let status = await ask({ op: 'status' });
+      expect(status.keys).to.equal(count);
+      expect(await ask({ op: 'remove', prefix: '/k/' })).to.include({ ok: true });
+      // How much is free again the node finds out at its next look.
+      do reply = await ask({ op: 'set', key: '/new', value: VALUE });
+      while (reply.error?.code === 'NO_SPACE');
+      expect(reply).to.include({ ok: true });
+      do status = await ask({ op: 'status' });
+      while (status.notice !== undefined);
+    });
+  });
+});

@@ -1,0 +1,247 @@
+import type { AddressInfo } from 'node:net';
+import { Metadata } from '@grpc/grpc-js';
+import { expect } from 'chai';
+import type { Client } from '../../../client/client.ts';
+import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { cheapHash } from '../../shared/passwords.ts';
+import { patientClient } from '../../shared/patient-client.ts';
+import { runHere } from '../../shared/program.ts';
+import { failureOf } from '../../shared/scripted-server.ts';
+import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
+
+describe('a user with limits beside one without', function () {
+  this.timeout(60_000);
+  let cluster: MemberCluster;
+  let leader: string;
+  let follower: string;
+  let root: LineClient;
+  const clients: (LineClient | Client)[] = [];
+
+  before(async () => {
+    cluster = new MemberCluster();
+    const http = { host: '127.0.0.1', port: 0 };
+    for (const id of ['n1', 'n2']) await cluster.start(id, { transport: 'grpc', http });
+    leader = await cluster.initialise('n1', 'n2');
+    follower = leader === 'n1' ? 'n2' : 'n1';
+    root = await LineClient.connect(cluster.address(leader));
+    await must({ op: 'set-role', role: 'writer', write: [''] });
+    await must({ op: 'set-role', role: 'limited' });
+    await must({ op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
+    await must({ op: 'set-user', user: 'noisy', hash: cheapHash('noisy'), roles: ['writer', 'limited'] });
+    await must({ op: 'set-user', user: 'calm', hash: cheapHash('calm'), roles: ['writer'] });
+    await must({ op: 'access', on: true });
+    await must({ op: 'auth', user: 'root', password: 'root' });
+  });
+  afterEach(async () => {
+    await Promise.all(clients.splice(0).map(client => client.close()));
+  });
+  after(async () => {
+    await root.close();
+    await cluster.close();
+  });
+
+  async function must(request: object): Promise<void> {
+    expect(await root.ask(request), JSON.stringify(request)).to.include({ ok: true });
+  }
+
+  async function as(user: string, node = leader): Promise<LineClient> {
+    const client = await LineClient.connect(cluster.address(node));
+    clients.push(client);
+    expect(await client.ask({ op: 'auth', user, password: user })).to.include({ ok: true });
+    return client;
+  }
+
+  /** How often each code came; `ok` for successes. */
+  function codesIn(replies: readonly Reply[]): Record<string, number> {
+    const codes: Record<string, number> = {};
+    for (const { error } of replies) codes[error?.code ?? 'ok'] = (codes[error?.code ?? 'ok'] ?? 0) + 1;
+    return codes;
+  }
+
+  it('watches of a user count together at a node, and their places are free again when they end', async () => {
+    await must({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 3 } });
+    const watch = { op: 'watch', key: '/never' };
+    const [first, second, calm] = [await as('noisy'), await as('noisy'), await as('calm')];
+    first.send(...Array.from({ length: 3 }, () => watch));
+    expect(codesIn(await first.replies(3))).to.deep.equal({ ok: 3 });
+    const refused = await second.ask(watch);
+    expect(refused.error).to.include({ code: 'LIMIT_REACHED', resource: 'watches', limit: 3, retry: false });
+    calm.send(...Array.from({ length: 9 }, () => watch));
+    expect(codesIn(await calm.replies(9))).to.deep.equal({ ok: 9 });
+    expect(await first.ask({ op: 'unwatch', watch: 1 })).to.include({ ok: true });
+    second.send(watch, { op: 'watch', cluster: true });
+    expect(codesIn(await second.replies(2))).to.deep.equal({ ok: 1, LIMIT_REACHED: 1 });
+    await first.close();
+    await eventually('the places of a closed connection are free', async () => {
+      const { ok } = await second.ask(watch);
+      return ok;
+    });
+  });
+
+  it('a user beyond the rate gets an error that says when to come back, and others notice nothing', async () => {
+    await must({ op: 'set-role', role: 'limited', limits: { rate: 5, watches: 0 } });
+    const [noisy, calm] = [await as('noisy'), await as('calm')];
+    const requests = (user: string) =>
+      Array.from({ length: 200 }, (_, id) => ({ op: 'set', key: `/${user}/${id}`, value: 'x' }));
+    noisy.send(...requests('noisy'));
+    calm.send(...requests('calm'));
+    const [refused, served] = await Promise.all([noisy.replies(200), calm.replies(200)]);
+    expect(codesIn(served)).to.deep.equal({ ok: 200 });
+    expect(codesIn(refused)).to.have.all.keys('ok', 'LIMIT_REACHED');
+    const errors = refused.flatMap(({ error }) => error ?? []);
+    expect(errors[0]).to.include({
+      resource: 'rate',
+      role: 'limited',
+      limit: 5,
+      definite: true,
+      retry: true,
+    });
+    const waits = errors.map(({ wait }) => Number(wait));
+    expect(Math.min(...waits)).to.be.above(0);
+    expect(Math.max(...waits)).to.be.within(201, 1_000);
+    const begun = performance.now();
+    noisy.send(...requests('noisy').slice(0, 20));
+    expect(codesIn(await noisy.replies(20))).to.include.keys('LIMIT_REACHED');
+    expect(performance.now() - begun, 'a refusal comes after a pause').to.be.above(90);
+    expect(await noisy.ask('status'), 'questions about the node do not count').to.include({ ok: true });
+  });
+
+  it('a forwarded request counts only at the node that got it from its client', async () => {
+    await must({ op: 'set-role', role: 'limited', limits: { rate: 8, watches: 0 } });
+    await must({ op: 'set-user', user: 'other', hash: cheapHash('other'), roles: ['writer', 'limited'] });
+    const [there, here] = [await as('other', follower), await as('other', leader)];
+    const send = async (client: LineClient, count: number) => {
+      client.send(...Array.from({ length: count }, () => ({ op: 'set', key: '/a', value: 'x' })));
+      return codesIn(await client.replies(count));
+    };
+    await eventually('the follower knows the limit, and refuses some', async () => {
+      const { LIMIT_REACHED = 0 } = await send(there, 50);
+      return LIMIT_REACHED > 0;
+    });
+    expect(await send(here, 8), 'at the leader').to.deep.equal({ ok: 8 });
+  });
+
+  it('clients lists who is connected to each node, over lines, gRPC and HTTP', async () => {
+    await must({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 0 } });
+    const noisy = await as('noisy', leader);
+    noisy.send({ op: 'watch', key: '/never' }, { op: 'watch', cluster: true });
+    expect((await noisy.reply()).ok).to.equal(true);
+    const grpc = new GrpcClient(cluster.address(follower));
+    const authorization = `Basic ${Buffer.from('calm:calm').toString('base64')}`;
+    const metadata = new Metadata();
+    metadata.set('authorization', authorization);
+    const stream = grpc.stream('Watch', { key: '/never' }, metadata);
+    stream.on('error', () => {});
+    const { rev } = await root.ask('status');
+    const stop = new AbortController();
+    const url = `http://${cluster.httpAddress(follower)}/keys/never?wait=${rev}&timeout=60000`;
+    const waiting = fetch(url, { headers: { authorization }, signal: stop.signal }).catch(() => {});
+    try {
+      const env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
+      const list = async () => {
+        const { status, out } = await runHere(['clients', '--address', cluster.address(leader)], env);
+        expect(status, out).to.equal(0);
+        return out
+          .trim()
+          .split('\n')
+          .map(row => row.split('\t'));
+      };
+      await eventually('all three are listed with their watches', async () => {
+        const rows = await list();
+        const found = rows.map(([node, , user, , , watches]) => [node, user, watches].join(' '));
+        const calm = found.filter(row => row === `${follower} calm 1`);
+        return found.includes(`${leader} noisy 2`) && calm.length === 2;
+      });
+      const { port } = noisy.socket.address() as AddressInfo;
+      const [, , , since = '', rate] = (await list()).find(row => row[1] === `127.0.0.1:${port}`) ?? [];
+      expect(since).to.match(/^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d$/);
+      expect(rate).to.match(/^[\d.]+\/s$/);
+      const reply = await root.ask({ op: 'clients', limit: 1 });
+      expect(reply.clients).to.have.length(1);
+      expect((await root.ask({ op: 'clients', from: reply.next })).clients[0].client).to.equal(reply.next);
+      expect((await (await as('calm')).ask({ op: 'clients' })).error).to.include({
+        code: 'DENIED',
+        right: 'cluster',
+      });
+    } finally {
+      stream.cancel();
+      grpc.close();
+      stop.abort();
+      await waiting;
+    }
+  });
+
+  it('the client library waits when its user is beyond the rate, and reports every other limit at once', async () => {
+    await must({ op: 'set-role', role: 'limited', limits: { rate: 100, keys: 300 } });
+    const client = patientClient(cluster.address(follower), { user: 'noisy', password: 'noisy' });
+    clients.push(client);
+    await client.remove({ prefix: '/' });
+    await Promise.all(Array.from({ length: 130 }, (_, id) => client.set(`/kept/${id}`, 'x')));
+    await must({ op: 'set-role', role: 'limited', limits: { keys: 130 } });
+    const error = await failureOf(client.set('/more', 'x'));
+    expect(error).to.include({ code: 'LIMIT_REACHED', definite: true, retry: false });
+    const env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
+    const { out } = await runHere(['users', '--usage', '--address', cluster.address(leader)], env);
+    expect(out).to.match(/^noisy\twriter,limited\t130 keys\t[\d,]+ bytes\t0 leases\t\d+ sessions?$/m);
+  });
+
+  it('a client whose user may open no more sessions writes without one', async () => {
+    await must({ op: 'set-role', role: 'limited', limits: { rate: 0, keys: 0, sessions: 1 } });
+    await must({ op: 'set-user', user: 'busy', hash: cheapHash('busy'), roles: ['writer', 'limited'] });
+    for (const key of ['/one', '/two']) {
+      const client = patientClient(cluster.address(leader), { user: 'busy', password: 'busy' });
+      clients.push(client);
+      expect((await client.set(key, 'x')).mod).to.be.above(0);
+    }
+    const { users } = await root.ask({ op: 'users', usage: true });
+    const busy = users.find(({ user }: { readonly user: string }) => user === 'busy');
+    expect(busy).to.include({ keys: 2, sessions: 1 });
+  });
+
+  it('a lost leadership or registration waits for a new lease while its user has too many', async () => {
+    await must({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
+    await must({ op: 'set-user', user: 'lasting', hash: cheapHash('lasting'), roles: ['writer', 'limited'] });
+    const client = patientClient(cluster.address(leader), {
+      user: 'lasting',
+      password: 'lasting',
+    });
+    clients.push(client);
+    const stop = new AbortController();
+    let turns = 0;
+    const leading = client.lead(
+      'limits',
+      'me',
+      ({ signal }) => {
+        turns += 1;
+        return new Promise<void>(resolve => signal.addEventListener('abort', () => resolve()));
+      },
+      { signal: stop.signal },
+    );
+    const ended = leading.then(
+      () => undefined,
+      (error: unknown) => error,
+    );
+    const registration = await client.register('limits', { id: 'a', address: '127.0.0.1:1' });
+    await eventually('it leads', () => turns === 1);
+    const line = await as('lasting');
+    const others = [await line.ask({ op: 'grant', ttl: 600 }), await line.ask({ op: 'grant', ttl: 600 })];
+    await must({ op: 'set-role', role: 'limited', limits: { leases: 2 } });
+    const { leases } = await root.ask({ op: 'leases' });
+    const held = leases.filter(({ keys }: { readonly keys: number }) => keys > 0);
+    expect(held).to.have.length(2);
+    for (const { lease } of held) await must({ op: 'revoke', lease });
+    await eventually('both are refused a new lease', async () => {
+      const metrics = await (await fetch(`http://${cluster.httpAddress(leader)}/metrics`)).text();
+      const [, refused = 0] =
+        /^raftline_requests_total\{op="grant",code="LIMIT_REACHED"\} (\d+)/m.exec(metrics) ?? [];
+      return Number(refused) >= 2;
+    });
+    for (const { lease } of others) await must({ op: 'revoke', lease });
+    await eventually('both are back', () => registration.isThere && turns === 2);
+    expect(registration.failure).to.equal(undefined);
+    stop.abort();
+    await ended;
+  });
+});

@@ -1,0 +1,113 @@
+import { cpSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import type { NodeProcess } from '../../../lab/cluster/node-process.ts';
+import { askOf, eventually, leaderOf, startCluster } from '../../shared/cluster.ts';
+import type { Reply } from '../../../tools/shared/line-client.ts';
+import { runHere } from '../../shared/program.ts';
+
+/**
+ * An old copy of a data directory is started, and its node votes a second time in a term. So two leaders of one term commit
+ * two entries with the same index and term. Nothing in Raft can tell the logs apart from then on.
+ */
+describe('two histories after an old copy of a data directory was restored', function () {
+  this.timeout(120_000);
+  let folder: string;
+  let cluster: Cluster;
+  const ask = askOf(() => cluster);
+  const dataOf = (id: string) => join(folder, id);
+
+  beforeEach(async () => {
+    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    cluster = await startCluster({ nodes: 3, data: folder });
+  });
+  afterEach(async () => {
+    await cluster.stop();
+    rmSync(folder, { recursive: true, force: true });
+  });
+
+  const start = (...ids: string[]) => Promise.all(ids.map(id => cluster.node(id).start()));
+  const stop = (...ids: string[]) => Promise.all(ids.map(id => cluster.node(id).kill()));
+
+  /** Two nodes elect a leader and set a key. Then both are killed. Returns where the change is in the log. */
+  async function write(ids: readonly [string, string], value: string): Promise<string> {
+    await start(...ids);
+    const leader = await leaderOf(ids, ask);
+    expect(await ask(leader, { op: 'set', key: '/which', value })).to.include({ ok: true });
+    let place = '';
+    await eventually('both have it', async () => {
+      const [one, other] = (await Promise.all(ids.map(id => ask(id, { op: 'status' })))) as [Reply, Reply];
+      place = `${one.term} ${one.applied}`;
+      return one.hash === other.hash && place === `${other.term} ${other.applied}`;
+    });
+    await stop(...ids);
+    return place;
+  }
+
+  /**
+   * Stops all nodes when they have the same state, and copies their directories. All know the origin of the cluster then.
+   * Otherwise each half would choose another one later, and nodes of two clusters do not compare their states.
+   */
+  async function copyAll(): Promise<void> {
+    await leaderOf(cluster.ids, ask);
+    await eventually('all have the same state', async () => {
+      const statuses = await Promise.all(cluster.ids.map(id => ask(id, { op: 'status' })));
+      const states = new Set(statuses.map(({ origin, applied, hash }) => `${origin} ${applied} ${hash}`));
+      return states.size === 1 && statuses[0]?.origin !== undefined;
+    });
+    await stop(...cluster.ids);
+    for (const id of cluster.ids) cpSync(dataOf(id), `${dataOf(id)}.copy`, { recursive: true });
+  }
+
+  function putBack(id: string): void {
+    rmSync(dataOf(id), { recursive: true });
+    cpSync(`${dataOf(id)}.copy`, dataOf(id), { recursive: true });
+  }
+
+  /** Makes n1 answer A, and n2 and n3 answer B, from logs that look equal. */
+  async function divide(): Promise<void> {
+    // Now and then an election needs two terms, or a node is stopped with an entry that the others do not have. Then the
+    // logs differ in a way that Raft notices by itself.
+    for (;;) {
+      await copyAll();
+      const first = await write(['n1', 'n3'], 'A');
+      putBack('n3');
+      if ((await write(['n2', 'n3'], 'B')) === first) return;
+      for (const id of cluster.ids) putBack(id);
+      await start(...cluster.ids);
+    }
+  }
+
+  it('the node whose state differs from the majority stops, and refuses to start again', async () => {
+    await divide();
+    await start(...cluster.ids);
+    const node = cluster.node('n1');
+    await eventually('n1 stops for good', async () => {
+      // When a node is slow to answer, no state has a majority. Then a node stops, and asks for a start of every node.
+      const isTied = ({ stderr }: NodeProcess) => stderr.some(line => line.includes('Start every node'));
+      const ended = cluster.nodes.filter(({ state }) => state === 'ended');
+      await Promise.all(ended.filter(isTied).map(one => one.start()));
+      return node.exit !== undefined;
+    });
+    expect(node.stderr.join('\n'))
+      .to.include('n1 stops, and keeps its data: it has another state')
+      .and.not.include('bug');
+    const leader = await leaderOf(['n2', 'n3'], ask);
+    await eventually(
+      'the others work',
+      async () => (await ask(leader, { op: 'set', key: '/on', value: 'x' })).ok,
+    );
+    for (const id of ['n2', 'n3']) expect((await ask(id, { op: 'get', key: '/which' })).value).to.equal('B');
+
+    const refusal = await node.start().catch((error: Error) => error.message);
+    expect(refusal)
+      .to.include('n1 has another state after entry')
+      .and.to.include('keep this directory'.slice(1));
+    const { status, out, err } = await runHere(['log', '--data', dataOf('n1')]);
+    expect(status).to.equal(1);
+    expect(out).to.include('"value":"A"');
+    expect(err).to.include('n1 has another state after entry');
+  });
+});

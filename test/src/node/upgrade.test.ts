@@ -1,0 +1,122 @@
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
+import { PROGRAM } from '../../shared/program.ts';
+
+const WRITER = fileURLToPath(new URL('../../shared/steady-writer.js', import.meta.url));
+const IDS = [1, 2, 3] as const;
+const addressOf = (node: number) => `10.77.0.${node}:7001`;
+const NODES = IDS.map(node => `n${node}=${addressOf(node)}`).join(',');
+
+/** The machines of the nodes and of the programs: two network namespaces with a cable between them. */
+const [MACHINES, ELSEWHERE] = [`raftline-${process.pid}-a`, `raftline-${process.pid}-b`];
+const CABLE = `set -e; a=$1; b=$2; ip netns add $a; ip netns add $b
+  ip -n $a link add cable type veth peer name cable netns $b
+  for i in 1 2 3; do ip -n $a addr add 10.77.0.$i/24 dev cable; done; ip -n $b addr add 10.77.0.9/24 dev cable
+  for n in $a $b; do ip -n $n link set lo up; ip -n $n link set cable up; done`;
+
+long.describe(
+  'the upgrade from version 0.1.0, whose nodes had no proof of identity, in the steps of docs/operating.md',
+  function () {
+    this.timeout(300_000);
+    const home = mkdtempSync(join(tmpdir(), 'raftline-upgrade-'));
+    const secret = join(home, 'secret');
+    const started: ChildProcess[] = [];
+    const nodes = new Map<number, ChildProcess>();
+
+    before(function () {
+      writeFileSync(secret, 'the secret that all nodes share\n');
+      if (spawnSync('sh', ['-c', CABLE, 'sh', MACHINES, ELSEWHERE]).status === 0) return;
+      process.stderr.write('skipped: this needs the program ip, and the right to make network namespaces\n');
+      this.skip();
+    });
+    after(async () => {
+      for (const child of started) {
+        if (child.exitCode !== null || child.signalCode !== null) continue;
+        child.kill('SIGKILL');
+        await once(child, 'exit');
+      }
+      for (const name of [MACHINES, ELSEWHERE]) spawnSync('ip', ['netns', 'del', name]);
+      rmSync(home, { recursive: true, force: true });
+    });
+
+    function start(where: string, args: readonly string[], env: Record<string, string> = {}): ChildProcess {
+      const child = spawn('ip', ['netns', 'exec', where, process.execPath, ...args], {
+        stdio: ['ignore', 'pipe', 'ignore'],
+        env: { ...process.env, ...env },
+      });
+      started.push(child);
+      return child;
+    }
+
+    /** Runs a command on the machine of n1, which listens at every address. */
+    function run(args: readonly string[], input = '', user = 'me'): string {
+      const env = { ...process.env, RAFTLINE_ADDRESS: '', RAFTLINE_USER: user, RAFTLINE_PASSWORD: 'mine' };
+      const command = ['netns', 'exec', MACHINES, process.execPath, PROGRAM, ...args];
+      return spawnSync('ip', command, { input, env, encoding: 'utf8' }).stdout;
+    }
+
+    /** Starts a node, again if it runs, and waits until the leader hears every member. */
+    async function restart(node: number, flags: readonly string[]): Promise<void> {
+      const before = nodes.get(node);
+      before?.kill('SIGTERM');
+      if (before !== undefined) await once(before, 'exit');
+      const own = ['--id', `n${node}`, '--listen', addressOf(node), '--data', join(home, `n${node}`)];
+      nodes.set(node, start(MACHINES, [PROGRAM, 'serve', ...own, '--nodes', NODES, ...flags]));
+      if (nodes.size < IDS.length) return;
+      await eventually(`all members answer after the start of n${node}`, () =>
+        IDS.some(id => {
+          const reply = run(['status', '--json', '--address', addressOf(id)]) || '{}';
+          const { role, members = [] } = JSON.parse(reply);
+          return (
+            role === 'leader' &&
+            members.every(({ active, lag }: Record<string, unknown>) => active && lag !== undefined)
+          );
+        }),
+      );
+    }
+
+    /** A program on another machine, and what it has written or was refused. */
+    function program(env: Record<string, string> = {}) {
+      const child = start(ELSEWHERE, [WRITER, IDS.map(addressOf).join(',')], env);
+      let output = '';
+      child.stdout?.on('data', text => {
+        output += text;
+      });
+      const lines = () => output.split('\n').length;
+      const isServed = async (when: string) => {
+        const seen = lines();
+        await eventually(`the program writes ${when}: ${output.slice(-200)}`, () => lines() > seen + 5);
+        expect(output, when).to.not.include('refused');
+      };
+      return { isServed, end: () => child.kill('SIGKILL') };
+    }
+
+    it('a rolling upgrade to a secret and to users interrupts no program', async () => {
+      for (const node of IDS) await restart(node, ['--insecure']);
+      const old = program();
+      await old.isServed('before the upgrade');
+      for (const node of IDS) {
+        await restart(node, ['--secret-file', secret, '--insecure']);
+        await old.isServed(`after the upgrade of n${node}`);
+      }
+      const at = ['--address', addressOf(1)];
+      expect(run(['user', 'set', 'me', '--all', ...at], 'mine\n', '')).to.equal('user me is set\n');
+      expect(run(['user', 'set', 'app', '--all', ...at], 'its own\n', '')).to.equal('user app is set\n');
+      const upgraded = program({ RAFTLINE_USER: 'app', RAFTLINE_PASSWORD: 'its own' });
+      await upgraded.isServed('with its user');
+      old.end();
+      expect(run(['access', 'on', ...at])).to.include('access control is on');
+      for (const node of IDS) {
+        await restart(node, ['--secret-file', secret]);
+        await upgraded.isServed(`after the last restart of n${node}`);
+      }
+    });
+  },
+);

@@ -1,0 +1,112 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { DIST, makeVariant, NEXT_VERSION } from '../../../sim/variants.ts';
+import { LEVEL } from '../../../src/state/command-levels.ts';
+import { contents } from '../disk/journal-kit.ts';
+import { askOf, eventually, finalAnswer, startCluster } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
+
+const PUT = { op: 'put', key: '/new', value: 'by a new operation' };
+
+const MEMBERS = ['n1', 'n2', 'n3'];
+
+describe('stage 8: two versions of the program in one cluster', function () {
+  this.timeout(120_000);
+  const next = join(DIST, 'next', String(process.pid));
+  let program: string;
+  let cluster: Cluster;
+  let data: string;
+  const ask = askOf(() => cluster);
+
+  before(() => {
+    const tree = makeVariant(next, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], NEXT_VERSION);
+    program = join(tree, 'bin/raftline.js');
+  });
+  after(() => rmSync(next, { recursive: true, force: true }));
+  beforeEach(async () => {
+    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    cluster = await startCluster({ stage: 8, nodes: 4, waiting: 1, data });
+  });
+  afterEach(async () => {
+    await cluster.stop();
+    rmSync(data, { recursive: true, force: true });
+  });
+
+  /** Starts a node again with the next version. */
+  async function upgrade(id: string): Promise<void> {
+    await cluster.node(id).stop();
+    cluster.node(id).program = program;
+    await cluster.node(id).start();
+  }
+
+  async function lead(id: string): Promise<void> {
+    await eventually(`${id} leads`, async () => {
+      const { leader } = await ask(id, { op: 'transfer-leader', to: id });
+      return leader?.id === id;
+    });
+  }
+
+  function hasLevel(id: string, level: number): Promise<void> {
+    return eventually(
+      `${id} is at level ${level}`,
+      async () => (await ask(id, { op: 'status' })).level === level,
+    );
+  }
+
+  it('a new operation is accepted once every member knows it, and then works under any leader', async () => {
+    await upgrade('n1');
+    await lead('n1');
+    await hasLevel('n2', LEVEL);
+    await eventually('status at n1 says which nodes run an earlier version', async () =>
+      /^n2, n3 run an earlier version/.test((await ask('n1', { op: 'status' })).notice),
+    );
+    const { error } = await ask('n1', PUT);
+    expect(error).to.include({ code: 'CHANGE_IN_PROGRESS', definite: true, retry: true });
+    expect(error?.nodes).to.deep.equal(['n2', 'n3']);
+    expect((await ask('n1', { op: 'set', key: '/old', value: '1' })).ok).to.equal(true);
+    await upgrade('n2');
+    await lead('n3');
+    expect((await ask('n1', PUT)).error, 'through a follower that knows more than its leader').to.include({
+      code: 'CHANGE_IN_PROGRESS',
+      definite: true,
+    });
+    await upgrade('n3');
+    await hasLevel('n1', LEVEL + 1);
+    expect((await finalAnswer(ask, 'n1', PUT)).ok).to.equal(true);
+    for (const id of MEMBERS) {
+      await lead(id);
+      expect((await ask(id, { op: 'get', key: PUT.key })).value).to.equal(PUT.value);
+    }
+  });
+
+  long.it(
+    'a member or a new node whose version is too old for the level of the cluster is refused',
+    async () => {
+      const [node, newcomer] = [cluster.node('n3'), cluster.node('n4')];
+      const { program: outgrown } = node;
+      for (const id of MEMBERS) await upgrade(id);
+      for (const id of MEMBERS) await hasLevel(id, LEVEL + 1);
+      const add = { op: 'add-learner', node: { id: newcomer.id, address: newcomer.address } };
+      const { error } = await finalAnswer(ask, 'n1', add);
+      expect(error?.code).to.equal('CLUSTER_MISMATCH');
+      expect(error?.message).to.match(
+        /n4.*earlier version.*start it with the version that the other nodes run/,
+      );
+      await node.stop();
+      const before = contents(join(data, 'n3'));
+      node.program = outgrown;
+      const failure = await node.start().catch((reason: Error) => reason.message);
+      expect(failure).to.match(/use the version of raftline that wrote .* Nothing was changed/);
+      expect(contents(join(data, 'n3'))).to.deep.equal(before);
+      await upgrade('n3');
+      await newcomer.stop();
+      newcomer.program = program;
+      await newcomer.start();
+      const added = await finalAnswer(ask, 'n1', add);
+      expect(added.ok, `the newcomer with the new version: ${JSON.stringify(added)}`).to.equal(true);
+    },
+  );
+});

@@ -1,0 +1,334 @@
+import { writeFileSync } from 'node:fs';
+import { expect } from 'chai';
+import { Security, type SecurityOptions } from '../../../src/net/security.ts';
+import { parseAddress } from '../../../src/wire/address.ts';
+import { TestCertificates } from '../../shared/certificates.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { long } from '../../shared/long.ts';
+import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
+
+const IDS = ['n1', 'n2', 'n3'] as const;
+const SECRET = 'the secret of this cluster';
+
+describe('nodes that prove their identity', () => {
+  let certificates: TestCertificates;
+  let secretFile: string;
+  const opened: Security[] = [];
+
+  before(async () => {
+    certificates = await TestCertificates.make();
+    secretFile = certificates.path('secret');
+    writeFileSync(secretFile, `${SECRET}\n`);
+  });
+  after(() => {
+    for (const security of opened) security.close();
+    certificates.remove();
+  });
+
+  /** The secret in a file, as a node has it. */
+  function secretIn(file: string) {
+    const security = new Security('n2', { secretFile: file });
+    opened.push(security);
+    return security.secret;
+  }
+
+  /** Starts three nodes, and makes a cluster of them. */
+  async function start(
+    options: (id: string) => SecurityOptions,
+    transport: 'lines' | 'grpc',
+    connect = LineClient.connect,
+  ): Promise<MemberCluster> {
+    const cluster = new MemberCluster();
+    cluster.connect = connect;
+    for (const id of IDS) await cluster.start(id, { transport, security: new Security(id, options(id)) });
+    await cluster.initialise(...IDS);
+    return cluster;
+  }
+
+  /** What a node answers to these lines, one after the other; the last before it closes. */
+  async function answers(client: LineClient, hello: object): Promise<Reply> {
+    client.send(hello);
+    const reply = await client.reply();
+    if (!reply.ok) await client.ending();
+    return reply;
+  }
+
+  it('a secret file may have several secrets: the first one signs, and all are accepted', () => {
+    const [old, both, next] = ['old', 'both', 'next'].map(name => certificates.path(name)) as [
+      string,
+      string,
+      string,
+    ];
+    writeFileSync(old, 'an old secret of the cluster');
+    writeFileSync(both, 'a new secret of the cluster\r\nan old secret of the cluster\n');
+    writeFileSync(next, 'a new secret of the cluster\n');
+    const [before, during, after] = [old, both, next].map(secretIn);
+    const accepts = (by: typeof before, signer: typeof before) =>
+      by?.read({ ...signer?.sign({}) }) !== undefined;
+    expect([accepts(during, before), accepts(during, after), accepts(after, during)]).to.not.include(false);
+    expect([accepts(before, during), accepts(before, after), accepts(after, before)]).to.not.include(true);
+  });
+
+  it('a secret is the same in any encoding and with any line ends, and comments are ignored', () => {
+    const text = `# of this cluster since March\n${SECRET}\n`;
+    const saved = [
+      `\ufeff${text}`,
+      text.trimEnd(),
+      text.replaceAll('\n', '\r\n'),
+      Buffer.from(`\ufeff${text}`, 'utf16le'),
+    ];
+    const signed = secretIn(secretFile)?.sign({});
+    for (const [at, content] of saved.entries()) {
+      const file = certificates.path(`saved-${at}`);
+      writeFileSync(file, content);
+      const secret = secretIn(file);
+      expect(secret?.read({ ...signed }), String(content)).to.deep.equal({});
+      expect(secret?.sign({})).to.deep.equal(signed);
+    }
+  });
+
+  for (const [title, content, words] of [
+    [
+      'only comments',
+      '# of this cluster since March\n',
+      ' cannot be used: it has no secret; a secret is a line of at least',
+    ],
+    ['a short line', `${SECRET}\nsecret`, ', line 2, is too short: a secret is a line of at least'],
+    [
+      'a key in PEM format',
+      '-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIA',
+      ', line 1, belongs to a key or a certificate',
+    ],
+    ['only a ruler', `#${'-'.repeat(40)}\n`, ' cannot be used: it has no secret'],
+    ['too few random bytes', Buffer.from([0xff, 0x01, 0x9c, 0x41]), ', line 1, is too short'],
+  ] as const)
+    it(`a secret file with ${title} is refused`, () => {
+      const file = certificates.path('wrong');
+      writeFileSync(file, content);
+      expect(() => secretIn(file)).to.throw(`${file}${words}`);
+    });
+
+  it('a node survives any input in place of a handshake', async () => {
+    const deep = '['.repeat(50_000) + ']'.repeat(50_000);
+    for (const security of [undefined, certificates.security('n1'), new Security('n1', { secretFile })]) {
+      const cluster = new MemberCluster();
+      const isSecured = security?.tls !== undefined;
+      if (isSecured) cluster.connect = address => certificates.connect(address);
+      const [address, other] = [await freeAddress(), await freeAddress()];
+      const nodes = [
+        { id: 'n1', address },
+        { id: 'n2', address: other },
+      ];
+      try {
+        await cluster.start('n1', { nodes, listen: parseAddress(address), ...(security && { security }) });
+        const { cluster: name } = await cluster.status('n1');
+        const good = {
+          protocol: 1,
+          cluster: name,
+          from: 'n2',
+          to: 'n1',
+          level: 99,
+          member: 0,
+          instance: 'x',
+        };
+        const say = async (field: string, content: string) => {
+          const others = Object.entries({ ...good, address: other }).filter(([each]) => each !== field);
+          const client = await cluster.connect(address);
+          const hello = JSON.stringify(Object.fromEntries(others)).slice(1, -1);
+          client.send(`{"op":"peer",${hello},"${field}":${content}}`);
+          await client.reply();
+          await client.close();
+        };
+        const fields = [...Object.keys(good), 'asks', 'address', 'nonce', 'statement', 'origin'];
+        await Promise.all(
+          fields.flatMap(field => ['{"toString":1,"valueOf":1}', deep].map(content => say(field, content))),
+        );
+        expect(await cluster.ask('n1', { op: 'ping' })).to.include({ ok: true });
+      } finally {
+        await cluster.close();
+      }
+    }
+  });
+
+  it('status names a node that is not trusted, with the reason', async () => {
+    const strangers = await TestCertificates.make();
+    const cluster = new MemberCluster();
+    cluster.connect = address => certificates.connect(address);
+    const nodes = [
+      { id: 'n1', address: await freeAddress() },
+      { id: 'n2', address: await freeAddress() },
+    ];
+    try {
+      for (const [at, made] of [certificates, strangers].entries()) {
+        const { id = '', address = '' } = nodes[at] ?? {};
+        await cluster.start(id, { nodes, listen: parseAddress(address), security: made.security(id) });
+      }
+      const words = `n2 at ${nodes[1]?.address} is not trusted: its certificate is not from the authority in --tls-ca`;
+      await eventually('n1 says so', async () => (await cluster.status('n1')).notice === words);
+    } finally {
+      await cluster.close();
+      strangers.remove();
+    }
+  });
+
+  it('status names both nodes when their secrets differ', async () => {
+    const other = certificates.path('another');
+    writeFileSync(other, 'the secret of another cluster\n');
+    const cluster = new MemberCluster();
+    const nodes = [
+      { id: 'n1', address: await freeAddress() },
+      { id: 'n2', address: await freeAddress() },
+    ];
+    try {
+      for (const [at, file] of [secretFile, other].entries()) {
+        const { id = '', address = '' } = nodes[at] ?? {};
+        const security = new Security(id, { secretFile: file });
+        await cluster.start(id, { nodes, listen: parseAddress(address), security });
+      }
+      const words = 'n1 and n2 have different secrets: start both with the same --secret-file';
+      for (const id of ['n1', 'n2'])
+        await eventually(`${id} says so`, async () => (await cluster.status(id)).notice?.includes(words));
+    } finally {
+      await cluster.close();
+    }
+  });
+
+  for (const transport of ['lines', 'grpc'] as const) {
+    describe(`over ${transport}`, () => {
+      describe('with certificates', () => {
+        let cluster: MemberCluster;
+        const over = (name?: string) => (address: string) => certificates.connect(address, name);
+
+        before(async () => {
+          cluster = await start(id => ({ tls: certificates.files(id) }), transport, over());
+        });
+        after(() => cluster.close());
+
+        it('nodes with certificates form a cluster, and forward requests', async () => {
+          for (const id of IDS) expect(await cluster.set(id, `/${id}`, '1')).to.include({ ok: true });
+          await cluster.agree(...IDS);
+        });
+
+        if (transport === 'grpc') return;
+
+        it('a handshake as n2 is accepted only with the certificate of n2', async () => {
+          const { cluster: name } = await cluster.status('n1');
+          const hello = { op: 'peer', protocol: 1, cluster: name, from: 'n2', to: 'n1', level: 99 };
+          for (const caller of [undefined, 'admin', 'n3']) {
+            const client = await certificates.connect(cluster.address('n1'), caller);
+            expect((await answers(client, hello)).error?.code, caller).to.equal('UNAUTHENTICATED');
+          }
+          const client = await certificates.connect(cluster.address('n1'), 'n2');
+          expect(await answers(client, hello)).to.include({ ok: true });
+          await client.close();
+        });
+      });
+
+      describe('with a secret', () => {
+        let cluster: MemberCluster;
+
+        before(async () => {
+          cluster = await start(() => ({ secretFile }), transport);
+        });
+        after(() => cluster.close());
+
+        it('nodes with a common secret form a cluster, and forward requests', async () => {
+          for (const id of IDS) expect(await cluster.set(id, `/${id}`, '1')).to.include({ ok: true });
+          await cluster.agree(...IDS);
+        });
+
+        if (transport === 'grpc') return;
+
+        it('a handshake without the secret, a replayed one and one from another cluster are refused', async () => {
+          const { cluster: name } = await cluster.status('n1');
+          const nonce = 'a nonce of the caller';
+          const hello = { op: 'peer', protocol: 1, cluster: name, from: 'n2', to: 'n1', level: 99, nonce };
+          const secret = secretIn(secretFile);
+          const refusals: [string, (challenge: string) => object][] = [
+            ['nothing is proved', () => ({ ...hello, nonce: undefined })],
+            ['nothing is signed', () => ({ op: 'peer', statement: JSON.stringify(hello), mac: '' })],
+            ['another challenge', () => ({ op: 'peer', ...secret?.sign({ ...hello, challenge: 'old' }) })],
+            [
+              'the secret of another cluster',
+              challenge => {
+                const other = certificates.path('other');
+                writeFileSync(other, 'the secret of another one\n');
+                const theirs = secretIn(other);
+                return { op: 'peer', ...theirs?.sign({ ...hello, challenge }) };
+              },
+            ],
+            [
+              'an answer of a node',
+              challenge => ({ op: 'peer', ...secret?.sign({ op: 'welcome', challenge }) }),
+            ],
+          ];
+          for (const [what, proof] of refusals) {
+            const client = await LineClient.connect(cluster.address('n1'));
+            const { challenge } = await client.ask(hello);
+            expect(challenge).to.be.a('string');
+            expect((await answers(client, proof(challenge))).error?.code, what).to.equal('UNAUTHENTICATED');
+          }
+          const client = await LineClient.connect(cluster.address('n1'));
+          const { challenge } = await client.ask(hello);
+          const proof = { op: 'peer', ...secret?.sign({ ...hello, challenge }) };
+          const welcome = await client.ask(proof);
+          expect(welcome).to.include({ ok: true, node: 'n1' });
+          expect(secret?.read(welcome)).to.include({ op: 'welcome', nonce });
+          await client.close();
+          // A node that asks another one, which passes the signature on to n1 to get its rights there.
+          for (const [to, code] of [
+            ['n9', 'UNAUTHENTICATED'],
+            ['n1', undefined],
+          ]) {
+            const relay = await LineClient.connect(cluster.address('n1'));
+            const asking = { op: 'peer', protocol: 1, from: 'n2', to, asks: true, nonce };
+            const { challenge: fresh } = await relay.ask(asking);
+            relay.send({ op: 'peer', ...secret?.sign({ ...asking, challenge: fresh }) });
+            expect((await relay.reply()).error?.code, `meant for ${to}`).to.equal(code);
+            await relay.close();
+          }
+          // Recorded, and sent once more.
+          const again = await LineClient.connect(cluster.address('n1'));
+          await again.ask(hello);
+          expect((await answers(again, proof)).error?.code).to.equal('UNAUTHENTICATED');
+        });
+      });
+
+      long.it(
+        'a running cluster can change from no proof to a secret, and then to certificates, without downtime',
+        async function () {
+          this.timeout(120_000);
+          const cluster = await start(() => ({}), transport);
+          const steps: ((id: string) => SecurityOptions)[] = [
+            () => ({ secretFile, isInsecure: true }),
+            () => ({ secretFile }),
+            id => ({ secretFile, tls: { ...certificates.files(id), isOptional: true } }),
+            id => ({ tls: certificates.files(id) }),
+          ];
+          try {
+            let count = 0;
+            for (const [step, options] of steps.entries()) {
+              if (step === 3)
+                cluster.connect = address =>
+                  certificates.connect(address).catch(() => LineClient.connect(address));
+              for (const id of IDS) {
+                await cluster.stop(id);
+                await cluster.start(id, { transport, security: new Security(id, options(id)) });
+                const leader = await cluster.leader();
+                count += 1;
+                expect(await cluster.set(leader, '/count', String(count)), `step ${step}, ${id}`).to.include({
+                  ok: true,
+                });
+                await cluster.agree(...IDS);
+              }
+            }
+          } finally {
+            await cluster.close();
+          }
+        },
+      );
+    });
+  }
+});

@@ -1,0 +1,92 @@
+import { expect } from 'chai';
+import { encodeRecord, entryBytes } from '../../../src/disk/record.ts';
+import { raftCodec } from '../../../src/peers/codec.ts';
+import { encodeFrame, FrameReader, frameText } from '../../../src/peers/frames.ts';
+import type { Entry } from '../../../src/raft/log.ts';
+import type { Append } from '../../../src/raft/messages.ts';
+import { Budget } from '../../../src/net/client-limits.ts';
+import { LineInput } from '../../../src/net/line-input.ts';
+import { withSeed } from '../../../tools/shared/random.ts';
+import { entry, texts } from '../disk/journal-kit.ts';
+
+const APPEND = { type: 'append', term: 1, prevIndex: 0, prevTerm: 0, commit: 0 };
+const INSTALL = { type: 'install', term: 1, lastIndex: 1, lastTerm: 1, offset: 0, bytes: 9, hash: 'x' };
+
+describe('the codec of the messages between nodes', () => {
+  it('entries and snapshot parts are taken only from lines with a valid checksum, never from the header', () => {
+    const unchecked = [{ index: 1, term: 1, command: null, size: 1, line: 'no record' }];
+    for (const entries of [unchecked, null, 5]) {
+      const header = { ...APPEND, entries, stored: { from: 1, to: 1 }, more: 1 };
+      expect(raftCodec.decode(header, [])).to.deep.equal({ ...APPEND, entries: [] });
+    }
+    expect(raftCodec.decode({ ...INSTALL, piece: 5 }, ['a'])).to.deep.equal({ ...INSTALL, piece: ['a'] });
+  });
+
+  it('a line that is not the valid record of the expected entry is refused', () => {
+    const sound = encodeRecord([1, 1, { op: 'no-op' }]);
+    expect(raftCodec.decode(APPEND, [sound])).to.have.nested.property('entries[0].index', 1);
+    for (const line of [sound.replace('no-op', 'no-oq'), encodeRecord([2, 1, null]), '', '{}'])
+      expect(() => raftCodec.decode(APPEND, [line]), line).to.throw('damaged or out of place');
+  });
+
+  it('long entries are written as bytes, and arrive like others', () => {
+    const entries = ['é'.repeat(3_000), '', 'a'.repeat(3_000)].map((text, at) => ({
+      ...entry(at + 1, 1, text),
+      size: text.length,
+    }));
+    const frame = raftCodec.encode({ ...APPEND, type: 'append', entries });
+    const pieces = [encodeFrame(frame)].flat().map(piece => Buffer.from(piece as Uint8Array));
+    const text = Buffer.concat(pieces).toString();
+    expect(text).to.equal(`${frameText(frame)}\n`);
+    const [, ...lines] = text.trimEnd().split('\n');
+    expect(texts((raftCodec.decode(APPEND, lines) as Append).entries)).to.deep.equal(texts(entries));
+  });
+
+  it('entries arrive as they were sent, in packets of any size, whatever texts they have', () =>
+    withSeed(random => {
+      const parts = ['x', ' ', '{"a":1}', '\\', '\n', '\u0000', 'é', '😀', '":"', '~'];
+      for (let round = 0; round < 40; round += 1) {
+        const some = random.chance(0.5) ? parts : parts.slice(0, 2);
+        const text = () => random.text(some, 8).repeat(random.pick([1, 1, 700, 3_000]));
+        const entries = Array.from({ length: 1 + random.below(4) }, (_, at) => {
+          const command = {
+            op: 'txn',
+            if: [{ key: text(), mod: 1 }, null],
+            // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+            then: [
+              { op: 'set', key: '/a', value: text() },
+              { value: text(), on: true },
+            ],
+          };
+          return { index: at + 1, term: 1, command, size: JSON.stringify(command).length };
+        });
+        const pieces = [encodeFrame(raftCodec.encode({ ...APPEND, type: 'append', entries }))].flat();
+        const bytes = Buffer.concat(pieces.map(piece => Buffer.from(piece as Uint8Array)));
+        const whole = bytes.at(-1) === 0x0a ? bytes : Buffer.concat([bytes, Buffer.from('\n')]);
+        const received = receivedFrom(whole, 1 + random.below(random.pick([100, 70_000])));
+        expect(received.map(({ index, command }) => [index, command])).to.deep.equal(
+          entries.map(({ index, command }) => [index, command]),
+        );
+        expect(received.map(recordOf)).to.deep.equal(entries.map(recordOf));
+      }
+    }));
+});
+
+/** The entries of an append that arrives in packets of this size. */
+function receivedFrom(bytes: Buffer, size: number): Append['entries'] {
+  const reader = new FrameReader();
+  let message: Append | undefined;
+  const onLine = (line: string, lineBytes?: Buffer) => {
+    const frame = reader.add(line, lineBytes);
+    if (frame !== undefined) message = raftCodec.decode(frame.header, frame.lines, frame.received) as Append;
+  };
+  const source = { pause: () => {}, resume: () => {} };
+  const input = new LineInput(source, { onLine, onEnd: () => {} }, 10_000_000, new Budget(100_000_000));
+  input.trust(10_000_000);
+  for (let at = 0; at < bytes.length; at += size) input.receive(Buffer.from(bytes.subarray(at, at + size)));
+  return message?.entries ?? [];
+}
+
+function recordOf(one: Entry): string {
+  return Buffer.from(entryBytes({ ...one })).toString();
+}

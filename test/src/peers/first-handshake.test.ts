@@ -1,0 +1,111 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { RaftNode } from '../../../src/node/raft-node.ts';
+import { raftCodec } from '../../../src/peers/codec.ts';
+import { systemClock } from '../../../src/ports/clock.ts';
+import type { LineServer } from '../../../src/api/lines/server.ts';
+import { Raft } from '../../../stages/8-membership/raft.ts';
+import { FaultyDisk } from '../disk/journal-faults.ts';
+import { Scratch } from '../disk/journal-kit.ts';
+import { eventually } from '../../shared/cluster.ts';
+
+describe('stage 8: the first handshake between two nodes', () => {
+  const scratch = new Scratch();
+  let node: RaftNode;
+  let disk: FaultyDisk;
+  let path: string;
+
+  beforeEach(async () => {
+    disk = new FaultyDisk();
+    path = scratch.directory();
+    const bench = await scratch.open(path, { files: disk });
+    node = new RaftNode(
+      {
+        id: 'n1',
+        stage: { number: 8, makeCore: (beginning, timing, random) => new Raft(beginning, timing, random) },
+        journal: bench.opened,
+        dial: () => ({ isUp: false, send: () => false, redial: () => {}, reset: () => {}, close: () => {} }),
+        codec: raftCodec,
+        ask: () => {},
+        clock: systemClock,
+        random: () => 0.5,
+        server: () => ({ connections: 0, uptime: 0 }) as LineServer,
+      },
+      '127.0.0.1:7001',
+    );
+  });
+  afterEach(async () => {
+    node.stop();
+    await scratch.clean();
+  });
+
+  /** n1 begins a cluster with n2. */
+  const begin = () =>
+    node.begin([
+      { id: 'n1', address: '127.0.0.1:7001' },
+      { id: 'n2', address: '127.0.0.1:7002' },
+    ]);
+  const greet = (cluster: string, more: object = {}) => {
+    const hello = { op: 'peer', protocol: 1, cluster, from: 'n2', to: 'n1', instance: 'two', member: 0 };
+    return node.accept({ ...hello, ...more }, { destroy: () => {} }).outcome;
+  };
+  const isWritten = () => readFileSync(join(path, 'node.json'), 'utf8').includes('"two"');
+  const cause = {
+    'the disk is full': () => {
+      disk.room = 10;
+    },
+    'no file descriptor is free': () => {
+      disk.mostOpen = disk.descriptors;
+    },
+  };
+  const relieve = () => {
+    disk.room = Number.POSITIVE_INFINITY;
+    disk.mostOpen = Number.POSITIVE_INFINITY;
+  };
+
+  for (const [words, code] of [
+    ['the disk is full', 'NO_SPACE'],
+    ['no file descriptor is free', 'BUSY'],
+  ] as const) {
+    it(`a handshake is refused for now when ${words}, and accepted once the id of the other node is on disk`, () => {
+      begin();
+      const cluster = node.status.cluster ?? '';
+      cause[words]();
+      for (let tries = 0; tries < 2; tries += 1) {
+        const refused = greet(cluster);
+        expect(refused.ok ? undefined : refused.error).to.include({ code, retry: true, definite: true });
+      }
+      expect(isWritten()).to.equal(false);
+      relieve();
+      expect(greet(cluster)).to.include({ ok: true });
+      expect(isWritten()).to.equal(true);
+    });
+
+    it(`a node that is added to a cluster when ${words} becomes a member at the next handshake`, () => {
+      const { instance } = node.status;
+      cause[words]();
+      const refused = greet('c', { expects: instance, address: '127.0.0.1:7002' });
+      expect(refused.ok ? undefined : refused.error).to.include({ code, retry: true });
+      expect(node.replica).to.equal(undefined);
+      relieve();
+      expect(greet('c', { expects: instance, address: '127.0.0.1:7002' })).to.include({ ok: true });
+    });
+  }
+
+  it('status reports a full disk for as long as it is full', async () => {
+    node.begin([{ id: 'n1', address: '127.0.0.1:7001' }]);
+    expect(node.status.notice).to.equal(undefined);
+    disk.room = 0; // it has yet to vote for itself
+    await eventually('it says so', () => /^n1 takes no changes, since its disk is full/.test(notice()));
+    relieve();
+    await eventually('it says so no more', () => notice() === '');
+  });
+  const notice = () => node.status.notice ?? '';
+
+  it('a disk error during a handshake is fatal', () => {
+    begin();
+    disk.failures.set('open node.json', 'EIO');
+    expect(() => greet(node.status.cluster ?? '')).to.throw('EIO');
+  });
+});

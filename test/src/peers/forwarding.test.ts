@@ -1,0 +1,143 @@
+import { expect } from 'chai';
+import { Forwarding, type ForwardMessage } from '../../../src/peers/forwarding.ts';
+import { systemClock } from '../../../src/ports/clock.ts';
+import type { Responder } from '../../../src/ports/requests.ts';
+import type { Request } from '../../../src/wire/ops.ts';
+import type { Outcome } from '../../../src/wire/reply.ts';
+
+describe('requests that were forwarded to this node', () => {
+  const asked: Responder[] = [];
+  const sent: ForwardMessage[] = [];
+  let forwarding: Forwarding;
+
+  beforeEach(() => {
+    asked.length = 0;
+    sent.length = 0;
+    const transport = {
+      send: (_to: string, message: ForwardMessage) => sent.push(message) > 0,
+      isUp: () => true,
+    };
+    const service = {
+      stage: 4,
+      execute: (_request: object, responder: Responder) => void asked.push(responder),
+    };
+    forwarding = new Forwarding(transport, service, systemClock, 0);
+  });
+
+  const forward = (number: number, patience: number, request: object = { op: 'get', key: '/a' }) =>
+    forwarding.step('n2', { type: 'forward', number, patience, request } as ForwardMessage);
+
+  it('a forwarded request is pending until it is answered, and a node that stops waits for it', () => {
+    expect(forwarding.hasPendingAnswers).to.equal(false);
+    forward(1, 10_000);
+    forward(2, 10_000);
+    expect(forwarding.hasPendingAnswers).to.equal(true);
+    asked[1]?.answer({ ok: true, rev: 1 });
+    expect(forwarding.hasPendingAnswers).to.equal(true);
+    asked[0]?.answer({ ok: true, rev: 1 });
+    expect(forwarding.hasPendingAnswers).to.equal(false);
+    expect(sent.map(({ number }) => number)).to.deep.equal([2, 1]);
+  });
+
+  it('a forwarded request is not pending once it has expired or was refused', () => {
+    forward(1, -1);
+    forward(2, 10_000, { op: 'nonsense' });
+    expect(forwarding.hasPendingAnswers).to.equal(false);
+    expect(sent).to.have.length(1);
+    forwarding.sweep('n1');
+    asked[0]?.answer({ ok: true, rev: 1 });
+    expect(sent).to.have.length(2);
+  });
+});
+
+describe('requests that this node forwarded to the leader', () => {
+  const LEADER = { id: 'n2', address: '127.0.0.1:2' };
+  let now: number;
+  let sent: ForwardMessage[];
+  let forwarding: Forwarding;
+
+  beforeEach(() => {
+    now = 0;
+    sent = [];
+    const transport = {
+      send: (_to: string, message: ForwardMessage) => sent.push(message) > 0,
+      isUp: () => true,
+    };
+    const service = {
+      stage: 6,
+      execute: () => {},
+      estimateReply: ({ op }: Request) => (op === 'remove' ? 1_048_576 : 0),
+    };
+    forwarding = new Forwarding(transport, service, { ...systemClock, now: () => now }, 0);
+  });
+
+  function ask(request: Request): Outcome[] {
+    const answers: Outcome[] = [];
+    forwarding.forward(request, { deadline: 30_000, answer: outcome => void answers.push(outcome) }, LEADER);
+    return answers;
+  }
+
+  /** Lets time pass, with a look every 100 ms at who leads. */
+  function pass(milliseconds: number, leader: string | null): void {
+    for (const end = now + milliseconds; now < end; now += 100) forwarding.sweep(leader);
+  }
+
+  it('a forwarded request fails with LEADER_LOST soon after its leader loses office, not at the deadline', () => {
+    const change = ask({ op: 'set', key: '/a', value: '1' });
+    const other = ask({ op: 'transfer-leader' });
+    pass(20_000, 'n2');
+    expect([change, other]).to.deep.equal([[], []]);
+    pass(500, null);
+    pass(2_000, 'n2');
+    expect(change, 'it leads again, and may yet answer').to.deep.equal([]);
+    pass(500, null);
+    pass(700, 'n3');
+    for (const [answer] of [change, other]) {
+      expect(answer).to.have.property('error').that.includes({ code: 'LEADER_LOST', definite: false });
+    }
+  });
+
+  it('requests wait, in order, while large answers are outstanding', () => {
+    for (let n = 0; n < 5; n += 1) ask({ op: 'remove', prefix: '/large/', prev: true });
+    ask({ op: 'set', key: '/a', value: '1' });
+    const answer = (number: number) =>
+      forwarding.step('n2', { type: 'forwarded', number, op: 'remove', outcome: { ok: true, rev: 1 } });
+    expect(sent).to.have.length(4);
+    answer(1);
+    expect(sent).to.have.length(5);
+    answer(2);
+    expect(sent.map(({ number }) => number)).to.deep.equal([1, 2, 3, 4, 5, 6]);
+  });
+
+  it('a former leader can still answer a forwarded request for a short time', () => {
+    const [change, late] = [
+      ask({ op: 'set', key: '/a', value: '1' }),
+      ask({ op: 'set', key: '/a', value: '2' }),
+    ];
+    const answer = (at: number): void =>
+      forwarding.step('n2', {
+        type: 'forwarded',
+        number: sent[at]?.number ?? 0,
+        op: 'set',
+        outcome: { ok: true, rev: 1, mod: 1 },
+      });
+    pass(500, 'n3');
+    answer(0);
+    pass(2_000, 'n3');
+    answer(1);
+    expect(change).to.deep.equal([{ ok: true, rev: 1, mod: 1 }]);
+    expect(late, 'one answer each').to.have.length(1);
+    expect(late[0]).to.have.property('ok', false);
+  });
+
+  it('a forwarded request that never left its node was certainly not carried out', () => {
+    const waited = ask({ op: 'set', key: '/a', value: '1' });
+    forwarding.linkDown('n3', false);
+    expect(waited).to.deep.equal([]);
+    forwarding.linkDown('n2', false);
+    const sentOff = ask({ op: 'set', key: '/a', value: '2' });
+    forwarding.linkDown('n2', true);
+    expect(waited[0]).to.have.property('error').that.includes({ code: 'NO_LEADER', definite: true });
+    expect(sentOff[0]).to.have.property('error').that.includes({ code: 'LEADER_LOST', definite: false });
+  });
+});

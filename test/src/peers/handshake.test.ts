@@ -1,0 +1,165 @@
+import { expect } from 'chai';
+import {
+  directoryMismatch,
+  type MembershipView,
+  memberHandshake,
+  membershipMismatch,
+  targetMismatch,
+} from '../../../src/peers/handshake.ts';
+
+/** n1 of cluster c, whose committed configuration came with entry 20; n3 was added with a directory that is known. */
+function here(facts: Partial<MembershipView> = {}) {
+  const membershipView: MembershipView = {
+    address: '127.0.0.1:7001',
+    member: 20,
+    latest: 20,
+    settled: 20,
+    isRemoved: false,
+    contacts: { n2: '127.0.0.1:7002', n3: '127.0.0.1:7003' },
+    instance: 'own',
+    instances: { n3: 'three' },
+    origin: 'first',
+    remember: () => {},
+    hold: undefined,
+    rememberHold: () => {},
+    ...facts,
+  };
+  return { id: 'n1', cluster: 'c', membershipView };
+}
+
+const hello = { op: 'peer', protocol: 1, cluster: 'c', from: 'n2', to: 'n1' } as const;
+
+describe('stage 8: handshakes between nodes', () => {
+  for (const [words, change] of [
+    ['another protocol', { protocol: 2 }],
+    ['another cluster', { cluster: 'd' }],
+    ['another node', { to: 'n9' }],
+    ['another data directory', { expects: 'lost' }],
+  ] as const) {
+    it(`a handshake for ${words} is refused permanently`, () => {
+      expect(targetMismatch({ ...hello, ...change }, here())).to.include({
+        code: 'CLUSTER_MISMATCH',
+        retry: false,
+      });
+    });
+  }
+
+  it('a handshake is accepted if it expects the data directory that is there, or none', () => {
+    expect(targetMismatch({ ...hello, expects: 'own' }, here())).to.equal(undefined);
+    expect(targetMismatch(hello, here())).to.equal(undefined);
+  });
+
+  it('a handshake from another cluster with the same list of nodes is refused permanently', () => {
+    expect(targetMismatch({ ...hello, origin: 'first' }, here())).to.equal(undefined);
+    const refusal = targetMismatch({ ...hello, origin: 'second' }, here());
+    expect(refusal).to.include({ code: 'CLUSTER_MISMATCH', retry: false });
+    expect(refusal?.message).to.contain('n2').and.to.contain('keep its data directory');
+    // Who has yet to hear where its cluster comes from may be of this one.
+    expect(targetMismatch(hello, here())).to.equal(undefined);
+    expect(targetMismatch({ ...hello, origin: 'second' }, here({ origin: undefined }))).to.equal(undefined);
+  });
+
+  it('a handshake that expects an earlier data directory of this node is refused', () => {
+    const added = here({ instances: { n1: 'own' } });
+    expect(targetMismatch({ ...hello, member: 3 }, added)).to.include({ retry: true });
+    expect(targetMismatch({ ...hello, member: 3, expects: 'earlier' }, added)?.message).to.contain(
+      'lost its data',
+    );
+  });
+
+  it('a handshake from a node without members is accepted, since that node may be a new learner', () => {
+    expect(targetMismatch({ ...hello, member: 0 }, here({ instances: { n1: 'own' } }))).to.equal(undefined);
+  });
+
+  it('a removed node is told of its removal, unless it may know a later configuration', () => {
+    expect(membershipMismatch({ from: 'n4', member: 20 }, here())).to.include({
+      removed: true,
+      retry: false,
+    });
+    expect(membershipMismatch({ from: 'n4', member: 5 }, here())).to.include({ removed: true });
+    expect(membershipMismatch({ from: 'n4', member: 21 }, here())).to.equal(undefined);
+  });
+
+  it('a handshake from an unknown node is refused for now', () => {
+    expect(membershipMismatch({ from: 'n4', member: 0 }, here()))
+      .to.include({ retry: true })
+      .and.not.have.property('removed');
+    const behind = here({ settled: 10 });
+    expect(membershipMismatch({ from: 'n4', member: 15 }, behind)).to.include({ retry: true });
+  });
+
+  it('a node without a configuration, or that was removed, accepts a handshake from any node', () => {
+    expect(membershipMismatch({ from: 'n4', member: 3 }, here({ latest: 0, settled: 0 }))).to.equal(
+      undefined,
+    );
+    expect(membershipMismatch({ from: 'n4', member: 3 }, here({ isRemoved: true }))).to.equal(undefined);
+  });
+
+  it('an unknown node is refused permanently in stages without membership changes', () => {
+    expect(membershipMismatch({ from: 'n4', member: 99 }, { id: 'n1', cluster: 'c' })).to.include({
+      retry: false,
+    });
+  });
+
+  it('a node that returns with another data directory is refused, since it has lost its data', () => {
+    const met: Record<string, string> = {};
+    const remember = (id: string, instance: string) => {
+      met[id] = instance;
+    };
+    expect(directoryMismatch({ from: 'n2', instance: 'two', member: 1 }, here({ remember }))).to.equal(
+      undefined,
+    );
+    expect(met).to.deep.equal({ n2: 'two' });
+    const known = here({ instances: met });
+    expect(directoryMismatch({ from: 'n2', instance: 'two', member: 1 }, known)).to.equal(undefined);
+    const lost = directoryMismatch({ from: 'n2', instance: 'fresh', member: 1 }, known);
+    expect(lost).to.include({ code: 'CLUSTER_MISMATCH', retry: false });
+    expect(lost?.message)
+      .to.contain('remove-node')
+      .and.to.contain('if no leader is left, see raftline recover');
+  });
+
+  it('a new data directory is accepted from a node that has a later configuration', () => {
+    expect(directoryMismatch({ from: 'n3', instance: 'anew', member: 21 }, here())).to.equal(undefined);
+  });
+
+  for (const name of ['constructor', '__proto__']) {
+    it(`a node may be called ${name}`, () => {
+      const named = { ...here(), id: name };
+      expect(targetMismatch({ ...hello, to: name, member: 3 }, named)).to.equal(undefined);
+      const met = new Map<string, string>();
+      const remember = (id: string, instance: string) => met.set(id, instance);
+      expect(directoryMismatch({ from: name, instance: 'two', member: 1 }, here({ remember }))).to.equal(
+        undefined,
+      );
+      expect(met.get(name)).to.equal('two');
+      const { membershipView } = here();
+      const fixed = { ...hello, from: 'n1', to: name };
+      const first = memberHandshake(
+        fixed,
+        () => membershipView,
+        () => undefined,
+      );
+      expect(first.expects).to.equal(undefined);
+    });
+  }
+
+  it('a handshake names the expected data directory, as last reported or as in the configuration', () => {
+    const fixed = { ...hello, from: 'n1', to: 'n3' };
+    const { membershipView } = here();
+    expect(
+      memberHandshake(
+        fixed,
+        () => membershipView,
+        () => undefined,
+      ),
+    ).to.include({ expects: 'three', instance: 'own' });
+    expect(
+      memberHandshake(
+        fixed,
+        () => membershipView,
+        () => 'anew',
+      ).expects,
+    ).to.equal('anew');
+  });
+});

@@ -1,0 +1,235 @@
+import type { lookup } from 'node:dns';
+import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
+import { expect } from 'chai';
+import { AddressRotation } from '../../../src/peers/dialling.ts';
+import { Outbox } from '../../../src/peers/outbox.ts';
+import { dialLines } from '../../../src/peers/outgoing-lines.ts';
+import type { PeerLink } from '../../../src/peers/peers.ts';
+import type { Frame } from '../../../src/ports/transport.ts';
+import { OPEN } from '../../../src/net/security.ts';
+import { eventually } from '../../shared/cluster.ts';
+
+const pause = (ms: number) => new Promise<false>(resolve => setTimeout(resolve, ms, false));
+
+describe('a link to another node', () => {
+  let server: Server;
+  let link: PeerLink | undefined;
+  let sockets: Socket[] = [];
+  let lines: string[] = [];
+  let ups = 0;
+  let downs = 0;
+  let wasUpBefore: boolean | undefined;
+
+  beforeEach(async () => {
+    sockets = [];
+    lines = [];
+    ups = 0;
+    downs = 0;
+    server = createServer(socket => {
+      sockets.push(socket);
+      socket.on('error', () => {});
+      socket.on('data', data => lines.push(...data.toString().trimEnd().split('\n')));
+    });
+    await new Promise<void>(resolve => server.listen(0, '127.0.0.1', resolve));
+    const bound = server.address();
+    const port = typeof bound === 'object' ? bound?.port : 0;
+    link = dialLines(undefined, OPEN)(
+      { id: 'n2', address: `127.0.0.1:${port}` },
+      { op: 'peer', protocol: 1, cluster: 'c', from: 'n1', to: 'n2' },
+      {
+        up: () => {
+          ups += 1;
+        },
+        down: wasUp => {
+          downs += 1;
+          wasUpBefore = wasUp;
+        },
+        answered: () => {},
+      },
+    );
+  });
+  afterEach(async () => {
+    link?.close();
+    for (const socket of sockets) socket.destroy();
+    await new Promise(resolve => server.close(resolve));
+  });
+
+  const greeted = () => eventually('it greets', () => lines.length > 0);
+
+  it('a link sends its handshake before any message', async () => {
+    await greeted();
+    expect(JSON.parse(lines[0] ?? '')).to.deep.equal({
+      op: 'peer',
+      protocol: 1,
+      cluster: 'c',
+      from: 'n1',
+      to: 'n2',
+    });
+    expect(link?.isUp).to.equal(false);
+    sockets[0]?.write('{"ok":true}\n');
+    await eventually('it is up', () => link?.isUp);
+    expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
+    await eventually('the message arrives', () => lines[1] === '{"n":1}');
+  });
+
+  it('messages sent during the handshake are delivered after it', async () => {
+    await greeted();
+    expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
+    sockets[0]?.write('{"ok":true}\n');
+    await eventually('the message arrives', () => lines[1] === '{"n":1}');
+    expect(lines).to.have.length(2);
+  });
+
+  it('a link without a connection refuses messages, and reports that it is down', async () => {
+    await greeted();
+    sockets[0]?.write('{"ok":true}\n');
+    await eventually('it is up', () => ups === 1);
+    server.close();
+    sockets[0]?.destroy();
+    await eventually('it is down', () => downs === 1);
+    expect(wasUpBefore).to.equal(true);
+    expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(false);
+  });
+
+  it('a link reconnects after its connection is lost', async () => {
+    await greeted();
+    sockets[0]?.write('{"ok":true}\n');
+    await eventually('it is up', () => ups === 1);
+    sockets[0]?.destroy();
+    await eventually('it dials again', () => sockets.length >= 2 && lines.length >= 2);
+    sockets.at(-1)?.write('{"ok":true}\n');
+    await eventually('it is up again', () => ups === 2);
+  });
+
+  it('a link redials at once when the other node has called, and keeps messages meanwhile', async () => {
+    await greeted();
+    sockets[0]?.write('{"ok":true}\n');
+    await eventually('it is up', () => ups === 1);
+    sockets[0]?.destroy();
+    await eventually('it is down', () => downs === 1);
+    link?.redial();
+    expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
+    await eventually('it greets again', () => lines.length === 2);
+    const dialled = sockets.length; // on a busy machine the link may have dialled by itself, too
+    link?.redial(); // a greeting that is under way is not begun anew
+    sockets.at(-1)?.write('{"ok":true}\n');
+    await eventually('the message arrives', () => lines[2] === '{"n":1}');
+    expect(sockets).to.have.length(dialled);
+  });
+
+  it('a link reconnects when its messages get no receipts for several seconds', async () => {
+    await greeted();
+    sockets[0]?.write('{"ok":true,"receipts":true}\n');
+    await eventually('it is up', () => ups === 1);
+    expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
+    await eventually('it is down', () => downs === 1);
+    await eventually('it dials again', () => sockets.length >= 2);
+  });
+
+  it('a link stays connected while receipts arrive', async () => {
+    await greeted();
+    const [promises, silent] = [sockets[0], new Promise(resolve => setTimeout(resolve, 6_000))];
+    promises?.write('{"ok":true,"receipts":true}\n');
+    promises?.on('data', () => promises.write('\n'));
+    await eventually('it is up', () => ups === 1);
+    for (let isOver = false; !isOver; isOver = await Promise.race([silent.then(() => true), pause(100)])) {
+      link?.send({ header: { n: 1 }, lines: [] });
+    }
+    expect(downs).to.equal(0);
+  });
+
+  it('a refused handshake reports the link as down, since its messages are lost', async () => {
+    await greeted();
+    expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
+    sockets[0]?.write('{"ok":false,"error":{"code":"NOT_INITIALISED","message":"not yet"}}\n');
+    await eventually('it says so', () => downs === 1);
+    expect([ups, wasUpBefore]).to.deep.equal([0, false]);
+    expect(link?.isRejected, 'the other node has answered').to.equal(true);
+    server.close();
+    sockets.at(-1)?.destroy();
+    await eventually('no node answers any more', () => link?.isRejected === false);
+  });
+
+  it('a link tries each address of a host name in turn', async () => {
+    const { port } = server.address() as AddressInfo;
+    const found = ['127.0.0.2', '127.0.0.1'].map(address => ({ address, family: 4 }));
+    const find = (_name: string, _options: object, done: (error: null, all: typeof found) => void) =>
+      done(null, found);
+    link?.close();
+    lines = [];
+    const dial = dialLines(undefined, OPEN, new AddressRotation(find as unknown as typeof lookup));
+    link = dial(
+      { id: 'n2', address: `nodes.test:${port}` },
+      { op: 'peer', protocol: 1, cluster: 'c', from: 'n1', to: 'n2' },
+      { up: () => {}, down: () => {}, answered: () => {} },
+    );
+    await greeted();
+  });
+});
+
+describe('the messages that wait for another node', () => {
+  const frame = (text = ''): Frame => ({ header: { n: 1 }, lines: [text], text });
+
+  it('messages wait until the connection is open, and those of one turn leave in one write', async () => {
+    const writes: string[][] = [];
+    const outbox = new Outbox(({ text = '' }) => text);
+    expect(outbox.send(frame('a'))).to.equal(true);
+    outbox.open(messages => writes.push(messages));
+    expect(writes).to.deep.equal([['a']]);
+    for (const text of ['b', 'c']) outbox.send(frame(text));
+    await eventually('the next messages leave', () => writes.length > 1);
+    expect(writes).to.deep.equal([['a'], ['b', 'c']]);
+  });
+
+  it('entries leave at once, and a commit index that the next entries bring, too, does not leave by itself', async () => {
+    const writes: string[][] = [];
+    // The clock stands still, so that the entries follow closely on a busy machine, too.
+    const outbox = new Outbox(
+      ({ text = '' }) => text,
+      () => 0,
+    );
+    outbox.open(messages => writes.push(messages));
+    outbox.send({ ...frame('commit 1'), brings: 'news' });
+    await eventually('in a quiet cluster it leaves at once', () => writes.length === 1);
+    outbox.send({ ...frame('commit 2'), brings: 'news' });
+    outbox.send({ ...frame('entry 3'), brings: 'entries' });
+    outbox.send({ ...frame('commit 3'), brings: 'news' });
+    outbox.send({ ...frame('entry 4'), brings: 'entries' });
+    expect(writes).to.deep.equal([['commit 1'], ['commit 2', 'entry 3'], ['entry 4']]);
+    outbox.send({ ...frame('commit 4'), brings: 'news' });
+    outbox.send(frame('an answer'));
+    await eventually('they leave together', () => writes.length === 4);
+    expect(writes[3]).to.deep.equal(['commit 4', 'an answer']);
+    outbox.send({ ...frame('commit 5'), brings: 'news' });
+    await eventually('no entries have followed', () => writes.length === 5);
+    expect(writes[4]).to.deep.equal(['commit 5']);
+  });
+
+  it('entries that wait for a connection count as queued, so that their loss is noticed', () => {
+    const outbox = new Outbox(({ text = '' }) => text);
+    expect(outbox.isEmpty).to.equal(true);
+    outbox.send(frame('a request'));
+    outbox.send({ ...frame('entry 1'), brings: 'entries' });
+    expect(outbox.isEmpty).to.equal(false);
+  });
+
+  it('messages that have waited for a connection leave in writes no larger than later ones', () => {
+    const outbox = new Outbox(({ text = '' }) => text);
+    for (let count = 0; count < 12; count += 1) outbox.send(frame('x'.repeat(500_000)));
+    const sizes: number[] = [];
+    outbox.open(messages => sizes.push(messages.join('').length));
+    expect(sizes).to.deep.equal(Array.from({ length: 6 }, () => 1_000_000));
+  });
+
+  it('a node that reads too slowly gets no further messages until earlier ones have left', () => {
+    const done: (() => void)[] = [];
+    const outbox = new Outbox(({ text = '' }) => text);
+    outbox.open((_, left) => done.push(left));
+    const large = frame('x'.repeat(1_048_576));
+    let count = 0;
+    while (count < 100 && outbox.send(large)) count += 1;
+    expect(count, 'about 16 MiB').to.be.within(10, 20);
+    for (const left of done) left();
+    expect(outbox.send(large)).to.equal(true);
+  });
+});

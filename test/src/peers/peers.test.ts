@@ -1,0 +1,91 @@
+import { expect } from 'chai';
+import type { Handshake, MembershipView } from '../../../src/peers/handshake.ts';
+import { type Dial, Peers, type PeersOptions } from '../../../src/peers/peers.ts';
+import type { Frame } from '../../../src/ports/transport.ts';
+
+/** The peers of n1, which n2 calls; `heard` is what reaches the node, `isClosed` whether the connection was closed. */
+function calledBy(options: Partial<PeersOptions>) {
+  const heard: unknown[] = [];
+  let isClosed = false;
+  let greeting: Handshake | undefined;
+  const link = { isUp: true, send: () => true, redial: () => {}, reset: () => {}, close: () => {} };
+  const codec = {
+    encode: (message: unknown): Frame => ({ header: { message }, lines: [] }) as unknown as Frame,
+    decode: (header: unknown): unknown => (header as { message: unknown }).message,
+  };
+  const listener = {
+    onMessage: (_from: string, message: unknown) => heard.push(message),
+    onLinkUp: () => {},
+    onLinkDown: () => {},
+  };
+  const dial: Dial = (_, handshake) => {
+    greeting = handshake;
+    return link;
+  };
+  const peers = new Peers({ id: 'n1', cluster: 'c', dial, ...options }, codec, listener);
+  peers.open({ id: 'n2', address: '127.0.0.1:7002' });
+  const connection = {
+    destroy: () => {
+      isClosed = true;
+    },
+  };
+  const hello = { op: 'peer', protocol: 1, cluster: 'c', from: 'n2', to: 'n1', instance: 'two' };
+  const { outcome, session } = peers.accept(hello, connection);
+  return {
+    outcome,
+    heard,
+    isClosed: () => isClosed,
+    /** The data-directory id that n1 expects when it calls n2. */
+    expected: () => greeting?.expects,
+    say: (message: unknown) => session?.receive(codec.encode(message)),
+  };
+}
+
+describe('stage 8: connections from nodes that were added again', () => {
+  it('a connection is closed when its node is added again with another data directory', () => {
+    let directoryId: string | undefined;
+    const node = calledBy({ directoryIdOf: () => directoryId });
+    node.say('first');
+    directoryId = 'two';
+    node.say('second');
+    directoryId = undefined;
+    node.say('third');
+    expect(node.isClosed()).to.equal(false);
+    directoryId = 'anew';
+    node.say('late');
+    expect(node.heard).to.deep.equal(['first', 'second', 'third']);
+    expect(node.isClosed()).to.equal(true);
+  });
+
+  it('a connection from a new data directory is accepted before its log entry has arrived', () => {
+    let directoryId = 'earlier';
+    const node = calledBy({ directoryIdOf: () => directoryId });
+    node.say('first');
+    directoryId = 'two';
+    node.say('second');
+    expect(node.heard).to.deep.equal(['first', 'second']);
+  });
+
+  it('a connection reports the data directory of its node until the node is added with another one', () => {
+    let directoryId: string | undefined;
+    const membershipView = (): MembershipView => ({
+      address: '127.0.0.1:7001',
+      member: 1,
+      latest: 1,
+      settled: 1,
+      isRemoved: false,
+      contacts: { n2: '127.0.0.1:7002' },
+      instance: 'one',
+      instances: { n2: directoryId ?? 'two' },
+      origin: undefined,
+      remember: () => {},
+      hold: undefined,
+      rememberHold: () => {},
+    });
+    const node = calledBy({ directoryIdOf: () => directoryId, membershipView });
+    expect(node.expected()).to.equal('two');
+    directoryId = 'anew';
+    expect(node.isClosed()).to.equal(false);
+    expect(node.expected()).to.equal('anew');
+  });
+});

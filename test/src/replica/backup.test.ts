@@ -1,0 +1,171 @@
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { createConnection } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import split2 from 'split2';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { DISK } from '../../../src/disk/file-system.ts';
+import { loadSnapshot, SnapshotSource } from '../../../src/disk/snapshot-format.ts';
+import { LEVEL } from '../../../src/state/command-levels.ts';
+import { imageOf } from '../../../src/state/image.ts';
+import { Store } from '../../../src/state/store.ts';
+import type { Clock } from '../../../src/ports/clock.ts';
+import type { Client } from '../../../src/ports/requests.ts';
+import { NO_CONFIGURATION } from '../../../src/raft/configuration.ts';
+import { sendBackup } from '../../../src/replica/backup.ts';
+import { parseAddress } from '../../../src/wire/address.ts';
+import { askOf, eventually, leaderOf, startCluster } from '../../shared/cluster.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { patientClient } from '../../shared/patient-client.ts';
+import { raftline } from '../../shared/program.ts';
+import { OK, refusal, reply, scripted } from '../../shared/scripted-server.ts';
+
+describe('a backup whose client does not read', () => {
+  it('the node waits for a slow client, and frees the backup when the client disconnects', () => {
+    let isGone = false;
+    const due: (() => void)[] = [];
+    const later = (run: () => void) => {
+      due.push(run);
+      return { stop: () => {} };
+    };
+    const clock: Clock = {
+      date: () => 0,
+      now: () => 0,
+      soon: later,
+      after: (_, run) => later(run),
+      every: (_, run) => later(run),
+    };
+    const client: Client = {
+      push: () => {},
+      isFull: true,
+      get isGone() {
+        return isGone;
+      },
+      setListener: () => {},
+    };
+    const position = { index: 1, term: 1 };
+    const head = { ...position, configuration: NO_CONFIGURATION, base: position };
+    const text = new SnapshotSource(head, imageOf(new Store()));
+    sendBackup(
+      { text, rev: 0, applied: 1, hash: '' },
+      { client, deadline: Number.POSITIVE_INFINITY, answer: () => {} },
+      clock,
+    );
+    for (let turn = 0; turn < 3; turn += 1) {
+      expect(due).to.have.length(1);
+      due.shift()?.();
+    }
+    isGone = true;
+    due.shift()?.();
+    expect(due).to.deep.equal([]);
+  });
+});
+
+/** A backup, from real nodes at work. */
+describe('backups of a real cluster', function () {
+  this.timeout(60_000);
+  let cluster: Cluster;
+  let folder: string;
+  let leader: string;
+  const ask = askOf(() => cluster);
+
+  before(async () => {
+    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    cluster = await startCluster({ stage: 7, nodes: 3, data: join(folder, 'data') });
+    leader = await leaderOf(cluster.ids, ask);
+    const client = patientClient(cluster.addresses);
+    const value = `${'x'.repeat(900)}ü\u{1f600}"\\\n`;
+    await Promise.all(
+      Array.from({ length: 3_000 }, (_, at) => client.set(`/k/${at}`, value, { timeout: 20_000 })),
+    );
+    await client.close();
+  });
+  after(async () => {
+    await cluster.stop();
+    rmSync(folder, { recursive: true, force: true });
+  });
+
+  it('a backup shows the store as of one revision, from any node, while others write', async () => {
+    const client = patientClient(cluster.addresses);
+    let isDone = false;
+    const writing = (async () => {
+      for (let at = 0; !isDone; at += 1) await client.set('/both/a', `${at}`);
+    })();
+    for (const id of cluster.ids) {
+      const file = join(folder, `${id}.ndjson`);
+      const rev = (await client.set('/acknowledged', id)).mod;
+      const ran = await raftline(['backup', file, '--address', cluster.node(id).address]);
+      expect(ran, ran.err).to.include({ status: 0, err: '' });
+      const read = loadSnapshot(DISK, file);
+      if ('fault' in read) throw new Error(read.fault.what);
+      const { state } = read.loaded;
+      expect(state.rev).to.be.at.least(rev);
+      expect(state.get('/acknowledged')?.value).to.equal(id);
+      expect(state.level, 'without users and roles, every version can restore it').to.equal(1);
+      state.raise(LEVEL); // the printed hash is that of the cluster
+      expect(ran.out).to.include(state.hash).and.to.include(`revision ${state.rev}`);
+      expect(statSync(file).mode & 0o777).to.equal(0o600);
+    }
+    isDone = true;
+    await writing;
+    await client.close();
+    expect(readdirSync(folder).filter(name => name.endsWith('.tmp'))).to.deep.equal([]);
+  });
+
+  it('a backup is sent as chunks, followed by a reply with the hash of the store', async () => {
+    await eventually('nothing is under way', async () => {
+      const hashes = await Promise.all(cluster.ids.map(id => ask(id, { op: 'hash' })));
+      return hashes.every(({ applied }) => applied === hashes[0]?.applied);
+    });
+    const client = await LineClient.connect(cluster.node(leader).address, { halfOpen: true });
+    client.send({ op: 'backup', id: 'b', timeout: 30_000 });
+    client.end();
+    const lines = (await client.rest()).map(line => JSON.parse(line));
+    const reply = lines.pop();
+    expect(lines.length).to.be.greaterThan(10);
+    for (const line of lines) expect(line).to.have.all.keys('chunk');
+    const { hash, applied } = await ask(leader, { op: 'hash' });
+    expect(reply).to.include({ id: 'b', ok: true, hash });
+    expect(reply.applied).to.be.at.most(applied);
+    const text = lines.map(({ chunk }) => chunk).join('');
+    expect(text.trimEnd().split('\n').length).to.be.greaterThan(3_000);
+  });
+
+  it('a slow backup needs little memory, and the node answers other requests meanwhile', async () => {
+    const slow = createConnection({ ...parseAddress(cluster.node(leader).address) });
+    slow.write('{"op":"backup","timeout":30000}\n'); // and nothing is read until somebody listens
+    for (let at = 0; at < 20; at += 1) {
+      expect((await ask(leader, { op: 'set', key: '/meanwhile', value: `${at}` })).ok).to.equal(true);
+    }
+    let last = '';
+    for await (const line of slow.pipe(split2()) as AsyncIterable<string>) {
+      last = line;
+      if (!line.startsWith('{"chunk"')) break;
+    }
+    expect(JSON.parse(last)).to.include({ ok: true });
+  });
+
+  it('a backup goes to the next address if a node is down, and leaves no file if none answers', async () => {
+    const file = join(folder, 'second.ndjson');
+    const ran = await raftline(['backup', file, '--address', `127.0.0.1:1,${cluster.node('n2').address}`]);
+    expect(ran.status, ran.err).to.equal(0);
+    expect(readFileSync(file, 'utf8').split('\n').length).to.be.greaterThan(3_000);
+    const none = join(folder, 'none.ndjson');
+    const failed = await raftline(['backup', none, '--address', '127.0.0.1:1']);
+    expect(failed.status).to.equal(3);
+    expect(failed.err).to.include('127.0.0.1:1');
+    expect(readdirSync(folder).filter(name => name.startsWith('none'))).to.deep.equal([]);
+  });
+
+  it('without a majority, backup reports what the last node has answered, and not that none does', async () => {
+    const node = await scripted(({ op, id }, socket) =>
+      reply(socket, id, op === 'backup' ? refusal('NO_LEADER', true, true) : OK),
+    );
+    const addresses = `127.0.0.1:1,${node.address},127.0.0.1:1`;
+    const { status, err } = await raftline(['backup', join(folder, 'alone.ndjson'), '--address', addresses]);
+    await node.close();
+    expect(status).to.equal(3);
+    expect(err).to.include('NO_LEADER').and.not.include('no node answers');
+  });
+});

@@ -1,0 +1,132 @@
+import { expect } from 'chai';
+import { LEVEL } from '../../../src/state/command-levels.ts';
+import { Store } from '../../../src/state/store.ts';
+import type { State } from '../../../src/raft/state.ts';
+import { ClusterTime } from '../../../src/replica/cluster-time.ts';
+
+const NOON = Date.UTC(2026, 11, 22, 12);
+
+/** A node whose clock is moved by hand; it has applied whatever there is. */
+class Watched {
+  clock = 0;
+  readonly state = { role: 'follower', term: 1, leadsFrom: 1, applied: 1, hasQuorum: true };
+  readonly time: ClusterTime;
+
+  constructor(store = new Store()) {
+    const state = this.state as unknown as State;
+    const clock = { now: () => this.clock, date: () => NOON + this.clock } as never;
+    this.time = new ClusterTime({ store, state, clock });
+  }
+
+  lead(): void {
+    this.state.role = 'leader';
+    this.state.term += 1;
+  }
+}
+
+describe('cluster time', () => {
+  it('a fast clock at a follower does not put cluster time ahead when that node leads', () => {
+    const follower = new Watched();
+    for (let second = 1; second <= 1_000; second += 1) {
+      follower.clock = second * 1_010;
+      follower.time.note(1, second * 1_000);
+    }
+    follower.lead();
+    expect(follower.time.now()).to.equal(1_000_000);
+    follower.clock += 500;
+    expect(follower.time.now()).to.equal(1_000_500);
+  });
+
+  it('a new leader continues cluster time from the last message of the previous one', () => {
+    const follower = new Watched();
+    follower.clock = 5_000;
+    follower.time.note(1, 90_000);
+    follower.clock = 8_000;
+    follower.lead();
+    expect(follower.time.now()).to.equal(93_000);
+  });
+
+  it('a leader writes the time to the log only while the history has revisions that can expire', () => {
+    const store = new Store(undefined, { revisions: 10, characters: 1_000, time: 60_000 });
+    const leader = new Watched(store);
+    leader.lead();
+    const told = () => {
+      const said: number[] = [];
+      for (const end = leader.clock + 5_000; leader.clock < end; leader.clock += 100) {
+        const at = leader.time.due();
+        if (at === undefined) continue;
+        said.push(at);
+        store.advance(at);
+      }
+      return said.length;
+    };
+    expect(told()).to.equal(0);
+    store.put('/a', '1');
+    store.commit();
+    expect(told()).to.equal(1);
+    expect(told()).to.equal(0);
+  });
+
+  it('a change with a later time ends no lease, so that renewals behind it come in time', () => {
+    const store = new Store();
+    store.leases.grant(1, 0);
+    const leader = new Watched(store);
+    leader.lead();
+    store.advance(5_000);
+    leader.time.note(2, 5_000);
+    expect(leader.time.isBehind, 'after a change').to.equal(false);
+    leader.time.note(2, 5_000, true);
+    expect(leader.time.isBehind, 'after an entry that has left this lease').to.equal(true);
+  });
+
+  it('the time of a lease does not pass while its leader is paused', () => {
+    const store = new Store();
+    store.leases.grant(10, 0);
+    const leader = new Watched(store);
+    leader.lead();
+    const run = (until: number) => {
+      for (; leader.clock < until; leader.clock += 100) store.advance(leader.time.due() ?? 0);
+    };
+    run(9_000);
+    leader.clock += 60_000;
+    run(69_400);
+    expect(store.time, 'before 10 s without the pause').to.be.within(9_000, 9_999);
+    run(71_000);
+    expect(store.time).to.be.at.least(10_000);
+  });
+
+  it('the time of day of a change stays right when the leader has been paused for a moment', () => {
+    const store = new Store();
+    store.raise(LEVEL);
+    const leader = new Watched(store);
+    leader.lead();
+    for (const pause of [100, 550, 700, 740, 2_000]) {
+      for (let beat = 0; beat < 10; beat += 1, leader.clock += 100) leader.time.due();
+      leader.clock += pause;
+      leader.time.due();
+      const at = leader.time.now();
+      store.epoch = leader.time.timeOfDay(at)?.epoch ?? store.epoch;
+      const error = (store.epoch ?? 0) + at - (NOON + leader.clock);
+      expect(Math.abs(error), `after ${pause} ms`).to.be.at.most(50);
+    }
+  });
+
+  it('a lease ends even if its leader is slow all the time', () => {
+    const store = new Store();
+    store.leases.grant(10, 0);
+    const leader = new Watched(store);
+    leader.lead();
+    for (; leader.clock < 30_000; leader.clock += 700) store.advance(leader.time.due() ?? 0);
+    expect(store.time).to.be.at.least(10_000);
+  });
+
+  it('applying an old time entry does not set the clock of the leader back', () => {
+    const leader = new Watched();
+    leader.time.note(1, 1_000);
+    leader.lead();
+    expect(leader.time.now()).to.equal(1_000);
+    leader.clock = 400;
+    leader.time.note(2, 1_000);
+    expect(leader.time.now()).to.equal(1_400);
+  });
+});

@@ -1,0 +1,176 @@
+import { expect } from 'chai';
+import { apply } from '../../../src/state/commands.ts';
+import { Store } from '../../../src/state/store.ts';
+import type { Clock } from '../../../src/ports/clock.ts';
+import { configurationOf } from '../../../src/raft/configuration.ts';
+import { Diverged } from '../../../src/raft/contradictions.ts';
+import type { StateNote } from '../../../src/raft/messages.ts';
+import { State } from '../../../src/raft/state.ts';
+import { Consistency } from '../../../src/replica/consistency.ts';
+
+/** The last committed entry. */
+const LAST = 7;
+
+interface Member {
+  readonly id: string;
+  readonly state: State;
+  readonly store: Store;
+  readonly consistency: Consistency;
+  /** How it has stopped: `outvoted` when it must not start again. */
+  stopped?: 'outvoted' | 'undecided';
+}
+
+/**
+ * Members that have applied the same entries, and the answers that their states give. The first leads, and carries its notes on
+ * heartbeats. A member without an answer is down, or runs an earlier version.
+ */
+class Members {
+  readonly all: readonly Member[];
+  #now = 0;
+
+  constructor(answers: Readonly<Record<string, string | undefined>>, learners: readonly string[] = []) {
+    const ids = Object.keys(answers);
+    const nodes = Object.fromEntries(ids.map(id => [id, `${id}:1`]));
+    const configuration = configurationOf({ nodes, voters: ids.filter(id => !learners.includes(id)) });
+    const clock = { now: () => this.#now } as Clock;
+    const running = Object.entries(answers).filter(([, value]) => value !== undefined);
+    this.all = running.map(([id, value = '']) => {
+      const last = { index: LAST, term: 2 };
+      const vote = { term: 2, votedFor: null };
+      const state = new State({ id, configuration, vote, base: last, entries: [], commit: LAST });
+      state.leader = ids[0] ?? null;
+      if (id === ids[0]) state.role = 'leader';
+      const store = new Store();
+      apply(store, { op: 'set', key: '/which', value });
+      const member: Member = {
+        id,
+        state,
+        store,
+        consistency: new Consistency({ state, store, clock }, index => {
+          expect(index).to.equal(LAST);
+          member.stopped = 'outvoted';
+        }),
+      };
+      return member;
+    });
+  }
+
+  get #running(): readonly Member[] {
+    return this.all.filter(({ stopped }) => stopped === undefined);
+  }
+
+  /** Who has stopped, and how. */
+  get stopped(): Readonly<Record<string, string | undefined>> {
+    return Object.fromEntries(
+      this.all.flatMap(({ id, stopped }) => (stopped === undefined ? [] : [[id, stopped]])),
+    );
+  }
+
+  #run(member: Member, work: (consistency: Consistency) => void): void {
+    try {
+      if (member.stopped === undefined) work(member.consistency);
+    } catch (error) {
+      expect(error).to.be.instanceOf(Diverged);
+      member.stopped ??= 'undecided';
+    }
+  }
+
+  /** Lets this many seconds pass, with ten heartbeats in each. */
+  pass(seconds: number): this {
+    for (let beat = 0; beat < seconds * 10; beat += 1) {
+      const [leader, ...followers] = this.all;
+      if (leader?.stopped !== undefined) return this;
+      this.#now += 100;
+      for (const member of this.#running) this.#run(member, consistency => consistency.sweep());
+      for (const follower of followers) {
+        if (leader !== undefined) this.#carry(leader, follower);
+        if (leader !== undefined) this.#carry(follower, leader);
+      }
+    }
+    return this;
+  }
+
+  #carry(from: Member, to: Member): void {
+    if (from.stopped !== undefined) return;
+    const note: Partial<StateNote> = from.consistency.annotate(to.id, {});
+    this.#run(to, consistency => consistency.onNote(from.id, note));
+  }
+}
+
+describe('comparing the states of members after the same entry', () => {
+  it('members with equal states continue', () => {
+    const members = new Members({ n1: 'A', n2: 'A', n3: 'A', n4: undefined }, ['n3']);
+    expect(members.pass(20).stopped).to.deep.equal({});
+  });
+
+  it('a member whose state differs from that of most voters stops for good', () => {
+    expect(new Members({ n1: 'B', n2: 'B', n3: 'A' }).pass(2).stopped).to.deep.equal({ n3: 'outvoted' });
+  });
+
+  it('a leader whose state differs from that of most voters stops', () => {
+    expect(new Members({ n1: 'A', n2: 'B', n3: 'B' }).pass(2).stopped).to.deep.equal({ n1: 'outvoted' });
+  });
+
+  it('the states of learners do not count, and a learner with a different state stops', () => {
+    const members = new Members({ n1: 'A', n2: 'B', n3: 'B', n4: 'A' }, ['n2', 'n3']);
+    expect(members.pass(2).stopped).to.deep.equal({ n2: 'outvoted', n3: 'outvoted' });
+  });
+
+  it('without a majority for one state, a node stops only after more answers, and may start again', () => {
+    const members = new Members({ n1: 'A', n2: 'B', n3: undefined });
+    expect(members.pass(4).stopped).to.deep.equal({});
+    expect(members.pass(4).stopped).to.deep.equal({ n2: 'undecided' });
+  });
+
+  it('while too few voters answer for a majority, the smaller group stops', () => {
+    const members = new Members({ n1: 'A', n2: 'B', n3: 'B', n4: undefined, n5: undefined });
+    expect(members.pass(8).stopped).to.deep.equal({ n1: 'undecided' });
+  });
+
+  it('if the only two members differ, one of them stops', () => {
+    expect(new Members({ n1: 'A', n2: 'B' }).pass(2).stopped).to.deep.equal({ n2: 'undecided' });
+  });
+
+  it('states are compared only after the same entry, even if one member is behind or ahead', () => {
+    const members = new Members({ n1: 'B', n2: 'B', n3: 'A' });
+    const [, , late] = members.all;
+    if (late === undefined) return;
+    late.state.applied = LAST - 1;
+    expect(members.pass(3).stopped, 'behind').to.deep.equal({});
+    late.state.applied = LAST + 1;
+    late.consistency.look();
+    expect(members.pass(3).stopped, 'ahead').to.deep.equal({});
+    late.state.applied = LAST;
+    expect(members.pass(3).stopped).to.deep.equal({ n3: 'outvoted' });
+  });
+
+  it('a follower sends its state hash only in the term of the request', () => {
+    const members = new Members({ n1: 'A', n2: 'A', n3: 'A' });
+    const [leader, follower] = members.all;
+    if (leader === undefined || follower === undefined) return;
+    leader.consistency.sweep();
+    const question = leader.consistency.annotate('n2', {});
+    expect(question).to.deep.equal({ at: LAST });
+    follower.consistency.onNote('n1', question);
+    follower.state.cast(3, 'n2');
+    expect(follower.consistency.annotate('n1', {})).to.deep.equal({});
+  });
+
+  it('a leader that has led before compares no answers from then with those to a later question', () => {
+    const members = new Members({ n1: 'A', n2: 'A', n3: 'A', n4: 'A', n5: 'A' }).pass(1);
+    const [first, , third] = members.all;
+    if (first === undefined || third === undefined) return;
+    for (const { state, store } of members.all) {
+      state.applied = LAST + 1;
+      apply(store, { op: 'set', key: '/later', value: '' });
+    }
+    first.state.cast(3, 'n2');
+    first.state.role = 'follower';
+    first.state.leader = 'n2';
+    first.consistency.onNote('n2', { at: LAST + 1 });
+    first.state.cast(4, 'n1');
+    first.state.role = 'leader';
+    // It was meant for n2, and comes late.
+    first.consistency.onNote('n3', { at: LAST + 1, hash: third.store.hash });
+  });
+});

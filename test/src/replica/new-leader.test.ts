@@ -1,0 +1,137 @@
+import { expect } from 'chai';
+import { encodeProposal } from '../../../src/disk/record.ts';
+import type { Store } from '../../../src/state/store.ts';
+import type { Storage } from '../../../src/ports/storage.ts';
+import { initialConfiguration } from '../../../src/raft/configuration.ts';
+import type { Ready } from '../../../src/raft/messages.ts';
+import { Replica } from '../../../src/replica/replica.ts';
+import type { Outcome } from '../../../src/wire/reply.ts';
+import { Raft } from '../../../stages/8-membership/raft.ts';
+
+/** A cluster of one node, whose turns and disk the test drives. */
+class OneNode {
+  readonly replica: Replica;
+  readonly #turns: (() => void)[] = [];
+  readonly #timers: (() => void)[] = [];
+  #now = 0;
+  #written = 0;
+
+  constructor() {
+    const never = () => ({ stop: () => {} });
+    const write = ({ mark }: Pick<Ready, 'mark'>) => {
+      this.#written = mark;
+    };
+    this.replica = new Replica({
+      id: 'n1',
+      stage: { number: 8, makeCore: (beginning, timing, random) => new Raft(beginning, timing, random) },
+      recovered: {
+        vote: { term: 1, votedFor: null },
+        base: { index: 0, term: 0 },
+        entries: [
+          { index: 1, term: 1, command: initialConfiguration([{ id: 'n1', address: 'n1:1' }]), size: 64 },
+        ],
+        commit: 1,
+      },
+      storage: {
+        encode: encodeProposal,
+        write,
+        isFull: false,
+        snapshots: {},
+        reach: () => 0,
+      } as unknown as Storage<Store>,
+      transport: { send: () => true, isUp: () => true },
+      clock: {
+        date: () => 0,
+        now: () => this.#now,
+        soon: run => void this.#turns.push(run),
+        after: never,
+        every: (_interval, run) => {
+          this.#timers.push(run);
+          return { stop: () => {} };
+        },
+      },
+      random: () => 0.5,
+      ask: ({ id }, _timeout, done) =>
+        done({ ok: true, rev: 0, node: id, stage: 8, instance: id, role: 'uninitialised', level: 99 }),
+    });
+  }
+
+  /** Lets the disk finish what was written. */
+  store(): void {
+    this.replica.onDurable(this.#written);
+  }
+
+  turn(): void {
+    for (const turn of this.#turns.splice(0)) turn();
+  }
+
+  /** Lets a tenth of a second pass. */
+  tick(): void {
+    this.#now += 100;
+    for (const run of this.#timers) run();
+    this.turn();
+  }
+
+  /** Lets seconds pass, with a disk that is fast. */
+  pass(): void {
+    for (let step = 0; step < 100; step += 1) {
+      this.tick();
+      this.store();
+      this.turn();
+    }
+  }
+
+  /** Waits until this node leads, and leaves its first entry to a disk that is slow. */
+  elect(): void {
+    while (this.replica.core.state.role !== 'leader') {
+      this.store();
+      this.tick();
+    }
+  }
+
+  get now(): number {
+    return this.#now;
+  }
+
+  /** Asks the node to add another as a learner; returns the outcomes that the client gets. */
+  add(id: string): readonly Outcome[] {
+    const outcomes: Outcome[] = [];
+    this.replica.requests.route(
+      { op: 'add-learner', node: { id, address: `${id}:1` } },
+      { deadline: this.#now + 5_000, answer: outcome => void outcomes.push(outcome) },
+    );
+    return outcomes;
+  }
+}
+
+describe('a new leader whose first entry is slow', () => {
+  it('a change that has timed out before the first commit of a new leader is not executed', () => {
+    const node = new OneNode();
+    node.elect();
+    const grant = (timeout: number) =>
+      node.replica.requests.route(
+        { op: 'grant', ttl: 1_000 },
+        { deadline: node.now + timeout, answer: () => {} },
+      );
+    grant(1_000);
+    grant(60_000);
+    for (let tick = 0; tick < 20; tick += 1) node.tick();
+    expect(node.replica.store.leases.last).to.equal(0);
+    node.pass();
+    expect(node.replica.store.leases.last).to.equal(1);
+  });
+});
+
+describe('stage 8: replies to changes of the members', () => {
+  it('a change of the members is answered even if the next one begins before it is applied', () => {
+    const node = new OneNode();
+    node.pass();
+    expect(node.replica.core.state.role).to.equal('leader');
+    const first = node.add('n2');
+    node.turn();
+    node.store(); // committed, and applied in the next turn
+    const second = node.add('n3');
+    node.pass();
+    expect([...first, ...second].map(({ ok }) => ok)).to.deep.equal([true, true]);
+  });
+});

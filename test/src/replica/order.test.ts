@@ -1,0 +1,42 @@
+import { expect } from 'chai';
+import { encodeProposal } from '../../../src/disk/record.ts';
+import type { Store } from '../../../src/state/store.ts';
+import type { Client } from '../../../src/ports/requests.ts';
+import type { Storage } from '../../../src/ports/storage.ts';
+import { initialConfiguration } from '../../../src/raft/configuration.ts';
+import { completed } from '../../../src/raft/core.ts';
+import { Replica } from '../../../src/replica/replica.ts';
+import { Raft } from '../../../stages/4-log-replication/raft.ts';
+
+const CONFIGURATION = initialConfiguration(['n1', 'n2'].map(id => ({ id, address: `${id}:1` })));
+
+describe('stage 4: requests that a node answers from its own store', () => {
+  it('a node answers reads and watches in the order sent, so that no reply shows an earlier revision', () => {
+    const never = () => ({ stop: () => {} });
+    const { requests } = new Replica({
+      id: 'n2',
+      stage: { number: 4, makeCore: beginning => completed(new Raft(beginning, 'n1')) },
+      recovered: {
+        vote: { term: 1, votedFor: 'n1' },
+        base: { index: 0, term: 0 },
+        entries: [{ index: 1, term: 1, command: CONFIGURATION, size: 64 }],
+        commit: 1,
+      },
+      storage: {
+        encode: encodeProposal,
+        write: () => {},
+        isFull: false,
+        snapshots: {},
+      } as unknown as Storage<Store>,
+      transport: { send: () => true, isUp: () => true },
+      clock: { date: () => 0, now: () => 0, soon: () => {}, after: never, every: never },
+      random: () => 0.5,
+    });
+    const answered: string[] = [];
+    const client = { setListener: () => {} } as unknown as Client;
+    const responderFor = (op: string) => ({ client, deadline: 1_000, answer: () => void answered.push(op) });
+    requests.route({ op: 'watch', prefix: '/' }, responderFor('watch'));
+    requests.route({ op: 'get', key: '/a' }, responderFor('get'));
+    expect(answered).to.deep.equal(['watch', 'get']);
+  });
+});

@@ -1,0 +1,39 @@
+import { expect } from 'chai';
+import { type Configuration, configurationOf } from '../../../src/raft/configuration.ts';
+import type { Core } from '../../../src/raft/core.ts';
+import { State } from '../../../src/raft/state.ts';
+import { Origin } from '../../../src/replica/origin.ts';
+
+describe('the origin of a cluster', () => {
+  const nodes = { n1: 'n1:7001', n2: 'n2:7001' };
+  const configuration = configurationOf({ nodes, voters: ['n1'] });
+  const marked = configurationOf({ nodes, voters: ['n1'], origin: 'first' });
+
+  /** What a leader makes of the configurations in its log, one after the other. */
+  function given(...configurations: readonly Configuration[]): Configuration | undefined {
+    const entries = configurations.map((command, at) => ({ index: at + 1, term: 1, command, size: 64 }));
+    const vote = { term: 1, votedFor: 'n1' };
+    const base = { index: 0, term: 0 };
+    const state = new State({ id: 'n1', configuration, vote, base, entries, commit: entries.length });
+    let made: Configuration | undefined;
+    const change = (to: Configuration) => {
+      made = to;
+    };
+    state.role = 'leader';
+    const core = { state, membership: { obstacle: undefined, change } } as unknown as Core;
+    new Origin({ core, scheduleTurn: () => {} }, () => 0.5).check();
+    return made;
+  }
+
+  it('a cluster without an origin gets a random one', () => {
+    expect(given(configuration)).to.deep.equal({ ...configuration, origin: '8000000080000000' });
+  });
+
+  it('an existing origin does not change', () => {
+    expect(given(configuration, marked)).to.equal(undefined);
+  });
+
+  it('an origin that a leader of an earlier version has left out is restored', () => {
+    expect(given(marked, configuration)).to.deep.equal(marked);
+  });
+});

@@ -1,0 +1,121 @@
+import { expect } from 'chai';
+import { apply } from '../../../src/state/commands.ts';
+import { readStore } from '../../../src/state/queries.ts';
+import { Store } from '../../../src/state/store.ts';
+import { type Clock, systemClock } from '../../../src/ports/clock.ts';
+import type { Client } from '../../../src/ports/requests.ts';
+import { MAX_QUEUED_READS } from '../../../src/replica/range-reads.ts';
+import { Reads } from '../../../src/replica/reads.ts';
+import type { ReadRequest } from '../../../src/wire/ops.ts';
+import type { Outcome } from '../../../src/wire/reply.ts';
+
+const ALL = { op: 'range', key: '/k', to: '/l', read: 'stale' } as const;
+
+/** The reads of a node on a clock that advances by `tickMs` whenever it is read. */
+class Node {
+  readonly store = new Store();
+  readonly replies: Outcome[] = [];
+  readonly reads: Reads;
+  readonly #pending: (() => void)[] = [];
+
+  constructor(tickMs = 1) {
+    let now = 0;
+    const tick = (): number => {
+      now += tickMs;
+      return now;
+    };
+    const clock: Clock = { ...systemClock, now: tick, soon: run => void this.#pending.push(run) };
+    // Stale reads involve no other part of a replica.
+    this.reads = new Reads({ store: this.store, clock } as ConstructorParameters<typeof Reads>[0], 0);
+    for (let index = 0; index < 10_000; index += 1)
+      apply(this.store, { op: 'set', key: `/k${index}`, value: String(index % 7) });
+  }
+
+  read(request: ReadRequest, deadline = Number.POSITIVE_INFINITY): void {
+    this.reads.read(request, { deadline, answer: reply => void this.replies.push(reply) });
+  }
+
+  /** Sends a long range whose reply has `limit` entries. */
+  sort(client: Pick<Client, 'isGone'>, limit: number): void {
+    this.reads.read(
+      { ...ALL, by: 'mod', limit },
+      {
+        client: client as Client,
+        deadline: Number.POSITIVE_INFINITY,
+        answer: reply => void this.replies.push(reply),
+      },
+    );
+  }
+
+  /** The number of entries, or the error code, of each reply. */
+  get results(): (number | string)[] {
+    return this.replies.map(reply => (reply.ok ? (reply.entries as unknown[]).length : reply.error.code));
+  }
+
+  /** Runs the event loop until it is idle, and returns the number of its iterations. */
+  runLoop(): number {
+    let iterations = 0;
+    for (; this.#pending.length > 0; iterations += 1) this.#pending.shift()?.();
+    return iterations;
+  }
+}
+
+describe('expensive reads', () => {
+  const requests: Record<string, ReadRequest> = {
+    sorted: { ...ALL, by: 'value', desc: true, limit: 5 },
+    filtered: { ...ALL, minMod: 9_999 },
+    past: { ...ALL, rev: 500, limit: 5 },
+  };
+
+  for (const [kind, request] of Object.entries(requests)) {
+    it(`a long ${kind} range yields to the event loop, and ignores the writes that happen meanwhile`, () => {
+      const node = new Node();
+      const expected = readStore(node.store, request);
+      node.read(request);
+      node.read({ op: 'get', key: '/k1', read: 'stale' });
+      expect(node.replies.map(reply => reply.ok && reply.key)).to.deep.equal(['/k1']);
+      apply(node.store, { op: 'remove', prefix: '/k' });
+      expect(node.runLoop()).to.be.above(2);
+      expect(node.replies.slice(1)).to.deep.equal([expected]);
+    });
+  }
+
+  it('a long range is dropped after its deadline, and fails when the node shuts down', () => {
+    const node = new Node();
+    node.read({ ...ALL, by: 'mod' }, 5);
+    node.runLoop();
+    node.read({ ...ALL, by: 'mod' });
+    node.reads.shutDown();
+    expect(node.replies.map(reply => reply.ok || reply.error.code)).to.deep.equal(['SHUTTING_DOWN']);
+  });
+
+  it('clients take turns with their long ranges', () => {
+    const node = new Node(0);
+    const [first, second] = [{ isGone: false }, { isGone: false }];
+    for (const limit of [1, 2, 3]) node.sort(first, limit);
+    for (const limit of [4, 5]) node.sort(second, limit);
+    node.runLoop();
+    expect(node.results).to.deep.equal([1, 4, 2, 5, 3]);
+  });
+
+  it('a full queue rejects long ranges with BUSY, and drops those of a client that has disconnected', () => {
+    const node = new Node(0);
+    const [leaving, staying] = [{ isGone: false }, { isGone: false }];
+    for (let count = 0; count < MAX_QUEUED_READS; count += 1) node.sort(leaving, 1);
+    node.sort(staying, 2);
+    leaving.isGone = true;
+    node.runLoop();
+    node.sort(staying, 3);
+    node.runLoop();
+    expect(node.results).to.deep.equal(['BUSY', 3]);
+  }).timeout(30_000);
+
+  it('a burst of stale reads is answered in order, over several iterations of the event loop', () => {
+    const node = new Node();
+    const keys = Array.from({ length: 50 }, (_, index) => `/k${index}`);
+    for (const prefix of keys) node.read({ op: 'list', prefix, limit: 1, read: 'stale' });
+    expect(node.replies.length).to.be.within(1, 10);
+    expect(node.runLoop()).to.be.above(2);
+    expect(node.replies.flatMap(reply => reply.ok && reply.keys)).to.deep.equal(keys);
+  });
+});

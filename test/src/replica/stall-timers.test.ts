@@ -1,0 +1,84 @@
+import { expect } from 'chai';
+import { ENDLESS } from '../../../src/ports/memory.ts';
+import { configurationOf } from '../../../src/raft/configuration.ts';
+import { Progress } from '../../../src/raft/progress.ts';
+import { State } from '../../../src/raft/state.ts';
+import type { ReplicaContext } from '../../../src/replica/context.ts';
+import { Health } from '../../../src/replica/health.ts';
+import { MemberTimer } from '../../../src/replica/stall-timers.ts';
+
+/** Whether a member is stuck after it has had these offsets of a snapshot, one each second. */
+function isStuckAfter(offsets: readonly number[]): boolean {
+  const timer = new MemberTimer(5_000);
+  const progress = new Progress(1);
+  for (const offset of offsets) {
+    progress.install({ snapshot: { index: 100, term: 1 }, offset, next: offset, retries: 0 });
+    timer.sample(1_000, progress, 100);
+  }
+  return timer.isStuck;
+}
+
+describe('the progress of a snapshot', () => {
+  it('a transfer that starts over once still makes progress', () => {
+    expect(isStuckAfter([10, 90, 0, 10, 20, 30, 40, 50, 60, 70])).to.equal(false);
+  });
+
+  it('a transfer that starts over again and again is stuck, until it gets further than before', () => {
+    const attempts = Array.from({ length: 6 }, () => [0, 10, 20]).flat();
+    expect(isStuckAfter(attempts)).to.equal(true);
+    expect(isStuckAfter([...attempts, 30])).to.equal(false);
+  });
+});
+
+describe('the progress of the state machine', () => {
+  /** A node with 100 committed entries, and a function that lets time pass while it applies some each second. */
+  function nodeWithBacklog(role: State['role']) {
+    const entries = Array.from({ length: 100 }, (_, at) => {
+      return { index: at + 1, term: 1, command: null, size: 1, line: undefined, bytes: undefined };
+    });
+    const state = new State({
+      id: 'n1',
+      configuration: configurationOf({ nodes: { n1: 'n1:7001' }, voters: ['n1'] }),
+      vote: { term: 1, votedFor: null },
+      base: { index: 0, term: 0 },
+      entries,
+      commit: entries.length,
+    });
+    state.role = role;
+    let now = 0;
+    const health = new Health({
+      state,
+      storage: { isFull: false } as ReplicaContext['storage'],
+      clock: { now: () => now } as ReplicaContext['clock'],
+      memory: ENDLESS,
+      leaderTimeout: 2_000,
+      hasHeartbeats: true,
+    });
+    const run = (seconds: number, appliedPerSecond: number) => {
+      for (const end = now + seconds * 1_000; now < end; now += 100) {
+        if (now % 1_000 === 0) state.applied += appliedPerSecond;
+        health.sample(0, 0);
+      }
+    };
+    return { health, run };
+  }
+
+  it('a follower is stalled while it applies nothing, but not while it works off a backlog', () => {
+    const { health, run } = nodeWithBacklog('follower');
+    run(10, 1);
+    expect(health.stalls).to.equal(undefined);
+    run(6, 0);
+    expect(health.stalls).to.deep.equal(['apply']);
+    run(1, 1);
+    expect(health.stalls).to.equal(undefined);
+  });
+
+  it('a leader that applies nothing cannot complete writes', () => {
+    const { health, run } = nodeWithBacklog('leader');
+    run(6, 0);
+    expect(health.stalls).to.deep.equal(['apply', 'commit']);
+    expect(health.notices).to.include(
+      'the cluster cannot commit writes: its leader n1 takes over 5 s to apply them',
+    );
+  });
+});

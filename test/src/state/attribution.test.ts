@@ -1,0 +1,222 @@
+import { readFileSync } from 'node:fs';
+import { expect } from 'chai';
+import { connect } from '../../../client/client.ts';
+import type { Command } from '../../../src/state/command-levels.ts';
+import { apply } from '../../../src/state/commands.ts';
+import { ImageReader, imageOf } from '../../../src/state/image.ts';
+import { Store } from '../../../src/state/store.ts';
+import { LIMITS } from '../../../src/wire/limits.ts';
+import { TestCertificates } from '../../shared/certificates.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { cheapHash } from '../../shared/passwords.ts';
+import { raftline } from '../../shared/program.ts';
+import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
+
+const NOON = Date.UTC(2026, 11, 22, 12);
+
+describe('when a revision was made, and by whom', () => {
+  /** A store with the user ann, whose login is 2, after four revisions at level 4. */
+  function storeWithPast(): Store {
+    const store = new Store();
+    for (const command of [
+      { op: 'set', key: '/old', value: 'x' },
+      { op: 'upgrade', level: 4, version: '0.3.0' },
+      { op: 'set-user', user: 'ann', hash: cheapHash('ann'), at: 1_000, epoch: NOON },
+      { op: 'set', key: '/a', value: 'x', by: 2, at: 2_000 },
+      { op: 'set', key: '/b', value: 'x', by: 2, at: 2_099 },
+      { op: 'add', key: '/c', by: 7, login: 2, at: 2_100 },
+      { op: 'set', key: '/d', value: 'x', who: 'a certificate' },
+      { op: 'set', key: '/d', value: 'y' },
+    ] as Command[])
+      expect(apply(store, command).ok, JSON.stringify(command)).to.equal(true);
+    return store;
+  }
+
+  const EXPECTED = [
+    [undefined, undefined],
+    [NOON + 1_000, undefined],
+    [NOON + 2_000, 'ann'],
+    [NOON + 2_000, 'ann'],
+    [NOON + 2_100, 'ann'],
+    [NOON + 2_100, 'a certificate'],
+    [NOON + 2_100, undefined],
+  ];
+
+  function attributions({ history }: Store): unknown[] {
+    return EXPECTED.map((_, at) => {
+      const { date, user } = history.attributionOf(at + 1);
+      return [date, user];
+    });
+  }
+
+  function read(image: Iterable<unknown>): Store {
+    const reader = new ImageReader();
+    for (const record of image) reader.take(JSON.parse(JSON.stringify(record)));
+    return reader.finish();
+  }
+
+  it('the history has the time and the user of each revision, and nothing of what an earlier version wrote', () => {
+    const store = storeWithPast();
+    expect(attributions(store)).to.deep.equal(EXPECTED);
+    expect(attributions(new Store(store)), 'a copy').to.deep.equal(EXPECTED);
+    expect(store.history.attributionOf(3), 'shared').to.equal(store.history.attributionOf(4));
+  });
+
+  it('a snapshot keeps the times and users from level 4 on, and an earlier version gets none', () => {
+    const store = storeWithPast();
+    const copy = read(imageOf(store));
+    expect(attributions(copy)).to.deep.equal(EXPECTED);
+    apply(copy, { op: 'set', key: '/e', value: 'x', at: 5_000 });
+    expect(copy.history.attributionOf(8).date, 'goes on').to.equal(NOON + 5_000);
+    expect(read(imageOf(store, false)).history.attributionOf(3)).to.deep.equal({
+      date: undefined,
+      user: undefined,
+    });
+    const young = new Store();
+    apply(young, { op: 'set', key: '/a', value: 'x' });
+    expect(JSON.stringify([...imageOf(young)])).not.to.match(/date|user|epoch/);
+  });
+
+  it('a cluster that continues from a backup has the history of the earlier one, and an earlier version does not', () => {
+    const NEXT = 1_000_000_000_000;
+    const store = storeWithPast();
+    store.succeed();
+    const { history, rev, accessLog } = read(imageOf(store, true));
+    expect(accessLog.notes.map(note => note.rev)).to.deep.equal([NEXT + 2]);
+    expect([history.compacted, history.last, history.inherited]).to.deep.equal([NEXT, rev, rev]);
+    expect(history.attributionOf(NEXT + 3)).to.deep.equal({ date: NOON + 2_000, user: 'ann' });
+    expect(read(imageOf(store, false)).history.compacted).to.equal(rev);
+  });
+
+  it('however many rights were changed, each record of a snapshot fits a line between nodes', () => {
+    const store = storeWithPast();
+    const prefixes = Array.from({ length: 128 }, (_, at) => `/\u0001${at}/`.padEnd(1_000, '\u0001'));
+    for (let change = 0; change < 300; change += 1)
+      apply(store, { op: 'set-role', role: `r${change % 2}`, read: prefixes, write: prefixes });
+    const logins = Array.from(
+      { length: 2_000 },
+      (_, at) => [`user-${at}`.padEnd(64, 'x'), 1, '::1'] as const,
+    );
+    apply(store, { op: 'refused', logins, at: 3_000 });
+    expect(store.accessLog.rights.at(-1)).to.include({ op: 'set-role', name: 'r1', rev: store.rev });
+    expect(store.accessLog.logins).to.have.length(1_000);
+    // A record of the history, and not of a role itself, whose request was as long.
+    const [record] = [...imageOf(store)].filter(each => Object.hasOwn(each as object, 'history'));
+    expect(Buffer.byteLength(JSON.stringify(record))).to.be.within(100_000, LIMITS.line);
+  });
+
+  it('the time and the user of a change have no effect on the hash of the state, or on a repeated change', () => {
+    const [one, other] = [new Store(), new Store()];
+    const set = { op: 'set', key: '/a', value: 'x', session: 1, seq: 1, at: 2_000 } as const;
+    for (const store of [one, other]) apply(store, { op: 'session', at: 1_000 });
+    apply(one, { ...set, epoch: NOON, who: 'app' });
+    apply(other, set);
+    expect(one.hash).to.equal(other.hash);
+    expect(apply(one, { ...set, epoch: NOON + 5_000, who: 'another' })).to.deep.equal(apply(other, set));
+  });
+});
+
+describe('the user of a change, from the client to the history', function () {
+  this.timeout(60_000);
+  let certificates: TestCertificates;
+  let cluster: MemberCluster;
+  let leader: string;
+  let follower: string;
+  const begun = Date.now();
+
+  before(async () => {
+    certificates = await TestCertificates.make();
+    cluster = new MemberCluster();
+    for (const id of ['n1', 'n2']) {
+      const security = certificates.security(id, { isOptional: true, clientAuth: true });
+      await cluster.start(id, { security });
+    }
+    cluster.connect = address => certificates.connect(address, 'n3');
+    leader = await cluster.initialise('n1', 'n2');
+    follower = leader === 'n1' ? 'n2' : 'n1';
+  });
+  after(async () => {
+    await cluster.close();
+    certificates.remove();
+  });
+
+  function textOf(file: string): string {
+    return readFileSync(certificates.path(file), 'utf8');
+  }
+
+  async function ask(id: string, name: string | undefined, ...requests: object[]): Promise<void> {
+    const address = cluster.address(id);
+    const client = await (name === undefined
+      ? LineClient.connect(address)
+      : certificates.connect(address, name));
+    client.send(...requests);
+    for (const reply of await client.replies(requests.length))
+      expect(reply.ok, JSON.stringify(reply)).to.equal(true);
+    await client.close();
+  }
+
+  it('a change has the user of its connection, whichever node took it', async () => {
+    await cluster.ask(leader, { op: 'set-user', user: 'ann', hash: cheapHash('ann'), all: true });
+    const login = { op: 'auth', user: 'ann', password: 'ann' };
+    const set = { op: 'set', key: '/a', value: 'x' };
+    await ask(leader, 'admin', set);
+    await ask(follower, 'admin', set);
+    await ask(follower, 'admin', login, set);
+    await ask(follower, undefined, login, set, { op: 'whoami' });
+    await ask(leader, undefined, set);
+    await ask(follower, 'n4', { op: 'remove', key: '/a' });
+    const client = connect(`raftlines://${cluster.address(follower)}`, {
+      tls: { ca: textOf('ca.crt'), cert: textOf('app.crt'), key: textOf('app.key') },
+    });
+    const { events } = await client.history('/a');
+    expect(events.map(({ user, type }) => [user, type])).to.deep.equal([
+      ['admin', 'set'],
+      ['admin', 'set'],
+      ['ann', 'set'],
+      ['ann', 'set'],
+      [undefined, 'set'],
+      ['n4.node.raftline', 'remove'],
+    ]);
+    for (const { time = '' } of events)
+      expect(Date.parse(time)).to.be.within(begun - 1_000, Date.now() + 1_000);
+    const updates = client.watch('/a', { from: events[0]?.rev ?? 0, who: true });
+    expect((await updates.next()).value).to.deep.include({
+      type: 'events',
+      user: 'admin',
+      time: events[0]?.time,
+    });
+    await updates.return();
+    await client.close();
+  });
+
+  it('a request that names another user is refused', async () => {
+    const app = await certificates.connect(cluster.address(leader), 'app');
+    for (const field of ['by', 'who', 'login', 'epoch', 'at'])
+      expect((await app.ask({ op: 'set', key: '/b', value: 'x', [field]: 1 })).error?.code).to.equal(
+        'BAD_REQUEST',
+      );
+    await app.close();
+  });
+
+  it('raftline history shows the time in local time and the user, in a pipe only with --who', async () => {
+    await ask(leader, 'app', { op: 'set', key: '/told', value: 'x' }, { op: 'remove', key: '/told' });
+    const tls = ['--tls-ca', 'ca.crt', '--tls-cert', 'app.crt', '--tls-key', 'app.key'];
+    const flags = tls.map(word => (word.startsWith('--') ? word : certificates.path(word)));
+    const args = ['history', '/told', '--address', `raftlines://${cluster.address(leader)}`, ...flags];
+    const plain = await raftline(args);
+    const revs = plain.out.split('\n').map(line => line.split('\t')[0]);
+    expect(plain.out).to.equal(`${revs[0]}\tset\tx\n${revs[1]}\tremove\n`);
+    const { out } = await raftline([...args, '--who'], { env: { TZ: 'Pacific/Kiritimati' } });
+    const [set = [], removed = []] = out.split('\n').map(line => line.split('\t'));
+    expect([set[1], set[2], set[4], removed[1], removed[2], removed[4]]).to.deep.equal([
+      'set',
+      'x',
+      'app',
+      'remove',
+      '',
+      'app',
+    ]);
+    const shown = Date.parse(`${set[3]?.replace(' ', 'T')}+14:00`);
+    expect(shown).to.be.within(begun - 2_000, Date.now() + 1_000);
+  });
+});

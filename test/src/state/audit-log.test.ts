@@ -1,0 +1,162 @@
+import { expect } from 'chai';
+import type { AccessRequest } from '../../../src/state/access.ts';
+import { AccessLog } from '../../../src/state/access-log.ts';
+import { UNATTRIBUTED } from '../../../src/state/history.ts';
+import type { Store } from '../../../src/state/store.ts';
+import { fill, read, set, storeAfter, txn } from './stores.ts';
+
+const changed = (log: AccessLog, request: object, rev = 1) =>
+  log.changed(request as AccessRequest, rev, UNATTRIBUTED);
+
+describe('the audit log of permissions', () => {
+  const cases: [request: object, name: string | undefined, about: string | undefined][] = [
+    [
+      { op: 'set-user', user: 'u', hash: 'h', roles: ['a', 'b'], all: true },
+      'u',
+      'a new password, roles a,b, all',
+    ],
+    [{ op: 'set-user', user: 'u', roles: [], all: false }, 'u', undefined],
+    [{ op: 'set-user', user: 'u', read: ['/a'] }, 'u', undefined],
+    [{ op: 'set-role', role: 'r', read: ['', '/a'], write: [], backup: true }, 'r', "read '',/a, backup"],
+    [
+      { op: 'set-role', role: 'r', write: ['/b'], cluster: true, limits: { keys: 5 } },
+      'r',
+      'write /b, cluster, max-keys 5',
+    ],
+    [{ op: 'remove-role', role: 'r' }, 'r', undefined],
+    [{ op: 'access', on: true }, undefined, 'on'],
+    [{ op: 'access', on: false }, undefined, 'off'],
+  ];
+  for (const [request, name, about] of cases) {
+    it(`${JSON.stringify(request)} is recorded as ${about ?? 'granting nothing'}`, () => {
+      expect(changed(new AccessLog(), request).rights[0]).to.include({ name, about });
+    });
+  }
+
+  it('the log keeps the latest 1,000 records, or fewer if they are long', () => {
+    const keptOf = (about: string | undefined) => {
+      const notes = Array.from(
+        { length: 1_200 },
+        (_, rev) => ({ ...UNATTRIBUTED, rev, op: 'access', name: 'n', about }) as const,
+      );
+      return changed(new AccessLog(notes), { op: 'remove-user', user: 'u' }).rights.length;
+    };
+    // The newest record takes 256 of 480,000 bytes, and each other one 256 and 6 for each character.
+    expect([keptOf(undefined), keptOf('x'.repeat(124))]).to.deep.equal([1_000, 480]);
+  });
+
+  it('rejected logins of one user are merged for less than a minute', () => {
+    const attempts: [user: string, date: number | undefined][] = [
+      ['ann', 1_000_000],
+      ['', 1_000_001],
+      ['ann', 1_059_999],
+      ['ann', 1_060_000],
+      ['ann', 1_060_001],
+      ['ann', undefined],
+      ['ann', 1_060_002],
+    ];
+    const log = attempts.reduce(
+      (before, [user, date], at) => before.refused([[user, 2, `host${at}`]], at, date),
+      new AccessLog(),
+    );
+    expect(log.logins.map(({ name, count, address }) => `${name} ${count} ${address}`)).to.deep.equal([
+      'ann 4 host2',
+      'undefined 2 host1',
+      'ann 4 host4',
+      'ann 2 host5',
+      'ann 2 host6',
+    ]);
+  });
+
+  it('records are ordered by revision and date, and move with the revisions of a restored cluster', () => {
+    const note = (rev: number, date: number) =>
+      ({ rev, date, user: undefined, op: 'auth', name: 'n' }) as const;
+    const log = new AccessLog([note(1, 50), note(2, 20)], [note(1, 40), note(1, 60), note(3, 10)]);
+    expect(log.inherit(100).notes).to.deep.equal([
+      note(101, 40),
+      note(101, 50),
+      note(101, 60),
+      note(102, 20),
+      note(103, 10),
+    ]);
+  });
+});
+
+describe('the pages of changes', () => {
+  const EPOCH = Date.UTC(2026, 0, 1);
+  const at = (second: number) => ({ at: second * 1_000, epoch: EPOCH });
+  const rejected = (user: string, second: number) => ({
+    op: 'refused',
+    logins: [[user, 1, 'host']],
+    ...at(second),
+  });
+
+  /** Revisions 1, 3 and 4 change keys, revision 2 changes a role, and logins are rejected in between. */
+  const audited = () =>
+    storeAfter(
+      set('/a', 'x', at(1)),
+      rejected('ann', 2),
+      rejected('bob', 3),
+      { op: 'set-role', role: 'r', ...at(4) },
+      { ...txn(set('/b'), set('/c')), ...at(5) },
+      rejected('cat', 6),
+      set('/d', 'x', at(7)),
+    );
+
+  /** Each page as the keys and names in it, followed by its cursor. */
+  function pagesOf(store: Store, query: object): string[] {
+    const pages: string[] = [];
+    for (let after: string | null | undefined; after !== null; ) {
+      const { changes, next } = read(store, { op: 'changes', ...query, after });
+      pages.push(
+        [...changes.map(({ key, name }: Record<string, string>) => key ?? name), next].join(' ').trim(),
+      );
+      after = next;
+    }
+    return pages;
+  }
+
+  it('audit records follow the events of their revision, and a page can start at any of them', () => {
+    expect(pagesOf(audited(), {})).to.deep.equal(['/a ann bob r /b /c cat /d']);
+    expect(pagesOf(audited(), { limit: 1 })).to.deep.equal([
+      '/a 1.1000000000',
+      'ann 1.1000000001',
+      'bob 2.1000000000',
+      'r 3.0',
+      '/b 3.1',
+      '/c 3.1000000000',
+      'cat 4.0',
+      '/d',
+    ]);
+  });
+
+  it('audit records before the requested revision or time are left out', () => {
+    expect(pagesOf(audited(), { from: 2 })).to.deep.equal(['r /b /c cat /d']);
+    expect(pagesOf(audited(), { since: new Date(EPOCH + 3_000).toISOString() })).to.deep.equal([
+      'bob r /b /c cat /d',
+    ]);
+  });
+
+  it('a page ends before it exceeds a line, but has at least one change', () => {
+    const store = storeAfter(
+      ...['/a', '/b', '/c'].map(key => set(key, 'x'.repeat(400_000))),
+      set('/c', 'y'.repeat(900_000)),
+    );
+    expect(pagesOf(store, {})).to.deep.equal(['/a /b 3.0', '/c 4.0', '/c']);
+  });
+
+  it('a page examines at most 32,768 events, even if none matches', () => {
+    const store = storeAfter();
+    store.history.add(Array(32_770).fill({ key: '/other', entry: undefined, prev: undefined }), 0, 0);
+    expect(pagesOf(store, { key: '/a' })).to.deep.equal(['1.32768', '']);
+  });
+
+  it('an event has a lease, a time and a user only if there was one', () => {
+    const store = fill(storeAfter({ op: 'grant', ttl: 5, at: 0 }, set('/a')), 1, 'x', 1);
+    const event = { type: 'set', value: 'x', version: 1, prev: null };
+    expect(read(store, { op: 'changes' }).changes).to.deep.equal([
+      { ...event, rev: 1, key: '/a', create: 1, mod: 1 },
+      { ...event, rev: 2, key: '/00000', create: 2, mod: 2, lease: 1 },
+    ]);
+  });
+});

@@ -1,0 +1,99 @@
+import { expect } from 'chai';
+import {
+  isCommand,
+  LEVEL,
+  levelHoldIn,
+  levelOf,
+  newSince,
+  Outdated,
+  unknownIn,
+} from '../../../src/state/command-levels.ts';
+import { needsTime } from '../../../src/state/commands.ts';
+import { Store } from '../../../src/state/store.ts';
+import type { ChangeRequest } from '../../../src/wire/ops.ts';
+import { set, storeAfter, txn, write } from './stores.ts';
+
+describe('classifying the entries of the log', () => {
+  it('writes and the commands of the leader are for the state machine, and nothing else is', () => {
+    const commands = ['set', 'time', 'refused', 'upgrade'].map(op => ({ op }));
+    const others = [null, 'set', {}, { op: 'configure' }, { op: 'get' }];
+    expect([...commands, ...others].filter(isCommand)).to.deep.equal(commands);
+  });
+
+  it('a malformed part of a command has an unknown feature level', () => {
+    for (const part of [null, 'x']) {
+      const commands = [
+        txn(part),
+        set('/a', 'x', { if: [part] }),
+        { op: 'set-role', role: 'r', limits: part },
+      ];
+      expect(commands.map(levelOf)).to.deep.equal(Array(3).fill(Number.POSITIVE_INFINITY));
+    }
+  });
+
+  it('a node says whether the level, the command or a field is unknown to it', () => {
+    const upgrade = (level: number) => ({ op: 'upgrade', level, version: '9.0.0' });
+    expect(unknownIn(upgrade(LEVEL + 1))).to.include('which raftline 9.0.0 knows');
+    expect(unknownIn(upgrade(LEVEL))).to.include('"upgrade" with a field');
+    expect(unknownIn({ op: 'fly', level: LEVEL + 1 })).to.include('the command "fly"');
+    expect(String(new Outdated('n1', 'why'))).to.match(/^Outdated: n1 stops/);
+  });
+
+  it('a held level lists the operations and fields that it rejects, without those of sessions', () => {
+    expect(newSince(LEVEL)).to.deep.equal([]);
+    expect(newSince(2)).to.include('set-user');
+    expect(newSince(3)).to.include('set-role limits').and.not.include('set-user');
+    expect(newSince(1).filter(name => /^set( key| answered)?$|^get/.test(name))).to.deep.equal([]);
+  });
+
+  it('a hold of the level needs both a level and a start time', () => {
+    const holds = [{ level: 4, since: 1 }, { level: 4 }, { since: 1 }, null].map(levelHoldIn);
+    expect(holds).to.deep.equal([{ level: 4, since: 1 }, undefined, undefined, undefined]);
+  });
+
+  it('a write gets the time if it starts or prolongs a lease or a session', () => {
+    const add = { op: 'add', key: '/n' };
+    const timed = [
+      { op: 'grant', ttl: 1 },
+      set('/a', 'x', { session: 1 }),
+      { ...add, ttl: 1 },
+      txn(add, { ...add, ttl: 1 }),
+    ];
+    const untimed = [set('/a'), add, txn(add)];
+    expect(([...timed, ...untimed] as ChangeRequest[]).filter(needsTime)).to.deep.equal(timed);
+  });
+});
+
+describe('the feature level of a backup', () => {
+  const admin = { op: 'set-user', user: 'root', hash: 'h', all: true };
+  const cases: [content: string, level: number, commands: object[]][] = [
+    ['only keys', 1, [set('/a')]],
+    ['a user', 3, [admin]],
+    ['a role', 3, [{ op: 'set-role', role: 'r' }]],
+    [
+      'a quota',
+      4,
+      [
+        { op: 'set-role', role: 'q' },
+        { op: 'set-role', role: 'r', limits: { keys: 1 } },
+      ],
+    ],
+    ['a key with an owner', 4, [admin, { op: 'access', on: true }, set('/a', 'x', { by: 1 })]],
+    ['a string lease id', 5, [{ op: 'grant', lease: '9007199254740993', ttl: 1, at: 0 }]],
+    ['a long value', 6, [set('/a', 'x'.repeat(1_024))]],
+  ];
+  for (const [content, level, commands] of cases) {
+    it(`a store with ${content} needs level ${level}, and so do its copies`, () => {
+      const replaced = new Store();
+      replaced.become(storeAfter(...commands));
+      for (const store of [new Store(storeAfter(...commands)), replaced]) {
+        store.lower();
+        expect([store.level, Number.isFinite(store.quickAfter)]).to.deep.equal([level, level === 6]);
+      }
+    });
+  }
+
+  it('an upgrade never lowers the level', () => {
+    expect(write(storeAfter(), { op: 'upgrade', level: 2, version: 'old' }).level).to.equal(LEVEL);
+  });
+});

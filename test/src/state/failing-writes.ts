@@ -1,0 +1,77 @@
+import type { Command } from '../../../src/state/command-levels.ts';
+
+const set = (key: string, value: string, more: object = {}) => ({ op: 'set', key, value, ...more });
+const txn = (then: readonly object[]) => ({ op: 'txn', then });
+const times = <Item>(count: number, item: (index: number) => Item) =>
+  Array.from({ length: count }, (_, index) => item(index));
+
+const LONG_KEY = `/${'k'.repeat(58)}😀 and more`;
+const LARGE = 'x'.repeat(600_000);
+const ALL_SMALL = { op: 'range', key: '/small/', to: '/small0' };
+
+/**
+ * A log at a feature level from 6 on, in which a session retains every error that the state machine had at level 6.
+ * Released hashes depend on it: add to it only together with a new hash from the release.
+ */
+export function failingWrites(level: number): Command[] {
+  const comparisons = ['=', '!=', '<', '>'].flatMap(is => {
+    const offset = is === '=' ? 1 : 0;
+    const tests = [{ mod: 1 + offset }, { create: 1 + offset }, { version: 1 + offset }, { lease: offset }];
+    return [...tests, { value: `text${offset || ''}` }].map(test => set('/a', '', { if: [{ ...test, is }] }));
+  });
+  const setup = [
+    { op: 'upgrade', level, version: '' },
+    { op: 'session' },
+    set('/a', 'text'),
+    set('/max', String(Number.MAX_SAFE_INTEGER)),
+    set('/large/1', LARGE),
+    set('/large/2', LARGE),
+    { op: 'grant', ttl: 60, lease: 7 },
+    ...times(513, batch => txn(times(128, index => set(`/small/${batch}/${index}`, '')))),
+    { op: 'set-role', role: 'app', write: [''], limits: { keys: 1, bytes: 20, leases: 1, sessions: 1 } },
+  ];
+  const failing = [
+    ...comparisons,
+    set('/a', '', { if: [{ absent: true }] }),
+    set(LONG_KEY, '', { if: [{ exists: true }] }),
+    set('/none', '', { if: [{ value: '' }] }),
+    ...['value', 'lease', 'both'].map(keep => set('/none', '', { keep })),
+    { op: 'add', key: '/a', by: 1 },
+    { op: 'add', key: '/max', by: 1 },
+    { op: 'remove', prefix: '/large/', prev: true },
+    txn([set('/b', ''), txn([{ op: 'range', key: '/large/', to: '/large0' }])]),
+    txn([set('/b', ''), txn(times(2, () => ({ op: 'get', key: '/large/1' })))]),
+    txn(times(17, () => ALL_SMALL)),
+    txn([{ ...ALL_SMALL, by: 'mod' }]),
+    { op: 'grant', ttl: 60, lease: 7 },
+    { op: 'renew', lease: '9007199254740993' },
+    { op: 'compact', rev: 1_000 },
+    { op: 'set-role', role: 'app', seen: 1 },
+    { op: 'remove-user', user: 'nobody' },
+    { op: 'remove-role', role: 'none' },
+    { op: 'access', on: true },
+    // The last of these results evicts the first.
+    ...times(14, () => txn([{ op: 'get', key: '/large/1' }])),
+  ];
+  const by = 3;
+  const users = [
+    { op: 'set-user', user: 'root', hash: 'hash', all: true },
+    { op: 'set-user', user: 'app', roles: ['app'] },
+    { op: 'access', on: true },
+    { op: 'session', by },
+    { op: 'grant', ttl: 60, by },
+    set('/app', '', { by }),
+  ];
+  const overQuota = [
+    set('/more', ''),
+    set('/app', 'x'.repeat(20)),
+    { op: 'grant', ttl: 60 },
+    { op: 'session' },
+  ];
+  return [
+    ...setup,
+    ...failing.map((command, index) => ({ ...command, session: 1, seq: index + 1 })),
+    ...users,
+    ...overQuota.map((command, index) => ({ ...command, by, session: 2, seq: index + 1 })),
+  ] as Command[];
+}

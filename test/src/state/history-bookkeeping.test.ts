@@ -1,0 +1,90 @@
+import { expect } from 'chai';
+import { History, type KeyEvent, NO_HISTORY, UNATTRIBUTED, UNBOUNDED_HISTORY } from '../../../src/state/history.ts';
+
+const EVENT: KeyEvent = { key: '/a', entry: undefined, prev: undefined };
+
+/** Adds revisions up to `last`. Revision n takes n characters, and has the date 10 n. */
+function extend(history: History, last: number): History {
+  for (let rev = history.last + 1; rev <= last; rev += 1)
+    history.add([EVENT], rev, rev, { date: 10 * rev, user: 'ann' });
+  return history;
+}
+
+/** Revisions 41 to 100, which begin and end in the middle of a chunk. */
+const sixtyRevisions = () => extend(new History({ revisions: 60, characters: 1_000_000 }), 100);
+
+describe('what the history knows of its revisions', () => {
+  it('the characters after a revision are those of the retained later ones', () => {
+    const history = sixtyRevisions();
+    const sumAfter = (rev: number) => (100 * 101 - rev * (rev + 1)) / 2;
+    for (let rev = 0; rev <= 140; rev += 1)
+      expect(history.charactersAfter(rev), `after ${rev}`).to.equal(
+        sumAfter(Math.min(Math.max(rev, 40), 100)),
+      );
+  });
+
+  it('the first revision since a date is found wherever it is', () => {
+    const history = sixtyRevisions();
+    for (let date = 0; date <= 1_100; date += 5)
+      expect(history.firstSince(date), `since ${date}`).to.equal(
+        Math.min(Math.max(Math.ceil(date / 10), 41), 101),
+      );
+  });
+
+  it('the date is known of each retained revision and of the last compacted one', () => {
+    const history = sixtyRevisions();
+    const dates = [1, 39, 40, 41, 100, 101, 500].map(rev => history.attributionOf(rev).date);
+    expect(dates).to.deep.equal([undefined, undefined, 400, 410, 1_000, undefined, undefined]);
+  });
+
+  it('a history that retains nothing still knows the date of its last revision', () => {
+    const emptied = new History(UNBOUNDED_HISTORY, sixtyRevisions());
+    emptied.settle(0);
+    emptied.limit(NO_HISTORY);
+    for (const history of [emptied, extend(new History(NO_HISTORY), 100)]) {
+      expect(history).to.include({ compacted: 100, characters: 0 });
+      expect(history.attributionOf(100)).to.deep.equal({ date: 1_000, user: undefined });
+      history.begin(200);
+      expect(history.attributionOf(200)).to.deep.equal(UNATTRIBUTED);
+    }
+  });
+
+  it('a copy compacts exactly like its original', () => {
+    const describeState = (history: History) => [
+      history.compacted,
+      history.inherited,
+      history.characters,
+      history.attributionOf(history.compacted),
+    ];
+    const preparations: ((history: History) => void)[] = [
+      history => history.inherit(1_000),
+      history => history.settle(90, 50),
+      history => {
+        history.settle(50);
+        history.forget(70);
+      },
+      history => {
+        history.settle(100);
+        history.add([EVENT], 101, 5_000_000);
+      },
+      history => history.limit({ revisions: 1, characters: 1_000_000, time: 50 }),
+    ];
+    const continuations: ((history: History) => void)[] = [
+      () => {},
+      history => extend(history, history.last + 5),
+      history => history.settle(80),
+      history => history.forget(95),
+      history => history.limit({ revisions: 1, characters: 1_000_000, time: 10 }),
+    ];
+    for (const prepare of preparations) {
+      for (const proceed of continuations) {
+        const original = sixtyRevisions();
+        prepare(original);
+        const copy = new History(original.bounds, original);
+        proceed(original);
+        proceed(copy);
+        expect(describeState(copy)).to.deep.equal(describeState(original));
+      }
+    }
+  });
+});

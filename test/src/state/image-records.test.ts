@@ -1,0 +1,160 @@
+import { expect } from 'chai';
+import { ImageReader, imageOf, levelOfState } from '../../../src/state/image.ts';
+import { Store } from '../../../src/state/store.ts';
+import { reload } from './reload.ts';
+import { set, storeAfter, write } from './stores.ts';
+
+const HEAD = { rev: 0, keys: 0, hash: new Store().hash, time: 0, leases: 0, sessions: 0 };
+const SESSION = { session: [1, 60, 0, 0] };
+const OK = { ok: true, rev: 0 };
+const REVISION = [{ history: 0 }, { revision: 1 }];
+const SET = { set: ['/a', 'x', 1, 1, 1] };
+const STRING_LEASE = '9007199254740993';
+
+function readerAfter(records: readonly unknown[], maxHistoryCharacters?: number): ImageReader {
+  const reader = new ImageReader(maxHistoryCharacters);
+  for (const record of records) reader.take(structuredClone(record));
+  return reader;
+}
+
+describe('malformed records of a snapshot', () => {
+  /** For each error, the records that cause it, and the valid ones before them. */
+  const cases: [error: string, before: readonly unknown[], malformed: readonly unknown[]][] = [
+    [
+      'the revision and the totals',
+      [],
+      [null, { ...HEAD, hash: 1 }, { ...HEAD, rev: -1 }, { ...HEAD, time: 0.5 }],
+    ],
+    [
+      'is not a key',
+      [HEAD],
+      [
+        [1, 'x', 1, 1, 1],
+        ['/a', 1, 1, 1, 1],
+        ['/a', 'x', -1, 1, 1],
+        ['/a', 'x', 1, '1', 1],
+        ['/a', 'x', 1, 1, 1.5],
+        ['/a', 'x', 1, 1, 1, 1, 1, 1],
+      ],
+    ],
+    ['is incomplete', [HEAD], [{ access: [1] }, { access: [1, 1, 1] }, { access: '11' }, { lease: 'abc' }]],
+    [
+      'a number is missing',
+      [HEAD, { history: 0 }],
+      [{ lease: ['12', 1, 1] }, { lease: [[STRING_LEASE], 1, 1] }, { revision: 1, date: 'noon' }],
+    ],
+    [
+      'is not a result',
+      [HEAD, SESSION],
+      [
+        'abcde',
+        [1, 1, 0, 0, OK, 0],
+        [1, 1, 0.5, 0, OK],
+        [1, 1, 0, 0.5, OK],
+        ...[null, 'ok', {}, { ok: 1 }].map(outcome => [1, 1, 0, 0, outcome]),
+      ].map(result => ({ result })),
+    ],
+    ['there is no session 2', [HEAD, SESSION], [{ result: [2, 1, 0, 0, OK] }]],
+    ['appears twice', [HEAD, SESSION, { result: [1, 1, 0, 0, OK] }], [{ result: [1, 1, 0, 0, OK] }]],
+    ['session 1 is there already', [HEAD, SESSION], [SESSION]],
+    ['lease 1 is there already', [HEAD, { lease: [1, 1, 1] }], [{ lease: [1, 1, 1] }]],
+    ['revision 3 follows 1', [HEAD, ...REVISION, SET], [{ revision: 3 }]],
+    ['does not belong', [HEAD, ...REVISION], [null, { removed: 1 }, { prev: ['x', 1, 1, 1] }]],
+    ['does not belong', [HEAD, ...REVISION, SET], [{ prev: true }]],
+    [
+      'does not belong',
+      [HEAD, ...REVISION, SET, { revision: 2 }, SET],
+      [{ prev: 1 }, { other: true }, { other: [] }],
+    ],
+    ['does not belong', [HEAD, ...REVISION, SET, SET, { revision: 2 }], [{ prev: true }]],
+  ];
+  for (const [error, before, malformed] of cases) {
+    it(`${JSON.stringify(malformed[0])} and its like are rejected with "${error}"`, () => {
+      for (const record of malformed) {
+        const reader = readerAfter(before);
+        expect(() => reader.take(record), JSON.stringify(record)).to.throw(error);
+      }
+    });
+  }
+
+  it('a snapshot without records, or whose history ends early, is rejected', () => {
+    expect(() => readerAfter([]).finish()).to.throw('there is no record');
+    const records = [...imageOf(storeAfter(set('/a')))].slice(0, -2);
+    expect(() => readerAfter(records).finish()).to.throw('its history ends at 0 instead of 1');
+  });
+});
+
+describe('the records of a snapshot', () => {
+  it('a snapshot at feature level 1 has no field that the first release lacks', () => {
+    const store = write(new Store(), set('/a'), set('/a', 'y'));
+    const records = [...imageOf(store)];
+    expect(records).to.deep.equal([
+      { ...HEAD, rev: 2, keys: 1, hash: store.hash },
+      ['/a', 'y', 1, 2, 2],
+      ...REVISION,
+      SET,
+      { revision: 2 },
+      { set: ['/a', 'y', 1, 2, 2] },
+      { prev: ['x', 1, 1, 1] },
+    ]);
+    expect([levelOfState(records[0]), levelOfState({ level: 5 })]).to.deep.equal([1, 5]);
+  });
+
+  it('a date is written only for a revision whose date differs from the one before', () => {
+    const dated = (key: string, at: number) => set(key, 'x', { at, epoch: 5_000 });
+    const records = [...imageOf(storeAfter(dated('/a', 100), dated('/b', 150), dated('/c', 200)))];
+    expect(JSON.parse(JSON.stringify(records.slice(4)))).to.deep.equal([
+      { history: 0, epoch: 5_000, access: { rights: [], logins: [] } },
+      { revision: 1, date: 5_100 },
+      { set: '/a' },
+      { revision: 2 },
+      { set: '/b' },
+      { revision: 3, date: 5_200 },
+      { set: '/c' },
+    ]);
+  });
+
+  it('the revisions of a loaded history keep their age', () => {
+    const store = storeAfter();
+    for (let at = 1; at <= 96; at += 1) write(store, set('/a', 'x', { at: at * 1_000, epoch: 500_000 }));
+    const { history } = reload(store);
+    history.limit({ revisions: 1, characters: 1_000_000, time: 40_000 });
+    expect(history.compacted).to.equal(32);
+  });
+
+  it('a string lease id that only the history has still needs its feature level after loading', () => {
+    const granted = () =>
+      storeAfter(
+        { op: 'grant', lease: STRING_LEASE, ttl: 5, at: 0 },
+        set('/a', 'x', { lease: STRING_LEASE }),
+      );
+    const revoke = { op: 'revoke', lease: STRING_LEASE };
+    const stores = [
+      storeAfter(set('/a'), set('/a')),
+      write(granted(), revoke),
+      write(granted(), { op: 'compact', rev: 1 }, revoke),
+    ];
+    expect(stores.map(store => reload(store).leases.hasText)).to.deep.equal([false, true, true]);
+  });
+
+  it('a loaded history shares each entry between its events and the present key', () => {
+    const store = reload(write(new Store(), set('/a'), set('/a'), { op: 'remove', key: '/a' }, set('/a')));
+    const [first, second, third, fourth] = [1, 2, 3, 4].map(rev => store.history.at(rev)?.[0]);
+    expect(second?.prev).to.equal(first?.entry).and.include({ mod: 1 });
+    expect(third?.prev).to.equal(second?.entry).and.include({ mod: 2 });
+    expect(fourth?.entry).to.equal(store.get('/a'));
+  });
+
+  it('previous values from before the history go uncounted up to the limit of the history', () => {
+    const value = 'x'.repeat(600);
+    const store = storeAfter(
+      set('/a', value),
+      set('/b', value),
+      { op: 'compact', rev: 2 },
+      set('/a'),
+      set('/b'),
+    );
+    const { history } = readerAfter(JSON.parse(JSON.stringify([...imageOf(store)])), 1_000).finish();
+    expect(history.characters).to.equal(store.history.characters - 1_000);
+  });
+});

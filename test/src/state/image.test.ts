@@ -1,0 +1,259 @@
+import { expect } from 'chai';
+import type { Command } from '../../../src/state/command-levels.ts';
+import { apply } from '../../../src/state/commands.ts';
+import { ImageReader, imageOf } from '../../../src/state/image.ts';
+import { Store } from '../../../src/state/store.ts';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
+import { withSeed } from '../../../tools/shared/random.ts';
+
+/** A key that comes and goes in one revision. */
+const MOMENT = {
+  op: 'txn',
+  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+  then: [
+    { op: 'set', key: '/gone', value: 'at once' },
+    { op: 'remove', key: '/gone' },
+  ],
+} as const;
+
+describe('the image of a store, as in snapshots and backups', () => {
+  it('a store can be restored exactly from its image, whatever its keys', () => {
+    return withSeed(random => {
+      const store = new Store();
+      const names = ['/a', '/a/b', '/ä', '/\uff5e', '/\u{1f600}', '__proto__', '/nul\u0000', '/line\n'];
+      for (let change = random.below(200); change > 0; change -= 1) {
+        const key = `${random.pick(names)}${random.below(20)}`;
+        if (random.chance(0.3)) store.delete(key);
+        else store.put(key, `v${random.below(1_000)}`);
+        store.commit();
+      }
+      const copy = read(lines(store));
+      expect(copy.hash).to.equal(store.hash);
+      expect([...copy.entries('')]).to.deep.equal([...store.entries('')]);
+      expect(copy.put('/next', 'x').mod).to.equal(store.put('/next', 'x').mod);
+    });
+  });
+
+  it('an image shows the store as of one revision, while the store changes', () => {
+    const store = new Store();
+    for (let key = 0; key < 500; key += 1) store.put(`/k/${key}`, 'before');
+    store.commit();
+    const { hash } = store;
+    const image = imageOf(new Store(store));
+    const records: unknown[] = [];
+    for (const record of image) {
+      records.push(record);
+      store.put(`/k/${records.length}`, 'after');
+      store.delete(`/k/${records.length + 1}`);
+      store.commit();
+    }
+    expect(read(records).hash).to.equal(hash);
+  });
+
+  for (const level of [FEATURE_LEVEL.historyReferences - 1, FEATURE_LEVEL.historyReferences]) {
+    it(`at level ${level}, an image restores the whole history, even one that is at its size limit`, () =>
+      withSeed(random => {
+        const bounds = { revisions: 150, characters: random.pick([5_000, 20_000, 1_000_000]) };
+        let store = new Store(undefined, bounds);
+        store.raise(level);
+        for (let restart = 0; restart < 8; restart += 1) {
+          for (let change = random.below(120); change > 0; change -= 1) {
+            const key = `/${random.below(3)}/${random.below(10)}`;
+            if (random.chance(0.05)) apply(store, { op: 'remove', prefix: key.slice(0, 3) });
+            else if (random.chance(0.03)) apply(store, MOMENT);
+            else if (random.chance(0.1)) apply(store, { op: 'remove', key });
+            else apply(store, { op: 'set', key, value: String(change).padEnd(random.below(600)) });
+          }
+          if (random.chance(0.2)) store.succeed();
+          const restored = read(lines(store), bounds.characters);
+          restored.history.limit(bounds);
+          expect(revisionsOf(restored)).to.deep.equal(revisionsOf(store));
+          store = restored;
+        }
+      }));
+  }
+
+  it('a node with less memory than the writer of an image loads only the latest history', () => {
+    const store = new Store();
+    for (let rev = 1; rev <= 1_000; rev += 1)
+      apply(store, { op: 'set', key: '/a', value: `${rev}`.padEnd(934) });
+    const { history } = read(lines(store), 10_000);
+    expect([history.compacted, history.last]).to.deep.equal([990, 1_000]);
+    expect(history.at(991)).to.deep.equal(store.history.at(991));
+  });
+
+  it('an image contains the time of the last complete backup', () => {
+    const store = new Store();
+    expect(read(lines(store)).backedUp).to.equal(undefined);
+    const outcome = apply(store, { op: 'note-backup', at: 5_000, epoch: 1_700_000_000_000 });
+    expect(outcome).to.deep.equal({ ok: true, rev: 0 });
+    expect(read(lines(store)).backedUp).to.equal(1_700_000_005_000);
+  });
+
+  it('an image has each value once, unless earlier versions must be able to read it', () => {
+    const store = new Store();
+    store.raise(FEATURE_LEVEL.historyReferences - 1);
+    for (const value of ['first', 'second', 'third']) apply(store, { op: 'set', key: '/a', value });
+    const values = () => JSON.stringify(lines(store)).match(/first|second|third/g);
+    expect(values()).to.have.length(6);
+    store.raise(FEATURE_LEVEL.historyReferences);
+    expect(values()).to.have.members(['first', 'second', 'third']);
+  });
+
+  it('an image with a reference to a missing value is rejected', () => {
+    const store = new Store();
+    apply(store, { op: 'set', key: '/a', value: 'x' });
+    expect(() => read([...lines(store), { set: '/b' }])).to.throw('refers to a key');
+    expect(() => read([...lines(store), { prev: true }])).to.throw('does not belong');
+  });
+
+  it('an image contains leases, sessions with their results, cluster time and the history', () => {
+    const store = new Store();
+    for (const command of [
+      { op: 'grant', ttl: 10, at: 1_000 },
+      { op: 'session', ttl: 60, at: 2_000 },
+      { op: 'set', key: '/leased', value: 'x', lease: 1, session: 1, seq: 3, prev: true, at: 3_000 },
+      {
+        op: 'set',
+        key: '/leased',
+        value: 'y',
+        lease: 1,
+        if: [{ absent: true }],
+        session: 1,
+        seq: 4,
+        at: 3_000,
+      },
+      { op: 'set', key: '/a', value: 'x' },
+      { op: 'set', key: '/a', value: 'y' },
+      { op: 'remove', prefix: '/' },
+      MOMENT,
+      { op: 'set', key: '/leased', value: 'z', lease: 1 },
+      { op: 'session', at: 4_000 },
+      { op: 'time', at: 5_000 },
+      { op: 'upgrade', level: 2, version: '0.2.0' },
+    ] as const) {
+      apply(store, command as Command);
+    }
+    const copy = read(lines(store));
+    expect([copy.hash, copy.time, copy.level]).to.deep.equal([store.hash, 5_000, 2]);
+    expect(copy.history.last).to.equal(6);
+    expect([...copy.leases.entries(0)]).to.deep.equal([...store.leases.entries(0)]);
+    expect(copy.leases.keysOf(1, 10)).to.deep.equal(['/leased']);
+    expect([...imageOf(copy)]).to.deep.equal([...imageOf(store)]);
+    const again = {
+      op: 'set',
+      key: '/leased',
+      value: 'x',
+      lease: 1,
+      session: 1,
+      seq: 3,
+      prev: true,
+      at: 6_000,
+    } as const;
+    for (const one of [store, copy]) {
+      expect(apply(one, again)).to.deep.equal({ ok: true, rev: 1, mod: 1, prev: null });
+    }
+    for (let rev = 1; rev <= 6; rev += 1) {
+      const told = store.history.at(rev)?.map(({ key, entry, prev }) => ({ key, entry, prev }));
+      expect(copy.history.at(rev)).to.deep.equal(told).and.not.to.deep.equal([]);
+    }
+    for (const one of [store, copy]) apply(one, { op: 'time', at: 60_000 });
+    expect([copy.hash, copy.size, copy.sessions.size]).to.deep.equal([store.hash, 0, 2]);
+  });
+
+  it('a restored history shares its values with the keys, so that none is in memory twice', () => {
+    const store = new Store();
+    for (const value of ['x', 'y', 'z']) apply(store, { op: 'set', key: '/a', value: value.repeat(1_000) });
+    const copy = read(lines(store));
+    const past = [1, 2, 3].map(rev => copy.history.at(rev)?.[0]);
+    expect(past[2]?.entry).to.equal(copy.get('/a'));
+    expect(past[2]?.prev).to.equal(past[1]?.entry);
+    expect(past[1]?.prev).to.equal(past[0]?.entry);
+  });
+
+  it('a restored history respects the limits of its node', () => {
+    const store = new Store(undefined, { revisions: 100, characters: 1_000_000 });
+    for (let step = 0; step < 250; step += 1) apply(store, { op: 'set', key: '/a', value: String(step) });
+    const copy = read(lines(store));
+    expect([copy.history.compacted, copy.history.last]).to.deep.equal([150, 250]);
+    expect(copy.history.at(151)?.[0])
+      .to.deep.include({ key: '/a' })
+      .and.nested.include({ 'entry.value': '150' });
+    const held = new Store(undefined, { revisions: 10, characters: 1_000_000 });
+    held.become(copy);
+    expect([held.history.compacted, held.history.last]).to.deep.equal([240, 250]);
+  });
+
+  it('an image with a missing, changed, repeated or invalid key is refused', () => {
+    const store = new Store();
+    for (const key of ['/a', '/b', '/c']) store.put(key, 'x');
+    store.commit();
+    const [head, a, b, c] = lines(store) as [unknown, unknown[], unknown[], unknown[]];
+    expect(() => read([head, a, b])).to.throw('2 keys');
+    expect(() => read([head, a, b, ['/c', 'y', 1, 1, 1]])).to.throw('hash');
+    expect(() => read([head, a, b, b])).to.throw('already');
+    expect(() => read([head, a, b, ['/c', 'x', 1, 1]])).to.throw('not a key');
+    expect(() => read([head, a, b, 7])).to.throw('does not belong');
+    expect(() => read([a, b, c])).to.throw('revision');
+    expect(() => read([])).to.throw('no record');
+  });
+
+  it('a store that is replaced by another state keeps its identity for its users', () => {
+    const held = new Store();
+    held.put('/old', 'x');
+    held.commit();
+    const other = new Store();
+    other.put('/\u{1f600}', 'x');
+    other.commit();
+    other.put('/\uff5e', 'x');
+    other.commit();
+    held.become(other);
+    expect([held.rev, held.hash]).to.deep.equal([other.rev, other.hash]);
+    expect([...held.entries('')].map(([key]) => key)).to.deep.equal(['/\uff5e', '/\u{1f600}']);
+  });
+
+  it('a store that another cluster continues reuses no number, and its leases start their time anew', () => {
+    const NEXT = 1_000_000_000_000;
+    const store = new Store();
+    const results = (commands: readonly Command[]) => commands.map(command => apply(store, command));
+    results([
+      { op: 'grant', ttl: 10, at: 0 },
+      { op: 'session', at: 0 },
+      { op: 'set', key: '/held', value: 'x', lease: 1 },
+      { op: 'time', at: 9_000 },
+    ]);
+    store.succeed();
+    const copy = read(lines(store));
+    expect(copy.hash).to.equal(store.hash);
+    expect([store.rev, store.history.inherited]).to.deep.equal([NEXT + 1, NEXT + 1]);
+    const [changed, granted, opened, late] = results([
+      { op: 'set', key: '/new', value: 'x' },
+      { op: 'grant', ttl: 10, at: 9_000 },
+      { op: 'session', at: 9_000 },
+      { op: 'set', key: '/late', value: 'x', session: 1, seq: 1, at: 9_000 },
+    ]);
+    expect(changed).to.include({ mod: NEXT + 2 });
+    expect(granted).to.include({ lease: NEXT + 2 });
+    expect(opened).to.include({ session: NEXT + 2 });
+    expect(late).to.have.nested.property('error.code', 'SESSION_EXPIRED');
+    apply(store, { op: 'time', at: 18_000 });
+    expect(store.get('/held'), 'whoever holds it may still believe so').to.include({ lease: 1 });
+    apply(store, { op: 'time', at: 20_000 });
+    expect(store.get('/held')).to.equal(undefined);
+  });
+});
+
+function lines(store: Store): unknown[] {
+  return [...imageOf(store)].map(record => JSON.parse(JSON.stringify(record)) as unknown);
+}
+
+function revisionsOf({ history }: Store): unknown[] {
+  const { compacted, last } = history;
+  return [compacted, ...Array.from({ length: last - compacted }, (_, at) => history.at(compacted + 1 + at))];
+}
+
+function read(records: readonly unknown[], maxHistoryCharacters?: number): Store {
+  const reader = new ImageReader(maxHistoryCharacters);
+  for (const record of records) reader.take(record);
+  return reader.finish();
+}

@@ -1,0 +1,244 @@
+import { expect } from 'chai';
+import { SLACK } from '../../../src/state/b-tree.ts';
+import type { Command } from '../../../src/state/command-levels.ts';
+import { apply } from '../../../src/state/commands.ts';
+import { ImageReader, imageOf } from '../../../src/state/image.ts';
+import { readStore } from '../../../src/state/queries.ts';
+import { Store } from '../../../src/state/store.ts';
+import type { LeaseId } from '../../../src/wire/fields.ts';
+import type { KeyOp } from '../../../src/wire/key-ops.ts';
+import type { Outcome } from '../../../src/wire/reply.ts';
+import { withSeed } from '../../../tools/shared/random.ts';
+
+const SECOND = 1_000;
+
+/** A store with lease 1 of ten seconds, granted at 0. */
+function given(): Store {
+  const store = new Store();
+  expect(apply(store, { op: 'grant', ttl: 10, at: 0 })).to.deep.equal({
+    ok: true,
+    rev: 0,
+    lease: 1,
+    ttl: 10,
+  });
+  return store;
+}
+
+const set = (key: string, lease?: LeaseId): Command =>
+  lease === undefined ? { op: 'set', key, value: '' } : { op: 'set', key, value: '', lease };
+
+function txn(ops: readonly KeyOp[]): Command {
+  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+  return { op: 'txn', then: ops };
+}
+
+function codeOf(outcome: Outcome): string {
+  return outcome.ok ? 'ok' : outcome.error.code;
+}
+
+function keysOf(store: Store): string[] {
+  return [...store.entries('')].map(([key]) => key);
+}
+
+function restored(store: Store): Store {
+  const reader = new ImageReader();
+  for (const record of imageOf(new Store(store))) reader.take(JSON.parse(JSON.stringify(record)));
+  return reader.finish();
+}
+
+describe('leases', () => {
+  it('a key shows its lease, and loses the lease when it is set without one', () => {
+    const store = given();
+    apply(store, set('/a', 1));
+    apply(store, set('/b', 1));
+    expect(readStore(store, { op: 'get', key: '/a' })).to.include({ lease: 1 });
+    const { entries } = readStore(store, { op: 'list', values: true }) as unknown as { entries: object[] };
+    expect(entries[0]).to.deep.equal({ key: '/a', value: '', create: 1, mod: 1, version: 1, lease: 1 });
+    apply(store, set('/a'));
+    expect(readStore(store, { op: 'get', key: '/a' })).to.not.have.property('lease');
+    expect(store.leases.keysOf(1, 10)).to.deep.equal(['/b']);
+    expect(store.leases.get(1)).to.include({ keys: 1 });
+    apply(store, { op: 'remove', key: '/b' });
+    expect(store.leases.get(1)).to.include({ keys: 0 });
+  });
+
+  it('a change with an unknown lease is refused', () => {
+    const store = given();
+    const outcome = apply(store, set('/a', 2));
+    expect(codeOf(outcome)).to.equal('LEASE_NOT_FOUND');
+    if (!outcome.ok) expect(outcome.error).to.include({ lease: 2, definite: true });
+    for (const op of ['renew', 'revoke'] as const) {
+      expect(codeOf(apply(store, { op, lease: 2, at: 0 }))).to.equal('LEASE_NOT_FOUND');
+    }
+    expect(store.rev).to.equal(0);
+  });
+
+  it('the numbers of the store step over those that clients have chosen', () => {
+    const store = given();
+    for (const lease of [2, 3, '9223372036854775807']) apply(store, { op: 'grant', ttl: 10, lease, at: 0 });
+    const count = { op: 'add', key: '/a', by: 1, ttl: 5 } as const;
+    const failing = txn([count, { op: 'get', key: '/a' }, { ...count, key: '/b', if: [{ mod: 7 }] }]);
+    expect(codeOf(apply(store, failing))).to.equal('CONFLICT');
+    expect([...store.leases.entries(0)].map(({ id }) => id)).to.deep.equal([1, 2, 3, '9223372036854775807']);
+    expect(apply(store, { op: 'grant', ttl: 10, at: 0 })).to.include({ lease: 4 });
+  });
+
+  it('a lease of 63 bits is restored exactly, and keeps a backup from earlier versions', () => {
+    const store = given();
+    apply(store, { op: 'upgrade', level: 5, version: '0.3.0' });
+    const lease = '9223372036854775807';
+    apply(store, { op: 'grant', ttl: 10, lease, at: 0 });
+    for (const id of [1, lease]) apply(store, set(`/${id}`, id));
+    const copy = restored(store);
+    expect(copy.hash).to.equal(store.hash);
+    expect(copy.get(`/${lease}`)).to.include({ lease });
+    expect(apply(copy, { op: 'time', at: 11_000 })).to.deep.equal(apply(store, { op: 'time', at: 11_000 }));
+    expect([copy.size, copy.hash]).to.deep.equal([0, store.hash]);
+    const late = restored(store);
+    late.lower();
+    expect(late.level, 'the history has the lease').to.equal(5);
+  });
+
+  it('revoking a lease removes its keys in one revision', () => {
+    const store = given();
+    for (const key of ['/b', '/a', '/c']) apply(store, set(key, 1));
+    apply(store, set('/kept'));
+    expect(apply(store, { op: 'revoke', lease: 1 })).to.deep.equal({
+      ...{ ok: true, rev: 5, lease: 1, ttl: 10, removed: 3 },
+    });
+    expect(keysOf(store)).to.deep.equal(['/kept']);
+    const events = store.history.at(5)?.map(({ key, entry, prev }) => [key, entry, prev?.lease]);
+    expect(events).to.deep.equal(['/a', '/b', '/c'].map(key => [key, undefined, 1]));
+    expect(store.leases.size).to.equal(0);
+    expect(store.leases.nextDue).to.equal(undefined);
+  });
+
+  it('revoking a lease without keys keeps the revision', () => {
+    const store = given();
+    expect(apply(store, { op: 'revoke', lease: 1 })).to.include({ rev: 0, removed: 0 });
+  });
+
+  it('a lease expires only when an entry in the log says that its time has passed', () => {
+    const store = given();
+    apply(store, set('/a', 1));
+    apply(store, { op: 'time', at: 10 * SECOND + SLACK - 1 });
+    expect(keysOf(store)).to.deep.equal(['/a']);
+    apply(store, { op: 'time', at: 10 * SECOND + SLACK });
+    expect(keysOf(store)).to.deep.equal([]);
+    expect(store.rev).to.equal(2);
+    expect(codeOf(apply(store, { op: 'renew', lease: 1, at: 11 * SECOND }))).to.equal('LEASE_NOT_FOUND');
+  });
+
+  it('renewing a lease restarts its time', () => {
+    const store = given();
+    apply(store, set('/a', 1));
+    expect(apply(store, { op: 'renew', lease: 1, at: 8 * SECOND })).to.deep.equal({
+      ...{ ok: true, rev: 1, lease: 1, ttl: 10 },
+    });
+    apply(store, { op: 'time', at: 18 * SECOND });
+    expect(keysOf(store)).to.deep.equal(['/a']);
+    apply(store, { op: 'time', at: 18 * SECOND + SLACK });
+    expect(keysOf(store)).to.deep.equal([]);
+  });
+
+  it('a lease whose time has passed can be renewed until an entry in the log ends it', () => {
+    const store = given();
+    apply(store, { op: 'session', at: 30 * SECOND });
+    expect(codeOf(apply(store, { op: 'renew', lease: 1, at: 30 * SECOND }))).to.equal('ok');
+  });
+
+  it('cluster time never goes back, so that an old time does not shorten a lease', () => {
+    const store = given();
+    apply(store, { op: 'time', at: 5 * SECOND });
+    apply(store, { op: 'time', at: 3 * SECOND });
+    apply(store, { op: 'grant', ttl: 10, at: 2 * SECOND });
+    expect([store.time, store.leases.get(2)?.deadline]).to.deep.equal([5 * SECOND, 15 * SECOND]);
+  });
+
+  it('leases that expire together end in one revision each, in the order of their deadlines', () => {
+    const store = given();
+    apply(store, { op: 'grant', ttl: 5, at: 0 });
+    apply(store, set('/ten', 1));
+    apply(store, set('/five', 2));
+    apply(store, { op: 'time', at: 60 * SECOND });
+    expect(store.rev).to.equal(4);
+    expect(store.history.at(3)?.[0]?.key).to.equal('/five');
+    expect(store.history.at(4)?.[0]?.key).to.equal('/ten');
+  });
+
+  it('a time entry with a limit ends a portion of the leases, each with all its keys, and the next one continues', () => {
+    const store = given();
+    for (let lease = 2; lease <= 10; lease += 1) apply(store, { op: 'grant', ttl: 10, at: lease });
+    for (let key = 0; key < 5; key += 1) apply(store, set(`/first/${key}`, 1));
+    apply(store, set('/second', 2));
+    apply(store, { op: 'session', ttl: 1, at: SECOND });
+    const portion = { op: 'time', at: 60 * SECOND, most: 4 } as const;
+    const left = [1, 2, 3].map(() => {
+      apply(store, portion);
+      return [store.leases.size, store.size, store.sessions.size];
+    });
+    expect(left).to.deep.equal([
+      [9, 1, 1],
+      [6, 0, 1],
+      [2, 0, 1],
+    ]);
+    expect(codeOf(apply(store, { op: 'renew', lease: 9, at: 60 * SECOND })), 'until its turn').to.equal('ok');
+    apply(store, portion);
+    expect([store.leases.size, store.sessions.size, store.rev]).to.deep.equal([1, 0, 8]);
+  });
+
+  it('`leases` lists the remaining seconds of each lease, page by page', () => {
+    const store = given();
+    for (let ttl = 1; ttl <= 4; ttl += 1) apply(store, { op: 'grant', ttl, at: 500 });
+    apply(store, set('/a', 1));
+    expect(readStore(store, { op: 'leases', limit: 2 })).to.deep.equal({
+      ok: true,
+      rev: 1,
+      leases: [
+        { lease: 1, ttl: 10, left: 10, keys: 1 },
+        { lease: 2, ttl: 1, left: 1, keys: 0 },
+      ],
+      next: 3,
+    });
+    expect(readStore(store, { op: 'leases', from: 3 }))
+      .to.deep.include({ next: null })
+      .and.property('leases')
+      .length(3);
+  });
+
+  it('a node restored from a snapshot has the same leases, after any history', () =>
+    withSeed(random => {
+      for (let game = 0; game < 40; game += 1) {
+        let [one, other] = [new Store(), new Store()];
+        let at = 0;
+        for (let step = 0; step < 150; step += 1) {
+          at += random.below(2 * SECOND);
+          const lease = 1 + random.below(6);
+          const key = random.pick(['/a', '/b', '/\uff5e', '/\u{1f600}', '/c']);
+          const command = random.pick<Command>([
+            { op: 'grant', ttl: 1 + random.below(10), at },
+            { op: 'renew', lease, at },
+            { op: 'revoke', lease },
+            { op: 'time', at },
+            { op: 'set', key, value: '', lease },
+            { op: 'set', key, value: '', lease },
+            { op: 'set', key, value: '' },
+            { op: 'remove', prefix: key },
+            txn([
+              { op: 'set', key, value: '', lease },
+              { op: 'set', key: '/a', value: '', lease: 3 },
+            ]),
+          ]);
+          expect(apply(one, command)).to.deep.equal(apply(other, structuredClone(command)));
+          expect(one.hash).to.equal(other.hash);
+          if (random.chance(0.1)) other = restored(other);
+          if (random.chance(0.05)) one = new Store(one);
+        }
+        expect([...one.entries('')]).to.deep.equal([...other.entries('')]);
+        const attached = [...one.entries('')].filter(([, entry]) => entry.lease !== undefined);
+        for (const [key, { lease = 0 }] of attached) expect(one.leases.keysOf(lease, 1_000)).to.include(key);
+        const counts = [...one.leases.entries(0)].reduce((sum, { keys }) => sum + keys, 0);
+        expect(counts).to.equal(attached.length);
+      }
+    }));
+});

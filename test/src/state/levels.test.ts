@@ -1,0 +1,224 @@
+import { expect } from 'chai';
+import { type Command, LEVEL, levelOf } from '../../../src/state/command-levels.ts';
+import { apply } from '../../../src/state/commands.ts';
+import { hashOfText } from '../../../src/state/digest.ts';
+import { ImageReader, imageOf } from '../../../src/state/image.ts';
+import { Store } from '../../../src/state/store.ts';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
+import type { KeyOp } from '../../../src/wire/key-ops.ts';
+
+function levelOfText(text: string): number {
+  return levelOf(JSON.parse(text));
+}
+
+describe('levels: which version knows which command', () => {
+  it('this version knows the level of every command that a log may have', () => {
+    const known = [
+      'null',
+      '{"op":"set","key":"/a","value":"x","if":[{"key":"/b","absent":true},{"mod":1}],"lease":1,"session":1,"seq":1,"at":1}',
+      '{"op":"txn","if":[{"key":"/a","mod":1}],"then":[{"op":"remove","prefix":"/a","if":[{"key":"/a","exists":true}]}]}',
+      '{"op":"add","key":"/a","by":-1,"ttl":5,"login":7,"at":1}',
+      '{"op":"time","at":1}',
+      '{"op":"configure","nodes":{"n1":"127.0.0.1:7001"},"voters":["n1"],"old":["n1"],"origin":"x"}',
+    ];
+    for (const text of known) expect(levelOfText(text), text).to.be.within(1, LEVEL);
+  });
+
+  it('an unknown command, field or condition has a level beyond this version', () => {
+    const unknown = [
+      '{"op":"rename","key":"/a","to":"/b"}',
+      '{"op":"constructor"}',
+      '{"op":"set","key":"/a","value":"1","ttl":5}',
+      '{"op":"set","key":"/a","value":"1","if":[{"prefix":"/a"}]}',
+      '{"op":"txn","then":[{"op":"rename","key":"/a"}]}',
+      '{"op":"txn","then":[],"else":[{"op":"set","key":"/a","value":"1","if":[{"mod":1,"hash":"x"}]}]}',
+      '{"op":"configure","nodes":{},"voters":[],"witnesses":["n4"]}',
+      '"set"',
+    ];
+    for (const text of unknown) expect(levelOfText(text), text).to.be.greaterThan(LEVEL);
+    const upgrade = `{"op":"upgrade","level":${LEVEL + 1},"version":"9.0.0"}`;
+    expect(levelOfText(upgrade), upgrade).to.equal(LEVEL + 1);
+  });
+
+  it('a lease whose number is text needs the level that has such leases', () => {
+    expect(levelOfText('{"op":"set","key":"/a","value":"1","lease":7}')).to.equal(1);
+    expect(levelOfText('{"op":"set","key":"/a","value":"1","lease":"9007199254740993"}')).to.equal(5);
+    expect(
+      levelOfText('{"op":"txn","then":[{"op":"set","key":"/a","value":"1","lease":"9007199254740993"}]}'),
+    ).to.equal(5);
+    expect(levelOfText('{"op":"revoke","lease":"9007199254740993"}')).to.equal(5);
+  });
+
+  it('the state hash is the one of earlier versions until the level is raised', () => {
+    const store = new Store();
+    apply(store, { op: 'set', key: '/a', value: '1' });
+    expect(store.hash, 'as version 0.1.0 had it').to.equal('8107ba17c16b2dc9-1');
+    apply(store, { op: 'upgrade', level: 2, version: '0.2.0' });
+    expect(store.hash).not.to.equal('8107ba17c16b2dc9-1');
+    expect([store.level, store.rev]).to.deep.equal([2, 1]);
+  });
+
+  it('long values have another hash from the level on that has it, also after a snapshot', () => {
+    const store = new Store();
+    const send = senderTo(store);
+    const [long, other] = ['x'.repeat(5_000), `${'x'.repeat(4_999)}y`];
+    const first = { op: 'set', key: '/a', value: long } as const;
+    send(first);
+    apply(store, { op: 'upgrade', level: FEATURE_LEVEL.fastHash, version: '' });
+    send({ op: 'set', key: '/b', value: long });
+    send({ op: 'remove', key: '/a', if: [{ value: 'x' }] }); // refused
+    const copy = restored(store);
+    expect([copy.hash, copy.quickAfter]).to.deep.equal([store.hash, 1]);
+    for (const one of [store, copy]) {
+      expect(apply(one, { ...first, session: 1, seq: 1 }), 'a repeated change').to.include({
+        ok: true,
+        rev: 1,
+      });
+      const reused = apply(one, { ...first, value: other, session: 1, seq: 1 });
+      expect(reused.ok, 'another change with the same number').to.equal(false);
+      apply(one, { op: 'set', key: '/a', value: other });
+      apply(one, { op: 'remove', key: '/b' });
+    }
+    expect(copy.hash).to.equal(store.hash);
+    store.lower();
+    expect([store.level, restored(store).hash]).to.deep.equal([FEATURE_LEVEL.fastHash, store.hash]);
+  });
+
+  it('a store without long values can leave the level of their hashes', () => {
+    const store = new Store();
+    apply(store, { op: 'upgrade', level: FEATURE_LEVEL.fastHash, version: '' });
+    apply(store, { op: 'set', key: '/a', value: 'short' });
+    store.lower();
+    expect([store.level, restored(store).hash]).to.deep.equal([1, store.hash]);
+  });
+
+  it('a change of rights is refused if its sender has not seen the latest one, also after a snapshot', () => {
+    const store = new Store();
+    apply(store, { op: 'set-role', role: 'web', read: ['/a/'] });
+    // Snapshots of this level do not tell who changed which rights.
+    const copy = restored(store);
+    for (const one of [store, copy]) apply(one, { op: 'upgrade', level: 6, version: '' });
+    const said = (one: Store, seen: number) => {
+      const outcome = apply(one, { op: 'set-role', role: 'web', read: ['/b/'], seen });
+      return outcome.ok ? outcome.rev : [outcome.error.code, outcome.error.rev];
+    };
+    for (const one of [store, copy]) {
+      expect([said(one, 0), said(one, 1)]).to.deep.equal([['CONFLICT', 1], 2]);
+      apply(one, { op: 'set', key: '/a', value: '1' });
+      expect([said(one, 1), said(restored(one), 1)]).to.deep.equal([
+        ['CONFLICT', 2],
+        ['CONFLICT', 2],
+      ]);
+      expect([said(one, 2), said(one, 3)]).to.deep.equal([4, ['CONFLICT', 4]]);
+    }
+    expect(copy.hash).to.equal(store.hash);
+  });
+
+  it('the quick hashes of long texts are always the same, and each character counts', () => {
+    const texts = [
+      'configuration '.repeat(2_000),
+      `${'x'.repeat(8_191)}😀${'y'.repeat(9_000)}`,
+      '設定'.repeat(6_000),
+      // Versions of Node encode such texts in different ways.
+      'é'.repeat(9_000),
+      '\ud800'.repeat(9_000),
+    ];
+    expect(texts.map(text => hashOfText(text, true))).to.deep.equal([
+      { high: 1295872320, low: 755656283 },
+      { high: 798275024, low: 1368120659 },
+      { high: 153932003, low: -306982859 },
+      { high: -53546330, low: -2033398106 },
+      { high: 489840242, low: -1710378439 },
+    ]);
+    for (const text of texts) {
+      const hashes = new Set([JSON.stringify(hashOfText(text, true))]);
+      const places = [0, 1, 7, 8, 8_190, 8_191, 8_193, text.length - 9, text.length - 2, text.length - 1];
+      for (const at of places)
+        hashes.add(JSON.stringify(hashOfText(`${text.slice(0, at)}~${text.slice(at + 1)}`, true)));
+      hashes.add(JSON.stringify(hashOfText(`${text}\0`, true)));
+      expect(hashes.size).to.equal(places.length + 2);
+    }
+  });
+
+  it('remembered errors keep their wording, since it is a part of the state hash', () => {
+    const store = new Store();
+    apply(store, { op: 'set', key: '/a', value: 'v'.repeat(600_000) });
+    const send = senderTo(store);
+    const get = { op: 'get', key: '/a' } as const;
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    const read = (...ops: KeyOp[]) => send({ op: 'txn', then: ops });
+    const broken = [{ mod: 7 }, { create: 7 }, { version: 7 }, { absent: true }, { value: 'x' }] as const;
+    for (const condition of broken) send({ op: 'remove', key: '/a', if: [condition] });
+    for (const condition of [{ exists: true }, { value: 'x' }] as const)
+      send({ op: 'remove', key: '/b', if: [condition] });
+    send({ op: 'set', key: '/b', value: '1', lease: 9 });
+    send({ op: 'renew', lease: 9 });
+    send({ op: 'revoke', lease: 9 });
+    read(get, get);
+    expect(store.hash, 'as version 0.1.0 had it').to.equal('8eeb90b78224bcc1-1');
+    // More than a session may remember: of the oldest results only that the changes were applied.
+    for (let count = 0; count < 15; count += 1) read(get);
+    expect(store.hash, 'as version 0.1.0 had it').to.equal('615ee0d3e7dff1c6-1');
+  });
+
+  it('remembered errors of an add keep their wording, since it is a part of the state hash', () => {
+    const store = new Store();
+    apply(store, { op: 'set', key: '/text', value: 'pg' });
+    const send = senderTo(store);
+    send({ op: 'add', key: '/text', by: 1 });
+    send({ op: 'add', key: '/a', by: Number.MAX_SAFE_INTEGER });
+    send({ op: 'add', key: '/a', by: 1 });
+    expect(store.hash, 'as the first version with add had it').to.equal('1582618853b25701-2');
+  });
+
+  it('remembered errors about users and roles keep their wording, since it is a part of the state hash', () => {
+    const store = new Store();
+    const send = senderTo(store);
+    send({ op: 'remove-user', user: 'ada' });
+    send({ op: 'remove-role', role: 'reader' });
+    send({ op: 'set-user', user: 'ada', roles: ['reader'] });
+    send({ op: 'access', on: true });
+    expect(store.hash, 'as the first version with users had it').to.equal('aacc05d8a9ca7ef2-0');
+  });
+
+  it('remembered errors about limits keep their wording, since it is a part of the state hash', () => {
+    const store = new Store();
+    apply(store, { op: 'upgrade', level: 4, version: '' });
+    apply(store, { op: 'set-role', role: 'web', all: true, limits: { keys: 1, bytes: 9, leases: 1 } });
+    apply(store, { op: 'set-user', user: 'ada', hash: 'ada', roles: ['web'] });
+    apply(store, { op: 'access', on: true });
+    apply(store, { op: 'session', by: 2, at: 1_000 });
+    const changes = [
+      { op: 'set', key: '/a', value: 'x' },
+      { op: 'set', key: '/b', value: 'x' },
+      { op: 'set', key: '/a', value: 'too long' },
+      { op: 'grant', ttl: 5 },
+      { op: 'grant', ttl: 5 },
+    ];
+    const reached = changes.map((change, seq) => {
+      const outcome = apply(store, { ...change, by: 2, session: 1, seq: seq + 1, at: 1_000 } as Command);
+      return outcome.ok ? 'none' : outcome.error.resource;
+    });
+    expect(reached).to.deep.equal(['none', 'keys', 'bytes', 'none', 'leases']);
+    expect(store.hash, 'as the first version with limits had it').to.equal('1375dcf7248dfbb6-4');
+  });
+});
+
+/** Sends changes under a session, which remembers what became of them. */
+function senderTo(store: Store): (change: Command) => void {
+  apply(store, { op: 'session', at: 1_000 });
+  let seq = 0;
+  return change => {
+    seq += 1;
+    const outcome = apply(store, { ...change, session: 1, seq, at: 1_000 } as Command);
+    const isRetried = !outcome.ok && outcome.error.retry;
+    expect(isRetried, 'an error that is not remembered').to.equal(false);
+  };
+}
+
+/** The store that a node has after it has read a snapshot. */
+function restored(store: Store): Store {
+  const reader = new ImageReader();
+  for (const record of imageOf(new Store(store))) reader.take(JSON.parse(JSON.stringify(record)));
+  return reader.finish();
+}

@@ -1,0 +1,95 @@
+import { expect } from 'chai';
+import { Access, OWNER } from '../../../src/state/access.ts';
+import type { Request } from '../../../src/wire/ops.ts';
+import { storeAfter } from './stores.ts';
+
+/** The id of ann, and her login with a password. */
+const [ANN_ID, ANN_LOGIN] = [3, 4];
+
+/** The access control of a cluster in which ann has an empty role, and one with these rights. */
+function accessWith(rights: object): Access {
+  return storeAfter(
+    { op: 'set-user', user: 'root', hash: 'h', all: true },
+    { op: 'set-role', role: 'empty' },
+    { op: 'set-role', role: 'r', ...rights },
+    { op: 'set-user', user: 'ann', hash: 'h', roles: ['empty', 'r'] },
+    { op: 'access', on: true },
+  ).access;
+}
+
+describe('permissions for requests that do not enter the log', () => {
+  const requests: Record<string, object> = {
+    hello: { op: 'hello' },
+    status: { op: 'status' },
+    'cluster watch': { op: 'watch', cluster: true },
+    'key watch': { op: 'watch', key: '/a' },
+    administration: { op: 'remove-node' },
+    backup: { op: 'backup' },
+    'one lease': { op: 'leases', lease: 1 },
+    'all leases': { op: 'leases' },
+  };
+  const allowed = (rights: object, login?: number) =>
+    Object.keys(requests).filter(
+      name => accessWith(rights).refusal(login, requests[name] as Request) === undefined,
+    );
+
+  it('each right of a role allows its own requests, and no others', () => {
+    const basic = allowed({}, ANN_LOGIN);
+    expect(basic).to.deep.equal(['hello', 'status', 'cluster watch', 'one lease']);
+    const added = (rights: object) => allowed(rights, ANN_LOGIN).filter(name => !basic.includes(name));
+    expect([{ read: ['/a'] }, { cluster: true }, { backup: true }].map(added)).to.deep.equal([
+      ['key watch'],
+      ['administration'],
+      ['backup'],
+    ]);
+    expect(allowed({ all: true }, ANN_LOGIN)).to.deep.equal(Object.keys(requests));
+  });
+
+  it('a connection that has not logged in may only say hello', () => {
+    expect(allowed({ all: true })).to.deep.equal(['hello']);
+  });
+
+  it('a connection acts as a node, as its login, or as the user in its certificate', () => {
+    const identities = [
+      { node: 'n2', login: ANN_LOGIN },
+      { login: ANN_LOGIN, user: 'root' },
+      { user: 'ann' },
+      { user: 'eve' },
+      {},
+    ];
+    expect(identities.map(identity => accessWith({}).loginOf(identity))).to.deep.equal([
+      OWNER,
+      ANN_LOGIN,
+      ANN_ID,
+      undefined,
+      undefined,
+    ]);
+  });
+
+  it('a login is described with its roles, rights and limits', () => {
+    const access = accessWith({ read: ['/a'], limits: { keys: 5 } });
+    const nobody = { access: true, user: null, roles: [], read: [], write: [], cluster: false, all: false };
+    expect(access.describe(undefined)).to.deep.equal(nobody);
+    expect(access.describe(ANN_LOGIN)).to.deep.equal({
+      ...nobody,
+      user: 'ann',
+      roles: ['empty', 'r'],
+      read: ['/a'],
+      limits: { keys: 5 },
+    });
+  });
+});
+
+describe('the number of users and roles', () => {
+  const codeOf = (access: Access, request: Parameters<Access['changed']>[0]) => {
+    const next = access.changed(request, undefined);
+    return next instanceof Access ? 'ok' : next.code;
+  };
+
+  it('a cluster with 1,000 roles can change them, but add none', () => {
+    const access = new Access();
+    for (let at = 0; at < 1_000; at += 1)
+      access.restoreRole(`r${at}`, { read: [], write: [], cluster: false, all: false });
+    expect(['r0', 'new'].map(role => codeOf(access, { op: 'set-role', role }))).to.deep.equal(['ok', 'BUSY']);
+  });
+});

@@ -1,0 +1,290 @@
+import { expect } from 'chai';
+import { type Command, LEVEL, levelOf, loginField } from '../../../src/state/command-levels.ts';
+import { apply } from '../../../src/state/commands.ts';
+import { ImageReader, imageOf } from '../../../src/state/image.ts';
+import { readStore } from '../../../src/state/queries.ts';
+import { Store } from '../../../src/state/store.ts';
+import type { ReplicaContext } from '../../../src/replica/context.ts';
+import { type RequestHandlers, RequestRouter } from '../../../src/replica/request-router.ts';
+import type { ReadRequest } from '../../../src/wire/ops.ts';
+import type { Outcome } from '../../../src/wire/reply.ts';
+
+/** Any password: only nodes look at it. */
+const HASH = `$scrypt$ln=10,r=8,p=1$${'a'.repeat(22)}$${'b'.repeat(43)}`;
+
+/** What came of a request: `ok`, or the code and the right that is missing, as `DENIED write /a`. */
+function said(outcome: Outcome): string {
+  if (outcome.ok) return 'ok';
+  const { code, right = '', key, prefix } = outcome.error;
+  return [code, right, key ?? prefix ?? ''].join(' ').trim();
+}
+
+/** A store with access control, a user who may do everything, and `app`, who has the role `web`. */
+class Guarded {
+  readonly store = new Store();
+  readonly root: number;
+  app: number;
+
+  constructor() {
+    this.must({ op: 'set-role', role: 'web', read: ['/app/'], write: ['/app/web/', '/locks/web/'] });
+    this.must({ op: 'set-user', user: 'root', hash: HASH, all: true });
+    this.must({ op: 'set-user', user: 'app', hash: HASH, roles: ['web'] });
+    this.must({ op: 'access', on: true });
+    this.root = this.loginOf('root');
+    this.app = this.loginOf('app');
+  }
+
+  loginOf(user: string): number {
+    return this.store.access.user(user)?.login ?? -1;
+  }
+
+  must(command: Command): Outcome {
+    const outcome = apply(this.store, command);
+    expect(said(outcome), JSON.stringify(command)).to.equal('ok');
+    return outcome;
+  }
+
+  asRoot(command: object): Outcome {
+    return this.must({ ...command, by: this.root } as Command);
+  }
+
+  asApp(command: object): string {
+    const login = { [loginField((command as Command).op)]: this.app };
+    return said(apply(this.store, { ...(command as Command), ...login }));
+  }
+
+  read(request: ReadRequest, by = this.app): string {
+    return said(readStore(this.store, request, by));
+  }
+}
+
+const EXPECTED: readonly [request: string, said: string][] = [
+  ['{"op":"set","key":"/app/web/a","value":"1"}', 'ok'],
+  ['{"op":"set","key":"/app/web","value":"1"}', 'DENIED write /app/web'],
+  ['{"op":"set","key":"/app/db","value":"1"}', 'DENIED write /app/db'],
+  ['{"op":"set","key":"/app/web/a","value":"1","if":[{"key":"/app/db","absent":true}]}', 'ok'],
+  ['{"op":"set","key":"/app/web/a","value":"1","if":[{"key":"/b","absent":true}]}', 'DENIED read /b'],
+  ['{"op":"add","key":"/app/web/a","by":1}', 'ok'],
+  ['{"op":"add","key":"/app/db","by":1}', 'DENIED write /app/db'],
+  ['{"op":"txn","then":[{"op":"add","key":"/app/db","by":1}]}', 'DENIED write /app/db'],
+  ['{"op":"remove","key":"/app/web/a"}', 'ok'],
+  ['{"op":"remove","prefix":"/app/web/"}', 'ok'],
+  ['{"op":"remove","prefix":"/app/w"}', 'DENIED write /app/w'],
+  ['{"op":"txn","then":[{"op":"get","key":"/app/db"}]}', 'ok'],
+  ['{"op":"remove","key":"/app/web/a","to":"/app/web0"}', 'ok'],
+  ['{"op":"remove","key":"/app/web/a","to":"/app/web1"}', 'DENIED write /app/web/a'],
+  ['{"op":"txn","then":[{"op":"range","key":"/app/","to":"/app0"}]}', 'ok'],
+  ['{"op":"txn","then":[{"op":"range","key":"/app/","to":""}]}', 'DENIED read /app/'],
+  ['{"op":"txn","if":[{"key":"/app/","to":"/b","mod":1}],"then":[]}', 'DENIED read /app/'],
+  ['{"op":"txn","then":[{"op":"txn","then":[],"else":[{"op":"get","key":"/b"}]}]}', 'DENIED read /b'],
+  ['{"op":"txn","then":[{"op":"list"}]}', 'DENIED read'],
+  ['{"op":"txn","if":[{"key":"/b","exists":true}],"then":[]}', 'DENIED read /b'],
+  ['{"op":"txn","then":[],"else":[{"op":"remove","key":"/app/db"}]}', 'DENIED write /app/db'],
+  [
+    '{"op":"txn","then":[{"op":"remove","key":"/app/web/a","if":[{"key":"/b","absent":true}]}]}',
+    'DENIED read /b',
+  ],
+  ['{"op":"grant","ttl":5}', 'ok'],
+  ['{"op":"session"}', 'ok'],
+  ['{"op":"set-user","user":"app","all":true}', 'DENIED all'],
+  ['{"op":"set-role","role":"web","all":true}', 'DENIED all'],
+  ['{"op":"remove-user","user":"root"}', 'DENIED all'],
+  ['{"op":"remove-role","role":"web"}', 'DENIED all'],
+  ['{"op":"access","on":false}', 'DENIED all'],
+];
+
+describe('users, roles and rights', () => {
+  for (const [line, expected] of EXPECTED) {
+    it(`a user with rights to /app/web/ gets ${expected} for ${line}`, () => {
+      const guarded = new Guarded();
+      const request = JSON.parse(line) as Command;
+      const { hash } = guarded.store;
+      expect(guarded.asApp(request)).to.equal(expected);
+      if (expected !== 'ok') expect(guarded.store.hash, 'nothing is changed').to.equal(hash);
+      expect(said(apply(guarded.store, request)), 'nobody').to.equal('UNAUTHENTICATED');
+    });
+  }
+
+  it('a right to write includes reading, and a prefix needs a right that covers all of it', () => {
+    const guarded = new Guarded();
+    expect(guarded.read({ op: 'get', key: '/app/db' })).to.equal('ok');
+    expect(guarded.read({ op: 'get', key: '/locks/web/1' })).to.equal('ok');
+    expect(guarded.read({ op: 'list', prefix: '/app/' })).to.equal('ok');
+    expect(guarded.read({ op: 'list', prefix: '/app' })).to.equal('DENIED read /app');
+    expect(guarded.read({ op: 'list' })).to.equal('DENIED read');
+    expect(guarded.read({ op: 'leases' })).to.equal('DENIED read');
+    expect(guarded.read({ op: 'users' })).to.equal('DENIED all');
+    expect(guarded.read({ op: 'users' }, guarded.root)).to.equal('ok');
+    expect(said(readStore(guarded.store, { op: 'get', key: '/app/db' }))).to.equal('UNAUTHENTICATED');
+  });
+
+  it('a login ends when its user is removed or gets a new password, and a role when it is removed', () => {
+    const guarded = new Guarded();
+    const write = { op: 'set', key: '/app/web/a', value: '1' };
+    guarded.asRoot({ op: 'set-user', user: 'app', hash: HASH });
+    expect(guarded.asApp(write), 'a new password').to.equal('UNAUTHENTICATED');
+    guarded.app = guarded.loginOf('app');
+    expect(guarded.asApp(write)).to.equal('ok');
+    guarded.asRoot({ op: 'remove-role', role: 'web' });
+    guarded.asRoot({ op: 'set-role', role: 'web', all: true });
+    expect(guarded.asApp(write), 'a role made anew is not theirs').to.equal('DENIED write /app/web/a');
+    guarded.asRoot({ op: 'set-user', user: 'app', roles: ['web'] });
+    expect(guarded.asApp(write)).to.equal('ok');
+    guarded.asRoot({ op: 'remove-user', user: 'app' });
+    guarded.asRoot({ op: 'set-user', user: 'app', hash: HASH, all: true });
+    expect(guarded.asApp(write), 'a user made anew is another').to.equal('UNAUTHENTICATED');
+  });
+
+  it('a lease or session belongs to its user, even after a change of the password', () => {
+    const guarded = new Guarded();
+    const { store } = guarded;
+    guarded.must({ op: 'access', on: false, by: guarded.root });
+    guarded.must({ op: 'grant', ttl: 5 });
+    guarded.must({ op: 'access', on: true });
+    guarded.must({ op: 'grant', ttl: 5, by: guarded.app });
+    guarded.must({ op: 'session', by: guarded.app });
+    guarded.asRoot({ op: 'set-user', user: 'other', hash: HASH, roles: ['web'] });
+    guarded.asRoot({ op: 'set-user', user: 'app', hash: HASH });
+    const other = guarded.loginOf('other');
+    guarded.app = guarded.loginOf('app');
+    const keep = { op: 'set', key: '/app/web/a', value: '1', lease: 2 } as const;
+    for (const change of [
+      { op: 'renew', lease: 2 },
+      { op: 'revoke', lease: 2 },
+      keep,
+      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+      { op: 'txn', then: [keep] },
+    ]) {
+      expect(said(apply(store, { ...change, by: other } as Command))).to.equal('LEASE_NOT_FOUND');
+    }
+    expect(guarded.asApp({ op: 'renew', lease: 1 }), 'of nobody').to.equal('LEASE_NOT_FOUND');
+    const write = { ...keep, session: 1, seq: 1 };
+    expect(said(apply(store, { ...write, by: other }))).to.equal('SESSION_EXPIRED');
+    expect(guarded.asApp(write)).to.equal('ok');
+    guarded.asRoot({ op: 'set-role', role: 'web' });
+    expect(guarded.asApp(write), 'an answer that was lost is given again').to.equal('ok');
+    expect(guarded.asApp({ ...write, seq: 2 })).to.equal('DENIED write /app/web/a');
+    guarded.asRoot({ op: 'revoke', lease: 1 });
+  });
+
+  it('a user renews and sees only the own leases', () => {
+    const guarded = new Guarded();
+    const { store, app, root } = guarded;
+    for (const by of [root, app]) guarded.must({ op: 'grant', ttl: 5, by });
+    expect(apply(store, { op: 'renew', leases: [1, 2, 3], by: app })).to.deep.include({ ttls: [0, 5, 0] });
+    const seen = (lease: number, login?: number) => readStore(store, { op: 'leases', lease }, login);
+    expect(seen(2, app)).to.deep.include({ leases: [{ lease: 2, ttl: 5, left: 5, keys: 0 }] });
+    expect(seen(1, app)).to.deep.include({ leases: [] });
+    expect(seen(2, root)).to.have.property('leases').with.length(1);
+    expect(said(seen(2))).to.equal('UNAUTHENTICATED');
+    expect(said(apply(store, { op: 'grant', ttl: 5, lease: 1, by: app }))).to.equal('LEASE_EXISTS');
+  });
+
+  it('the lease of a new counter belongs to the user who counts', () => {
+    const guarded = new Guarded();
+    const add = { op: 'add', by: 1, ttl: 60, at: 0 };
+    expect(guarded.asApp({ ...add, key: '/app/web/a' })).to.equal('ok');
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    expect(guarded.asApp({ op: 'txn', then: [{ ...add, key: '/app/web/b', at: undefined }] })).to.equal('ok');
+    const owner = guarded.store.access.user('app')?.id;
+    expect([1, 2].map(lease => guarded.store.leases.get(lease)?.user)).to.deep.equal([owner, owner]);
+    expect(guarded.asApp({ op: 'renew', lease: 1 })).to.equal('ok');
+  });
+
+  it('the last user who can change users and roles cannot be removed', () => {
+    const guarded = new Guarded();
+    const locksOut = (command: object) =>
+      said(apply(guarded.store, { ...command, by: guarded.root } as Command));
+    expect(locksOut({ op: 'remove-user', user: 'root' })).to.equal('BAD_REQUEST');
+    expect(locksOut({ op: 'set-user', user: 'root', roles: ['web'] })).to.equal('BAD_REQUEST');
+    guarded.asRoot({ op: 'set-role', role: 'admin', all: true });
+    guarded.asRoot({ op: 'set-user', user: 'root', roles: ['admin'] });
+    expect(locksOut({ op: 'remove-role', role: 'admin' })).to.equal('BAD_REQUEST');
+    expect(locksOut({ op: 'set-role', role: 'admin', cluster: true })).to.equal('BAD_REQUEST');
+    const fresh = new Store();
+    expect(said(apply(fresh, { op: 'access', on: true }))).to.equal('BAD_REQUEST');
+    apply(fresh, { op: 'set-user', user: 'root', all: true });
+    expect(said(apply(fresh, { op: 'access', on: true })), 'nobody knows a password').to.equal('BAD_REQUEST');
+  });
+
+  it('users and roles are part of snapshots and of the state hash', () => {
+    const guarded = new Guarded();
+    guarded.must({ op: 'grant', ttl: 5, by: guarded.app });
+    guarded.must({ op: 'session', by: guarded.app });
+    const reader = new ImageReader();
+    const lines = [...imageOf(guarded.store)].map(record => JSON.stringify(record));
+    for (const line of lines) reader.take(JSON.parse(line));
+    const copy = reader.finish();
+    expect(copy.hash).to.equal(guarded.store.hash);
+    const change: Command = { op: 'set-user', user: 'next', hash: HASH, by: guarded.root };
+    for (const store of [copy, guarded.store]) apply(store, change);
+    expect(copy.hash).to.equal(guarded.store.hash);
+    expect(copy.access.user('next')).to.deep.equal(guarded.store.access.user('next'));
+    const plain = new Store();
+    apply(plain, { op: 'set', key: '/a', value: '1' });
+    expect([...imageOf(plain)].map(record => Object.keys(record ?? {})[0])).not.to.include('access');
+  });
+
+  it('commands with users need level 3 of the cluster', () => {
+    for (const command of [
+      { op: 'set', key: '/a', value: '1', by: 1 },
+      { op: 'set-user', user: 'app', hash: HASH },
+      { op: 'access', on: true },
+    ]) {
+      expect(levelOf(command)).to.equal(3);
+    }
+    expect(LEVEL).to.be.at.least(3);
+  });
+
+  it('the right to make backups needs level 4, and nothing that is older can read a store with it', () => {
+    expect(levelOf({ op: 'set-role', role: 'nightly', backup: true })).to.equal(4);
+    const { store, ...guarded } = new Guarded();
+    apply(store, { op: 'upgrade', level: 4, version: '0.3.0' });
+    const change = { op: 'set-role', role: 'nightly', by: guarded.root } as const;
+    apply(store, change);
+    const { hash } = store;
+    apply(store, { ...change, backup: false });
+    expect(store.hash.split('-')[0], 'a role without it is as before').to.equal(hash.split('-')[0]);
+    const levelOfCopy = () => {
+      const copy = new Store(store);
+      copy.lower();
+      return copy.level;
+    };
+    expect(levelOfCopy()).to.equal(3);
+    apply(store, { ...change, backup: true });
+    expect(levelOfCopy()).to.equal(4);
+    const reader = new ImageReader();
+    for (const record of imageOf(store)) reader.take(JSON.parse(JSON.stringify(record)));
+    expect(reader.finish().hash).to.equal(store.hash);
+  });
+
+  it('a leadership transfer whose rights were checked is forwarded if the leader has changed meanwhile', () => {
+    const { store, root } = new Guarded();
+    const state = { id: 'n1', role: 'leader', leader: 'n1', configuration: { nodes: { n2: 'n2:1' } } };
+    const confirmations: (() => void)[] = [];
+    const forwarded: string[] = [];
+    const router = new RequestRouter(
+      { store, state } as unknown as ReplicaContext,
+      {
+        reads: { confirm: (_: unknown, run: () => void) => void confirmations.push(run) },
+        forwarding: { forward: (_: unknown, __: unknown, to: { id: string }) => void forwarded.push(to.id) },
+      } as unknown as RequestHandlers,
+    );
+    router.route({ op: 'transfer-leader', to: 'n1' }, { login: root, deadline: 1_000, answer: () => {} });
+    Object.assign(state, { role: 'follower', leader: 'n2' });
+    for (const run of confirmations) run();
+    expect(forwarded).to.deep.equal(['n2']);
+  });
+
+  it('a node that cannot catch up refuses to check rights with BUSY after a timeout', async () => {
+    const timers: (() => void)[] = [];
+    const clock = { now: () => 0, after: (_: number, run: () => void) => ({ stop: timers.push(run) }) };
+    const router = new RequestRouter(
+      { clock, leaderTimeout: 2_000 } as unknown as ReplicaContext,
+      { reads: { confirm: () => {} } } as unknown as RequestHandlers,
+    );
+    const refusal = router.catchUpWithLeader();
+    for (const run of timers) run();
+    expect(await refusal).to.include({ code: 'BUSY', retry: true });
+  });
+});

@@ -1,0 +1,308 @@
+import { expect } from 'chai';
+import { type Command, LEVEL, levelOf, loginField } from '../../../src/state/command-levels.ts';
+import { apply } from '../../../src/state/commands.ts';
+import { ImageReader, imageOf } from '../../../src/state/image.ts';
+import { readStore } from '../../../src/state/queries.ts';
+import { Store } from '../../../src/state/store.ts';
+import { RequestRates } from '../../../src/net/request-rates.ts';
+import type { RoleLimits } from '../../../src/wire/fields.ts';
+import { OPS, type Request } from '../../../src/wire/ops.ts';
+import type { Outcome } from '../../../src/wire/reply.ts';
+import { withSeed } from '../../../tools/shared/random.ts';
+
+/** A store with access control, a user with all rights, and two users who may write all keys: `noisy` has limits. */
+class Shared {
+  store = new Store();
+
+  constructor(limits: RoleLimits = {}, level = LEVEL) {
+    for (const command of [
+      { op: 'upgrade', level, version: '' },
+      { op: 'set-role', role: 'writer', write: [''] },
+      { op: 'set-role', role: 'limited', limits },
+      { op: 'set-user', user: 'root', hash: 'root', all: true },
+      { op: 'set-user', user: 'noisy', hash: 'noisy', roles: ['writer', 'limited'] },
+      { op: 'set-user', user: 'calm', hash: 'calm', roles: ['writer'] },
+      { op: 'access', on: true },
+    ])
+      expect(apply(this.store, command as Command), JSON.stringify(command)).to.include({ ok: true });
+  }
+
+  as(user: string, command: object): Outcome {
+    const login = this.store.access.user(user)?.login;
+    const { op } = command as Command;
+    return apply(this.store, { ...(command as Command), [loginField(op)]: login } as Command);
+  }
+
+  /** What came of a command: `ok`, or the code and the resource whose limit is reached. */
+  said(user: string, command: object): string {
+    const outcome = this.as(user, command);
+    if (outcome.ok) return 'ok';
+    return [outcome.error.code, outcome.error.resource].filter(Boolean).join(' ');
+  }
+
+  set(user: string, key: string, value = 'x'): string {
+    return this.said(user, { op: 'set', key, value });
+  }
+
+  holds(user: string): object {
+    return { ...this.store.holdings.of(this.store.access.user(user)?.id) };
+  }
+}
+
+const FULL = 'LIMIT_REACHED keys';
+
+describe('the limits of a role', () => {
+  it('a user who reaches a limit gets an error that names it, and all others write on', () => {
+    const shared = new Shared({ keys: 2 });
+    expect([1, 2].map(key => shared.set('noisy', `/noisy/${key}`))).to.deep.equal(['ok', 'ok']);
+    const { hash } = shared.store;
+    const refused = shared.as('noisy', { op: 'set', key: '/noisy/3', value: 'x' });
+    if (refused.ok) throw new Error('it was accepted');
+    const { message, ...error } = refused.error;
+    expect(error).to.deep.equal({
+      ...{ code: 'LIMIT_REACHED', definite: true, retry: false },
+      ...{ user: 'noisy', role: 'limited', resource: 'keys', limit: 2 },
+    });
+    expect(message)
+      .to.include('role limited limits noisy to 2 keys')
+      .and.include('raftline role set limited --max-keys');
+    expect(shared.store.hash, 'nothing is changed').to.equal(hash);
+    for (const user of ['calm', 'root']) expect(shared.set(user, `/${user}`)).to.equal('ok');
+  });
+
+  it('at a full limit a user can still remove keys and write those that are there', () => {
+    const shared = new Shared({ keys: 2, bytes: 20 });
+    for (const key of ['/a', '/b']) shared.set('noisy', key, '12345678');
+    expect(shared.set('noisy', '/a', '87654321')).to.equal('ok');
+    expect(shared.set('noisy', '/a', '123456789')).to.equal('LIMIT_REACHED bytes');
+    expect(shared.said('noisy', { op: 'add', key: '/c', by: 1 })).to.equal(FULL);
+    expect(shared.said('noisy', { op: 'remove', prefix: '/a' })).to.equal('ok');
+    expect(shared.said('noisy', { op: 'add', key: '/c', by: 1 })).to.equal('ok');
+  });
+
+  it('the bytes of a user are those of the keys and values in UTF-8', () => {
+    const shared = new Shared({ bytes: 12 });
+    expect(shared.set('noisy', '/ä', '€😀')).to.equal('ok');
+    expect(shared.holds('noisy')).to.deep.equal({ keys: 1, bytes: 10, leases: 0, sessions: 0 });
+    expect(shared.set('noisy', '/ä', '😀€€'), 'one character more, and three bytes').to.equal(
+      'LIMIT_REACHED bytes',
+    );
+    expect(shared.set('noisy', '/ä', 'abc')).to.equal('ok');
+    expect(shared.holds('noisy')).to.deep.equal({ keys: 1, bytes: 6, leases: 0, sessions: 0 });
+  });
+
+  it('a key counts for the user who wrote it last, so nobody can use up the limit of another', () => {
+    const shared = new Shared({ keys: 1 });
+    shared.set('noisy', '/a', 'short');
+    shared.set('calm', '/a', 'much longer than before');
+    expect(shared.holds('noisy')).to.deep.equal({ keys: 0, bytes: 0, leases: 0, sessions: 0 });
+    expect(shared.set('noisy', '/b')).to.equal('ok');
+    expect(shared.set('noisy', '/a'), 'it would be a second key').to.equal(FULL);
+    expect(shared.holds('calm')).to.deep.equal({ keys: 1, bytes: 25, leases: 0, sessions: 0 });
+  });
+
+  it('a transaction counts as a whole, and is undone as a whole', () => {
+    const shared = new Shared({ keys: 1, leases: 1 });
+    shared.set('noisy', '/a');
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    const txn = (...ops: object[]) => shared.said('noisy', { op: 'txn', then: ops, at: 1_000 });
+    const move = [
+      { op: 'set', key: '/b', value: 'x' },
+      { op: 'remove', key: '/a' },
+    ];
+    expect(txn(...move)).to.equal('ok');
+    const { hash } = shared.store;
+    const before = shared.holds('noisy');
+    expect(txn({ op: 'add', key: '/c', by: 1, ttl: 5 })).to.equal(FULL);
+    expect(txn(...[1, 2].map(key => ({ op: 'add', key: `/${key}`, by: 1, ttl: 5 })))).to.equal(
+      'LIMIT_REACHED leases',
+    );
+    expect(shared.holds('noisy')).to.deep.equal(before);
+    expect(shared.store.hash).to.equal(hash);
+  });
+
+  it('a lease counts until it ends, and its keys with it', () => {
+    const shared = new Shared({ keys: 1, leases: 1 });
+    const grant = { op: 'grant', ttl: 1, at: 1_000 };
+    const granted = shared.as('noisy', grant);
+    expect(shared.said('noisy', grant)).to.equal('LIMIT_REACHED leases');
+    expect(shared.said('calm', grant)).to.equal('ok');
+    const { lease } = granted as unknown as { lease: number };
+    expect(shared.said('noisy', { op: 'set', key: '/a', value: 'x', lease })).to.equal('ok');
+    expect(shared.said('noisy', { op: 'renew', lease, at: 1_500 })).to.equal('ok');
+    apply(shared.store, { op: 'time', at: 9_000 });
+    expect(shared.holds('noisy')).to.deep.equal({ keys: 0, bytes: 0, leases: 0, sessions: 0 });
+    expect(shared.said('noisy', { ...grant, at: 9_000 })).to.equal('ok');
+    expect(shared.set('noisy', '/b')).to.equal('ok');
+  });
+
+  it('a session counts until it ends, and calm users open more', () => {
+    const shared = new Shared({ sessions: 2 });
+    const open = { op: 'session', ttl: 1, at: 1_000 };
+    const opened = [1, 2, 3].map(() => shared.said('noisy', open));
+    expect(opened).to.deep.equal(['ok', 'ok', 'LIMIT_REACHED sessions']);
+    expect(shared.said('calm', open)).to.equal('ok');
+    const copy = restored(shared.store);
+    for (const store of [shared.store, copy]) {
+      shared.store = store;
+      expect(shared.holds('noisy')).to.include({ sessions: 2 });
+      apply(store, { op: 'time', at: 9_000 });
+      expect(shared.holds('noisy')).to.include({ sessions: 0 });
+      expect(shared.said('noisy', { ...open, at: 9_000 })).to.equal('ok');
+    }
+    copy.succeed();
+    expect(shared.holds('noisy'), 'a new cluster has no session').to.include({ sessions: 0 });
+  });
+
+  it('a limit that is set later counts what is there, and one that was lowered forbids only more', () => {
+    const shared = new Shared();
+    for (const key of ['/a', '/b', '/c']) shared.set('noisy', key);
+    shared.as('root', { op: 'set-role', role: 'limited', limits: { keys: 2 } });
+    expect(shared.set('noisy', '/d')).to.equal(FULL);
+    expect(shared.set('noisy', '/a', 'another')).to.equal('ok');
+    shared.as('root', { op: 'set-role', role: 'limited', limits: { keys: 0 } });
+    expect(shared.set('noisy', '/d'), 'no limit any more').to.equal('ok');
+  });
+
+  it('limits and rights change independently, and each limit by itself', () => {
+    const shared = new Shared({ keys: 2, leases: 3 });
+    const role = () => {
+      const login = shared.store.access.user('root')?.login;
+      const { roles } = readStore(shared.store, { op: 'roles' }, login) as unknown as { roles: object[] };
+      return roles[0];
+    };
+    const set = (fields: object) => shared.as('root', { op: 'set-role', role: 'limited', ...fields });
+    set({ read: ['/app/'] });
+    set({ limits: { keys: 5, rate: 7 } });
+    const rights = { role: 'limited', read: ['/app/'], write: [], cluster: false, all: false };
+    expect(role()).to.deep.equal({ ...rights, limits: { keys: 5, leases: 3, rate: 7 } });
+    set({ limits: { keys: 0, leases: 0, rate: 0 } });
+    expect(role()).to.deep.equal(rights);
+  });
+
+  it('the largest limit of a user’s roles counts, and a role without one changes nothing', () => {
+    const shared = new Shared({ keys: 1 });
+    shared.as('root', { op: 'set-role', role: 'generous', limits: { keys: 2 } });
+    shared.as('root', { op: 'set-user', user: 'root', roles: ['limited', 'generous'], all: true });
+    for (const key of ['/a', '/b']) expect(shared.set('root', key), key).to.equal('ok');
+    const refused = shared.as('root', { op: 'set', key: '/c', value: 'x' });
+    expect(refused).to.have.property('error').that.includes({ role: 'generous', limit: 2 });
+    shared.as('root', { op: 'set-user', user: 'root', all: true });
+    expect(shared.set('root', '/c'), 'all rights, and no role').to.equal('ok');
+  });
+
+  it('the keys of a removed user stay, and count for nobody', () => {
+    const shared = new Shared({ keys: 1 });
+    shared.set('noisy', '/a');
+    shared.as('root', { op: 'remove-user', user: 'noisy' });
+    shared.as('root', { op: 'set-user', user: 'noisy', hash: 'noisy', roles: ['writer', 'limited'] });
+    expect(shared.set('noisy', '/b')).to.equal('ok');
+    expect(shared.store.get('/a')).to.include({ value: 'x' });
+  });
+
+  it('no limit holds while access control is off', () => {
+    const shared = new Shared({ keys: 1 });
+    shared.as('root', { op: 'access', on: false });
+    for (const key of ['/a', '/b']) expect(shared.set('noisy', key), key).to.equal('ok');
+    shared.as('root', { op: 'access', on: true });
+    expect(shared.set('noisy', '/c')).to.equal(FULL);
+  });
+
+  it('nodes count alike after a snapshot, whatever happened before', () => {
+    return withSeed(random => {
+      const shared = new Shared({ keys: 8, bytes: 60, leases: 4 });
+      let at = 1_000;
+      const key = () => `/${random.below(16)}`;
+      const op = () =>
+        random.pick([
+          { op: 'set', key: key(), value: random.pick(['v', 'é', '😀']).repeat(random.below(5)) },
+          { op: 'set', key: key(), value: 'leased', lease: 1 + random.below(8) },
+          { op: 'add', key: `/n${key()}`, by: 1, ttl: 3 },
+          { op: 'remove', key: key() },
+          { op: 'remove', prefix: `/${random.below(2)}` },
+        ]);
+      for (let step = 0; step < 150; step += 1) {
+        at += random.below(300);
+        const user = random.pick(['noisy', 'calm']);
+        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+        const txn = { op: 'txn', then: [op(), op(), op()] };
+        const command = random.pick([
+          ...[op(), op(), txn, { op: 'grant', ttl: 2 }],
+          { op: 'revoke', lease: 1 + random.below(8) },
+        ]);
+        shared.as(user, { ...command, at });
+        if (random.chance(0.2)) apply(shared.store, { op: 'time', at });
+        if (random.chance(0.1)) {
+          const copy = restored(shared.store);
+          expect(copy.hash).to.equal(shared.store.hash);
+          const before = ['noisy', 'calm'].map(name => shared.holds(name));
+          // Whatever the copy does from now on, the first store must not notice.
+          const earlier = shared.store;
+          shared.store = random.chance(0.5) ? copy : new Store(earlier);
+          expect(['noisy', 'calm'].map(name => shared.holds(name))).to.deep.equal(before);
+          apply(earlier, { op: 'remove', prefix: '' });
+          expect(['noisy', 'calm'].map(name => shared.holds(name))).to.deep.equal(before);
+        }
+      }
+      expect(shared.holds('noisy')).to.satisfy(
+        ({ keys, bytes, leases }: Required<RoleLimits>) => keys <= 8 && bytes <= 60 && leases <= 4,
+      );
+    });
+  });
+
+  it('before every node knows limits, the log has none, and keys have no owners', () => {
+    const { level } = OPS['set-role'].optional.limits;
+    const shared = new Shared({}, level - 1);
+    expect(levelOf({ op: 'set-role', role: 'web', limits: { keys: 1 } })).to.equal(level);
+    expect(levelOf({ op: 'set-role', role: 'web', limits: { unheardOf: 1 } })).to.be.above(LEVEL);
+    shared.set('noisy', '/a');
+    expect(shared.holds('noisy')).to.deep.equal({ keys: 0, bytes: 0, leases: 0, sessions: 0 });
+    const records = [...imageOf(shared.store)].filter(Array.isArray);
+    expect(records).to.deep.equal([['/a', 'x', 7, 7, 1]]);
+  });
+});
+
+describe('the rate of a user at a node', () => {
+  const request = { op: 'get', key: '/a' } as const;
+
+  /** The waits that requests at these times are told; 0 for those that are accepted. */
+  function waits(rate: number, times: readonly number[]): unknown[] {
+    const { store } = new Shared({ rate });
+    const rates = new RequestRates();
+    const login = store.access.user('noisy')?.login;
+    return times.map(now => rates.refusal(store.access, login, request, now)?.wait ?? 0);
+  }
+
+  it('a second allows as many requests as the limit says, and each refused one has a time of its own', () => {
+    expect(waits(4, [0, 0, 0, 0, 0, 0, 0, 0, 0, 0])).to.deep.equal([
+      ...[0, 0, 0, 0],
+      ...[250, 500, 750, 1_000, 1_000, 1_000],
+    ]);
+  });
+
+  it('a refused request that comes back at its time is accepted', () => {
+    expect(waits(4, [0, 0, 0, 0, 0, 0, 250, 500])).to.deep.equal([0, 0, 0, 0, 250, 500, 0, 0]);
+    expect(waits(2, [0, 0, 0, 60_000, 60_000, 60_000]), 'after a long pause').to.deep.equal([
+      ...[0, 0, 500],
+      ...[0, 0, 500],
+    ]);
+  });
+
+  it('questions about the node, renewals of leases, and users without a limit are never refused', () => {
+    const { store } = new Shared({ rate: 1 });
+    const rates = new RequestRates();
+    const refusals = (user: string, op: 'status' | 'renew' | 'get') =>
+      [1, 2, 3].filter(now =>
+        rates.refusal(store.access, store.access.user(user)?.login, { ...request, op } as Request, now),
+      ).length;
+    expect([refusals('noisy', 'status'), refusals('noisy', 'renew')]).to.deep.equal([0, 0]);
+    expect([refusals('calm', 'get'), refusals('root', 'get')]).to.deep.equal([0, 0]);
+    expect(refusals('noisy', 'get')).to.equal(2);
+  });
+});
+
+function restored(store: Store): Store {
+  const reader = new ImageReader();
+  for (const record of imageOf(store)) reader.take(JSON.parse(JSON.stringify(record)));
+  return reader.finish();
+}

@@ -1,0 +1,94 @@
+import { expect } from 'chai';
+import { Holdings } from '../../../src/state/holdings.ts';
+import { type Result, Session, Sessions } from '../../../src/state/sessions.ts';
+import { Store } from '../../../src/state/store.ts';
+import { failure } from '../../../src/wire/errors.ts';
+import { encodeReply, failed } from '../../../src/wire/reply.ts';
+import { set, storeAfter, write } from './stores.ts';
+
+const fingerprint = { high: 1, low: 2 };
+
+/** A successful result whose reply has this many characters. */
+function resultOf(characters: number): Result {
+  const overhead = encodeReply(undefined, { ok: true, rev: 1, value: '' }).length;
+  return { fingerprint, outcome: { ok: true, rev: 1, value: 'x'.repeat(characters - overhead) } };
+}
+
+function sessionWith(...results: Result[]): Session {
+  const session = new Session({}, { id: 1, ttl: 60, used: 0, floor: 0 });
+  for (const [at, result] of results.entries()) session.keep(at + 1, result);
+  return session;
+}
+
+describe('the size of the results that a session retains', () => {
+  it('only successful results of more than 512 characters can be evicted', () => {
+    const conflict: Result = { fingerprint, outcome: failed(failure('CONFLICT', 'x'.repeat(600))) };
+    expect(sessionWith(resultOf(512), resultOf(513), conflict).evictable).to.equal(513);
+  });
+
+  it('the totals follow results that are replaced or dropped, and a copy has its own', () => {
+    const session = sessionWith(resultOf(100), resultOf(600), resultOf(700), resultOf(800));
+    const copy = session.copyFor({});
+    session.keep(3, resultOf(50));
+    expect(session).to.include({ characters: 1_550, evictable: 1_400 });
+    session.forgetOldest();
+    expect(session).to.include({ characters: 1_450, evictable: 1_400, floor: 1 });
+    session.forgetThrough(2);
+    expect(session).to.include({ characters: 850, evictable: 800, floor: 2, bytes: 400 + 2 * 220 + 850 });
+    expect(copy).to.include({ characters: 2_200, evictable: 2_100, bytes: 400 + 4 * 220 + 2_200 });
+  });
+
+  it('a restored result counts like one that was just retained', () => {
+    const [live, restored] = [new Sessions(new Holdings()), new Sessions(new Holdings())];
+    live.remember(live.open(60, 0), 1, resultOf(600), 0, 7);
+    restored.restore({ id: 1, ttl: 60, used: 0, floor: 0 });
+    restored.restoreResult(1, 1, resultOf(600));
+    expect([restored.bytes, String(restored.digest)]).to.deep.equal([live.bytes, String(live.digest)]);
+  });
+});
+
+describe('copies of a store', () => {
+  const BY_ANN = { by: 1, at: 0 };
+  const original = () =>
+    storeAfter(
+      { op: 'set-user', user: 'ann', hash: 'h', all: true },
+      { op: 'access', on: true },
+      { op: 'session', ...BY_ANN },
+      { op: 'grant', ttl: 5, ...BY_ANN },
+      set('/a', 'x', { ...BY_ANN, session: 1, seq: 1, epoch: 1_000 }),
+      { op: 'note-backup', ...BY_ANN },
+    );
+  const observe = (store: Store) => ({
+    hash: store.hash,
+    memory: store.memory,
+    results: store.sessions.get(1)?.results.map(({ seq }) => seq),
+    usage: { ...store.holdings.of(1) },
+    due: [store.leases.nextDue, store.sessions.nextDue],
+    dates: [store.epoch, store.backedUp, store.attribution],
+  });
+
+  it('a write to a store or to its copy leaves the other as it was', () => {
+    const expected = observe(original());
+    expect(expected).to.deep.include({
+      due: [5_250, 3_600_250],
+      usage: { keys: 1, bytes: 3, leases: 1, sessions: 1 },
+    });
+    for (const isCopyWritten of [false, true]) {
+      const store = original();
+      const copy = new Store(store);
+      const [written, other] = isCopyWritten ? [copy, store] : [store, copy];
+      write(written, set('/b', 'y', { by: 1, at: 500, session: 1, seq: 2, answered: 1 }), {
+        op: 'time',
+        at: 9_000_000,
+      });
+      expect(observe(other)).to.deep.equal(expected);
+      expect(observe(written).due).to.deep.equal([undefined, undefined]);
+    }
+  });
+
+  it('a store that is replaced takes over the dates and the audit log of the other', () => {
+    const [store, other] = [new Store(), original()];
+    store.become(other);
+    expect(store).to.include({ epoch: 1_000, backedUp: 1_000, accessLog: other.accessLog });
+  });
+});

@@ -1,0 +1,42 @@
+import { expect } from 'chai';
+import { type Command, LEVEL } from '../../../src/state/command-levels.ts';
+import { apply } from '../../../src/state/commands.ts';
+import { readStore } from '../../../src/state/queries.ts';
+import { Store, type Work } from '../../../src/state/store.ts';
+import type { ReadRequest } from '../../../src/wire/ops.ts';
+
+export const set = (key: string, value = 'x', fields: object = {}) => ({ op: 'set', key, value, ...fields });
+
+/** Applies commands, all of which must succeed. */
+export function write(store: Store, ...commands: object[]): Store {
+  for (const command of commands) {
+    const outcome = apply(store, command as Command);
+    if (!outcome.ok) expect.fail(`${JSON.stringify(command)}: ${outcome.error.message}`);
+  }
+  return store;
+}
+
+/** A store at the latest feature level, after these commands. */
+export function storeAfter(...commands: object[]): Store {
+  return write(new Store(), { op: 'upgrade', level: LEVEL, version: 'test' }, ...commands);
+}
+
+/** Adds the keys `/00000`, `/00001` and so on, in one revision. */
+export function fill(store: Store, count: number, value = 'x', lease?: number): Store {
+  for (let at = 0; at < count; at += 1) store.put(`/${String(at).padStart(5, '0')}`, value, lease);
+  store.commit();
+  return store;
+}
+
+// biome-ignore lint/suspicious/noExplicitAny: each test states what it expects of the reply
+export function read(store: Store, query: object, login?: number, maxBytes?: number): Record<string, any> {
+  return readStore(store, query as ReadRequest, login, maxBytes);
+}
+
+/** Runs work to its end, and returns how often it has yielded. */
+export function yieldsOf(work: Work<unknown> | undefined): number | undefined {
+  return work && [...work].length;
+}
+
+// biome-ignore lint/suspicious/noThenProperty: it is a field of the protocol
+export const txn = (...operations: unknown[]) => ({ op: 'txn', then: operations });

@@ -1,0 +1,100 @@
+import { expect } from 'chai';
+import type { Command } from '../../../src/state/command-levels.ts';
+import { apply } from '../../../src/state/commands.ts';
+import { PAGE_BYTES } from '../../../src/state/queries.ts';
+import type { Store } from '../../../src/state/store.ts';
+import { rangesIn } from '../../../src/state/transaction.ts';
+import type { Branches } from '../../../src/wire/key-ops.ts';
+import { fill, read, set, storeAfter, txn } from './stores.ts';
+
+const GET = { op: 'get', key: '/00000' };
+
+function errorOf(store: Store, command: object): object | undefined {
+  const outcome = apply(store, command as Command);
+  return outcome.ok ? undefined : outcome.error;
+}
+
+describe('the size of the results of a transaction', () => {
+  /** A store with keys whose results of a `get` take this many bytes, with a comma. */
+  function storeWithResultsOf(bytes: number, keys = 1): Store {
+    const overhead = JSON.stringify({ key: GET.key, value: '', create: 1, mod: 1, version: 1 }).length + 1;
+    return fill(storeAfter(), keys, 'x'.repeat(bytes - overhead));
+  }
+
+  it('the results may fill a page to the byte, and no more', () => {
+    const gets = txn(...Array(64).fill(GET));
+    expect(errorOf(storeWithResultsOf(PAGE_BYTES / 64), gets)).to.equal(undefined);
+    expect(errorOf(storeWithResultsOf(PAGE_BYTES / 64 + 1), gets)).to.include({
+      code: 'TOO_LARGE',
+      index: 63,
+    });
+  });
+
+  it('a range or a removal whose keys exceed the rest of the page fails the transaction, and changes nothing', () => {
+    for (const op of [
+      { op: 'range', key: '/', to: '0' },
+      { op: 'remove', prefix: '/', prev: true },
+    ]) {
+      const store = storeWithResultsOf(PAGE_BYTES / 64, 2);
+      const { hash } = store;
+      const error = errorOf(store, txn(...Array(63).fill(GET), op));
+      expect(error).to.include({ code: 'TOO_LARGE', index: 63, limit: PAGE_BYTES / 64 });
+      expect(store.hash).to.equal(hash);
+    }
+  });
+
+  it('the ranges of a transaction are those of its reads and conditions that name an end', () => {
+    const request = {
+      ...txn(
+        { op: 'range', key: '/a', to: '/b' },
+        { op: 'range', key: '/single' },
+        { op: 'remove', key: '/x', to: '/y' },
+        { ...txn(), if: [{ key: '/c', to: '/d' }] },
+        set('/z', 'x', { if: [{ key: '/z' }] }),
+      ),
+      if: [{ key: '/single' }, { key: '/e', to: '/f' }],
+    };
+    expect(rangesIn(request as Branches).map(({ from }) => from)).to.have.members(['/a', '/c', '/e']);
+  });
+});
+
+describe('the edges of ranges', () => {
+  it('a range without an end includes the last key, even if it starts there', () => {
+    const store = storeAfter(set('/a'), set('/b'));
+    expect(read(store, { op: 'range', key: '/b', to: '', only: 'count' }).count).to.equal(1);
+    expect(apply(store, { op: 'remove', key: '/b', to: '' })).to.include({ removed: 1 });
+  });
+
+  it('the present revision can be read although the history is compacted up to it', () => {
+    const store = storeAfter(set('/a'), set('/a', 'y'), { op: 'compact', rev: 2 });
+    const replies = [1, 2, 3].map(rev => read(store, { op: 'range', key: '/a', rev }));
+    expect(replies.map(({ error, entries }) => error?.code ?? entries[0].value)).to.deep.equal([
+      'COMPACTED',
+      'y',
+      'FUTURE_REV',
+    ]);
+  });
+
+  it('a lease ends with all its keys, however many other keys lie between them', () => {
+    const leased = ['/', '/00010a', '/00090a', '/z'].map(key => set(key, 'x', { lease: 1 }));
+    const store = fill(storeAfter({ op: 'grant', ttl: 1, at: 0 }, ...leased), 100);
+    expect(store.leases.keysOf(1, 2)).to.deep.equal(['/', '/00010a']);
+    expect(() => store.leases.end(1)).to.throw('ends before its 4 keys');
+    expect(apply(store, { op: 'revoke', lease: 1 })).to.include({ removed: 4 });
+    expect(store.size).to.equal(100);
+  });
+
+  it('a failed transaction releases the leases that it granted, and no lease whose id it stepped over', () => {
+    const store = storeAfter(
+      { op: 'grant', lease: 1, ttl: 9, at: 0 },
+      { op: 'grant', lease: 3, ttl: 9, at: 0 },
+    );
+    const adds = ['/a', '/b'].map(key => ({ op: 'add', key, by: 1, ttl: 5 }));
+    const { hash } = store;
+    expect(errorOf(store, txn(...adds, set('/c', 'x', { lease: 99 })))).to.include({
+      code: 'LEASE_NOT_FOUND',
+    });
+    expect([...store.leases.entries(0)].map(({ id }) => id)).to.deep.equal([1, 3]);
+    expect(store.hash).to.equal(hash);
+  });
+});

@@ -1,0 +1,149 @@
+import { createPrivateKey } from 'node:crypto';
+import { expect } from 'chai';
+import { certificatesIn, keyPairIn, privateKeyIn, trustChain, untimely } from '../../../src/wire/pem.ts';
+import { issue } from '../../shared/issuer.ts';
+
+type Issued = Awaited<ReturnType<typeof issue>>;
+
+const file = (content: string | Uint8Array, name = 'ca.crt') => ({
+  name,
+  content: Buffer.from(content as string),
+});
+const utf16 = (text: string) => Buffer.from(`\ufeff${text}`, 'utf16le');
+
+describe('reading PEM files', () => {
+  let root: Issued;
+  let next: Issued;
+  before(async () => {
+    root = await issue('root', { isAuthority: true });
+    next = await issue('next', { isAuthority: true });
+  });
+
+  const saved: [title: string, save: (text: string) => string | Uint8Array][] = [
+    ['with a byte-order mark', text => `\ufeff${text}`],
+    ['in UTF-16, as PowerShell writes it', utf16],
+    ['with CR LF', text => text.replaceAll('\n', '\r\n')],
+    ['without its last newline', text => text.trimEnd()],
+    ['without a newline between two certificates', text => text.replaceAll('-\n-', '--')],
+    ['with text in Latin-1 before it', text => Buffer.from(`Autorität\n${text}`, 'latin1')],
+    ['with spaces before each line, as in YAML', text => text.replace(/^/gm, '  ')],
+    ['with \\n for each newline, as in JSON', text => text.replaceAll('\n', '\\n')],
+    ['without any newline', text => text.replaceAll('\n', '')],
+  ];
+  for (const [title, save] of saved)
+    it(`a PEM file ${title} is read completely`, () => {
+      const found = certificatesIn(file(save(root.cert + next.cert)));
+      expect(found.map(({ subject }) => subject)).to.deep.equal(['CN=root', 'CN=next']);
+      expect(privateKeyIn(file(save(root.key))).equals(createPrivateKey(root.key))).to.equal(true);
+    });
+
+  const refused: [title: string, content: () => string | Uint8Array, why: string][] = [
+    ['that is empty', () => '', 'it is empty'],
+    ['with other text', () => 'ca.crt', 'it has no line such as -----BEGIN CERTIFICATE-----'],
+    ['with a key in the place of a certificate', () => root.key, 'it has a private key, and no certificate'],
+    [
+      'with a request for a certificate',
+      () => root.cert.replaceAll('CERTIFICATE', 'CERTIFICATE REQUEST'),
+      'it has a certificate request, and no certificate',
+    ],
+    ['that is cut off', () => `# next\n\n${next.cert.slice(0, 200)}`, 'its certificate at line 3 has no end'],
+    [
+      'that is cut off in the middle',
+      () => root.cert.slice(0, 200) + next.cert,
+      'its certificate at line 1 has no end',
+    ],
+    [
+      'with a damaged certificate',
+      () => `# next\n\n${next.cert.replace('MIIB', 'MIIC')}`,
+      'its certificate at line 3 is damaged',
+    ],
+    ['in DER format', () => root.parsed.raw, 'it is in DER format; convert it to PEM with openssl x509'],
+    [
+      'that is a PKCS#12 file',
+      () => Buffer.from('308206fc0201033082', 'hex'),
+      'it is a PKCS#12 file; convert it',
+    ],
+    [
+      'that is a PKCS#7 file',
+      () => Buffer.from('308206fc06092a8648', 'hex'),
+      'it is a PKCS#7 file; convert it',
+    ],
+  ];
+  for (const [title, content, why] of refused)
+    it(`a PEM file ${title} is refused with the reason`, () => {
+      expect(() => certificatesIn(file(content()))).to.throw(`ca.crt cannot be used: ${why}`);
+    });
+
+  it('an encrypted private key is refused', () => {
+    const key = createPrivateKey(root.key);
+    for (const type of ['pkcs8', 'sec1'] as const) {
+      const text = key.export({ type, format: 'pem', cipher: 'aes-256-cbc', passphrase: 'secret' });
+      expect(() => privateKeyIn(file(text, 'n1.key'))).to.throw(
+        'n1.key cannot be used: its key is encrypted with a password; decrypt it with openssl pkey -in n1.key',
+      );
+    }
+  });
+
+  it('a private key in DER or OpenSSH format is refused', () => {
+    for (const type of ['pkcs8', 'sec1'] as const) {
+      const der = createPrivateKey(root.key).export({ type, format: 'der' });
+      expect(() => privateKeyIn(file(der, 'n1.key'))).to.throw(
+        'n1.key cannot be used: it is a key in DER format',
+      );
+    }
+    const ssh = root.key.replaceAll('PRIVATE', 'OPENSSH PRIVATE');
+    expect(() => privateKeyIn(file(ssh, 'n1.key'))).to.throw(
+      'n1.key cannot be used: its key at line 1 is damaged',
+    );
+    expect(() => privateKeyIn(file(root.cert, 'n1.key'))).to.throw(
+      'it has a certificate, and no private key',
+    );
+  });
+});
+
+describe('a certificate and its key', () => {
+  it('a certificate fits its key wherever it is in its file, and TLS gets it first', async () => {
+    const root = await issue('root', { isAuthority: true });
+    const middle = await issue('middle', { isAuthority: true, issuer: root });
+    const leaf = await issue('leaf', { issuer: middle });
+    const { certificate, cert } = keyPairIn(file(middle.cert + leaf.cert), file(leaf.key));
+    expect(certificate.subject).to.equal('CN=leaf');
+    expect(certificatesIn(file(cert)).map(({ subject }) => subject)).to.deep.equal(['CN=leaf', 'CN=middle']);
+    expect(() => keyPairIn(file(leaf.cert, 'n1.crt'), file(root.key, 'n1.key'))).to.throw(
+      'n1.key cannot be used: its key does not belong to the certificate in n1.crt',
+    );
+  });
+});
+
+describe('the chain of a certificate', () => {
+  it('a certificate chain must end at a root certificate', async () => {
+    const root = await issue('root', { isAuthority: true });
+    const middle = await issue('middle', { isAuthority: true, issuer: root });
+    const leaf = await issue('leaf', { issuer: middle });
+    const chain = (intermediates: Issued[], authorities: Issued[]) =>
+      trustChain(
+        [leaf.parsed],
+        intermediates.map(({ parsed }) => parsed),
+        authorities.map(({ parsed }) => parsed),
+      )?.map(({ subject }) => subject);
+    const whole = ['CN=leaf', 'CN=middle', 'CN=root'];
+    expect(chain([middle], [root])).to.deep.equal(whole);
+    expect(chain([], [root, middle])).to.deep.equal(whole);
+    expect(chain([], [root]), 'without the intermediate certificate').to.equal(undefined);
+    expect(chain([], [middle]), 'without the root').to.equal(undefined);
+    expect(chain([middle], [await issue('root', { isAuthority: true })]), 'of the same name').to.equal(
+      undefined,
+    );
+  });
+
+  it('the chain uses the authority certificate that expires last, if two have the same key', async () => {
+    const old = await issue('root', { isAuthority: true, from: -9, to: -1 });
+    const renewed = await issue('root', { isAuthority: true, keys: old.keys });
+    const leaf = await issue('leaf', { issuer: old });
+    const chain = trustChain([leaf.parsed], [], [old.parsed, renewed.parsed]);
+    expect(chain?.at(-1)).to.equal(renewed.parsed);
+    expect(untimely(old.parsed)).to.match(/^ended on \d{4}-\d\d-\d\d$/);
+    expect(untimely(renewed.parsed)).to.equal(undefined);
+    expect(untimely((await issue('early', { from: 2 })).parsed)).to.match(/^is valid only from /);
+  });
+});

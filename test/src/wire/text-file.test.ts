@@ -1,0 +1,112 @@
+import { expect } from 'chai';
+import { decodeText, decodeTextFile, textLines } from '../../../src/wire/text-file.ts';
+
+const TEXT = 'name = Größe 🎉\r\nlast';
+
+function utf16(text: string, isBigEndian = false): Buffer {
+  const bytes = Buffer.from(`\ufeff${text}`, 'utf16le');
+  return isBigEndian ? bytes.swap16() : bytes;
+}
+
+describe('decoding text files', () => {
+  const saved: [title: string, bytes: Uint8Array][] = [
+    ['in UTF-8', Buffer.from(TEXT)],
+    ['in UTF-8 with a byte-order mark', Buffer.from(`\ufeff${TEXT}`)],
+    ['in little-endian UTF-16, as PowerShell writes it', utf16(TEXT)],
+    ['in big-endian UTF-16', utf16(TEXT, true)],
+  ];
+  for (const [title, bytes] of saved)
+    it(`a file ${title} is decoded completely`, () => {
+      expect(decodeTextFile(bytes, 'a.conf')).to.equal(TEXT);
+    });
+
+  it('an empty file is valid', () => {
+    expect(decodeTextFile(new Uint8Array(), 'a.conf')).to.equal('');
+    expect(decodeTextFile(utf16(''), 'a.conf')).to.equal('');
+  });
+
+  it('NUL and a second byte-order mark are kept as characters', () => {
+    expect(decodeTextFile(Buffer.from('\ufeff\ufeffa\0b'), 'a.conf')).to.equal('\ufeffa\0b');
+  });
+
+  const refused: [title: string, bytes: Uint8Array, message: string][] = [
+    [
+      'a file in Latin-1 is refused with its line',
+      Buffer.from('a\nname = Grö\nc', 'latin1'),
+      'a.conf, line 2, has bytes that are not UTF-8',
+    ],
+    [
+      'a file that ends within a character is refused',
+      Buffer.from('a\nö').subarray(0, 3),
+      'a.conf, line 2, has bytes that are not UTF-8',
+    ],
+    [
+      'a file in UTF-16 without a byte-order mark is refused',
+      Buffer.from('name', 'utf16le'),
+      'a.conf is UTF-16 without a byte-order mark',
+    ],
+    ['a file in UTF-16 with a lone surrogate is refused', utf16('a\ud800b'), 'a.conf is damaged UTF-16'],
+    ['a file in UTF-32 is refused', Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), 'a.conf is UTF-32'],
+  ];
+  for (const [title, bytes, message] of refused)
+    it(title, () => {
+      expect(() => decodeTextFile(bytes, 'a.conf')).to.throw(message);
+    });
+});
+
+describe('decoding text that arrives in parts', () => {
+  async function* inPieces(bytes: Uint8Array, length: number): AsyncGenerator<Uint8Array> {
+    for (let at = 0; at < bytes.length; at += length) yield bytes.subarray(at, at + length);
+  }
+  async function allOf(pieces: AsyncIterable<string>): Promise<string[]> {
+    const all: string[] = [];
+    for await (const piece of pieces) all.push(piece);
+    return all;
+  }
+
+  it('parts of any length give the same text as the whole file', async () => {
+    for (const bytes of [
+      Buffer.from(TEXT),
+      Buffer.from(`\ufeff${TEXT}`),
+      utf16(TEXT),
+      utf16(TEXT, true),
+      utf16(''),
+      Buffer.from(''),
+      Buffer.from('\ufeff'),
+    ])
+      for (let length = 1; length < 9; length += 1) {
+        const pieces = await allOf(decodeText(inPieces(bytes, length), 'a.conf'));
+        expect(pieces.join(''), `${length}`).to.equal(decodeTextFile(bytes, 'a.conf'));
+        for (const piece of pieces) expect(piece.isWellFormed()).to.equal(true);
+      }
+  });
+
+  it('an invalid character is refused with its line, in whichever part it is', async () => {
+    for (const [bytes, words] of [
+      [Buffer.from('a\nb\nGrö\nc', 'latin1'), 'a.conf, line 3, has bytes that are not UTF-8'],
+      [Buffer.from('a\nö').subarray(0, 3), 'a.conf, line 2, has bytes that are not UTF-8'],
+      [utf16('a\ud800b'), 'a.conf is damaged UTF-16'],
+      [Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), 'a.conf is UTF-32'],
+    ] as const)
+      for (let length = 1; length < 9; length += 1) {
+        const failure = await allOf(decodeText(inPieces(bytes, length), 'a.conf')).catch(error => error);
+        expect(failure.message, `${length}`).to.include(words);
+      }
+  });
+
+  it('lines may end with LF or CR LF, and each is available before the input ends', async () => {
+    const text = '\ufeffone\r\ntwo\n\nlast';
+    for (let length = 1; length < 9; length += 1)
+      expect(await allOf(textLines(inPieces(Buffer.from(text), length), 'it'))).to.deep.equal([
+        'one',
+        'two',
+        '',
+        'last',
+      ]);
+    async function* open(): AsyncGenerator<Uint8Array> {
+      yield Buffer.from('pw\n');
+      await new Promise(() => {});
+    }
+    expect((await textLines(open(), 'it').next()).value).to.equal('pw');
+  });
+});

@@ -1,0 +1,118 @@
+import { expect } from 'chai';
+import {
+  isLongerThan,
+  jsonBytes,
+  longJson,
+  nearest,
+  nearestId,
+  quoted,
+  shortened,
+  visible,
+} from '../../../src/wire/text.ts';
+import { withSeed } from '../../../tools/shared/random.ts';
+
+describe('text helpers', () => {
+  it('the length of a text is compared by its UTF-8 bytes', () =>
+    withSeed(random => {
+      for (let time = 0; time < 5_000; time += 1) {
+        const text = random.text(['a', 'é', '€', '\u{1f600}'], 12);
+        const limit = random.below(30);
+        expect(isLongerThan(text, limit), `${text} ${limit}`).to.equal(Buffer.byteLength(text) > limit);
+      }
+    }));
+
+  it('a mistyped id is corrected only if exactly one id is near', () => {
+    expect(nearestId('n12', ['n1', 'n2', 'n3'])).to.equal(undefined);
+    expect(nearestId('n13', ['n11', 'n2', 'west'])).to.equal('n11');
+    expect(nearestId('wets', ['west', 'east'])).to.equal('west');
+    expect(nearestId('n4', ['n1', 'n2', 'n3'])).to.equal(undefined);
+    expect(nearestId('c', ['a'])).to.equal(undefined);
+    expect(nearestId('north', ['south'])).to.equal(undefined);
+  });
+
+  it('invisible and control characters are shown as escapes', () => {
+    expect(visible('a\nb\u001b')).to.equal('a\\nb\\u001b');
+    expect(visible('/admin\u202e/bd\u200b\ufeff')).to.equal('/admin\\u202e/bd\\u200b\\ufeff');
+    expect(visible('a\u{e0061}')).to.equal('a\\udb40\\udc61');
+    for (const text of ['', 'Größe 😀 עברית', '/app/日本']) expect(visible(text)).to.equal(text);
+  });
+
+  it('long texts become the same JSON as with JSON.stringify', () => {
+    const long = 'configuration '.repeat(200);
+    for (const value of [long, `${long}\n"é"`, `${long}\ud800`]) {
+      const request = { op: 'set', 'a "key"': value, ttl: undefined, if: [{ mod: 3 }, undefined], on: true };
+      for (const content of [request, [1, 2, request], { when: new Date(0), value }, value, null, undefined])
+        expect(longJson(content)).to.equal(JSON.stringify(content));
+    }
+  });
+
+  it('the size of a text as JSON is counted in bytes', () => {
+    for (const text of ['', 'a', '"\\', '\u0000\n', 'é\u2028', '\u{1f600}']) {
+      expect(jsonBytes(text)).to.equal(Buffer.from(JSON.stringify(text)).length);
+    }
+  });
+
+  it('text is quoted as JSON.stringify does it', () =>
+    withSeed(random => {
+      for (let unit = 0; unit < 0x300; unit += 1) {
+        const text = `a${String.fromCharCode(unit)}`;
+        expect(quoted(text)).to.equal(JSON.stringify(text));
+      }
+      const units = [
+        'a',
+        '"',
+        '\\',
+        '\n',
+        '\u0000',
+        '\u007f',
+        '\u2028',
+        'é',
+        '\u{1f600}',
+        '\ud800',
+        '~',
+        '[',
+        ']',
+      ];
+      for (let time = 0; time < 5_000; time += 1) {
+        const text = random.text(units, 6);
+        expect(quoted(text)).to.equal(JSON.stringify(text));
+      }
+      for (let unit = 0; unit < 0x120; unit += 1) {
+        const text = 'x'.repeat(2_048 + random.below(9_000));
+        const at = random.below(text.length);
+        const long = `${text.slice(0, at)}${String.fromCharCode(unit)}${text.slice(at)}`;
+        expect(quoted(long)).to.equal(JSON.stringify(long));
+      }
+    }));
+
+  it('text is shortened with an ellipsis, never inside a character', () => {
+    expect(shortened('abc', 3)).to.equal('abc');
+    expect(shortened('abcd', 3)).to.equal('abc…');
+    expect(shortened('ab\u{1f600}', 3).isWellFormed()).to.equal(true);
+  });
+});
+
+describe('the suggestion for a mistyped word', () => {
+  const words = ['get', 'set', 'list', 'remove', 'status', 'transfer-leader', 'grant', 'revoke'];
+
+  it('a word with a typing mistake is recognised', () => {
+    for (const [typed, meant] of [
+      ['gte', 'get'],
+      ['LIST', 'list'],
+      ['lsit', 'list'],
+      ['remvoe', 'remove'],
+      ['removee', 'remove'],
+      ['staus', 'status'],
+      ['transferleader', 'transfer-leader'],
+      ['grnat', 'grant'],
+    ] as const) {
+      expect(nearest(typed, words), typed).to.equal(meant);
+    }
+  });
+
+  it('no word is suggested if none is near', () => {
+    for (const typed of ['', 'x', 'delete', 'SELECT * FROM', 'é'])
+      expect(nearest(typed, words), typed).to.equal(undefined);
+    expect(nearest('x'.repeat(1_000_000), words)).to.equal(undefined);
+  });
+});

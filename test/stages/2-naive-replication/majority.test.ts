@@ -1,0 +1,60 @@
+import { expect } from 'chai';
+import { Store } from '../../../src/state/store.ts';
+import type { Outcome } from '../../../src/wire/reply.ts';
+import { type NaiveMessage, NaiveReplication } from '../../../stages/2-naive-replication/naive-replication.ts';
+
+/** A leader of some nodes, without connections. */
+class Leader {
+  readonly store = new Store();
+  readonly answers: Outcome[] = [];
+  readonly sent: NaiveMessage[] = [];
+  readonly replication: NaiveReplication;
+
+  constructor(followers: readonly string[]) {
+    const send = (_to: string, message: NaiveMessage) => this.sent.push(message) > 0;
+    this.replication = new NaiveReplication({ store: this.store, followers, send });
+    this.replication.propose({ op: 'set', key: '/k', value: 'v' }, outcome => this.answers.push(outcome));
+  }
+
+  written(by: string): void {
+    this.replication.step(by, { type: 'replicated', number: 1 });
+  }
+}
+
+describe('stage 2: a change at the leader', () => {
+  for (const [nodes, needed] of [
+    [2, 1],
+    [3, 1],
+    [4, 2],
+    [5, 2],
+  ] as const) {
+    it(`a leader of ${nodes} nodes answers a change when ${needed} of its followers ${needed === 1 ? 'has' : 'have'} written it`, () => {
+      const followers = ['n2', 'n3', 'n4', 'n5'].slice(0, nodes - 1);
+      const leader = new Leader(followers);
+      expect(leader.sent).to.have.length(followers.length);
+      for (const id of followers.slice(0, needed)) {
+        expect(leader.answers, `before ${id} has written it`).to.deep.equal([]);
+        expect(leader.store.get('/k')).to.equal(undefined);
+        leader.written(id);
+      }
+      expect(leader.answers).to.deep.equal([{ ok: true, rev: 1, mod: 1 }]);
+      expect(leader.store.get('/k')?.value).to.equal('v');
+    });
+  }
+
+  it('a follower that answers twice counts once', () => {
+    const leader = new Leader(['n2', 'n3', 'n4', 'n5']);
+    leader.written('n2');
+    leader.written('n2');
+    expect(leader.answers).to.deep.equal([]);
+  });
+
+  it('a change fails when so many followers are lost that no majority can have it', () => {
+    const leader = new Leader(['n2', 'n3']);
+    leader.replication.lose('n2');
+    expect(leader.answers).to.deep.equal([]);
+    leader.replication.lose('n3');
+    expect(leader.answers).to.have.length(1);
+    expect(leader.answers[0]).to.have.nested.property('error.code', 'NO_QUORUM');
+  });
+});

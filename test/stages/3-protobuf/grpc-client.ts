@@ -1,0 +1,106 @@
+import {
+  type CallOptions,
+  Client,
+  type ClientReadableStream,
+  credentials,
+  Metadata,
+  type ServiceError,
+} from '@grpc/grpc-js';
+import {
+  type Fields,
+  failureIn,
+  fromMessage,
+  integerOf,
+  METHODS,
+  type Message,
+  type Method,
+  toMessage,
+} from '../../../src/wire/grpc.ts';
+import type { Reply } from '../../../tools/shared/line-client.ts';
+
+/** How a call ended: the reply as a line would have it, and the status. */
+export interface Ended {
+  readonly reply: Reply;
+  readonly code: number;
+  readonly details: string;
+}
+
+/** A client of the schema with nothing between a test and the calls. */
+export class GrpcClient {
+  readonly client: Client;
+
+  constructor(address: string) {
+    this.client = new Client(`dns:${address}`, credentials.createInsecure(), {
+      'grpc.use_local_subchannel_pool': 1,
+      'grpc.enable_http_proxy': 0,
+      'grpc.enable_channelz': 0,
+      'grpc.max_send_message_length': -1,
+    });
+  }
+
+  /** Asks one thing, and waits for how it ends. */
+  ask(
+    name: string,
+    fields: Fields = {},
+    options: CallOptions = {},
+    metadata = new Metadata(),
+  ): Promise<Ended> {
+    const method = methodOf(name);
+    const bytes = method.definition.requestSerialize(toMessage(method.request, fields));
+    return this.bytes(name, bytes, options, metadata);
+  }
+
+  /** As `ask`, with the bytes of a request as they are. */
+  bytes(name: string, bytes: Buffer, options: CallOptions = {}, metadata = new Metadata()): Promise<Ended> {
+    const { definition, reply: shape } = methodOf(name);
+    return new Promise(resolve => {
+      const done = (error: ServiceError | null, message?: object): void => {
+        if (error === null) {
+          const reply = { ok: true, ...fromMessage(shape, message as Message) };
+          resolve({ reply, code: 0, details: '' });
+        } else resolve(endedBy(error));
+      };
+      const { path, responseDeserialize } = definition;
+      const plain = (content: Buffer) => content;
+      this.client.makeUnaryRequest(path, plain, responseDeserialize, bytes, metadata, options, done);
+    });
+  }
+
+  /** Opens a stream of replies. */
+  stream(name: string, fields: Fields = {}, metadata = new Metadata()): ClientReadableStream<Message> {
+    const { definition, request } = methodOf(name);
+    const { path, requestSerialize, responseDeserialize } = definition;
+    return this.client.makeServerStreamRequest(
+      path,
+      requestSerialize,
+      bytes => plain(responseDeserialize(bytes)) as Message,
+      toMessage(request, fields),
+      metadata,
+    );
+  }
+
+  close(): void {
+    this.client.close();
+  }
+}
+
+/** A decoded message whose integers of 64 bits are numbers, at any depth. */
+export function plain(content: unknown): unknown {
+  const known = integerOf(content);
+  if (Array.isArray(known)) return known.map(plain);
+  if (typeof known !== 'object' || known === null || Buffer.isBuffer(known)) return known;
+  return Object.fromEntries(Object.entries(known).map(([name, each]) => [name, plain(each)]));
+}
+
+/** The method of this name. */
+export function methodOf(name: string): Method {
+  const method = METHODS.find(each => each.name === name);
+  if (method === undefined) throw new Error(`there is no method ${name}`);
+  return method;
+}
+
+function endedBy(error: ServiceError): Ended {
+  const { code, details, metadata } = error;
+  const failure = failureIn(details, name => metadata.get(name)[0]?.toString());
+  return { reply: { ok: false, ...(failure && { error: failure }) }, code, details };
+}

@@ -1,0 +1,148 @@
+import { expect } from 'chai';
+import protobuf from 'protobufjs';
+import { encodeRecord } from '../../../src/disk/record.ts';
+import {
+  CONVERSE,
+  decodeFrame,
+  encodeFrame,
+  type PeerMessages,
+  readMessages,
+} from '../../../src/api/grpc/peer-stream.ts';
+import { type NodeMessage, raftCodec, SHAPES } from '../../../src/peers/codec.ts';
+import { partsOf, shapeOf } from '../../../src/wire/grpc.ts';
+import { checkRequest } from '../../../src/wire/request.ts';
+
+/** What is between nodes beside the messages of the core: the greeting, what is forwarded, and stage 2's own. */
+const OTHERS = ['greeting', 'welcome', 'forward', 'forwarded', 'replicate', 'replicated'];
+
+/** The message as the other end of a stream gets it. */
+function sent(message: NodeMessage): NodeMessage {
+  const bytes = CONVERSE.requestSerialize({ messages: [encodeFrame(raftCodec.encode(message))] });
+  const { messages } = CONVERSE.requestDeserialize(bytes) as PeerMessages;
+  const { header, lines } = decodeFrame(messages[0] ?? {});
+  return raftCodec.decode(header, lines);
+}
+
+describe('messages between nodes in protobuf', () => {
+  it('the schema has exactly the message types that nodes send', () => {
+    const { variants } = shapeOf('PeerMessage');
+    expect([...variants.keys()].sort()).to.deep.equal([...Object.keys(SHAPES), ...OTHERS].sort());
+  });
+
+  for (const [type, { numbers, flags = [], texts = [], optional = {} }] of Object.entries(SHAPES)) {
+    it(`${type} has the same fields in the schema`, () => {
+      const shape = shapeOf('PeerMessage').variants.get(type)?.shape;
+      const fields = shape?.fields.map(field => field.key).filter(field => field !== 'lines');
+      expect(fields?.sort()).to.deep.equal([...numbers, ...flags, ...texts, ...Object.keys(optional)].sort());
+    });
+
+    it(`${type} is decoded as it was encoded, with the smallest and largest numbers`, () => {
+      for (const number of [0, 1, Number.MAX_SAFE_INTEGER - 1]) {
+        const samples = { number, string: 'ö', boolean: true };
+        const content = [
+          ...numbers.map(name => [name, number]),
+          ...flags.map(name => [name, number === 1]),
+          ...texts.map(name => [name, 'é']),
+          ...(number === 0 ? [] : Object.entries(optional).map(([name, kind]) => [name, samples[kind]])),
+        ];
+        const lists = { append: { entries: [] }, install: { piece: ['ü', ''] } };
+        const message = { type, ...Object.fromEntries(content), ...lists[type as keyof typeof lists] };
+        expect(sent(message as NodeMessage)).to.deep.equal(message);
+      }
+    });
+  }
+
+  it('an unknown field of a forwarded request is kept, so that the request is refused', () => {
+    const part = (number: number, content: Buffer | string) =>
+      Buffer.concat([Buffer.from([number * 8 + 2, content.length]), Buffer.from(content)]);
+    const forwarded = (set: Buffer[]) => part(1, part(15, part(3, part(2, Buffer.concat(set)))));
+    const sound = [part(1, '/a'), part(2, '1')];
+    const strange = [...sound, part(15, 'a guard of a later version')];
+    const { messages } = readMessages(Buffer.concat([forwarded(sound), forwarded(strange)]));
+    const [first, second] = messages.map(message => decodeFrame(message).header.request as object);
+    const check = (request: object | undefined) => () => checkRequest({ ...request }, 8);
+    expect(check(first)()).to.deep.equal({ op: 'set', key: '/a', value: '1' });
+    expect(check(second)).to.throw(/set has no field "SetRequest has no field number 15/);
+  });
+
+  it('the parts of a message are found, whatever their lengths', () => {
+    for (const length of [0, 1, 127, 128, 300, 16_383, 16_384, 2_097_152]) {
+      const content = Buffer.alloc(length, 'x');
+      const bytes = Buffer.from(
+        protobuf.Writer.create().uint32(10).bytes(content).uint32(18).string('end').finish(),
+      );
+      const parts = [...partsOf(bytes)].map(part => [part.number, part.content.length]);
+      expect(parts).to.deep.equal([
+        [1, length],
+        [2, 3],
+      ]);
+    }
+  });
+
+  it('log entries are sent as the text of their log records', () => {
+    const line = encodeRecord([8, 3, { op: 'set', key: '/ü\n', value: '\u2028' }]);
+    const entry = { index: 8, term: 3, command: null, size: line.length, line };
+    const message: NodeMessage = {
+      type: 'append',
+      term: 3,
+      prevIndex: 7,
+      prevTerm: 2,
+      entries: [entry],
+      commit: 7,
+    };
+    const arrived = sent(message);
+    expect(arrived).to.have.nested.property('entries[0].line', line);
+    expect(arrived).to.have.deep.nested.property('entries[0].command', {
+      op: 'set',
+      key: '/ü\n',
+      value: '\u2028',
+    });
+  });
+
+  it('a forwarded request and its reply are decoded as they were encoded', () => {
+    const request = {
+      op: 'txn',
+      if: [{ key: '/a', mod: 3 }],
+      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+      then: [{ op: 'set', key: '/a', value: '', lease: '9223372036854775807' }],
+    };
+    const forward = {
+      type: 'forward',
+      number: 1,
+      patience: 12.5,
+      request,
+      term: 3,
+    } as unknown as NodeMessage;
+    expect(sent(forward)).to.deep.equal(forward);
+    const results = [
+      { mod: 4, prev: null },
+      { removed: 0 },
+      { key: '/a', value: null, create: 0, mod: 0, version: 0 },
+      { keys: [], next: null },
+      { entries: [], next: '/b' },
+      { entries: [], count: 2, more: true },
+      {
+        removed: 1,
+        entries: [{ key: '/a', value: '', create: 1, mod: 2, version: 2, lease: '9007199254740993' }],
+      },
+      { succeeded: false, results: [{ mod: 5 }] },
+    ];
+    const outcome = { ok: true, rev: 4, succeeded: true, results };
+    const answer = { type: 'forwarded', number: 1, op: 'txn', outcome } as unknown as NodeMessage;
+    expect(sent(answer)).to.deep.equal(answer);
+  });
+
+  it('a forwarded error keeps all its details', () => {
+    const error = {
+      code: 'CONFLICT',
+      message: '/ü is at 0',
+      definite: true,
+      retry: false,
+      key: '/ü',
+      mod: 0,
+      leader: null,
+    };
+    const refused = { type: 'forwarded', number: 2, outcome: { ok: false, error } } as unknown as NodeMessage;
+    expect(sent(refused)).to.deep.equal(refused);
+  });
+});

@@ -1,0 +1,70 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { ask } from '../../../lab/cluster/node-process.ts';
+import { type NodeAddress, parseAddress } from '../../../src/wire/address.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { freePorts } from '../../../tools/shared/free-ports.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { startNode } from '../../shared/nodes.ts';
+
+/** The leader of stages 4 and 5 is given: what else a data directory may hold, they refuse in words. */
+describe('the fixed leader of stages 4 and 5', () => {
+  let folder: string;
+  let data: string;
+  let A: NodeAddress;
+  let B: NodeAddress;
+
+  beforeEach(async () => {
+    const [a, b] = await freePorts(2);
+    A = { id: 'a', address: `127.0.0.1:${a}` };
+    B = { id: 'b', address: `127.0.0.1:${b}` };
+    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    data = join(folder, 'a');
+  });
+  afterEach(() => rmSync(folder, { recursive: true }));
+
+  /** Runs node a for a moment. */
+  async function run(stage: number, nodes = [A, B]): Promise<void> {
+    await (await startNode(stage, { id: 'a', nodes, data })).close();
+  }
+
+  async function refusal(stage: number, nodes = [A, B]): Promise<string> {
+    return run(stage, nodes).then(
+      () => 'none',
+      (error: Error) => error.message,
+    );
+  }
+
+  for (const stage of [4, 5]) {
+    it(`stage ${stage} refuses to start on a log with elected leaders`, async () => {
+      const node = await startNode(6, { id: 'a', nodes: [A], data });
+      const set = await ask(node.address, '{"op":"set","key":"/a","value":"once it leads"}', 10_000);
+      await node.close();
+      expect(set).to.contain('"ok":true');
+      const words = /has held elections \(it is in term \d+\), but stage \d has none: run stage 6/;
+      expect(await refusal(stage, [A])).to.match(words);
+      await run(6, [A]);
+    });
+
+    it(`stage ${stage} refuses to start on a log of another fixed leader`, async () => {
+      // A new cluster begins only when all its nodes have answered.
+      const b = startNode(stage, {
+        id: 'b',
+        nodes: [A, B],
+        listen: parseAddress(B.address),
+        data: join(folder, 'b'),
+      });
+      const a = await startNode(stage, { id: 'a', nodes: [A, B], listen: parseAddress(A.address), data });
+      await eventually(
+        'a leads',
+        async () => (await LineClient.ask(a.address, { op: 'hello' })).role === 'leader',
+      );
+      await Promise.all([a.close(), (await b).close()]);
+      const words = `${data} has a as its only leader, not b: give --nodes with a first, or run stage 6 or later on it`;
+      expect(await refusal(stage, [B, A])).to.equal(words);
+      await run(stage);
+    });
+  }
+});

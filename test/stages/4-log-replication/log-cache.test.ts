@@ -1,0 +1,113 @@
+import { expect } from 'chai';
+import { diskWith, membersOf } from '../../../sim/core/model-disk.ts';
+import { type Entry, isCount, Log, type Position } from '../../../src/raft/log.ts';
+import { Progress } from '../../../src/raft/progress.ts';
+import { State } from '../../../src/raft/state.ts';
+import { Random } from '../../../tools/shared/random.ts';
+
+const KIB = 1_024;
+const START = { index: 0, term: 0 };
+
+function logOf(count: number, size: number): Log {
+  return new Log(START, diskWith(Array(count).fill(1), { size }).entries);
+}
+
+describe('stage 4: the log in memory', () => {
+  it('a log behaves like an array under appends, truncations, compactions and restarts', () => {
+    const random = new Random(1);
+    const log = new Log();
+    let base: Position = START;
+    let entries: Entry[] = [];
+    for (let step = 0; step < 400; step += 1) {
+      const last = entries.at(-1) ?? base;
+      const index = base.index + random.below(entries.length + 2);
+      const action = random.below(20);
+      if (action < 13) {
+        const entry = { index: last.index + 1, term: last.term + random.below(2), command: step, size: step };
+        log.append([entry]);
+        entries.push(entry);
+      } else if (action < 16) {
+        log.truncate(index + 1);
+        entries = entries.filter(entry => entry.index <= index);
+      } else if (action < 19) {
+        log.compact(index - 1);
+        base = entries.find(entry => entry.index === index - 1) ?? base;
+        entries = entries.filter(entry => entry.index >= index);
+      } else {
+        [base, entries] = [{ index, term: random.below(last.term + 2) }, []];
+        log.restart(base);
+      }
+      const positions = [base, ...entries];
+      const actual = {
+        last: log.last.index,
+        terms: positions.map(position => log.termAt(position.index)),
+        cached: log.range(log.firstCached, log.last.index).map(({ command }) => command),
+        bytes: log.cachedBytes,
+      };
+      expect(actual, `step ${step}`).to.deep.equal({
+        last: base.index + entries.length,
+        terms: positions.map(({ term }) => term),
+        cached: entries.map(({ command }) => command),
+        bytes: entries.reduce((sum, { size }) => sum + size, 0),
+      });
+    }
+  });
+
+  it('a log cannot be compacted beyond its last entry', () => {
+    expect(() => logOf(3, 10).compact(4)).to.throw('4 lies beyond the end of the log');
+  });
+
+  it('the search for a common entry ends at the base, even if that has a later term', () => {
+    const log = new Log({ index: 5, term: 3 }, [{ index: 6, term: 4, command: null, size: 32 }]);
+    expect(log.lastWithin(6, 1)).to.equal(5);
+  });
+
+  it('reading a range that has left memory is a broken invariant', () => {
+    const log = logOf(10, 10);
+    log.shrink(5, 10);
+    expect(() => log.range(5, 10)).to.throw('entry 5 is not in memory');
+  });
+
+  it('the cache shrinks only when it is a quarter over its limit', () => {
+    const [below, over] = [logOf(124, 1), logOf(125, 1)];
+    for (const log of [below, over]) log.shrink(125, 100);
+    expect([below.cachedBytes, over.cachedBytes]).to.deep.equal([124, 100]);
+  });
+
+  it('replicated entries leave the cache only when it holds 256 KiB', () => {
+    const [below, enough] = [logOf(255, KIB), logOf(256, KIB)];
+    for (const log of [below, enough]) log.forget(200);
+    expect([below.firstCached, enough.firstCached]).to.deep.equal([1, 201]);
+  });
+
+  it('an index or a term is a safe integer that is not negative', () => {
+    expect([0, 1, -1, 1.5, 2 ** 53, '1', null].filter(isCount)).to.deep.equal([0, 1]);
+  });
+});
+
+describe('stage 4: the entries that a node keeps in memory', () => {
+  /** Returns the first cached index after a node has applied the committed part of 16 entries. */
+  function firstCached(size: number, commit: number, matches: readonly number[] = []): number {
+    const disk = diskWith(Array(16).fill(1), { size, commit });
+    const state = new State({ id: 'n1', configuration: membersOf(['n1', 'n2', 'n3']), base: START, ...disk });
+    if (matches.length > 0) state.role = 'leader';
+    for (const [at, match] of matches.entries())
+      state.progress.set(`n${at + 2}`, Object.assign(new Progress(match + 1), { match }));
+    state.ready();
+    state.applied = commit;
+    state.ready();
+    return state.log.firstCached;
+  }
+
+  it('a follower drops the entries that it has applied', () => {
+    expect(firstCached(64 * KIB, 12)).to.equal(13);
+  });
+
+  it('a leader keeps the applied entries that its slowest follower lacks', () => {
+    expect(firstCached(64 * KIB, 16, [10, 16])).to.equal(11);
+  });
+
+  it('a leader keeps no more than 8 MiB for a follower that is far behind', () => {
+    expect(firstCached(1_024 * KIB, 16, [0, 16])).to.equal(9);
+  });
+});

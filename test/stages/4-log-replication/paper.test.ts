@@ -1,0 +1,386 @@
+import { expect } from 'chai';
+import { CoreCluster } from '../../../sim/core/core-cluster.ts';
+import { entriesOf } from '../../../sim/core/core-invariants.ts';
+import { type DiskDetails, diskWith, membersOf } from '../../../sim/core/model-disk.ts';
+import { Contradiction } from '../../../src/raft/contradictions.ts';
+import type { Append, Message } from '../../../src/raft/messages.ts';
+import { State } from '../../../src/raft/state.ts';
+import { Raft } from '../../../stages/4-log-replication/raft.ts';
+import { Replication } from '../../../stages/4-log-replication/replication.ts';
+
+const NODES = ['n1', 'n2', 'n3'];
+const BASE = { index: 0, term: 0 };
+
+/** One node with its log, and nothing of Raft but replication. */
+class Server {
+  readonly state: State;
+  readonly replication: Replication;
+
+  constructor(terms: readonly number[], details: DiskDetails & { readonly nodes?: readonly string[] } = {}) {
+    const configuration = membersOf(details.nodes ?? NODES);
+    this.state = new State({ id: 'n1', configuration, base: BASE, ...diskWith(terms, details) });
+    this.replication = new Replication(this.state, { isLeaderGiven: false });
+  }
+
+  lead(): this {
+    this.state.role = 'leader';
+    this.replication.lead();
+    return this;
+  }
+
+  get terms(): readonly number[] {
+    return entriesOf(this.state).map(({ term }) => term);
+  }
+
+  /** Receives entries of these terms after the place named; returns the answer. */
+  receive(prevIndex: number, prevTerm: number, terms: readonly number[], commit = 0): Message | undefined {
+    const entries = terms.map((term, at) => {
+      const index = prevIndex + 1 + at;
+      return { index, term, command: `${index}:${term}`, size: 64 };
+    });
+    const { term } = this.state;
+    this.replication.step('n2', { type: 'append', term, prevIndex, prevTerm, entries, commit });
+    return this.answer();
+  }
+
+  answer(): Message | undefined {
+    const { mark, answers } = this.state.ready();
+    this.state.stored(mark);
+    return answers[0]?.message;
+  }
+
+  /** What a turn sends to a node. */
+  sent(to: string): readonly Append[] {
+    this.replication.broadcast();
+    return this.state
+      .ready()
+      .messages.flatMap(envelope =>
+        envelope.to === to && envelope.message.type === 'append' ? [envelope.message] : [],
+      );
+  }
+
+  acknowledge(from: string, match: number): void {
+    this.replication.step(from, { type: 'appended', term: this.state.term, match });
+  }
+
+  propose(count = 1): void {
+    this.replication.propose(Array.from({ length: count }, () => ({ command: 'x', size: 64 })));
+  }
+
+  /** Makes all of its own log durable. */
+  sync(): void {
+    this.state.stored(this.state.ready().mark);
+    if (this.state.role === 'leader') this.replication.commit();
+  }
+}
+
+describe('stage 4: the rules of the paper for followers', () => {
+  it('a follower refuses entries if it has no entry before them (Figure 2, AppendEntries 2)', () => {
+    const server = new Server([1, 1]);
+    expect(server.receive(3, 1, [1])).to.include({ type: 'append-refused', prevIndex: 3 });
+    expect(server.terms).to.deep.equal([1, 1]);
+  });
+
+  it('a follower refuses entries if its entry before them has another term (Figure 2, AppendEntries 2)', () => {
+    const server = new Server([1, 1, 2]);
+    expect(server.receive(3, 3, [3])).to.include({ type: 'append-refused', prevIndex: 3 });
+    expect(server.terms).to.deep.equal([1, 1, 2]);
+  });
+
+  it('an empty log accepts the first entry (§5.3)', () => {
+    const server = new Server([], { term: 1 });
+    expect(server.receive(0, 0, [1])).to.include({ type: 'appended', match: 1 });
+  });
+
+  it('a follower removes a conflicting entry and all that follow it (Figure 2, AppendEntries 3)', () => {
+    const server = new Server([1, 2, 2, 2], { term: 3 });
+    expect(server.receive(1, 1, [3])).to.include({ type: 'appended', match: 2 });
+    expect(server.terms).to.deep.equal([1, 3]);
+  });
+
+  it('a node stops, and keeps its log, if a leader contradicts a committed entry (§5.4)', () => {
+    const server = new Server([1, 2, 2, 2], { term: 4, commit: 3 });
+    expect(() => server.receive(1, 1, [4])).to.throw(
+      Contradiction,
+      /n1 stops, and keeps its data: .* up to entry 3, .* n2, has another entry 2, of term 4/,
+    );
+    expect(() => server.receive(3, 3, [4])).to.throw(Contradiction, /another entry 3, of term 3/);
+    expect(server.terms).to.deep.equal([1, 2, 2, 2]);
+    expect(server.receive(3, 2, [4])).to.include({ type: 'appended', match: 4 });
+  });
+
+  it('a node stops if a leader contradicts an entry that was compacted', () => {
+    const server = new Server([1, 2, 2, 3], { term: 4, commit: 4 });
+    server.state.ready();
+    server.state.compact({ index: 4, term: 3 });
+    server.state.cut(4);
+    expect(server.receive(1, 1, [2, 2])).to.include({ type: 'appended', match: 4 });
+    expect(() => server.receive(1, 1, [4])).to.throw(Contradiction, /another entry 2, of term 4/);
+  });
+
+  it('a follower appends the entries that it lacks (Figure 2, AppendEntries 4)', () => {
+    const server = new Server([1], { term: 2 });
+    expect(server.receive(1, 1, [1, 2, 2])).to.include({ type: 'appended', match: 4 });
+    expect(server.terms).to.deep.equal([1, 1, 2, 2]);
+  });
+
+  it('a late message whose entries are all in the log removes nothing behind them (Figure 2, AppendEntries 3)', () => {
+    const server = new Server([1, 1, 1, 1]);
+    expect(server.receive(0, 0, [1, 1])).to.include({ type: 'appended', match: 2 });
+    expect(server.terms).to.deep.equal([1, 1, 1, 1]);
+    expect(server.receive(1, 1, [])).to.include({ type: 'appended', match: 1 });
+    expect(server.terms).to.deep.equal([1, 1, 1, 1]);
+  });
+
+  it('a follower adopts the commit index of the leader (Figure 2, AppendEntries 5)', () => {
+    const server = new Server([1, 1, 1]);
+    server.receive(3, 1, [1], 2);
+    expect(server.state.commit).to.equal(2);
+  });
+
+  it('a follower commits no entry that the message has not checked (Figure 2, AppendEntries 5)', () => {
+    const server = new Server([1, 2, 2], { term: 3 });
+    server.receive(1, 1, [], 3);
+    expect(server.state.commit).to.equal(1);
+  });
+
+  it('a follower acknowledges entries only when they are durable (Figure 2, “updated on stable storage before responding”)', () => {
+    const server = new Server([1]);
+    const entry = { index: 2, term: 1, command: 'x', size: 64 };
+    const append = {
+      type: 'append',
+      term: 1,
+      prevIndex: 1,
+      prevTerm: 1,
+      entries: [entry],
+      commit: 0,
+    } as const;
+    server.replication.step('n2', append);
+    const { messages, answers, entries } = server.state.ready();
+    expect(messages).to.deep.equal([]);
+    expect(entries).to.have.length(1);
+    expect(answers).to.have.length(1);
+  });
+
+  it('a refusal tells the leader where to continue, a whole term back (§5.3)', () => {
+    const server = new Server([1, 1, 2, 2, 2, 3, 3], { term: 4 });
+    expect(server.receive(7, 2, [4])).to.include({ hint: 5, hintTerm: 2 });
+    expect(server.receive(20, 4, [4])).to.include({ hint: 7, hintTerm: 3 });
+  });
+});
+
+describe('stage 4: the rules of the paper for leaders', () => {
+  it('a new leader first assumes that every log is as long as its own (Figure 2, nextIndex)', () => {
+    const server = new Server([1, 1, 1]).lead();
+    expect(server.sent('n2')[0]).to.include({ prevIndex: 3, prevTerm: 1 });
+  });
+
+  it('a new leader first assumes that no other node has any of its entries (Figure 2, matchIndex)', () => {
+    const server = new Server([1, 1, 1]).lead();
+    expect([...server.state.progress.values()].map(({ match }) => match)).to.deep.equal([0, 0]);
+  });
+
+  it('a leader that is elected again forgets the progress of its followers (Figure 2, “reinitialized after election”)', () => {
+    const server = new Server([1, 1, 1]).lead();
+    server.acknowledge('n2', 2);
+    server.lead();
+    expect(server.state.progress.get('n2')?.match).to.equal(0);
+  });
+
+  it('a leader ignores an acknowledgement of entries that it does not have itself', () => {
+    const server = new Server([1, 1, 1]).lead();
+    server.acknowledge('n2', 4);
+    server.acknowledge('n3', 1_000_000);
+    expect([...server.state.progress.values()].map(({ match }) => match)).to.deep.equal([0, 0]);
+  });
+
+  it('a leader appends each command to its log with its own term (Figure 2, leaders)', () => {
+    const server = new Server([1, 1], { term: 4 }).lead();
+    server.propose(2);
+    expect(server.terms).to.deep.equal([1, 1, 4, 4]);
+  });
+
+  it('a leader sends each follower the entries that it lacks, and names the one before (Figure 2, leaders)', () => {
+    const server = new Server([1, 2], { term: 3 }).lead();
+    server.acknowledge('n2', 1);
+    server.propose();
+    const [append] = server.sent('n3');
+    expect(append).to.include({ prevIndex: 2, prevTerm: 2, term: 3 });
+    expect(append?.entries.map(({ index }) => index)).to.deep.equal([3]);
+  });
+
+  it('an old acknowledgement does not reduce the known progress of a follower (Figure 2, matchIndex)', () => {
+    const server = new Server([1, 1, 1]).lead();
+    server.acknowledge('n2', 3);
+    server.acknowledge('n2', 1);
+    expect(server.state.progress.get('n2')?.match).to.equal(3);
+  });
+
+  it('after a refusal, a leader goes back in the log and tries again (Figure 2, leaders)', () => {
+    const server = new Server([1, 1, 2, 2, 3], { term: 3 }).lead();
+    server.sent('n2');
+    const refusal = { type: 'append-refused', term: 3, prevIndex: 5, hint: 2, hintTerm: 1 } as const;
+    server.replication.step('n2', refusal);
+    const [append] = server.sent('n2');
+    expect(append).to.include({ prevIndex: 2, prevTerm: 1 });
+    expect(append?.entries.map(({ index }) => index)).to.deep.equal([3, 4, 5]);
+  });
+
+  it('an old refusal does not change the known progress of a follower', () => {
+    const server = new Server([1, 1, 1]).lead();
+    server.sent('n2');
+    server.acknowledge('n2', 3);
+    const refusal = { type: 'append-refused', term: 1, prevIndex: 2, hint: 0, hintTerm: 0 } as const;
+    server.replication.step('n2', refusal);
+    expect(server.state.progress.get('n2')).to.include({ next: 4, match: 3, mode: 'stream' });
+  });
+
+  it('a leader sends one message at a time until the logs match, and then without waiting (thesis §10.2.2)', () => {
+    const server = new Server([1]).lead();
+    expect(server.sent('n2')).to.have.length(1);
+    server.propose();
+    expect(server.sent('n2')).to.have.length(0);
+    server.acknowledge('n2', 1);
+    expect(server.sent('n2')).to.have.length(1);
+    server.propose();
+    expect(server.sent('n2')).to.have.length(1);
+  });
+
+  it('a leader sends new entries while it writes them to its own disk (thesis §10.2.1)', () => {
+    const server = new Server([1]).lead();
+    server.propose();
+    server.replication.broadcast();
+    const { messages, answers, entries } = server.state.ready();
+    expect(messages).to.have.length(2);
+    expect(answers).to.have.length(0);
+    expect(entries).to.have.length(1);
+  });
+
+  it('an entry of the current term is committed once a majority has it (Figure 2, leaders; §5.3)', () => {
+    const server = new Server([1], { nodes: ['n1', 'n2', 'n3', 'n4', 'n5'], commit: 1 }).lead();
+    server.propose();
+    server.sync();
+    server.acknowledge('n2', 2);
+    expect(server.state.commit).to.equal(1);
+    server.acknowledge('n3', 2);
+    expect(server.state.commit).to.equal(2);
+  });
+
+  it('a leader counts itself only for entries that are durable on its own disk', () => {
+    const server = new Server([1], { commit: 1 }).lead();
+    server.propose();
+    server.acknowledge('n2', 2);
+    expect(server.state.commit).to.equal(1);
+    server.sync();
+    expect(server.state.commit).to.equal(2);
+  });
+
+  it('a majority of followers can commit an entry before the leader has it on disk (thesis §10.2.1)', () => {
+    const server = new Server([1], { commit: 1 }).lead();
+    server.propose();
+    server.acknowledge('n2', 2);
+    server.acknowledge('n3', 2);
+    expect(server.state.commit).to.equal(2);
+  });
+
+  it('a leader commits no entry of an earlier term by counting (§5.4.2)', () => {
+    const server = new Server([1, 2, 2], { term: 4, commit: 1 }).lead();
+    server.acknowledge('n2', 3);
+    server.acknowledge('n3', 3);
+    expect(server.state.commit).to.equal(1);
+  });
+
+  it('committing an entry of the current term commits all entries before it (§5.4.2)', () => {
+    const server = new Server([1, 2, 2], { term: 4, commit: 1 }).lead();
+    server.propose();
+    server.sync();
+    server.acknowledge('n2', 4);
+    expect(server.state.commit).to.equal(4);
+    server.state.applied = server.state.handed;
+    expect(server.state.ready().committed.map(({ index }) => index)).to.deep.equal([2, 3, 4]);
+  });
+
+  it('a leader sends its commit index with the next message (§5.3)', () => {
+    const server = new Server([1]).lead();
+    for (const node of ['n2', 'n3']) server.acknowledge(node, 1);
+    server.propose();
+    server.sync();
+    server.sent('n2');
+    server.acknowledge('n2', 2);
+    expect(server.sent('n2')[0]).to.include({ commit: 2 });
+  });
+});
+
+describe('stage 4: the rules of the paper for a whole cluster', () => {
+  const make = (disks = {}) =>
+    new CoreCluster({ nodes: NODES, disks, make: beginning => new Raft(beginning, 'n1') });
+
+  it('every node applies committed entries in the order of the log (Figure 2, all servers)', () => {
+    const cluster = make();
+    cluster.propose('n1', 'a');
+    cluster.propose('n1', 'b', 'c');
+    expect(cluster.applied('n1')).to.deep.equal([]);
+    cluster.deliverAll();
+    for (const id of NODES) expect(cluster.applied(id), id).to.deep.equal(['a', 'b', 'c']);
+  });
+
+  it('term, vote, log and commit index survive a crash (Figure 2, persistent state)', () => {
+    const cluster = make();
+    cluster.propose('n1', 'a', 'b');
+    cluster.deliverAll();
+    const before = cluster.durable('n2');
+    cluster.crash('n2');
+    cluster.restart('n2');
+    const { term, votedFor } = cluster.core('n2').state;
+    expect({ term, votedFor }).to.deep.equal(before.vote);
+    expect(cluster.entries('n2')).to.deep.equal(before.entries);
+    expect(cluster.applied('n2')).to.deep.equal(['a', 'b']);
+  });
+
+  it('a minority of slow or crashed nodes delays no entry (§2, §5.3)', () => {
+    const cluster = make();
+    cluster.crash('n3');
+    cluster.propose('n1', 'a');
+    cluster.deliverAll();
+    expect(cluster.applied('n1')).to.deep.equal(['a']);
+  });
+
+  it('no entry is committed without a majority (§5.3)', () => {
+    const cluster = make();
+    cluster.crash('n2');
+    cluster.crash('n3');
+    cluster.propose('n1', 'a');
+    cluster.deliverAll();
+    expect(cluster.applied('n1')).to.deep.equal([]);
+  });
+
+  it('a leader retries until every node has all entries (§5.3)', () => {
+    const cluster = make();
+    cluster.crash('n3');
+    cluster.propose('n1', 'a', 'b', 'c');
+    cluster.deliverAll();
+    cluster.restart('n3');
+    cluster.deliverAll();
+    expect(cluster.applied('n3')).to.deep.equal(['a', 'b', 'c']);
+  });
+
+  it('a duplicated message has the effect of a single one (§5.5)', () => {
+    const cluster = make();
+    cluster.propose('n1', 'a');
+    cluster.duplicate('n1', 'n2');
+    cluster.deliverRound();
+    cluster.duplicate('n2', 'n1');
+    cluster.deliverAll();
+    expect(cluster.entries('n2')).to.have.length(1);
+    expect(cluster.applied('n1')).to.deep.equal(['a']);
+  });
+
+  it('messages that arrive in any order lead to the same log (§5.3)', () => {
+    const cluster = make();
+    cluster.deliverAll();
+    for (const command of ['a', 'b', 'c', 'd']) cluster.propose('n1', command);
+    cluster.reverse('n1', 'n2');
+    cluster.deliverAll();
+    expect(cluster.applied('n2')).to.deep.equal(['a', 'b', 'c', 'd']);
+  });
+});

@@ -1,0 +1,63 @@
+import { expect } from 'chai';
+import { bestSuccessor, Progress } from '../../../src/raft/progress.ts';
+
+/** A follower that has acknowledged entry 10. Entries 11 to 20 and 21 to 30 are in flight, and it has been silent. */
+function streaming(): Progress {
+  const progress = new Progress(1);
+  progress.arrived(10);
+  progress.mode = 'stream';
+  progress.sent(20, 100);
+  progress.sent(30, 7);
+  progress.silence = 3;
+  return progress;
+}
+
+const EMPTY_WINDOW = { inFlight: 0, inFlightBytes: 0, silence: 0, isWaiting: false };
+
+describe('stage 4: the progress of a follower', () => {
+  it('a new follower counts as active, with memory to spare, until it is known otherwise', () => {
+    expect(new Progress(1)).to.include({ isActive: true, wasActive: true, isFull: false });
+  });
+
+  it('an acknowledgement frees the window only of the messages that it covers', () => {
+    const progress = streaming();
+    expect(progress).to.include({ inFlight: 2, inFlightBytes: 107, next: 31 });
+    progress.arrived(29);
+    expect(progress).to.include({ inFlight: 1, inFlightBytes: 7, next: 31, silence: 0 });
+  });
+
+  it('entries that the host has read from the disk count as in flight, and the stream resumes', () => {
+    const progress = streaming();
+    progress.isWaiting = true;
+    progress.read(40, 1_000);
+    expect(progress).to.include({ inFlight: 3, inFlightBytes: 1_107, next: 41, isWaiting: false });
+  });
+
+  it('probing empties the window, and never goes back beyond the acknowledged entries', () => {
+    const progress = streaming();
+    progress.probe(1);
+    expect(progress).to.include({ ...EMPTY_WINDOW, mode: 'probe', next: 11 });
+  });
+
+  it('the start of a snapshot empties the window, and takes back the entries in flight', () => {
+    const progress = streaming();
+    progress.install({ snapshot: { index: 50, term: 1 }, offset: 0, next: 0, retries: 0 });
+    expect(progress).to.include({ ...EMPTY_WINDOW, mode: 'snapshot', next: 11 });
+  });
+
+  it('the best successor is eligible, then active, then has the longest log', () => {
+    const nodes: [id: string, isActive: boolean, match: number][] = [
+      ['silent', false, 9],
+      ['short', true, 2],
+      ['best', true, 5],
+      ['shorter', true, 1],
+      ['learner', true, 9],
+    ];
+    for (const order of [nodes, nodes.toReversed()]) {
+      const progress = order.map(
+        ([id, isActive, match]) => [id, Object.assign(new Progress(1), { isActive, match })] as const,
+      );
+      expect(bestSuccessor(new Map(progress), id => id !== 'learner')).to.equal('best');
+    }
+  });
+});

@@ -1,0 +1,82 @@
+import { expect } from 'chai';
+import { membersOf } from '../../../sim/core/model-disk.ts';
+import { type Core, DEFAULT_TIMING } from '../../../src/raft/core.ts';
+import type { Beginning } from '../../../src/raft/state.ts';
+import { RAFT_STAGES } from '../../../stages/raft-stages.ts';
+import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
+
+// Each stage repeats the wiring of the one before, so each is held to the same rules.
+for (const { number, make } of RAFT_STAGES) {
+  const start = (leader: string, beginning: Beginning = initialState()): ScriptedNode<Core> =>
+    new ScriptedNode(make(leader)(beginning, DEFAULT_TIMING, () => 0));
+  const append = { type: 'append', prevIndex: 0, prevTerm: 0, commit: 0 } as const;
+  const entries = [{ index: 1, term: 1, command: 'x', size: 64 }];
+
+  describe(`the wiring of stage ${number}`, () => {
+    it('a follower never commits by counting, even as the only voter', () => {
+      const node = start('n2', initialState([], { voters: ['n1'] }));
+      node.receive('n2', { ...append, term: 1, entries });
+      node.turn();
+      expect(node.state).to.include({ durable: 1, commit: 0 });
+    });
+
+    it('an append from an earlier term is not applied to the log', () => {
+      const node = start('n2', initialState([], { term: 1 }));
+      node.receive('n2', { ...append, term: 0, entries });
+      expect(node.state.log.last.index).to.equal(0);
+    });
+
+    it('a node that has just started has a quorum, and is not removed', () => {
+      const { state, raft } = start('n2');
+      expect([state.hasQuorum, raft.membership.isRemoved]).to.deep.equal([true, false]);
+    });
+
+    it('a change of the members is appended with a size that grows with their number', () => {
+      const node = number < 6 ? start('n1') : start('n1').lead();
+      const configuration = { ...membersOf(['n1', 'n2', 'n3']), origin: 'abc' };
+      node.raft.membership.change(configuration, false);
+      expect(node.state.log.last).to.deep.include({ command: configuration, size: 256 });
+    });
+
+    if (number < 6) {
+      it('a follower that restarts knows its fixed leader, and does not write its vote again', () => {
+        const { state, raft } = start('n2', initialState([], { term: 1, vote: 'n2' }));
+        expect([state.leader, raft.ready().vote]).to.deep.equal(['n2', undefined]);
+      });
+      return;
+    }
+
+    it('a new leader sends its no-op before that is durable, and a heartbeat with it', () => {
+      expect(start('n1').elect().turn('n2')).to.deep.equal([
+        {
+          ...append,
+          term: 1,
+          entries: [{ index: 1, term: 1, command: null, size: 32, line: undefined, bytes: undefined }],
+        },
+        { type: 'heartbeat', term: 1, commit: 0, round: 1 },
+      ]);
+    });
+
+    it('a leader stays while it hears a majority, and steps down when it does not', () => {
+      const node = start('n1').lead();
+      node.tick(3 * DEFAULT_TIMING.electionTicks, ['n2']);
+      expect(node.state).to.include({ role: 'leader', term: 1 });
+      node.tick(DEFAULT_TIMING.electionTicks);
+      expect(node.state).to.include({ role: 'follower', term: 1, hasQuorum: true });
+    });
+
+    it('a leader tells the target of a transfer to start an election', () => {
+      const node = start('n1').lead();
+      node.raft.election.transfer('n2');
+      expect(node.turn('n2')).to.deep.equal([{ type: 'timeout-now', term: 1 }]);
+    });
+
+    it('a leader that is deposed within a turn grants none of the reads of that turn', () => {
+      const node = start('n1', initialState([], { voters: ['n1'] })).lead();
+      node.turn();
+      node.raft.heartbeats.read(1);
+      node.depose().turn();
+      expect(node.reads).to.deep.equal([]);
+    });
+  });
+}

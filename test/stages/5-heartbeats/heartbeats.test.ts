@@ -1,0 +1,73 @@
+import { expect } from 'chai';
+import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
+import { Raft } from '../../../stages/5-heartbeats/raft.ts';
+import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
+
+const { electionTicks, heartbeatTicks } = DEFAULT_TIMING;
+
+function start(leader: string, voters = ['n1', 'n2', 'n3']): ScriptedNode<Raft> {
+  const node = new ScriptedNode(new Raft(initialState([], { voters }), DEFAULT_TIMING, leader));
+  node.turn();
+  return node;
+}
+
+describe('stage 5: what heartbeats tell a node', () => {
+  it('only a message from the leader ends its silence', () => {
+    const node = start('n2');
+    node.tick(3);
+    node.receive('n3', { type: 'read-index', number: 1 });
+    expect(node.raft.heartbeats.silence).to.equal(3);
+  });
+
+  it('a leader reports no silence', () => {
+    expect(start('n1').raft.heartbeats.silence).to.equal(undefined);
+  });
+
+  it('a follower reports full memory in its heartbeat replies', () => {
+    const node = start('n2');
+    node.state.isFull = true;
+    node.receive('n2', { type: 'heartbeat', commit: 0, round: 4 });
+    expect(node.turn()).to.deep.equal([{ type: 'heartbeat-answer', term: 1, round: 4, full: true }]);
+  });
+
+  it('a leader considers a follower full until a reply omits that', () => {
+    const node = start('n1');
+    node.receive('n2', { type: 'heartbeat-answer', round: 1, full: true });
+    expect(node.state.progress.get('n2')?.isFull).to.equal(true);
+    node.receive('n2', { type: 'heartbeat-answer', round: 1 });
+    expect(node.state.progress.get('n2')?.isFull).to.equal(false);
+  });
+
+  it('a leader knows which followers were active in the last election timeout', () => {
+    const node = start('n1');
+    node.tick(2 * electionTicks, ['n2']);
+    expect([...node.state.progress.values()].map(({ wasActive }) => wasActive)).to.deep.equal([true, false]);
+  });
+
+  it('a read that arrives just before the quorum is lost is dropped with the others', () => {
+    const node = start('n1');
+    node.tick(2 * electionTicks - 1);
+    node.raft.heartbeats.read(1);
+    node.tick(1);
+    node.receive('n2', { type: 'heartbeat-answer', round: 1_000 });
+    node.turn();
+    expect(node.reads).to.deep.equal([]);
+  });
+
+  it('a commit index needs no append of its own while entries are in flight, or after a heartbeat carried it', () => {
+    const node = start('n1', ['n1', 'n2', 'n3', 'n4', 'n5']);
+    node.acknowledge('n2');
+    node.propose(1);
+    node.turn();
+    node.turn();
+    node.propose(1);
+    node.turn();
+    node.turn();
+    for (const peer of ['n2', 'n3']) node.receive(peer, { type: 'appended', match: 1 });
+    expect(node.state.commit).to.equal(1);
+    expect(node.sent('append', 'n2')).to.deep.equal([]);
+    node.tick(heartbeatTicks);
+    node.acknowledge('n2');
+    expect(node.sent('append', 'n2')).to.deep.equal([]);
+  });
+});

@@ -1,0 +1,277 @@
+import { expect } from 'chai';
+import { CoreCluster } from '../../../sim/core/core-cluster.ts';
+import { diskWith } from '../../../sim/core/model-disk.ts';
+import { LostEntries } from '../../../src/raft/contradictions.ts';
+import { Raft } from '../../../stages/5-heartbeats/raft.ts';
+
+const NODES = ['n1', 'n2', 'n3'];
+
+/** Three nodes; n1 leads, and all of them know. */
+function ledCluster(nodes: readonly string[] = NODES): CoreCluster {
+  const cluster = new CoreCluster({
+    nodes,
+    make: (beginning, timing) => new Raft(beginning, timing, 'n1'),
+  });
+  cluster.deliverAll();
+  return cluster;
+}
+
+function typesOn(cluster: CoreCluster, from: string, to: string): readonly string[] {
+  return cluster.queue(from, to).map(({ type }) => type);
+}
+
+describe('stage 5: heartbeats', () => {
+  it('a new leader sends heartbeats at once (Figure 2, leaders)', () => {
+    const cluster = new CoreCluster({
+      nodes: NODES,
+      make: (beginning, timing) => new Raft(beginning, timing, 'n1'),
+    });
+    expect(typesOn(cluster, 'n1', 'n2')).to.include('heartbeat');
+    expect(typesOn(cluster, 'n1', 'n3')).to.include('heartbeat');
+  });
+
+  it('an idle leader sends a heartbeat in every interval (Figure 2, leaders; §5.2)', () => {
+    const cluster = ledCluster();
+    for (let round = 0; round < 5; round += 1) {
+      cluster.tick('n1', cluster.timing.heartbeatTicks - 1);
+      expect(typesOn(cluster, 'n1', 'n2')).to.deep.equal([]);
+      cluster.tick('n1');
+      expect(typesOn(cluster, 'n1', 'n2')).to.deep.equal(['heartbeat']);
+      cluster.deliverAll();
+    }
+  });
+
+  it('a heartbeat brings the commit index to a follower that missed it', () => {
+    const cluster = ledCluster();
+    cluster.propose('n1', 'a');
+    cluster.deliverRound();
+    cluster.deliver('n2', 'n1');
+    cluster.deliver('n3', 'n1');
+    cluster.drop('n1', 'n2');
+    cluster.deliverAll();
+    expect(cluster.applied('n2')).to.deep.equal([]);
+    cluster.tick('n1', cluster.timing.heartbeatTicks);
+    cluster.deliverAll();
+    expect(cluster.applied('n2')).to.deep.equal(['a']);
+  });
+
+  it('a heartbeat contains no commit index beyond the entries that the follower is known to have', () => {
+    const cluster = ledCluster();
+    cluster.cutOneWay('n3', 'n1');
+    cluster.propose('n1', 'a');
+    cluster.deliverAll();
+    cluster.tick('n1', cluster.timing.heartbeatTicks);
+    const [heartbeat] = cluster.queue('n1', 'n3').filter(({ type }) => type === 'heartbeat');
+    expect(cluster.core('n1').state.commit).to.equal(1);
+    expect(heartbeat).to.include({ commit: 0 });
+  });
+
+  it('a follower knows how long its leader has been silent', () => {
+    const cluster = ledCluster();
+    cluster.tick('n2', 7);
+    expect(cluster.core('n2').heartbeats?.silence).to.equal(7);
+    cluster.tick('n1', cluster.timing.heartbeatTicks);
+    cluster.deliverAll();
+    expect(cluster.core('n2').heartbeats?.silence).to.equal(0);
+  });
+
+  it('a late or duplicated heartbeat changes nothing', () => {
+    const cluster = ledCluster();
+    cluster.propose('n1', 'a');
+    cluster.deliverAll();
+    cluster.step('n1', 'n2', { type: 'heartbeat', term: 1, commit: 0, round: 1 });
+    cluster.deliverAll();
+    expect(cluster.core('n2').state.commit).to.equal(1);
+  });
+});
+
+describe('stage 5: lost messages', () => {
+  it('a node stops if its disk has lost entries that it acknowledged', () => {
+    const cluster = ledCluster();
+    cluster.propose('n1', 'a', 'b');
+    cluster.deliverAll();
+    const lie = { type: 'heartbeat', term: 1, commit: 9, round: 1 } as const;
+    expect(() => cluster.step('n1', 'n2', lie)).to.throw(
+      LostEntries,
+      /acknowledged entry 9, and has none beyond 2/,
+    );
+  });
+
+  it('a leader sends lost entries again after an election timeout without an answer (§5.3)', () => {
+    const cluster = ledCluster();
+    cluster.propose('n1', 'a', 'b');
+    cluster.drop('n1', 'n2');
+    cluster.deliverAll();
+    expect(cluster.entries('n2')).to.deep.equal([]);
+    cluster.tick('n1', cluster.timing.electionTicks);
+    cluster.deliverAll();
+    expect(cluster.applied('n2')).to.deep.equal(['a', 'b']);
+  });
+
+  it('a follower refuses the message behind a lost one, and then gets all entries', () => {
+    const cluster = ledCluster();
+    cluster.propose('n1', 'a');
+    cluster.drop('n1', 'n2');
+    cluster.propose('n1', 'b');
+    cluster.deliverAll();
+    expect(cluster.applied('n2')).to.deep.equal(['a', 'b']);
+  });
+
+  it('a leader learns of a lost acknowledgement from the next one', () => {
+    const cluster = ledCluster();
+    cluster.propose('n1', 'a');
+    cluster.deliverRound();
+    cluster.drop('n2', 'n1');
+    cluster.drop('n3', 'n1');
+    cluster.tick('n1', cluster.timing.electionTicks);
+    cluster.deliverAll();
+    expect(cluster.applied('n1')).to.deep.equal(['a']);
+  });
+});
+
+describe('stage 5: the quorum of a leader (thesis §6.2)', () => {
+  it('a leader that hears no majority for an election timeout has no quorum', () => {
+    const cluster = ledCluster();
+    cluster.isolate('n1');
+    cluster.tick('n1', 2 * cluster.timing.electionTicks);
+    expect(cluster.core('n1').state.hasQuorum).to.equal(false);
+  });
+
+  it('a leader has a quorum again when a majority answers', () => {
+    const cluster = ledCluster();
+    cluster.isolate('n1');
+    cluster.tick('n1', 2 * cluster.timing.electionTicks);
+    cluster.heal();
+    for (let tick = 0; tick < cluster.timing.electionTicks; tick += 1) {
+      cluster.tick('n1');
+      cluster.deliverAll();
+    }
+    expect(cluster.core('n1').state.hasQuorum).to.equal(true);
+  });
+
+  it('a leader of three nodes has a quorum with one other node', () => {
+    const cluster = ledCluster();
+    cluster.isolate('n3');
+    for (let tick = 0; tick < 5 * cluster.timing.electionTicks; tick += 1) {
+      cluster.tick('n1');
+      cluster.deliverAll();
+    }
+    expect(cluster.core('n1').state.hasQuorum).to.equal(true);
+  });
+});
+
+describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
+  it('a read is answered when a majority has answered a heartbeat round that began after it', () => {
+    const cluster = ledCluster();
+    cluster.read('n1', 1);
+    expect(cluster.granted('n1')).to.deep.equal([]);
+    cluster.deliverRound();
+    expect(cluster.granted('n1')).to.deep.equal([]);
+    cluster.deliver('n2', 'n1');
+    expect(cluster.granted('n1')).to.deep.equal([{ number: 1, index: 0 }]);
+  });
+
+  it('a round that began before a read does not confirm it', () => {
+    const cluster = ledCluster();
+    cluster.read('n1', 1);
+    cluster.deliverRound();
+    cluster.read('n1', 2);
+    cluster.deliver('n2', 'n1', 1);
+    expect(cluster.granted('n1').map(({ number }) => number)).to.deep.equal([1]);
+  });
+
+  it('an answer to a later round also confirms earlier reads', () => {
+    const cluster = ledCluster();
+    cluster.read('n1', 1);
+    cluster.drop('n1', 'n2');
+    cluster.drop('n1', 'n3');
+    cluster.read('n1', 2);
+    cluster.deliverAll();
+    expect(cluster.granted('n1').map(({ number }) => number)).to.deep.equal([1, 2]);
+  });
+
+  it('a read waits until the entries that were committed at its start are applied', () => {
+    const cluster = ledCluster();
+    cluster.propose('n1', 'a', 'b');
+    cluster.deliverAll();
+    cluster.read('n1', 1);
+    cluster.deliverAll();
+    expect(cluster.granted('n1')).to.deep.equal([{ number: 1, index: 2 }]);
+  });
+
+  it('the leader of a one-node cluster answers reads at once', () => {
+    const cluster = ledCluster(['n1']);
+    cluster.propose('n1', 'a');
+    cluster.read('n1', 1);
+    expect(cluster.granted('n1')).to.deep.equal([{ number: 1, index: 1 }]);
+  });
+
+  it('a read at a follower waits for the commit index of the leader', () => {
+    const cluster = ledCluster();
+    cluster.cutOneWay('n1', 'n2');
+    cluster.propose('n1', 'a');
+    cluster.deliverAll();
+    cluster.heal();
+    cluster.drop('n1', 'n2');
+    cluster.read('n2', 7);
+    cluster.deliverAll();
+    expect(cluster.granted('n2')).to.deep.equal([{ number: 7, index: 1 }]);
+  });
+
+  it('a leader that hears no majority answers no read', () => {
+    const cluster = ledCluster();
+    cluster.isolate('n1');
+    cluster.read('n1', 1);
+    cluster.tick('n1', 50);
+    expect(cluster.granted('n1')).to.deep.equal([]);
+  });
+
+  it('a leader that hears no majority drops its pending reads', () => {
+    const cluster = ledCluster();
+    cluster.isolate('n1');
+    cluster.read('n1', 1);
+    cluster.tick('n1', 50);
+    cluster.heal();
+    cluster.read('n1', 2);
+    cluster.tick('n1', cluster.timing.heartbeatTicks);
+    cluster.deliverAll();
+    expect(cluster.granted('n1').map(({ number }) => number)).to.deep.equal([2]);
+  });
+
+  it('a leader that has just started delays reads until it knows what is committed (§8)', () => {
+    const disk = diskWith([1, 1], { vote: 'n1' });
+    const cluster = new CoreCluster({
+      nodes: NODES,
+      disks: { n1: disk, n2: disk, n3: disk },
+      make: (beginning, timing) => new Raft(beginning, timing, 'n1'),
+    });
+    cluster.read('n1', 1);
+    cluster.drop('n1', 'n2');
+    cluster.drop('n1', 'n3');
+    cluster.tick('n1', cluster.timing.heartbeatTicks);
+    cluster.deliverAll();
+    expect(cluster.granted('n1')).to.deep.equal([]);
+    cluster.tick('n1', cluster.timing.electionTicks);
+    cluster.deliverAll();
+    expect(cluster.granted('n1')).to.deep.equal([{ number: 1, index: 2 }]);
+  });
+
+  it('a leader that cannot answer yet keeps only the latest read request of each node', () => {
+    const disk = diskWith([1, 1], { vote: 'n1' });
+    const cluster = new CoreCluster({
+      nodes: NODES,
+      disks: { n1: disk, n2: disk, n3: disk },
+      make: (beginning, timing) => new Raft(beginning, timing, 'n1'),
+    });
+    cluster.drop('n1', 'n2');
+    cluster.drop('n1', 'n3');
+    for (let number = 1; number <= 3; number += 1) {
+      cluster.read('n1', number);
+      cluster.read('n2', number);
+    }
+    cluster.deliver('n2', 'n1');
+    cluster.tick('n1', cluster.timing.electionTicks);
+    cluster.deliverAll();
+    for (const node of ['n1', 'n2']) expect(cluster.granted(node)).to.deep.equal([{ number: 3, index: 2 }]);
+  });
+});

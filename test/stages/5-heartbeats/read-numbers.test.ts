@@ -1,0 +1,53 @@
+import { expect } from 'chai';
+import { encodeProposal } from '../../../src/disk/record.ts';
+import type { Store } from '../../../src/state/store.ts';
+import type { NodeMessage } from '../../../src/peers/codec.ts';
+import type { Storage } from '../../../src/ports/storage.ts';
+import { initialConfiguration } from '../../../src/raft/configuration.ts';
+import { completed } from '../../../src/raft/core.ts';
+import { Replica } from '../../../src/replica/replica.ts';
+import { Raft } from '../../../stages/5-heartbeats/raft.ts';
+
+const CONFIGURATION = initialConfiguration(['n1', 'n2', 'n3'].map(id => ({ id, address: `${id}:1` })));
+
+/** Starts n2 with these dice; returns the numbers under which it asks n1 for the index of its first reads. */
+function numbersOfFirstReads(dice: number): readonly number[] {
+  const sent: NodeMessage[] = [];
+  const turns: (() => void)[] = [];
+  const entry = { index: 1, term: 1, command: CONFIGURATION, size: 64 };
+  const never = () => ({ stop: () => {} });
+  const replica = new Replica({
+    id: 'n2',
+    stage: { number: 5, makeCore: (beginning, timing) => completed(new Raft(beginning, timing, 'n1')) },
+    recovered: {
+      vote: { term: 1, votedFor: 'n1' },
+      base: { index: 0, term: 0 },
+      entries: [entry],
+      commit: 1,
+    },
+    storage: {
+      encode: encodeProposal,
+      write: () => {},
+      isFull: false,
+      snapshots: {},
+    } as unknown as Storage<Store>,
+    transport: { send: (_to, message) => sent.push(message) > 0, isUp: () => true },
+    clock: { date: () => 0, now: () => 0, soon: run => void turns.push(run), after: never, every: never },
+    random: () => dice,
+  });
+  for (let read = 0; read < 3; read += 1) {
+    const responder = { deadline: 1_000, answer: () => {} };
+    replica.requests.route({ op: 'get', key: 'k', read: 'linearizable' }, responder);
+    for (const turn of turns.splice(0)) turn();
+  }
+  return sent.flatMap(message => (message.type === 'read-index' ? [message.number] : []));
+}
+
+describe('stage 5: read request numbers', () => {
+  it('a restarted node numbers its reads differently, so that a late answer confirms none of them', () => {
+    const before = numbersOfFirstReads(0.2);
+    const after = numbersOfFirstReads(0.7);
+    expect(before).to.have.length(3);
+    expect(new Set([...before, ...after]).size).to.equal(6);
+  });
+});

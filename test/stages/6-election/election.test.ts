@@ -1,0 +1,130 @@
+import { expect } from 'chai';
+import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
+import type { Beginning } from '../../../src/raft/state.ts';
+import { Raft } from '../../../stages/6-election/raft.ts';
+import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
+
+const { electionTicks } = DEFAULT_TIMING;
+const REQUEST = { type: 'request-vote', pre: false, transfer: false, lastIndex: 9, lastTerm: 9 } as const;
+const HEARTBEAT = { type: 'heartbeat', commit: 0, round: 1 } as const;
+
+function start(beginning: Beginning = initialState(), random = () => 0): ScriptedNode<Raft> {
+  return new ScriptedNode(new Raft(beginning, DEFAULT_TIMING, random));
+}
+
+describe('stage 6: votes and terms', () => {
+  it('a request from an earlier term gets exactly one reply', () => {
+    const node = start(initialState([], { term: 5 }));
+    node.receive('n2', { type: 'append', term: 4, prevIndex: 0, prevTerm: 0, entries: [], commit: 0 });
+    node.receive('n2', { ...HEARTBEAT, term: 4 });
+    expect(node.turn().map(({ type }) => type)).to.deep.equal(['append-refused', 'heartbeat-answer']);
+  });
+
+  it('a granted vote from a later term elects nobody, and its term is adopted (§5.1)', () => {
+    const node = start().campaign();
+    node.receive('n2', { type: 'vote', term: 7, pre: false, granted: true });
+    expect(node.state).to.include({ role: 'follower', term: 7 });
+  });
+
+  it('a node that knows the leader of its term gives no vote in that term', () => {
+    const node = start();
+    node.receive('n2', { ...HEARTBEAT, term: 1 });
+    node.receive('n3', REQUEST);
+    expect(node.sent('vote')).to.deep.equal([{ type: 'vote', term: 1, pre: false, granted: false }]);
+  });
+
+  it('a pre-candidate that a majority rejects becomes a follower', () => {
+    const node = start().timeOut();
+    for (const peer of ['n2', 'n3']) node.receive(peer, { type: 'vote', pre: true, granted: false });
+    expect(node.state.role).to.equal('follower');
+  });
+
+  it('a vote request of a rival does not erase its rejection', () => {
+    const node = start().campaign();
+    node.receive('n2', { type: 'vote', pre: false, granted: false });
+    node.receive('n2', REQUEST);
+    node.receive('n3', { type: 'vote', pre: false, granted: false });
+    expect(node.state.role).to.equal('follower');
+  });
+
+  it('a follower without a leader sends its reads nowhere', () => {
+    const node = start();
+    node.raft.heartbeats.read(1);
+    expect(node.turn()).to.deep.equal([]);
+  });
+});
+
+describe('stage 6: the election timer', () => {
+  it('the longest election timeout is twice the shortest', () => {
+    expect(start(initialState(), () => 0.999).raft.election.timer.timeout).to.equal(2 * electionTicks);
+  });
+
+  it('the only voter waits for its timeout while it follows a leader', () => {
+    const node = start(initialState([], { voters: ['n1'] }));
+    node.receive('n2', { ...HEARTBEAT, term: 1 });
+    node.tick(electionTicks - 1);
+    expect(node.state).to.include({ role: 'follower', leader: 'n2' });
+  });
+
+  it('a leader that won a slow election ignores vote requests like any other (thesis §4.2.3)', () => {
+    const node = start(initialState(), () => 0.999).campaign();
+    node.tick(electionTicks);
+    node.receive('n2', { type: 'vote', pre: false, granted: true });
+    node.receive('n3', { ...REQUEST, term: 2 });
+    expect(node.state).to.include({ role: 'leader', term: 1 });
+  });
+
+  it('a leader that steps down draws a new election timeout', () => {
+    let random = 0;
+    const node = start(initialState(), () => random).lead();
+    random = 0.999;
+    expect(node.depose().raft.election.timer.timeout).to.equal(2 * electionTicks);
+  });
+});
+
+describe('stage 6: what ends with a leadership', () => {
+  it('a deposed leader tracks no followers and transfers nothing', () => {
+    const node = start().lead();
+    node.raft.election.transfer('n3');
+    const { progress, transfer } = node.depose().state;
+    expect([progress.size, transfer]).to.deep.equal([0, undefined]);
+  });
+
+  it('a leader that steps down does not count the silence from before its election', () => {
+    const { raft } = start().lead();
+    raft.election.stepDown();
+    expect(raft.heartbeats.silence).to.equal(0);
+  });
+
+  it('a re-elected leader grants no read from its earlier term', () => {
+    const node = start().lead();
+    node.raft.heartbeats.read(1);
+    node.turn();
+    node.receive('n3', { type: 'read-index', number: 2 });
+    node.depose().lead();
+    node.receive('n2', { type: 'heartbeat-answer', round: 1_000 });
+    expect(node.sent('read-index-answer')).to.deep.equal([]);
+    expect(node.reads).to.deep.equal([]);
+  });
+
+  it('a re-elected leader gets the full time to hear from a majority', () => {
+    const node = start().lead();
+    node.tick(electionTicks - 1);
+    node
+      .depose()
+      .elect()
+      .tick(2 * electionTicks - 1);
+    expect(node.state).to.include({ role: 'leader', term: 3 });
+  });
+
+  it('a transfer waits until the whole log is committed, even if its target has it (thesis §3.10)', () => {
+    const node = start(initialState([], { voters: ['n1', 'n2', 'n3', 'n4', 'n5'] })).lead();
+    node.propose();
+    node.raft.election.transfer('n2');
+    node.turn();
+    node.acknowledge('n2');
+    expect(node.sent('timeout-now')).to.have.length(0);
+    node.acknowledge('n3');
+    expect(node.sent('timeout-now')).to.have.length(1);
+  });
+});

@@ -1,0 +1,545 @@
+import { expect } from 'chai';
+import { CoreCluster, type MakeCore } from '../../../sim/core/core-cluster.ts';
+import { type Durable, diskWith, membersOf } from '../../../sim/core/model-disk.ts';
+import { TwoLeaders } from '../../../src/raft/contradictions.ts';
+import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
+import type { Message, RequestVote, VoteAnswer } from '../../../src/raft/messages.ts';
+import { ClusterStatus } from '../../../src/replica/cluster-status.ts';
+import { Raft } from '../../../stages/6-election/raft.ts';
+import { Random } from '../../../tools/shared/random.ts';
+
+const THREE = ['n1', 'n2', 'n3'];
+const FIVE = ['n1', 'n2', 'n3', 'n4', 'n5'];
+
+function clusterOf(
+  disks: Readonly<Record<string, Durable>> = {},
+  nodes: readonly string[] = THREE,
+): CoreCluster {
+  return new CoreCluster({
+    nodes,
+    disks,
+    make: (beginning, timing, random) => new Raft(beginning, timing, random),
+  });
+}
+
+/** A cluster that n1 leads. */
+function ledCluster(disks: Readonly<Record<string, Durable>> = {}, nodes: readonly string[] = THREE) {
+  const cluster = clusterOf(disks, nodes);
+  cluster.timeOut('n1');
+  cluster.deliverAll();
+  expect(cluster.leaders).to.deep.equal(['n1']);
+  return cluster;
+}
+
+function request(term: number, [lastIndex, lastTerm]: readonly [number, number], pre = false): RequestVote {
+  return { type: 'request-vote', term, pre, transfer: false, lastIndex, lastTerm };
+}
+
+/** Hands n2 a request and returns what it answers. */
+function ask(cluster: CoreCluster, from: string, message: Message): VoteAnswer | undefined {
+  const before = cluster.queue('n2', from).length;
+  cluster.step(from, 'n2', message);
+  return cluster
+    .queue('n2', from)
+    .slice(before)
+    .find((answer): answer is VoteAnswer => answer.type === 'vote');
+}
+
+/** The only voter of a cluster, which has just become a candidate. */
+function onlyVoter(): Raft {
+  const disk = diskWith([1, 1]);
+  const beginning = { id: 'n1', configuration: membersOf(['n1']), base: { index: 0, term: 0 }, ...disk };
+  const raft = new Raft(beginning, DEFAULT_TIMING, () => 0);
+  raft.tick();
+  return raft;
+}
+
+describe('stage 6: terms (§5.1)', () => {
+  it('the first term is 0 (Figure 2, currentTerm)', () => {
+    expect(clusterOf().core('n1').state.term).to.equal(0);
+  });
+
+  it('a node that learns of a later term adopts it and becomes a follower (Figure 2, all servers)', () => {
+    const cluster = ledCluster();
+    cluster.step('n2', 'n1', { type: 'append-refused', term: 9, prevIndex: 0, hint: 0, hintTerm: 0 });
+    expect(cluster.core('n1').state).to.include({ term: 9, role: 'follower', votedFor: null });
+  });
+
+  it('a candidate that learns of a later term becomes a follower (§5.1)', () => {
+    const cluster = clusterOf();
+    cluster.timeOut('n1');
+    cluster.deliverRound();
+    cluster.deliverRound();
+    expect(cluster.core('n1').state.role).to.equal('candidate');
+    cluster.step('n2', 'n1', { type: 'vote', term: 5, pre: false, granted: false });
+    expect(cluster.core('n1').state).to.include({ term: 5, role: 'follower' });
+  });
+
+  for (const message of [
+    { type: 'append', term: 1, prevIndex: 0, prevTerm: 0, entries: [], commit: 0 },
+    { type: 'heartbeat', term: 1, commit: 0, round: 3 },
+    request(1, [9, 9]),
+    request(1, [9, 9], true),
+  ] as const) {
+    const name = `${message.type}${'pre' in message && message.pre ? ' (pre)' : ''}`;
+    it(`${name}: a request from an earlier term is refused with the current term (Figure 2, AppendEntries 1 and RequestVote 1)`, () => {
+      const cluster = clusterOf({ n2: diskWith([], { term: 4 }) });
+      cluster.step('n1', 'n2', message);
+      const [answer] = cluster.queue('n2', 'n1');
+      expect(answer?.term).to.equal(4);
+      expect(cluster.core('n2').state).to.include({ term: 4, leader: null });
+      expect(answer).to.not.include({ granted: true });
+    });
+  }
+
+  for (const message of [
+    { type: 'appended', term: 0, match: 7 },
+    { type: 'append-refused', term: 0, prevIndex: 1, hint: 0, hintTerm: 0 },
+    { type: 'heartbeat-answer', term: 0, round: 99 },
+    { type: 'vote', term: 0, pre: false, granted: true },
+    { type: 'read-index', term: 0, number: 1 },
+    { type: 'read-index-answer', term: 0, number: 1, index: 1 },
+    { type: 'timeout-now', term: 0 },
+  ] as const) {
+    it(`an answer of type ${message.type} from an earlier term changes nothing (§5.1)`, () => {
+      const cluster = ledCluster();
+      cluster.read('n1', 1);
+      for (const id of ['n2', 'n3']) cluster.drop('n1', id);
+      const { match, next } = cluster.core('n1').state.progress.get('n2') ?? { match: -1, next: -1 };
+      cluster.step('n2', 'n1', message);
+      expect(cluster.core('n1').state).to.include({ role: 'leader', term: 1 });
+      expect(cluster.core('n1').state.progress.get('n2')).to.include({ match, next });
+      expect(cluster.granted('n1')).to.deep.equal([]);
+      expect(cluster.queue('n1')).to.deep.equal([]);
+    });
+  }
+
+  it('a leader stops if another node leads the same term, since a vote was lost (§5.2)', () => {
+    const cluster = ledCluster();
+    expect(() => cluster.step('n3', 'n1', { type: 'heartbeat', term: 1, commit: 0, round: 1 })).to.throw(
+      TwoLeaders,
+      /n1 stops, and keeps its data: it leads term 1, and so does n3.*old copy/,
+    );
+  });
+});
+
+describe('stage 6: votes (§5.2, §5.4.1)', () => {
+  it('a node votes for the first candidate of a term, and for no other (Figure 2, RequestVote 2)', () => {
+    const cluster = clusterOf();
+    expect(ask(cluster, 'n1', request(1, [0, 0]))?.granted).to.equal(true);
+    expect(ask(cluster, 'n3', request(1, [0, 0]))?.granted).to.equal(false);
+    expect(ask(cluster, 'n1', request(1, [0, 0]))?.granted).to.equal(true);
+  });
+
+  it('a node can vote again in the next term (§5.2)', () => {
+    const cluster = clusterOf();
+    ask(cluster, 'n1', request(1, [0, 0]));
+    expect(ask(cluster, 'n3', request(2, [0, 0]))?.granted).to.equal(true);
+  });
+
+  it('a node remembers its vote after a crash (Figure 2, votedFor)', () => {
+    const cluster = clusterOf();
+    ask(cluster, 'n1', request(1, [0, 0]));
+    cluster.crash('n2');
+    cluster.restart('n2');
+    expect(ask(cluster, 'n3', request(1, [0, 0]))?.granted).to.equal(false);
+  });
+
+  it('a vote is sent only when it is durable (Figure 2, “updated on stable storage before responding”)', () => {
+    const cluster = clusterOf();
+    cluster.holdDisk('n2');
+    expect(ask(cluster, 'n1', request(1, [0, 0]))).to.equal(undefined);
+    cluster.sync('n2');
+    expect(cluster.queue('n2', 'n1')).to.deep.equal([{ type: 'vote', term: 1, pre: false, granted: true }]);
+  });
+
+  for (const [words, last, granted] of [
+    ['a log that ends in an earlier term is refused, however long', [9, 2], false],
+    ['a log that ends in the same term and is shorter is refused', [2, 3], false],
+    ['a log that is equal gets the vote', [3, 3], true],
+    ['a log that ends in the same term and is longer gets the vote', [4, 3], true],
+    ['a log that ends in a later term gets the vote, however short', [1, 4], true],
+  ] as const) {
+    for (const pre of [false, true]) {
+      it(`${words}${pre ? ', also in a pre-vote' : ''} (§5.4.1)`, () => {
+        const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
+        expect(ask(cluster, 'n1', request(5, last, pre))?.granted).to.equal(granted);
+      });
+    }
+  }
+
+  it('a node that refuses a candidate for its log still adopts its term (§5.1)', () => {
+    const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
+    expect(ask(cluster, 'n1', request(5, [1, 1]))).to.include({ granted: false, term: 5 });
+    expect(cluster.core('n2').state).to.include({ term: 5, votedFor: null });
+  });
+
+  it('granting a vote restarts the election timeout of the voter (Figure 2, followers)', () => {
+    const cluster = clusterOf();
+    cluster.tick('n2', 14);
+    ask(cluster, 'n1', request(1, [0, 0]));
+    cluster.tick('n2', 14);
+    expect(cluster.core('n2').state.role).to.equal('follower');
+  });
+
+  it('refusing a vote does not restart the election timeout (Figure 2, followers)', () => {
+    const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
+    cluster.tick('n2', 14);
+    ask(cluster, 'n1', request(5, [1, 1]));
+    cluster.tick('n2', 1);
+    expect(cluster.core('n2').state.role).to.equal('pre-candidate');
+  });
+});
+
+describe('stage 6: elections (§5.2)', () => {
+  it('a node begins as a follower, and remains one while it hears a leader (§5.2)', () => {
+    const cluster = ledCluster();
+    for (let tick = 0; tick < 100; tick += 1) {
+      cluster.tickAll();
+      cluster.deliverAll();
+    }
+    expect(cluster.core('n2').state).to.include({ role: 'follower', term: 1, leader: 'n1' });
+  });
+
+  it('a follower that hears no leader for an election timeout becomes a pre-candidate (Figure 2, followers)', () => {
+    const cluster = clusterOf();
+    cluster.tick('n1', cluster.timing.electionTicks - 1);
+    expect(cluster.core('n1').state.role).to.equal('follower');
+    cluster.timeOut('n1');
+    expect(cluster.core('n1').state.role).to.equal('pre-candidate');
+  });
+
+  it('entries restart the election timeout like heartbeats (Figure 2, followers)', () => {
+    const cluster = ledCluster();
+    for (let tick = 0; tick < 50; tick += 1) {
+      cluster.tick('n2');
+      cluster.propose('n1', `c${tick}`);
+      cluster.deliverAll();
+    }
+    expect(cluster.core('n2').state).to.include({ role: 'follower', term: 1 });
+  });
+
+  it('a candidate enters the next term, votes for itself and asks all others (Figure 2, candidates)', () => {
+    const cluster = clusterOf({ n1: diskWith([1, 2]), n2: diskWith([1]), n3: diskWith([1]) });
+    cluster.timeOut('n1');
+    cluster.deliverRound();
+    cluster.deliverRound();
+    expect(cluster.core('n1').state).to.include({ term: 3, role: 'candidate', votedFor: 'n1' });
+    for (const voter of ['n2', 'n3']) {
+      expect(cluster.queue('n1', voter)).to.deep.equal([request(3, [2, 2])]);
+    }
+  });
+
+  it('a candidate asks for votes only when its own vote is durable (Figure 2, persistent state)', () => {
+    const cluster = clusterOf();
+    cluster.timeOut('n1');
+    cluster.deliverRound();
+    cluster.holdDisk('n1');
+    cluster.deliverRound();
+    expect(cluster.core('n1').state).to.include({ role: 'candidate', term: 1 });
+    expect(cluster.queue('n1')).to.deep.equal([]);
+    cluster.sync('n1');
+    expect(cluster.queue('n1')).to.have.length(2);
+  });
+
+  it('a candidate counts its own vote when that is durable (Figure 2, persistent state)', () => {
+    const raft = onlyVoter();
+    raft.stored(0); // the vote is not even written yet
+    expect(raft.state.role).to.equal('candidate');
+    const { mark } = raft.ready();
+    raft.stored(mark - 1);
+    expect(raft.state.role).to.equal('candidate');
+    raft.stored(mark);
+    expect(raft.state.role).to.equal('leader');
+  });
+
+  it('the only voter of a cluster leads without a timeout, as soon as its vote is durable', () => {
+    const raft = onlyVoter();
+    const { role, term } = raft.state;
+    expect(role).to.equal('candidate');
+    const { mark } = raft.ready();
+    for (let tick = 1; tick < DEFAULT_TIMING.electionTicks; tick += 1) raft.tick();
+    expect(raft.state).to.include({ role: 'candidate', term });
+    raft.stored(mark);
+    expect(raft.state.role).to.equal('leader');
+  });
+
+  it('a candidate that has become a follower does not count its own vote any more (§5.2)', () => {
+    const raft = onlyVoter();
+    const { term } = raft.state;
+    raft.step('n2', { type: 'append', term: term + 1, prevIndex: 0, prevTerm: 0, entries: [], commit: 0 });
+    raft.stored(raft.ready().mark);
+    expect(raft.state).to.include({ role: 'follower', term: term + 1, leader: 'n2' });
+  });
+
+  it('a candidate with the votes of a majority becomes the leader (Figure 2, candidates)', () => {
+    const cluster = clusterOf({}, FIVE);
+    cluster.timeOut('n1');
+    for (let round = 0; round < 3; round += 1) cluster.deliverRound();
+    cluster.deliver('n2', 'n1');
+    expect(cluster.core('n1').state.role).to.equal('candidate');
+    cluster.deliver('n3', 'n1');
+    expect(cluster.core('n1').state.role).to.equal('leader');
+  });
+
+  it('a duplicated vote counts once (§5.2)', () => {
+    const cluster = clusterOf({}, FIVE);
+    cluster.timeOut('n1');
+    for (let round = 0; round < 3; round += 1) cluster.deliverRound();
+    cluster.duplicate('n2', 'n1');
+    cluster.deliver('n2', 'n1');
+    expect(cluster.core('n1').state.role).to.equal('candidate');
+  });
+
+  it('a candidate follows another leader of its term (Figure 2, candidates)', () => {
+    const cluster = clusterOf();
+    cluster.timeOut('n1');
+    cluster.deliverRound();
+    cluster.deliverRound();
+    cluster.step('n2', 'n1', { type: 'heartbeat', term: 1, commit: 0, round: 1 });
+    expect(cluster.core('n1').state).to.include({ role: 'follower', leader: 'n2', term: 1 });
+  });
+
+  it('a candidate without answers begins another election (Figure 2, candidates)', () => {
+    const cluster = clusterOf();
+    cluster.timeOut('n1');
+    cluster.deliverRound();
+    cluster.deliverRound();
+    for (const voter of ['n2', 'n3']) cluster.drop('n1', voter);
+    cluster.timeOut('n1');
+    cluster.deliverAll();
+    expect(cluster.core('n1').state).to.include({ role: 'leader', term: 2 });
+  });
+
+  it('after a split vote, the random timeouts let one candidate win (§5.2)', () => {
+    const nodes = ['n1', 'n2', 'n3', 'n4'];
+    const cluster = clusterOf({}, nodes);
+    cluster.timeOut('n1');
+    cluster.timeOut('n2');
+    cluster.deliverRound();
+    cluster.deliverRound();
+    cluster.deliver('n1', 'n3');
+    cluster.deliver('n2', 'n4');
+    cluster.deliverAll();
+    expect(cluster.leaders).to.deep.equal([]);
+    for (let ticks = 0; cluster.leaders.length === 0 && ticks < 40; ticks += 1) {
+      cluster.tickAll();
+      cluster.deliverAll();
+    }
+    expect(cluster.leaders).to.deep.equal(['n1']);
+  });
+
+  it('nodes that lose their leader at the same moment soon elect another, because their timeouts are random (§5.2)', () => {
+    for (let seed = 1; seed <= 20; seed += 1) {
+      const random = new Random(seed);
+      const make: MakeCore = (beginning, timing) => new Raft(beginning, timing, () => random.next());
+      const cluster = new CoreCluster({ nodes: ['n1', 'n2', 'n3', 'n4'], make });
+      for (let ticks = 0; cluster.leaders.length === 0; ticks += 1) {
+        expect(ticks, `ticks without a leader, with seed ${seed}`).to.be.below(
+          12 * cluster.timing.electionTicks,
+        );
+        cluster.tickAll();
+        cluster.deliverRound();
+      }
+    }
+  });
+
+  it('the election timeout is random, between one and two times its minimum (§5.2)', () => {
+    const timeouts = [0, 0.25, 0.5, 0.75, 0.999_999].map(dice => {
+      const make: MakeCore = (beginning, timing) => new Raft(beginning, timing, () => dice);
+      const cluster = new CoreCluster({ nodes: ['n1', 'n2'], make });
+      let ticks = 0;
+      for (; cluster.core('n1').state.role === 'follower'; ticks += 1) cluster.tick('n1');
+      return ticks / cluster.timing.electionTicks;
+    });
+    expect(Math.min(...timeouts)).to.be.at.least(1);
+    expect(Math.max(...timeouts)).to.be.at.most(2);
+    expect(new Set(timeouts)).to.have.property('size', timeouts.length);
+  });
+
+  it('a new leader sends heartbeats to all others at once (Figure 2, leaders)', () => {
+    const cluster = clusterOf();
+    cluster.timeOut('n1');
+    for (let round = 0; round < 4; round += 1) cluster.deliverRound();
+    expect(cluster.leaders).to.deep.equal(['n1']);
+    for (const id of ['n2', 'n3']) {
+      expect(cluster.queue('n1', id).map(({ type }) => type)).to.include('heartbeat');
+    }
+  });
+
+  it('a new leader appends a no-op, which commits all entries before it (§8, §5.4.2)', () => {
+    const disk = diskWith([1, 1]);
+    const cluster = ledCluster({ n1: disk, n2: disk, n3: disk });
+    expect(cluster.terms('n1')).to.deep.equal([1, 1, 2]);
+    expect(cluster.core('n1').state.leadsFrom, 'the index of the no-op').to.equal(3);
+    expect(cluster.core('n1').state.commit).to.equal(3);
+    expect(cluster.applied('n1')).to.deep.equal(['1:1', '2:1', null]);
+  });
+
+  it('a crashed leader is replaced, and its committed entries remain (§5.4)', () => {
+    const cluster = ledCluster();
+    cluster.propose('n1', 'a');
+    cluster.deliverAll();
+    cluster.crash('n1');
+    for (let ticks = 0; ticks < 40; ticks += 1) {
+      cluster.tickAll();
+      cluster.deliverAll();
+    }
+    expect(cluster.leaders).to.have.length(1);
+    const [leader = ''] = cluster.leaders;
+    expect(cluster.applied(leader)).to.include('a');
+  });
+
+  it('a leader that restarts is a follower in its former term (§5.2)', () => {
+    const cluster = ledCluster();
+    cluster.crash('n1');
+    cluster.restart('n1');
+    expect(cluster.core('n1').state).to.include({ role: 'follower', term: 1, votedFor: 'n1' });
+  });
+});
+
+describe('stage 6: pre-votes (thesis §9.6)', () => {
+  it('a pre-vote changes no term and no vote, and writes nothing', () => {
+    const cluster = clusterOf();
+    cluster.holdDisk('n2');
+    expect(ask(cluster, 'n1', request(1, [0, 0], true))).to.include({ granted: true, term: 1 });
+    expect(cluster.core('n2').state).to.include({ term: 0, votedFor: null });
+    expect(cluster.durable('n2').vote).to.deep.equal({ term: 0, votedFor: null });
+  });
+
+  it('a majority of pre-votes begins the election', () => {
+    const cluster = clusterOf({}, FIVE);
+    cluster.timeOut('n1');
+    cluster.deliverRound();
+    cluster.deliver('n2', 'n1');
+    expect(cluster.core('n1').state).to.include({ role: 'pre-candidate', term: 0 });
+    cluster.deliver('n3', 'n1');
+    expect(cluster.core('n1').state).to.include({ role: 'candidate', term: 1 });
+  });
+
+  it('a node can grant pre-votes to several nodes', () => {
+    const cluster = clusterOf();
+    expect(ask(cluster, 'n1', request(1, [0, 0], true))?.granted).to.equal(true);
+    expect(ask(cluster, 'n3', request(1, [0, 0], true))?.granted).to.equal(true);
+  });
+
+  it('a pre-vote for another term does not count', () => {
+    const cluster = clusterOf();
+    cluster.timeOut('n1');
+    cluster.step('n2', 'n1', { type: 'vote', term: 7, pre: true, granted: true });
+    expect(cluster.core('n1').state).to.include({ role: 'pre-candidate', term: 0 });
+  });
+
+  it('a node in an earlier term learns the current term from the answer to its pre-vote', () => {
+    const cluster = clusterOf({ n2: diskWith([], { term: 6 }), n3: diskWith([], { term: 6 }) });
+    cluster.timeOut('n1');
+    cluster.deliverAll();
+    expect(cluster.core('n1').state).to.include({ term: 6, role: 'follower' });
+    cluster.timeOut('n1');
+    cluster.deliverAll();
+    expect(cluster.core('n1').state).to.include({ term: 7, role: 'leader' });
+  });
+
+  it('a node with the longer log wins, although another one is in a later term', () => {
+    const cluster = clusterOf({ n1: diskWith([1, 1]), n2: diskWith([1], { term: 9 }) }, ['n1', 'n2']);
+    for (let ticks = 0; ticks < 80; ticks += 1) {
+      cluster.tickAll();
+      cluster.deliverAll();
+    }
+    expect(cluster.leaders).to.deep.equal(['n1']);
+  });
+});
+
+describe('stage 6: disruptive servers (§6, thesis §4.2.3)', () => {
+  for (const pre of [true, false]) {
+    it(`a follower that hears its leader ignores a ${pre ? 'pre-vote' : 'vote'} request`, () => {
+      const cluster = ledCluster();
+      expect(ask(cluster, 'n3', request(9, [99, 9], pre))).to.equal(undefined);
+      expect(cluster.core('n2').state).to.include({ term: 1, leader: 'n1' });
+    });
+
+    it(`a leader ignores a ${pre ? 'pre-vote' : 'vote'} request`, () => {
+      const cluster = ledCluster();
+      cluster.step('n3', 'n1', request(9, [99, 9], pre));
+      expect(cluster.core('n1').state).to.include({ term: 1, role: 'leader' });
+    });
+  }
+
+  it('a follower votes at once in an election that its leader has requested (thesis §3.10)', () => {
+    const cluster = ledCluster();
+    const wanted: RequestVote = { ...request(2, [1, 1]), transfer: true };
+    expect(ask(cluster, 'n3', wanted)?.granted).to.equal(true);
+  });
+
+  it('a follower that hears no leader for an election timeout votes for a candidate', () => {
+    const cluster = ledCluster();
+    cluster.tick('n2', cluster.timing.electionTicks);
+    expect(ask(cluster, 'n3', request(2, [1, 1]))?.granted).to.equal(true);
+  });
+
+  it('a node that is alone in a later term can return, and the others adopt that term', () => {
+    const cluster = ledCluster();
+    cluster.isolate('n3');
+    cluster.crash('n3');
+    cluster.propose('n1', 'a');
+    cluster.deliverAll();
+    const later = clusterOf({
+      n1: { ...cluster.durable('n1') },
+      n2: { ...cluster.durable('n2') },
+      n3: { ...cluster.durable('n3'), vote: { term: 8, votedFor: 'n3' } },
+    });
+    for (let ticks = 0; ticks < 80; ticks += 1) {
+      later.tickAll();
+      later.deliverAll();
+    }
+    expect(later.leaders).to.have.length(1);
+    expect(later.applied('n3')).to.include('a');
+  });
+});
+
+describe('stage 6: a leader without a majority (CheckQuorum, thesis §6.2)', () => {
+  it('a leader without a majority steps down', () => {
+    const cluster = ledCluster();
+    cluster.isolate('n1');
+    cluster.tick('n1', 2 * cluster.timing.electionTicks);
+    expect(cluster.core('n1').state).to.include({ role: 'follower', leader: null, term: 1 });
+  });
+
+  it('a leader stays in office while a majority answers', () => {
+    const cluster = ledCluster({}, FIVE);
+    cluster.isolate('n4');
+    cluster.isolate('n5');
+    for (let tick = 0; tick < 60; tick += 1) {
+      cluster.tick('n1');
+      cluster.deliverAll();
+    }
+    expect(cluster.leaders).to.deep.equal(['n1']);
+  });
+
+  it('answers from an earlier term do not count for the quorum of a leader', () => {
+    const cluster = ledCluster();
+    for (let tick = 0; tick < 2 * cluster.timing.electionTicks; tick += 1) {
+      cluster.tick('n1');
+      for (const id of ['n2', 'n3']) {
+        cluster.drop('n1', id);
+        cluster.step(id, 'n1', { type: 'heartbeat-answer', term: 0, round: 1 });
+      }
+    }
+    expect(cluster.leaders).to.deep.equal([]);
+  });
+});
+
+describe('stage 6: the status of members at a new leader', () => {
+  it('a new leader reports the lag of a member only after that member has answered', () => {
+    const log = diskWith([1, 1, 1, 1], { term: 1 });
+    const cluster = clusterOf({ n1: log, n2: log, n3: log });
+    cluster.isolate('n3');
+    const status = new ClusterStatus({ state: cluster.core('n1').state, levelOf: () => undefined });
+    const lags = () => status.members.map(({ lag }) => lag);
+    cluster.timeOut('n1');
+    while (cluster.leaders.length === 0) cluster.deliverRound();
+    expect(lags()).to.deep.equal([0, undefined, undefined]);
+    cluster.deliverAll();
+    expect(lags()).to.deep.equal([0, 0, undefined]);
+  });
+});

@@ -1,0 +1,113 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { askOf, eventually, leaderOf, mend, startCluster } from '../../shared/cluster.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+
+describe('leadership transfer between real nodes', function () {
+  this.timeout(60_000);
+  let cluster: Cluster;
+  let data: string;
+  const ask = askOf(() => cluster);
+
+  before(async () => {
+    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    cluster = await startCluster({ stage: 6, nodes: 3, data });
+  });
+  beforeEach(() => mend(cluster));
+  after(async () => {
+    await cluster.stop();
+    rmSync(data, { recursive: true, force: true });
+  });
+
+  it('transfer-leader works at any node, and makes the named node the leader', async () => {
+    const leader = await leaderOf(cluster.ids, ask);
+    const [one = '', other = ''] = cluster.ids.filter(id => id !== leader);
+    await eventually('they know each other', async () => (await ask(one, { op: 'get', key: '/a' })).ok);
+    const reply = await ask(one, { op: 'transfer-leader', to: other });
+    expect(reply.leader).to.deep.equal({ id: other, address: cluster.node(other).address });
+    expect(await leaderOf(cluster.ids, ask)).to.equal(other);
+  });
+
+  it('changes of one connection keep their order during a leadership transfer', async () => {
+    const leader = await leaderOf(cluster.ids, ask);
+    const [other = '', asked = ''] = cluster.ids.filter(id => id !== leader);
+    await eventually('they know each other', async () => (await ask(asked, { op: 'get', key: '/a' })).ok);
+    const client = await LineClient.connect(cluster.node(asked).address);
+    cluster.delay(leader, 200);
+    const transfer = ask(leader, { op: 'transfer-leader', to: other });
+    const values = Array.from({ length: 40 }, (_, n) => `${n}`);
+    for (const value of values) {
+      client.send({ op: 'set', key: '/a', value, timeout: 30_000 });
+      await new Promise(resolve => setTimeout(resolve, 25));
+    }
+    const replies = await client.replies(values.length, 30_000);
+    expect(replies.filter(({ ok }) => !ok)).to.deep.equal([]);
+    const revs = replies.map(({ rev = 0 }) => rev);
+    expect(revs).to.deep.equal([...revs].sort((a, b) => a - b));
+    expect((await client.ask({ op: 'get', key: '/a' })).value).to.equal(values.at(-1));
+    await transfer;
+    await client.close();
+  });
+
+  it('transfer-leader without a name chooses a successor', async () => {
+    const leader = await leaderOf(cluster.ids, ask);
+    const reply = await ask(leader, { op: 'transfer-leader' });
+    expect(reply.ok, JSON.stringify(reply)).to.equal(true);
+    expect(reply.leader.id).to.not.equal(leader);
+  });
+
+  it('a transfer to an unreachable node times out, and the leader continues', async () => {
+    const leader = await leaderOf(cluster.ids, ask);
+    const [away = ''] = cluster.ids.filter(id => id !== leader);
+    await cluster.node(away).kill();
+    await ask(leader, { op: 'set', key: '/a', value: '1' });
+    const { error } = await ask(leader, { op: 'transfer-leader', to: away });
+    expect(error?.code).to.equal('TIMEOUT');
+    expect(await ask(leader, { op: 'set', key: '/a', value: '2' })).to.include({ ok: true });
+    expect(await ask(leader, { op: 'status' })).to.include({ role: 'leader' });
+  });
+
+  it('a transfer to a node that is not a member is refused', async () => {
+    const leader = await leaderOf(cluster.ids, ask);
+    const { error } = await ask(leader, { op: 'transfer-leader', to: 'nobody' });
+    expect(error).to.include({ code: 'UNKNOWN_NODE', definite: true });
+  });
+
+  it('a node that returns from isolation does not replace the leader', async () => {
+    const leader = await leaderOf(cluster.ids, ask);
+    const [isolated = ''] = cluster.ids.filter(id => id !== leader);
+    cluster.partition([[isolated], cluster.ids.filter(id => id !== isolated)]);
+    await eventually(
+      'it looks for votes',
+      async () => (await ask(isolated, { op: 'status' })).role === 'candidate',
+    );
+    const { term } = await ask(leader, { op: 'status' });
+    cluster.heal();
+    await eventually('it follows', async () => (await ask(isolated, { op: 'status' })).leader?.id === leader);
+    expect(await ask(leader, { op: 'status' })).to.include({ role: 'leader', term });
+  });
+
+  it('a leader that can send but not receive is replaced', async () => {
+    const leader = await leaderOf(cluster.ids, ask);
+    for (const id of cluster.ids) if (id !== leader) cluster.cut(id, leader);
+    const others = cluster.ids.filter(id => id !== leader);
+    await eventually('another leads', async () => {
+      const statuses = await Promise.all(others.map(id => ask(id, { op: 'status' })));
+      return statuses.some(({ role }) => role === 'leader');
+    });
+    expect((await ask(leader, { op: 'status' })).role).to.not.equal('leader');
+  });
+
+  it('a leader that can receive but not send is replaced', async () => {
+    const leader = await leaderOf(cluster.ids, ask);
+    for (const id of cluster.ids) if (id !== leader) cluster.cut(leader, id);
+    const others = cluster.ids.filter(id => id !== leader);
+    await eventually('another leads', async () => {
+      const statuses = await Promise.all(others.map(id => ask(id, { op: 'status' })));
+      return statuses.some(({ role }) => role === 'leader');
+    });
+  });
+});

@@ -1,0 +1,37 @@
+import { expect } from 'chai';
+import { CoreCluster } from '../../../sim/core/core-cluster.ts';
+import { Raft } from '../../../stages/7-compaction/raft.ts';
+
+/** A cluster that n1 leads. n3 has got nothing since the election. */
+function clusterThatWaitsForN3(): CoreCluster {
+  const cluster = new CoreCluster({
+    nodes: ['n1', 'n2', 'n3'],
+    make: (beginning, timing, random) => new Raft(beginning, timing, random),
+  });
+  cluster.holdsLogs = true;
+  cluster.timeOut('n1');
+  cluster.deliverAll();
+  for (const command of ['a', 'b', 'c']) {
+    cluster.propose('n1', command);
+    cluster.deliver('n1', 'n2');
+    cluster.deliver('n2', 'n1');
+  }
+  return cluster;
+}
+
+describe('stage 7: cutting the log (§7)', () => {
+  it('a leader keeps the entries that a node is about to get', () => {
+    const cluster = clusterThatWaitsForN3();
+    cluster.compact('n1');
+    const { log, snapshot, progress } = cluster.core('n1').state;
+    expect(log.base.index).to.equal(progress.get('n3')?.match).and.be.below(snapshot.index);
+  });
+
+  it('a leader keeps no entries for a node that is away', () => {
+    const cluster = clusterThatWaitsForN3();
+    cluster.isolate('n3');
+    cluster.compact('n1');
+    const { log, snapshot } = cluster.core('n1').state;
+    expect(log.base.index).to.equal(snapshot.index).and.be.above(3);
+  });
+});

@@ -1,0 +1,203 @@
+import { expect } from 'chai';
+import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
+import type { Progress } from '../../../src/raft/progress.ts';
+import { Raft as Raft7 } from '../../../stages/7-compaction/raft.ts';
+import { Raft as Raft8 } from '../../../stages/8-membership/raft.ts';
+import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
+
+type Node = ScriptedNode<Raft7 | Raft8>;
+
+const WINDOW_BYTES = 4 * 1_048_576;
+const MAX_RETRIES = 20;
+const HOLD_NOTHING = { least: 0, isHeldFor: () => false };
+const FIRST_SNAPSHOT = { index: 5, term: 2 };
+
+function progressOfN3({ state }: Node): Progress {
+  const progress = state.progress.get('n3');
+  if (progress === undefined) throw new Error('the node does not lead');
+  return progress;
+}
+
+/** Commits more entries with n2, and makes a snapshot of the whole log. */
+function takeSnapshot(node: Node, entries: number): void {
+  node.propose(entries);
+  node.turn();
+  node.acknowledge('n2');
+  node.turn();
+  const { index, term } = node.state.log.last;
+  node.raft.snapshots.compact({ index, term });
+}
+
+/** Makes a snapshot at entry 8, and cuts the log there although n3 is getting an older one. */
+function outrunN3(node: Node): void {
+  takeSnapshot(node, 3);
+  node.raft.snapshots.cut(8, { ...HOLD_NOTHING, least: 8 });
+}
+
+/** The chunks that leave for n3 in this turn. */
+function chunks(node: Node): string[] {
+  return node.sent('install', 'n3').map(({ lastIndex, offset }) => `${lastIndex} from ${offset}`);
+}
+
+function confirm(node: Node, offset: number, lastIndex = FIRST_SNAPSHOT.index): void {
+  node.receive('n3', { type: 'installed', lastIndex, lastTerm: 2, offset });
+}
+
+/** Restarts the transfer to n3, as a timeout or a new connection does, and returns the chunks that follow. */
+function retry(node: Node): string[] {
+  node.raft.linkUp('n3');
+  return chunks(node);
+}
+
+for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
+  const start = (): Node => new ScriptedNode(new Raft(initialState([1, 1, 1]), DEFAULT_TIMING, () => 0));
+
+  /** A leader whose log starts after entry 5. n3 has not replied to its first probe. */
+  function compactedLeader(): Node {
+    const node = start().elect();
+    takeSnapshot(node, 1);
+    node.raft.snapshots.cut(5, HOLD_NOTHING);
+    return node;
+  }
+
+  /** The same leader, whose host has sent n3 the first 100 bytes of the snapshot. */
+  function sendingLeader(): Node {
+    const node = compactedLeader();
+    expect(retry(node)).to.deep.equal(['5 from 0']);
+    node.raft.snapshots.sent('n3', 5, 100);
+    return node;
+  }
+
+  describe(`stage ${stage}: when a follower gets a snapshot (§7)`, () => {
+    it('a follower that acknowledges an entry before the base gets the snapshot, without a retry', () => {
+      const node = compactedLeader();
+      node.receive('n3', { type: 'appended', match: 3 });
+      expect(chunks(node)).to.deep.equal(['5 from 0']);
+      expect(progressOfN3(node)).to.deep.nested.include({ match: 3, 'pendingSnapshot.retries': 0 });
+    });
+
+    for (const [rule, rejection] of [
+      ['ends before the base', { prevIndex: 6, hint: 4, hintTerm: 1 }],
+      ['has another term at the base', { prevIndex: 5, hint: 5, hintTerm: 1 }],
+    ] as const) {
+      it(`a follower whose log ${rule} gets the snapshot at once`, () => {
+        const node = compactedLeader();
+        node.propose(2);
+        progressOfN3(node).probe(rejection.prevIndex + 1);
+        node.receive('n3', { type: 'append-refused', ...rejection });
+        expect(chunks(node)).to.deep.equal(['5 from 0']);
+      });
+    }
+
+    it('late replies to appends do not disturb a transfer', () => {
+      const node = sendingLeader();
+      node.receive('n3', { type: 'append-refused', prevIndex: 3, hint: 0, hintTerm: 0 });
+      node.receive('n3', { type: 'appended', match: 2 });
+      expect(progressOfN3(node)).to.include({ mode: 'snapshot', match: 0 });
+      expect(chunks(node)).to.deep.equal(['5 from 100']);
+    });
+
+    it('a follower that has installed a snapshot gets the next one if the log has moved on', () => {
+      const node = sendingLeader();
+      outrunN3(node);
+      node.receive('n3', { type: 'appended', match: 5 });
+      expect(progressOfN3(node)).to.include({ mode: 'snapshot', match: 5 });
+      expect(chunks(node)).to.deep.equal(['8 from 0']);
+    });
+
+    it('a damaged snapshot is replaced by the newest, and other snapshots are not', () => {
+      const node = sendingLeader();
+      outrunN3(node);
+      node.raft.snapshots.damaged({ index: 4, term: 2 });
+      expect(node.raft.snapshots.underWay).to.deep.equal([FIRST_SNAPSHOT]);
+      node.raft.snapshots.damaged(FIRST_SNAPSHOT);
+      expect(node.raft.snapshots.underWay).to.deep.equal([]);
+      expect(node.raft.snapshots.cut(8, HOLD_NOTHING).index).to.equal(8);
+      expect([...chunks(node), ...chunks(node)]).to.deep.equal(['8 from 0']);
+    });
+
+    it('a finished transfer holds neither its file nor the log, and ignores late replies', () => {
+      const node = sendingLeader();
+      node.acknowledge('n3');
+      takeSnapshot(node, 3);
+      expect(node.raft.snapshots.underWay).to.deep.equal([]);
+      expect(node.raft.snapshots.cut(8, HOLD_NOTHING).index).to.equal(8);
+      node.tick(3);
+      confirm(node, 100);
+      expect(progressOfN3(node).silence).to.equal(3);
+    });
+
+    it('a follower that is behind the base does not keep the log from being cut', () => {
+      const node = compactedLeader();
+      takeSnapshot(node, 3);
+      expect(node.raft.snapshots.cut(8, { least: 0, isHeldFor: () => true }).index).to.equal(8);
+    });
+  });
+
+  describe(`stage ${stage}: the chunks of a snapshot`, () => {
+    it('the next chunk waits until the host has sent the previous one of the same snapshot', () => {
+      const node = sendingLeader();
+      expect(chunks(node)).to.deep.equal(['5 from 100']);
+      node.raft.snapshots.sent('n3', 4, 200);
+      expect(chunks(node)).to.deep.equal([]);
+    });
+
+    it('a leader stops sending when 4 MiB of a snapshot are unconfirmed', () => {
+      const node = sendingLeader();
+      node.raft.snapshots.sent('n3', 5, WINDOW_BYTES);
+      expect(chunks(node)).to.deep.equal([]);
+      confirm(node, 1);
+      expect(chunks(node)).to.deep.equal([`5 from ${WINDOW_BYTES}`]);
+    });
+
+    it('a leader continues where the follower is, if that has more than was sent or has lost what it had', () => {
+      const node = sendingLeader();
+      confirm(node, 700);
+      expect(chunks(node)).to.deep.equal(['5 from 700']);
+      node.raft.snapshots.sent('n3', 5, 800);
+      confirm(node, 0);
+      expect(chunks(node)).to.deep.equal(['5 from 0']);
+    });
+
+    it('only a new offset of the same snapshot counts as progress', () => {
+      const node = sendingLeader();
+      node.tick(3);
+      confirm(node, 0);
+      confirm(node, 50, 4);
+      expect(progressOfN3(node).silence).to.equal(3);
+      confirm(node, 50);
+      expect(progressOfN3(node).silence).to.equal(0);
+    });
+
+    it('a transfer of the newest snapshot resumes at the confirmed offset, however often it stalls', () => {
+      const node = sendingLeader();
+      confirm(node, 50);
+      for (let done = 0; done < 2 * MAX_RETRIES; done += 1) expect(retry(node)).to.deep.equal(['5 from 50']);
+    });
+
+    it('a transfer changes to a newer snapshot after 20 retries without progress', () => {
+      const node = sendingLeader();
+      outrunN3(node);
+      retry(node);
+      confirm(node, 50);
+      for (let done = 0; done < MAX_RETRIES; done += 1) expect(retry(node)).to.deep.equal(['5 from 50']);
+      expect(retry(node)).to.deep.equal(['8 from 0']);
+    });
+  });
+
+  describe(`stage ${stage}: receiving a snapshot`, () => {
+    it('a node without a leader confirms a snapshot to nobody', () => {
+      const node = start();
+      node.raft.snapshots.received({ index: 9, term: 1 }, 100);
+      node.raft.snapshots.restore({ index: 9, term: 1 }, node.state.configuration);
+      expect(node.turn()).to.deep.equal([]);
+    });
+
+    it('a node that has become the leader neither wants nor confirms a snapshot', () => {
+      const node = start().lead();
+      node.raft.snapshots.received({ index: 9, term: 1 }, 100);
+      expect(node.sent('installed')).to.deep.equal([]);
+      expect(node.raft.snapshots.wants({ index: 9, term: 1 })).to.equal(false);
+    });
+  });
+}

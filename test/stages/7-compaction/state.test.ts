@@ -1,0 +1,124 @@
+import { expect } from 'chai';
+import { diskWith, membersOf } from '../../../sim/core/model-disk.ts';
+import { Contradiction } from '../../../src/raft/contradictions.ts';
+import type { Entry } from '../../../src/raft/log.ts';
+import { State } from '../../../src/raft/state.ts';
+
+const MEMBERS = membersOf(['n1', 'n2', 'n3']);
+
+const entry = (index: number, term: number, command: unknown = null): Entry => ({
+  index,
+  term,
+  command,
+  size: 64,
+});
+const configurationIndexes = (state: State) => state.configurations.map(({ index }) => index);
+
+/** A follower in term 3, whose durable log has the terms 1, 2, 2 and 2, and which has applied entry 3. */
+function follower(): State {
+  const disk = diskWith([1, 2, 2, 2], { term: 3, commit: 3 });
+  const state = new State({ id: 'n2', configuration: MEMBERS, base: { index: 0, term: 0 }, ...disk });
+  state.ready();
+  state.applied = 3;
+  return state;
+}
+
+describe('stage 7: the invariants of compaction (§7)', () => {
+  it('a snapshot has only applied entries of this log', () => {
+    expect(() => follower().compact({ index: 4, term: 2 })).to.throw('no more than 3 is applied');
+    expect(() => follower().compact({ index: 3, term: 1 })).to.throw('is not of this log');
+  });
+
+  it('a snapshot that is finished late does not replace a newer one', () => {
+    const state = follower();
+    state.compact({ index: 3, term: 2 });
+    state.compact({ index: 2, term: 2 });
+    expect(state.snapshot).to.deep.equal({ index: 3, term: 2 });
+  });
+
+  it('the log is never cut beyond the snapshot', () => {
+    const state = follower();
+    state.compact({ index: 2, term: 2 });
+    expect(() => state.cut(3)).to.throw('beyond the snapshot');
+  });
+
+  it('cutting the log keeps the configuration in force at the new base, and the later ones', () => {
+    const state = follower();
+    state.append([5, 6, 7].map(index => entry(index, 3, MEMBERS)));
+    state.commitTo(7);
+    state.ready();
+    state.compact({ index: 7, term: 3 });
+    state.cut(6);
+    expect(configurationIndexes(state)).to.deep.equal([6, 7]);
+    state.cut(2);
+    expect(configurationIndexes(state)).to.deep.equal([6, 7]);
+    expect(() => state.configurationAt(5)).to.throw("5 lies before the log's base");
+  });
+
+  it('a compacted entry may have any term up to that of the base, and the base only its own', () => {
+    const state = follower();
+    state.compact({ index: 3, term: 2 });
+    state.cut(3);
+    const check = (index: number, term: number) => () => state.checkCommitted('n1', { index, term });
+    expect(check(2, 2)).not.to.throw();
+    expect(check(2, 3)).to.throw(Contradiction);
+    expect(check(3, 1)).to.throw(Contradiction);
+  });
+});
+
+describe('stage 7: the state after a snapshot is installed (§7)', () => {
+  it('a snapshot never takes a node back, and is never installed at a leader', () => {
+    const state = follower();
+    expect(() => state.restore({ index: 3, term: 2 }, MEMBERS)).to.throw('broken invariant');
+    state.role = 'leader';
+    expect(() => state.restore({ index: 9, term: 3 }, MEMBERS)).to.throw('broken invariant');
+  });
+
+  it('an installed snapshot is the newest one, and everything in it is durable and applied', () => {
+    const state = follower();
+    const snapshot = { index: 9, term: 3 };
+    state.restore(snapshot, MEMBERS);
+    expect(state).to.deep.include({ snapshot, durable: 9, commit: 9, handed: 9, applied: 9 });
+  });
+
+  it('the restart of the log is a batch of its own, which the acknowledgement can wait for', () => {
+    const state = follower();
+    state.restore({ index: 9, term: 3 }, MEMBERS);
+    expect(state.ready()).to.deep.include({ mark: 1, begins: { index: 9, term: 3 } });
+  });
+
+  it('the configuration of a snapshot replaces those of the entries that it covers', () => {
+    const state = follower();
+    state.append([5, 6, 7].map(index => entry(index, 3, MEMBERS)));
+    state.restore({ index: 6, term: 3 }, MEMBERS);
+    expect(configurationIndexes(state)).to.deep.equal([6, 7]);
+  });
+
+  it('unwritten entries are written only if they follow a matching snapshot', () => {
+    const writtenAfter = (term: number) => {
+      const state = follower();
+      state.append([entry(5, 2), entry(6, 2), entry(7, 2)]);
+      state.restore({ index: 6, term }, MEMBERS);
+      return state.ready().entries;
+    };
+    expect(writtenAfter(2)).to.deep.equal([entry(7, 2)]);
+    expect(writtenAfter(3)).to.deep.equal([]);
+  });
+
+  it('a matching snapshot makes its entries durable, even while their own sync is pending', () => {
+    const state = follower();
+    state.append([entry(5, 2), entry(6, 2)]);
+    state.ready();
+    expect(state.restore({ index: 5, term: 2 }, MEMBERS)).to.equal(true);
+    expect(state.durable).to.equal(5);
+  });
+
+  it('a late sync of a discarded log makes nothing after the snapshot durable', () => {
+    const state = follower();
+    state.append([entry(5, 2), entry(6, 2)]);
+    const { mark } = state.ready();
+    expect(state.restore({ index: 5, term: 3 }, MEMBERS)).to.equal(false);
+    state.stored(mark);
+    expect(state.durable).to.equal(5);
+  });
+});

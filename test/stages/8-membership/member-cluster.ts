@@ -1,0 +1,168 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { LEVEL } from '../../../src/state/command-levels.ts';
+import type { NodeOptions, RunningNode } from '../../../src/node/options.ts';
+import { formatAddress, parseAddress } from '../../../src/wire/address.ts';
+import { eventually, leaderOf } from '../../shared/cluster.ts';
+import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { startNode } from '../../shared/nodes.ts';
+
+const TEMPORARY: ReadonlySet<string> = new Set(['CHANGE_IN_PROGRESS', 'NO_LEADER', 'NODE_UNREACHABLE']);
+
+/** Nodes of stage 8 in this process, that come and go; each keeps its data directory and its port. */
+export class MemberCluster {
+  readonly #data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+  readonly #running = new Map<string, RunningNode>();
+  readonly #addresses = new Map<string, string>();
+  #directories = 0;
+  readonly #directoryOf = new Map<string, string>();
+  /** How the nodes are asked: over TLS, for example. */
+  connect: (address: string) => Promise<LineClient> = LineClient.connect;
+
+  /** Starts nodes that wait, and makes a cluster of them. */
+  static async of(...ids: string[]): Promise<MemberCluster> {
+    const cluster = new MemberCluster();
+    for (const id of ids) await cluster.start(id);
+    await cluster.initialise(...ids);
+    return cluster;
+  }
+
+  /**
+   * Makes a cluster of nodes that wait, and resolves with the id of its leader. By then, all nodes have the origin and the
+   * level that the leader of a new cluster writes into the log. So they take every change, and the log is at rest.
+   */
+  async initialise(...ids: string[]): Promise<string> {
+    const nodes = Object.fromEntries(ids.map(id => [id, this.address(id)]));
+    const reply = await this.#patiently(ids[0] ?? '', { op: 'init', nodes });
+    if (!reply.ok) throw new Error(JSON.stringify(reply));
+    await eventually('all have the origin and the level of the cluster', async () => {
+      const statuses = await Promise.all(ids.map(id => this.status(id)));
+      return statuses.every(({ origin, level }) => origin !== undefined && level === LEVEL);
+    });
+    return this.leader(...ids);
+  }
+
+  /** Starts a node, or starts it again. */
+  async start(id: string, options: Partial<NodeOptions> = {}): Promise<void> {
+    // A port that the system chose could be somebody else's when the node comes back.
+    const listen = parseAddress(this.#addresses.get(id) ?? (await freeAddress()));
+    const data = this.directory(id);
+    const node = await startNode(8, { id, listen, data, ...options });
+    this.#running.set(id, node);
+    this.#addresses.set(id, node.address);
+  }
+
+  #newDirectory(id: string): string {
+    this.#directories += 1;
+    const path = join(this.#data, `${id}-${this.#directories}`);
+    this.#directoryOf.set(id, path);
+    return path;
+  }
+
+  async stop(id: string): Promise<void> {
+    await this.#running.get(id)?.close();
+    this.#running.delete(id);
+  }
+
+  /** The data directory of a node. */
+  directory(id: string): string {
+    return this.#directoryOf.get(id) ?? this.#newDirectory(id);
+  }
+
+  /** Its next start will find an empty directory. */
+  wipe(id: string): void {
+    this.#newDirectory(id);
+  }
+
+  /** It will listen elsewhere from its next start on. */
+  move(id: string): void {
+    this.#addresses.delete(id);
+  }
+
+  get ids(): readonly string[] {
+    return [...this.#running.keys()];
+  }
+
+  address(id: string): string {
+    const address = this.#addresses.get(id);
+    if (address === undefined) throw new Error(`${id} was never started`);
+    return address;
+  }
+
+  /** Where a node that was started with `http` answers. */
+  httpAddress(id: string): string {
+    return this.#running.get(id)?.httpAddress ?? '';
+  }
+
+  /** Where a node that was started with `etcd` answers the clients of etcd. */
+  etcdAddress(id: string): string {
+    return this.#running.get(id)?.etcdAddress ?? '';
+  }
+
+  async ask(id: string, request: object): Promise<Reply> {
+    const client = await this.connect(this.address(id));
+    try {
+      client.send(request);
+      return JSON.parse(await client.line(20_000)) as Reply;
+    } finally {
+      await client.close();
+    }
+  }
+
+  status(id: string): Promise<Reply> {
+    return this.ask(id, { op: 'status' });
+  }
+
+  leader(...ids: string[]): Promise<string> {
+    return leaderOf(ids.length > 0 ? ids : this.ids, (id, request) => this.ask(id, request));
+  }
+
+  async add(id: string, via?: string): Promise<Reply> {
+    const node = { id, address: this.address(id) };
+    return this.#patiently(via ?? (await this.leader()), { op: 'add-learner', node });
+  }
+
+  async vote(members: readonly string[], via?: string): Promise<Reply> {
+    return this.#patiently(via ?? (await this.leader()), {
+      op: 'change-membership',
+      members,
+      timeout: 15_000,
+    });
+  }
+
+  async remove(node: string, via?: string): Promise<Reply> {
+    return this.#patiently(via ?? (await this.leader()), { op: 'remove-node', node });
+  }
+
+  /** Repeats a request that may be repeated, as a client would: on a busy machine, nodes may answer too late. */
+  async #patiently(id: string, request: object): Promise<Reply> {
+    for (let tries = 0; ; tries += 1) {
+      const reply = await this.ask(id, request);
+      const { code } = reply.error ?? {};
+      if (reply.ok || !TEMPORARY.has(code ?? '') || tries === 100) return reply;
+      await new Promise(resolve => setTimeout(resolve, 50));
+    }
+  }
+
+  set(id: string, key: string, value: string): Promise<Reply> {
+    return this.ask(id, { op: 'set', key, value });
+  }
+
+  /** Waits until these nodes hold equal state, as far as the first has come. */
+  async agree(...ids: string[]): Promise<void> {
+    await eventually(`${ids.join(', ')} agree`, async () => {
+      const hashes = await Promise.all(ids.map(id => this.ask(id, { op: 'hash' })));
+      return hashes.every(({ applied, hash }) => applied === hashes[0]?.applied && hash === hashes[0]?.hash);
+    });
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#running.values()].map(node => node.close()));
+    rmSync(this.#data, { recursive: true, force: true });
+  }
+}
+
+/** An address at which nobody listens. */
+export const NOWHERE = formatAddress({ host: '127.0.0.1', port: 1 });

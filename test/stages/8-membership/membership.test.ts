@@ -1,0 +1,211 @@
+import { expect } from 'chai';
+import { membersOf } from '../../../sim/core/model-disk.ts';
+import type { Configuration } from '../../../src/raft/configuration.ts';
+import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
+import type { Beginning } from '../../../src/raft/state.ts';
+import { Raft } from '../../../stages/8-membership/raft.ts';
+import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
+
+type Node = ScriptedNode<Raft>;
+
+const { electionTicks } = DEFAULT_TIMING;
+const REMOVAL_NOTICE_TICKS = 4 * electionTicks;
+const THREE = membersOf(['n1', 'n2', 'n3']);
+const FOUR = membersOf(['n1', 'n2', 'n3', 'n4']);
+const THREE_AND_LEARNER = { ...FOUR, voters: THREE.voters };
+const WITHOUT_N1 = membersOf(['n2', 'n3']);
+
+function start(changes: Partial<Beginning> = {}): Node {
+  return new ScriptedNode(new Raft({ ...initialState(), ...changes }, DEFAULT_TIMING, () => 0));
+}
+
+/** A node that starts with these configurations in its log. */
+function startWith(configurations: readonly Configuration[], commit: number): Node {
+  const entries = configurations.map((command, at) => ({ index: at + 1, term: 0, command, size: 64 }));
+  return start({ entries, commit });
+}
+
+/** Commits the whole log with n2 and n3, and leaves the next turn to the test. */
+function commitAll(node: Node): void {
+  node.turn();
+  node.acknowledge('n2', 'n3');
+}
+
+/** n2 leads the next term, and commits a configuration. */
+function deposeWith(node: Node, command: Configuration): Node {
+  const { index, term } = node.state.log.last;
+  const entries = [{ index: index + 1, term: node.depose().state.term, command, size: 64 }];
+  node.receive('n2', { type: 'append', prevIndex: index, prevTerm: term, entries, commit: index + 1 });
+  return node;
+}
+
+describe('stage 8: what a node concludes from its configurations', () => {
+  it('a follower keeps contact with the other members since the committed configuration', () => {
+    const node = startWith([membersOf(['n1', 'n2']), membersOf(['n1', 'n4'])], 1);
+    expect(node.raft.membership.contacts).to.have.all.keys('n2', 'n4');
+  });
+
+  it('the membership of a node dates from the latest configuration that names it', () => {
+    expect(startWith([FOUR, THREE, WITHOUT_N1], 0).raft.membership.memberSince).to.equal(2);
+  });
+
+  it('a member is removed only when its removal is committed', () => {
+    const isRemoved = (commit: number) => startWith([WITHOUT_N1], commit).raft.membership.isRemoved;
+    expect([0, 1].map(isRemoved)).to.deep.equal([false, true]);
+  });
+
+  it('a node that no configuration names is removed only if it once was a member', () => {
+    const isRemoved = (wasMember: boolean) =>
+      start({ configuration: WITHOUT_N1, wasMember }).raft.membership.isRemoved;
+    expect([false, true].map(isRemoved)).to.deep.equal([false, true]);
+  });
+
+  it('a message from a node that does not lead leaves a dismissal in force', () => {
+    const node = start();
+    node.raft.membership.dismiss();
+    node.receive('n2', { type: 'vote', pre: true, granted: false });
+    expect(node.raft.membership.isRemoved).to.equal(true);
+  });
+});
+
+describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
+  /** A leader that waits for n4, which lacks the last entry. */
+  function promoting(force = false): Node {
+    const node = start({ configuration: THREE_AND_LEARNER }).lead();
+    node.propose();
+    commitAll(node);
+    node.raft.membership.change(FOUR, force);
+    return node;
+  }
+
+  /** Whether the leader waits for n4 after some ticks, in which n4 replies and n5 keeps the change from starting. */
+  function waitsForN4After(ticks: number): boolean | undefined {
+    const five = membersOf([...FOUR.voters, 'n5']);
+    const node = start({ configuration: { ...five, voters: THREE.voters } }).lead();
+    node.propose();
+    node.acknowledge('n4');
+    node.raft.membership.change(five, false);
+    node.propose();
+    node.turn();
+    node.tick(ticks, ['n2', 'n4']);
+    return node.raft.membership.notCaughtUp?.includes('n4');
+  }
+
+  it('a configuration without voters is a broken invariant', () => {
+    expect(() =>
+      start()
+        .lead()
+        .raft.membership.change({ ...THREE, voters: [] }, true),
+    ).to.throw('nobody votes');
+  });
+
+  it('a forced change appends the joint configuration at once, although the learner lags', () => {
+    expect(promoting(true).state.configuration.old).to.deep.equal(THREE.voters);
+  });
+
+  it('a new learner is probed at the end of the log', () => {
+    const node = start().lead();
+    node.raft.membership.change(THREE_AND_LEARNER, false);
+    expect(node.sent('append', 'n4').map(({ prevIndex }) => prevIndex)).to.deep.equal([2]);
+  });
+
+  it('a learner that was slow must also get the entries that were appended meanwhile', () => {
+    const node = promoting();
+    node.tick(electionTicks, ['n2', 'n4']);
+    node.acknowledge('n4');
+    node.propose();
+    node.tick(2, ['n2', 'n4']);
+    expect(node.raft.membership.notCaughtUp).to.deep.equal(['n4']);
+    node.acknowledge('n4');
+    node.turn();
+    expect(node.state.configuration.old).to.deep.equal(THREE.voters);
+  });
+
+  it('a learner that was caught up counts as lagging after an election timeout without progress', () => {
+    expect(waitsForN4After(electionTicks - 1)).to.equal(false);
+    expect(waitsForN4After(electionTicks)).to.equal(true);
+  });
+
+  it('a learner with the whole log is promoted only if it was heard from in the last two election timeouts', () => {
+    const isPromoted = (silentTicks: number, hasReturned = false) => {
+      const node = start({ configuration: THREE_AND_LEARNER }).lead();
+      node.tick(silentTicks, ['n2']);
+      if (hasReturned) node.acknowledge('n4');
+      node.raft.membership.change(FOUR, false);
+      return node.state.configuration.old !== undefined;
+    };
+    expect(isPromoted(electionTicks)).to.equal(true);
+    expect(isPromoted(2 * electionTicks)).to.equal(false);
+    expect(isPromoted(2 * electionTicks, true)).to.equal(true);
+  });
+
+  it('a change that waits does not start during a leadership transfer', () => {
+    const node = promoting();
+    node.raft.election.transfer('n2');
+    node.acknowledge('n4');
+    node.turn();
+    expect(node.state.configuration.old).to.equal(undefined);
+  });
+
+  it('a re-elected leader has forgotten the change that waited in its earlier term', () => {
+    expect(promoting().depose().lead().state.configuration).to.deep.equal(THREE_AND_LEARNER);
+  });
+});
+
+describe('stage 8: removing a member (thesis §4.2.2)', () => {
+  /** A leader that has appended the removal of the learner n4. */
+  function removingN4(): Node {
+    const node = start({ configuration: THREE_AND_LEARNER }).lead();
+    node.raft.membership.change(THREE, false);
+    return node;
+  }
+
+  /** A leader that has committed its own removal. n2 and n3 lack its last entry. */
+  function retiring(): Node {
+    const node = start().lead();
+    node.raft.membership.change(WITHOUT_N1, false);
+    commitAll(node);
+    commitAll(node);
+    node.propose();
+    node.turn();
+    return node;
+  }
+
+  it('a removed node gets the log for four election timeouts after its removal is committed', () => {
+    const node = removingN4();
+    node.tick(2 * REMOVAL_NOTICE_TICKS, ['n2']);
+    commitAll(node);
+    node.tick(REMOVAL_NOTICE_TICKS, ['n2']);
+    expect(node.state.progress.has('n4')).to.equal(true);
+    node.tick(1);
+    expect(node.state.progress.has('n4')).to.equal(false);
+  });
+
+  it('a later change does not prolong the time in which a removed node gets the log', () => {
+    const node = removingN4();
+    commitAll(node);
+    node.tick(REMOVAL_NOTICE_TICKS, ['n2']);
+    node.raft.membership.change({ ...THREE, origin: 'abc' }, false);
+    commitAll(node);
+    node.tick(1);
+    expect(node.state.progress.has('n4')).to.equal(false);
+  });
+
+  it('a re-elected leader keeps replicating to a node that it once removed and another leader added again', () => {
+    const node = deposeWith(removingN4(), THREE_AND_LEARNER).lead();
+    node.tick(2 * REMOVAL_NOTICE_TICKS, ['n2']);
+    expect(node.state.progress.has('n4')).to.equal(true);
+  });
+
+  it('a removed leader waits for its successor to catch up, for one election timeout', () => {
+    const node = retiring();
+    node.tick(electionTicks - 1, ['n2', 'n3']);
+    expect(node.state.role).to.equal('leader');
+    node.tick(1, ['n2', 'n3']);
+    expect(node.state.role).to.equal('follower');
+  });
+
+  it('a leader that was removed and added again can lead again', () => {
+    expect(deposeWith(retiring(), THREE).lead().state.role).to.equal('leader');
+  });
+});

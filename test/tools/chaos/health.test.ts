@@ -1,0 +1,137 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Client, credentials } from '@grpc/grpc-js';
+import { expect } from 'chai';
+import { service as healthService } from 'grpc-health-check';
+import { DIST, makeVariant, type Patch } from '../../../sim/variants.ts';
+import { STAGES } from '../../../stages/stages.ts';
+import { freePort } from '../../../tools/shared/free-ports.ts';
+import { long } from '../../shared/long.ts';
+import { lastingFaults } from '../../../tools/chaos/faults/lasting.ts';
+import { checkFaultIsReported, checkStallsEnd, HEALTH_CHECKS } from '../../../tools/chaos/health.ts';
+import { Service } from '../../../tools/chaos/service.ts';
+import { Verdicts } from '../../../tools/chaos/verdicts.ts';
+import { World } from '../../../tools/chaos/world.ts';
+
+const stage = STAGES.at(-1)?.number ?? 0;
+
+/** A node that never notices a stall. */
+const SILENT: Patch = {
+  file: 'src/replica/health.js',
+  find: 'const STALL_TIMEOUT_MS = 5_000;',
+  replace: 'const STALL_TIMEOUT_MS = Infinity;',
+};
+
+/** The status that the gRPC health service reports for a service. */
+function grpcHealth(client: Client, service: string): Promise<string> {
+  const { Check } = healthService;
+  if (Check === undefined) throw new Error('the health service has no Check');
+  return new Promise((resolve, reject) => {
+    client.makeUnaryRequest(
+      Check.path,
+      Check.requestSerialize,
+      Check.responseDeserialize,
+      { service },
+      (error, reply) => (error === null ? resolve((reply as { status: string }).status) : reject(error)),
+    );
+  });
+}
+
+long.describe('health checks on real processes whose fsync stalls', function () {
+  this.timeout(180_000);
+  const variant = join(DIST, 'silent', `${process.pid}`);
+  let folder: string;
+
+  beforeEach(() => {
+    folder = mkdtempSync(join(tmpdir(), 'raftline-health-'));
+  });
+  afterEach(() => {
+    for (const path of [folder, variant]) rmSync(path, { recursive: true, force: true });
+  });
+
+  /** Stalls the disks under a steady load, runs the checks, repairs the disks, and calls `afterRepair`. */
+  async function stallFollowers(
+    program?: string,
+    afterRepair?: (world: World) => Promise<void>,
+  ): Promise<Verdicts> {
+    const verdicts = new Verdicts();
+    const flags = ['--http', '127.0.0.1:0', '--election-timeout', '1000'];
+    const world = await World.start({
+      stage,
+      nodes: 3,
+      folder,
+      verdicts,
+      flags,
+      ...(program && { program }),
+    });
+    const service = new Service(() => world.cluster.addresses);
+    try {
+      expect(await service.back(60_000)).to.not.equal(undefined);
+      await world.look();
+      const { begin, cause } = lastingFaults['stalled-sync'];
+      const repair = await begin(world, { on: world.ids, sparesLeader: true });
+      await checkFaultIsReported(world, cause, () => service.msSinceLastWrite);
+      await repair?.();
+      await afterRepair?.(world);
+    } finally {
+      service.close();
+      await world.stop(true);
+    }
+    return verdicts;
+  }
+
+  it('status, the log, the metrics and /readyz report the stall, and its end', async () => {
+    const verdicts = await stallFollowers(undefined, async world => {
+      await checkStallsEnd(world, 'the stall');
+      const isSolved = (line: string) => /solved: the disk of \S+ is stalled/.test(line);
+      const isLogged = await world.until(() => world.ids.some(id => world.logOf(id).some(isSolved)), 60_000);
+      expect(isLogged).to.equal(true);
+    });
+    expect(verdicts.all.flatMap(({ failures }) => failures)).to.deep.equal([]);
+    expect(verdicts.all.map(({ name }) => name)).to.include.members(Object.values(HEALTH_CHECKS));
+  });
+
+  it('gRPC and the port for etcd report the stall too, and its end', async () => {
+    const grpcAddress = `127.0.0.1:${await freePort()}`;
+    const flags = ['--grpc-listen', grpcAddress, '--etcd', '127.0.0.1:0'];
+    const world = await World.start({ stage, nodes: 1, folder, verdicts: new Verdicts(), flags });
+    const client = new Client(`dns:${grpcAddress}`, credentials.createInsecure(), {
+      'grpc.enable_http_proxy': 0,
+    });
+    const etcd = `http://${world.node('n1').etcdAddress}`;
+    const becomes = (status: string) =>
+      world.until(async () => (await grpcHealth(client, 'raftline.v1.Kv')) === status, 60_000);
+    try {
+      expect(await becomes('SERVING')).to.equal(true);
+      await world.disks.order('n1', { stalled: true });
+      await world.ask('n1', { op: 'set', key: '/a', value: '1', timeout: 300 });
+      expect(await becomes('NOT_SERVING')).to.equal(true);
+      expect(await grpcHealth(client, '')).to.equal('SERVING');
+      const health = await fetch(`${etcd}/health`);
+      expect(health.status).to.equal(503);
+      expect(await health.text())
+        .to.contain('"health":"false"')
+        .and.to.contain('the disk of n1 is stalled');
+      const status = await fetch(`${etcd}/v3/maintenance/status`, { method: 'POST', body: '{}' });
+      expect(await status.text()).to.match(/"errors":\["the disk of n1 is stalled/);
+      await world.disks.order('n1', {});
+      expect(await becomes('SERVING')).to.equal(true);
+      expect((await fetch(`${etcd}/health`)).status).to.equal(200);
+    } finally {
+      client.close();
+      await world.stop(true);
+    }
+  });
+
+  it('the checks catch nodes that stay silent', async () => {
+    const tree = makeVariant(variant, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], [SILENT]);
+    const verdicts = await stallFollowers(join(tree, 'bin/raftline.js'));
+    const failed = verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);
+    // If a busy machine costs the leader its term, the metrics and the probes rightly show that there is no leader.
+    expect(failed).to.include.members([HEALTH_CHECKS.status, HEALTH_CHECKS.log]);
+    const status = verdicts.all.find(({ name }) => name === HEALTH_CHECKS.status)?.failures.join() ?? '';
+    if (status.includes('All is well'))
+      expect(failed).to.include.members([HEALTH_CHECKS.alert, HEALTH_CHECKS.readiness]);
+  });
+});

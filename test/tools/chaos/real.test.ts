@@ -1,0 +1,130 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { STAGES } from '../../../stages/stages.ts';
+import { long } from '../../shared/long.ts';
+import { pause } from '../../../tools/chaos/caller.ts';
+import { audited, change, withWorld } from '../../../tools/chaos/durability.ts';
+import { reportOf } from '../../../tools/chaos/report.ts';
+import {
+  type Result,
+  type RunOptions,
+  runCrashPoints,
+  runDurability,
+  runLines,
+  runSuccessors,
+} from '../../../tools/chaos/run.ts';
+import { canTrace, Strace } from '../../../tools/chaos/strace.ts';
+import { Trial } from '../../../tools/chaos/trial.ts';
+import { Verdicts } from '../../../tools/chaos/verdicts.ts';
+import { Wire } from '../../../tools/chaos/wire.ts';
+import { World } from '../../../tools/chaos/world.ts';
+
+const stage = STAGES.at(-1)?.number ?? 0;
+
+long.describe('chaos on real processes', function () {
+  this.timeout(180_000);
+  let folder: string;
+
+  beforeEach(() => {
+    folder = mkdtempSync(join(tmpdir(), 'raftline-chaos-'));
+  });
+
+  /** Options for a run with a random seed, which a failure prints. */
+  const options = (nodes: number): RunOptions => {
+    const seed =
+      process.env.SEED === undefined ? Math.floor(Math.random() * 2 ** 32) : Number(process.env.SEED);
+    return { seed, nodes, stage, folder, say: () => {} };
+  };
+
+  function expectSound(result: Result): void {
+    if (!result.verdicts.isSound) throw new Error(`\n${reportOf(result)}\n(SEED=${result.seed})`);
+  }
+
+  it('a short run of faults finds no violation', async () => {
+    const program = fileURLToPath(new URL('../../../tools/chaos/main.js', import.meta.url));
+    const json = join(folder, 'report.json');
+    const { seed } = options(3);
+    // In its own process, since it may need its own mount namespace.
+    const args = ['--minutes', '0.2', '--nodes', '3', '--seed', String(seed), '--json', json];
+    const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
+    let output = '';
+    child.stdout.on('data', text => {
+      output += text;
+    });
+    child.stderr.on('data', text => {
+      output += text;
+    });
+    const [status] = await once(child, 'close');
+    expect(status, output).to.equal(0);
+    expect(output).to.contain('nothing was violated');
+    const { isSound, faults, recoveries } = JSON.parse(readFileSync(json, 'utf8'));
+    expect(isSound).to.equal(true);
+    // The number of episodes depends on the speed of the machine.
+    expect(Object.keys(faults).length).to.be.greaterThan(0);
+    expect(recoveries.length).to.be.greaterThan(0);
+    rmSync(folder, { recursive: true });
+  });
+
+  it('a cluster answers valid requests between damaged lines, and loses nothing', async () => {
+    expectSound(await runLines(options(3), 6_000));
+  });
+
+  it('replacing all nodes while applications use the cluster finds no violation', async () => {
+    expectSound(await runSuccessors(options(3), 2));
+  });
+
+  it('no answer leaves a node before the fsync that it depends on', async () => {
+    const result = await runDurability(options(3));
+    expectSound(result);
+    if (result.notes.length > 0) process.stderr.write(`skipped in part: ${result.notes.join('; ')}\n`);
+  });
+
+  it('a node loses nothing in crashes at random points', async () => {
+    expectSound(await runCrashPoints(options(1), 1));
+  });
+
+  it('a disk that lies about its syncs is found by the lost changes after a loss of power', async () => {
+    const verdicts = new Verdicts();
+    const world = await World.start({ stage, nodes: 1, folder, verdicts });
+    const trial = await Trial.begin(world, 1);
+    await world.disks.order('n1', { lying: true });
+    await pause(1_000);
+    await world.cutPower('n1', 1);
+    await world.revive(['n1']);
+    await trial.recover('a loss of power');
+    await trial.end();
+    await trial.judge();
+    await world.stop(true);
+    rmSync(folder, { recursive: true });
+    const failed = verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);
+    expect(failed).to.include('every acknowledged change is present');
+  });
+
+  it('answers that leave before their fsync are found in the system calls', async function () {
+    if (!canTrace()) {
+      process.stderr.write('skipped: strace cannot trace processes here\n');
+      this.skip();
+    }
+    const verdicts = new Verdicts();
+    const setting = { stage, folder, verdicts, say: () => {}, note: () => {} };
+    await withWorld(setting, 'lying', 3, async (world, leader) => {
+      const follower = world.ids.find(id => id !== leader) ?? '';
+      await world.disks.order(follower, { lying: true });
+      const trace = await Strace.attach(world.node(follower).pid ?? 0, join(folder, 'strace'));
+      const wire = new Wire(world.node(leader).address);
+      for (let count = 0; count < 10; count += 1) await change(wire, `m${count}`);
+      wire.close();
+      audited(follower, await trace.detach(), verdicts);
+    });
+    rmSync(folder, { recursive: true });
+    const check = verdicts.all.find(
+      ({ name }) => name === 'an append answer leaves after the fsync of its entries',
+    );
+    expect(check?.failures).to.not.deep.equal([]);
+  });
+});

@@ -1,0 +1,137 @@
+import { connect as openSocket, type Socket } from 'node:net';
+import { type Client, connect } from '../../client/client.ts';
+import { descriptorsLeft } from '../../src/net/client-limits.ts';
+import { parseAddress } from '../../src/wire/address.ts';
+import { ByteCounter } from './byte-counter.ts';
+import { withNode } from './one-node.ts';
+import { echo } from './subjects.ts';
+
+/** Requests at the same time, while a store is prepared. */
+const AT_ONCE = 500;
+/** File descriptors that a process needs besides those of its clients. */
+const OTHER_DESCRIPTORS = 1_000;
+
+/**
+ * The bytes that a node keeps for each client that overwrites a few keys. The history has one revision, so that it does not
+ * count.
+ */
+export function measureSessions(directory: string, clients: number, changes: number): Promise<number> {
+  return withNode(directory, ['--history-revisions', '1'], async (client, { address }) => {
+    await client.set('/k/0', 'v');
+    const { bytes: before = 0 } = await client.status();
+    const crowd = Array.from({ length: clients }, () => connect(address, { timeout: 60_000 }));
+    await Promise.all(
+      crowd.map(async (each, at) => {
+        for (let change = 0; change < changes; change += 1) await each.set(`/k/${(at + change) % 16}`, 'v');
+      }),
+    );
+    const { bytes: after = 0 } = await client.status();
+    await Promise.all(crowd.map(each => each.close()));
+    return (after - before) / clients;
+  });
+}
+
+/** The number of connections that the processes of this machine can open, at most `most`. */
+export function possibleConnections(most: number): number {
+  return Math.min(most, (descriptorsLeft() ?? Number.POSITIVE_INFINITY) - OTHER_DESCRIPTORS);
+}
+
+/** The seconds until so many clients have an answer that connect at the same time: to a node, and to a bare server. */
+export async function measureConnections(
+  directory: string,
+  count: number,
+): Promise<{ readonly node: number; readonly bare: number }> {
+  const server = await echo(100).start('');
+  try {
+    const bare = await connectAll(server.address, count);
+    return { node: await withNode(directory, [], (_, node) => connectAll(node.address, count)), bare };
+  } finally {
+    await server.stop();
+  }
+}
+
+async function connectAll(where: string, count: number): Promise<number> {
+  const address = parseAddress(where);
+  const sockets: Socket[] = [];
+  const began = performance.now();
+  const answered = () =>
+    new Promise<void>((resolve, reject) => {
+      const socket = openSocket(address, () => socket.write('{"op":"ping"}\n'));
+      sockets.push(socket);
+      socket.once('data', () => resolve()).on('error', reject);
+      socket.on('close', () => reject(new Error('the server has closed a connection')));
+    });
+  try {
+    await Promise.all(Array.from({ length: count }, answered));
+    return (performance.now() - began) / 1_000;
+  } finally {
+    for (const socket of sockets) socket.destroy();
+  }
+}
+
+/** The longest time in milliseconds that a write of another client takes while so many leases end. */
+export function measureLeases(directory: string, count: number): Promise<number> {
+  return withNode(directory, [], async client => {
+    const grant = async (ttl: number) => {
+      const { lease } = await client.grant(ttl);
+      await client.set(`/l/${lease}`, '', { lease });
+    };
+    const batch = async (ttl: number) => {
+      const began = performance.now();
+      await Promise.all(Array.from({ length: AT_ONCE }, () => grant(ttl)));
+      return (performance.now() - began) / 1_000;
+    };
+    await batch(1);
+    // All leases end at the same time, so the last must be granted long before that.
+    const life = 10 + (2 * (await batch(1)) * count) / AT_ONCE;
+    const end = performance.now() + life * 1_000;
+    for (let granted = 0; granted < count; granted += AT_ONCE)
+      await batch(Math.max(1, Math.round((end - performance.now()) / 1_000)));
+    const { keys: most } = await client.status();
+    let longest = 0;
+    for (let keys = most; keys > 1; ) {
+      const sent = performance.now();
+      await client.set('/other', 'v');
+      const took = performance.now() - sent;
+      const before = keys;
+      ({ keys } = await client.status());
+      if (keys < before) longest = Math.max(longest, took);
+      else await new Promise(resolve => setTimeout(resolve, 2));
+    }
+    return longest;
+  });
+}
+
+/** The bytes between the next client and its node when it gets a lock for which so many wait. */
+export function measureHandover(directory: string, waiting: number): Promise<number> {
+  return withNode(directory, [], async (client, node) => {
+    const counter = new ByteCounter();
+    const way = await counter.wayTo(node.address);
+    const next = connect(way.address);
+    try {
+      const held = await client.lock('bench', { ttl: 600 });
+      let isWaiting = false;
+      const onWait = () => {
+        isWaiting = true;
+      };
+      const following = next.lock('bench', { ttl: 600, onWait });
+      while (!isWaiting) await new Promise(resolve => setTimeout(resolve, 5));
+      await queueUp(client, waiting);
+      const before = counter.bytes;
+      await held.release();
+      await following;
+      return counter.bytes - before;
+    } finally {
+      await next.close();
+      way.close();
+      counter.close();
+    }
+  });
+}
+
+/** Adds places to the queue of the lock, as clients that wait have them. */
+async function queueUp(client: Client, count: number): Promise<void> {
+  const { lease } = await client.grant(600);
+  const places = Array.from({ length: count }, (_, at) => client.set(`/locks/bench/${at}`, 'x', { lease }));
+  await Promise.all(places);
+}

@@ -1,0 +1,53 @@
+import { createServer } from 'node:net';
+import { MOST_UNACCEPTED } from '../../src/net/client-limits.ts';
+import { forbidPretenuring } from '../../src/net/heap.ts';
+import { textOf } from './requests.ts';
+
+// A node sets the same flag. It keeps V8 from making one of the two servers slow by chance.
+forbidPretenuring();
+
+/**
+ * The bare limit of line-delimited JSON over TCP on this platform. This server parses each line, and answers with the same
+ * fields and the same number of bytes as a real node. It has no checks, no store and no limits. So the ratio to a real node
+ * shows what those cost.
+ */
+const server = createServer({ noDelay: true }, socket => {
+  let rest = '';
+  let replies: string[] = [];
+  const flush = () => {
+    socket.write(replies.join(''));
+    replies = [];
+  };
+  socket.setEncoding('utf8');
+  socket.on('error', () => {});
+  socket.on('data', (chunk: string) => {
+    const lines = (rest + chunk).split('\n');
+    rest = lines.pop() ?? '';
+    if (replies.length === 0 && lines.length > 0) setImmediate(flush);
+    for (const line of lines) {
+      replies.push(`${JSON.stringify(replyTo(JSON.parse(line) as Request))}\n`);
+    }
+  });
+});
+
+/** The value that every `get` returns. */
+const VALUE = textOf(Number(process.argv[2]));
+
+interface Request {
+  readonly op: string;
+  readonly id: number;
+  readonly key: string;
+}
+
+function replyTo({ op, id, key }: Request): object {
+  if (op === 'set') return { id, ok: true, rev: 123_456, mod: 123_456 };
+  return { id, ok: true, rev: 123_456, key, value: VALUE, create: 12_345, mod: 123_456, version: 12 };
+}
+
+// Its standard input closes when the process that started it ends. Then this process ends, too.
+process.stdin.on('end', () => process.exit(0)).resume();
+// Node.js would queue 511 new connections, and a client beyond that tries again only after a second.
+server.listen({ port: 0, host: '127.0.0.1', backlog: MOST_UNACCEPTED }, () => {
+  const address = server.address();
+  if (typeof address === 'object' && address !== null) console.log(`listens on 127.0.0.1:${address.port}`);
+});

@@ -1,0 +1,137 @@
+import { spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { freePorts } from './ports.ts';
+import { Daemon, type RunningSubject } from './processes.ts';
+
+/** Milliseconds that a cluster has to elect a leader. */
+const PATIENCE = 30_000;
+
+/** An etcd program, and the version that it says it is. */
+export interface Etcd {
+  readonly program: string;
+  readonly version: string;
+  /** Whether etcd's own Go client can be used. It needs Go. */
+  readonly hasGoClient: boolean;
+}
+
+/** The Go module of the load generator, and the package of the etcd server that it requires. */
+const MODULE = 'tools/bench/etcd-load';
+const SERVER = 'go.etcd.io/etcd/server/v3';
+
+/**
+ * Finds the etcd to compare with: the program at this path, or else one that Go builds, or else the one that the shell finds.
+ * Returns undefined if there is none. The first build takes minutes, and needs the network.
+ */
+export function findEtcd(program?: string): Etcd | undefined {
+  const hasGoClient = buildWithGo(MODULE, '.', 'etcd-load') !== undefined;
+  if (program !== undefined) return etcdAt(program, hasGoClient);
+  const built = buildWithGo(MODULE, SERVER, 'etcd');
+  const found = built === undefined ? undefined : etcdAt(built, hasGoClient);
+  return found ?? etcdAt('etcd', hasGoClient);
+}
+
+function etcdAt(program: string, hasGoClient: boolean): Etcd | undefined {
+  const { status, stdout } = spawnSync(program, ['--version'], { encoding: 'utf8' });
+  const version = /etcd Version: (\S+)/.exec(stdout ?? '')?.[1];
+  return status === 0 && version !== undefined ? { program, version, hasGoClient } : undefined;
+}
+
+const goOutput = (name: string) => fileURLToPath(new URL(`../../../.raftline/go/${name}`, import.meta.url));
+
+/** The program of the load generator with etcd's own Go client. */
+export const ETCD_LOAD = goOutput('etcd-load');
+
+/**
+ * Builds a package that is in the Go module in this folder, or that the module requires. Returns the path of the program, or
+ * undefined if it cannot be built.
+ */
+export function buildWithGo(folder: string, source: string, name: string): string | undefined {
+  const program = goOutput(name);
+  if (spawnSync('go', ['version']).status !== 0) return undefined;
+  if (!existsSync(program)) console.error(`building ${name} with Go, once: this can take minutes`);
+  const cwd = fileURLToPath(new URL(`../../../${folder}`, import.meta.url));
+  const built = spawnSync('go', ['build', '-o', program, source], { cwd, encoding: 'utf8' });
+  if (built.status === 0) return program;
+  console.error(`Go cannot build ${name}, so this runs without it: ${built.stderr}`);
+  return undefined;
+}
+
+/** A node of an etcd cluster. */
+export interface EtcdNode {
+  /** The address for clients, as `127.0.0.1:2379`. */
+  readonly address: string;
+  readonly process: Daemon;
+}
+
+/** A running etcd cluster. */
+export interface EtcdCluster extends RunningSubject {
+  readonly nodes: readonly EtcdNode[];
+  /** Waits until all nodes agree on a leader. */
+  leader(): Promise<EtcdNode>;
+}
+
+/**
+ * Starts an etcd cluster with default settings, and these flags. Each node has its own process and directory. With `encrypted`,
+ * a single node also listens with TLS at this address.
+ */
+export async function startEtcd(
+  { program }: Etcd,
+  size: number,
+  directory: string,
+  moreFlags: readonly string[] = [],
+  encrypted?: string,
+): Promise<EtcdCluster> {
+  const ports = await freePorts(2 * size);
+  const members = Array.from({ length: size }, (_, at) => ({
+    name: `n${at + 1}`,
+    address: `127.0.0.1:${ports[2 * at]}`,
+    peer: `http://127.0.0.1:${ports[2 * at + 1]}`,
+  }));
+  const all = members.map(({ name, peer }) => `${name}=${peer}`).join(',');
+  const nodes = members.map(({ name, address, peer }) => {
+    const data = join(directory, name);
+    mkdirSync(data, { recursive: true, mode: 0o700 });
+    const client = `http://${address}`;
+    const listen = encrypted === undefined ? client : `${client},https://${encrypted}`;
+    const where = ['--listen-client-urls', listen, '--advertise-client-urls', client];
+    const peers = ['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer];
+    const flags = ['--name', name, '--data-dir', data, ...where, ...peers, '--initial-cluster', all];
+    return { address, process: new Daemon(program, [...flags, ...moreFlags]) };
+  });
+  const stop = async () => {
+    await Promise.all(nodes.map(node => node.process.stop()));
+  };
+  try {
+    for (const node of nodes) await node.process.start();
+    const { address } = await leaderOf(nodes);
+    const pids = nodes.map(node => node.process.pid);
+    return { address, pids, nodes, leader: () => leaderOf(nodes), stop };
+  } catch (error) {
+    await stop();
+    throw error;
+  }
+}
+
+/** Waits until all nodes agree on a leader, and returns it. */
+async function leaderOf(nodes: readonly EtcdNode[]): Promise<EtcdNode> {
+  for (const deadline = performance.now() + PATIENCE; performance.now() < deadline; ) {
+    const said = await Promise.all(nodes.map(({ address }) => askStatus(`http://${address}`)));
+    const leader = nodes[said.findIndex(status => status !== undefined && status.leader === status.id)];
+    if (leader !== undefined && said.every(status => status?.leader === said[0]?.leader)) return leader;
+    await new Promise(resolve => setTimeout(resolve, 100));
+  }
+  const addresses = nodes.map(({ address }) => address);
+  throw new Error(`etcd at ${addresses.join(', ')} has no leader after ${PATIENCE / 1_000} s`);
+}
+
+async function askStatus(address: string): Promise<{ id: string; leader: string } | undefined> {
+  try {
+    const response = await fetch(`${address}/v3/maintenance/status`, { method: 'POST', body: '{}' });
+    const { header, leader } = (await response.json()) as { header: { member_id: string }; leader?: string };
+    return leader === undefined ? undefined : { id: header.member_id, leader };
+  } catch {
+    return undefined; // it does not listen yet
+  }
+}

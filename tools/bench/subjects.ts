@@ -1,0 +1,227 @@
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { makeCertificates } from '../../cli/access/certificates.ts';
+import { connect } from '../../client/client.ts';
+import { Cluster } from '../../lab/cluster/cluster.ts';
+import { LiveCluster } from '../../lab/cluster/live.ts';
+import { NodeProcess } from '../../lab/cluster/node-process.ts';
+import { STAGES } from '../../stages/stages.ts';
+import { type Etcd, startEtcd } from './etcd.ts';
+import { freePorts } from './ports.ts';
+import { type RunningSubject, startProcess, stopProcess } from './processes.ts';
+import { AUTHORITY } from './requests.ts';
+
+/** A server or cluster that can be measured. `start` gets an empty directory on a real disk. */
+export interface Subject {
+  readonly name: string;
+  readonly start: (directory: string) => Promise<RunningSubject>;
+}
+
+/** The stage that `raftline serve` runs. */
+const LAST_STAGE = STAGES.at(-1)?.number ?? 0;
+/** Milliseconds that a cluster has to elect a leader. */
+const PATIENCE = 30_000;
+
+/** The echo server. It answers every `get` with a value of this size. */
+export function echo(size: number): Subject {
+  return {
+    name: 'echo',
+    start: async () => {
+      const script = fileURLToPath(new URL('echo.js', import.meta.url));
+      const { child, line } = await startProcess(process.execPath, [script, String(size)]);
+      const address = line.replace('listens on ', '');
+      return { address, pids: [child.pid ?? 0], stop: () => stopProcess(child) };
+    },
+  };
+}
+
+/** One node of a stage without a log. */
+export function stage(number: number, flags: readonly string[] = []): Subject {
+  const own = ['--stage', String(number), ...flags];
+  return { name: `stage ${number}`, start: () => startNodes(1, own, undefined) };
+}
+
+/**
+ * A cluster of the last stage. `how` describes the flags in the name of the cluster. `program` is the file that the nodes
+ * run, if they are of another version.
+ */
+export function cluster(
+  size: number,
+  flags: readonly string[] = [],
+  how = '',
+  program: string | undefined = undefined,
+): Subject {
+  const all = ['--stage', String(LAST_STAGE), ...flags];
+  return {
+    name: `${size === 1 ? '1 node' : `${size} nodes`}${how}`,
+    start: directory => startNodes(size, all, directory, undefined, program),
+  };
+}
+
+/** A leader and two followers that only copy lines to their disks (see `bare-leader.ts`). */
+export const bareLeader = bare('bare leader');
+
+/** The same with what a store cannot do without: checksums, values in memory, and snapshots. */
+export const bareStore = bare('bare store', ['--store']);
+
+function bare(name: string, flags: readonly string[] = []): Subject {
+  const start = async (directory: string): Promise<RunningSubject> => {
+    mkdirSync(directory, { recursive: true });
+    const script = fileURLToPath(new URL('bare-leader.js', import.meta.url));
+    const begin = async (name: string, ports: readonly string[]) => {
+      const { child, line } = await startProcess(process.execPath, [
+        script,
+        ...flags,
+        join(directory, name),
+        ...ports,
+      ]);
+      return { child, address: line.replace('listens on ', '') };
+    };
+    const followers = [await begin('follower-1', []), await begin('follower-2', [])];
+    const ports = followers.map(({ address }) => address.replace(/.*:/, ''));
+    const leader = await begin('leader', ports);
+    const all = [leader, ...followers].map(({ child }) => child);
+    return {
+      address: leader.address,
+      pids: all.map(({ pid = 0 }) => pid),
+      stop: async () => {
+        await Promise.all(all.map(stopProcess));
+      },
+    };
+  };
+  return { name, start };
+}
+
+/** A cluster whose nodes and clients speak TLS. */
+export function encrypted(size: number): Subject {
+  return {
+    name: `${size} nodes with TLS`,
+    start: async directory => {
+      const certificates = join(directory, 'certificates');
+      const nodes = Array.from({ length: size }, (_, at) => ({ id: `n${at + 1}`, address: '127.0.0.1:1' }));
+      await makeCertificates(certificates, { nodes, days: 1 });
+      const path = (file: string) => join(certificates, file);
+      const flagsOf = (id: string) => [
+        ...['--tls-cert', path(`${id}.crt`), '--tls-key', path(`${id}.key`), '--tls-ca', path('ca.crt')],
+        '--tls-optional', // `leaderOf` connects without TLS
+      ];
+      const running = await startNodes(size, ['--stage', String(LAST_STAGE)], directory, flagsOf);
+      // The load generators, which start later, read the CA certificate from this path.
+      process.env[AUTHORITY] = path('ca.crt');
+      return { ...running, address: `raftlines://${running.address}` };
+    },
+  };
+}
+
+/** The same subject with access control. The load generators log in as a user with a role. */
+export function guarded({ name, start }: Subject): Subject {
+  const user = 'bench';
+  return {
+    name: `${name} with users`,
+    start: async directory => {
+      const running = await start(directory);
+      // The load generators, which start later, log in with this password.
+      process.env.RAFTLINE_PASSWORD = user;
+      const client = connect(running.address);
+      try {
+        await client.request('set-role', { role: user, read: ['/other/'], write: [''] });
+        await client.request('set-user', { user, password: user, roles: [user] });
+        await client.request('set-user', { user: 'root', password: user, all: true });
+        await client.request('access', { on: true });
+      } finally {
+        await client.close();
+      }
+      return { ...running, address: `raftline://${user}@${running.address}` };
+    },
+  };
+}
+
+/** A cluster of the lab. With `isWatched`, the lab also sends all events to a page. */
+export function lab(size: number, isWatched: boolean): Subject {
+  return {
+    name: isWatched ? 'lab with a page' : 'lab',
+    start: async directory => {
+      let live: LiveCluster | undefined;
+      const cluster = await Cluster.start({
+        nodes: size,
+        data: directory,
+        onReport: (node, report) => live?.report(node, report),
+      });
+      live = new LiveCluster(cluster, () => {});
+      if (isWatched) live.watch(() => {});
+      const leader = await cluster.leader(PATIENCE);
+      if (leader === undefined) {
+        await cluster.stop();
+        throw new Error(`no leader after ${PATIENCE / 1_000} s`);
+      }
+      const pids = cluster.nodes.map(node => node.pid ?? 0);
+      return { address: leader.address, pids, stop: () => cluster.stop() };
+    },
+  };
+}
+
+/** The port for etcd's clients at the leader of a cluster. */
+export function etcdPort(size: number): Subject {
+  return {
+    name: `${size} nodes with etcd's client`,
+    start: async directory => {
+      const ports = await freePorts(size);
+      const addressOf = (id: string) => `127.0.0.1:${ports[Number(id.slice(1)) - 1]}`;
+      const flags = ['--stage', String(LAST_STAGE)];
+      const running = await startNodes(size, flags, directory, id => ['--etcd', addressOf(id)]);
+      const client = connect(running.address);
+      const { node } = await client.status().finally(() => client.close());
+      return { ...running, address: addressOf(node) };
+    },
+  };
+}
+
+export function etcdCluster(etcd: Etcd, size: number): Subject {
+  return { name: `etcd × ${size}`, start: directory => startEtcd(etcd, size, directory) };
+}
+
+/** Starts a process of `raftline serve` for each node, and waits for a leader. */
+async function startNodes(
+  size: number,
+  stageFlags: readonly string[],
+  directory: string | undefined,
+  flagsOf: (id: string) => readonly string[] = () => [],
+  program?: string,
+): Promise<RunningSubject> {
+  const ports = await freePorts(size);
+  const addresses = ports.map((port, at) => ({ id: `n${at + 1}`, address: `127.0.0.1:${port}` }));
+  const list = addresses.map(({ id, address }) => `${id}=${address}`).join(',');
+  const nodes = addresses.map(({ id, address }) => {
+    const data = directory === undefined ? [] : ['--nodes', list, '--data', join(directory, id)];
+    const flags = [...stageFlags, ...data, ...flagsOf(id)];
+    return new NodeProcess({ id, address }, { flags, ...(program !== undefined && { program }) });
+  });
+  const stop = async () => {
+    await Promise.all(nodes.map(node => node.stop()));
+  };
+  try {
+    await Promise.all(nodes.map(node => node.start()));
+    const address = await leaderOf(addresses.map(node => node.address));
+    return { address, pids: nodes.map(node => node.pid ?? 0), stop };
+  } catch (error) {
+    await stop();
+    throw error;
+  }
+}
+
+/** Waits until all nodes agree on a leader, and returns its address. */
+async function leaderOf(addresses: readonly string[]): Promise<string> {
+  const clients = addresses.map(address => connect(address));
+  try {
+    for (const deadline = performance.now() + PATIENCE; performance.now() < deadline; ) {
+      const said = await Promise.all(clients.map(client => client.status()));
+      const leader = said[0]?.leader?.address;
+      if (leader !== undefined && said.every(status => status.leader?.address === leader)) return leader;
+      await new Promise(resolve => setTimeout(resolve, 50));
+    }
+    throw new Error(`no leader after ${PATIENCE / 1_000} s`);
+  } finally {
+    await Promise.all(clients.map(client => client.close()));
+  }
+}

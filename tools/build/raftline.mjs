@@ -1,0 +1,476 @@
+// Runs `npm start`, `npm test`, `npm run check` and the other scripts. It first installs packages and builds, if necessary,
+// and says so. This is plain JavaScript, because it runs before any build.
+import { spawn, spawnSync } from 'node:child_process';
+import {
+  chmodSync,
+  copyFileSync,
+  existsSync,
+  linkSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
+import { availableParallelism, constants } from 'node:os';
+import { dirname, join, relative, resolve, sep } from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
+import { buildPage, pageFiles } from './page.mjs';
+
+const say = text => console.error(`raftline: ${text}`);
+
+/** Prints an error, and ends with this status. */
+function fail(text, status = 1) {
+  say(text);
+  process.exit(status);
+}
+
+const [major, minor] = process.versions.node.split('.').map(Number);
+if (major < 20 || (major === 20 && minor < 19)) {
+  fail(
+    `needs Node 20.19 or newer, and this is ${process.versions.node}: see https://nodejs.org, or nvm install 20`,
+  );
+}
+
+const root = resolve(fileURLToPath(new URL('../..', import.meta.url)));
+const at = (...path) => join(root, ...path);
+const sources = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bin', 'tools', 'test'];
+const stamp = at('dist', '.built');
+/**
+ * The bundled files. The program has its start, the verbs that only send requests, and everything else. The library is for
+ * `require` where that cannot load ES modules, as in Jest.
+ */
+const bundles = {
+  'bin/raftline.js': 'raftline.cjs',
+  'bin/client.js': 'client.cjs',
+  'bin/verbs.js': 'program.cjs',
+  'client/client.js': 'client/client.cjs',
+  'client/testing.js': 'client/testing.cjs',
+};
+const lock = at('.raftline', 'lock');
+
+const isWindows = process.platform === 'win32';
+/** The command that runs npm. On Windows, `npm` is a batch file, which Node.js does not start; its program is beside node.exe. */
+const npm = isWindows
+  ? [process.execPath, join(dirname(process.execPath), 'node_modules', 'npm', 'bin', 'npm-cli.js')]
+  : ['npm'];
+
+/**
+ * Runs a command in this terminal, forwards signals to it, and resolves with its exit status. With `isGroup`, the signals also
+ * go to the processes that it has started. When the command ends, the remaining ones are killed. Windows does all of this itself:
+ * Ctrl-C reaches each process of a console, and children end with their parent.
+ */
+function status(command, args, { isGroup = false } = {}) {
+  return new Promise(resolve => {
+    const child = spawn(command, args, { cwd: root, stdio: 'inherit', detached: isGroup && !isWindows });
+    let handedOn;
+    const handOn = signal => {
+      handedOn = signal;
+      if (isWindows) return;
+      // Ctrl-C in a terminal reaches the child, too. Forwarding it would send a second signal, and cut its shutdown short.
+      if (isGroup) killGroup(child, signal);
+      else if (signal !== 'SIGINT' || !process.stdin.isTTY) child.kill(signal);
+    };
+    const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'];
+    for (const signal of signals) process.on(signal, handOn);
+    const done = code => {
+      for (const signal of signals) process.off(signal, handOn);
+      if (isGroup && !isWindows) killGroup(child, 'SIGKILL');
+      resolve(code);
+    };
+    child.on('error', error => {
+      say(`cannot run ${command}: ${error.message}`);
+      done(127);
+    });
+    child.on('exit', (code, signal) => {
+      // An interrupted test runner may end with status 0.
+      const cause = isGroup && handedOn !== undefined ? handedOn : signal;
+      done(cause === null ? code : 128 + constants.signals[cause]);
+    });
+  });
+}
+
+/** Sends a signal to the process group of a child, if the group still exists. */
+function killGroup({ pid }, signal) {
+  try {
+    if (pid !== undefined) process.kill(-pid, signal);
+  } catch (error) {
+    if (error.code !== 'ESRCH') throw error;
+  }
+}
+
+/** Runs a tool of node_modules. If it fails, this process ends with the same status. */
+async function tool(name, ...args) {
+  endUnlessZero(await status(process.execPath, [at('node_modules', name), ...args]));
+}
+
+function endUnlessZero(code) {
+  if (code !== 0) process.exit(code);
+}
+
+/** The path of a file relative to a folder, with `/` on every system. */
+const pathIn = (folder, file) => relative(folder, file).replaceAll(sep, '/');
+
+/** Every file below a folder, as paths relative to the root. */
+function files(folder) {
+  if (!existsSync(at(folder))) return [];
+  return readdirSync(at(folder), { recursive: true, withFileTypes: true })
+    .filter(entry => entry.isFile())
+    .map(entry => pathIn(root, join(entry.parentPath, entry.name)));
+}
+
+const time = path => (existsSync(path) ? statSync(path).mtimeMs : 0);
+
+/** The packages of a lock file, by their paths; none if the file is missing or invalid. */
+function packages(path) {
+  try {
+    return Object.entries(JSON.parse(readFileSync(path, 'utf8')).packages).filter(([name]) => name !== '');
+  } catch {
+    return [];
+  }
+}
+
+/** Whether node_modules has every package of the lock file, in the right version. */
+function isInstalled() {
+  const there = new Map(packages(at('node_modules', '.package-lock.json')));
+  return (
+    packages(at('package-lock.json')).every(
+      ([path, { version, optional }]) => optional || there.get(path)?.version === version,
+    ) && [...there.keys()].every(path => existsSync(at(path, 'package.json')))
+  );
+}
+
+async function install() {
+  say('installing packages (npm ci), once');
+  const flags = ['--no-fund', '--no-audit', '--include=dev', '--ignore-scripts', '--loglevel=error'];
+  const [command, ...args] = [...npm, 'ci', ...flags];
+  const code = await status(command, args);
+  if (code > 128) process.exit(code);
+  if (code !== 0 || !isInstalled())
+    fail('the packages are not installed. This needs npm and, once, its registry: go online and try again');
+}
+
+const wantedSources = () => sources.flatMap(files).filter(file => file.endsWith('.ts'));
+/** The types that are written by hand. The compiler does not copy them. */
+const declarations = () => files('client').filter(file => file.endsWith('.d.cts'));
+const outputOf = file => at('dist', file.replace(/(?<!\.d)\.ts$/, '.js'));
+
+/** Whether the last build is complete, and no source was changed, added or removed since. */
+function isBuilt() {
+  const built = time(stamp);
+  const wanted = wantedSources();
+  return (
+    built > 0 &&
+    readFileSync(stamp, 'utf8') === wanted.sort().join('\n') &&
+    [...wanted, ...declarations(), ...pageFiles(root), 'tsconfig.json', 'package-lock.json'].every(
+      file => time(at(file)) <= built,
+    ) &&
+    wanted.every(file => existsSync(outputOf(file))) &&
+    Object.values(bundles).every(file => existsSync(at('dist', file)))
+  );
+}
+
+async function build(isForced) {
+  say('building (tsc)');
+  const wanted = wantedSources();
+  // Without its stamp, a build counts as unfinished. So an interrupted build is repeated.
+  rmSync(stamp, { force: true });
+  // With its old build information, the compiler would not write files again that were deleted from dist.
+  if (isForced || !wanted.every(file => existsSync(outputOf(file))))
+    for (const notes of ['.tsbuildinfo', '.tsbuildinfo-page']) rmSync(at('dist', notes), { force: true });
+  const known = new Set(wanted);
+  for (const file of files('dist')) {
+    const source = pathIn('dist', file).replace(/(\.d)?\.(ts|js)(\.map)?$/, '.ts');
+    if (/\.(ts|js)(\.map)?$/.test(file) && !known.has(source)) rmSync(at(file));
+  }
+  const began = new Date();
+  await tool('typescript/bin/tsc', '-p', '.');
+  for (const file of declarations()) copyFileSync(at(file), at('dist', file));
+  await bundle();
+  if (pageFiles(root).length > 0) {
+    // The page has the globals of a browser, and not those of Node.js.
+    await tool('typescript/bin/tsc', '-p', 'lab/web/page');
+    await buildPage(root);
+  }
+  writeFileSync(stamp, wanted.sort().join('\n'));
+  utimesSync(stamp, began, began); // so a source that was saved during the build counts as newer
+}
+
+/** Bundles the program into a few files. Loading a hundred modules would take longer than most commands. */
+async function bundle() {
+  const { build: bundleFile } = await import('esbuild');
+  /** A part that is loaded only when it is needed stays in its own file. */
+  const parts = {
+    name: 'parts',
+    setup: ({ onResolve }) =>
+      onResolve({ filter: /^\.\/\w+\.js$/ }, ({ kind, path, resolveDir }) => {
+        const part = kind === 'dynamic-import' && bundles[pathIn(at('dist'), join(resolveDir, path))];
+        return part ? { path: `./${part}`, external: true } : undefined;
+      }),
+  };
+  for (const [entry, file] of Object.entries(bundles)) {
+    await bundleFile({
+      absWorkingDir: root,
+      entryPoints: [join('dist', entry)],
+      outfile: join('dist', file),
+      bundle: true,
+      platform: 'node',
+      target: 'node20.19',
+      format: 'cjs',
+      packages: 'external',
+      plugins: [parts],
+      // CommonJS, because the loader of ES modules would search each file once more.
+      supported: { 'dynamic-import': false },
+      define: { 'import.meta.url': 'fileUrl' },
+      banner: { js: "const fileUrl = require('node:url').pathToFileURL(__filename).href;" },
+      minifyWhitespace: true,
+      // The modules of the library are in the package, too.
+      sourcemap: !file.startsWith('client/'),
+      logLevel: 'warning',
+    });
+  }
+  chmodSync(at('dist', 'raftline.cjs'), 0o755); // npm does so only when it first links it
+  const { status, stdout } = spawnSync(process.execPath, [at('dist', 'raftline.cjs'), '--man']);
+  if (status === 0) writeFileSync(at('dist', 'raftline.1'), stdout);
+}
+
+/** Installs packages and builds, if necessary. If several processes do this at the same time, all but one wait. */
+async function makeReady(isForced) {
+  if (!isForced && isInstalled() && isBuilt()) return;
+  const release = await takeLock();
+  if (!isInstalled()) await install();
+  if (isForced || !isBuilt()) await build(isForced);
+  release();
+}
+
+/** Takes the lock, and resolves with a function that releases it. The end of this process releases it, too. */
+async function takeLock() {
+  mkdirSync(dirname(lock), { recursive: true });
+  // A link is created together with its content. So no process reads a lock without a process id.
+  const mine = `${lock}.${process.pid}`;
+  writeFileSync(mine, String(process.pid));
+  for (let isFirst = true; ; isFirst = false) {
+    try {
+      linkSync(mine, lock);
+      break;
+    } catch (error) {
+      if (error.code !== 'EEXIST') throw error;
+    }
+    if (!isHeld()) rmSync(lock, { force: true });
+    else if (isFirst) say('another process installs or builds: waiting for it');
+    await new Promise(resolve => setTimeout(resolve, 100));
+  }
+  rmSync(mine);
+  const release = () => rmSync(lock, { force: true });
+  process.on('exit', release);
+  return () => {
+    process.off('exit', release);
+    release();
+  };
+}
+
+/** Whether the process with the lock still runs. After ten minutes, another process may have its id. */
+function isHeld() {
+  try {
+    if (Date.now() - statSync(lock).mtimeMs > 600_000) return false;
+    process.kill(Number(readFileSync(lock, 'utf8')), 0);
+    return true;
+  } catch (error) {
+    // A lock that has just been released is not removed here: by now it may be that of another process.
+    return error.code === 'EPERM' || error.code === 'ENOENT';
+  }
+}
+
+/** Runs another program in this process, so that it gets the signals and the terminal, and sets the exit status. */
+async function become(program, args) {
+  process.argv = [process.execPath, program, ...args];
+  await import(pathToFileURL(program));
+}
+
+/** Ends this process when npm ends, since npm does not always forward signals. `raftline` itself does this already. */
+async function endWithNpm() {
+  const npm = await import(pathToFileURL(at('dist/cli/program/npm.js')));
+  npm.endWithNpm();
+}
+
+async function becomeTool(program, args) {
+  await endWithNpm();
+  await become(program, args);
+}
+
+/** The directories with the slowest tests. They run first, so that no slow test runs alone at the end. */
+const SLOW_TESTS = ['sim', 'tools', 'client', 'lab', 'src/node', 'cli', 'stages'];
+
+function slowestFirst(specs) {
+  const rank = spec => {
+    const index = SLOW_TESTS.findIndex(directory => spec.startsWith(`dist/test/${directory}/`));
+    return index === -1 ? SLOW_TESTS.length : index;
+  };
+  return specs.toSorted((a, b) => rank(a) - rank(b));
+}
+
+/**
+ * Node reads the certificates of NODE_EXTRA_CA_CERTS at each start, which can take longer than the start itself, and
+ * tests start hundreds of processes. Only npm needs them there, and it has a setting of its own.
+ */
+function leaveCertificatesToNpm() {
+  const { NODE_EXTRA_CA_CERTS: file } = process.env;
+  if (!file) return;
+  process.env.npm_config_cafile ??= file;
+  delete process.env.NODE_EXTRA_CA_CERTS;
+}
+
+/** The number of test files that run in parallel. They mostly wait, so it is more than the number of cores. */
+const JOBS = 2 * availableParallelism() + 1;
+
+/** The compiled tests of a directory or file below test/. A number stands for the directory of that stage: `6/failover`. */
+function selectSpecs(specs, selector) {
+  const name = selector.replace(/^test\//, '').replace(/(\.test\.ts|\/)$/, '');
+  const pattern = name.replace(/[^\w/-]/g, '\\$&').replace(/^(\d+)(-[^/]*)?(?=\/|$)/, 'stages/$1-[^/]+');
+  const selected = specs.filter(spec => new RegExp(`^dist/test/${pattern}(/|\\.test\\.js$)`).test(spec));
+  if (selected.length > 0) return selected;
+  const suites = new Set(specs.map(spec => /^dist\/test\/(?:stages\/)?([^/]+)/.exec(spec)[1]));
+  fail(`no tests match ${selector}. Name a stage, or a directory or file below test/: ${[...suites].join(', ')}`, 2);
+}
+
+async function test(selectors, flags) {
+  const all = files('dist/test').filter(path => path.endsWith('.test.js')).sort();
+  const specs = selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : slowestFirst(all);
+  leaveCertificatesToNpm();
+  const ways = specs.length > 1 ? ['--parallel', '--jobs', String(JOBS)] : [];
+  await endWithNpm();
+  const mocha = [at('node_modules', 'mocha', 'bin', 'mocha.js'), ...ways, ...specs, ...flags];
+  endUnlessZero(await status(process.execPath, mocha, { isGroup: true }));
+}
+
+/** The types are right already: every command first builds what has changed, and ends if the compiler finds an error. */
+async function check() {
+  await tool('@biomejs/biome/bin/biome', 'ci', '.');
+  // What the compiler does not check: the direction of imports, whether proto/ and PROTOCOL.md describe every operation,
+  // whether an older node could get a command that it does not know, whether the simulator generates every command, and
+  // whether each planted bug still has its place.
+  await tool(
+    'mocha/bin/mocha.js',
+    'dist/test/repository/layers.test.js',
+    'dist/test/repository/parity.test.js',
+    'dist/test/released/levels.test.js',
+    'dist/test/sim/generator.test.js',
+    'dist/test/sim/planted.test.js',
+  );
+}
+
+/** The port of `site --serve`. The simulator prints links to it. */
+const SITE_PORT = 7080;
+
+async function site(flags) {
+  const { buildSite } = await import('./site.mjs');
+  const folder = await buildSite(root);
+  say(`the page is in ${relative(process.cwd(), folder) || '.'}; any web server can serve it`);
+  if (!flags.includes('--serve')) return;
+  const { PageServer } = await import(pathToFileURL(at('dist/lab/cluster/page-server.js')));
+  const port = flags.includes('--port') ? Number(flags[flags.indexOf('--port') + 1]) : SITE_PORT;
+  const server = new PageServer({ root: folder, port });
+  try {
+    say(`it is at ${await server.open()} until Ctrl-C`);
+  } catch (error) {
+    fail(`port ${port} cannot be used (${error.code}): choose another with --port`);
+  }
+  await endWithNpm();
+}
+
+/** Packs the client library alone. With `--branch NAME`, it is also committed there, so that npm can install it from git. */
+async function client(flags) {
+  const { commitClient, packClient } = await import('./client-package.mjs');
+  const branch = flags.includes('--branch') ? flags[flags.indexOf('--branch') + 1] : undefined;
+  if (flags.length > 0 && !branch) fail('client takes only --branch NAME', 2);
+  say(`the client alone is in ${relative(process.cwd(), packClient(root, process.cwd(), npm))}`);
+  if (branch) say(`it is on the branch ${branch}, as commit ${commitClient(root, branch).slice(0, 12)}`);
+}
+
+const usage = `usage: node tools/build/raftline.mjs COMMAND
+  start [STAGE] [FLAGS]     a cluster of real nodes on this machine, with a prompt (raftline lab)
+  test [STAGE…] [FLAGS]     the tests of these stages, or all tests; flags go to mocha
+  test PATH…                a directory or file below test/: test src/state, test 6/failover
+  test [STAGE…] --all       also the long tests: more seeds, faults and crash points
+  check                     types, lint, format, direction of imports, and whether every operation is described
+  bench [FLAGS]             measures raftline beside an echo server and etcd; see bench --help
+  compat [TRIAL…] [FLAGS]   the clients of etcd against etcd and raftline; see compat --help
+  learn [EXERCISE] [FLAGS]  exercises: write the rules of Raft, and find bugs; see learn --help
+  sim [FLAGS]               simulated clusters under random faults; see sim --help
+  chaos [FLAGS]             real clusters under random faults; see chaos --help
+  mutate [TARGET…] [FLAGS]  mutation testing of Raft and the state machine; see mutate --help
+  site [--serve]            the page with the sandbox, the tour and the simulator, as static files in site/
+  client [--branch NAME]    packs the client library alone; with --branch, also as a branch that npm can install
+  build [--force]           compiles what has changed`;
+
+/**
+ * Flags that npm takes as its own if there is no `--` before them. Then `npm start --secure` would start a cluster that is not
+ * secure. npm sets a variable for each such flag.
+ */
+const FLAGS = [
+  'secure',
+  'nodes',
+  'data',
+  'all',
+  'seed',
+  'trace',
+  'planted',
+  'minutes',
+  'scale',
+  'serve',
+  'branch',
+  'once',
+  'hint',
+  'again',
+  'film',
+  'list',
+  'etcd',
+  'checkout',
+  'sample',
+  'survivors',
+  'file',
+];
+
+const [command, ...rest] = process.argv.slice(2);
+const commands = {
+  start: () => become(at('dist/raftline.cjs'), ['lab', ...rest]),
+  test: () => {
+    // test/shared/long.ts reads this variable, and then runs the long tests.
+    if (rest.includes('--all')) process.env.RAFTLINE_TEST = 'all';
+    const words = rest.filter(word => word !== '--all');
+    const first = words.findIndex(word => word.startsWith('-'));
+    const split = first === -1 ? words.length : first;
+    return test(words.slice(0, split), words.slice(split));
+  },
+  check,
+  bench: () => becomeTool(at('dist/tools/bench/bench.js'), rest),
+  compat: () => becomeTool(at('dist/tools/compat/compat.js'), rest),
+  learn: () => becomeTool(at('dist/lab/exercises/main.js'), rest),
+  sim: () => becomeTool(at('dist/sim/main.js'), rest),
+  chaos: () => becomeTool(at('dist/tools/chaos/main.js'), rest),
+  mutate: () => becomeTool(at('dist/tools/mutation/main.js'), rest),
+  site: () => site(rest),
+  client: () => client(rest),
+  build: () => {},
+  prepare: () => {},
+};
+if (!Object.hasOwn(commands, command ?? '')) {
+  console.error(usage);
+  process.exit(command === '--help' ? 0 : 2);
+}
+const lost = FLAGS.find(flag => process.env[`npm_config_${flag}`]);
+if (lost !== undefined) {
+  const line = ['start', 'test'].includes(command) ? `npm ${command}` : `npm run ${command}`;
+  const dashes = isWindows ? '"--"' : '--'; // PowerShell keeps a -- without quotes for itself
+  fail(
+    `npm took --${lost} as a flag of its own: write ${dashes} before it, as in ${line} ${dashes} --${lost}`,
+    2,
+  );
+}
+// npm runs this after an installation in the clone, and before it packs. An installation without the packages that build
+// is one for which somebody has built already.
+if (command === 'prepare' && !isInstalled()) process.exit(0);
+await makeReady(command === 'build' && rest.includes('--force'));
+await commands[command]();

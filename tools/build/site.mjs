@@ -1,0 +1,76 @@
+// `npm run site`: the page as static files, for any web server, with the simulator in it.
+import { cpSync, mkdtempSync, rmSync } from 'node:fs';
+import { builtinModules } from 'node:module';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { build } from 'esbuild';
+
+/**
+ * Writes the page and the simulator into a folder, and returns it. `dist`: the compiled code that is simulated. `film`: the
+ * module that has the class `Film` for the page.
+ */
+export async function buildSite(
+  root,
+  site = join(root, 'site'),
+  { dist = join(root, 'dist'), film = join(dist, 'sim', 'film.js') } = {},
+) {
+  rmSync(site, { recursive: true, force: true });
+  cpSync(join(root, 'dist', 'page'), site, { recursive: true });
+  const temporary = mkdtempSync(join(tmpdir(), 'raftline-site-'));
+  try {
+    await bundleSimulator(root, { dist, film, outfile: join(site, 'simulator.js') }, temporary);
+  } finally {
+    rmSync(temporary, { recursive: true, force: true });
+  }
+  return site;
+}
+
+/** Bundles the simulator with two versions of the production code, since some seeds upgrade their nodes. */
+async function bundleSimulator(root, { dist, film, outfile }, temporary) {
+  const variants = await import(pathToFileURL(join(dist, 'sim', 'variants.js')));
+  const next = variants.makeVariant(temporary, ['src', 'stages'], variants.NEXT_VERSION);
+  const program = (tree, name) => `
+    import { openLocked as ${name}1 } from ${JSON.stringify(join(tree, 'src/disk/journal-open.js'))};
+    import { RaftNode as ${name}2 } from ${JSON.stringify(join(tree, 'src/node/raft-node.js'))};
+    import { mayChange as ${name}3, OPS as ${name}4 } from ${JSON.stringify(join(tree, 'src/wire/ops.js'))};
+    import { Raft as ${name}5 } from ${JSON.stringify(join(tree, 'stages/8-membership/raft.js'))};
+    const ${name} = { openLocked: ${name}1, RaftNode: ${name}2, mayChange: ${name}3, OPS: ${name}4, Raft: ${name}5 };`;
+  const programs = `${program(dist, 'own')}${program(next, 'later')}
+    export const THIS_VERSION = own;
+    export const nextVersion = () => later;`;
+  const replaced = [...builtinModules.map(name => `node:${name}`), 'split2'];
+  await build({
+    absWorkingDir: root,
+    entryPoints: [film],
+    outfile,
+    bundle: true,
+    format: 'esm',
+    platform: 'browser',
+    target: 'es2022',
+    minify: true,
+    keepNames: true,
+    nodePaths: [join(root, 'node_modules')],
+    inject: [join(root, 'tools', 'build', 'node-globals-in-browser.mjs')],
+    logLevel: 'error',
+    plugins: [
+      {
+        name: 'node in a browser',
+        setup({ onResolve, onLoad }) {
+          onResolve({ filter: /sim\/programs\.js$|^\.\/programs\.js$/ }, () => ({
+            path: 'programs',
+            namespace: 'made',
+          }));
+          onResolve({ filter: /./ }, ({ path }) =>
+            replaced.includes(path) ? { path, namespace: 'node' } : undefined,
+          );
+          onLoad({ filter: /./, namespace: 'made' }, () => ({ contents: programs, resolveDir: root }));
+          onLoad({ filter: /./, namespace: 'node' }, ({ path }) => ({
+            contents: `module.exports = require('./tools/build/node-in-browser.cjs')[${JSON.stringify(path)}] ?? {};`,
+            resolveDir: root,
+          }));
+        },
+      },
+    ],
+  });
+}

@@ -1,0 +1,184 @@
+import { raftline } from '../../test/shared/program.ts';
+import { longestWait, waitsOf } from './busy.ts';
+import { pause } from './caller.ts';
+import type { World } from './world.ts';
+
+/** Once writes have failed, or a member has made no progress, for this long, the nodes must say why. */
+export const REPORT_WITHIN_MS = 10_000;
+/** The cluster counts as serving while the last write was acknowledged at most this long ago. */
+const SERVING_MS = 2_000;
+const POLL_INTERVAL_MS = 250;
+const REQUEST_TIMEOUT_MS = 5_000;
+/** How long a fault may take to show a symptom, and the reports may take to end after its repair. */
+const GIVE_UP_MS = 40_000;
+/** `raftline status` gives a member 1.5 s, so on a busy machine one look is not enough. */
+const MIN_ATTEMPTS = 3;
+/** A problem that returns before it was logged as solved is not logged again, so earlier warnings count too. */
+const LOG_LOOKBACK_MS = 60_000;
+
+export const HEALTH_CHECKS = {
+  status: 'status says why there is no progress',
+  log: 'the log says why there is no progress',
+  alert: 'the metrics behind an alert show that there is no progress',
+  readiness: 'a node that cannot serve is live, but not ready',
+  recovery: 'no stall is reported after a repair',
+} as const;
+
+/** What clients can see of a fault: writes fail, or they succeed while some members make no progress. */
+type Symptom = { readonly kind: 'outage' } | { readonly kind: 'members'; readonly ids: readonly string[] };
+
+/** The outcome of a check, with what was found for the report. */
+type Finding = readonly [name: string, holds: boolean, found: string];
+
+/**
+ * Checks that the cluster reports the fault that is in effect. The symptom is found from acknowledged writes and applied
+ * indexes alone, without anything that the nodes say about their health. `cause` must match what `status` and the log say.
+ * `msSinceLastWrite` returns the time since any client's write was acknowledged.
+ */
+export async function checkFaultIsReported(
+  world: World,
+  cause: RegExp,
+  msSinceLastWrite: () => number,
+): Promise<void> {
+  const startedAt = Date.now();
+  const waits = waitsOf(world.cluster.nodes);
+  const symptom = await awaitSymptom(world, msSinceLastWrite);
+  if (symptom === undefined) return;
+  // The timers of a node do not count the time for which it waits for a processor.
+  const deadline = performance.now() + longestWait(waits, waitsOf(world.cluster.nodes));
+  for (let attempt = 1; ; attempt += 1) {
+    const findings = [
+      examineLog(world, symptom, cause, startedAt),
+      ...(await Promise.all([
+        examineMetrics(world, symptom),
+        examineProbes(world, symptom),
+        examineStatus(world, symptom, cause),
+      ])),
+    ];
+    const isLast = attempt >= MIN_ATTEMPTS && performance.now() >= deadline;
+    if (isLast || findings.every(([, holds]) => holds)) {
+      const what = symptom.kind === 'outage' ? 'writes fail' : `${symptom.ids.join(', ')} made no progress`;
+      for (const [name, holds, found] of findings) world.check(name, holds, `${what}, but found: ${found}`);
+      return;
+    }
+    await pause(POLL_INTERVAL_MS);
+  }
+}
+
+/** Checks that all stalls end once every fault is repaired. This finds false alarms, and members that stay stuck. */
+export async function checkStallsEnd(world: World, faults: string): Promise<void> {
+  let notices: string[] = [];
+  const haveEnded = await world.until(async () => {
+    const statuses = await Promise.all(world.ids.map(id => world.ask(id, { op: 'status' })));
+    notices = statuses
+      .filter(status => status?.stalled || status?.members?.some(({ stuck }: { stuck?: boolean }) => stuck))
+      .map(status => `${status?.node}: ${status?.notice}`);
+    return notices.length === 0;
+  }, GIVE_UP_MS);
+  world.check(HEALTH_CHECKS.recovery, haveEnded, `after ${faults}: ${notices.join('\n')}`);
+}
+
+/** Waits until a symptom has lasted for `REPORT_WITHIN_MS`; undefined if none does. */
+async function awaitSymptom(world: World, msSinceLastWrite: () => number): Promise<Symptom | undefined> {
+  const startedAt = performance.now();
+  const progress = new Map(world.ids.map(id => [id, { applied: 0, at: startedAt }]));
+  // A new leader has to time its members from the start.
+  let election = { term: 0, at: startedAt };
+  while (performance.now() - startedAt < GIVE_UP_MS) {
+    const statuses = await Promise.all(
+      world.ids.map(id => world.ask(id, { op: 'status' }, REQUEST_TIMEOUT_MS)),
+    );
+    const now = performance.now();
+    for (const [at, id] of world.ids.entries()) {
+      const applied = statuses[at]?.applied;
+      const term = statuses[at]?.term ?? 0;
+      if (term > election.term) election = { term, at: now };
+      // A node that runs, and was too slow to reply, may well have made progress.
+      const isUnknown = applied === undefined && world.node(id).state === 'running';
+      const last = progress.get(id)?.applied ?? 0;
+      if (isUnknown || applied > last) progress.set(id, { applied: applied ?? last, at: now });
+    }
+    if (msSinceLastWrite() >= REPORT_WITHIN_MS) return { kind: 'outage' };
+    const ids = [...progress].flatMap(([id, { at }]) =>
+      now - Math.max(at, election.at) >= REPORT_WITHIN_MS ? [id] : [],
+    );
+    if (ids.length > 0 && msSinceLastWrite() <= SERVING_MS) return { kind: 'members', ids };
+    await pause(POLL_INTERVAL_MS);
+  }
+  return undefined;
+}
+
+function runningIds(world: World): string[] {
+  return world.ids.filter(id => world.node(id).state === 'running');
+}
+
+/** Whether the lines name the cause, and for each affected member in a line about that member. */
+function explains(lines: readonly string[], symptom: Symptom, cause: RegExp): boolean {
+  const reasons = lines.filter(line => cause.test(line));
+  if (symptom.kind === 'outage') return reasons.length > 0;
+  return symptom.ids.every(id => reasons.some(line => new RegExp(`\\b${id}\\b`).test(line)));
+}
+
+async function examineStatus(world: World, symptom: Symptom, cause: RegExp): Promise<Finding> {
+  const [id = ''] = runningIds(world);
+  const { status, out, err } = await raftline(['status', '--address', world.node(id).address]);
+  const isExitRight = status === (symptom.kind === 'outage' ? 1 : 0);
+  const holds = isExitRight && !out.includes('All is well') && explains(out.split('\n'), symptom, cause);
+  return [HEALTH_CHECKS.status, holds, `exit status ${status}\n${out}${err}`];
+}
+
+function examineLog(world: World, symptom: Symptom, cause: RegExp, startedAt: number): Finding {
+  const warnings = world.ids.flatMap(id => {
+    const open = new Set<string>();
+    for (const line of world.logOf(id)) {
+      const [, time = '', kind, message = ''] = /(\S+) (warn|solved): (.*)$/.exec(line) ?? [];
+      if (kind === 'solved') open.delete(message);
+      else if (Date.parse(time) >= startedAt - LOG_LOOKBACK_MS) open.add(message);
+    }
+    return [...open];
+  });
+  return [HEALTH_CHECKS.log, explains(warnings, symptom, cause), warnings.join('\n') || 'no warning'];
+}
+
+/** The conditions are those of the rules in examples/alerts.yaml, which test/examples/alerts.test.ts evaluates. */
+async function examineMetrics(world: World, symptom: Symptom): Promise<Finding> {
+  const replies = await Promise.all(runningIds(world).map(id => get(world, id, '/metrics')));
+  const samples = replies.flatMap(({ text }) =>
+    text.split('\n').filter(line => /^raftline_(stalled|has_leader|member_(stuck|active))\b/.test(line)),
+  );
+  const has = (sample: string) => samples.includes(`raftline_${sample}`);
+  const holds =
+    symptom.kind === 'outage'
+      ? has('stalled{kind="commit"} 1') || (has('has_leader 0') && !has('has_leader 1'))
+      : symptom.ids.every(
+          id => has(`member_stuck{member="${id}"} 1`) || has(`member_active{member="${id}"} 0`),
+        );
+  return [HEALTH_CHECKS.alert, holds, [...new Set(samples)].join('\n')];
+}
+
+async function examineProbes(world: World, symptom: Symptom): Promise<Finding> {
+  const results = await Promise.all(
+    runningIds(world).map(async id => {
+      const [live, ready] = await Promise.all([get(world, id, '/livez'), get(world, id, '/readyz')]);
+      const cannotServe = symptom.kind === 'outage' || symptom.ids.includes(id);
+      const holds = live.status === 200 && ready.status === (cannotServe ? 503 : 200);
+      return { holds, found: `${id}: /livez ${live.status}, /readyz ${ready.status} ${ready.text.trim()}` };
+    }),
+  );
+  return [
+    HEALTH_CHECKS.readiness,
+    results.every(({ holds }) => holds),
+    results.map(({ found }) => found).join('\n'),
+  ];
+}
+
+/** The status is 0 if the request fails. */
+async function get(world: World, id: string, path: string): Promise<{ status: number; text: string }> {
+  try {
+    const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
+    const response = await fetch(`http://${world.node(id).httpAddress}${path}`, { signal });
+    return { status: response.status, text: await response.text() };
+  } catch (error) {
+    return { status: 0, text: String(error) };
+  }
+}

@@ -1,0 +1,154 @@
+import { mkdtempSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { findStage } from '../../lab/cluster/cluster.ts';
+import { OPS } from '../../src/wire/ops.ts';
+import { STAGES } from '../../stages/stages.ts';
+import { FAULTS, type FaultKind, kindsFor } from './faults.ts';
+import { reportOf } from './report.ts';
+import {
+  type Result,
+  type RunOptions,
+  runCrashPoints,
+  runDurability,
+  runLines,
+  runStorm,
+  runSuccessors,
+} from './run.ts';
+import { runWithMounts } from './small-disk.ts';
+
+const LAST = STAGES.at(-1)?.number ?? 0;
+/** The first stage with elections: before it, a cluster stops when its leader does. */
+const FIRST = OPS['transfer-leader'].stage;
+
+const USAGE = `usage: npm run chaos -- [FLAGS]
+
+Runs a cluster of real nodes with clients, and makes faults happen: nodes are killed, links are cut, disks fail. At the
+end it checks that no acknowledged change is lost, that the history of each key is linearizable, and that service was
+back within 3 s of each repair. When writes fail or a member makes no progress for 10 s, status, the log and the metrics
+must say why.
+
+  --minutes N        how long faults happen (default 2)
+  --seed N           the same faults at the same times as in the run that printed this seed
+  --nodes N          the number of nodes (default 5; 3 with --lines or --successors)
+  --stage N          the stage to run, from ${FIRST} on (default ${LAST})
+  --transport NAME   how nodes talk to each other: lines (default) or grpc
+  --only KIND,…      only these kinds of faults:
+${Object.entries(FAULTS)
+  .map(([kind, { about }]) => `                       ${kind.padEnd(17)}${about}`)
+  .join('\n')}
+  --json FILE        also writes the report to this file
+  --help             shows this help
+
+Each of these flags runs another test instead:
+
+  --lines N          sends N damaged lines to a cluster while clients use it
+  --successors N     replaces the cluster N times while applications use it. Each new cluster has the same addresses.
+                     It is restored from a backup, recovered without a majority, or started empty
+  --durability       checks that each answer leaves after the fsync that it depends on
+  --crash-points     crashes a node before and after each write, fsync, rename and removal of a file. If many writes
+                     to one file follow each other, it tries the first, the last, and some between
+  --most N           with --crash-points: tries at most N points of each kind, chosen by the seed
+
+Disk faults are simulated inside each node's process. Only the full disk is a real one, if this machine can mount it.`;
+
+const say = (text: string) => process.stdout.write(`${text}\n`);
+
+function numberOf(name: string, text: string | undefined, usual: number): number {
+  if (text === undefined) return usual;
+  const number = Number(text);
+  if (Number.isFinite(number) && number >= 0 && text !== '') return number;
+  throw new Error(`--${name} is a number, not ${JSON.stringify(text)}`);
+}
+
+function kindsOf(text: string | undefined, { stage, nodes }: Omit<RunOptions, 'folder'>): FaultKind[] {
+  const all = kindsFor(stage, nodes);
+  if (text === undefined) return all;
+  return text.split(',').map(name => {
+    const kind = all.find(each => each === name);
+    if (kind === undefined)
+      throw new Error(`there is no fault ${name} at this stage and size; --only takes ${all.join(', ')}`);
+    return kind;
+  });
+}
+
+async function main(): Promise<number> {
+  const { values: flags } = parseArgs({
+    options: {
+      minutes: { type: 'string' },
+      seed: { type: 'string' },
+      nodes: { type: 'string' },
+      stage: { type: 'string' },
+      transport: { type: 'string' },
+      only: { type: 'string' },
+      lines: { type: 'string' },
+      successors: { type: 'string' },
+      durability: { type: 'boolean' },
+      'crash-points': { type: 'boolean' },
+      most: { type: 'string' },
+      json: { type: 'string' },
+      help: { type: 'boolean' },
+    },
+  });
+  if (flags.help) {
+    say(USAGE);
+    return 0;
+  }
+  const lines = flags.lines === undefined ? undefined : numberOf('lines', flags.lines, 0);
+  const plan = {
+    seed: Math.floor(numberOf('seed', flags.seed, Math.random() * 2 ** 32)),
+    nodes: numberOf('nodes', flags.nodes, lines === undefined && flags.successors === undefined ? 5 : 3),
+    stage: numberOf('stage', flags.stage, LAST),
+    ...(flags.transport !== undefined && { transport: flags.transport }),
+    say,
+  };
+  findStage(plan.stage);
+  const isAboutDisks = flags.durability === true || flags['crash-points'] === true;
+  if (!isAboutDisks && plan.stage < FIRST) {
+    throw new Error(
+      `--stage ${plan.stage} has no elections, so no node replaces a lost leader; use ${FIRST} or later`,
+    );
+  }
+  const length = numberOf('minutes', flags.minutes, 2) * 60_000;
+  const most = flags.most === undefined ? undefined : numberOf('most', flags.most, 0);
+  const kinds = kindsOf(flags.only, plan);
+  const status = await runWithMounts();
+  if (status !== undefined) return status;
+  say(`chaos: seed ${plan.seed}`);
+  const options = { ...plan, folder: mkdtempSync(join(tmpdir(), 'raftline-chaos-')) };
+  const result = await (flags.durability
+    ? runDurability(options)
+    : flags.successors !== undefined
+      ? runSuccessors(options, numberOf('successors', flags.successors, 0))
+      : flags['crash-points']
+        ? runCrashPoints(options, most)
+        : lines === undefined
+          ? runStorm(options, kinds, length)
+          : runLines(options, lines));
+  say(`\n${reportOf(result, flagsToRepeat(flags, plan.seed))}`);
+  if (flags.json !== undefined) writeFileSync(flags.json, `${jsonOf(result)}\n`);
+  return result.verdicts.isSound ? 0 : 1;
+}
+
+/** The flags that repeat the faults of this run. What real processes do never repeats exactly. */
+function flagsToRepeat(
+  { seed: _, json: __, ...flags }: Readonly<Record<string, unknown>>,
+  seed: number,
+): string {
+  const others = Object.entries(flags).map(([name, value]) =>
+    value === true ? `--${name}` : `--${name} ${value}`,
+  );
+  return [`--seed ${seed}`, ...others].join(' ');
+}
+
+function jsonOf({ verdicts, ...rest }: Result): string {
+  return JSON.stringify({ isSound: verdicts.isSound, ...rest, checks: verdicts.all }, null, 2);
+}
+
+try {
+  process.exitCode = await main();
+} catch (error) {
+  process.stderr.write(`chaos: ${error instanceof Error ? error.message : error}\n`);
+  process.exitCode = 2;
+}

@@ -1,0 +1,209 @@
+import { spawnSync } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { freePorts } from '../bench/ports.ts';
+import { Daemon } from '../bench/processes.ts';
+import { findPrograms, linesOf, type Trial, until } from './trial.ts';
+
+const PROGRAMS = ['kube-apiserver', 'kube-controller-manager', 'kube-scheduler', 'kubectl'];
+/** The packages of conda-forge that have them. */
+const PACKAGES = ['kubernetes-server=1.34.3', 'kubernetes-client=1.34.3'];
+/** Milliseconds for one command of kubectl, and for what the control plane does by itself. */
+const COMMAND = 30_000;
+const PATIENCE = 90_000;
+/** The objects that are created while the leader is killed. */
+const MANY = 30;
+
+/** A machine that only exists as an object, so that the scheduler has a place for pods. */
+const MACHINE = {
+  apiVersion: 'v1',
+  kind: 'Node',
+  metadata: { name: 'one' },
+  status: { allocatable: { cpu: '8', memory: '8Gi', pods: '100' }, capacity: { cpu: '8', memory: '8Gi' } },
+};
+
+/** Three pods that may run on a machine that does not answer. */
+const DEPLOYMENT = {
+  apiVersion: 'apps/v1',
+  kind: 'Deployment',
+  metadata: { name: 'web', namespace: 'shop' },
+  spec: {
+    replicas: 3,
+    selector: { matchLabels: { app: 'web' } },
+    template: {
+      metadata: { labels: { app: 'web' } },
+      spec: {
+        containers: [{ name: 'web', image: 'web' }],
+        tolerations: [{ operator: 'Exists' }],
+        terminationGracePeriodSeconds: 0, // otherwise the machine would have to confirm that they have ended
+      },
+    },
+  },
+};
+
+/** The nodes of raftline for Kubernetes, as our example has them. */
+const OWN = fileURLToPath(new URL('../../../examples/deploy/kubernetes.yaml', import.meta.url));
+
+/** It ends by itself, since events have a lease. */
+const EVENT = {
+  apiVersion: 'v1',
+  kind: 'Event',
+  metadata: { name: 'started', namespace: 'shop' },
+  involvedObject: { kind: 'ConfigMap', name: 'settings', namespace: 'shop' },
+  message: 'it began',
+};
+
+/** The control plane of Kubernetes keeps its objects in the server. */
+export const kubernetes: Trial = {
+  name: 'kubernetes',
+  about: 'the control plane of Kubernetes: objects, pods, events, compaction, and a leader that is killed',
+  prepare() {
+    const tools = findPrograms('kubernetes', PROGRAMS, PACKAGES);
+    return {
+      wish: { nodes: 3 },
+      run: async (server, directory) => {
+        const plane = await ControlPlane.start(tools, server.endpoints, directory);
+        const { kubectl, create } = plane;
+        const found: string[] = [];
+        const tell = async (...args: string[]) => found.push(...(await kubectl(...args)));
+        const eventually = async (expected: string, ...args: string[]) => {
+          const holds = async () => (await kubectl(...args)).join(' ') === expected;
+          await until(`kubectl ${args.join(' ')} prints "${expected}"`, holds, PATIENCE);
+          found.push(`${args.slice(0, 2).join(' ')}: ${expected}`);
+        };
+        try {
+          await tell('create', 'namespace', 'shop');
+          await tell('create', 'configmap', 'settings', '-n=shop', '--from-literal=db=pg');
+          const file = join(directory, 'bytes');
+          writeFileSync(file, Buffer.from(Array.from({ length: 256 }, (_, byte) => byte)));
+          await tell('create', 'secret', 'generic', 'bytes', '-n=shop', `--from-file=${file}`);
+          await tell('get', 'secret', 'bytes', '-n=shop', '-o=jsonpath={.data.bytes}');
+          await create(EVENT);
+          await tell('get', 'events', '-n=shop', '-o=name');
+
+          await create(MACHINE);
+          await create(DEPLOYMENT);
+          const nodes = ['get', 'pods', '-n=shop', '-o=jsonpath={.items[*].spec.nodeName}'];
+          await eventually('one one one', ...nodes);
+          await tell('apply', '--validate=strict', '-n=shop', `--filename=${OWN}`);
+
+          const startAgain = await server.killLeader();
+          for (let at = 0; at < MANY; at += 1) {
+            const args = ['create', 'configmap', `c${at}`, '-n=shop', `--from-literal=at=${at}`];
+            // etcd fails some requests while it has no leader.
+            await until(`c${at} is there`, async () =>
+              /created|exists/.test((await kubectl(...args)).join()),
+            );
+          }
+          await startAgain();
+          await tell('get', 'configmaps', '-n=shop', '-o=name', '--chunk-size=7');
+          await tell('scale', 'deployment', 'web', '-n=shop', '--replicas=2');
+          await eventually('one one', ...nodes);
+
+          await eventually('', 'get', 'event/started', '-n=shop', '--ignore-not-found');
+          const old = '/api/v1/namespaces/shop/configmaps?resourceVersion=1&resourceVersionMatch=Exact';
+          await until(
+            'the first revisions are forgotten',
+            async () => (await kubectl('get', `--raw=${old}`)).join('').includes('too old'),
+            PATIENCE,
+          );
+          await tell('delete', 'namespace', 'shop');
+          await tell('get', 'namespaces', '-o=name');
+          return [...found, `different states: ${new Set(await server.hashes()).size}`];
+        } finally {
+          await plane.stop();
+        }
+      },
+    };
+  },
+};
+
+/** The API server, the controllers and the scheduler. */
+class ControlPlane {
+  readonly #kubectl: string;
+  readonly #config: string;
+  readonly #directory: string;
+  readonly #daemons: readonly Daemon[];
+
+  private constructor(tools: string, config: string, directory: string, daemons: readonly Daemon[]) {
+    this.#kubectl = join(tools, 'kubectl');
+    this.#config = config;
+    this.#directory = directory;
+    this.#daemons = daemons;
+  }
+
+  static async start(tools: string, endpoints: readonly string[], directory: string): Promise<ControlPlane> {
+    const [port, controllers, scheduler] = await freePorts(3);
+    const path = (name: string) => join(directory, name);
+    const key = path('accounts.key');
+    const { status, stderr } = spawnSync('openssl', ['genrsa', '-out', key, '2048'], { encoding: 'utf8' });
+    if (status !== 0) throw new Error(`openssl made no key: ${stderr}`);
+    writeFileSync(path('tokens.csv'), 'compat,admin,1,"system:masters"\n');
+    const named = (kind: string, fields: object) => ({ [`${kind}s`]: [{ name: 'compat', ...fields }] });
+    const address = { server: `https://127.0.0.1:${port}`, 'insecure-skip-tls-verify': true };
+    const config = path('config');
+    writeFileSync(
+      config,
+      JSON.stringify({
+        apiVersion: 'v1',
+        kind: 'Config',
+        ...named('cluster', { cluster: address }),
+        ...named('user', { user: { token: 'compat' } }),
+        ...named('context', { context: { cluster: 'compat', user: 'compat' } }),
+        'current-context': 'compat',
+      }),
+    );
+    const daemon = (name: string, own: number | undefined, flags: readonly string[]) =>
+      new Daemon(
+        join(tools, name),
+        ['--bind-address=127.0.0.1', `--secure-port=${own}`, `--cert-dir=${path(name)}`, ...flags],
+        { log: path(`${name}.log`) },
+      );
+    const daemons = [
+      daemon('kube-apiserver', port, [
+        `--etcd-servers=${endpoints.map(endpoint => `http://${endpoint}`).join(',')}`,
+        '--etcd-compaction-interval=5s',
+        '--event-ttl=5s',
+        '--endpoint-reconciler-type=none',
+        '--service-cluster-ip-range=10.0.0.0/24',
+        '--service-account-issuer=https://compat',
+        `--service-account-key-file=${key}`,
+        `--service-account-signing-key-file=${key}`,
+        `--token-auth-file=${path('tokens.csv')}`,
+        '--authorization-mode=RBAC',
+      ]),
+      daemon('kube-controller-manager', controllers, [`--kubeconfig=${config}`]),
+      daemon('kube-scheduler', scheduler, [`--kubeconfig=${config}`]),
+    ];
+    const plane = new ControlPlane(tools, config, directory, daemons);
+    try {
+      for (const each of daemons) {
+        await each.start();
+        const isReady = async () => (await plane.kubectl('get', '--raw=/readyz')).join() === 'ok';
+        await until('the API server is ready', isReady, PATIENCE);
+      }
+    } catch (error) {
+      await plane.stop();
+      throw error;
+    }
+    return plane;
+  }
+
+  /** Runs a command of kubectl, and resolves with the lines that it prints, also those of an error. */
+  readonly kubectl = (...args: string[]): Promise<string[]> =>
+    linesOf('/bin/sh', ['-c', '"$0" "$@" 2>&1', this.#kubectl, `--kubeconfig=${this.#config}`, ...args], {
+      timeout: COMMAND,
+      mayFail: true,
+    });
+
+  readonly create = async (object: object): Promise<void> => {
+    const file = join(this.#directory, 'object.json');
+    writeFileSync(file, JSON.stringify(object));
+    await this.kubectl('create', `--filename=${file}`);
+  };
+
+  async stop(): Promise<void> {
+    for (const daemon of this.#daemons.toReversed()) await daemon.stop();
+  }
+}

@@ -1,0 +1,62 @@
+import { dirname } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { goProgram, linesOf, requireProgram, type Trial } from './trial.ts';
+
+/** Milliseconds that a script may take. */
+const TIMEOUT = 300_000;
+
+export const etcdctl: Trial = {
+  name: 'etcdctl',
+  about: 'the command line of etcd: a command for each thing that people do',
+  prepare() {
+    requireProgram('timeout');
+    const program = goProgram('go.etcd.io/etcd/etcdctl/v3', 'etcdctl');
+    const path = `${dirname(program)}:${process.env.PATH}`;
+    return {
+      run: ({ endpoints }, directory) =>
+        runScript('etcdctl.sh', { PATH: path, ETCDCTL_ENDPOINTS: endpoints.join(','), DIR: directory }),
+    };
+  },
+};
+
+export const apisix: Trial = {
+  name: 'apisix',
+  about: 'the JSON over HTTP that the gateway APISIX sends, by curl',
+  prepare() {
+    requireProgram('curl');
+    return {
+      run: ({ endpoints: [endpoint = ''] }, directory) =>
+        runScript('apisix.sh', { ENDPOINT: endpoint, DIR: directory }),
+    };
+  },
+};
+
+/** Runs a shell script of this folder, since that is how people write such commands. Resolves with its comparable output. */
+export async function runScript(name: string, env: Readonly<Record<string, string>>): Promise<string[]> {
+  const path = fileURLToPath(new URL(`../../../tools/compat/${name}`, import.meta.url));
+  return (await linesOf('sh', [path], { env, timeout: TIMEOUT })).map(comparable);
+}
+
+/** A line without what must differ: ids, addresses, times and the term of Raft. Of a line of the log, its status code is left. */
+function comparable(line: string): string {
+  const code = /^\{"level":"warn".*"error":"rpc error: code = (\w+)/.exec(line)?.[1];
+  if (code !== undefined) return `code ${code}`;
+  return (
+    line
+      // Up to version 3.5, etcd said the message twice, and APISIX reads it there.
+      .replace(/"error":("[^"]*"),(?="code":\d+,"message":\1)/, '')
+      .replace(/"\d+\.\d+\.\d+"/g, '"VERSION"')
+      .replace(/(\w+:\/\/)?127\.0\.0\.1:\d+/g, 'ADDRESS')
+      .replace(/\b([0-9a-f]{12,16}|\d{15,20})\b/g, 'ID')
+      // At raftline, the id of a lease is a small number.
+      .replace(/^(\/lock\/|\/leader\/)[0-9a-f]+$|("(?:ID|lease)":")\d+/g, '$1$2ID')
+      .replace(/(raft_term":"?|RaftTerm" : |AuthRevision: |took = )[\w.]+/g, '$1N')
+      // The headers inside of a transaction have only a revision at etcd, and all fields at raftline.
+      .replace(
+        /(?<="response_\w+":\{"header":\{)"cluster_id":"ID","member_id":"ID",(.*?),"raft_term":"N"/g,
+        '$1',
+      )
+      // The width of a column depends on its content.
+      .replace(/([ ─])\1+/g, '$1')
+  );
+}

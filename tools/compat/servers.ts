@@ -1,0 +1,154 @@
+import { join } from 'node:path';
+import { type Etcd, startEtcd } from '../bench/etcd.ts';
+import { freePorts } from '../bench/ports.ts';
+import { makeCertificates } from '../../cli/access/certificates.ts';
+import { Cluster } from '../../lab/cluster/cluster.ts';
+import { ask } from '../../lab/cluster/node-process.ts';
+
+/** Milliseconds that a cluster has to elect a leader, to answer a request, and to bring all nodes to the same state. */
+const PATIENCE = 30_000;
+
+/** What a trial needs of its server. */
+export interface Wish {
+  /** The number of nodes; by default 1. */
+  readonly nodes?: number;
+  /** Whether the endpoint speaks TLS. This needs a single node. */
+  readonly isEncrypted?: boolean;
+}
+
+/** A cluster for the clients of etcd: one of etcd, or one of raftline. */
+export interface Server {
+  readonly name: 'etcd' | 'raftline';
+  /** The addresses for these clients, such as `127.0.0.1:2379`; one for each node. */
+  readonly endpoints: readonly string[];
+  /** With TLS: the certificate of the server with its key, and of the authority. */
+  readonly certificate?: Certificate;
+  /** Writes a key. At raftline, this is the line that a person sends with `nc`. */
+  set(key: string, value: string): Promise<void>;
+  /** Ends the leader with SIGKILL. Resolves with a function that starts it again. */
+  killLeader(): Promise<() => Promise<void>>;
+  /** The hash of the state at each node, once all nodes have applied the same changes. */
+  hashes(): Promise<readonly string[]>;
+  stop(): Promise<void>;
+}
+
+/** The paths of PEM files. */
+export interface Certificate {
+  readonly cert: string;
+  readonly key: string;
+  readonly authority: string;
+}
+
+/** Creates a certificate for a node at 127.0.0.1. */
+async function makeCertificate(directory: string): Promise<Certificate> {
+  await makeCertificates(directory, { nodes: [{ id: 'n1', address: '127.0.0.1:1' }], days: 1 });
+  const path = (file: string) => join(directory, file);
+  return { cert: path('n1.crt'), key: path('n1.key'), authority: path('ca.crt') };
+}
+
+export async function startEtcdServer(etcd: Etcd, directory: string, wish: Wish): Promise<Server> {
+  const { isEncrypted = false, nodes = 1 } = wish;
+  const certificate = isEncrypted ? await makeCertificate(join(directory, 'certificates')) : undefined;
+  const [port] = await freePorts(1);
+  const encrypted = `127.0.0.1:${port}`;
+  // etcd listens with and without TLS, and this module asks it without.
+  const flags = certificate && ['--cert-file', certificate.cert, '--key-file', certificate.key];
+  const cluster = await startEtcd(etcd, nodes, directory, flags, certificate && encrypted);
+  const { address } = cluster;
+  return {
+    name: 'etcd',
+    endpoints: certificate ? [encrypted] : cluster.nodes.map(node => node.address),
+    ...(certificate && { certificate }),
+    set: async (key, value) => {
+      await post(address, 'kv/put', { key: base64(key), value: base64(value) });
+    },
+    killLeader: async () => {
+      const leader = await cluster.leader();
+      await leader.process.kill();
+      return () => leader.process.start();
+    },
+    hashes: async () => {
+      await cluster.leader();
+      return sameAtAll(cluster.nodes, async node => {
+        const { hash, header } = await post(node.address, 'maintenance/hashkv', {});
+        return { hash: String(hash), applied: Number(header.revision) };
+      });
+    },
+    stop: cluster.stop,
+  };
+}
+
+const base64 = (text: string) => Buffer.from(text).toString('base64');
+
+/** Sends a request to etcd as JSON over HTTP. */
+async function post(address: string, path: string, body: object) {
+  const response = await fetch(`http://${address}/v3/${path}`, {
+    method: 'POST',
+    body: JSON.stringify(body),
+  });
+  const text = await response.text();
+  if (!response.ok) throw new Error(`etcd refuses ${path}: ${text}`);
+  return JSON.parse(text) as { readonly header: { readonly revision: string }; readonly hash?: number };
+}
+
+export async function startRaftlineServer(directory: string, wish: Wish): Promise<Server> {
+  const { isEncrypted = false, nodes = 1 } = wish;
+  const certificate = isEncrypted ? await makeCertificate(join(directory, 'certificates')) : undefined;
+  const endpoints = (await freePorts(nodes)).map(port => `127.0.0.1:${port}`);
+  const files = certificate && [
+    ...['--tls-cert', certificate.cert, '--tls-key', certificate.key],
+    ...['--tls-ca', certificate.authority, '--tls-optional'],
+  ];
+  const cluster = await Cluster.start({
+    nodes,
+    data: directory,
+    flagsOf: id => ['--etcd', endpoints[Number(id.slice(1)) - 1] ?? '', ...(files ?? [])],
+  });
+  const leader = async () => {
+    const node = await cluster.leader(PATIENCE);
+    if (node === undefined) throw new Error(`raftline has no leader after ${PATIENCE / 1_000} s`);
+    return node;
+  };
+  const request = async (address: string, line: object) => {
+    const reply = JSON.parse(await ask(address, JSON.stringify(line), PATIENCE));
+    if (!reply.ok) throw new Error(`raftline refuses ${JSON.stringify(line)}: ${JSON.stringify(reply)}`);
+    return reply;
+  };
+  try {
+    await leader();
+  } catch (error) {
+    await cluster.stop();
+    throw error;
+  }
+  return {
+    name: 'raftline',
+    endpoints,
+    ...(certificate && { certificate }),
+    set: async (key, value) => {
+      await request((await leader()).address, { op: 'set', key, value });
+    },
+    killLeader: async () => {
+      const node = await leader();
+      await node.kill();
+      return () => node.start();
+    },
+    hashes: async () => {
+      await leader();
+      return sameAtAll(cluster.nodes, node => request(node.address, { op: 'hash' }));
+    },
+    stop: () => cluster.stop(),
+  };
+}
+
+/** Asks all nodes for their hash until they have applied the same changes. */
+async function sameAtAll<Node>(
+  nodes: readonly Node[],
+  askNode: (node: Node) => Promise<{ readonly hash: string; readonly applied: number }>,
+): Promise<readonly string[]> {
+  for (const deadline = performance.now() + PATIENCE; performance.now() < deadline; ) {
+    const states = await Promise.all(nodes.map(askNode));
+    if (states.every(({ applied }) => applied === states[0]?.applied)) return states.map(({ hash }) => hash);
+    await new Promise(resolve => setTimeout(resolve, 50));
+  }
+  throw new Error(`the nodes have different states after ${PATIENCE / 1_000} s`);
+}
