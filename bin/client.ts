@@ -1,7 +1,7 @@
-import { asksNode, runProgram } from '../cli/program/program.ts';
+import { isClientCommand, runProgram } from '../cli/program/program.ts';
 
 /** Runs the program. Verbs that only ask a node start quickly, because neither the node nor the lab is loaded. */
 export async function run(args: readonly string[]): Promise<number> {
-  if (asksNode(args)) return runProgram(args, {});
-  return (await import('./verbs.ts')).run(args);
+  if (isClientCommand(args)) return runProgram(args, {});
+  return (await import('./commands.ts')).run(args);
 }

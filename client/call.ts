@@ -1,7 +1,7 @@
 import { LIMITS } from '../src/wire/limits.ts';
-import { mayChange, OPS, type OpName } from '../src/wire/ops.ts';
+import { isMutating, OPS, type OpName } from '../src/wire/ops.ts';
 import type { Success } from '../src/wire/reply.ts';
-import { isLongerThan, LONG_TEXT, longJson } from '../src/wire/text.ts';
+import { isLongerThan, LONG_STRING_LENGTH, stringifyLong } from '../src/wire/text.ts';
 import { type ClientError, localError } from './errors.ts';
 import { performance } from './timers.ts';
 
@@ -9,12 +9,12 @@ import { performance } from './timers.ts';
  * The most bytes that `id`, `op`, `timeout`, `session`, `seq` and `answered` add to a line, without the name of the
  * operation.
  */
-const HEADER = 128;
+const MAX_ENVELOPE_BYTES = 128;
 
 /** The properties of an operation that decide how it may be sent. */
-interface Nature {
+interface OpTraits {
   /** The name as JSON. */
-  readonly quoted: string;
+  readonly quotedName: string;
   /** Whether it can be repeated without harm. */
   readonly isSafe: boolean;
   /** Whether it can be numbered in a session, so that the cluster applies it only once. */
@@ -23,41 +23,45 @@ interface Nature {
   readonly isBound: boolean;
 }
 
-const NATURES: ReadonlyMap<string, Nature> = new Map(
+const OP_TRAITS: ReadonlyMap<string, OpTraits> = new Map(
   (Object.keys(OPS) as OpName[]).map(op => {
     // Opening a second session does no harm, since an unused session ends by itself.
-    const isSafe = op === 'session' || !mayChange(op);
+    const isSafe = op === 'session' || !isMutating(op);
     const isNumberable = op !== 'session' && Object.hasOwn(OPS[op].optional, 'seq');
     const isBound = (isNumberable && op !== 'grant') || op === 'watch';
-    return [op, { quoted: JSON.stringify(op), isSafe, isNumberable, isBound }];
+    return [op, { quotedName: JSON.stringify(op), isSafe, isNumberable, isBound }];
   }),
 );
 
 /** An operation that this version does not know counts as a change. */
-function natureOf(op: string): Nature {
-  return NATURES.get(op) ?? { quoted: JSON.stringify(op), isSafe: false, isNumberable: false, isBound: true };
+function traitsOf(op: string): OpTraits {
+  return (
+    OP_TRAITS.get(op) ?? { quotedName: JSON.stringify(op), isSafe: false, isNumberable: false, isBound: true }
+  );
 }
 
 /** The fields of a request, as in the protocol. Undefined fields are omitted. */
 export type Fields = Readonly<Record<string, unknown>>;
 
 /** The body of a request's line: its fields as JSON, without the opening brace. */
-function bodyOf(op: string, fields: Fields): string {
+function encodeBody(op: string, fields: Fields): string {
   if (fields.id !== undefined || fields.op !== undefined || fields.timeout !== undefined) {
-    const own = ['id', 'op', 'timeout'].find(name => fields[name] !== undefined);
-    throw localError('BAD_REQUEST', `"${own}" is not a field to give: the client fills it in`, { op });
+    const reservedField = ['id', 'op', 'timeout'].find(name => fields[name] !== undefined);
+    throw localError('BAD_REQUEST', `"${reservedField}" is not a field to give: the client fills it in`, {
+      op,
+    });
   }
-  const isLong = typeof fields.value === 'string' && fields.value.length >= LONG_TEXT;
-  const json = (isLong && longJson(fields)) || JSON.stringify(fields);
-  if (isLongerThan(json, LIMITS.line - HEADER - op.length)) {
-    const words = `the request is longer than a line may be (${LIMITS.line} bytes); split it up`;
-    throw localError('LINE_TOO_LONG', words, { op }, { limit: LIMITS.line });
+  const isLong = typeof fields.value === 'string' && fields.value.length >= LONG_STRING_LENGTH;
+  const json = (isLong && stringifyLong(fields)) || JSON.stringify(fields);
+  if (isLongerThan(json, LIMITS.line - MAX_ENVELOPE_BYTES - op.length)) {
+    const message = `the request is longer than a line may be (${LIMITS.line} bytes); split it up`;
+    throw localError('LINE_TOO_LONG', message, { op }, { limit: LIMITS.line });
   }
   return json === '{}' ? '}' : `,${json.slice(1)}`;
 }
 
 /** The number of a change in a session: the cluster applies it only once, however often it is sent (thesis §6.3). */
-export interface Once {
+export interface SessionStamp {
   readonly session: number;
   readonly seq: number;
   /** The client has the answers to all changes up to this number, so the cluster can forget them. */
@@ -82,11 +86,11 @@ export interface CallRequest {
 export class Call {
   readonly op: string;
   readonly isOwn: boolean;
-  readonly #nature: Nature;
+  readonly #traits: OpTraits;
   /** Whether the client should number it in its session. */
-  readonly takesSession: boolean;
+  readonly needsSessionStamp: boolean;
   /** The caller uses a session of its own, and has numbered the change. */
-  readonly #hasOwnSession: boolean;
+  readonly #hasCallerSession: boolean;
   /** On the clock of `performance.now`. */
   deadline: number;
   /** The time limit, in milliseconds. */
@@ -107,7 +111,7 @@ export class Call {
   /** The last temporary error. It is reported if the deadline passes. */
   lastError: ClientError | undefined;
   /** Its number in the client's session, once it has one. */
-  once: Once | undefined;
+  sessionStamp: SessionStamp | undefined;
   /** The node that got it last and did not answer. If this is set, a change may have been applied. */
   unansweredBy: string | undefined;
   #isSettled = false;
@@ -124,15 +128,15 @@ export class Call {
     }
     this.op = op;
     this.isOwn = isOwn;
-    this.#nature = natureOf(op);
+    this.#traits = traitsOf(op);
     const isNumbered = fields.session !== undefined || fields.seq !== undefined;
-    this.takesSession = !isNumbered && this.#nature.isNumberable;
-    this.#hasOwnSession = fields.session !== undefined && fields.seq !== undefined;
+    this.needsSessionStamp = !isNumbered && this.#traits.isNumberable;
+    this.#hasCallerSession = fields.session !== undefined && fields.seq !== undefined;
     this.timeout = timeout;
     this.deadline = performance.now() + timeout;
     this.#sentTimeout = sentTimeout;
     this.fields = fields;
-    this.#body = bodyOf(op, fields);
+    this.#body = encodeBody(op, fields);
     this.#wantsLine = wantsLine;
     this.#resolve = resolve;
     this.#reject = reject;
@@ -144,25 +148,25 @@ export class Call {
 
   /** Whether it can be repeated without harm. */
   get isSafe(): boolean {
-    return this.#nature.isSafe;
+    return this.#traits.isSafe;
   }
 
   /** Whether it may be sent again, even if an earlier attempt may have been carried out. */
   get isRepeatable(): boolean {
-    return this.isSafe || this.once !== undefined || this.#hasOwnSession;
+    return this.isSafe || this.sessionStamp !== undefined || this.#hasCallerSession;
   }
 
   /**
    * Whether it contains revisions, a lease or a session of its cluster. These mean something else to another cluster,
    * so it must not be sent there.
    */
-  get isBound(): boolean {
-    return this.#nature.isBound || this.once !== undefined || this.#hasOwnSession;
+  get isClusterBound(): boolean {
+    return this.#traits.isBound || this.sessionStamp !== undefined || this.#hasCallerSession;
   }
 
   /** Forgets its session number, and that it was sent. */
   resetSession(): void {
-    this.once = undefined;
+    this.sessionStamp = undefined;
     this.unansweredBy = undefined;
   }
 
@@ -172,7 +176,7 @@ export class Call {
   }
 
   /** The line for the next attempt, with the time that is left. */
-  line(id: number, now: number): string {
+  encodeAttempt(id: number, now: number): string {
     this.id = id;
     this.attempts += 1;
     this.sentAt = now;
@@ -181,11 +185,14 @@ export class Call {
       this.deadline = now + this.timeout;
     }
     // Rounding can leave a fraction more than the timeout.
-    const left = Math.max(1, Math.min(this.timeout, Math.ceil(this.deadline - now)));
-    const { once } = this;
-    const answered = once?.answered === undefined ? '' : `,"answered":${once.answered}`;
-    const number = once === undefined ? '' : `,"session":${once.session},"seq":${once.seq}${answered}`;
-    return `{"id":${id},"op":${this.#nature.quoted},"timeout":${left}${number}${this.#body}\n`;
+    const remainingMs = Math.max(1, Math.min(this.timeout, Math.ceil(this.deadline - now)));
+    const { sessionStamp } = this;
+    const answered = sessionStamp?.answered === undefined ? '' : `,"answered":${sessionStamp.answered}`;
+    const sessionFields =
+      sessionStamp === undefined
+        ? ''
+        : `,"session":${sessionStamp.session},"seq":${sessionStamp.seq}${answered}`;
+    return `{"id":${id},"op":${this.#traits.quotedName},"timeout":${remainingMs}${sessionFields}${this.#body}\n`;
   }
 
   succeed(reply: Success, line: string): void {
@@ -208,12 +215,12 @@ export class Call {
  * Cancels calls when their signal is aborted. Each signal has only one listener, however many calls share it, since
  * Node warns of a leak when there are more than ten.
  */
-export class Signals {
-  readonly #raised: (call: Call, signal: AbortSignal) => void;
+export class AbortSignalRegistry {
+  readonly #onAborted: (call: Call, signal: AbortSignal) => void;
   readonly #calls = new Map<AbortSignal, Set<Call>>();
 
-  constructor(raised: (call: Call, signal: AbortSignal) => void) {
-    this.#raised = raised;
+  constructor(onAborted: (call: Call, signal: AbortSignal) => void) {
+    this.#onAborted = onAborted;
   }
 
   /** Watches the signal for this call, until the call is settled. */
@@ -221,21 +228,21 @@ export class Signals {
     const calls = this.#calls.get(signal) ?? new Set();
     if (calls.size === 0) {
       this.#calls.set(signal, calls);
-      signal.addEventListener('abort', this.#abort, { once: true });
+      signal.addEventListener('abort', this.#handleAbort, { once: true });
     }
     calls.add(call);
-    call.onSettled(() => this.#forget(signal, calls, call));
+    call.onSettled(() => this.#unwatch(signal, calls, call));
   }
 
-  readonly #abort = (event: Event): void => {
+  readonly #handleAbort = (event: Event): void => {
     const signal = event.target as AbortSignal;
-    for (const call of this.#calls.get(signal) ?? []) this.#raised(call, signal);
+    for (const call of this.#calls.get(signal) ?? []) this.#onAborted(call, signal);
   };
 
-  #forget(signal: AbortSignal, calls: Set<Call>, call: Call): void {
+  #unwatch(signal: AbortSignal, calls: Set<Call>, call: Call): void {
     calls.delete(call);
     if (calls.size > 0) return;
     this.#calls.delete(signal);
-    signal.removeEventListener('abort', this.#abort);
+    signal.removeEventListener('abort', this.#handleAbort);
   }
 }

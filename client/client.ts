@@ -1,7 +1,7 @@
 import { RaftlineError } from '../src/wire/errors.ts';
 import type { LeaseId, ReadMode } from '../src/wire/fields.ts';
 import type { Condition } from '../src/wire/key-ops.ts';
-import type { ChangeRequest, ReadRequest } from '../src/wire/ops.ts';
+import type { ReadRequest, WriteRequest } from '../src/wire/ops.ts';
 import type { Success } from '../src/wire/reply.ts';
 import type { Fields } from './call.ts';
 import { ClientError } from './errors.ts';
@@ -28,11 +28,11 @@ import {
 } from './options.ts';
 import { Cached } from './recipes/cached.ts';
 import type { ClientContext } from './recipes/context.ts';
+import { changes, getAt, history, listAt } from './recipes/history.ts';
 import { lead, type Turn } from './recipes/lead.ts';
-import { Lease, setForTime } from './recipes/lease.ts';
+import { Lease, setWithTtl } from './recipes/lease.ts';
 import { elect, type Leader, type Leadership, type Lock, leader, lock, withLock } from './recipes/lock.ts';
 import { once } from './recipes/once.ts';
-import { changes, getAt, history, listAt } from './recipes/past.ts';
 import { countInstances, type Instance, Registration, Services } from './recipes/services.ts';
 import { type Settings, type SettingsOptions, settings } from './recipes/settings.ts';
 import { type Transaction, type TransactionOptions, transaction } from './recipes/transaction.ts';
@@ -59,7 +59,7 @@ import type {
   TxnReplyTo,
   WatchUpdate,
 } from './results.ts';
-import { Root } from './root.ts';
+import { RootContext } from './root.ts';
 
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type * from './options.ts';
@@ -105,14 +105,14 @@ type WithoutMethod =
   | 'roles';
 
 /** What a client in a namespace is made of. */
-interface Inside {
-  readonly root: Root;
+interface NamespaceParts {
+  readonly root: RootContext;
   readonly context: ClientContext;
 }
 
 /** A method for each other operation of the store. */
 type StoreMethods = {
-  readonly [Name in Exclude<(ReadRequest | ChangeRequest)['op'], WithoutMethod>]: unknown;
+  readonly [Name in Exclude<(ReadRequest | WriteRequest)['op'], WithoutMethod>]: unknown;
 };
 
 /**
@@ -124,14 +124,14 @@ type StoreMethods = {
  * happened.
  */
 export class Client implements StoreMethods {
-  readonly #root: Root;
+  readonly #root: RootContext;
   readonly #context: ClientContext;
 
   constructor(addresses: string | readonly string[], options?: ClientOptions);
-  constructor(addresses: string | readonly string[] | Inside, options: ClientOptions = {}) {
-    const inside = (addresses ?? {}) as Partial<Inside>;
-    this.#root = inside.root ?? new Root(addresses as string | readonly string[], options);
-    this.#context = inside.context ?? this.#root;
+  constructor(addresses: string | readonly string[] | NamespaceParts, options: ClientOptions = {}) {
+    const parts = (addresses ?? {}) as Partial<NamespaceParts>;
+    this.#root = parts.root ?? new RootContext(addresses as string | readonly string[], options);
+    this.#context = parts.context ?? this.#root;
   }
 
   /**
@@ -140,8 +140,8 @@ export class Client implements StoreMethods {
    * of the two closes both.
    */
   namespace(prefix: string): Client {
-    const inside: Inside = { root: this.#root, context: new Namespace(this.#context, prefix) };
-    return new Client(inside as never);
+    const parts: NamespaceParts = { root: this.#root, context: new Namespace(this.#context, prefix) };
+    return new Client(parts as never);
   }
 
   /** The address of the node that receives the requests at the moment, such as `127.0.0.1:7001`. */
@@ -155,7 +155,10 @@ export class Client implements StoreMethods {
    *
    *     client.on('disconnected', ({ address, reason }) => log.warn(`${address} ${reason}`));
    */
-  on<Name extends keyof ClientEvents>(event: Name, listener: (news: ClientEvents[Name]) => void): () => void {
+  on<Name extends keyof ClientEvents>(
+    event: Name,
+    listener: (payload: ClientEvents[Name]) => void,
+  ): () => void {
     return this.#root.on(event, listener);
   }
 
@@ -185,7 +188,7 @@ export class Client implements StoreMethods {
   set(key: string, value: string, options: SetOptions<LeaseId> = {}): Promise<SetReply> {
     const { if: conditions, prev, lease, keep, ttl, ...rest } = options;
     const fields = { key, value, if: conditions, prev, lease, keep };
-    if (ttl !== undefined) return setForTime(this.#context, fields, ttl, rest);
+    if (ttl !== undefined) return setWithTtl(this.#context, fields, ttl, rest);
     return this.request('set', fields, rest) as Promise<SetReply>;
   }
 
@@ -223,11 +226,12 @@ export class Client implements StoreMethods {
    * number of keys that were removed; 0 is not an error. With conditions (`if`) that do not hold it rejects with CONFLICT.
    */
   remove(
-    what: string | { readonly prefix: string } | { readonly key: string; readonly to: string },
+    keyOrPrefix: string | { readonly prefix: string } | { readonly key: string; readonly to: string },
     options: RemoveOptions = {},
   ): Promise<RemoveReply> {
     const { if: conditions, prev, ...rest } = options;
-    const { key, prefix, to } = typeof what === 'string' ? { key: what } : (what as Fields);
+    const { key, prefix, to } =
+      typeof keyOrPrefix === 'string' ? { key: keyOrPrefix } : (keyOrPrefix as Fields);
     return this.request('remove', { key, prefix, to, if: conditions, prev }, rest) as Promise<RemoveReply>;
   }
 
@@ -272,10 +276,13 @@ export class Client implements StoreMethods {
    * Carries out several operations in one revision: those of `then` when all conditions hold, otherwise those of
    * `else`. Which of the two is `succeeded` in the reply; `results` has one result for each operation, with its type.
    */
-  txn<const Asked extends Txn>(transaction: Asked, options?: CallOptions): Promise<TxnReplyTo<Asked>>;
+  txn<const TxnRequest extends Txn>(
+    transaction: TxnRequest,
+    options?: CallOptions,
+  ): Promise<TxnReplyTo<TxnRequest>>;
   // With a second overload, a test double or a subclass may return a plain `TxnReply`. The type parameter is repeated so
   // that the parameters of such a function are still inferred.
-  txn<const Asked extends Txn>(transaction: Asked, options?: CallOptions): Promise<TxnReply>;
+  txn<const TxnRequest extends Txn>(transaction: TxnRequest, options?: CallOptions): Promise<TxnReply>;
   txn(transaction: Txn, options?: CallOptions): Promise<TxnReply> {
     return this.request('txn', { ...transaction }, options) as Promise<TxnReply>;
   }
@@ -309,13 +316,13 @@ export class Client implements StoreMethods {
    *     for await (const update of client.watch('/app/', { initial: true })) …
    */
   watch(
-    what: string | { readonly key: string },
+    keyOrPrefix: string | { readonly key: string },
     options: WatchOptions = {},
   ): AsyncGenerator<WatchUpdate, void, void> {
     checkOptions('watch', options);
-    const target = typeof what === 'string' ? { prefix: what } : { key: what.key };
-    const timesOut = () => this.#root.hasExplicitTimeout;
-    return this.#untilClosed(watch(this.#context, target, options, { timesOut }));
+    const target = typeof keyOrPrefix === 'string' ? { prefix: keyOrPrefix } : { key: keyOrPrefix.key };
+    const failsOnTimeout = () => this.#root.hasExplicitTimeout;
+    return this.#iterateUntilClosed(watch(this.#context, target, options, { timesOut: failsOnTimeout }));
   }
 
   /**
@@ -342,11 +349,15 @@ export class Client implements StoreMethods {
    *     for await (const { time, user, type } of client.changes('/app/', { since: yesterday })) …
    */
   changes(
-    what: string | { readonly key: string },
+    keyOrPrefix: string | { readonly key: string },
     options: ChangesOptions = {},
   ): AsyncGenerator<Change, void, void> {
     checkOptions('changes', options);
-    return changes(this.#context, typeof what === 'string' ? { prefix: what } : { key: what.key }, options);
+    return changes(
+      this.#context,
+      typeof keyOrPrefix === 'string' ? { prefix: keyOrPrefix } : { key: keyOrPrefix.key },
+      options,
+    );
   }
 
   /**
@@ -361,11 +372,11 @@ export class Client implements StoreMethods {
 
   /** Iterates over changes of the cluster's leader and members, as seen by one node, until the signal is aborted. */
   watchCluster({ signal }: { readonly signal?: AbortSignal } = {}): AsyncGenerator<ClusterEvent, void, void> {
-    return this.#untilClosed(watchCluster(this.#context, signal, this.#root.hasExplicitTimeout));
+    return this.#iterateUntilClosed(watchCluster(this.#context, signal, this.#root.hasExplicitTimeout));
   }
 
   /** Ends an iteration without an error when the client is closed meanwhile. */
-  async *#untilClosed<Update>(
+  async *#iterateUntilClosed<Update>(
     updates: AsyncGenerator<Update, void, void>,
   ): AsyncGenerator<Update, void, void> {
     const wasOpen = !this.#root.isClosing;

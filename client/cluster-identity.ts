@@ -4,7 +4,7 @@ import type { Success } from '../src/wire/reply.ts';
 import type { ClientError } from './errors.ts';
 
 /** From this stage on every cluster has an `origin`. A node without one does not know it yet. */
-export const ALWAYS_HAS_ORIGIN = 8;
+export const FIRST_STAGE_WITH_ORIGIN = 8;
 
 /** The cluster that a node belongs to, from its answer to `status`. */
 export interface ClusterId {
@@ -14,7 +14,7 @@ export interface ClusterId {
 
 /** The cluster in a reply to `status`; undefined if the node has none, or does not know its origin yet. */
 export function clusterIdOf({ cluster, origin, stage }: Success): ClusterId | undefined {
-  const lacksOrigin = origin === undefined && Number(stage) >= ALWAYS_HAS_ORIGIN;
+  const lacksOrigin = origin === undefined && Number(stage) >= FIRST_STAGE_WITH_ORIGIN;
   return typeof cluster !== 'string' || lacksOrigin ? undefined : { cluster, origin };
 }
 
@@ -24,7 +24,7 @@ export function isSameCluster(one: ClusterId, other: ClusterId): boolean {
 }
 
 /** The highest level of the cluster that makes a difference to this client. */
-const HIGHEST_USED = Math.max(FEATURE_LEVEL.sessionAck, FEATURE_LEVEL.listByAge);
+const MAX_USED_FEATURE_LEVEL = Math.max(FEATURE_LEVEL.sessionAck, FEATURE_LEVEL.listByAge);
 
 /**
  * The cluster that a client uses. Between two connections, another cluster may have taken its place at the same
@@ -32,28 +32,28 @@ const HIGHEST_USED = Math.max(FEATURE_LEVEL.sessionAck, FEATURE_LEVEL.listByAge)
  * revisions, leases and sessions are invalid.
  */
 export class ClusterIdentity {
-  #told: ClusterId | undefined;
-  #level = 0;
-  #clusterReplaced = newSignal();
+  #identity: ClusterId | undefined;
+  #featureLevel = 0;
+  #clusterReplaced = newReplacementController();
 
   /** Whether a node has named the cluster yet. */
   get isKnown(): boolean {
-    return this.#told !== undefined;
+    return this.#identity !== undefined;
   }
 
   /** The cluster that the client has used so far. */
   get current(): ClusterId | undefined {
-    return this.#told;
+    return this.#identity;
   }
 
   /** The level that the cluster has at least, from the last answer of a node. */
   get level(): number {
-    return this.#level;
+    return this.#featureLevel;
   }
 
   /** Whether the level may rise, and the client can then use more: after an upgrade, and soon after the first start. */
-  get mayRise(): boolean {
-    return this.#level > 0 && this.#level < HIGHEST_USED;
+  get canLevelRise(): boolean {
+    return this.#featureLevel > 0 && this.#featureLevel < MAX_USED_FEATURE_LEVEL;
   }
 
   /**
@@ -67,25 +67,25 @@ export class ClusterIdentity {
    * Handles the answer of a node to `status`. True if the node is the first one, or belongs to the same cluster as
    * earlier nodes. False if it belongs to another cluster. Undefined if the node does not know its cluster yet.
    */
-  hear({ cluster, origin, role, stage, level }: Success): boolean | undefined {
+  observeStatus({ cluster, origin, role, stage, level }: Success): boolean | undefined {
     if (role === 'uninitialised') return undefined;
-    if (origin === undefined && Number(stage) >= ALWAYS_HAS_ORIGIN) return undefined;
-    this.#level = Number(level ?? 0);
-    const before = this.#told;
-    const isSame = before === undefined || isSameCluster(before, { cluster, origin });
-    this.#told = { cluster, origin: origin ?? (isSame ? before?.origin : undefined) };
+    if (origin === undefined && Number(stage) >= FIRST_STAGE_WITH_ORIGIN) return undefined;
+    this.#featureLevel = Number(level ?? 0);
+    const previous = this.#identity;
+    const isSame = previous === undefined || isSameCluster(previous, { cluster, origin });
+    this.#identity = { cluster, origin: origin ?? (isSame ? previous?.origin : undefined) };
     return isSame;
   }
 
   /** Aborts the signal with a reason, and makes a new one. */
-  replaced(reason: ClientError): void {
-    const over = this.#clusterReplaced;
-    this.#clusterReplaced = newSignal();
-    over.abort(reason);
+  markReplaced(reason: ClientError): void {
+    const previousController = this.#clusterReplaced;
+    this.#clusterReplaced = newReplacementController();
+    previousController.abort(reason);
   }
 }
 
-function newSignal(): AbortController {
+function newReplacementController(): AbortController {
   const clusterReplaced = new AbortController();
   // Each lease adds a listener.
   setMaxListeners(0, clusterReplaced.signal);

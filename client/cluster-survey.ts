@@ -81,7 +81,7 @@ export class ClusterSurvey implements LinkOwner {
     this.#timer = setTimeout(() => this.#finish(), timeoutMs);
   }
 
-  opened(link: Link): void {
+  onOpen(link: Link): void {
     const ignore = (): void => {};
     const call = new Call(
       { op: 'status', fields: {}, timeout: this.#timeoutMs, isOwn: true },
@@ -89,19 +89,19 @@ export class ClusterSurvey implements LinkOwner {
       ignore,
     );
     link.inFlight.set(-1, call);
-    link.write(call.line(-1, performance.now()));
+    link.write(call.encodeAttempt(-1, performance.now()));
   }
 
-  drained(): void {}
+  onDrain(): void {}
 
-  replied(link: Link, _call: Call, reply: Reply): void {
+  onReply(link: Link, _call: Call, reply: Reply): void {
     const sighting = sightingOf(link.name, reply);
     if (sighting !== undefined) this.#sightings.push(sighting);
     link.destroy('was surveyed');
-    this.lost(link);
+    this.onClose(link);
   }
 
-  lost(link: Link): void {
+  onClose(link: Link): void {
     if (this.#links.delete(link) && this.#links.size === 0) this.#finish();
   }
 

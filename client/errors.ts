@@ -37,8 +37,8 @@ export class ClientError extends RaftlineError {
   readonly address: string | undefined;
   readonly line: string | undefined;
 
-  constructor(failed: Failure, { op, address, line, cause }: Circumstances) {
-    super(failed);
+  constructor(details: Failure, { op, address, line, cause }: Circumstances) {
+    super(details);
     this.name = 'ClientError';
     this.op = op;
     this.address = address;
@@ -54,19 +54,19 @@ export class ClientError extends RaftlineError {
  *
  * `caller` was made when the request was, if somebody wants to pay for that. It also names a line that waits for nothing.
  */
-export async function traced(error: Error, caller?: Error): Promise<never> {
+export async function rethrowWithCallerStack(error: Error, callSite?: Error): Promise<never> {
   // By the second turn the caller's promise follows this one.
   await undefined;
   await undefined;
-  Error.captureStackTrace(error, traced);
-  if (caller !== undefined)
-    error.stack = `${error.name}: ${error.message}\n${caller.stack?.replace(/^.*\n/, '')}`;
+  Error.captureStackTrace(error, rethrowWithCallerStack);
+  if (callSite !== undefined)
+    error.stack = `${error.name}: ${error.message}\n${callSite.stack?.replace(/^.*\n/, '')}`;
   throw error;
 }
 
 /** The same error, with the stack of the function that is about to throw it. */
-export function retraced(error: ClientError): ClientError {
-  Error.captureStackTrace(error, retraced);
+export function withCurrentStack(error: ClientError): ClientError {
+  Error.captureStackTrace(error, withCurrentStack);
   return error;
 }
 
@@ -74,27 +74,27 @@ export function retraced(error: ClientError): ClientError {
 export function localError(
   code: ErrorCode,
   message: string,
-  circumstances: Circumstances,
+  errorContext: Circumstances,
   details?: Record<string, unknown>,
 ): ClientError {
-  return new ClientError(failure(code, message, details), circumstances);
+  return new ClientError(failure(code, message, details), errorContext);
 }
 
 /** The error in a reply. If the reply lacks `definite` or `retry`, they count as false. */
 export function replyError(error: unknown, op: string, address: string, line: string): ClientError {
   const { code, message, definite, retry, ...details } = (error ?? {}) as Partial<Failure>;
-  const failed: Failure = {
+  const info: Failure = {
     ...details,
     code: typeof code === 'string' ? code : 'INTERNAL',
     message: typeof message === 'string' ? message : 'the node gave no reason',
     definite: definite === true,
     retry: retry === true,
   };
-  return new ClientError(failed, { op, address, line });
+  return new ClientError(info, { op, address, line });
 }
 
 /** The properties of a request that the errors below need. */
-interface Asked {
+interface PendingRequest {
   readonly op: string;
   /** The time limit from the caller, in milliseconds. */
   readonly timeout: number;
@@ -107,38 +107,38 @@ interface Asked {
 }
 
 /** The error of a request that was sent, but got no reply before its deadline. */
-export function overdue(call: Asked, address: string): ClientError {
+export function timeoutError(call: PendingRequest, address: string): ClientError {
   const advice = call.isSafe ? 'try again' : UNKNOWN_OUTCOME;
-  const words = `${address} did not answer within ${call.timeout} ms; ${advice}${before(call)}`;
-  return localError('TIMEOUT', words, { op: call.op, address }, { definite: call.isSafe });
+  const message = `${address} did not answer within ${call.timeout} ms; ${advice}${describeLastError(call)}`;
+  return localError('TIMEOUT', message, { op: call.op, address }, { definite: call.isSafe });
 }
 
 /**
  * Corrects a TIMEOUT from a node for a request that was sent several times. The node names only the time that was
  * left for the last attempt. The caller should see the whole time, and the error that delayed the attempts before.
  */
-export function inFull(call: Asked, error: ClientError): ClientError {
+export function withTotalTimeout(call: PendingRequest, error: ClientError): ClientError {
   const { code, address, line, failure } = error;
   if (code !== 'TIMEOUT' || failure.timeout === undefined) return error;
-  const words = timeoutMessage(call.op, call.timeout, !error.definite) + before(call);
-  const whole = { ...failure, message: words, timeout: call.timeout };
-  return new ClientError(whole, { op: call.op, address, line });
+  const message = timeoutMessage(call.op, call.timeout, !error.definite) + describeLastError(call);
+  const corrected = { ...failure, message: message, timeout: call.timeout };
+  return new ClientError(corrected, { op: call.op, address, line });
 }
 
 /** The temporary error of an earlier attempt, if there was one. */
-function before({ lastError }: Asked): string {
+function describeLastError({ lastError }: PendingRequest): string {
   if (lastError === undefined) return '';
   return `; before that, ${lastError.address} answered ${lastError.code}: ${lastError.message}`;
 }
 
 /** The error of a change whose connection was lost before the reply. */
-export function outcomeUnknown(call: Asked, address: string, why: string): ClientError {
-  const words = `${address} ${why} before it answered; ${UNKNOWN_OUTCOME}`;
-  return localError('LEADER_LOST', words, { op: call.op, address });
+export function outcomeUnknownError(call: PendingRequest, address: string, reason: string): ClientError {
+  const message = `${address} ${reason} before it answered; ${UNKNOWN_OUTCOME}`;
+  return localError('LEADER_LOST', message, { op: call.op, address });
 }
 
 /** Errors that hold for all attempts of a change, not only for the last one. */
-const SETTLING: ReadonlySet<string> = new Set([
+const CONCLUSIVE_CODES: ReadonlySet<string> = new Set([
   'CONFLICT',
   'KEY_NOT_FOUND',
   'LEASE_NOT_FOUND',
@@ -150,68 +150,68 @@ const SETTLING: ReadonlySet<string> = new Set([
  * The final error of a call. If an earlier attempt got no answer, the change may have been applied, even if the last
  * attempt was refused.
  */
-export function uncertain(call: Asked, error: ClientError): ClientError {
+export function withUncertainOutcome(call: PendingRequest, error: ClientError): ClientError {
   const { unansweredBy, op } = call;
-  if (unansweredBy === undefined || !error.definite || SETTLING.has(error.code)) return error;
-  const words = `${error.message}; ${unansweredBy} was sent it before and did not answer: ${UNKNOWN_OUTCOME}`;
+  if (unansweredBy === undefined || !error.definite || CONCLUSIVE_CODES.has(error.code)) return error;
+  const message = `${error.message}; ${unansweredBy} was sent it before and did not answer: ${UNKNOWN_OUTCOME}`;
   const { address, line } = error;
-  return new ClientError({ ...error.failure, message: words, definite: false }, { op, address, line });
+  return new ClientError({ ...error.failure, message: message, definite: false }, { op, address, line });
 }
 
 /**
  * The error of a call that has waited without success. `error` is the reason, which may be the answer to another
  * request.
  */
-export function refusedFor(call: Asked, error: ClientError): ClientError {
+export function errorForCall(call: PendingRequest, error: ClientError): ClientError {
   const { address, line, failure } = error;
   const isUnknown = call.unansweredBy !== undefined && !error.definite;
-  const own = new ClientError({ ...failure, definite: !isUnknown }, { op: call.op, address, line });
-  return uncertain(call, own);
+  const callError = new ClientError({ ...failure, definite: !isUnknown }, { op: call.op, address, line });
+  return withUncertainOutcome(call, callError);
 }
 
 /** The error of a call that was made for an earlier cluster, since another one answers at `address` now. */
-export function replaced(call: Asked, address: string): ClientError {
-  return uncertain(call, otherCluster(call.op, address));
+export function staleClusterError(call: PendingRequest, address: string): ClientError {
+  return withUncertainOutcome(call, clusterReplacedError(call.op, address));
 }
 
 /** The error that all revisions, leases and sessions are invalid, since another cluster answers at `address` now. */
-export function otherCluster(op: string, address: string): ClientError {
-  const words = `${address} belongs to another cluster than the one before, which was restored, recovered or begun anew`;
+export function clusterReplacedError(op: string, address: string): ClientError {
+  const message = `${address} belongs to another cluster than the one before, which was restored, recovered or begun anew`;
   const advice = 'nothing was sent there that rests on the one before: read what is there, and decide anew';
-  return localError('CLUSTER_MISMATCH', `${words}; ${advice}`, { op, address }, { definite: true });
+  return localError('CLUSTER_MISMATCH', `${message}; ${advice}`, { op, address }, { definite: true });
 }
 
 /** The error of a call that must be sent only to its own cluster, when the node does not know its cluster yet. */
-export function withoutCluster(call: Asked, address: string, isWaiting: boolean): ClientError {
-  const circumstances = { op: call.op, address };
-  if (isWaiting) return localError('NOT_INITIALISED', `${address} waits for a cluster`, circumstances);
-  return localError('NO_LEADER', `${address} has yet to hear from its cluster; try again`, circumstances);
+export function noClusterError(call: PendingRequest, address: string, isUninitialised: boolean): ClientError {
+  const errorContext = { op: call.op, address };
+  if (isUninitialised) return localError('NOT_INITIALISED', `${address} waits for a cluster`, errorContext);
+  return localError('NO_LEADER', `${address} has yet to hear from its cluster; try again`, errorContext);
 }
 
 /** The client was closed. `sentTo` is the node that got the request, if it was sent. */
-export function closed(call: Asked, sentTo: string | undefined): ClientError {
-  const circumstances = { op: call.op, address: sentTo };
+export function clientClosedError(call: PendingRequest, sentTo: string | undefined): ClientError {
+  const errorContext = { op: call.op, address: sentTo };
   if (sentTo === undefined || call.isSafe) {
-    return localError('SHUTTING_DOWN', 'this client is closed', circumstances, { retry: false });
+    return localError('SHUTTING_DOWN', 'this client is closed', errorContext, { retry: false });
   }
   return localError(
     'LEADER_LOST',
     `this client was closed before the reply came; ${UNKNOWN_OUTCOME}`,
-    circumstances,
+    errorContext,
   );
 }
 
 /** The signal of the caller was aborted. */
-export function aborted(
-  call: Asked,
+export function abortError(
+  call: PendingRequest,
   signal: AbortSignal,
   isSent: boolean,
   address: string | undefined,
 ): ClientError {
   const definite = !isSent || call.isSafe;
-  const words = `interrupted${definite ? '' : `; ${UNKNOWN_OUTCOME}`}`;
-  const circumstances = { op: call.op, address, cause: signal.reason };
-  const error = localError('TIMEOUT', words, circumstances, { definite, retry: false });
+  const message = `interrupted${definite ? '' : `; ${UNKNOWN_OUTCOME}`}`;
+  const errorContext = { op: call.op, address, cause: signal.reason };
+  const error = localError('TIMEOUT', message, errorContext, { definite, retry: false });
   error.name = 'AbortError';
   return error;
 }
@@ -222,16 +222,16 @@ export function isConnectionLimit({ code, failure }: ClientError): boolean {
 }
 
 /** Whether the cluster or the user has reached a limit, such as that for sessions. This may last much longer than a request. */
-export function isOutOfRoom({ code, failure }: ClientError): boolean {
+export function isQuotaExceeded({ code, failure }: ClientError): boolean {
   if (code === 'LIMIT_REACHED') return failure.resource !== 'rate';
   return code === 'BUSY' && failure.limit !== undefined;
 }
 
 /** The first bytes from an HTTP/2 server: the header of a SETTINGS frame (RFC 9113 §3.4). */
-const SETTINGS = /^\0\0.\x04\0\0\0\0\0/s;
+const HTTP2_SETTINGS_FRAME = /^\0\0.\x04\0\0\0\0\0/s;
 
 /** Whether a line is invalid only because the connection ended in the middle of it. Such a line is ignored. */
-export function isCutOff(
+export function isTruncatedLine(
   line: string,
   socket: { readonly readableEnded: boolean; readonly destroyed: boolean },
 ): boolean {
@@ -239,29 +239,29 @@ export function isCutOff(
 }
 
 /** Which protocol a server speaks that has sent an invalid line, as text that follows its address. */
-export function notLines(line: string): string {
-  if (SETTINGS.test(line)) return 'speaks gRPC, and no lines: put grpc:// before its address';
+export function describeProtocolMismatch(line: string): string {
+  if (HTTP2_SETTINGS_FRAME.test(line)) return 'speaks gRPC, and no lines: put grpc:// before its address';
   return `does not speak this protocol: it sent ${excerpt(line, 40)}`;
 }
 
 /** Why a gRPC connection failed before the first answer, as text that follows the address. */
-export function notGrpc(error: Error): string {
-  const why = reasonOf(error);
+export function describeGrpcFailure(error: Error): string {
+  const reason = describeSocketError(error);
   const { code } = error as NodeJS.ErrnoException;
   // The node accepts the connection, and closes it after the first bytes. HTTP/2 has no message for the reason.
   const isDropped = code === 'EPIPE' || code === 'ECONNRESET';
-  const remedies =
+  const hints =
     'if it speaks only lines, leave out grpc://; if it speaks TLS, write grpcs://, with the --tls-cert that it may ask for';
-  return isDropped ? `${why}: ${remedies}` : why;
+  return isDropped ? `${reason}: ${hints}` : reason;
 }
 
-const UNKNOWN_AUTHORITY =
+const UNTRUSTED_CA_MESSAGE =
   'shows a certificate of an authority that is not trusted: name the ca.crt of the cluster with --tls-ca';
 
 /** Why a connection failed, as text that follows the address. */
-export function reasonOf(error: Error): string {
+export function describeSocketError(error: Error): string {
   const code = (error as NodeJS.ErrnoException).code ?? '';
-  const words: Readonly<Record<string, string>> = {
+  const descriptions: Readonly<Record<string, string>> = {
     ECONNREFUSED: 'refused the connection',
     ECONNRESET: 'reset the connection',
     EPIPE: 'closed the connection',
@@ -272,14 +272,14 @@ export function reasonOf(error: Error): string {
     ENETUNREACH: 'is on a network that cannot be reached',
     ERR_SSL_WRONG_VERSION_NUMBER:
       'does not speak TLS: leave out the s in raftlines:// or grpcs://, and --tls-ca',
-    SELF_SIGNED_CERT_IN_CHAIN: UNKNOWN_AUTHORITY,
-    DEPTH_ZERO_SELF_SIGNED_CERT: UNKNOWN_AUTHORITY,
-    UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNKNOWN_AUTHORITY,
-    UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNKNOWN_AUTHORITY,
+    SELF_SIGNED_CERT_IN_CHAIN: UNTRUSTED_CA_MESSAGE,
+    DEPTH_ZERO_SELF_SIGNED_CERT: UNTRUSTED_CA_MESSAGE,
+    UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED_CA_MESSAGE,
+    UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNTRUSTED_CA_MESSAGE,
     CERT_NOT_YET_VALID: 'shows a certificate that is not valid yet: check the clocks of both machines',
     CERT_HAS_EXPIRED:
       'shows a certificate that has ended, or whose authority has: renew it with raftline certs, or replace the authority (docs/security.md)',
   };
-  const known = words[code];
-  return known === undefined ? `failed: ${error.message}` : `${known} (${code})`;
+  const description = descriptions[code];
+  return description === undefined ? `failed: ${error.message}` : `${description} (${code})`;
 }

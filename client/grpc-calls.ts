@@ -12,8 +12,8 @@ import { formatAddress } from '../src/wire/address.ts';
 import { type Failure, failure, RaftlineError } from '../src/wire/errors.ts';
 import {
   type Fields,
-  failureIn,
-  foreignFailure,
+  failureFromGrpcStatus,
+  failureFromTrailers,
   fromMessage,
   METHODS,
   type Message,
@@ -23,23 +23,23 @@ import {
 import { failed, type Outcome } from '../src/wire/reply.ts';
 import { checkRequest } from '../src/wire/request.ts';
 import type { DialledAddress } from './link.ts';
-import { authorizationOf, type Login } from './login.ts';
+import { basicAuthHeader, type Login } from './login.ts';
 import type { ClientTls } from './tls.ts';
 
 /** Milliseconds that a call may take beyond the time limit of its request, since the answer of the node says more. */
-const GRACE = 1_000;
+const DEADLINE_GRACE_MS = 1_000;
 /** The most bytes of a reply or a push. A revision comes as one message, however many keys it removed. */
-const LONGEST_REPLY = 268_435_456;
+const MAX_REPLY_BYTES = 268_435_456;
 /**
  * The longest deadline in milliseconds. gRPC rounds it up to whole seconds, and a node would take more than a timer can
  * wait for no time at all.
  */
-const LONGEST_DEADLINE = 2_147_483_000;
+const MAX_DEADLINE_MS = 2_147_483_000;
 /** Milliseconds without data after which the client sends a ping, and in which the node has to answer it. */
-const KEEP_ALIVE = 10_000;
-const KEEP_ALIVE_TIMEOUT = 5_000;
+const KEEPALIVE_INTERVAL_MS = 10_000;
+const KEEPALIVE_TIMEOUT_MS = 5_000;
 /** Requests are checked as for the last stage. A node of an earlier stage refuses what it does not have. */
-const EVERY_STAGE = Number.POSITIVE_INFINITY;
+const ANY_STAGE = Number.POSITIVE_INFINITY;
 
 // The client reports connection errors itself.
 setLogVerbosity(logVerbosity.NONE);
@@ -58,19 +58,19 @@ export interface CallsOwner {
 /** Handles the events of a stream. */
 export interface StreamEvents {
   /** The first reply, or the error. */
-  answered(outcome: Outcome): void;
-  pushed(fields: Fields): void;
-  closed(reason: Failure): void;
+  onReply(outcome: Outcome): void;
+  onPush(fields: Fields): void;
+  onClose(reason: Failure): void;
 }
 
-const methods = new Map(METHODS.map(method => [methodName(method.op, method.fixed), method]));
+const methodsByName = new Map(METHODS.map(method => [methodName(method.op, method.impliedFields), method]));
 
 function methodName(op: string, { cluster }: Fields): string {
   return cluster === true ? `${op} of the cluster` : op;
 }
 
 /** The credentials of a channel, and the options that go with them. */
-function channelOf(address: DialledAddress, tls: ClientTls | undefined) {
+function channelConfigFor(address: DialledAddress, tls: ClientTls | undefined) {
   if (tls === undefined) return { channel: credentials.createInsecure(), options: {} };
   const { checkServerIdentity, servername, ...rest } = tls.optionsFor(address);
   const context = process.getBuiltinModule('node:tls').createSecureContext(rest);
@@ -92,7 +92,7 @@ export class GrpcCalls {
   constructor(address: DialledAddress, owner: CallsOwner, login?: Login, tls?: ClientTls) {
     this.#owner = owner;
     this.#login = login;
-    const { channel, options } = channelOf(address, tls);
+    const { channel, options } = channelConfigFor(address, tls);
     this.#client = new Client(`dns:${formatAddress(address)}`, channel, {
       ...options,
       'grpc.use_local_subchannel_pool': 1,
@@ -100,37 +100,38 @@ export class GrpcCalls {
       'grpc.enable_channelz': 0,
       'grpc.service_config_disable_resolution': 1,
       'grpc.max_send_message_length': -1,
-      'grpc.max_receive_message_length': LONGEST_REPLY,
-      'grpc.keepalive_time_ms': KEEP_ALIVE,
-      'grpc.keepalive_timeout_ms': KEEP_ALIVE_TIMEOUT,
+      'grpc.max_receive_message_length': MAX_REPLY_BYTES,
+      'grpc.keepalive_time_ms': KEEPALIVE_INTERVAL_MS,
+      'grpc.keepalive_timeout_ms': KEEPALIVE_TIMEOUT_MS,
     });
     this.#client.waitForReady(Number.POSITIVE_INFINITY, error => {
       if (error === undefined) owner.opened();
     });
     // A gRPC channel does not say why it has no connection, but a call that fails because of that does.
-    this.#unary(methodOf({ op: 'ping' }), {}, Number.POSITIVE_INFINITY, error => {
-      if (error !== null && failureOf(error) === undefined) owner.lost(withCode(error));
+    this.#callUnary(methodOf({ op: 'ping' }), {}, Number.POSITIVE_INFINITY, error => {
+      if (error !== null && failureOf(error) === undefined) owner.lost(withSystemCode(error));
     });
   }
 
   /** Sends one request. `answered` is not called when the connection is lost, or when the call takes too long. */
-  ask(request: Request, answered: (outcome: Outcome) => void): void {
-    const call = prepared(request);
+  sendUnary(request: Request, onReply: (outcome: Outcome) => void): void {
+    const call = prepareCall(request);
     if ('failure' in call) {
-      answered(failed(call.failure));
+      onReply(failed(call.failure));
       return;
     }
-    this.#unary(call.method, call.message, deadlineOf(request), (error, message) => {
-      if (error === null) answered({ ok: true, ...replyOf(call.method, message ?? {}, request) } as Outcome);
-      else this.#refused(error, reason => answered(failed(reason)));
+    this.#callUnary(call.method, call.message, deadlineOf(request), (error, message) => {
+      if (error === null)
+        onReply({ ok: true, ...decodeReply(call.method, message ?? {}, request) } as Outcome);
+      else this.#handleCallError(error, reason => onReply(failed(reason)));
     });
   }
 
   /** Opens a stream. Returns a function that ends it. */
-  stream(request: Request, events: StreamEvents): () => void {
-    const call = prepared(request);
+  openStream(request: Request, events: StreamEvents): () => void {
+    const call = prepareCall(request);
     if ('failure' in call) {
-      events.answered(failed(call.failure));
+      events.onReply(failed(call.failure));
       return () => {};
     }
     const { method, message } = call;
@@ -140,40 +141,42 @@ export class GrpcCalls {
       requestSerialize,
       responseDeserialize,
       message,
-      this.#metadata(),
+      this.#buildMetadata(),
     ) as ClientReadableStream<Message>;
     let isOpen = false;
-    let isOver = false;
+    let isFinished = false;
     stream.on('data', (content: Message) => {
-      if (isOver) return;
-      const fields = replyOf(method, content, request);
-      if (isOpen) events.pushed(fields);
+      if (isFinished) return;
+      const fields = decodeReply(method, content, request);
+      if (isOpen) events.onPush(fields);
       else {
         isOpen = true;
-        events.answered({ ok: true, ...fields } as Outcome);
+        events.onReply({ ok: true, ...fields } as Outcome);
       }
     });
     stream.on('error', (error: ServiceError) => {
-      if (isOver) return;
-      isOver = true;
-      this.#refused(error, reason => (isOpen ? events.closed(reason) : events.answered(failed(reason))));
+      if (isFinished) return;
+      isFinished = true;
+      this.#handleCallError(error, reason =>
+        isOpen ? events.onClose(reason) : events.onReply(failed(reason)),
+      );
     });
     return () => {
-      isOver = true;
+      isFinished = true;
       stream.cancel();
     };
   }
 
   /** Yields the messages of a stream, and reads no faster than the caller takes them. Throws if the stream is refused. */
-  async *all(request: Request): AsyncGenerator<Fields, void, void> {
-    const call = prepared(request);
+  async *iterateStream(request: Request): AsyncGenerator<Fields, void, void> {
+    const call = prepareCall(request);
     if ('failure' in call) {
       yield { failure: call.failure };
       return;
     }
     const { path, requestSerialize, responseDeserialize } = call.method.definition;
     const options = { deadline: deadlineOf(request) };
-    const metadata = this.#metadata();
+    const metadata = this.#buildMetadata();
     const stream = this.#client.makeServerStreamRequest(
       path,
       requestSerialize,
@@ -183,10 +186,10 @@ export class GrpcCalls {
       options,
     );
     try {
-      for await (const message of stream) yield replyOf(call.method, message as Message, request);
+      for await (const message of stream) yield decodeReply(call.method, message as Message, request);
     } catch (error) {
       const reason = failureOf(error as ServiceError);
-      if (reason === undefined) throw withCode(error as Error);
+      if (reason === undefined) throw withSystemCode(error as Error);
       yield { failure: reason };
     } finally {
       stream.cancel();
@@ -197,13 +200,13 @@ export class GrpcCalls {
     this.#client.close();
   }
 
-  #metadata(): Metadata {
+  #buildMetadata(): Metadata {
     const metadata = new Metadata();
-    if (this.#login !== undefined) metadata.set('authorization', authorizationOf(this.#login));
+    if (this.#login !== undefined) metadata.set('authorization', basicAuthHeader(this.#login));
     return metadata;
   }
 
-  #unary(
+  #callUnary(
     { definition }: Method,
     message: Message,
     deadline: number,
@@ -215,33 +218,33 @@ export class GrpcCalls {
       requestSerialize,
       responseDeserialize as (bytes: Buffer) => Message,
       message,
-      this.#metadata(),
+      this.#buildMetadata(),
       { deadline },
       done,
     );
   }
 
   /** A call ended without a reply: the node refused it, or there is no connection. */
-  #refused(error: ServiceError, tell: (reason: Failure) => void): void {
+  #handleCallError(error: ServiceError, onFailure: (reason: Failure) => void): void {
     const reason = failureOf(error);
-    if (reason !== undefined) tell(reason);
+    if (reason !== undefined) onFailure(reason);
     // The caller has already got a timeout.
-    else if (error.code !== status.DEADLINE_EXCEEDED) this.#owner.lost(withCode(error));
+    else if (error.code !== status.DEADLINE_EXCEEDED) this.#owner.lost(withSystemCode(error));
   }
 }
 
 function failureOf({ code, details, metadata }: ServiceError): Failure | undefined {
   return (
-    failureIn(details, name => metadata.get(name)[0]?.toString()) ??
+    failureFromTrailers(details, name => metadata.get(name)[0]?.toString()) ??
     // grpc-js itself refuses messages that are too long for the node.
-    foreignFailure(code, details)
+    failureFromGrpcStatus(code, details)
   );
 }
 
 /** The connection error with its code. gRPC has the code only in the message. */
-function withCode(error: Error): Error {
-  const [, why] = /Last error: (?:Error: )?(.*certificate.*)/i.exec(error.message) ?? [];
-  if (why !== undefined) return new Error(why);
+function withSystemCode(error: Error): Error {
+  const [, reason] = /Last error: (?:Error: )?(.*certificate.*)/i.exec(error.message) ?? [];
+  if (reason !== undefined) return new Error(reason);
   const code = /\b(E[A-Z]{3,})\b/.exec(error.message)?.[1] ?? 'EPIPE';
   return Object.assign(new Error(code), { code });
 }
@@ -249,35 +252,35 @@ function withCode(error: Error): Error {
 function deadlineOf({ timeout }: Request): number {
   return timeout === undefined
     ? Number.POSITIVE_INFINITY
-    : Date.now() + Math.min(timeout + GRACE, LONGEST_DEADLINE);
+    : Date.now() + Math.min(timeout + DEADLINE_GRACE_MS, MAX_DEADLINE_MS);
 }
 
 function methodOf(request: Fields): Method {
-  const method = methods.get(methodName(String(request.op), request));
+  const method = methodsByName.get(methodName(String(request.op), request));
   if (method === undefined) throw new Error(`the schema has no method for ${request.op}`);
   return method;
 }
 
-type Prepared = { readonly method: Method; readonly message: Message } | { readonly failure: Failure };
+type PreparedCall = { readonly method: Method; readonly message: Message } | { readonly failure: Failure };
 
 /**
  * Converts a request to a message. The request is checked here first, as the node would check a line, since protobuf
  * cannot even encode some wrong requests.
  */
-function prepared(request: Request): Prepared {
+function prepareCall(request: Request): PreparedCall {
   try {
-    const { op, id, cluster, ...fields } = checkRequest({ ...request }, EVERY_STAGE) as Fields;
+    const { op, id, cluster, ...fields } = checkRequest({ ...request }, ANY_STAGE) as Fields;
     const method = methodOf({ op, cluster });
     return { method, message: toMessage(method.request, fields) };
   } catch (error) {
     if (error instanceof RaftlineError) return { failure: error.failure };
-    const words = error instanceof Error ? error.message : String(error);
-    return { failure: failure('BAD_REQUEST', words) };
+    const message = error instanceof Error ? error.message : String(error);
+    return { failure: failure('BAD_REQUEST', message) };
   }
 }
 
 /** Converts a reply to the fields of a line. Protobuf omits empty lists, so the request decides which lists there are. */
-function replyOf({ reply }: Method, message: Message, request: Request): Fields {
+function decodeReply({ reply }: Method, message: Message, request: Request): Fields {
   const fields = fromMessage(reply, message);
   if (request.op === 'list') delete fields[request.values === true ? 'keys' : 'entries'];
   return fields;

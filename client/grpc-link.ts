@@ -2,28 +2,28 @@ import { formatAddress } from '../src/wire/address.ts';
 import type { Failure } from '../src/wire/errors.ts';
 import type { Fields } from '../src/wire/grpc.ts';
 import { encodeReply, type Outcome } from '../src/wire/reply.ts';
-import { notGrpc, reasonOf } from './errors.ts';
+import { describeGrpcFailure, describeSocketError } from './errors.ts';
 import type { GrpcCalls, Request } from './grpc-calls.ts';
-import { type DialledAddress, InFlight, type Link, type LinkOwner, type LinkStream } from './link.ts';
+import { type DialledAddress, InFlightCalls, type Link, type LinkOwner, type LinkStream } from './link.ts';
 import type { Login } from './login.ts';
 import { performance, setImmediate } from './timers.ts';
 import type { ClientTls } from './tls.ts';
 
 /** The most bytes that the connection takes at once. */
-const ROOM = 1_048_576;
+const WRITE_CAPACITY_BYTES = 1_048_576;
 /** The most pending calls of a connection. It takes no further requests until some have ended. */
-const MOST_IN_FLIGHT = 1_024;
+const MAX_IN_FLIGHT_CALLS = 1_024;
 
 /** Why gRPC could not be loaded, as text that follows the address. */
-function notLoaded({ code, message }: NodeJS.ErrnoException): string {
+function describeLoadFailure({ code, message }: NodeJS.ErrnoException): string {
   // The package with the client alone does not install gRPC.
   if (code?.endsWith('MODULE_NOT_FOUND') && message.includes('@grpc/'))
     return 'cannot be asked, since gRPC is not installed: run npm install @grpc/grpc-js @grpc/proto-loader';
-  const remedy = 'if a bundler has built this program, make raftline an external package there';
-  return `cannot be asked, since gRPC could not be loaded (${message}): ${remedy}`;
+  const hint = 'if a bundler has built this program, make raftline an external package there';
+  return `cannot be asked, since gRPC could not be loaded (${message}): ${hint}`;
 }
 
-type Line = Request & { readonly id: number; readonly watch?: number };
+type RequestLine = Request & { readonly id: number; readonly watch?: number };
 
 /**
  * A connection to one node over gRPC. It takes the same lines as `LineLink`, makes a gRPC call for each, and converts
@@ -31,18 +31,18 @@ type Line = Request & { readonly id: number; readonly watch?: number };
  */
 export class GrpcLink implements Link {
   readonly name: string;
-  readonly inFlight = new InFlight();
+  readonly inFlight = new InFlightCalls();
   readonly streams = new Map<number, LinkStream>();
   /** Longer than for lines, since HTTP/2 needs one more round trip. */
-  readonly answerTimeout = 2_000;
+  readonly connectTimeoutMs = 2_000;
   readonly #owner: LinkOwner;
-  readonly #ends = new Map<number, () => void>();
+  readonly #watchCancellers = new Map<number, () => void>();
   #calls: GrpcCalls | undefined;
-  #watches = 0;
+  #lastWatchId = 0;
   #dialledAt: number | undefined;
-  #heardAt = 0;
+  #lastReceivedAt = 0;
   #isOpen = false;
-  #isLost = false;
+  #isClosed = false;
   #wasFull = false;
 
   /** `login`: the user for whom all calls are made, if there is one. */
@@ -58,98 +58,101 @@ export class GrpcLink implements Link {
   }
 
   get isOpen(): boolean {
-    return this.#isOpen && !this.#isLost;
+    return this.#isOpen && !this.#isClosed;
   }
 
   get wasOpen(): boolean {
     return this.#isOpen;
   }
 
-  get room(): number {
-    this.#wasFull = this.inFlight.size >= MOST_IN_FLIGHT;
-    return this.#wasFull ? 0 : ROOM;
+  get writeCapacity(): number {
+    this.#wasFull = this.inFlight.size >= MAX_IN_FLIGHT_CALLS;
+    return this.#wasFull ? 0 : WRITE_CAPACITY_BYTES;
   }
 
-  get heardAt(): number {
-    return this.#heardAt;
+  get lastReceivedAt(): number {
+    return this.#lastReceivedAt;
   }
 
   write(text: string): void {
-    for (const line of text.trimEnd().split('\n')) this.#send(JSON.parse(line) as Line);
+    for (const line of text.trimEnd().split('\n')) this.#sendRequest(JSON.parse(line) as RequestLine);
   }
 
-  destroy(why: string): void {
-    if (this.#isLost) return;
-    this.#isLost = true;
+  destroy(reason: string): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#calls?.close();
     // Called later, like the `close` event of a socket, so that the caller of `destroy` can finish first.
-    setImmediate(() => this.#owner.lost(this, why));
+    setImmediate(() => this.#owner.onClose(this, reason));
   }
 
   /** Loads gRPC only when it is used. */
   async #dial(address: DialledAddress, login: Login | undefined, tls: ClientTls | undefined): Promise<void> {
-    const loaded = await import('./grpc-calls.ts').catch(error => this.destroy(notLoaded(error)));
-    if (!loaded || this.#isLost) return;
+    const grpcModule = await import('./grpc-calls.ts').catch(error =>
+      this.destroy(describeLoadFailure(error)),
+    );
+    if (!grpcModule || this.#isClosed) return;
     this.#dialledAt = performance.now();
     const owner = {
       opened: () => {
-        if (this.#isLost) return;
+        if (this.#isClosed) return;
         this.#isOpen = true;
-        this.#owner.opened(this);
+        this.#owner.onOpen(this);
       },
-      lost: (error: Error) => this.destroy(this.#heardAt === 0 ? notGrpc(error) : reasonOf(error)),
+      lost: (error: Error) =>
+        this.destroy(this.#lastReceivedAt === 0 ? describeGrpcFailure(error) : describeSocketError(error)),
     };
-    this.#calls = new loaded.GrpcCalls(address, owner, login, tls);
+    this.#calls = new grpcModule.GrpcCalls(address, owner, login, tls);
   }
 
-  #send({ id, ...request }: Line): void {
+  #sendRequest({ id, ...request }: RequestLine): void {
     if (request.op === 'unwatch') {
-      this.#ends.get(request.watch ?? 0)?.();
-      this.#ends.delete(request.watch ?? 0);
-    } else if (request.op === 'watch') this.#watch(id, request);
-    else this.#calls?.ask(request, outcome => this.#answered(id, outcome));
+      this.#watchCancellers.get(request.watch ?? 0)?.();
+      this.#watchCancellers.delete(request.watch ?? 0);
+    } else if (request.op === 'watch') this.#openWatch(id, request);
+    else this.#calls?.sendUnary(request, outcome => this.#handleReply(id, outcome));
   }
 
   /** On gRPC every watch has its own call, and so the same number. Here each gets a different one. */
-  #watch(id: number, request: Request): void {
-    this.#watches += 1;
-    const watch = this.#watches;
-    const end = this.#calls?.stream(request, {
-      answered: outcome => this.#answered(id, outcome.ok ? { ...outcome, watch } : outcome),
-      pushed: fields => this.#pushed(watch, pushOf(fields, request)),
-      closed: reason => this.#closed(watch, reason),
+  #openWatch(id: number, request: Request): void {
+    this.#lastWatchId += 1;
+    const watch = this.#lastWatchId;
+    const cancel = this.#calls?.openStream(request, {
+      onReply: outcome => this.#handleReply(id, outcome.ok ? { ...outcome, watch } : outcome),
+      onPush: fields => this.#handlePush(watch, toPushFields(fields, request)),
+      onClose: reason => this.#handleStreamClosed(watch, reason),
     });
-    if (end !== undefined) this.#ends.set(watch, end);
+    if (cancel !== undefined) this.#watchCancellers.set(watch, cancel);
   }
 
-  #answered(id: number, outcome: Outcome): void {
-    if (this.#isLost) return;
-    this.#heardAt = performance.now();
-    const call = this.inFlight.answered(id, outcome.ok);
+  #handleReply(id: number, outcome: Outcome): void {
+    if (this.#isClosed) return;
+    this.#lastReceivedAt = performance.now();
+    const call = this.inFlight.takeForReply(id, outcome.ok);
     // The reply to a call that is no longer waited for.
     if (call === undefined) return;
     const reply = { id, ...outcome };
-    this.#owner.replied(this, call, reply, encodeReply(id, outcome));
-    if (this.#wasFull && this.inFlight.size < MOST_IN_FLIGHT) this.#owner.drained(this);
+    this.#owner.onReply(this, call, reply, encodeReply(id, outcome));
+    if (this.#wasFull && this.inFlight.size < MAX_IN_FLIGHT_CALLS) this.#owner.onDrain(this);
   }
 
-  #pushed(watch: number, fields: Fields): void {
-    this.#heardAt = performance.now();
+  #handlePush(watch: number, fields: Fields): void {
+    this.#lastReceivedAt = performance.now();
     const push = { watch, ...fields };
-    this.streams.get(watch)?.pushed(push, JSON.stringify(push).length, this.name);
+    this.streams.get(watch)?.handlePush(push, JSON.stringify(push).length, this.name);
   }
 
-  #closed(watch: number, { definite, retry, ...closed }: Failure): void {
+  #handleStreamClosed(watch: number, { definite, retry, ...closed }: Failure): void {
     const stream = this.streams.get(watch);
     this.streams.delete(watch);
-    this.#ends.delete(watch);
+    this.#watchCancellers.delete(watch);
     const push = { watch, closed };
-    stream?.pushed(push, JSON.stringify(push).length, this.name);
+    stream?.handlePush(push, JSON.stringify(push).length, this.name);
   }
 }
 
 /** Converts a push to the fields of a line. A message also has the lists and numbers that a line omits. */
-function pushOf({ rev, events, progress, ...rest }: Fields, { cluster }: Request): Fields {
+function toPushFields({ rev, events, progress, ...rest }: Fields, { cluster }: Request): Fields {
   if (progress === true) return { rev, ...rest, progress };
   return cluster === true ? { ...rest, events } : { rev, ...rest, events };
 }

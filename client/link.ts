@@ -12,31 +12,31 @@ export type Reply = Success | { readonly ok: false; readonly error: unknown };
 export interface Link {
   readonly name: string;
   /** The calls without a reply, by the id of the attempt. */
-  readonly inFlight: InFlight;
+  readonly inFlight: InFlightCalls;
   /** The streams, by the number that the node gave them. */
   readonly streams: Map<number, LinkStream>;
   readonly dialledAt: number;
   /** Milliseconds that the connection may take to open before the next address is tried. */
-  readonly answerTimeout: number;
+  readonly connectTimeoutMs: number;
   readonly isOpen: boolean;
   readonly wasOpen: boolean;
   /** Bytes that may be written before the node has to read. */
-  readonly room: number;
+  readonly writeCapacity: number;
   /** When the node last sent anything. */
-  readonly heardAt: number;
+  readonly lastReceivedAt: number;
   write(text: string): void;
   /** Closes the connection. The owner gets `why`, in words that follow the address. */
-  destroy(why: string): void;
+  destroy(reason: string): void;
 }
 
 /** Uses connections, and handles their events. */
 export interface LinkOwner {
-  opened(link: Link): void;
+  onOpen(link: Link): void;
   /** The connection has room again. */
-  drained(link: Link): void;
-  replied(link: Link, call: Call, reply: Reply, line: string): void;
+  onDrain(link: Link): void;
+  onReply(link: Link, call: Call, reply: Reply, line: string): void;
   /** The last event, which comes once. */
-  lost(link: Link, why: string): void;
+  onClose(link: Link, reason: string): void;
 }
 
 /** An address to connect to, and the host name that was resolved to it, if any. */
@@ -51,53 +51,56 @@ export type Dial = (address: DialledAddress, owner: LinkOwner) => Link;
 export class LinkStream implements Stream {
   readonly op: string;
   readonly #listener: StreamListener;
-  readonly #over: (stream: LinkStream) => void;
-  #isOver = false;
+  readonly #onFinished: (stream: LinkStream) => void;
+  #isFinished = false;
 
-  constructor(op: string, listener: StreamListener, over: (stream: LinkStream) => void) {
+  constructor(op: string, listener: StreamListener, onFinished: (stream: LinkStream) => void) {
     this.op = op;
     this.#listener = listener;
-    this.#over = over;
+    this.#onFinished = onFinished;
   }
 
-  get isOver(): boolean {
-    return this.#isOver;
+  get isFinished(): boolean {
+    return this.#isFinished;
   }
 
-  opened(reply: Success): void {
-    this.#listener.opened(reply);
+  handleOpen(reply: Success): void {
+    this.#listener.onOpen(reply);
   }
 
   /** `address` is that of the node that pushed it. */
-  pushed(push: Push, size: number, address: string): void {
-    if (this.#isOver) return;
-    if (push.closed === undefined) this.#listener.pushed(push, size);
-    else this.end(closedBy(push.closed, this.op, address));
+  handlePush(push: Push, size: number, address: string): void {
+    if (this.#isFinished) return;
+    if (push.closed === undefined) this.#listener.onPush(push, size);
+    else this.end(streamClosedError(push.closed, this.op, address));
   }
 
   end(error: ClientError): void {
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     this.close();
-    this.#listener.ended(error);
+    this.#listener.onEnd(error);
   }
 
   close(): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    this.#over(this);
+    if (this.#isFinished) return;
+    this.#isFinished = true;
+    this.#onFinished(this);
   }
 }
 
 /** A stream changes nothing, and can be requested again. */
-const UNKNOWN = { definite: true, retry: true };
+const UNKNOWN_ERROR_TRAITS = { definite: true, retry: true };
 
 /**
  * The error with which a node has closed a stream. The push has only the code, which determines `definite` and `retry`.
  */
-function closedBy(closed: unknown, op: string, address: string): ClientError {
+function streamClosedError(closed: unknown, op: string, address: string): ClientError {
   const { code } = (closed ?? {}) as { code?: unknown };
-  const known = typeof code === 'string' && Object.hasOwn(ERRORS, code) ? ERRORS[code as ErrorCode] : UNKNOWN;
-  return replyError({ ...known, ...(closed as object) }, op, address, '');
+  const traits =
+    typeof code === 'string' && Object.hasOwn(ERRORS, code)
+      ? ERRORS[code as ErrorCode]
+      : UNKNOWN_ERROR_TRAITS;
+  return replyError({ ...traits, ...(closed as object) }, op, address, '');
 }
 
 /** A line that a node pushes, such as the events of a watch. */
@@ -109,14 +112,14 @@ export interface Push {
 /** Handles the events of a stream. It is not called after `close` of the stream. */
 export interface StreamListener {
   /** The node has accepted the request. This reply comes before the first push. */
-  opened(reply: Success): void;
+  onOpen(reply: Success): void;
   /** `size`: characters of the line. */
-  pushed(push: Push, size: number): void;
+  onPush(push: Push, size: number): void;
   /**
    * The last event, which comes once. The request was refused, the node has closed the stream, or the connection is
    * lost or no longer used. With `retry`, another request may continue where this stream ended.
    */
-  ended(error: ClientError): void;
+  onEnd(error: ClientError): void;
 }
 
 /** A stream of pushes that was requested. */
@@ -125,85 +128,86 @@ export interface Stream {
   close(): void;
 }
 
-/** The most ids between the oldest and the newest call in `#row`. */
-const MOST_PLACES = 16_384;
+/** The most ids between the oldest and the newest call in `#sequential`. */
+const MAX_ID_SPAN = 16_384;
 
 /** The calls that wait for replies on one connection, by the ids of their attempts. */
-export class InFlight {
+export class InFlightCalls {
   /** Ids are consecutive, and most calls end in the same order. */
-  readonly #row = new IndexedQueue<Call>();
+  readonly #sequential = new IndexedQueue<Call>();
   /** The few other calls: the client's own requests, which have negative ids, and calls that have waited very long. */
-  readonly #others = new Map<number, Call>();
+  readonly #outOfSequence = new Map<number, Call>();
   /** Calls that were sent to another node, too, since this one does not answer. It may only be slow, or far away. */
-  readonly #late = new Map<number, Call>();
+  readonly #resent = new Map<number, Call>();
 
   get size(): number {
-    return this.#row.size + this.#others.size;
+    return this.#sequential.size + this.#outOfSequence.size;
   }
 
   /** Whether no call waits for this connection. */
   get isIdle(): boolean {
-    return this.size === 0 && this.#late.size === 0;
+    return this.size === 0 && this.#resent.size === 0;
   }
 
   get(id: number): Call | undefined {
-    return this.#row.get(id) ?? this.#others.get(id);
+    return this.#sequential.get(id) ?? this.#outOfSequence.get(id);
   }
 
   /**
    * Removes and returns the call of a reply, if the reply counts. For a call that was sent to another node, too, only
    * a final result counts.
    */
-  answered(id: number, isDone: boolean): Call | undefined {
+  takeForReply(id: number, isSuccess: boolean): Call | undefined {
     const call = this.get(id);
     if (call !== undefined) {
       this.delete(id);
       return call;
     }
-    const late = this.#late.get(id);
-    this.#late.delete(id);
-    return isDone && late?.isSettled === false ? late : undefined;
+    const resent = this.#resent.get(id);
+    this.#resent.delete(id);
+    return isSuccess && resent?.isSettled === false ? resent : undefined;
   }
 
   /** A call is sent to another node. A reply on this connection still counts if it comes. */
-  leave(id: number, call: Call): void {
+  markResent(id: number, call: Call): void {
     this.delete(id);
-    this.#late.set(id, call);
+    this.#resent.set(id, call);
   }
 
   /** Forgets calls that were sent to another node and are settled, or too old. */
-  tidy(now: number): void {
-    for (const [id, call] of this.#late) if (call.isSettled || call.deadline <= now) this.#late.delete(id);
+  pruneResent(now: number): void {
+    for (const [id, call] of this.#resent)
+      if (call.isSettled || call.deadline <= now) this.#resent.delete(id);
   }
 
   /** Adds a call. Positive ids must only grow. */
   set(id: number, call: Call): void {
     if (id < 1) {
-      this.#others.set(id, call);
+      this.#outOfSequence.set(id, call);
       return;
     }
-    if (this.#row.size > 0 && id - this.#row.firstIndex >= MOST_PLACES) {
-      for (const [old, waiting] of this.#row) this.#others.set(old, waiting);
-      this.#row.clear();
+    if (this.#sequential.size > 0 && id - this.#sequential.firstIndex >= MAX_ID_SPAN) {
+      for (const [oldId, oldCall] of this.#sequential) this.#outOfSequence.set(oldId, oldCall);
+      this.#sequential.clear();
     }
-    this.#row.set(id, call);
+    this.#sequential.set(id, call);
   }
 
   delete(id: number): void {
-    if (this.#row.get(id) === undefined) this.#others.delete(id);
-    else this.#row.delete(id);
+    if (this.#sequential.get(id) === undefined) this.#outOfSequence.delete(id);
+    else this.#sequential.delete(id);
   }
 
   clear(): void {
-    this.#row.clear();
-    this.#others.clear();
-    this.#late.clear();
+    this.#sequential.clear();
+    this.#outOfSequence.clear();
+    this.#resent.clear();
   }
 
   /** The ids and their calls, without those that are deleted meanwhile. */
   *[Symbol.iterator](): Generator<[number, Call], void, void> {
-    yield* this.#row;
-    yield* this.#others;
+    yield* this.#sequential;
+    yield* this.#outOfSequence;
   }
 
   *values(): Generator<Call, void, void> {

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { RaftlineError, refuse, systemWords } from '../src/wire/errors.ts';
+import { describeSystemError, RaftlineError, rejectRequest } from '../src/wire/errors.ts';
 import { decodeTextFile } from '../src/wire/text-file.ts';
 
 /** The user as whom a client logs in. */
@@ -10,15 +10,15 @@ export interface Login {
 }
 
 /** The beginning of an address: the protocol and the user, which are both optional. */
-const BEGINNING = /^\s*(?:[a-z]+:\/\/)?(?:(.*)@)?/i;
+const SCHEME_AND_USER = /^\s*(?:[a-z]+:\/\/)?(?:(.*)@)?/i;
 
 /** The user that an address names, as in `raftline://app@host:7001`. Throws when there is a password as well. */
-export function userIn(address: string): string | undefined {
-  const user = BEGINNING.exec(address)?.[1];
+export function parseAddressUser(address: string): string | undefined {
+  const user = SCHEME_AND_USER.exec(address)?.[1];
   if (user?.includes(':')) {
     // Other users of the machine could see it in the list of processes.
-    const remedy = 'set RAFTLINE_PASSWORD or RAFTLINE_PASSWORD_FILE, or give the option "password"';
-    refuse('BAD_REQUEST', `an address cannot contain a password: ${remedy}`);
+    const hint = 'set RAFTLINE_PASSWORD or RAFTLINE_PASSWORD_FILE, or give the option "password"';
+    rejectRequest('BAD_REQUEST', `an address cannot contain a password: ${hint}`);
   }
   return user;
 }
@@ -32,46 +32,49 @@ export function withoutUser(address: string): string {
  * The login of a client. The user is `named`, or comes from `RAFTLINE_USER`. The password is `given`, or comes from
  * `RAFTLINE_PASSWORD` or from the file `RAFTLINE_PASSWORD_FILE`. Undefined without a user, or if `named` is empty.
  */
-export function loginFor(named: string | undefined, given: string | undefined): Login | undefined {
+export function resolveLogin(
+  explicitUser: string | undefined,
+  explicitPassword: string | undefined,
+): Login | undefined {
   const { RAFTLINE_USER, RAFTLINE_PASSWORD, RAFTLINE_PASSWORD_FILE: file } = process.env;
-  const user = named ?? RAFTLINE_USER;
+  const user = explicitUser ?? RAFTLINE_USER;
   if (!user) return undefined;
-  const password = given ?? typed ?? (RAFTLINE_PASSWORD || undefined);
+  const password = explicitPassword ?? promptedPassword ?? (RAFTLINE_PASSWORD || undefined);
   if (password !== undefined) return { user, password: () => password };
   if (file) {
-    let last = passwordFrom(file);
+    let lastPassword = readPasswordFile(file);
     const password = () => {
       try {
-        last = passwordFrom(file);
+        lastPassword = readPasswordFile(file);
       } catch {
         // The file may be replaced at this moment. The earlier password is used meanwhile.
       }
-      return last;
+      return lastPassword;
     };
     return { user, password };
   }
-  const remedy = 'set RAFTLINE_PASSWORD or RAFTLINE_PASSWORD_FILE';
-  refuse('BAD_REQUEST', `the password of the user ${user} is missing: ${remedy}`);
+  const hint = 'set RAFTLINE_PASSWORD or RAFTLINE_PASSWORD_FILE';
+  rejectRequest('BAD_REQUEST', `the password of the user ${user} is missing: ${hint}`);
 }
 
 /** The first line of a file, as editors and secret stores write it. */
-export function passwordFrom(path: string): string {
+export function readPasswordFile(path: string): string {
   try {
     return decodeTextFile(readFileSync(path), `the password file ${path}`).split(/\r?\n/, 1)[0] ?? '';
   } catch (error) {
     if (error instanceof RaftlineError) throw error;
-    refuse('BAD_REQUEST', `the password file ${systemWords(error as Error, path)}`);
+    rejectRequest('BAD_REQUEST', `the password file ${describeSystemError(error as Error, path)}`);
   }
 }
 
 /** A password that was typed at the terminal. It is not put into the environment, which child processes inherit. */
-let typed: string | undefined;
+let promptedPassword: string | undefined;
 
-export function rememberPassword(password: string): void {
-  typed = password;
+export function setPromptedPassword(password: string): void {
+  promptedPassword = password;
 }
 
 /** The value of the metadata `authorization` for calls over gRPC. */
-export function authorizationOf({ user, password }: Login): string {
+export function basicAuthHeader({ user, password }: Login): string {
   return `Basic ${Buffer.from(`${user}:${password()}`).toString('base64')}`;
 }

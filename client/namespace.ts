@@ -1,13 +1,13 @@
 import type { Condition } from '../src/wire/key-ops.ts';
 import type { Success } from '../src/wire/reply.ts';
-import { afterPrefix, byCodePoint } from '../src/wire/text.ts';
+import { byCodePoint, prefixEnd } from '../src/wire/text.ts';
 import type { Fields } from './call.ts';
 import type { Stream, StreamListener } from './link.ts';
 import type { CallOptions } from './options.ts';
 import type { ClientContext } from './recipes/context.ts';
 
 /** The operations that name keys. The others are about the cluster, its leases and its users. */
-const KEYED: ReadonlySet<unknown> = new Set([
+const KEYED_OPS: ReadonlySet<unknown> = new Set([
   'get',
   'set',
   'add',
@@ -26,46 +26,46 @@ const KEYED: ReadonlySet<unknown> = new Set([
  * A key may begin with `/` or not: both name the same key, and a reply names it as the request did.
  */
 export class Namespace implements ClientContext {
-  readonly #outer: ClientContext;
+  readonly #parent: ClientContext;
   readonly #prefix: string;
 
-  constructor(outer: ClientContext, prefix: string) {
-    this.#outer = outer;
+  constructor(parent: ClientContext, prefix: string) {
+    this.#parent = parent;
     this.#prefix = prefix.endsWith('/') ? prefix : `${prefix}/`;
   }
 
   get timeout(): number {
-    return this.#outer.timeout;
+    return this.#parent.timeout;
   }
 
   get failFast(): boolean {
-    return this.#outer.failFast;
+    return this.#parent.failFast;
   }
 
   get clusterLevel(): number {
-    return this.#outer.clusterLevel;
+    return this.#parent.clusterLevel;
   }
 
   get clusterReplaced(): AbortSignal {
-    return this.#outer.clusterReplaced;
+    return this.#parent.clusterReplaced;
   }
 
   request(op: string, fields: Fields, options?: CallOptions): Promise<Success> {
-    if (!KEYED.has(op)) return this.#outer.request(op, fields, options);
-    const reply = this.#outer.request(op, this.#sent(op, fields), options);
-    return reply.then(found => {
-      const received = this.#received(fields, found) as Success;
+    if (!KEYED_OPS.has(op)) return this.#parent.request(op, fields, options);
+    const reply = this.#parent.request(op, this.#prefixFields(op, fields), options);
+    return reply.then(replyFields => {
+      const stripped = this.#stripPrefixes(fields, replyFields) as Success;
       // For all other operations `next` is a key.
-      return op === 'changes' ? { ...received, next: found.next } : received;
+      return op === 'changes' ? { ...stripped, next: replyFields.next } : stripped;
     });
   }
 
   open(op: string, fields: Fields, listener: StreamListener): Stream {
-    if (fields.cluster === true) return this.#outer.open(op, fields, listener);
-    return this.#outer.open(op, this.#sent(op, fields), {
-      opened: reply => listener.opened(reply),
-      pushed: (push, size) => listener.pushed({ ...push, ...this.#received(fields, push) }, size),
-      ended: error => listener.ended(error),
+    if (fields.cluster === true) return this.#parent.open(op, fields, listener);
+    return this.#parent.open(op, this.#prefixFields(op, fields), {
+      onOpen: reply => listener.onOpen(reply),
+      onPush: (push, size) => listener.onPush({ ...push, ...this.#stripPrefixes(fields, push) }, size),
+      onEnd: error => listener.onEnd(error),
     });
   }
 
@@ -73,69 +73,75 @@ export class Namespace implements ClientContext {
     return key.startsWith('/') ? key : `/${key}`;
   }
 
-  switchNode(why: string): void {
-    this.#outer.switchNode(why);
+  switchNode(reason: string): void {
+    this.#parent.switchNode(reason);
   }
 
   endOnClose(end: () => Promise<void>, until?: () => number): () => void {
-    return this.#outer.endOnClose(end, until);
+    return this.#parent.endOnClose(end, until);
   }
 
-  #full(key: string): string {
+  #addPrefix(key: string): string {
     return this.#prefix + key.replace(/^\//, '');
   }
 
   /** The fields of a request or of an operation in a `txn`, with whole keys. */
-  #sent(op: unknown, fields: Fields): Fields {
-    const sent: Record<string, unknown> = { ...fields };
+  #prefixFields(op: unknown, fields: Fields): Fields {
+    const prefixed: Record<string, unknown> = { ...fields };
     // Without a prefix, a list would have all keys of the store.
-    if (op === 'list') sent.prefix ??= '';
+    if (op === 'list') prefixed.prefix ??= '';
     for (const name of op === 'changes' ? ['key', 'prefix'] : ['key', 'prefix', 'after'])
-      if (typeof sent[name] === 'string') sent[name] = this.#full(sent[name]);
-    if (typeof sent.to === 'string') sent.to = this.#end(String(fields.key), sent.to);
-    if (Array.isArray(sent.if)) sent.if = sent.if.map(condition => this.#condition(condition));
-    else if (sent.if !== undefined) sent.if = this.#condition(sent.if as Condition);
+      if (typeof prefixed[name] === 'string') prefixed[name] = this.#addPrefix(prefixed[name]);
+    if (typeof prefixed.to === 'string') prefixed.to = this.#prefixRangeEnd(String(fields.key), prefixed.to);
+    if (Array.isArray(prefixed.if))
+      prefixed.if = prefixed.if.map(condition => this.#prefixCondition(condition));
+    else if (prefixed.if !== undefined) prefixed.if = this.#prefixCondition(prefixed.if as Condition);
     for (const name of ['then', 'else'])
-      if (Array.isArray(sent[name])) sent[name] = sent[name].map(each => this.#sent(each.op, each));
-    return sent;
+      if (Array.isArray(prefixed[name]))
+        prefixed[name] = prefixed[name].map(item => this.#prefixFields(item.op, item));
+    return prefixed;
   }
 
-  #condition(condition: Condition): Condition {
+  #prefixCondition(condition: Condition): Condition {
     const { key, to } = condition;
     if (key === undefined) return condition;
-    const whole = { ...condition, key: this.#full(key) };
-    return to === undefined ? whole : { ...whole, to: this.#end(key, to) };
+    const prefixed = { ...condition, key: this.#addPrefix(key) };
+    return to === undefined ? prefixed : { ...prefixed, to: this.#prefixRangeEnd(key, to) };
   }
 
   /** The end of a range that begins at `key`. No range leaves the namespace. */
-  #end(key: string, to: string): string {
-    if (to !== '' && byCodePoint(to, key) <= 0) return this.#full(key);
+  #prefixRangeEnd(key: string, to: string): string {
+    if (to !== '' && byCodePoint(to, key) <= 0) return this.#addPrefix(key);
     // `/a` and `a` are the same key here. So a range from `/a` that ends behind all keys with a slash has all that follow.
-    const isOpen = to === '' || (key.startsWith('/') && !to.startsWith('/'));
-    return isOpen ? (afterPrefix(this.#prefix) ?? '') : this.#full(to);
+    const isOpenEnded = to === '' || (key.startsWith('/') && !to.startsWith('/'));
+    return isOpenEnded ? (prefixEnd(this.#prefix) ?? '') : this.#addPrefix(to);
   }
 
   /** What a node has sent for these fields, with the keys as the program knows them. */
-  #received(asked: Fields, found: Fields): Fields {
-    const hasSlash = String(asked.key ?? asked.prefix ?? '').startsWith('/');
-    const inner = (key: unknown) => {
+  #stripPrefixes(requestFields: Fields, replyFields: Fields): Fields {
+    const hasSlash = String(requestFields.key ?? requestFields.prefix ?? '').startsWith('/');
+    const stripPrefix = (key: unknown) => {
       if (typeof key !== 'string') return key;
       const name = key.slice(this.#prefix.length);
-      // A name that begins with a slash needs another one, since `#full` takes one away.
+      // A name that begins with a slash needs another one, since `#addPrefix` takes one away.
       return hasSlash || name.startsWith('/') ? `/${name}` : name;
     };
-    const received: Record<string, unknown> = { ...found };
-    for (const name of ['key', 'next']) if (name in received) received[name] = inner(received[name]);
-    if (Array.isArray(received.keys)) received.keys = received.keys.map(inner);
+    const stripped: Record<string, unknown> = { ...replyFields };
+    for (const name of ['key', 'next']) if (name in stripped) stripped[name] = stripPrefix(stripped[name]);
+    if (Array.isArray(stripped.keys)) stripped.keys = stripped.keys.map(stripPrefix);
     for (const name of ['entries', 'events', 'changes'])
-      if (Array.isArray(received[name]))
-        received[name] = received[name].map(each =>
-          'key' in each ? { ...each, key: inner(each.key) } : each,
+      if (Array.isArray(stripped[name]))
+        stripped[name] = stripped[name].map(item =>
+          'key' in item ? { ...item, key: stripPrefix(item.key) } : item,
         );
-    if (Array.isArray(received.results)) {
-      const ops = (received.succeeded === true ? asked.then : asked.else) as readonly Fields[];
-      received.results = received.results.map((result, at) => this.#received(ops[at] ?? {}, result));
+    if (Array.isArray(stripped.results)) {
+      const ops = (
+        stripped.succeeded === true ? requestFields.then : requestFields.else
+      ) as readonly Fields[];
+      stripped.results = stripped.results.map((result, index) =>
+        this.#stripPrefixes(ops[index] ?? {}, result),
+      );
     }
-    return received;
+    return stripped;
   }
 }

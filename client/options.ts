@@ -325,7 +325,7 @@ type AnyOptions = ClientOptions &
   OnceOptions;
 
 /** Their names. A new option is missing here until the program compiles again. */
-const NAMES: Readonly<Record<keyof AnyOptions, true>> = {
+const OPTION_NAMES: Readonly<Record<keyof AnyOptions, true>> = {
   attempts: true,
   by: true,
   depth: true,
@@ -371,9 +371,9 @@ const NAMES: Readonly<Record<keyof AnyOptions, true>> = {
  */
 export function checkOptions(op: string, options: object, takesCondition = false): void {
   for (const [name, value] of Object.entries(options)) {
-    const isKnown = name === 'if' ? takesCondition : Object.hasOwn(NAMES, name);
+    const isKnown = name === 'if' ? takesCondition : Object.hasOwn(OPTION_NAMES, name);
     if (isKnown || value === undefined) continue;
-    const words = `${op} has no option ${excerpt(name)}: correct its name, or leave it out`;
-    throw localError('BAD_REQUEST', words, { op }, { field: name });
+    const message = `${op} has no option ${excerpt(name)}: correct its name, or leave it out`;
+    throw localError('BAD_REQUEST', message, { op }, { field: name });
   }
 }

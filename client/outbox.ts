@@ -16,7 +16,7 @@ export class Outbox {
   readonly #paused = new Set<Call>();
   #nextId = 1;
   /** The client's own requests have negative ids, so that the ids of the caller's requests have no gaps. */
-  #nextOwnId = -1;
+  #nextInternalId = -1;
 
   /** The number of calls to send now. */
   get size(): number {
@@ -39,8 +39,8 @@ export class Outbox {
   }
 
   /** Whether all calls to send now may go to any cluster. */
-  get isUnbound(): boolean {
-    return this.#queue.every(call => !call.isBound || call.isSettled);
+  get isClusterIndependent(): boolean {
+    return this.#queue.every(call => !call.isClusterBound || call.isSettled);
   }
 
   /** Whether all calls to send now are discardable. */
@@ -63,9 +63,9 @@ export class Outbox {
   }
 
   /** An id for a request of the client itself. */
-  ownId(): number {
-    const id = this.#nextOwnId;
-    this.#nextOwnId -= 1;
+  nextInternalId(): number {
+    const id = this.#nextInternalId;
+    this.#nextInternalId -= 1;
     return id;
   }
 
@@ -73,28 +73,28 @@ export class Outbox {
   sendTo(link: Link): void {
     const now = performance.now();
     const queue = this.#queue;
-    let room = link.room;
+    let capacity = link.writeCapacity;
     let text = '';
-    let at = 0;
-    for (; at < queue.length && room > 0; at += 1) {
-      const call = queue[at];
+    let index = 0;
+    for (; index < queue.length && capacity > 0; index += 1) {
+      const call = queue[index];
       if (call === undefined || call.isSettled) continue;
-      const line = this.#lineOf(call, link, now);
-      room -= line.length;
+      const line = this.#startAttempt(call, link, now);
+      capacity -= line.length;
       text += line;
     }
-    this.#queue = at === queue.length ? [] : queue.slice(at);
+    this.#queue = index === queue.length ? [] : queue.slice(index);
     if (text !== '') link.write(text);
   }
 
   /** Sends a request of the client itself, before the waiting ones. */
-  sendOne(call: Call, link: Link): void {
-    link.write(this.#lineOf(call, link, performance.now()));
+  sendImmediately(call: Call, link: Link): void {
+    link.write(this.#startAttempt(call, link, performance.now()));
   }
 
-  #lineOf(call: Call, link: Link, now: number): string {
-    const id = call.isOwn ? this.ownId() : this.#nextId++;
-    const line = call.line(id, now);
+  #startAttempt(call: Call, link: Link, now: number): string {
+    const id = call.isOwn ? this.nextInternalId() : this.#nextId++;
+    const line = call.encodeAttempt(id, now);
     link.inFlight.set(id, call);
     return line;
   }
@@ -107,12 +107,12 @@ export class Outbox {
   }
 
   /** The calls whose deadline has passed before they were sent. */
-  overdue(now: number): Call[] {
+  overdueCalls(now: number): Call[] {
     return this.#queue.filter(call => !call.isSettled && call.deadline <= now);
   }
 
   /** Removes the settled calls. */
-  tidy(): void {
+  dropSettled(): void {
     this.#queue = this.#queue.filter(call => !call.isSettled);
   }
 

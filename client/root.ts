@@ -1,32 +1,32 @@
-import { TIMEOUT, usualTimeout } from '../src/wire/limits.ts';
+import { DEFAULT_REQUEST_TIMEOUT_MS, defaultTimeoutMs } from '../src/wire/limits.ts';
 import type { Success } from '../src/wire/reply.ts';
 import { excerpt } from '../src/wire/text.ts';
 import { parseTargets } from './addresses.ts';
 import { Call, type Fields } from './call.ts';
-import { type ClientError, localError, traced } from './errors.ts';
+import { type ClientError, localError, rethrowWithCallerStack } from './errors.ts';
 import { Exchange } from './exchange.ts';
 import type { Stream, StreamListener } from './link.ts';
-import { type ClientEvents, Monitor } from './monitor.ts';
+import { type ClientEvents, ConnectionMonitor } from './monitor.ts';
 import { type CallOptions, type ClientOptions, checkOptions } from './options.ts';
 import type { ClientContext } from './recipes/context.ts';
-import { notRevoked } from './recipes/lease.ts';
+import { notRevokedError } from './recipes/lease.ts';
 import { followLeader } from './recipes/watch.ts';
 import { clearTimeout, setTimeout } from './timers.ts';
 
 /** Milliseconds that `close` waits for the cluster to end the leases of the client. */
-const CLOSE_TIMEOUT = 1_000;
+const CLOSE_TIMEOUT_MS = 1_000;
 
 /**
  * What a client and its recipes share: the exchange of requests and replies, and everything that has to be ended when
  * the client is closed.
  */
-export class Root implements ClientContext {
+export class RootContext implements ClientContext {
   readonly timeout: number;
   /** The timeout that the program has chosen for all requests. */
-  readonly #chosenTimeout: number | undefined;
+  readonly #explicitTimeout: number | undefined;
   readonly failFast: boolean;
   readonly #exchange: Exchange;
-  readonly #monitor = new Monitor();
+  readonly #monitor = new ConnectionMonitor();
   readonly #scheme: string;
   /** The function that ends each open handle, and the time at which it ends by itself, if it has one. */
   readonly #handles = new Map<() => Promise<void>, (() => number) | undefined>();
@@ -36,12 +36,12 @@ export class Root implements ClientContext {
   constructor(addresses: string | readonly string[], options: ClientOptions) {
     checkOptions('connect', options);
     const { failFast = false, session = true, shuffle = true, lookup, timeout } = options;
-    this.timeout = timeout ?? TIMEOUT;
-    this.#chosenTimeout = timeout;
+    this.timeout = timeout ?? DEFAULT_REQUEST_TIMEOUT_MS;
+    this.#explicitTimeout = timeout;
     this.failFast = failFast;
     const targets = parseTargets(addresses, options);
-    const secure = targets.tls === undefined ? '' : 's';
-    this.#scheme = targets.isGrpc ? `grpc${secure}://` : secure && 'raftlines://';
+    const tlsSuffix = targets.tls === undefined ? '' : 's';
+    this.#scheme = targets.isGrpc ? `grpc${tlsSuffix}://` : tlsSuffix && 'raftlines://';
     this.#exchange = new Exchange(targets.addresses, {
       dial: targets.dial,
       failFast,
@@ -54,7 +54,7 @@ export class Root implements ClientContext {
 
   /** Whether the program has set `timeout`, which then also limits the wait for a watch or a registration to start. */
   get hasExplicitTimeout(): boolean {
-    return this.#chosenTimeout !== undefined;
+    return this.#explicitTimeout !== undefined;
   }
 
   get address(): string {
@@ -77,17 +77,22 @@ export class Root implements ClientContext {
     return this.#unreleased;
   }
 
-  on<Name extends keyof ClientEvents>(event: Name, listener: (news: ClientEvents[Name]) => void): () => void {
+  on<Name extends keyof ClientEvents>(
+    event: Name,
+    listener: (payload: ClientEvents[Name]) => void,
+  ): () => void {
     if (event === 'connected' || event === 'disconnected')
       return this.#monitor.on(event, listener as () => void);
     if (event !== 'leader') {
-      const words = `a client tells of "connected", "disconnected" and "leader", not of ${excerpt(String(event))}`;
-      throw localError('BAD_REQUEST', words, { op: 'on' });
+      const message = `a client tells of "connected", "disconnected" and "leader", not of ${excerpt(String(event))}`;
+      throw localError('BAD_REQUEST', message, { op: 'on' });
     }
-    const stop = new AbortController();
-    const end = () => stop.abort();
-    const forget = this.endOnClose(async () => end());
-    void followLeader(this, listener as (leader: ClientEvents['leader']) => void, stop.signal).then(forget);
+    const stopController = new AbortController();
+    const end = () => stopController.abort();
+    const unregister = this.endOnClose(async () => end());
+    void followLeader(this, listener as (leader: ClientEvents['leader']) => void, stopController.signal).then(
+      unregister,
+    );
     return end;
   }
 
@@ -102,13 +107,14 @@ export class Root implements ClientContext {
   #submit(op: string, fields: Fields, options: CallOptions, wantsLine: boolean): Promise<unknown> {
     return new Promise(resolve => {
       checkOptions(op, options);
-      const { timeout = this.#chosenTimeout, signal } = options;
-      const caller = this.#monitor.isPrinting ? new Error() : undefined;
-      const fail = (error: Error) => resolve(traced(error, caller));
-      const usual = usualTimeout(op);
-      const sentTimeout = timeout === undefined && usual > TIMEOUT ? usual : undefined;
+      const { timeout = this.#explicitTimeout, signal } = options;
+      const callSite = this.#monitor.isDebugEnabled ? new Error() : undefined;
+      const fail = (error: Error) => resolve(rethrowWithCallerStack(error, callSite));
+      const defaultTimeout = defaultTimeoutMs(op);
+      const sentTimeout =
+        timeout === undefined && defaultTimeout > DEFAULT_REQUEST_TIMEOUT_MS ? defaultTimeout : undefined;
       const call = new Call(
-        { op, fields, timeout: timeout ?? TIMEOUT, sentTimeout, wantsLine },
+        { op, fields, timeout: timeout ?? DEFAULT_REQUEST_TIMEOUT_MS, sentTimeout, wantsLine },
         resolve,
         fail,
       );
@@ -124,12 +130,12 @@ export class Root implements ClientContext {
     return key;
   }
 
-  switchNode(why: string): void {
-    this.#exchange.switchNode(why);
+  switchNode(reason: string): void {
+    this.#exchange.switchNode(reason);
   }
 
-  endOnClose(end: () => Promise<void>, until?: () => number): () => void {
-    this.#handles.set(end, until);
+  endOnClose(end: () => Promise<void>, expiresBy?: () => number): () => void {
+    this.#handles.set(end, expiresBy);
     return () => this.#handles.delete(end);
   }
 
@@ -139,8 +145,8 @@ export class Root implements ClientContext {
   }
 
   async #close(): Promise<void> {
-    const until = await this.#endHandles();
-    if (until !== undefined) this.#unreleased = notRevoked(until);
+    const expiresBy = await this.#closeHandles();
+    if (expiresBy !== undefined) this.#unreleased = notRevokedError(expiresBy);
     await this.#exchange.close();
   }
 
@@ -148,16 +154,16 @@ export class Root implements ClientContext {
    * Ends all handles. If the cluster does not confirm that in time, resolves with the time at which the last lease ends
    * by itself.
    */
-  async #endHandles(): Promise<number | undefined> {
+  async #closeHandles(): Promise<number | undefined> {
     if (this.#handles.size === 0) return undefined;
-    const ends = Promise.allSettled([...this.#handles.keys()].map(end => end()));
+    const allClosed = Promise.allSettled([...this.#handles.keys()].map(end => end()));
     let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<void>(resolve => {
-      timer = setTimeout(resolve, CLOSE_TIMEOUT);
+    const timedOut = new Promise<void>(resolve => {
+      timer = setTimeout(resolve, CLOSE_TIMEOUT_MS);
     });
-    await Promise.race([ends, late]);
+    await Promise.race([allClosed, timedOut]);
     clearTimeout(timer);
-    const left = [...this.#handles.values()].flatMap(until => until?.() ?? []);
-    return left.length === 0 ? undefined : Math.max(...left);
+    const expiryTimes = [...this.#handles.values()].flatMap(expiresBy => expiresBy?.() ?? []);
+    return expiryTimes.length === 0 ? undefined : Math.max(...expiryTimes);
   }
 }

@@ -5,9 +5,9 @@ import { type Link, LinkStream, type Stream, type StreamListener } from './link.
 import { clearInterval, setInterval } from './timers.ts';
 
 /** Milliseconds between two checks of a node that pushes streams, by default. */
-const CHECK = 2_000;
+const LEADER_CHECK_INTERVAL_MS = 2_000;
 /** A node counts as cut off after this many answers in a row without a leader. One may be due to an election. */
-const MOST_WITHOUT_LEADER = 2;
+const MAX_LEADERLESS_CHECKS = 2;
 
 /** Owns the connections. */
 export interface StreamsOwner {
@@ -15,7 +15,7 @@ export interface StreamsOwner {
   /** Asks the node to end a stream that is no longer needed. */
   unwatch(link: Link, watch: number): void;
   /** The node of the current connection is cut off: changes to another node. */
-  switchNode(why: string): void;
+  switchNode(reason: string): void;
 }
 
 /**
@@ -27,90 +27,91 @@ export interface StreamsOwner {
  */
 export class Streams {
   readonly #owner: StreamsOwner;
-  readonly #between: number;
+  readonly #checkIntervalMs: number;
   /** Requested streams without an answer yet. */
-  readonly #asked = new Map<Call, LinkStream>();
+  readonly #pending = new Map<Call, LinkStream>();
   /** All streams, each with its connection and its number there, once the node has accepted it. */
-  readonly #open = new Map<LinkStream, { readonly link: Link; readonly watch: number } | undefined>();
-  #checks: NodeJS.Timeout | undefined;
-  #withoutLeader = 0;
+  readonly #attachments = new Map<LinkStream, { readonly link: Link; readonly watch: number } | undefined>();
+  #checkTimer: NodeJS.Timeout | undefined;
+  #leaderlessChecks = 0;
 
   /** `between`: milliseconds from one check to the next. */
-  constructor(owner: StreamsOwner, between = CHECK) {
+  constructor(owner: StreamsOwner, checkIntervalMs = LEADER_CHECK_INTERVAL_MS) {
     this.#owner = owner;
-    this.#between = between;
+    this.#checkIntervalMs = checkIntervalMs;
   }
 
   open(op: string, fields: Fields, timeout: number, listener: StreamListener): Stream {
-    const stream = new LinkStream(op, listener, over => this.#forget(over));
+    const stream = new LinkStream(op, listener, finished => this.#removeStream(finished));
     const call: Call = new Call(
       { op, fields, timeout },
       () => {},
       error => {
-        this.#asked.delete(call);
+        this.#pending.delete(call);
         stream.end(error);
       },
     );
-    this.#asked.set(call, stream);
-    this.#open.set(stream, undefined);
-    this.#checks ??= setInterval(() => this.#check(), this.#between);
+    this.#pending.set(call, stream);
+    this.#attachments.set(stream, undefined);
+    this.#checkTimer ??= setInterval(() => this.#checkLeader(), this.#checkIntervalMs);
     this.#owner.submit(call, undefined);
     return stream;
   }
 
   /** A node has accepted a call, which may have asked for a stream. */
-  agreed(link: Link, call: Call, reply: Success): void {
-    const stream = this.#asked.get(call);
+  handleAccepted(link: Link, call: Call, reply: Success): void {
+    const stream = this.#pending.get(call);
     if (stream === undefined) return;
-    this.#asked.delete(call);
+    this.#pending.delete(call);
     const watch = reply.watch as number;
-    if (stream.isOver) {
+    if (stream.isFinished) {
       this.#owner.unwatch(link, watch);
       return;
     }
     link.streams.set(watch, stream);
-    this.#open.set(stream, { link, watch });
-    stream.opened(reply);
+    this.#attachments.set(stream, { link, watch });
+    stream.handleOpen(reply);
   }
 
   /** The connection is lost, or is no longer used: its streams end. Their owners can begin new ones elsewhere. */
-  leave(link: Link, why: string): void {
+  endStreamsOn(link: Link, reason: string): void {
     const streams = [...link.streams.values()];
     link.streams.clear();
     for (const stream of streams) {
-      const circumstances = { op: stream.op, address: link.name };
-      stream.end(localError('LEADER_LOST', `${link.name} ${why}`, circumstances, { definite: true }));
+      const errorContext = { op: stream.op, address: link.name };
+      stream.end(localError('LEADER_LOST', `${link.name} ${reason}`, errorContext, { definite: true }));
     }
   }
 
   /** The client is closed. */
   shutDown(): void {
-    for (const stream of [...this.#open.keys()]) {
+    for (const stream of [...this.#attachments.keys()]) {
       stream.end(localError('SHUTTING_DOWN', 'this client is closed', { op: stream.op }, { retry: false }));
     }
   }
 
-  #forget(stream: LinkStream): void {
-    const place = this.#open.get(stream);
+  #removeStream(stream: LinkStream): void {
+    const attachment = this.#attachments.get(stream);
     // A stream that the node has ended is no longer on the connection.
-    if (place?.link.streams.delete(place.watch)) this.#owner.unwatch(place.link, place.watch);
-    this.#open.delete(stream);
-    if (this.#open.size > 0) return;
-    clearInterval(this.#checks);
-    this.#checks = undefined;
-    this.#withoutLeader = 0;
+    if (attachment?.link.streams.delete(attachment.watch))
+      this.#owner.unwatch(attachment.link, attachment.watch);
+    this.#attachments.delete(stream);
+    if (this.#attachments.size > 0) return;
+    clearInterval(this.#checkTimer);
+    this.#checkTimer = undefined;
+    this.#leaderlessChecks = 0;
   }
 
-  #check(): void {
-    const answered = ({ leader }: Success) => {
-      this.#withoutLeader = leader === null ? this.#withoutLeader + 1 : 0;
-      if (this.#withoutLeader < MOST_WITHOUT_LEADER) return;
-      this.#withoutLeader = 0;
+  #checkLeader(): void {
+    const onHelloReply = ({ leader }: Success) => {
+      this.#leaderlessChecks = leader === null ? this.#leaderlessChecks + 1 : 0;
+      if (this.#leaderlessChecks < MAX_LEADERLESS_CHECKS) return;
+      this.#leaderlessChecks = 0;
       this.#owner.switchNode('knows no leader');
     };
     const call = new Call(
-      { op: 'hello', fields: {}, timeout: this.#between, isOwn: true },
-      reply => answered(reply as Success),
+      { op: 'hello', fields: {}, timeout: this.#checkIntervalMs, isOwn: true },
+      reply => onHelloReply(reply as Success),
       // If the node does not answer, the exchange changes to another one by itself.
       () => {},
     );

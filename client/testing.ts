@@ -5,7 +5,7 @@ import { PACKAGE } from '../src/wire/version.ts';
 import { connect } from './client.ts';
 
 /** Milliseconds until the store must be ready. It is long, since the machine may be busy with other tests. */
-const START_TIMEOUT = 30_000;
+const START_TIMEOUT_MS = 30_000;
 
 /** A store of its own for the tests of a program. */
 export interface TestStore {
@@ -24,19 +24,22 @@ export interface TestStore {
  * A store that is not closed does not keep this process running, and ends with it, however it ends.
  */
 export async function startStore(): Promise<TestStore> {
-  const program = join(PACKAGE.folder, 'dist', 'raftline.cjs');
+  const binaryPath = join(PACKAGE.folder, 'dist', 'raftline.cjs');
   const flags = ['--temporary', '--listen', '127.0.0.1:0', '--stop-with-stdin'];
   // Windows ends the other children of a process with it, and the store could not remove its data (see uv_spawn).
   const detached = process.platform === 'win32';
-  const child = spawn(process.execPath, [program, 'serve', ...flags], { env: environment(), detached });
-  const ended = new Promise(resolve => child.on('close', resolve));
+  const child = spawn(process.execPath, [binaryPath, 'serve', ...flags], {
+    env: childEnvironment(),
+    detached,
+  });
+  const exited = new Promise(resolve => child.on('close', resolve));
   const close = async () => {
     child.ref();
     child.stdin.end();
-    await ended;
+    await exited;
   };
-  const address = await addressOf(child);
-  const client = connect(`raftline://${address}`, { user: '', timeout: START_TIMEOUT });
+  const address = await waitForAddress(child);
+  const client = connect(`raftline://${address}`, { user: '', timeout: START_TIMEOUT_MS });
   try {
     await client.get('/');
   } catch (error) {
@@ -46,12 +49,12 @@ export async function startStore(): Promise<TestStore> {
     await client.close();
   }
   // In Bun, standard input has no such method, and does not keep the process running.
-  for (const part of [child, ...child.stdio]) (part as Partial<Socket>).unref?.();
+  for (const handle of [child, ...child.stdio]) (handle as Partial<Socket>).unref?.();
   return { address, close, [Symbol.asyncDispose]: close };
 }
 
 /** Without the settings of this process for raftline and for Node.js, such as a user, a debugger or coverage. */
-function environment(): NodeJS.ProcessEnv {
+function childEnvironment(): NodeJS.ProcessEnv {
   // A variable that is missing here would be inherited if it asks for coverage.
   return Object.fromEntries(
     Object.entries(process.env).map(([name, value]) => [
@@ -62,21 +65,21 @@ function environment(): NodeJS.ProcessEnv {
 }
 
 /** Reads the address from what the node prints. */
-function addressOf(child: ChildProcess): Promise<string> {
+function waitForAddress(child: ChildProcess): Promise<string> {
   const { stdout, stderr } = child;
   return new Promise((resolve, reject) => {
     child.on('error', reject);
     let printed = '';
-    const read = (text: string) => {
+    const onOutput = (text: string) => {
       printed += text;
       const [, address] = / listens on (\S+)\s/.exec(printed) ?? [];
       if (address === undefined) return;
       // The node goes on printing. Its pipes must not fill, and this process need not keep the text.
-      for (const output of [stdout, stderr]) output?.off('data', read).resume();
+      for (const output of [stdout, stderr]) output?.off('data', onOutput).resume();
       resolve(address);
     };
-    stdout?.setEncoding('utf8').on('data', read);
-    stderr?.setEncoding('utf8').on('data', read);
+    stdout?.setEncoding('utf8').on('data', onOutput);
+    stderr?.setEncoding('utf8').on('data', onOutput);
     child.on('close', () => reject(new Error(`the store did not start: ${printed}`)));
   });
 }

@@ -1,23 +1,23 @@
 import { COMMAND_LEVELS } from '../src/state/command-levels.ts';
-import type { ChangeRequest } from '../src/wire/ops.ts';
+import type { WriteRequest } from '../src/wire/ops.ts';
 import type { Outcome } from '../src/wire/reply.ts';
 import { AppRequests } from './app-requests.ts';
-import { Attempts, type End } from './attempt.ts';
+import { type AttemptResult, RequestSender } from './attempt.ts';
 import { MS } from './event-loop.ts';
 import { markOf } from './ledger.ts';
-import { actionOf, resultOf, type SimClientOptions, TALLY } from './sim-client.ts';
+import { actionOf, COUNTER_BY_RESULT, resultOf, type SimClientOptions } from './sim-client.ts';
 
 /** The most attempts at one change in a session. */
-const TRIES = 25;
+const MAX_ATTEMPTS = 25;
 /** The level of the cluster from which a change may say what the client has received. */
-const MAY_SAY = COMMAND_LEVELS['set answered'] ?? Number.POSITIVE_INFINITY;
+const SESSION_ACK_LEVEL = COMMAND_LEVELS['set answered'] ?? Number.POSITIVE_INFINITY;
 
 /** A pending change, with the revision and the time when it was first sent. */
-interface Sent {
-  readonly request: ChangeRequest;
-  readonly floor: number;
+interface PendingWrite {
+  readonly request: WriteRequest;
+  readonly minRev: number;
   readonly invoked: number;
-  readonly isKnown: (outcome: Outcome) => void;
+  readonly onOutcome: (outcome: Outcome) => void;
 }
 
 /**
@@ -27,83 +27,87 @@ interface Sent {
 export class AppClient {
   readonly #options: SimClientOptions;
   readonly #requests: AppRequests;
-  readonly attempts: Attempts;
+  readonly attempts: RequestSender;
   #session: number | undefined;
   #isOpening = false;
   #seq = 0;
   /** The numbers of the pending changes, the lowest first. */
-  readonly #underWay = new Set<number>();
+  readonly #pendingSeqs = new Set<number>();
 
   constructor(options: SimClientOptions) {
     this.#options = options;
-    this.#requests = new AppRequests(options.name, options.dice, options.keys);
-    this.attempts = new Attempts(options);
-    this.attempts.repeat(options.pause, () => {
-      if (this.#session === undefined) this.#open();
-      else if (this.#underWay.size < options.most) this.#act(this.#session);
+    this.#requests = new AppRequests(options.name, options.rng, options.keys);
+    this.attempts = new RequestSender(options);
+    this.attempts.repeat(options.meanPauseUs, () => {
+      if (this.#session === undefined) this.#openSession();
+      else if (this.#pendingSeqs.size < options.maxPending) this.#sendNextRequest(this.#session);
     });
   }
 
-  #open(): void {
+  #openSession(): void {
     if (this.#isOpening) return;
     this.#isOpening = true;
-    const ttl = this.#options.dice.pick([2, 5, 20]);
+    const ttl = this.#options.rng.pick([2, 5, 20]);
     this.attempts.send({ op: 'session', ttl, timeout: 1_000 }, ({ outcome }) => {
       this.#isOpening = false;
       if (outcome?.ok === true) this.#session = Number(outcome.session);
     });
   }
 
-  #act(session: number): void {
-    const { dice, timeline, answers } = this.#options;
-    if (dice.chance(0.15)) {
-      this.attempts.send(this.#requests.read(), () => {});
+  #sendNextRequest(session: number): void {
+    const { rng, timeline, replyChecker } = this.#options;
+    if (rng.chance(0.15)) {
+      this.attempts.send(this.#requests.nextRead(), () => {});
       return;
     }
-    const request = this.#requests.change(timeline.now);
-    const isKnown = (outcome: Outcome) => this.#requests.learn(request, outcome, timeline.now);
-    const common = { floor: answers.floor, invoked: timeline.now, isKnown };
-    if (dice.chance(0.1) && (request.op === 'grant' || request.op === 'txn')) {
+    const request = this.#requests.nextWrite(timeline.now);
+    const onOutcome = (outcome: Outcome) => this.#requests.recordOutcome(request, outcome, timeline.now);
+    const common = { minRev: replyChecker.minRev, invoked: timeline.now, onOutcome };
+    if (rng.chance(0.1) && (request.op === 'grant' || request.op === 'txn')) {
       // Without a session, a change is never repeated.
-      const alone = request.op === 'txn' ? this.#requests.marked(request) : request;
-      this.attempts.send(alone, ({ outcome }) => outcome && isKnown(outcome));
+      const sessionless = request.op === 'txn' ? this.#requests.withMark(request) : request;
+      this.attempts.send(sessionless, ({ outcome }) => outcome && onOutcome(outcome));
       return;
     }
     this.#seq += 1;
-    this.#underWay.add(this.#seq);
-    const once = { session, seq: this.#seq, ...this.#answered() };
-    this.#send({ ...common, request: { ...request, ...once } }, TRIES);
+    this.#pendingSeqs.add(this.#seq);
+    const sessionFields = { session, seq: this.#seq, ...this.#ackField() };
+    this.#sendWithRetries({ ...common, request: { ...request, ...sessionFields } }, MAX_ATTEMPTS);
   }
 
   /** Every other change says up to which number this client has all answers. */
-  #answered(): { readonly answered?: number } {
-    const [lowest = this.#seq] = this.#underWay;
-    const mayLogIt = this.#options.nodes.some(({ replica }) => (replica?.store.level ?? 0) >= MAY_SAY);
-    return mayLogIt && lowest > 1 && this.#seq % 2 === 0 ? { answered: lowest - 1 } : {};
+  #ackField(): { readonly answered?: number } {
+    const [lowest = this.#seq] = this.#pendingSeqs;
+    const supportsAck = this.#options.nodes.some(
+      ({ replica }) => (replica?.store.level ?? 0) >= SESSION_ACK_LEVEL,
+    );
+    return supportsAck && lowest > 1 && this.#seq % 2 === 0 ? { answered: lowest - 1 } : {};
   }
 
   /** Repeats a change in a session until its outcome is known. */
-  #send(sent: Sent, tries: number): void {
-    const { timeline, dice } = this.#options;
-    const { request, floor } = sent;
-    const done = ({ outcome }: End) => {
-      const isRefused = outcome?.ok === false && outcome.error.definite && outcome.error.retry;
-      const isAnswered = outcome !== undefined && !isRefused && !isUnknown(outcome);
-      if (isAnswered || tries === 1 || this.attempts.isStopped) {
-        this.#underWay.delete(request.seq ?? 0);
-        this.#settle(sent, isAnswered ? outcome : undefined);
+  #sendWithRetries(pending: PendingWrite, attemptsLeft: number): void {
+    const { timeline, rng } = this.#options;
+    const { request, minRev } = pending;
+    const onResult = ({ outcome }: AttemptResult) => {
+      const isRetryable = outcome?.ok === false && outcome.error.definite && outcome.error.retry;
+      const isFinal = outcome !== undefined && !isRetryable && !isUnknown(outcome);
+      if (isFinal || attemptsLeft === 1 || this.attempts.isStopped) {
+        this.#pendingSeqs.delete(request.seq ?? 0);
+        this.#recordOutcome(pending, isFinal ? outcome : undefined);
         return;
       }
-      timeline.after(20 * MS + dice.around(100 * MS), () => this.#send(sent, tries - 1));
+      timeline.after(20 * MS + rng.exponential(100 * MS), () =>
+        this.#sendWithRetries(pending, attemptsLeft - 1),
+      );
     };
-    this.attempts.send(request, done, { floor });
+    this.attempts.send(request, onResult, { minRev });
     // Sometimes it sends a change again while the first attempt is still pending.
-    if (dice.chance(0.03)) this.attempts.send(request, () => {}, { floor });
+    if (rng.chance(0.03)) this.attempts.send(request, () => {}, { minRev });
   }
 
-  #settle({ request, invoked, isKnown }: Sent, outcome: Outcome | undefined): void {
+  #recordOutcome({ request, invoked, onOutcome }: PendingWrite, outcome: Outcome | undefined): void {
     const { tally, history, name, timeline, keys } = this.#options;
-    if (outcome !== undefined) isKnown(outcome);
+    if (outcome !== undefined) onOutcome(outcome);
     const isExpired = outcome?.ok === false && outcome.error.code === 'SESSION_EXPIRED';
     if (isExpired && request.session === this.#session) this.#session = undefined;
     if (request.op !== 'set' && request.op !== 'remove') return;
@@ -111,7 +115,7 @@ export class AppClient {
     if (!keys.includes(key)) return;
     // An earlier attempt may have been applied before the session ended.
     const result = resultOf(request, isExpired ? undefined : outcome);
-    tally[TALLY[result.kind]] += 1;
+    tally[COUNTER_BY_RESULT[result.kind]] += 1;
     const times = { invoked, returned: timeline.now };
     history.add({ client: name, key, action: actionOf(request), ...times, result }, markOf(request));
   }

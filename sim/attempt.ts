@@ -1,118 +1,118 @@
 import type { Request } from '../src/wire/ops.ts';
 import type { Outcome } from '../src/wire/reply.ts';
-import type { Answers } from './answers.ts';
-import type { Dice } from './core/dice.ts';
+import type { Rng } from './core/rng.ts';
 import type { Timeline } from './core/timeline.ts';
 import { MS } from './event-loop.ts';
 import { markOf } from './ledger.ts';
+import type { ReplyChecker } from './reply-checker.ts';
 import type { SimNode } from './sim-node.ts';
 
 /** What a client needs from the simulated world. */
-export interface Surroundings {
+export interface ClientContext {
   readonly timeline: Timeline;
-  readonly dice: Dice;
+  readonly rng: Rng;
   readonly nodes: readonly SimNode[];
-  readonly answers: Answers;
+  readonly replyChecker: ReplyChecker;
   /** Runs checks, and records a violation instead of throwing it. */
   readonly guard: (checks: () => void) => void;
   readonly trace: (text: () => string) => void;
   /** Changes a request before it is sent, for clients of the next version. */
-  readonly asSent: (request: Request) => Request;
+  readonly rewriteRequest: (request: Request) => Request;
 }
 
 /** How a request ended: answered; lost, so its outcome is unknown; or refused, because the node did not run. */
-export type End =
+export type AttemptResult =
   | { readonly how: 'answered'; readonly outcome: Outcome }
   | { readonly how: 'lost' | 'refused'; readonly outcome?: undefined };
 
 /** One request on its way to a node and back. */
 export class Attempt {
-  readonly #world: Surroundings;
+  readonly #context: ClientContext;
   readonly #request: Request;
   readonly #node: SimNode;
   /** The lowest revision that the reply may have. */
-  readonly #floor: number;
-  readonly #done: (end: End) => void;
+  readonly #minRev: number;
+  readonly #onResult: (result: AttemptResult) => void;
   readonly #login: number | undefined;
-  #isOver = false;
+  #isFinished = false;
 
   /** `login`: the login of the user. Without it, everything is allowed. */
   constructor(
-    world: Surroundings,
+    context: ClientContext,
     request: Request,
     node: SimNode,
-    floor: number,
-    done: (end: End) => void,
+    minRev: number,
+    onResult: (result: AttemptResult) => void,
     login?: number,
   ) {
     this.#login = login;
-    this.#world = world;
+    this.#context = context;
     this.#request = request;
     this.#node = node;
-    this.#floor = floor;
-    this.#done = done;
+    this.#minRev = minRev;
+    this.#onResult = onResult;
   }
 
   send(): void {
-    const { timeline, dice } = this.#world;
-    const patience = (this.#request.timeout ?? 5_000) + 1_000;
-    timeline.after(patience * MS, () => this.giveUp());
-    timeline.after(100 + dice.around(300), () => {
+    const { timeline, rng } = this.#context;
+    const timeoutMs = (this.#request.timeout ?? 5_000) + 1_000;
+    timeline.after(timeoutMs * MS, () => this.giveUp());
+    timeline.after(100 + rng.exponential(300), () => {
       if (!this.#node.isRunning) {
-        this.#end({ how: 'refused' });
+        this.#finish({ how: 'refused' });
         return;
       }
-      const { life } = this.#node;
-      const request = this.#world.asSent(this.#request);
-      this.#node.request(request, outcome => this.#answered(outcome), undefined, this.#login);
-      this.#watchFor(life);
+      const { incarnation } = this.#node;
+      const request = this.#context.rewriteRequest(this.#request);
+      this.#node.request(request, outcome => this.#onReply(outcome), undefined, this.#login);
+      this.#pollForCrash(incarnation);
     });
   }
 
   /** Abandons the request. Its outcome stays unknown. */
   giveUp(): void {
-    this.#end({ how: 'lost' });
+    this.#finish({ how: 'lost' });
   }
 
   /** The process has ended, and so its connections. The client notices this a little later. */
-  #watchFor(life: number): void {
-    const { timeline, dice } = this.#world;
-    timeline.after(200 * MS + dice.around(100 * MS), () => {
-      if (this.#isOver) return;
-      if (this.#node.life !== life || !this.#node.isRunning) this.giveUp();
-      else this.#watchFor(life);
+  #pollForCrash(incarnation: number): void {
+    const { timeline, rng } = this.#context;
+    timeline.after(200 * MS + rng.exponential(100 * MS), () => {
+      if (this.#isFinished) return;
+      if (this.#node.incarnation !== incarnation || !this.#node.isRunning) this.giveUp();
+      else this.#pollForCrash(incarnation);
     });
   }
 
-  #answered(outcome: Outcome): void {
-    const { timeline, dice, answers, guard, trace } = this.#world;
+  #onReply(outcome: Outcome): void {
+    const { timeline, rng, replyChecker, guard, trace } = this.#context;
     let rev = 0;
     guard(() => {
-      rev = answers.judge(this.#node.id, this.#request, outcome, this.#floor);
+      rev = replyChecker.checkReply(this.#node.id, this.#request, outcome, this.#minRev);
     });
-    trace(() => `${this.#node.id} answers ${nameOf(this.#request)}: ${textOf(outcome)}`);
-    if (dice.chance(0.005)) return; // the connection breaks, and the answer is lost
-    timeline.after(100 + dice.around(300), () => {
-      if (!this.#isOver) answers.show(rev);
-      this.#end({ how: 'answered', outcome });
+    trace(() => `${this.#node.id} answers ${describeRequest(this.#request)}: ${describeOutcome(outcome)}`);
+    if (rng.chance(0.005)) return; // the connection breaks, and the answer is lost
+    timeline.after(100 + rng.exponential(300), () => {
+      if (!this.#isFinished) replyChecker.markSeen(rev);
+      this.#finish({ how: 'answered', outcome });
     });
   }
 
-  #end(end: End): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    this.#done(end);
+  #finish(result: AttemptResult): void {
+    if (this.#isFinished) return;
+    this.#isFinished = true;
+    this.#onResult(result);
   }
 }
 
 /** What a client does from time to time, and its pending requests. Each request goes to a random node. */
-export class Attempts {
-  readonly #world: Surroundings;
+export class RequestSender {
+  readonly #context: ClientContext;
   readonly #pending = new Set<Attempt>();
   #isStopped = false;
 
-  constructor(world: Surroundings) {
-    this.#world = world;
+  constructor(context: ClientContext) {
+    this.#context = context;
   }
 
   get size(): number {
@@ -124,27 +124,30 @@ export class Attempts {
   }
 
   /** Calls `act` again and again until the client is stopped, with pauses of about so many microseconds. */
-  repeat(pause: number, act: () => void): void {
-    const { timeline, dice } = this.#world;
-    timeline.after(dice.around(pause), () => {
+  repeat(meanPauseUs: number, act: () => void): void {
+    const { timeline, rng } = this.#context;
+    timeline.after(rng.exponential(meanPauseUs), () => {
       if (this.#isStopped) return;
       act();
-      this.repeat(pause, act);
+      this.repeat(meanPauseUs, act);
     });
   }
 
   /** `floor`: the lowest revision that the reply may have. `login`: see `Attempt`. */
   send(
     request: Request,
-    done: (end: End) => void,
-    { floor = this.#world.answers.floor, login }: { floor?: number; login?: number | undefined } = {},
+    onResult: (result: AttemptResult) => void,
+    {
+      minRev = this.#context.replyChecker.minRev,
+      login,
+    }: { minRev?: number; login?: number | undefined } = {},
   ): void {
-    const node = this.#world.dice.pick(this.#world.nodes);
-    const ended = (end: End) => {
+    const node = this.#context.rng.pick(this.#context.nodes);
+    const onFinished = (result: AttemptResult) => {
       this.#pending.delete(attempt);
-      done(end);
+      onResult(result);
     };
-    const attempt = new Attempt(this.#world, request, node, floor, ended, login);
+    const attempt = new Attempt(this.#context, request, node, minRev, onFinished, login);
     this.#pending.add(attempt);
     attempt.send();
   }
@@ -155,17 +158,17 @@ export class Attempts {
   }
 
   /** Abandons the pending requests. Their outcomes stay unknown. */
-  finish(): void {
+  abandonPending(): void {
     for (const attempt of [...this.#pending]) attempt.giveUp();
   }
 }
 
-function nameOf(request: Request): string {
+function describeRequest(request: Request): string {
   const { op, key = '', lease = '' } = request as { op: string; key?: string; lease?: number };
   return `${op} ${key}${lease} (${markOf(request) ?? ''})`;
 }
 
-function textOf(outcome: Outcome): string {
+function describeOutcome(outcome: Outcome): string {
   if (!outcome.ok) return outcome.error.code;
   const { rev, mod, lease, session } = outcome;
   return JSON.stringify({ rev, mod, lease, session });

@@ -5,11 +5,11 @@ import { SimFile } from './sim-file.ts';
 /** An entry on a disk: its term, and the checksum of its record. */
 export interface DurableEntry {
   readonly term: number;
-  readonly sum: string;
+  readonly checksum: string;
 }
 
 /** How far a file has been read. */
-interface Reading {
+interface FileCursor {
   readonly file: SimFile;
   offset: number;
 }
@@ -24,16 +24,16 @@ export class DurableLog {
   /** The index before the first entry; the entry at index n is at n - 1 - base. */
   #base = 0;
   #entries: DurableEntry[] = [];
-  #segments: Reading[] = [];
+  #segments: FileCursor[] = [];
   /** The position of the next segment to read. */
-  #reading = 0;
+  #nextSegment = 0;
   #log: SimDirectory | undefined;
-  #version = 0;
+  #logVersion = 0;
   #snapshots: SimDirectory | undefined;
   #snapshotsVersion = 0;
   #snapshot = 0;
-  #vote: Reading | undefined;
-  #highest = 0;
+  #vote: FileCursor | undefined;
+  #highestIndex = 0;
   #term = 0;
   readonly #votes = new Map<number, string>();
 
@@ -57,8 +57,8 @@ export class DurableLog {
   }
 
   /** The highest index that was ever durable. */
-  get highest(): number {
-    return this.#highest;
+  get highestIndex(): number {
+    return this.#highestIndex;
   }
 
   /** The term that the node will have after a crash. */
@@ -71,10 +71,10 @@ export class DurableLog {
   }
 
   /** Whether the disk has a committed entry, in the log or in a snapshot. */
-  holds(index: number, { term, sum }: DurableEntry): boolean {
+  hasEntry(index: number, { term, checksum }: DurableEntry): boolean {
     if (index <= this.#snapshot) return true;
     const entry = this.entryAt(index);
-    return entry?.term === term && entry.sum === sum;
+    return entry?.term === term && entry.checksum === checksum;
   }
 
   /** The candidate that the node voted for in a term, if the vote is durable. */
@@ -83,7 +83,7 @@ export class DurableLog {
   }
 
   /** Called after a loss of power: reads the disk from the beginning. */
-  forget(): void {
+  reset(): void {
     this.#segments = [];
     this.#log = undefined;
     this.#snapshots = undefined;
@@ -105,7 +105,7 @@ export class DurableLog {
 
   #readVotes(file: SimFile): void {
     if (this.#vote?.file !== file) this.#vote = { file, offset: 0 };
-    for (const json of linesOf(this.#vote)) {
+    for (const json of readNewLines(this.#vote)) {
       const { term, vote } = JSON.parse(json.slice(9)) as { term: number; vote: string | null };
       this.#term = term;
       if (vote !== null) this.#votes.set(term, vote);
@@ -117,41 +117,44 @@ export class DurableLog {
     if (this.#snapshots === snapshots && this.#snapshotsVersion === snapshots.version) return;
     this.#snapshots = snapshots;
     this.#snapshotsVersion = snapshots.version;
-    const whole = [...snapshots.durable].filter(([name, file]) => isSnapshot(name) && isWhole(file));
-    this.#snapshot = Math.max(0, ...whole.map(([name]) => Number.parseInt(name, 10)));
-    this.#highest = Math.max(this.#highest, this.#snapshot);
+    const complete = [...snapshots.durable].filter(
+      ([name, file]) => isSnapshot(name) && isCompleteSnapshot(file),
+    );
+    this.#snapshot = Math.max(0, ...complete.map(([name]) => Number.parseInt(name, 10)));
+    this.#highestIndex = Math.max(this.#highestIndex, this.#snapshot);
   }
 
   #readLog(log: SimDirectory): void {
-    if (this.#log !== log || this.#version !== log.version) this.#list(log);
-    for (let at = this.#reading; at < this.#segments.length; at += 1) {
-      const segment = this.#segments[at];
+    if (this.#log !== log || this.#logVersion !== log.version) this.#listSegments(log);
+    for (let offset = this.#nextSegment; offset < this.#segments.length; offset += 1) {
+      const segment = this.#segments[offset];
       if (segment === undefined) return;
-      this.#reading = at;
-      if (segment.file.synced > segment.offset) for (const line of linesOf(segment)) this.#take(line);
+      this.#nextSegment = offset;
+      if (segment.file.synced > segment.offset)
+        for (const line of readNewLines(segment)) this.#parseRecord(line);
       // If the end of a segment is missing, the segments after it do not count.
       if (segment.offset < segment.file.size) return;
     }
   }
 
   /** Updates the list of segments. */
-  #list(log: SimDirectory): void {
+  #listSegments(log: SimDirectory): void {
     this.#log = log;
-    this.#version = log.version;
+    this.#logVersion = log.version;
     const names = [...log.durable.keys()].sort();
     const files = names.map(name => log.durable.get(name)).filter(item => item instanceof SimFile);
     const [first] = files;
-    const gone = this.#segments.findIndex(({ file }) => file === first);
-    const left = this.#segments.slice(Math.max(gone, 0));
+    const removedCount = this.#segments.findIndex(({ file }) => file === first);
+    const remaining = this.#segments.slice(Math.max(removedCount, 0));
     const base = Number.parseInt(names[0] ?? '1', 10) - 1;
-    if (gone === -1 || left.some(({ file }, at) => file !== files[at])) {
+    if (removedCount === -1 || remaining.some(({ file }, offset) => file !== files[offset])) {
       this.#segments = [];
       this.#entries = [];
-      this.#reading = 0;
+      this.#nextSegment = 0;
       this.#base = base;
     } else {
-      this.#segments = left;
-      this.#reading = Math.max(0, this.#reading - gone);
+      this.#segments = remaining;
+      this.#nextSegment = Math.max(0, this.#nextSegment - removedCount);
       if (base > this.#base) {
         this.#entries.splice(0, base - this.#base);
         this.#base = base;
@@ -160,7 +163,7 @@ export class DurableLog {
     for (const file of files.slice(this.#segments.length)) this.#segments.push({ file, offset: 0 });
   }
 
-  #take(line: string): void {
+  #parseRecord(line: string): void {
     if (line.startsWith('{"begin"', 9)) {
       const { begin } = JSON.parse(line.slice(9)) as { begin: [number, number] };
       this.#base = begin[0];
@@ -171,11 +174,11 @@ export class DurableLog {
     const comma = line.indexOf(',', 10);
     const index = Number(line.slice(10, comma));
     const term = Number(line.slice(comma + 1, line.indexOf(',', comma + 1)));
-    const at = index - 1 - this.#base;
-    if (at > this.#entries.length || at < 0) return; // after a gap
-    this.#entries.length = at;
-    this.#entries.push({ term, sum: line.slice(0, 8) });
-    this.#highest = Math.max(this.#highest, index);
+    const offset = index - 1 - this.#base;
+    if (offset > this.#entries.length || offset < 0) return; // after a gap
+    this.#entries.length = offset;
+    this.#entries.push({ term, checksum: line.slice(0, 8) });
+    this.#highestIndex = Math.max(this.#highestIndex, index);
   }
 }
 
@@ -183,7 +186,7 @@ function isSnapshot(name: string): boolean {
   return /^\d+-\d+\.ndjson$/.test(name);
 }
 
-function isWhole(file: SimFile | SimDirectory): boolean {
+function isCompleteSnapshot(file: SimFile | SimDirectory): boolean {
   if (!(file instanceof SimFile) || file.synced < file.size) return false;
   const lines = file.syncedText(0).split('\n');
   const last = lines.at(-2)?.slice(9) ?? '{}';
@@ -191,10 +194,10 @@ function isWhole(file: SimFile | SimDirectory): boolean {
 }
 
 /** The complete lines that have become durable since the last read. */
-function linesOf(reading: Reading): string[] {
-  const text = reading.file.syncedText(reading.offset);
+function readNewLines(cursor: FileCursor): string[] {
+  const text = cursor.file.syncedText(cursor.offset);
   const end = text.lastIndexOf('\n');
   if (end === -1) return [];
-  reading.offset += end + 1;
+  cursor.offset += end + 1;
   return text.slice(0, end).split('\n');
 }

@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../src/ports/clock.ts';
-import type { Dice } from './core/dice.ts';
+import type { Rng } from './core/rng.ts';
 import type { Timeline } from './core/timeline.ts';
 
 /** Microseconds of a millisecond. */
@@ -7,13 +7,13 @@ export const MS = 1_000;
 
 export interface EventLoopOptions {
   readonly timeline: Timeline;
-  readonly dice: Dice;
+  readonly rng: Rng;
   /** How fast the node's clock runs: 1 is right. */
   readonly rate: number;
   /** Receives what a callback threw. */
   readonly onThrow: (error: unknown) => void;
   /** Called after each callback. */
-  readonly onRan: () => void;
+  readonly afterCallback: () => void;
 }
 
 /**
@@ -25,12 +25,12 @@ export class EventLoop {
   readonly clock: Clock;
   readonly #options: EventLoopOptions;
   readonly #startedAt: number;
-  #isOver = false;
+  #isStopped = false;
   #isPaused = false;
-  #soon: (() => void)[] = [];
-  #isCheckDue = false;
-  #lateTimers: (() => void)[] = [];
-  #lateArrivals: (() => void)[] = [];
+  #immediates: (() => void)[] = [];
+  #isCheckScheduled = false;
+  #deferredTimers: (() => void)[] = [];
+  #deferredIo: (() => void)[] = [];
 
   constructor(options: EventLoopOptions) {
     this.#options = options;
@@ -39,13 +39,13 @@ export class EventLoop {
       date: () => Math.floor(options.timeline.now / MS),
       now: () => ((options.timeline.now - this.#startedAt) / MS) * options.rate,
       soon: run => this.#runSoon(run),
-      after: (milliseconds, run) => this.#timer(milliseconds, run, false),
-      every: (milliseconds, run) => this.#timer(milliseconds, run, true),
+      after: (delayMs, run) => this.#startTimer(delayMs, run, false),
+      every: (delayMs, run) => this.#startTimer(delayMs, run, true),
     };
   }
 
-  get isOver(): boolean {
-    return this.#isOver;
+  get isStopped(): boolean {
+    return this.#isStopped;
   }
 
   get isPaused(): boolean {
@@ -53,18 +53,18 @@ export class EventLoop {
   }
 
   /** Runs a callback for an event from a socket or the disk. */
-  arrive(run: () => void): void {
-    if (this.#isOver) return;
-    if (this.#isPaused) this.#lateArrivals.push(run);
+  runIoCallback(run: () => void): void {
+    if (this.#isStopped) return;
+    if (this.#isPaused) this.#deferredIo.push(run);
     else this.#run(run);
   }
 
   /** Ends the process. No callback runs after this. */
   end(): void {
-    this.#isOver = true;
-    this.#soon = [];
-    this.#lateTimers = [];
-    this.#lateArrivals = [];
+    this.#isStopped = true;
+    this.#immediates = [];
+    this.#deferredTimers = [];
+    this.#deferredIo = [];
   }
 
   pause(): void {
@@ -73,49 +73,49 @@ export class EventLoop {
 
   /** Continues after a pause: with the timers, some events, the callbacks of `soon`, and the other events. */
   resume(): void {
-    if (!this.#isPaused || this.#isOver) return;
+    if (!this.#isPaused || this.#isStopped) return;
     this.#isPaused = false;
-    const timers = this.#lateTimers;
-    const arrivals = this.#lateArrivals;
-    this.#lateTimers = [];
-    this.#lateArrivals = [];
+    const timers = this.#deferredTimers;
+    const ioCallbacks = this.#deferredIo;
+    this.#deferredTimers = [];
+    this.#deferredIo = [];
     for (const run of timers) this.#run(run);
-    const seen = this.#options.dice.below(arrivals.length + 1);
-    for (const run of arrivals.slice(0, seen)) this.#run(run);
-    if (this.#soon.length > 0) this.#check();
-    for (const run of arrivals.slice(seen)) this.#run(run);
+    const polledCount = this.#options.rng.below(ioCallbacks.length + 1);
+    for (const run of ioCallbacks.slice(0, polledCount)) this.#run(run);
+    if (this.#immediates.length > 0) this.#runImmediates();
+    for (const run of ioCallbacks.slice(polledCount)) this.#run(run);
   }
 
   #run(run: () => void): void {
-    if (this.#isOver) return;
+    if (this.#isStopped) return;
     try {
       run();
     } catch (error) {
       this.#options.onThrow(error);
     }
-    this.#options.onRan();
+    this.#options.afterCallback();
   }
 
   #runSoon(run: () => void): void {
-    if (this.#isOver) return;
-    this.#soon.push(run);
-    if (this.#isCheckDue) return;
-    this.#isCheckDue = true;
-    const { timeline, dice } = this.#options;
-    timeline.after(20 + dice.around(60), () => {
-      if (!this.#isPaused) this.#check();
+    if (this.#isStopped) return;
+    this.#immediates.push(run);
+    if (this.#isCheckScheduled) return;
+    this.#isCheckScheduled = true;
+    const { timeline, rng } = this.#options;
+    timeline.after(20 + rng.exponential(60), () => {
+      if (!this.#isPaused) this.#runImmediates();
     });
   }
 
-  #check(): void {
-    this.#isCheckDue = false;
-    const soon = this.#soon;
-    this.#soon = [];
-    for (const run of soon) this.#run(run);
+  #runImmediates(): void {
+    this.#isCheckScheduled = false;
+    const immediates = this.#immediates;
+    this.#immediates = [];
+    for (const run of immediates) this.#run(run);
   }
 
-  #timer(milliseconds: number, run: () => void, isRepeated: boolean): Timer {
-    const { timeline, dice, rate } = this.#options;
+  #startTimer(delayMs: number, run: () => void, isRepeated: boolean): Timer {
+    const { timeline, rng, rate } = this.#options;
     let isStopped = false;
     const fire = () => {
       if (isStopped) return;
@@ -123,9 +123,9 @@ export class EventLoop {
       run();
     };
     const arm = () => {
-      timeline.after((milliseconds / rate) * MS + dice.below(1_000), () => {
-        if (isStopped || this.#isOver) return;
-        if (this.#isPaused) this.#lateTimers.push(fire);
+      timeline.after((delayMs / rate) * MS + rng.below(1_000), () => {
+        if (isStopped || this.#isStopped) return;
+        if (this.#isPaused) this.#deferredTimers.push(fire);
         else this.#run(fire);
       });
     };

@@ -4,7 +4,7 @@ import type { Operation } from './register.ts';
 import { violated } from './violation.ts';
 
 /** The number of operations with each outcome. */
-export interface Tally {
+export interface OutcomeCounts {
   done: number;
   conflict: number;
   unknown: number;
@@ -30,17 +30,19 @@ export class History {
    * time. If the search takes too many steps, the check fails. Returns the number of steps.
    */
   check(ledger: Ledger): number {
-    const verdict = checkLinearizable(this.#operations.map(operation => this.#settled(operation, ledger)));
+    const verdict = checkLinearizable(
+      this.#operations.map(operation => this.#resolveUnknown(operation, ledger)),
+    );
     if (!verdict.ok) violated('linearizable histories', verdict.explanation);
     return verdict.steps;
   }
 
-  #settled(operation: Operation, ledger: Ledger): Operation {
+  #resolveUnknown(operation: Operation, ledger: Ledger): Operation {
     const mark = this.#marks.get(operation);
     if (mark === undefined) return operation;
-    const done = ledger.doneOf(mark);
-    if (done === undefined) return { ...operation, result: { kind: 'failed' } };
-    const { effect, at: returned } = done;
+    const committed = ledger.firstCommitOf(mark);
+    if (committed === undefined) return { ...operation, result: { kind: 'failed' } };
+    const { effect, at: returned } = committed;
     const { code, fields } = effect.reply;
     if (code === 'CONFLICT') return { ...operation, returned, result: { kind: 'conflict' } };
     if (code !== undefined) return { ...operation, result: { kind: 'failed' } };

@@ -1,33 +1,33 @@
-import { entryLine } from '../src/disk/record.ts';
+import { encodeEntryLine } from '../src/disk/record.ts';
 import { type Configuration, isConfiguration, NO_CONFIGURATION } from '../src/raft/configuration.ts';
 import type { Entry, Position } from '../src/raft/log.ts';
 import type { State } from '../src/raft/state.ts';
 import type { Raft } from '../stages/8-membership/raft.ts';
 import type { Ledger } from './ledger.ts';
-import type { Promises } from './promises.ts';
+import type { MessageChecker } from './message-checker.ts';
 import type { SimNode } from './sim-node.ts';
 import { violated } from './violation.ts';
 
 /** The most messages and bytes that a leader may have in flight to one node. The last batch may exceed the window. */
-const WINDOW = 128;
-const WINDOW_BYTES = 5 * 1_048_576;
+const MAX_IN_FLIGHT_MESSAGES = 128;
+const MAX_IN_FLIGHT_BYTES = 5 * 1_048_576;
 
 /** The last known state of one process. */
-interface Known {
-  life: number;
+interface TrackedNode {
+  incarnation: number;
   term: number;
   commit: number;
   applied: number;
   /** The term of every entry of its log; that of index n is at n - 1. */
   readonly terms: number[];
   /** The term that it leads, and the end of its log; 0 while it does not lead. */
-  leads: number;
+  leaderTerm: number;
 }
 
 /** The content of an entry: the checksum of its record, and the term of the entry before it. */
-interface Shape {
-  readonly sum: string;
-  readonly before: number;
+interface EntryFingerprint {
+  readonly checksum: string;
+  readonly prevTerm: number;
   /** Where it is one. */
   readonly configuration: Configuration | undefined;
 }
@@ -43,24 +43,24 @@ export class Invariants {
   configurations = 0;
   readonly #ledger: Ledger;
   readonly #nodes: readonly SimNode[];
-  readonly #promises: Promises;
-  readonly #known = new Map<string, Known>();
+  readonly #messageChecker: MessageChecker;
+  readonly #tracked = new Map<string, TrackedNode>();
   /** The leader of each term. */
   readonly #leaders = new Map<number, string>();
-  readonly #shapes = new Map<number, Shape>();
+  readonly #fingerprints = new Map<number, EntryFingerprint>();
   /** The indexes at which there is a configuration in some log, in order. */
-  #configured: readonly number[] = [];
+  #configIndexes: readonly number[] = [];
   /** The committed configuration up to an index. */
   #committed = { last: 0, configuration: NO_CONFIGURATION };
   /** Entries with a configuration that are new since the last callback. */
-  readonly #fresh: Entry[] = [];
+  readonly #newConfigEntries: Entry[] = [];
   /** The hash of the state at each index. */
   readonly #hashes = new Map<number, string>();
 
-  constructor(ledger: Ledger, nodes: readonly SimNode[], promises: Promises) {
+  constructor(ledger: Ledger, nodes: readonly SimNode[], messageChecker: MessageChecker) {
     this.#ledger = ledger;
     this.#nodes = nodes;
-    this.#promises = promises;
+    this.#messageChecker = messageChecker;
   }
 
   /** Checks a node after a callback. */
@@ -68,52 +68,54 @@ export class Invariants {
     const { raft, replica } = node;
     if (raft === undefined || replica === undefined) return;
     const { state } = raft;
-    const known = this.#knownOf(node);
-    if (state.term < known.term)
-      violated('terms never fall', `${node.id}: ${state.term} after ${known.term}`);
-    known.term = state.term;
-    this.#checkLog(node, raft, known);
-    if (state.role === 'leader') this.#checkLeader(node, raft, known);
-    else known.leads = 0;
-    if (state.commit !== known.commit) this.#checkCommit(node, raft, known);
-    for (const entry of this.#fresh.splice(0)) this.#checkChange(node.id, entry, known.terms);
-    if (state.applied !== known.applied) {
-      known.applied = state.applied;
-      this.#checkHash(node.id, state.applied, replica.store.hash);
+    const tracked = this.#trackedStateOf(node);
+    if (state.term < tracked.term)
+      violated('terms never fall', `${node.id}: ${state.term} after ${tracked.term}`);
+    tracked.term = state.term;
+    this.#checkLog(node, raft, tracked);
+    if (state.role === 'leader') this.#checkLeader(node, raft, tracked);
+    else tracked.leaderTerm = 0;
+    if (state.commitIndex !== tracked.commit) this.#checkCommit(node, raft, tracked);
+    for (const entry of this.#newConfigEntries.splice(0))
+      this.#checkMembershipChange(node.id, entry, tracked.terms);
+    if (state.lastApplied !== tracked.applied) {
+      tracked.applied = state.lastApplied;
+      this.#checkHash(node.id, state.lastApplied, replica.store.hash);
     }
   }
 
-  #knownOf({ id, life }: SimNode): Known {
-    const known = this.#known.get(id);
-    if (known?.life === life) return known;
-    const fresh = { life, term: 0, commit: 0, applied: 0, terms: [], leads: 0 };
-    this.#known.set(id, fresh);
-    return fresh;
+  #trackedStateOf({ id, incarnation }: SimNode): TrackedNode {
+    const tracked = this.#tracked.get(id);
+    if (tracked?.incarnation === incarnation) return tracked;
+    const initial = { incarnation, term: 0, commit: 0, applied: 0, terms: [], leaderTerm: 0 };
+    this.#tracked.set(id, initial);
+    return initial;
   }
 
   /** Log Matching: two entries with the same index and term are equal, and so are all entries before them. */
-  #checkLog(node: SimNode, { state }: Raft, { terms, leads }: Known): void {
+  #checkLog(node: SimNode, { state }: Raft, { terms, leaderTerm }: TrackedNode): void {
     const { id, durable } = node;
     const { log } = state;
     const { index: last, term: lastTerm } = log.last;
     if (durable.base > log.base.index) {
-      const words = `${id}: its files begin after ${durable.base}, and its log after ${log.base.index}`;
-      violated('the files never begin after the log does', words);
+      const message = `${id}: its files begin after ${durable.base}, and its log after ${log.base.index}`;
+      violated('the files never begin after the log does', message);
     }
     if (last === terms.length && lastTerm === (terms[last - 1] ?? 0)) return;
     const { base } = log;
-    let same = Math.min(last, terms.length);
-    while (same > base.index && terms[same - 1] !== log.termAt(same)) same -= 1;
-    if (leads === state.term && state.role === 'leader' && same < terms.length) {
+    let commonLength = Math.min(last, terms.length);
+    while (commonLength > base.index && terms[commonLength - 1] !== log.termAt(commonLength))
+      commonLength -= 1;
+    if (leaderTerm === state.term && state.role === 'leader' && commonLength < terms.length) {
       violated(
         'Leader Append-Only (Figure 3)',
-        `${id} removed ${same + 1} from its log while it led ${leads}`,
+        `${id} removed ${commonLength + 1} from its log while it led ${leaderTerm}`,
       );
     }
-    terms.length = same;
-    if (same <= base.index && base.index > 0) this.#checkBase(id, base, terms);
+    terms.length = commonLength;
+    if (commonLength <= base.index && base.index > 0) this.#checkBase(id, base, terms);
     for (const entry of node.entries(terms.length + 1, last)) {
-      this.#checkShape(id, entry, terms.at(-1) ?? 0);
+      this.#checkLogMatching(id, entry, terms.at(-1) ?? 0);
       terms.push(entry.term);
     }
     this.#checkConfiguration(id, state, terms);
@@ -128,70 +130,72 @@ export class Invariants {
     { log, configuration, configurationIndex, quorum }: State,
     terms: readonly number[],
   ) {
-    const index = this.#configured.findLast(at => this.#configurationAt(at, terms) !== undefined) ?? 0;
+    const index = this.#configIndexes.findLast(at => this.#configurationAt(at, terms) !== undefined) ?? 0;
     const isSame =
       index > log.base.index ? configurationIndex === index : configurationIndex <= log.base.index;
     const { voters, old = [] } = this.#configurationAt(index, terms) ?? configuration;
-    const hasVoters = areSame(configuration.voters, voters) && areSame(configuration.old ?? [], old);
-    if (isSame && hasVoters && areSame(quorum.voters, [...new Set([...voters, ...old])])) return;
-    const words = `${id} counts ${quorum.voters} by ${JSON.stringify(configuration)} of entry ${configurationIndex}; its log has one at ${index}`;
-    violated('a node uses the latest configuration in its log (§6)', words);
+    const hasVoters =
+      haveSameMembers(configuration.voters, voters) && haveSameMembers(configuration.old ?? [], old);
+    if (isSame && hasVoters && haveSameMembers(quorum.voters, [...new Set([...voters, ...old])])) return;
+    const message = `${id} counts ${quorum.voters} by ${JSON.stringify(configuration)} of entry ${configurationIndex}; its log has one at ${index}`;
+    violated('a node uses the latest configuration in its log (§6)', message);
   }
 
   /** All entries that a snapshot covers are committed. */
   #checkBase(id: string, { index, term }: Position, terms: number[]): void {
-    if (this.#ledger.lineAt(index)?.term !== term) {
+    if (this.#ledger.entryAt(index)?.term !== term) {
       violated(
         'a snapshot covers only committed entries',
-        `${id} has a snapshot up to entry ${index} of term ${term}, but only ${this.#ledger.last} entries are committed`,
+        `${id} has a snapshot up to entry ${index} of term ${term}, but only ${this.#ledger.lastIndex} entries are committed`,
       );
     }
-    for (let at = 0; at < index; at += 1) terms[at] = this.#ledger.lineAt(at + 1)?.term ?? 0;
+    for (let offset = 0; offset < index; offset += 1)
+      terms[offset] = this.#ledger.entryAt(offset + 1)?.term ?? 0;
   }
 
-  #checkShape(id: string, entry: Entry, before: number): void {
+  #checkLogMatching(id: string, entry: Entry, prevTerm: number): void {
     const { index, term, command } = entry;
-    const key = placeOf(index, term);
-    const sum = entryLine(entry).slice(0, 8);
-    const shape = this.#shapes.get(key);
-    if (shape === undefined) {
+    const key = entryKey(index, term);
+    const checksum = encodeEntryLine(entry).slice(0, 8);
+    const fingerprint = this.#fingerprints.get(key);
+    if (fingerprint === undefined) {
       const configuration = isConfiguration(command) ? command : undefined;
-      this.#shapes.set(key, { sum, before, configuration });
+      this.#fingerprints.set(key, { checksum, prevTerm, configuration });
       if (configuration !== undefined) {
-        this.#configured = [...new Set([...this.#configured, index])].sort((a, b) => a - b);
-        this.#fresh.push(entry);
+        this.#configIndexes = [...new Set([...this.#configIndexes, index])].sort((a, b) => a - b);
+        this.#newConfigEntries.push(entry);
       }
-      this.#ledger.begin(entry);
-    } else if (shape.sum !== sum || shape.before !== before) {
+      this.#ledger.recordAppend(entry);
+    } else if (fingerprint.checksum !== checksum || fingerprint.prevTerm !== prevTerm) {
       violated('Log Matching (Figure 3)', `entry ${index} of term ${term} at ${id} differs from another's`);
     }
   }
 
   /** The configuration in a log with these terms: the latest that it has, committed or not (§6). */
   #configurationIn(terms: readonly number[]): Configuration {
-    const index = this.#configured.findLast(at => this.#configurationAt(at, terms) !== undefined);
+    const index = this.#configIndexes.findLast(at => this.#configurationAt(at, terms) !== undefined);
     return this.#configurationAt(index ?? 0, terms) ?? NO_CONFIGURATION;
   }
 
   #configurationAt(index: number, terms: readonly number[]): Configuration | undefined {
     const term = terms[index - 1];
-    return term === undefined ? undefined : this.#shapes.get(placeOf(index, term))?.configuration;
+    return term === undefined ? undefined : this.#fingerprints.get(entryKey(index, term))?.configuration;
   }
 
-  #checkLeader({ id }: SimNode, { state }: Raft, known: Known): void {
+  #checkLeader({ id }: SimNode, { state }: Raft, tracked: TrackedNode): void {
     const { term, progress } = state;
-    if (known.leads !== term) {
-      known.leads = term;
+    if (tracked.leaderTerm !== term) {
+      tracked.leaderTerm = term;
       this.elections += 1;
       const other = this.#leaders.get(term);
       if (other !== undefined)
         violated('Election Safety (Figure 3)', `${other} and ${id} have both led term ${term}`);
       this.#leaders.set(term, id);
-      this.#checkVotes(id, term, this.#configurationIn(known.terms));
-      this.#checkCompleteness(id, term, known.terms);
+      this.#checkVotes(id, term, this.#configurationIn(tracked.terms));
+      this.#checkCompleteness(id, term, tracked.terms);
     }
     for (const [peer, { inFlight, inFlightBytes }] of progress) {
-      if (inFlight <= WINDOW && inFlightBytes <= WINDOW_BYTES) continue;
+      if (inFlight <= MAX_IN_FLIGHT_MESSAGES && inFlightBytes <= MAX_IN_FLIGHT_BYTES) continue;
       violated(
         'queues are bounded',
         `${id} has ${inFlight} messages of ${inFlightBytes} bytes in flight to ${peer}`,
@@ -203,24 +207,25 @@ export class Invariants {
    * A leader changes the members only after it has committed its no-op, and makes one change at a time. It changes the voters
    * through a joint configuration (§6).
    */
-  #checkChange(id: string, { index, term }: Entry, terms: readonly number[]): void {
+  #checkMembershipChange(id: string, { index, term }: Entry, terms: readonly number[]): void {
     const to = this.#configurationAt(index, terms);
     if (to === undefined || index === 1) return;
-    const before = this.#configured.findLast(
+    const previousIndex = this.#configIndexes.findLast(
       at => at < index && this.#configurationAt(at, terms) !== undefined,
     );
-    const from = this.#configurationAt(before ?? 0, terms) ?? NO_CONFIGURATION;
-    const told = `${id} appends ${JSON.stringify(to)} behind ${JSON.stringify(from)}`;
-    const isSettled = this.#ledger.lineAt(before ?? 0)?.term === terms[(before ?? 0) - 1];
-    if (!isSettled) violated('one change of the members at a time', told);
+    const from = this.#configurationAt(previousIndex ?? 0, terms) ?? NO_CONFIGURATION;
+    const message = `${id} appends ${JSON.stringify(to)} behind ${JSON.stringify(from)}`;
+    const isPreviousCommitted =
+      this.#ledger.entryAt(previousIndex ?? 0)?.term === terms[(previousIndex ?? 0) - 1];
+    if (!isPreviousCommitted) violated('one change of the members at a time', message);
     if (!this.#ledger.terms.has(term)) {
-      violated('no change of the members before the no-op is committed', told);
+      violated('no change of the members before the no-op is committed', message);
     }
-    const isStep =
+    const isValidTransition =
       to.old !== undefined
-        ? from.old === undefined && areSame(to.old, from.voters)
-        : areSame(to.voters, from.voters);
-    if (!isStep) violated('voters change through a joint configuration', told);
+        ? from.old === undefined && haveSameMembers(to.old, from.voters)
+        : haveSameMembers(to.voters, from.voters);
+    if (!isValidTransition) violated('voters change through a joint configuration', message);
   }
 
   /**
@@ -229,50 +234,60 @@ export class Invariants {
    */
   #checkVotes(id: string, term: number, configuration: Configuration): void {
     const votes = this.#nodes
-      .filter(node => node.promised.voteIn(term) === id || this.#promises.voteOf(node.id, term) === id)
+      .filter(
+        node => node.accountableDisk.voteIn(term) === id || this.#messageChecker.voteOf(node.id, term) === id,
+      )
       .map(node => node.id);
-    if (isEnough(votes, configuration)) return;
+    if (isQuorum(votes, configuration)) return;
     const { voters, old } = configuration;
     const sets = [voters, ...(old === undefined ? [] : [old])].map(set => set.join(', '));
-    const words = `${id} leads term ${term} with the votes of ${votes.join(', ')}, and the voters are ${sets.join(' and before ')}`;
-    violated('a leader was elected by a majority', words);
+    const message = `${id} leads term ${term} with the votes of ${votes.join(', ')}, and the voters are ${sets.join(' and before ')}`;
+    violated('a leader was elected by a majority', message);
   }
 
   #checkCompleteness(id: string, term: number, terms: readonly number[]): void {
-    for (let index = 1; index <= this.#ledger.last; index += 1) {
-      const line = this.#ledger.lineAt(index);
+    for (let index = 1; index <= this.#ledger.lastIndex; index += 1) {
+      const committedEntry = this.#ledger.entryAt(index);
       // A late vote may elect a leader of an old term. It need not have what later terms committed.
-      if (line === undefined || line.committedIn >= term || terms[index - 1] === line.term) continue;
+      if (
+        committedEntry === undefined ||
+        committedEntry.committedInTerm >= term ||
+        terms[index - 1] === committedEntry.term
+      )
+        continue;
       violated('Leader Completeness (Figure 3)', `${id} leads term ${term} without committed entry ${index}`);
     }
   }
 
-  #checkCommit(node: SimNode, { state }: Raft, known: Known): void {
+  #checkCommit(node: SimNode, { state }: Raft, tracked: TrackedNode): void {
     const { id } = node;
-    const { commit, log, term } = state;
-    if (commit < known.commit)
-      violated('the commit index never falls', `${id}: ${commit} after ${known.commit}`);
-    const from = Math.max(known.commit, log.base.index) + 1;
-    if (known.commit > 0 && log.base.index > known.commit) this.restores += 1;
+    const { commitIndex: commit, log, term } = state;
+    if (commit < tracked.commit)
+      violated('the commit index never falls', `${id}: ${commit} after ${tracked.commit}`);
+    const from = Math.max(tracked.commit, log.base.index) + 1;
+    if (tracked.commit > 0 && log.base.index > tracked.commit) this.restores += 1;
     for (const entry of node.entries(from, commit)) {
       if (!this.#ledger.commit(id, term, entry)) continue;
       if (isConfiguration(entry.command)) this.configurations += 1;
-      this.#checkDurable(id, entry.index, this.#configurationIn(known.terms));
+      this.#checkDurable(id, entry.index, this.#configurationIn(tracked.terms));
     }
-    known.commit = commit;
+    tracked.commit = commit;
   }
 
   /** A committed entry is on the disks of a majority of the voters. Learners and removed nodes do not count. */
   #checkDurable(id: string, index: number, configuration: Configuration): void {
     if (index === 1) return; // the first configuration, with which all nodes begin
-    const line = this.#ledger.lineAt(index);
-    const holders = this.#nodes.filter(({ promised }) => line !== undefined && promised.holds(index, line));
+    const committedEntry = this.#ledger.entryAt(index);
+    const holders = this.#nodes.filter(
+      ({ accountableDisk }) =>
+        committedEntry !== undefined && accountableDisk.hasEntry(index, committedEntry),
+    );
     const ids = holders.map(node => node.id);
-    if (isEnough(ids, configuration)) return;
-    const who = `durable at ${ids.join(', ') || 'no node'}, in ${JSON.stringify(configuration)}`;
+    if (isQuorum(ids, configuration)) return;
+    const details = `durable at ${ids.join(', ') || 'no node'}, in ${JSON.stringify(configuration)}`;
     violated(
       'nothing is committed before it is durable on a majority',
-      `${id} has committed entry ${index}, ${who}`,
+      `${id} has committed entry ${index}, ${details}`,
     );
   }
 
@@ -285,18 +300,18 @@ export class Invariants {
 
   /** At the end of a run: checks that every committed entry is on the disks of a majority. */
   checkAllDurable(): void {
-    const { last } = this.#ledger;
-    const terms = Array.from({ length: last }, (_, at) => this.#ledger.lineAt(at + 1)?.term ?? 0);
+    const { lastIndex: last } = this.#ledger;
+    const terms = Array.from({ length: last }, (_, at) => this.#ledger.entryAt(at + 1)?.term ?? 0);
     const configuration = this.#configurationIn(terms);
     for (let index = 1; index <= last; index += 1) this.#checkDurable('the cluster', index, configuration);
   }
 
   /** The configurations in the logs of all running nodes. */
-  get openConfigurations(): readonly Configuration[] {
-    return [...this.#known.values()].flatMap(({ terms }) =>
-      this.#configured.flatMap(index => {
-        const isOpen = index > this.#ledger.last;
-        const configuration = isOpen ? this.#configurationAt(index, terms) : undefined;
+  get uncommittedConfigurations(): readonly Configuration[] {
+    return [...this.#tracked.values()].flatMap(({ terms }) =>
+      this.#configIndexes.flatMap(index => {
+        const isUncommitted = index > this.#ledger.lastIndex;
+        const configuration = isUncommitted ? this.#configurationAt(index, terms) : undefined;
         return configuration === undefined ? [] : [configuration];
       }),
     );
@@ -304,25 +319,25 @@ export class Invariants {
 
   /** The latest committed configuration. */
   get configuration(): Configuration {
-    const { last } = this.#ledger;
+    const { lastIndex: last } = this.#ledger;
     if (this.#committed.last !== last) {
-      const terms = Array.from({ length: last }, (_, at) => this.#ledger.lineAt(at + 1)?.term ?? 0);
+      const terms = Array.from({ length: last }, (_, at) => this.#ledger.entryAt(at + 1)?.term ?? 0);
       this.#committed = { last, configuration: this.#configurationIn(terms) };
     }
     return this.#committed.configuration;
   }
 }
 
-function areSame(a: readonly string[], b: readonly string[]): boolean {
+function haveSameMembers(a: readonly string[], b: readonly string[]): boolean {
   return a.length === b.length && a.every(id => b.includes(id));
 }
 
 /** Whether these nodes are a majority of the voters, and in a joint configuration also of the old voters. */
-function isEnough(ids: readonly string[], { voters, old }: Configuration): boolean {
+function isQuorum(ids: readonly string[], { voters, old }: Configuration): boolean {
   const isMajority = (set: readonly string[]) => set.filter(id => ids.includes(id)).length > set.length / 2;
   return isMajority(voters) && (old === undefined || isMajority(old));
 }
 
-function placeOf(index: number, term: number): number {
+function entryKey(index: number, term: number): number {
   return index * 2 ** 20 + term;
 }

@@ -1,20 +1,20 @@
-import { entryLine } from '../src/disk/record.ts';
-import type { Command } from '../src/state/command-levels.ts';
+import { encodeEntryLine } from '../src/disk/record.ts';
 import type { Entry } from '../src/raft/log.ts';
+import type { Command } from '../src/state/command-levels.ts';
 import type { Condition } from '../src/wire/key-ops.ts';
-import type { ChangeRequest } from '../src/wire/ops.ts';
+import type { WriteRequest } from '../src/wire/ops.ts';
 import { type Effect, Model, payloadOf } from './model.ts';
 import { violated } from './violation.ts';
 
 /** A committed entry: its term, the checksum of its record, and the term of the first node that knew of the commit. */
-export interface Line {
+export interface CommittedEntry {
   readonly term: number;
-  readonly sum: string;
-  readonly committedIn: number;
+  readonly checksum: string;
+  readonly committedInTerm: number;
 }
 
 /** A change in the ledger. */
-export interface Done {
+export interface CommittedWrite {
   readonly index: number;
   readonly effect: Effect;
   /** When it was first known to be committed. */
@@ -25,130 +25,134 @@ export interface LedgerOptions {
   /** Microseconds of true time. */
   readonly now: () => number;
   /** The speed of the fastest clock of a node. 1 is the right speed. */
-  readonly fastest: number;
+  readonly maxClockRate: number;
 }
 
 /** The sequence of committed entries that all nodes must agree on, and the effect of each on the store. */
 export class Ledger {
   readonly model = new Model();
   readonly #options: LedgerOptions;
-  readonly #lines: Line[] = [];
+  readonly #entries: CommittedEntry[] = [];
   /** The terms of committed entries. */
   readonly terms = new Set<number>();
   /** When each entry was first in a log, by its index and its term. */
-  readonly #begun = new Map<number, number>();
+  readonly #appendedAt = new Map<number, number>();
   /** The effects of each change. A change in a session can have several entries. */
-  readonly #done = new Map<string, Done[]>();
+  readonly #writesByMark = new Map<string, CommittedWrite[]>();
   /** The effects of the writes that have no mark, by their payload. */
-  readonly #unmarked = new Map<string, Done[]>();
+  readonly #writesByPayload = new Map<string, CommittedWrite[]>();
   /** Changes that were denied, because the user had no right to them. */
   readonly #denied = new Set<string>();
   /** Changes that were answered with a definite error, so they must never happen. */
-  readonly #never = new Map<string, string>();
+  readonly #forbidden = new Map<string, string>();
 
   constructor(options: LedgerOptions) {
     this.#options = options;
   }
 
-  get last(): number {
-    return this.#lines.length;
+  get lastIndex(): number {
+    return this.#entries.length;
   }
 
-  lineAt(index: number): Line | undefined {
-    return this.#lines[index - 1];
+  entryAt(index: number): CommittedEntry | undefined {
+    return this.#entries[index - 1];
   }
 
   /** The effect of a change, by its mark; undefined while it is not committed. */
-  doneOf(mark: string): Done | undefined {
-    return this.#done.get(mark)?.[0];
+  firstCommitOf(mark: string): CommittedWrite | undefined {
+    return this.#writesByMark.get(mark)?.[0];
   }
 
   /** The effects of all entries of a change. A change in a session may be committed several times. */
-  allOf(mark: string): readonly Done[] {
-    return this.#done.get(mark) ?? [];
+  commitsOf(mark: string): readonly CommittedWrite[] {
+    return this.#writesByMark.get(mark) ?? [];
   }
 
   /** The effects of all entries that a write may be: those with its mark, or else those with its payload. */
-  candidatesFor(write: ChangeRequest): readonly Done[] {
+  candidatesFor(write: WriteRequest): readonly CommittedWrite[] {
     const mark = markOf(write);
-    return mark === undefined ? (this.#unmarked.get(payloadOf(write)) ?? []) : this.allOf(mark);
+    return mark === undefined ? (this.#writesByPayload.get(payloadOf(write)) ?? []) : this.commitsOf(mark);
   }
 
   /** Records a definite error: the change must never be committed. */
   forbid(mark: string, code: string): void {
-    const done = this.doneOf(mark);
-    if (done !== undefined) {
-      violated('a definite error is never committed', `${mark}: ${code}, but it is entry ${done.index}`);
+    const committedWrite = this.firstCommitOf(mark);
+    if (committedWrite !== undefined) {
+      violated(
+        'a definite error is never committed',
+        `${mark}: ${code}, but it is entry ${committedWrite.index}`,
+      );
     }
-    this.#never.set(mark, code);
+    this.#forbidden.set(mark, code);
   }
 
   /** Records that a change was denied. It may be in the log, but must have no effect. */
   deny(mark: string): void {
     this.#denied.add(mark);
-    for (const { effect } of this.allOf(mark)) checkDenied(mark, effect);
+    for (const { effect } of this.commitsOf(mark)) checkDenied(mark, effect);
   }
 
   /** Records the time when a leader appends an entry. */
-  begin({ index, term }: Entry): void {
-    this.#begun.set(placeOf(index, term), this.#options.now());
+  recordAppend({ index, term }: Entry): void {
+    this.#appendedAt.set(entryKey(index, term), this.#options.now());
   }
 
   /** Called when a node learns that an entry is committed. Returns true for the first such node. */
   commit(node: string, nodeTerm: number, entry: Entry): boolean {
     const { index, term } = entry;
-    const sum = entryLine(entry).slice(0, 8);
-    const known = this.#lines[index - 1];
-    if (known !== undefined) {
-      if (known.term === term && known.sum === sum) return false;
+    const checksum = encodeEntryLine(entry).slice(0, 8);
+    const existing = this.#entries[index - 1];
+    if (existing !== undefined) {
+      if (existing.term === term && existing.checksum === checksum) return false;
       violated(
         'State Machine Safety (Figure 3)',
-        `${node} has committed entry ${index} of term ${term} (${sum}), others of term ${known.term} (${known.sum})`,
+        `${node} has committed entry ${index} of term ${term} (${checksum}), others of term ${existing.term} (${existing.checksum})`,
       );
     }
-    if (index !== this.last + 1) violated('nothing is skipped', `${node}: ${index} after ${this.last}`);
-    this.#lines.push({ term, sum, committedIn: nodeTerm });
+    if (index !== this.lastIndex + 1)
+      violated('nothing is skipped', `${node}: ${index} after ${this.lastIndex}`);
+    this.#entries.push({ term, checksum, committedInTerm: nodeTerm });
     this.terms.add(term);
     if (isCommand(entry.command)) this.#apply(entry, entry.command);
     return true;
   }
 
   #apply({ index, term }: Entry, command: Command): void {
-    const begun = (this.#begun.get(placeOf(index, term)) ?? this.#options.now()) / 1_000;
+    const appendedAtMs = (this.#appendedAt.get(entryKey(index, term)) ?? this.#options.now()) / 1_000;
     // `put` exists only in the next version, as another name for `set`.
     const isPut = (command.op as string) === 'put';
-    const effect = this.model.apply(isPut ? ({ ...command, op: 'set' } as Command) : command, begun);
-    this.#checkEnded(begun);
+    const effect = this.model.apply(isPut ? ({ ...command, op: 'set' } as Command) : command, appendedAtMs);
+    this.#checkNoEarlyExpiry(appendedAtMs);
     if (command.op === 'time' || command.op === 'upgrade' || command.op === 'refused') return;
     const mark = markOf(command);
-    if (mark !== undefined) this.#note(mark, index, effect, command.session !== undefined);
+    if (mark !== undefined) this.#recordWrite(mark, index, effect, command.session !== undefined);
     else {
-      const done = { index, effect, at: this.#options.now() };
-      this.#unmarked.set(payloadOf(command), [...this.candidatesFor(command), done]);
+      const committedWrite = { index, effect, at: this.#options.now() };
+      this.#writesByPayload.set(payloadOf(command), [...this.candidatesFor(command), committedWrite]);
     }
   }
 
   /** Checks that no lease or session ended early, whatever the clocks of the leaders showed. */
-  #checkEnded(now: number): void {
+  #checkNoEarlyExpiry(now: number): void {
     for (const { name, ttl, trulyRenewedAt } of this.model.expired) {
-      const lived = now - trulyRenewedAt;
-      if (lived * this.#options.fastest >= ttl * 1_000) continue;
-      violated('nothing ends before its time', `${name} of ${ttl} s ended after ${lived.toFixed(0)} ms`);
+      const lifetimeMs = now - trulyRenewedAt;
+      if (lifetimeMs * this.#options.maxClockRate >= ttl * 1_000) continue;
+      violated('nothing ends before its time', `${name} of ${ttl} s ended after ${lifetimeMs.toFixed(0)} ms`);
     }
   }
 
-  #note(mark: string, index: number, effect: Effect, mayRepeat: boolean): void {
-    const before = this.doneOf(mark);
-    if (before !== undefined && !mayRepeat) {
-      violated('a change happens once', `${mark} is both entry ${before.index} and entry ${index}`);
+  #recordWrite(mark: string, index: number, effect: Effect, mayRepeat: boolean): void {
+    const earlier = this.firstCommitOf(mark);
+    if (earlier !== undefined && !mayRepeat) {
+      violated('a change happens once', `${mark} is both entry ${earlier.index} and entry ${index}`);
     }
-    const code = this.#never.get(mark);
+    const code = this.#forbidden.get(mark);
     if (code !== undefined) {
       violated('a definite error is never committed', `${mark} was answered ${code} and is entry ${index}`);
     }
     if (this.#denied.has(mark)) checkDenied(mark, effect);
-    const done = { index, effect, at: this.#options.now() };
-    this.#done.set(mark, [...this.allOf(mark), done]);
+    const committedWrite = { index, effect, at: this.#options.now() };
+    this.#writesByMark.set(mark, [...this.commitsOf(mark), committedWrite]);
   }
 }
 
@@ -163,7 +167,7 @@ function isCommand(command: unknown): command is Command {
   return typeof op === 'string' && op !== 'configure';
 }
 
-function placeOf(index: number, term: number): number {
+function entryKey(index: number, term: number): number {
   return index * 2 ** 20 + term;
 }
 
@@ -175,16 +179,17 @@ interface Markable {
 }
 
 /** The prefix of keys that never exist. A condition that such a key is absent always holds, so it can identify a change. */
-const MARK = 'mark ';
+const MARK_PREFIX = 'mark ';
 
 /** A condition that always holds, and identifies a change. */
-export function marked(mark: string): { readonly key: string; readonly absent: true } {
-  return { key: `${MARK}${mark}`, absent: true };
+export function markCondition(mark: string): { readonly key: string; readonly absent: true } {
+  return { key: `${MARK_PREFIX}${mark}`, absent: true };
 }
 
 /** The mark that identifies a change: its number in a session, or its condition. Undefined if it has neither. */
 export function markOf({ session, seq, if: conditions }: Markable): string | undefined {
   if (session !== undefined) return `session ${session} seq ${seq}`;
-  for (const { key } of conditions ?? []) if (key?.startsWith(MARK)) return key.slice(MARK.length);
+  for (const { key } of conditions ?? [])
+    if (key?.startsWith(MARK_PREFIX)) return key.slice(MARK_PREFIX.length);
   return undefined;
 }

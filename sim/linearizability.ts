@@ -1,4 +1,4 @@
-import { EMPTY, type Operation, type Register, step } from './register.ts';
+import { applyOperation, EMPTY_REGISTER, type Operation, type Register } from './register.ts';
 
 export type Verdict =
   | { readonly ok: true; readonly steps: number }
@@ -17,7 +17,7 @@ export interface CheckOptions {
   readonly steps?: number;
 }
 
-const MOST_STEPS = 2_000_000;
+const DEFAULT_MAX_STEPS = 2_000_000;
 
 /**
  * Checks whether a history is linearizable. Then there is an order of all operations that explains every result, and each
@@ -30,14 +30,14 @@ const MOST_STEPS = 2_000_000;
 export function checkLinearizable(history: readonly Operation[], options: CheckOptions = {}): Verdict {
   const keys = new Map<string, Operation[]>();
   for (const operation of history) {
-    const same = keys.get(operation.key);
-    if (same === undefined) keys.set(operation.key, [operation]);
-    else same.push(operation);
+    const ofKey = keys.get(operation.key);
+    if (ofKey === undefined) keys.set(operation.key, [operation]);
+    else ofKey.push(operation);
   }
   const bySize = [...keys.entries()].sort(([, a], [, b]) => a.length - b.length);
   let steps = 0;
   for (const [key, operations] of bySize) {
-    const search = new Search(operations, options.steps ?? MOST_STEPS);
+    const search = new Search(operations, options.steps ?? DEFAULT_MAX_STEPS);
     const outcome = search.run();
     steps += search.steps;
     if (outcome !== 'linearizable') {
@@ -59,36 +59,36 @@ interface Choice {
 class Search {
   /** In the order of their invocation. */
   readonly operations: readonly Operation[];
-  readonly #mostSteps: number;
-  readonly #open: OpenList;
+  readonly #maxSteps: number;
+  readonly #remaining: RemainingList;
   readonly #visited = new Set<string>();
   readonly #choices: Choice[] = [];
   /** The number of operations that must still happen. */
-  #required: number;
+  #requiredCount: number;
   /** Of the operations done, the one invoked last. */
   #lastDone = -1;
-  #register: Register = EMPTY;
+  #register: Register = EMPTY_REGISTER;
   steps = 0;
   /** The longest sequence that fits, the register after it, and what could have come next. */
   longest: readonly number[] = [];
-  longestRegister: Register = EMPTY;
+  longestRegister: Register = EMPTY_REGISTER;
   longestNext: readonly number[];
 
-  constructor(operations: readonly Operation[], mostSteps: number) {
+  constructor(operations: readonly Operation[], maxSteps: number) {
     this.operations = operations.filter(isSignificant).sort((a, b) => a.invoked - b.invoked);
-    this.#mostSteps = mostSteps;
-    this.#open = new OpenList(this.operations.length);
-    this.#required = this.operations.filter(isRequired).length;
+    this.#maxSteps = maxSteps;
+    this.#remaining = new RemainingList(this.operations.length);
+    this.#requiredCount = this.operations.filter(isRequired).length;
     this.longestNext = this.#candidates();
   }
 
   run(): 'linearizable' | 'not linearizable' | 'undecided' {
     let candidates: readonly number[] = this.#candidates();
-    while (this.#required > 0) {
-      if (this.steps >= this.#mostSteps) return 'undecided';
+    while (this.#requiredCount > 0) {
+      if (this.steps >= this.#maxSteps) return 'undecided';
       const [next, ...others] = candidates;
       if (next !== undefined) {
-        candidates = this.#take(next, others) ? this.#candidates() : others;
+        candidates = this.#tryOperation(next, others) ? this.#candidates() : others;
         continue;
       }
       const last = this.#choices.pop();
@@ -101,66 +101,66 @@ class Search {
 
   /** The operations that may be next: those invoked before any required operation has returned. Required ones come first. */
   #candidates(): readonly number[] {
-    const sure: number[] = [];
-    const unsure: number[] = [];
+    const required: number[] = [];
+    const optional: number[] = [];
     let deadline = Number.POSITIVE_INFINITY;
-    for (const at of this.#open) {
-      const operation = this.#operation(at);
+    for (const index of this.#remaining) {
+      const operation = this.#operation(index);
       if (operation.invoked > deadline) break;
       if (!isRequired(operation)) {
-        unsure.push(at);
+        optional.push(index);
         continue;
       }
-      sure.push(at);
+      required.push(index);
       deadline = Math.min(deadline, operation.returned);
     }
-    const harmless = sure.find(at => this.#isHarmless(at));
-    return harmless === undefined ? [...this.#ripe(sure), ...unsure] : [harmless];
+    const readOnly = required.find(index => this.#isMatchingRead(index));
+    return readOnly === undefined ? [...this.#withLowestRevision(required), ...optional] : [readOnly];
   }
 
   /**
    * Whether an operation changes nothing, and its result fits the current state. Such an operation can always happen now, since
    * it does not affect the others. So no other candidate has to be tried.
    */
-  #isHarmless(at: number): boolean {
-    const operation = this.#operation(at);
-    if (!isLook(operation)) return false;
+  #isMatchingRead(index: number): boolean {
+    const operation = this.#operation(index);
+    if (!isReadOnly(operation)) return false;
     const { mod, floor } = this.#register;
-    const after = step(this.#register, operation);
+    const after = applyOperation(this.#register, operation);
     return after !== undefined && after.mod === mod && after.floor === floor;
   }
 
   /** Revisions only grow. So an operation cannot come before another candidate that has shown a lower revision. */
-  #ripe(sure: readonly number[]): readonly number[] {
-    const revision = (at: number) => revisionIn(this.#operation(at)) ?? 0;
-    const shown = sure.map(revision).filter(mod => mod > 0);
-    const least = Math.min(...shown);
-    return sure.filter(at => revision(at) <= least).sort((a, b) => revision(b) - revision(a));
+  #withLowestRevision(required: readonly number[]): readonly number[] {
+    const revision = (index: number) => revisionIn(this.#operation(index)) ?? 0;
+    const revisions = required.map(revision).filter(mod => mod > 0);
+    const minRevision = Math.min(...revisions);
+    return required.filter(index => revision(index) <= minRevision).sort((a, b) => revision(b) - revision(a));
   }
 
-  #operation(at: number): Operation {
-    const operation = this.operations[at];
-    if (operation === undefined) throw new Error(`there is no operation ${at}`);
+  #operation(index: number): Operation {
+    const operation = this.operations[index];
+    if (operation === undefined) throw new Error(`there is no operation ${index}`);
     return operation;
   }
 
   /** Tries an operation. Fails if it does not fit, or if the same state was reached before. */
-  #take(chosen: number, others: readonly number[]): boolean {
+  #tryOperation(chosen: number, others: readonly number[]): boolean {
     this.steps += 1;
-    const after = step(this.#register, this.#operation(chosen));
+    const after = applyOperation(this.#register, this.#operation(chosen));
     if (after === undefined) return false;
     const lastDone = Math.max(this.#lastDone, chosen);
-    this.#open.remove(chosen);
-    const name = this.#name(after, lastDone);
-    if (this.#visited.has(name)) {
-      this.#open.restore(chosen);
+    this.#remaining.remove(chosen);
+    const cacheKey = this.#cacheKey(after, lastDone);
+    if (this.#visited.has(cacheKey)) {
+      this.#remaining.restore(chosen);
       return false;
     }
-    this.#visited.add(name);
+    this.#visited.add(cacheKey);
     this.#choices.push({ chosen, register: this.#register, lastDone: this.#lastDone, others });
     this.#register = after;
     this.#lastDone = lastDone;
-    if (isRequired(this.#operation(chosen))) this.#required -= 1;
+    if (isRequired(this.#operation(chosen))) this.#requiredCount -= 1;
     if (this.#choices.length > this.longest.length) {
       this.longest = this.#choices.map(choice => choice.chosen);
       this.longestRegister = after;
@@ -170,53 +170,54 @@ class Search {
   }
 
   #undo({ chosen, register, lastDone }: Choice): void {
-    this.#open.restore(chosen);
+    this.#remaining.restore(chosen);
     this.#register = register;
     this.#lastDone = lastDone;
-    if (isRequired(this.#operation(chosen))) this.#required += 1;
+    if (isRequired(this.#operation(chosen))) this.#requiredCount += 1;
   }
 
   /** The key for the cache: the operations that are not done yet, which are few, and the state. */
-  #name({ value, mod, floor, isUnseen }: Register, lastDone: number): string {
-    const open: number[] = [];
-    for (const at of this.#open) {
-      if (at > lastDone) break;
-      open.push(at);
+  #cacheKey({ value, mod, floor, isUnobserved: isUnseen }: Register, lastDone: number): string {
+    const remaining: number[] = [];
+    for (const index of this.#remaining) {
+      if (index > lastDone) break;
+      remaining.push(index);
     }
-    return `${lastDone} ${open.join(' ')} ${mod} ${floor} ${isUnseen} ${value === null ? '' : `=${value}`}`;
+    return `${lastDone} ${remaining.join(' ')} ${mod} ${floor} ${isUnseen} ${value === null ? '' : `=${value}`}`;
   }
 }
 
 /** The operations that have not happened yet, in order. A removed operation can be restored to its place. */
-class OpenList {
+class RemainingList {
   readonly #next: number[];
   readonly #previous: number[];
   readonly #end: number;
 
   constructor(count: number) {
     // One place more closes the ring.
-    this.#next = Array.from({ length: count + 1 }, (_, at) => (at + 1) % (count + 1));
-    this.#previous = Array.from({ length: count + 1 }, (_, at) => (at + count) % (count + 1));
+    this.#next = Array.from({ length: count + 1 }, (_, index) => (index + 1) % (count + 1));
+    this.#previous = Array.from({ length: count + 1 }, (_, index) => (index + count) % (count + 1));
     this.#end = count;
   }
 
-  remove(at: number): void {
-    this.#join(this.#previous[at] ?? 0, this.#next[at] ?? 0);
+  remove(index: number): void {
+    this.#link(this.#previous[index] ?? 0, this.#next[index] ?? 0);
   }
 
   /** Undoes the latest `remove` that is not undone yet. */
-  restore(at: number): void {
-    this.#next[this.#previous[at] ?? 0] = at;
-    this.#previous[this.#next[at] ?? 0] = at;
+  restore(index: number): void {
+    this.#next[this.#previous[index] ?? 0] = index;
+    this.#previous[this.#next[index] ?? 0] = index;
   }
 
-  #join(a: number, b: number): void {
+  #link(a: number, b: number): void {
     this.#next[a] = b;
     this.#previous[b] = a;
   }
 
   *[Symbol.iterator](): Generator<number> {
-    for (let at = this.#next[this.#end] ?? 0; at !== this.#end; at = this.#next[at] ?? 0) yield at;
+    for (let index = this.#next[this.#end] ?? 0; index !== this.#end; index = this.#next[index] ?? 0)
+      yield index;
   }
 }
 
@@ -230,7 +231,7 @@ function isRequired({ result }: Operation): boolean {
 }
 
 /** Whether an operation never changes anything. */
-function isLook({ action, result }: Operation): boolean {
+function isReadOnly({ action, result }: Operation): boolean {
   if (result.kind === 'conflict') return true;
   return result.kind === 'ok' && (action.op === 'get' || result.removed === 0);
 }
@@ -241,13 +242,13 @@ function isSignificant({ action, result }: Operation): boolean {
 }
 
 /** The number of operations in an explanation. */
-const SHOWN = 10;
+const MAX_EXPLAINED_OPERATIONS = 10;
 
 function explain(key: string, search: Search, isUndecided: boolean): string {
   const { operations, longest, longestRegister, longestNext, steps } = search;
-  const tell = (at: number): string => {
-    const operation = operations[at];
-    return operation === undefined ? '' : `  ${told(operation)}`;
+  const formatLine = (index: number): string => {
+    const operation = operations[index];
+    return operation === undefined ? '' : `  ${formatOperation(operation)}`;
   };
   const { value, mod, floor } = longestRegister;
   const state =
@@ -257,13 +258,13 @@ function explain(key: string, search: Search, isUndecided: boolean): string {
       ? `${key}: no answer after ${steps} steps, which counts as a failure`
       : `${key}: no order of its ${operations.length} operations explains what the clients saw`,
     `the longest sequence that fits has ${longest.length} operations, and ends with`,
-    ...longest.slice(-SHOWN).map(tell),
+    ...longest.slice(-MAX_EXPLAINED_OPERATIONS).map(formatLine),
     `after which the key is ${state}; next would have to be one of`,
-    ...longestNext.map(tell),
+    ...longestNext.map(formatLine),
   ].join('\n');
 }
 
-function told({ client, action, invoked, returned, result }: Operation): string {
+function formatOperation({ client, action, invoked, returned, result }: Operation): string {
   const value = action.op === 'set' ? ` ${JSON.stringify(action.value)}` : '';
   const condition = action.op !== 'get' && action.if !== undefined ? ` if ${JSON.stringify(action.if)}` : '';
   const { kind, ...details } = result;

@@ -1,19 +1,19 @@
-import type { HistoryBounds } from '../src/state/history.ts';
+import { handleNodeRequest } from '../src/api/lines/status.ts';
 import type { Timing } from '../src/raft/core.ts';
 import type { CompactionLimits } from '../src/replica/compaction.ts';
-import type { AskStatus } from '../src/replica/membership.ts';
-import { answerAboutNode } from '../src/api/lines/status.ts';
+import type { StatusQuery } from '../src/replica/membership.ts';
+import type { HistoryBounds } from '../src/state/history.ts';
 import type { NodeAddress } from '../src/wire/address.ts';
 import { failure } from '../src/wire/errors.ts';
 import { failed } from '../src/wire/reply.ts';
-import type { Dice } from './core/dice.ts';
+import type { Rng } from './core/rng.ts';
 import { MS } from './event-loop.ts';
 import { type NetworkOptions, SimNetwork } from './sim-network.ts';
 import { type NodeEvents, SimNode } from './sim-node.ts';
 
 export interface MachinesOptions
-  extends Pick<NetworkOptions, 'timeline' | 'onSend' | 'onArrival' | 'isHaunted'> {
-  readonly dice: Dice;
+  extends Pick<NetworkOptions, 'timeline' | 'onSend' | 'onArrival' | 'deliversStaleMessages'> {
+  readonly rng: Rng;
   /** The most by which the clock of a node is too fast or too slow, as a fraction. */
   readonly drift: number;
   readonly segmentBytes: number;
@@ -32,8 +32,9 @@ export class Machines {
 
   constructor(options: MachinesOptions) {
     this.#options = options;
-    const at = (address: string) => this.nodes.find(node => node.address === address && !node.isGone);
-    this.network = new SimNetwork({ ...options, dice: options.dice.fork(), at });
+    const nodeAt = (address: string) =>
+      this.nodes.find(node => node.address === address && !node.isDecommissioned);
+    this.network = new SimNetwork({ ...options, rng: options.rng.fork(), nodeAt });
   }
 
   node(id: string): SimNode {
@@ -43,7 +44,7 @@ export class Machines {
   }
 
   /** The machines on which a cluster begins. */
-  found(size: number): void {
+  createInitialNodes(size: number): void {
     const list = Array.from({ length: size }, (_, at) => addressOf(at + 1));
     for (const node of list) this.#add(node, list);
   }
@@ -55,20 +56,20 @@ export class Machines {
 
   #add(self: NodeAddress, nodes: readonly NodeAddress[] | undefined): SimNode {
     const { timeline, drift, segmentBytes, voteFileBytes, limits, history, timing, events } = this.#options;
-    const dice = this.#options.dice.fork();
+    const rng = this.#options.rng.fork();
     const node = new SimNode({
       ...self,
       nodes,
       timeline,
-      dice,
-      clockRate: 1 + (dice.next() * 2 - 1) * drift,
+      rng,
+      clockRate: 1 + (rng.next() * 2 - 1) * drift,
       segmentBytes,
       voteFileBytes,
       limits,
       history,
       timing,
       dial: from => this.network.dialFrom(from),
-      ask: from => this.#askFrom(from),
+      queryStatus: from => this.#statusQueryFrom(from),
       events,
     });
     this.nodes.push(node);
@@ -76,26 +77,28 @@ export class Machines {
   }
 
   /** Asks another node for its status over a separate connection, as a client does. */
-  #askFrom(from: SimNode): AskStatus {
+  #statusQueryFrom(from: SimNode): StatusQuery {
     const { timeline } = this.#options;
-    const { life } = from;
-    return ({ id, address }, patience, done) => {
-      let isOver = false;
-      const end = (status: Parameters<typeof done>[0]) => {
-        if (isOver || from.life !== life) return;
-        isOver = true;
-        from.arrive(() => done(status));
+    const { incarnation } = from;
+    return ({ id, address }, timeoutMs, done) => {
+      let isFinished = false;
+      const finish = (status: Parameters<typeof done>[0]) => {
+        if (isFinished || from.incarnation !== incarnation) return;
+        isFinished = true;
+        from.runIoCallback(() => done(status));
       };
-      const words = `${id} at ${address} does not answer; start it, or correct its address`;
-      timeline.after(patience * MS, () => end(failed(failure('NODE_UNREACHABLE', words, { node: id }))));
-      const to = this.nodes.find(node => node.address === address && !node.isGone);
+      const message = `${id} at ${address} does not answer; start it, or correct its address`;
+      timeline.after(timeoutMs * MS, () =>
+        finish(failed(failure('NODE_UNREACHABLE', message, { node: id }))),
+      );
+      const to = this.nodes.find(node => node.address === address && !node.isDecommissioned);
       if (to === undefined) return;
-      this.network.road(from.id, to.id).carry(false, () => {
-        to.arrive(() => {
+      this.network.path(from.id, to.id).transmit(false, () => {
+        to.runIoCallback(() => {
           if (to.process === undefined) return;
           const server = { connections: 0, uptime: 0 };
-          const status = answerAboutNode({ op: 'status' }, to.process.node.status, server);
-          this.network.road(to.id, from.id).carry(false, () => end(status));
+          const status = handleNodeRequest({ op: 'status' }, to.process.node.status, server);
+          this.network.path(to.id, from.id).transmit(false, () => finish(status));
         });
       });
     };

@@ -1,10 +1,10 @@
 import { parseArgs } from 'node:util';
-import { tryPlants } from './planting.ts';
-import { PLANTS } from './plants.ts';
+import { MUTANTS } from './mutants.ts';
+import { testMutants } from './mutation-testing.ts';
 import { CORES, runSeeds } from './pool.ts';
 import { playScenario, SCENARIOS } from './scenarios.ts';
 import { simulate } from './simulate.ts';
-import { describeFinding, nameOf, pictureOf, Summary } from './summary.ts';
+import { describeFinding, replayUrl, Summary, taskName } from './summary.ts';
 import type { Violation } from './violation.ts';
 
 const USAGE = `usage: npm run sim -- [FLAGS]
@@ -22,32 +22,32 @@ so a seed that fails can be repeated exactly.
   --help                     shows this help`;
 
 /** Seeds that are tried for a planted bug that no scenario catches. */
-const PLANT_SEEDS = 150;
+const SEEDS_PER_MUTANT = 150;
 
-const say = (text: string) => process.stdout.write(`${text}\n`);
+const print = (text: string) => process.stdout.write(`${text}\n`);
 
 /** Runs seeds on all cores, and prints its progress. Returns the exit status. */
 async function runMany(count: number, from: number): Promise<number> {
   const summary = new Summary();
-  const began = performance.now();
-  let saidAt = began;
-  const seeds = Array.from({ length: count }, (_, at) => from + at);
+  const startedAt = performance.now();
+  let printedAt = startedAt;
+  const seeds = Array.from({ length: count }, (_, index) => from + index);
   await runSeeds(seeds, result => {
     summary.add(result);
-    if (result.finding !== undefined) say(describeFinding(result));
-    if (performance.now() - saidAt > 5_000) {
-      saidAt = performance.now();
-      say(`${summary.seeds} of ${count} seeds after ${((saidAt - began) / 1_000).toFixed(0)} s`);
+    if (result.finding !== undefined) print(describeFinding(result));
+    if (performance.now() - printedAt > 5_000) {
+      printedAt = performance.now();
+      print(`${summary.seeds} of ${count} seeds after ${((printedAt - startedAt) / 1_000).toFixed(0)} s`);
     }
     return summary.findings.length < 10 ? 'go on' : 'stop';
   });
-  say(summary.text);
-  say(`${((performance.now() - began) / 1_000).toFixed(0)} s on ${CORES} cores`);
+  print(summary.text);
+  print(`${((performance.now() - startedAt) / 1_000).toFixed(0)} s on ${CORES} cores`);
   return summary.findings.length === 0 ? 0 : 1;
 }
 
-function report(what: string, violation: Violation | undefined): number {
-  say(violation === undefined ? `${what}: nothing was violated` : `FAILED ${what}: ${violation.message}`);
+function report(label: string, violation: Violation | undefined): number {
+  print(violation === undefined ? `${label}: nothing was violated` : `FAILED ${label}: ${violation.message}`);
   return violation === undefined ? 0 : 1;
 }
 
@@ -56,20 +56,24 @@ function runScenarios(): number {
   return Math.max(...SCENARIOS.map(({ name }) => report(name, playScenario(name))));
 }
 
-async function runPlanted(words: string): Promise<number> {
-  const plants = PLANTS.filter(plant => plant.name.includes(words));
-  let missed = 0;
-  await tryPlants(plants, { others: PLANT_SEEDS }, ({ plant, by, finding, took, runs }) => {
-    if (by === undefined) missed += 1;
-    const catcher = by === undefined ? `NOT CAUGHT in ${runs} runs` : nameOf(by);
-    say(`${plant.name}\n  ${(took / 1_000).toFixed(1)} s  ${catcher}: ${finding?.property ?? ''}`);
-  });
-  say(`${plants.length - missed} of ${plants.length} planted bugs caught`);
-  return missed === 0 ? 0 : 1;
+async function runMutants(nameFilter: string): Promise<number> {
+  const mutants = MUTANTS.filter(mutant => mutant.name.includes(nameFilter));
+  let survivors = 0;
+  await testMutants(
+    mutants,
+    { fallbackSeeds: SEEDS_PER_MUTANT },
+    ({ mutant, killedBy, finding, elapsedMs, runs }) => {
+      if (killedBy === undefined) survivors += 1;
+      const killer = killedBy === undefined ? `NOT CAUGHT in ${runs} runs` : taskName(killedBy);
+      print(`${mutant.name}\n  ${(elapsedMs / 1_000).toFixed(1)} s  ${killer}: ${finding?.property ?? ''}`);
+    },
+  );
+  print(`${mutants.length - survivors} of ${mutants.length} planted bugs caught`);
+  return survivors === 0 ? 0 : 1;
 }
 
 /** The number that a flag gives; undefined without the flag. */
-function numberOf(text: string | undefined): number | undefined {
+function parseSeed(text: string | undefined): number | undefined {
   if (text === undefined || /^\d{1,15}$/.test(text)) return text === undefined ? undefined : Number(text);
   throw new Error(`a seed is a whole number, not ${text}`);
 }
@@ -89,22 +93,22 @@ function main(): Promise<number> | number {
     },
   });
   if (flags.help) {
-    say(USAGE);
+    print(USAGE);
     return 0;
   }
-  const trace = flags.trace ? say : undefined;
-  if (flags.planted || flags.plant !== undefined) return runPlanted(flags.plant ?? '');
+  const trace = flags.trace ? print : undefined;
+  if (flags.planted || flags.plant !== undefined) return runMutants(flags.plant ?? '');
   if (flags.scenarios) return runScenarios();
   if (flags.scenario !== undefined) {
     const status = report(flags.scenario, playScenario(flags.scenario, trace));
-    say(`see it: npm run site -- --serve, then ${pictureOf(flags.scenario)}`);
+    print(`see it: npm run site -- --serve, then ${replayUrl(flags.scenario)}`);
     return status;
   }
-  const seed = numberOf(flags.seed);
-  if (seed === undefined) return runMany(numberOf(flags.seeds) ?? 300, numberOf(flags.from) ?? 1);
+  const seed = parseSeed(flags.seed);
+  if (seed === undefined) return runMany(parseSeed(flags.seeds) ?? 300, parseSeed(flags.from) ?? 1);
   const run = simulate(seed, trace === undefined ? {} : { trace });
   const status = report(`seed ${seed}`, run.violation);
-  say(`see it: npm run site -- --serve, then ${pictureOf(seed, status === 0 ? 0 : run.seconds)}`);
+  print(`see it: npm run site -- --serve, then ${replayUrl(seed, status === 0 ? 0 : run.seconds)}`);
   return status;
 }
 

@@ -1,7 +1,7 @@
 import type { Command } from '../src/state/command-levels.ts';
 import type { LeaseId } from '../src/wire/fields.ts';
 import type { KeyOp } from '../src/wire/key-ops.ts';
-import type { ChangeRequest, ReadRequest, RequestOf } from '../src/wire/ops.ts';
+import type { ReadRequest, RequestOf, WriteRequest } from '../src/wire/ops.ts';
 import { type AccountChange, Accounts, type Login } from './model/accounts.ts';
 import { compareLeaseIds } from './model/conditions.ts';
 import { execute } from './model/key-writes.ts';
@@ -31,7 +31,7 @@ const FEATURE_LEVEL = { keyOwners: 4, seen: 6, workBudget: 7 };
 const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login'];
 
 /** What a write does, as a string: equal for a request, its log entry and all its retries. */
-export function payloadOf(write: ChangeRequest): string {
+export function payloadOf(write: WriteRequest): string {
   // The hash of a password has a random salt. Only in an `add`, `by` is no login.
   const ignored = [...ENVELOPE_FIELDS, 'session', 'seq', 'answered', 'hash', write.op === 'add' ? '' : 'by'];
   return JSON.stringify(Object.entries(write).filter(([name]) => !ignored.includes(name)));
@@ -55,7 +55,7 @@ export class Model {
   expired: (Expiring & { readonly name: string })[] = [];
   #lastLease = 0;
   #lastSession = 0;
-  #rightsRev = 0;
+  #permissionsRev = 0;
   #trueTime = 0;
 
   get rev(): number {
@@ -135,12 +135,12 @@ export class Model {
   }
 
   #upgrade(level: number): void {
-    if (this.level < FEATURE_LEVEL.seen && level >= FEATURE_LEVEL.seen) this.#rightsRev = this.rev;
+    if (this.level < FEATURE_LEVEL.seen && level >= FEATURE_LEVEL.seen) this.#permissionsRev = this.rev;
     this.level = Math.max(this.level, level);
   }
 
   /** Applies a write, unless its session has applied it before. */
-  #applyOnce(write: ChangeRequest, login: Login): ExpectedReply {
+  #applyOnce(write: WriteRequest, login: Login): ExpectedReply {
     const { session: id, seq, answered = 0 } = write;
     const rejection = this.#rejectionOf(write, login);
     if (id === undefined || seq === undefined || rejection?.code === 'UNAUTHENTICATED')
@@ -162,8 +162,8 @@ export class Model {
   }
 
   /** The error for a request that needs a right that the user lacks, or names the lease of another user. */
-  #rejectionOf(request: ChangeRequest | ReadRequest, login: Login): ExpectedReply | undefined {
-    const checkLeases = (op: ChangeRequest | ReadRequest | KeyOp): void => {
+  #rejectionOf(request: WriteRequest | ReadRequest, login: Login): ExpectedReply | undefined {
+    const checkLeases = (op: WriteRequest | ReadRequest | KeyOp): void => {
       if (op.op === 'txn') {
         for (const branch of [op.then, op.else ?? []])
           for (const [index, inner] of branch.entries()) atIndex(index, () => checkLeases(inner));
@@ -181,7 +181,7 @@ export class Model {
     return reply.code === undefined ? undefined : reply;
   }
 
-  #applyAtomically(write: ChangeRequest, login: Login): ExpectedReply {
+  #applyAtomically(write: WriteRequest, login: Login): ExpectedReply {
     const lastLease = this.#lastLease;
     const leases = new Set(this.leases.keys());
     const reply = replyOf(() => {
@@ -196,7 +196,7 @@ export class Model {
     return reply;
   }
 
-  #execute(write: ChangeRequest, login: Login): Fields {
+  #execute(write: WriteRequest, login: Login): Fields {
     switch (write.op) {
       case 'set':
       case 'add':
@@ -238,11 +238,11 @@ export class Model {
   }
 
   #changeAccounts(change: AccountChange, login: Login): Fields {
-    if ('seen' in change && change.seen !== undefined && change.seen < this.#rightsRev)
-      throw new Rejection('CONFLICT', { rev: this.#rightsRev });
+    if ('seen' in change && change.seen !== undefined && change.seen < this.#permissionsRev)
+      throw new Rejection('CONFLICT', { rev: this.#permissionsRev });
     this.accounts = this.accounts.with(change, login);
     this.keys.commit();
-    this.#rightsRev = this.rev;
+    this.#permissionsRev = this.rev;
     return change.op === 'set-user' ? { password: this.accounts.users.get(change.user)?.login !== 0 } : {};
   }
 
@@ -269,8 +269,8 @@ export class Model {
 
   #renewLeases({ lease: id, leases: ids = [] }: RequestOf<'renew'>, login: Login): Fields {
     if (id !== undefined) return { lease: id, ttl: this.#renew(this.#lease(id)) };
-    const ttls = ids.map(each => {
-      const lease = this.leases.get(each);
+    const ttls = ids.map(leaseId => {
+      const lease = this.leases.get(leaseId);
       return lease !== undefined && this.accounts.canUse(login, lease.owner) ? this.#renew(lease) : 0;
     });
     return { ttls };

@@ -1,42 +1,44 @@
 import { availableParallelism } from 'node:os';
 import { Worker, type WorkerOptions } from 'node:worker_threads';
-import { afterPatience } from './patience.ts';
-import type { Result, Task } from './worker.ts';
+import { onDeadline } from './deadline.ts';
+import type { Task, TaskResult } from './worker.ts';
 
-const WORKER = new URL('./worker.js', import.meta.url);
+const WORKER_URL = new URL('./worker.js', import.meta.url);
 
 /** Milliseconds after which a task counts as hung, on an idle machine. */
-const PATIENCE = 120_000;
+const TASK_TIMEOUT_MS = 120_000;
 
 /** A worker thread that runs one task after another. */
-export class Crew {
+export class TaskWorker {
   readonly #worker: Worker;
 
   /** `worker`: the compiled code of the thread. The default is that of the simulator. */
-  constructor(worker: URL = WORKER, options: WorkerOptions = {}) {
+  constructor(worker: URL = WORKER_URL, options: WorkerOptions = {}) {
     this.#worker = new Worker(worker, options);
   }
 
-  perform(task: Task): Promise<Result> {
+  run(task: Task): Promise<TaskResult> {
     return new Promise((resolve, reject) => {
       const worker = this.#worker;
-      const done = (end: () => void) => {
+      const settle = (finish: () => void) => {
         cancel();
         worker.off('message', onMessage);
         worker.off('error', onError);
-        end();
+        finish();
       };
-      const onMessage = (result: Result) => done(() => resolve(result));
+      const onMessage = (result: TaskResult) => settle(() => resolve(result));
       const onError = (error: Error) =>
-        done(() => reject(new Error(`${JSON.stringify(task)}: ${error.message}`, { cause: error })));
-      const cancel = afterPatience(PATIENCE, took => onError(new Error(`not ended after ${took}`)));
+        settle(() => reject(new Error(`${JSON.stringify(task)}: ${error.message}`, { cause: error })));
+      const cancel = onDeadline(TASK_TIMEOUT_MS, elapsedText =>
+        onError(new Error(`not ended after ${elapsedText}`)),
+      );
       worker.on('message', onMessage);
       worker.on('error', onError);
       worker.postMessage(task);
     });
   }
 
-  async end(): Promise<void> {
+  async terminate(): Promise<void> {
     await this.#worker.terminate();
   }
 }
@@ -44,40 +46,44 @@ export class Crew {
 export const CORES = availableParallelism();
 
 /** Runs `work` for every item, several at a time. Begins no new item after `work` returns "stop". */
-export async function spread<T>(
+export async function forEachConcurrently<T>(
   items: Iterable<T>,
-  width: number,
+  concurrency: number,
   work: (item: T) => Promise<'go on' | 'stop'>,
 ): Promise<void> {
   const iterator = items[Symbol.iterator]();
-  let isOver = false;
-  const lane = async () => {
-    while (!isOver) {
+  let isStopped = false;
+  const runLane = async () => {
+    while (!isStopped) {
       const next = iterator.next();
       if (next.done) return;
-      if ((await work(next.value)) === 'stop') isOver = true;
+      if ((await work(next.value)) === 'stop') isStopped = true;
     }
   };
-  await Promise.all(Array.from({ length: width }, lane));
+  await Promise.all(Array.from({ length: concurrency }, runLane));
 }
 
 /** Runs seeds on all cores. `onResult` says whether to go on. `duration`: milliseconds under storms, of each seed. */
 export async function runSeeds(
   seeds: Iterable<number>,
-  onResult: (result: Result) => 'go on' | 'stop',
-  { width = CORES, duration }: { readonly width?: number; readonly duration?: number } = {},
+  onResult: (result: TaskResult) => 'go on' | 'stop',
+  { concurrency = CORES, duration }: { readonly concurrency?: number; readonly duration?: number } = {},
 ): Promise<void> {
-  const crews: Crew[] = [];
-  const idle: Crew[] = [];
+  const workers: TaskWorker[] = [];
+  const idle: TaskWorker[] = [];
   try {
-    await spread(seeds, width, async seed => {
-      const crew = idle.pop() ?? new Crew();
-      if (!crews.includes(crew)) crews.push(crew);
-      const result = await crew.perform({ kind: 'seed', seed, ...(duration !== undefined && { duration }) });
-      idle.push(crew);
+    await forEachConcurrently(seeds, concurrency, async seed => {
+      const taskWorker = idle.pop() ?? new TaskWorker();
+      if (!workers.includes(taskWorker)) workers.push(taskWorker);
+      const result = await taskWorker.run({
+        kind: 'seed',
+        seed,
+        ...(duration !== undefined && { duration }),
+      });
+      idle.push(taskWorker);
       return onResult(result);
     });
   } finally {
-    await Promise.all(crews.map(crew => crew.end()));
+    await Promise.all(workers.map(taskWorker => taskWorker.terminate()));
   }
 }

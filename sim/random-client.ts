@@ -1,6 +1,6 @@
-import { levelOf } from '../src/state/command-levels.ts';
-import type { ChangeRequest } from '../src/wire/ops.ts';
-import { Attempts, type End, type Surroundings } from './attempt.ts';
+import { requiredFeatureLevel } from '../src/state/command-levels.ts';
+import type { WriteRequest } from '../src/wire/ops.ts';
+import { type AttemptResult, type ClientContext, RequestSender } from './attempt.ts';
 import { MS } from './event-loop.ts';
 import { type GeneratorOptions, RequestGenerator } from './generator/requests.ts';
 import type { Login } from './model/accounts.ts';
@@ -23,27 +23,27 @@ const WRITES_PER_BURST = 18;
  * its own: `Answers` compares each reply with the model.
  */
 export class RandomClient {
-  readonly attempts: Attempts;
-  readonly #world: Surroundings;
+  readonly attempts: RequestSender;
+  readonly #world: ClientContext;
   readonly #model: Model;
   readonly #generator: RequestGenerator;
   /** The latest session that it opened with each login. */
   readonly #sessions = new Map<Login, { readonly id: number; lastSeq: number }>();
 
-  constructor(world: Surroundings, model: Model, options: RandomClientOptions) {
+  constructor(world: ClientContext, model: Model, options: RandomClientOptions) {
     this.#world = world;
     this.#model = model;
-    this.#generator = new RequestGenerator(world.dice.fork(), model, options);
-    this.attempts = new Attempts(world);
+    this.#generator = new RequestGenerator(world.rng.fork(), model, options);
+    this.attempts = new RequestSender(world);
     this.attempts.repeat(options.intervalMs * MS, () => {
       if (this.attempts.size < MAX_PENDING_REQUESTS) this.#sendNext();
     });
     for (let count = 0; count < options.burstsPerMinute; count += 1)
-      world.timeline.after(world.dice.between(2_000, 60_000) * MS, () => this.#sendBurst());
+      world.timeline.after(world.rng.between(2_000, 60_000) * MS, () => this.#sendBurst());
   }
 
   #sendNext(): void {
-    const { dice } = this.#world;
+    const { rng: dice } = this.#world;
     const generator = this.#generator;
     const timeout = dice.pick([300, 1_000, 3_000]);
     if (dice.chance(0.15)) {
@@ -63,7 +63,7 @@ export class RandomClient {
     const once = { ...write, session: session.id, seq: session.lastSeq };
     const acknowledging = { ...once, answered: session.lastSeq - dice.between(1, 8) };
     const { timeout: _timeout, ...logged } = acknowledging;
-    const mayAcknowledge = acknowledging.answered > 0 && levelOf(logged) <= this.#model.level;
+    const mayAcknowledge = acknowledging.answered > 0 && requiredFeatureLevel(logged) <= this.#model.level;
     this.#send(mayAcknowledge && dice.chance(0.3) ? acknowledging : once, login, MAX_ATTEMPTS);
   }
 
@@ -74,9 +74,9 @@ export class RandomClient {
       this.#send(this.#generator.largeWrite(0.9), undefined, 1);
   }
 
-  #send(write: ChangeRequest, login: Login, attemptsLeft: number): void {
-    const { dice, timeline } = this.#world;
-    const onEnd = ({ outcome }: End): void => {
+  #send(write: WriteRequest, login: Login, attemptsLeft: number): void {
+    const { rng: dice, timeline } = this.#world;
+    const onEnd = ({ outcome }: AttemptResult): void => {
       if (outcome?.ok === true && write.op === 'session') {
         const id = Number(outcome.session);
         if (this.#sessions.get(login)?.id !== id) this.#sessions.set(login, { id, lastSeq: 0 });
@@ -86,7 +86,7 @@ export class RandomClient {
       // It also repeats a few writes that were answered, as if the reply had been lost.
       const shouldRetry = outcome === undefined || (!outcome.ok && outcome.error.retry) || dice.chance(0.1);
       if (!shouldRetry || attemptsLeft === 1) return;
-      timeline.after(20 * MS + dice.around(200 * MS), () => {
+      timeline.after(20 * MS + dice.exponential(200 * MS), () => {
         if (!this.attempts.isStopped) this.#send(write, login, attemptsLeft - 1);
       });
     };

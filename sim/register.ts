@@ -46,67 +46,71 @@ export interface Register {
   /** Revisions only grow: every later one is above this. */
   readonly floor: number;
   /** The last change is one of unknown outcome, and nothing has shown it since. */
-  readonly isUnseen: boolean;
+  readonly isUnobserved: boolean;
 }
 
-export const EMPTY: Register = { value: null, mod: 0, floor: 0, isUnseen: false };
+export const EMPTY_REGISTER: Register = { value: null, mod: 0, floor: 0, isUnobserved: false };
 
 /** The register after an operation, or undefined when it cannot have happened here with this result. */
-export function step(register: Register, { action, result }: Operation): Register | undefined {
+export function applyOperation(register: Register, { action, result }: Operation): Register | undefined {
   switch (result.kind) {
     case 'failed':
       return register;
     case 'conflict':
-      return conflicted(register, action, result.mod);
+      return applyConflict(register, action, result.mod);
     case 'unknown':
-      return done(register, action, undefined);
+      return applySuccess(register, action, undefined);
     case 'ok':
-      return done(register, action, result);
+      return applySuccess(register, action, result);
   }
 }
 
 /** The register with its `mod` known to be this one, if it can be. */
-function pinned(register: Register, mod: number | undefined): Register | undefined {
+function withKnownMod(register: Register, mod: number | undefined): Register | undefined {
   if (mod === undefined || register.mod === mod) return register;
   if (register.mod !== undefined || mod <= register.floor) return undefined;
   return { ...register, mod, floor: mod };
 }
 
-function seen(register: Register | undefined): Register | undefined {
-  return register?.isUnseen ? { ...register, isUnseen: false } : register;
+function markObserved(register: Register | undefined): Register | undefined {
+  return register?.isUnobserved ? { ...register, isUnobserved: false } : register;
 }
 
-function holding(register: Register, condition: Condition): Register | undefined {
-  if ('mod' in condition) return pinned(register, condition.mod);
+function assumeCondition(register: Register, condition: Condition): Register | undefined {
+  if ('mod' in condition) return withKnownMod(register, condition.mod);
   return register.value === null ? register : undefined;
 }
 
-function conflicted(register: Register, action: Action, mod: number | undefined): Register | undefined {
+function applyConflict(register: Register, action: Action, mod: number | undefined): Register | undefined {
   const condition = action.op === 'get' ? undefined : action.if;
   if (condition === undefined) throw new Error(`a ${action.op} without a condition cannot conflict`);
-  const known = seen(pinned(register, mod));
-  if (known === undefined) return undefined;
-  if ('absent' in condition) return known.value === null ? undefined : known;
-  return known.mod === condition.mod ? undefined : known;
+  const observed = markObserved(withKnownMod(register, mod));
+  if (observed === undefined) return undefined;
+  if ('absent' in condition) return observed.value === null ? undefined : observed;
+  return observed.mod === condition.mod ? undefined : observed;
 }
 
 /** `told` is what the client learned: nothing at all when the outcome is unknown. */
-function done(register: Register, action: Action, told: Success | undefined): Register | undefined {
+function applySuccess(
+  register: Register,
+  action: Action,
+  success: Success | undefined,
+): Register | undefined {
   if (action.op === 'get') {
-    if (told === undefined) return register;
-    const isSame = told.value === undefined || told.value === register.value;
-    return isSame ? seen(pinned(register, told.mod)) : undefined;
+    if (success === undefined) return register;
+    const isSame = success.value === undefined || success.value === register.value;
+    return isSame ? markObserved(withKnownMod(register, success.mod)) : undefined;
   }
-  const isBlind = action.if === undefined && told?.removed === undefined;
+  const isBlindWrite = action.if === undefined && success?.removed === undefined;
   // Had what nobody saw not happened yet, everything would be the same and it could still happen: no need to look.
-  if (isBlind && register.isUnseen) return undefined;
-  const before = action.if === undefined ? register : holding(register, action.if);
+  if (isBlindWrite && register.isUnobserved) return undefined;
+  const before = action.if === undefined ? register : assumeCondition(register, action.if);
   if (before === undefined) return undefined;
-  const isUnseen = told === undefined;
+  const isUnobserved = success === undefined;
   if (action.op === 'set') {
-    if (told?.mod !== undefined && told.mod <= before.floor) return undefined;
-    return { value: action.value, mod: told?.mod, floor: told?.mod ?? before.floor, isUnseen };
+    if (success?.mod !== undefined && success.mod <= before.floor) return undefined;
+    return { value: action.value, mod: success?.mod, floor: success?.mod ?? before.floor, isUnobserved };
   }
-  if (told?.removed !== undefined && told.removed !== (before.value === null ? 0 : 1)) return undefined;
-  return { value: null, mod: 0, floor: before.floor, isUnseen };
+  if (success?.removed !== undefined && success.removed !== (before.value === null ? 0 : 1)) return undefined;
+  return { value: null, mod: 0, floor: before.floor, isUnobserved };
 }

@@ -1,4 +1,4 @@
-import { Director, play, type Scenario } from './director.ts';
+import { runScenario, type Scenario, ScenarioDriver } from './scenario-driver.ts';
 import { APPLICATION_SCENARIOS } from './scenarios/applications.ts';
 import { CLIENT_SCENARIOS } from './scenarios/clients.ts';
 import { CORE_SCENARIOS } from './scenarios/core.ts';
@@ -25,11 +25,11 @@ export const SCENARIOS: readonly Scenario[] = [
 export function playScenario(
   name: string,
   trace?: (line: string) => void,
-  watch?: (world: World) => void,
+  onWorld?: (world: World) => void,
 ): Violation | undefined {
   const scenario = SCENARIOS.find(other => other.name === name);
   if (scenario === undefined) throw new Error(`there is no scenario "${name}"`);
-  const director = new Director({ ...scenario, trace });
-  watch?.(director.world);
-  return play(director, scenario.play);
+  const driver = new ScenarioDriver({ ...scenario, trace });
+  onWorld?.(driver.world);
+  return runScenario(driver, scenario.play);
 }

@@ -1,15 +1,15 @@
-import { OWNER } from '../src/state/access.ts';
-import type { Clock, Timer } from '../src/ports/clock.ts';
-import { type Client, timedOut, timeoutOf } from '../src/ports/requests.ts';
 import { LineRequest, Pipeline } from '../src/api/lines/pipeline.ts';
+import type { Clock, Timer } from '../src/ports/clock.ts';
+import { type Client, timeoutOf, timeoutOutcome } from '../src/ports/requests.ts';
+import { OWNER_LOGIN } from '../src/state/access.ts';
 import type { Request } from '../src/wire/ops.ts';
-import { type Outcome, outcomeOf } from '../src/wire/reply.ts';
+import { type Outcome, outcomeOfError } from '../src/wire/reply.ts';
 
 export interface SimConnectionOptions {
   readonly clock: Clock;
   readonly execute: (request: Request, pending: LineRequest) => void;
   /** Called when a reply leaves the node. */
-  readonly answer: (outcome: Outcome) => void;
+  readonly onReply: (outcome: Outcome) => void;
 }
 
 /**
@@ -19,38 +19,38 @@ export interface SimConnectionOptions {
 export class SimConnection implements Client {
   readonly pipeline: Pipeline;
   readonly isFull = false;
-  readonly isGone = false;
+  readonly isClosed = false;
   readonly #options: SimConnectionOptions;
   readonly #unread: Request[] = [];
-  readonly #sweeper: Timer;
+  readonly #sweepTimer: Timer;
   #isClosed = false;
 
   constructor(options: SimConnectionOptions) {
     this.#options = options;
     this.pipeline = new Pipeline({
-      carryOut: pending => this.#carryOut(pending),
-      send: reply => options.answer(JSON.parse(reply) as Outcome),
+      execute: pending => this.#execute(pending),
+      send: reply => options.onReply(JSON.parse(reply) as Outcome),
     });
-    this.#sweeper = options.clock.every(50, () => this.#sweep());
+    this.#sweepTimer = options.clock.every(50, () => this.#sweep());
   }
 
   /** Called when the client has closed the connection. Lines that were not read yet are dropped. */
   close(): void {
     this.#isClosed = true;
-    this.#sweeper.stop();
+    this.#sweepTimer.stop();
     this.#unread.length = 0;
-    this.pipeline.dropNext();
+    this.pipeline.dropBlocked();
   }
 
   /** Called when a line arrives. If the process was paused, the connection may have ended before. */
-  line(request: Request): void {
+  receive(request: Request): void {
     if (this.#isClosed) return;
     this.#unread.push(request);
     this.#read();
   }
 
   #read(): void {
-    while (this.pipeline.next === undefined) {
+    while (this.pipeline.blocked === undefined) {
       const request = this.#unread.shift();
       if (request === undefined) return;
       const deadline = this.#options.clock.now() + timeoutOf(request);
@@ -58,26 +58,27 @@ export class SimConnection implements Client {
     }
   }
 
-  #carryOut(pending: LineRequest): void {
-    pending.login = OWNER;
+  #execute(pending: LineRequest): void {
+    pending.login = OWNER_LOGIN;
     try {
       this.#options.execute(pending.request, pending);
     } catch (error) {
-      pending.answer(outcomeOf(error));
+      pending.reply(outcomeOfError(error));
     }
   }
 
-  answered(): void {
+  onReplied(): void {
     this.pipeline.advance();
     this.#options.clock.soon(() => this.#read());
   }
 
   #sweep(): void {
     const now = this.#options.clock.now();
-    const { next } = this.pipeline;
-    if (next !== undefined && next.deadline <= now) this.pipeline.refuseNext(timedOut(next.request, false));
+    const { blocked } = this.pipeline;
+    if (blocked !== undefined && blocked.deadline <= now)
+      this.pipeline.rejectBlocked(timeoutOutcome(blocked.request, false));
     for (const slot of [...this.pipeline]) {
-      if (slot instanceof LineRequest && slot.deadline <= now) slot.answer(timedOut(slot.request, true));
+      if (slot instanceof LineRequest && slot.deadline <= now) slot.reply(timeoutOutcome(slot.request, true));
     }
     this.#read();
   }

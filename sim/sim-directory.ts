@@ -1,15 +1,15 @@
-import type { Dice } from './core/dice.ts';
+import type { Rng } from './core/rng.ts';
 import type { SimFile } from './sim-file.ts';
 
 /** A change of names in a directory. A removed name is undefined. */
-type Change = ReadonlyMap<string, SimFile | SimDirectory | undefined>;
+type DirectoryChange = ReadonlyMap<string, SimFile | SimDirectory | undefined>;
 
 /** A directory of a simulated disk: its current names, and those that would survive a loss of power. */
 export class SimDirectory {
   readonly names = new Map<string, SimFile | SimDirectory>();
   readonly #durable = new Map<string, SimFile | SimDirectory>();
   /** The changes since the last sync, in order. */
-  #unsynced: Change[] = [];
+  #unsynced: DirectoryChange[] = [];
   #version = 0;
 
   change(...changes: [string, SimFile | SimDirectory | undefined][]): void {
@@ -42,20 +42,20 @@ export class SimDirectory {
   }
 
   /** After a loss of power, a random number of the first changes since the last sync survive. */
-  losePower(dice: Dice): void {
-    for (const change of this.#unsynced.slice(0, dice.below(this.#unsynced.length + 1))) {
+  losePower(rng: Rng): void {
+    for (const change of this.#unsynced.slice(0, rng.below(this.#unsynced.length + 1))) {
       apply(this.#durable, change);
     }
     this.#unsynced = [];
     this.names.clear();
     for (const [name, item] of this.#durable) {
       this.names.set(name, item);
-      item.losePower(dice);
+      item.losePower(rng);
     }
   }
 }
 
-function apply(names: Map<string, SimFile | SimDirectory>, change: Change): void {
+function apply(names: Map<string, SimFile | SimDirectory>, change: DirectoryChange): void {
   for (const [name, item] of change) {
     if (item === undefined) names.delete(name);
     else names.set(name, item);

@@ -1,25 +1,25 @@
-import type { Done, FileSystem } from '../src/disk/file-system.ts';
-import type { Dice } from './core/dice.ts';
+import type { DoneCallback, FileSystem } from '../src/disk/file-system.ts';
+import type { Rng } from './core/rng.ts';
 import { SimDirectory } from './sim-directory.ts';
 import { SimFile } from './sim-file.ts';
-import { underWindowsRules } from './windows-rules.ts';
+import { withWindowsRules } from './windows-rules.ts';
 
 /** What a disk needs from the simulated world. */
 export interface DiskWorld {
-  readonly dice: Dice;
+  readonly rng: Rng;
   /** Runs a callback after this many microseconds. */
-  readonly after: (delay: number, run: () => void) => void;
+  readonly after: (delayUs: number, run: () => void) => void;
   /** Called when something has become durable. */
   readonly onDurable: () => void;
 }
 
-interface Open {
+interface OpenFile {
   readonly path: string;
   readonly item: SimFile | SimDirectory;
 }
 
 /** A path with slashes. On Windows, the code that is simulated writes it with backslashes. */
-function slashed(path: string): string {
+function toPosixPath(path: string): string {
   return path.replaceAll('\\', '/');
 }
 
@@ -31,17 +31,17 @@ export function systemError(code: string, call: string): NodeJS.ErrnoException {
 export class SimDisk {
   readonly root = new SimDirectory();
   /** Roughly the microseconds that a sync takes. */
-  latency = 400;
+  syncLatencyUs = 400;
   /** Syncs of files for which this returns true wait for `unstall`. */
   stalls: (path: string) => boolean = () => false;
   /** The next sync fails, and its data never becomes durable. */
   failsNextSync = false;
   /** Bytes that may still be written. */
-  room = Number.POSITIVE_INFINITY;
+  freeBytes = Number.POSITIVE_INFINITY;
   readonly #world: DiskWorld;
   #stalled: { readonly path: string; readonly begin: () => void }[] = [];
   /** The number of losses of power. A sync that began before one never ends. */
-  #era = 0;
+  #generation = 0;
 
   constructor(world: DiskWorld) {
     this.#world = world;
@@ -49,71 +49,72 @@ export class SimDisk {
 
   /** A loss of power. All processes have ended. */
   losePower(): void {
-    this.#era += 1;
+    this.#generation += 1;
     this.#stalled = [];
-    this.root.losePower(this.#world.dice);
+    this.root.losePower(this.#world.rng);
     this.#world.onDurable();
   }
 
   /** Removes all data. */
   wipe(): void {
-    this.#era += 1;
+    this.#generation += 1;
     this.#stalled = [];
     this.root.wipe();
   }
 
   /** Ends the stall, for all files or for some of them. The waiting syncs end a little later. */
-  unstall(isOver: (path: string) => boolean = () => true): void {
+  unstall(shouldResume: (path: string) => boolean = () => true): void {
     const { stalls } = this;
-    this.stalls = path => !isOver(path) && stalls(path);
+    this.stalls = path => !shouldResume(path) && stalls(path);
     const stalled = this.#stalled;
-    this.#stalled = stalled.filter(({ path }) => !isOver(path));
-    for (const { path, begin } of stalled) if (isOver(path)) begin();
+    this.#stalled = stalled.filter(({ path }) => !shouldResume(path));
+    for (const { path, begin } of stalled) if (shouldResume(path)) begin();
   }
 
   /** The file functions for one process. `arrive` passes the end of a sync to its event loop. */
-  filesFor(arrive: (run: () => void) => void): FileSystem {
-    const open = new Map<number, Open>();
-    let last = 2;
-    const at = (fd: number): Open => {
+  filesFor(runIoCallback: (run: () => void) => void): FileSystem {
+    const open = new Map<number, OpenFile>();
+    let lastFd = 2;
+    const openFileAt = (fd: number): OpenFile => {
       const found = open.get(fd);
       if (found === undefined) throw systemError('EBADF', `descriptor ${fd}`);
       return found;
     };
     const fileAt = (fd: number): SimFile => {
-      const { item, path } = at(fd);
+      const { item, path } = openFileAt(fd);
       if (item instanceof SimDirectory) throw systemError('EISDIR', path);
       return item;
     };
     const rename = (from: string, to: string): void => {
-      const [directory, name] = this.#place(slashed(from));
+      const [directory, name] = this.#splitPath(toPosixPath(from));
       const item = directory.names.get(name);
       if (item === undefined) throw systemError('ENOENT', from);
-      directory.change([name, undefined], [this.#place(slashed(to))[1], item]);
+      directory.change([name, undefined], [this.#splitPath(toPosixPath(to))[1], item]);
     };
-    const sync = (fd: number, done: Done) => this.#sync(at(fd), error => arrive(() => done(error)));
-    return underWindowsRules({
-      open: (given, flags) => {
-        const path = slashed(given);
-        last += 1;
-        open.set(last, { path, item: this.#open(path, flags) });
-        return last;
+    const sync = (fd: number, done: DoneCallback) =>
+      this.#sync(openFileAt(fd), error => runIoCallback(() => done(error)));
+    return withWindowsRules({
+      open: (rawPath, flags) => {
+        const path = toPosixPath(rawPath);
+        lastFd += 1;
+        open.set(lastFd, { path, item: this.#open(path, flags) });
+        return lastFd;
       },
       close: fd => {
-        at(fd);
+        openFileAt(fd);
         open.delete(fd);
       },
       read: (fd, buffer, offset, length, position) => fileAt(fd).read(buffer, offset, length, position),
       write: (fd, buffer, offset, length, position) => {
-        const size = Math.min(length, this.room);
-        if (size === 0 && length > 0) throw systemError('ENOSPC', at(fd).path);
-        this.room -= size;
+        const size = Math.min(length, this.freeBytes);
+        if (size === 0 && length > 0) throw systemError('ENOSPC', openFileAt(fd).path);
+        this.freeBytes -= size;
         fileAt(fd).write(buffer, offset, size, position);
         return size;
       },
       truncate: (fd, length) => {
         const file = fileAt(fd);
-        this.room += Math.max(0, file.size - length);
+        this.freeBytes += Math.max(0, file.size - length);
         file.truncate(length);
       },
       fdatasync: sync,
@@ -123,7 +124,7 @@ export class SimDisk {
           this.failsNextSync = false;
           throw systemError('EIO', 'fsync');
         }
-        const { item } = at(fd);
+        const { item } = openFileAt(fd);
         if (item instanceof SimDirectory) item.sync();
         else item.endSync(item.beginSync(), true);
         this.#world.onDurable();
@@ -134,39 +135,40 @@ export class SimDisk {
         return true;
       },
       remove: path => {
-        const [directory, name] = this.#place(slashed(path));
+        const [directory, name] = this.#splitPath(toPosixPath(path));
         if (!directory.names.has(name)) throw systemError('ENOENT', path);
         directory.change([name, undefined]);
         return true;
       },
-      list: path => [...this.#directory(slashed(path)).names.keys()],
+      list: path => [...this.#directory(toPosixPath(path)).names.keys()],
       makeDirectory: path => {
-        this.#makeDirectory(slashed(path));
+        this.#makeDirectory(toPosixPath(path));
       },
     });
   }
 
-  #sync({ item, path }: Open, done: Done): void {
-    const era = this.#era;
-    const isGood = !this.failsNextSync;
+  #sync({ item, path }: OpenFile, done: DoneCallback): void {
+    const generation = this.#generation;
+    const succeeds = !this.failsNextSync;
     this.failsNextSync = false;
     const syncing = item instanceof SimFile ? item.beginSync() : undefined;
     const end = () => {
-      if (era !== this.#era) return;
+      if (generation !== this.#generation) return;
       if (item instanceof SimDirectory) {
-        if (isGood) item.sync();
-      } else if (syncing !== undefined) item.endSync(syncing, isGood);
-      if (isGood) this.#world.onDurable();
-      done(isGood ? null : systemError('EIO', 'fsync'));
+        if (succeeds) item.sync();
+      } else if (syncing !== undefined) item.endSync(syncing, succeeds);
+      if (succeeds) this.#world.onDurable();
+      done(succeeds ? null : systemError('EIO', 'fsync'));
     };
-    const begin = () => this.#world.after(this.latency / 4 + this.#world.dice.around(this.latency), end);
+    const begin = () =>
+      this.#world.after(this.syncLatencyUs / 4 + this.#world.rng.exponential(this.syncLatencyUs), end);
     if (this.stalls(path)) this.#stalled.push({ path, begin });
     else begin();
   }
 
   #open(path: string, flags: string): SimFile | SimDirectory {
     if (path === '/') return this.root;
-    const [directory, name] = this.#place(path);
+    const [directory, name] = this.#splitPath(path);
     const found = directory.names.get(name);
     if (found !== undefined) {
       if (flags.includes('x')) throw systemError('EEXIST', path);
@@ -174,16 +176,16 @@ export class SimDisk {
       return found;
     }
     if (flags.startsWith('r')) throw systemError('ENOENT', path);
-    if (this.room === 0) throw systemError('ENOSPC', path);
+    if (this.freeBytes === 0) throw systemError('ENOSPC', path);
     const file = new SimFile();
     directory.change([name, file]);
     return file;
   }
 
   /** The parent directory of a path, and the last name. */
-  #place(path: string): [SimDirectory, string] {
-    const cut = path.lastIndexOf('/');
-    return [this.#directory(path.slice(0, cut)), path.slice(cut + 1)];
+  #splitPath(path: string): [SimDirectory, string] {
+    const slashIndex = path.lastIndexOf('/');
+    return [this.#directory(path.slice(0, slashIndex)), path.slice(slashIndex + 1)];
   }
 
   #directory(path: string): SimDirectory {

@@ -1,7 +1,7 @@
-import type { Dice } from './core/dice.ts';
+import type { Rng } from './core/rng.ts';
 
 /** A pending sync, and the length of the file that it covers. */
-export interface Syncing {
+export interface PendingSync {
   size: number;
 }
 
@@ -12,8 +12,8 @@ export class SimFile {
   /** The number of durable bytes at the beginning of the file. */
   #synced = 0;
   /** The old content of the disk where the file was truncated or overwritten since the last sync. */
-  #before: Buffer | undefined;
-  readonly #syncing = new Set<Syncing>();
+  #oldDurableBytes: Buffer | undefined;
+  readonly #pendingSyncs = new Set<PendingSync>();
 
   get size(): number {
     return this.#size;
@@ -29,7 +29,7 @@ export class SimFile {
   }
 
   write(source: Buffer, offset: number, length: number, position: number): void {
-    if (position < this.#synced) this.#damaged(position);
+    if (position < this.#synced) this.#invalidateFrom(position);
     const size = Math.max(this.#size, position + length);
     if (size > this.#bytes.length) {
       const larger = Buffer.alloc(Math.max(size, this.#bytes.length * 2));
@@ -41,31 +41,31 @@ export class SimFile {
   }
 
   truncate(length: number): void {
-    this.#damaged(length);
+    this.#invalidateFrom(length);
     this.#bytes.fill(0, length, this.#size);
     this.#size = length;
   }
 
   /** From this position on, the disk no longer has the current content. */
-  #damaged(position: number): void {
+  #invalidateFrom(position: number): void {
     if (position < this.#synced) {
-      this.#before ??= Buffer.from(this.#bytes.subarray(0, this.#synced));
+      this.#oldDurableBytes ??= Buffer.from(this.#bytes.subarray(0, this.#synced));
       this.#synced = position;
     }
-    for (const sync of this.#syncing) sync.size = Math.min(sync.size, position);
+    for (const sync of this.#pendingSyncs) sync.size = Math.min(sync.size, position);
   }
 
-  beginSync(): Syncing {
+  beginSync(): PendingSync {
     const sync = { size: this.#size };
-    this.#syncing.add(sync);
+    this.#pendingSyncs.add(sync);
     return sync;
   }
 
-  endSync(sync: Syncing, isGood: boolean): void {
-    this.#syncing.delete(sync);
-    if (!isGood) return;
+  endSync(sync: PendingSync, succeeded: boolean): void {
+    this.#pendingSyncs.delete(sync);
+    if (!succeeded) return;
     this.#synced = Math.max(this.#synced, sync.size);
-    this.#before = undefined;
+    this.#oldDurableBytes = undefined;
   }
 
   /** The durable content, as text. */
@@ -78,19 +78,19 @@ export class SimFile {
    * the disk and the block did not. Other damage is not simulated, because a journalling file system writes a block before the
    * size that includes it.
    */
-  losePower(dice: Dice): void {
-    this.#syncing.clear();
-    if (this.#before !== undefined && dice.chance(0.5)) {
-      this.#bytes = this.#before;
-      this.#size = this.#before.length;
+  losePower(rng: Rng): void {
+    this.#pendingSyncs.clear();
+    if (this.#oldDurableBytes !== undefined && rng.chance(0.5)) {
+      this.#bytes = this.#oldDurableBytes;
+      this.#size = this.#oldDurableBytes.length;
     } else {
       const unsynced = this.#size - this.#synced;
-      const kept = dice.pick([0, unsynced, dice.below(unsynced + 1), dice.below(unsynced + 1)]);
-      const zeros = dice.chance(0.3) ? dice.below(unsynced - kept + 1) : 0;
+      const kept = rng.pick([0, unsynced, rng.below(unsynced + 1), rng.below(unsynced + 1)]);
+      const zeros = rng.chance(0.3) ? rng.below(unsynced - kept + 1) : 0;
       this.#bytes.fill(0, this.#synced + kept, this.#size);
       this.#size = this.#synced + kept + zeros;
     }
     this.#synced = this.#size;
-    this.#before = undefined;
+    this.#oldDurableBytes = undefined;
   }
 }

@@ -1,27 +1,27 @@
+import type { PeerConnection, PeerSession } from '../src/net/security.ts';
 import { type NodeMessage, raftCodec } from '../src/peers/codec.ts';
 import { FrameReader, frameText } from '../src/peers/frames.ts';
 import type { Handshake } from '../src/peers/handshake.ts';
-import { FIRST_WAIT, LONGEST_WAIT } from '../src/peers/link.ts';
+import { INITIAL_BACKOFF_MS, MAX_BACKOFF_MS } from '../src/peers/link.ts';
 import type { LinkEvents, PeerLink } from '../src/peers/peers.ts';
 import type { Frame } from '../src/ports/transport.ts';
-import type { PeerConnection, PeerSession } from '../src/net/security.ts';
 import type { Outcome } from '../src/wire/reply.ts';
 import type { Timeline } from './core/timeline.ts';
 import { MS } from './event-loop.ts';
-import type { SimRoad } from './sim-road.ts';
+import type { NetworkPath } from './network-path.ts';
 import { messageOf, violated } from './violation.ts';
 
 /** One end of a link: a process, or nothing while its machine is down. */
 export interface LinkEnd {
   readonly id: string;
   /** The number of processes that have run here. */
-  readonly life: number;
+  readonly incarnation: number;
   readonly isRunning: boolean;
   /** Called when a socket has data. */
-  arrive(run: () => void): void;
+  runIoCallback(run: () => void): void;
   /** Answers the handshake of another node. */
   accept(
-    hello: Readonly<Record<string, unknown>>,
+    parsedHandshake: Readonly<Record<string, unknown>>,
     connection: PeerConnection,
   ): { outcome: Outcome; session?: PeerSession };
   /** The session that receives the messages of another node, if there is one. */
@@ -30,7 +30,7 @@ export interface LinkEnd {
 
 export interface LinkOptions {
   readonly timeline: Timeline;
-  readonly road: SimRoad;
+  readonly path: NetworkPath;
   readonly from: LinkEnd;
   /** The node at the address, if there is one. */
   readonly to: LinkEnd | undefined;
@@ -41,23 +41,23 @@ export interface LinkOptions {
   /** Called for every message when it arrives. If it returns false, the message is lost. */
   readonly onArrival: (from: string, to: string, message: NodeMessage) => boolean;
   /** Whether messages may still arrive after their connection broke. */
-  readonly isHaunted: boolean;
+  readonly deliversStaleMessages: boolean;
 }
 
 /** The most characters in flight. More are refused, as by the real link. */
-const MOST_QUEUED = 16_777_216;
+const MAX_QUEUED_CHARS = 16_777_216;
 
 /** The message of each frame, by its header. */
-const contents = new WeakMap<Frame['header'], NodeMessage>();
+const messagesByHeader = new WeakMap<Frame['header'], NodeMessage>();
 
 /** The codec of real nodes, which also records the message for the simulated network. */
 export const simCodec: typeof raftCodec = {
   encode: message => {
     const frame = raftCodec.encode(message);
-    contents.set(frame.header, message);
+    messagesByHeader.set(frame.header, message);
     return frame;
   },
-  decode: (header, lines) => contents.get(header) ?? raftCodec.decode(header, lines),
+  decode: (header, lines) => messagesByHeader.get(header) ?? raftCodec.decode(header, lines),
 };
 
 /** Reads a frame with the limits of a real node, which closes the connection if a frame exceeds them. */
@@ -76,98 +76,98 @@ function readFrame(text: string): Frame | undefined {
 /** The link of a process to another node. It reconnects when its connection breaks. The network below it may be cut. */
 export class SimLink implements PeerLink {
   readonly #options: LinkOptions;
-  readonly #life: number;
+  readonly #incarnation: number;
   #isUp = false;
   #isClosed = false;
   /** Whether a handshake is pending. */
-  #isGreeting = false;
+  #isHandshaking = false;
   /** Messages that wait for the connection. */
-  #awaited: Frame[] | undefined;
+  #waitingFrames: Frame[] | undefined;
   /** The number of connections so far. */
   #epoch = 0;
-  #queued = 0;
+  #queuedChars = 0;
   /** Closes the other end of this connection. */
   #session: PeerSession | undefined;
 
   constructor(options: LinkOptions) {
     this.#options = options;
-    this.#life = options.from.life;
-    options.road.onBreak = () => this.reset();
-    this.#dial(FIRST_WAIT * MS);
+    this.#incarnation = options.from.incarnation;
+    options.path.onBreak = () => this.reset();
+    this.#dial(INITIAL_BACKOFF_MS * MS);
   }
 
   get isUp(): boolean {
     return this.#isUp;
   }
 
-  get #isOver(): boolean {
+  get #isDefunct(): boolean {
     const { from } = this.#options;
-    return this.#isClosed || !from.isRunning || from.life !== this.#life;
+    return this.#isClosed || !from.isRunning || from.incarnation !== this.#incarnation;
   }
 
-  #dial(wait: number): void {
-    const { to, timeline, road } = this.#options;
+  #dial(backoffUs: number): void {
+    const { to, timeline, path } = this.#options;
     const epoch = this.#epoch;
-    timeline.after(road.delay() * 2, () => {
-      if (epoch !== this.#epoch || this.#isOver) return;
-      if (to?.isRunning === true && !road.isCut) this.#call(to, wait);
-      else this.#dialLater(wait);
+    timeline.after(path.sampleDelay() * 2, () => {
+      if (epoch !== this.#epoch || this.#isDefunct) return;
+      if (to?.isRunning === true && !path.isCut) this.#sendHandshake(to, backoffUs);
+      else this.#dialLater(backoffUs);
     });
   }
 
-  #dialLater(wait: number): void {
-    const { timeline, road } = this.#options;
+  #dialLater(backoffUs: number): void {
+    const { timeline, path } = this.#options;
     const epoch = this.#epoch;
-    const next = Math.min(wait * 2, LONGEST_WAIT * MS);
-    timeline.after(wait / 2 + road.delay() + (road.chance(0.5) ? wait / 2 : 0), () => {
-      if (epoch === this.#epoch && !this.#isOver) this.#dial(next);
+    const next = Math.min(backoffUs * 2, MAX_BACKOFF_MS * MS);
+    timeline.after(backoffUs / 2 + path.sampleDelay() + (path.chance(0.5) ? backoffUs / 2 : 0), () => {
+      if (epoch === this.#epoch && !this.#isDefunct) this.#dial(next);
     });
   }
 
   /** Called when the connection is open: sends the handshake, and waits for its answer. */
-  #call(to: LinkEnd, wait: number): void {
+  #sendHandshake(to: LinkEnd, backoffUs: number): void {
     const { from, handshake } = this.#options;
     const epoch = this.#epoch;
-    this.#isGreeting = true;
-    const hello = JSON.parse(JSON.stringify(handshake)) as Readonly<Record<string, unknown>>;
-    to.arrive(() => {
-      if (epoch !== this.#epoch || this.#isOver) return;
-      const { outcome, session } = to.accept(hello, { destroy: () => this.#destroyed(epoch) });
+    this.#isHandshaking = true;
+    const parsedHandshake = JSON.parse(JSON.stringify(handshake)) as Readonly<Record<string, unknown>>;
+    to.runIoCallback(() => {
+      if (epoch !== this.#epoch || this.#isDefunct) return;
+      const { outcome, session } = to.accept(parsedHandshake, { destroy: () => this.#onRemoteClose(epoch) });
       if (epoch !== this.#epoch) return;
       this.#session = session;
-      from.arrive(() => {
-        if (epoch !== this.#epoch || this.#isOver) return;
+      from.runIoCallback(() => {
+        if (epoch !== this.#epoch || this.#isDefunct) return;
         if (session !== undefined) {
-          const awaited = this.#awaited ?? [];
+          const waitingFrames = this.#waitingFrames ?? [];
           this.#isUp = true;
-          this.#awaited = undefined;
-          this.#options.events.up();
-          for (const frame of awaited) this.send(frame);
-        } else this.#refused(outcome, wait);
+          this.#waitingFrames = undefined;
+          this.#options.events.onUp();
+          for (const frame of waitingFrames) this.send(frame);
+        } else this.#onRejected(outcome, backoffUs);
       });
     });
   }
 
   redial(): void {
-    if (this.#isUp || this.#isGreeting || this.#isOver) return;
+    if (this.#isUp || this.#isHandshaking || this.#isDefunct) return;
     this.#epoch += 1;
-    this.#awaited ??= [];
-    this.#dial(FIRST_WAIT * MS);
+    this.#waitingFrames ??= [];
+    this.#dial(INITIAL_BACKOFF_MS * MS);
   }
 
-  #refused(outcome: Outcome, wait: number): void {
-    this.#isGreeting = false;
-    this.#awaited = undefined;
+  #onRejected(outcome: Outcome, backoffUs: number): void {
+    this.#isHandshaking = false;
+    this.#waitingFrames = undefined;
     if (outcome.ok || outcome.error.retry === true) {
-      this.#dialLater(wait);
+      this.#dialLater(backoffUs);
       return;
     }
-    this.#dialLater(LONGEST_WAIT);
-    this.#options.events.refused?.(outcome.error);
+    this.#dialLater(MAX_BACKOFF_MS);
+    this.#options.events.onRejected?.(outcome.error);
   }
 
   /** Called when the other end has closed the connection. */
-  #destroyed(epoch: number): void {
+  #onRemoteClose(epoch: number): void {
     if (epoch !== this.#epoch) return;
     this.#session = undefined;
     this.reset();
@@ -175,62 +175,62 @@ export class SimLink implements PeerLink {
 
   /** Breaks the connection. Both ends notice it, and this one reconnects. */
   reset(): void {
-    const { from, timeline, road, events } = this.#options;
+    const { from, timeline, path, events } = this.#options;
     const wasUp = this.#isUp;
-    this.#end();
-    if (this.#isOver) return;
-    if (wasUp) from.arrive(() => events.down(true));
+    this.#closeConnection();
+    if (this.#isDefunct) return;
+    if (wasUp) from.runIoCallback(() => events.onDown(true));
     const epoch = this.#epoch;
-    timeline.after(road.delay() + (FIRST_WAIT * MS) / 2, () => {
-      if (epoch === this.#epoch && !this.#isOver) this.#dial(FIRST_WAIT * MS);
+    timeline.after(path.sampleDelay() + (INITIAL_BACKOFF_MS * MS) / 2, () => {
+      if (epoch === this.#epoch && !this.#isDefunct) this.#dial(INITIAL_BACKOFF_MS * MS);
     });
   }
 
   close(): void {
     this.#isClosed = true;
-    this.#end();
+    this.#closeConnection();
   }
 
-  #end(): void {
+  #closeConnection(): void {
     const session = this.#session;
     this.#isUp = false;
-    this.#isGreeting = false;
-    this.#awaited = undefined;
+    this.#isHandshaking = false;
+    this.#waitingFrames = undefined;
     this.#epoch += 1;
     this.#session = undefined;
-    if (session !== undefined) this.#options.to?.arrive(() => session.closed());
+    if (session !== undefined) this.#options.to?.runIoCallback(() => session.onClosed());
   }
 
   send(frame: Frame): boolean {
-    const { road, from, to, onSend } = this.#options;
-    if (!this.#isUp) return (this.#awaited?.push(frame) ?? 0) > 0;
-    if (this.#queued > MOST_QUEUED) return false;
-    const message = contents.get(frame.header);
+    const { path, from, to, onSend } = this.#options;
+    if (!this.#isUp) return (this.#waitingFrames?.push(frame) ?? 0) > 0;
+    if (this.#queuedChars > MAX_QUEUED_CHARS) return false;
+    const message = messagesByHeader.get(frame.header);
     if (message !== undefined && to !== undefined) onSend(from.id, to.id, message);
     const text = frameText(frame);
     const epoch = this.#epoch;
     // Only messages of the core may arrive twice. A forwarded request would take effect twice.
     const { type } = frame.header;
     const isForwarding = type === 'forward' || type === 'forwarded';
-    this.#queued += text.length;
-    road.carry(!isForwarding, () => {
-      this.#queued = Math.max(0, this.#queued - text.length);
-      const isLate = epoch !== this.#epoch;
-      if (isLate && (isForwarding || !this.#options.isHaunted || road.chance(0.5))) return;
-      this.#deliver(text, isLate);
+    this.#queuedChars += text.length;
+    path.transmit(!isForwarding, () => {
+      this.#queuedChars = Math.max(0, this.#queuedChars - text.length);
+      const isStale = epoch !== this.#epoch;
+      if (isStale && (isForwarding || !this.#options.deliversStaleMessages || path.chance(0.5))) return;
+      this.#deliver(text, isStale);
     });
     return true;
   }
 
-  #deliver(text: string, isLate: boolean): void {
+  #deliver(text: string, isStale: boolean): void {
     const { from, to, onArrival } = this.#options;
     if (to?.isRunning !== true) return;
-    const session = isLate ? to.sessionOf(from.id) : this.#session;
-    to.arrive(() => {
+    const session = isStale ? to.sessionOf(from.id) : this.#session;
+    to.runIoCallback(() => {
       const frame = readFrame(text);
       if (frame === undefined || session === undefined) return;
       const message = raftCodec.decode(frame.header, frame.lines);
-      contents.set(frame.header, message);
+      messagesByHeader.set(frame.header, message);
       if (onArrival(from.id, to.id, message)) session.receive(frame);
     });
   }

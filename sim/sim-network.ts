@@ -1,55 +1,65 @@
 import type { NodeMessage } from '../src/peers/codec.ts';
 import type { Dial } from '../src/peers/peers.ts';
-import type { Dice } from './core/dice.ts';
+import type { Rng } from './core/rng.ts';
 import type { Timeline } from './core/timeline.ts';
+import { NetworkPath } from './network-path.ts';
 import { type LinkEnd, SimLink } from './sim-link.ts';
-import { SimRoad } from './sim-road.ts';
 
 export interface NetworkOptions {
   readonly timeline: Timeline;
-  readonly dice: Dice;
+  readonly rng: Rng;
   /** The node that listens at an address. */
-  readonly at: (address: string) => LinkEnd | undefined;
+  readonly nodeAt: (address: string) => LinkEnd | undefined;
   readonly onSend: (from: string, to: string, message: NodeMessage) => void;
   readonly onArrival: (from: string, to: string, message: NodeMessage) => boolean;
-  readonly isHaunted: boolean;
+  readonly deliversStaleMessages: boolean;
 }
 
 /** The network between all machines. Each pair of machines has a road for each direction. */
 export class SimNetwork {
   readonly #options: NetworkOptions;
-  readonly #roads = new Map<string, SimRoad>();
+  readonly #paths = new Map<string, NetworkPath>();
 
   constructor(options: NetworkOptions) {
     this.#options = options;
   }
 
-  get roads(): readonly SimRoad[] {
-    return [...this.#roads.values()];
+  get paths(): readonly NetworkPath[] {
+    return [...this.#paths.values()];
   }
 
-  road(from: string, to: string): SimRoad {
+  path(from: string, to: string): NetworkPath {
     const name = `${from} ${to}`;
-    const known = this.#roads.get(name);
-    if (known !== undefined) return known;
-    const { timeline, dice } = this.#options;
-    const road = new SimRoad(timeline, dice.fork());
-    this.#roads.set(name, road);
-    return road;
+    const existing = this.#paths.get(name);
+    if (existing !== undefined) return existing;
+    const { timeline, rng } = this.#options;
+    const path = new NetworkPath(timeline, rng.fork());
+    this.#paths.set(name, path);
+    return path;
   }
 
   /** Creates the links of a process. */
   dialFrom(from: LinkEnd): Dial {
-    const { timeline, at, onSend, onArrival, isHaunted } = this.#options;
+    const { timeline, nodeAt, onSend, onArrival, deliversStaleMessages } = this.#options;
     return (peer, handshake, events) => {
-      const to = at(peer.address);
-      const road = this.road(from.id, to?.id ?? peer.id);
-      return new SimLink({ timeline, road, from, to, handshake, events, onSend, onArrival, isHaunted });
+      const to = nodeAt(peer.address);
+      const path = this.path(from.id, to?.id ?? peer.id);
+      return new SimLink({
+        timeline,
+        path,
+        from,
+        to,
+        handshake,
+        events,
+        onSend,
+        onArrival,
+        deliversStaleMessages,
+      });
     };
   }
 
   /** Called when a process has ended: closes its connections. */
-  leave(end: LinkEnd): void {
-    for (const [name, road] of this.#roads) if (name.split(' ').includes(end.id)) road.break();
+  closeConnectionsOf(end: LinkEnd): void {
+    for (const [name, path] of this.#paths) if (name.split(' ').includes(end.id)) path.breakConnection();
   }
 }

@@ -1,45 +1,45 @@
-import { clusterOf } from '../src/disk/data-directory.ts';
-import { OWNER } from '../src/state/access.ts';
-import type { HistoryBounds } from '../src/state/history.ts';
+import type { LineServer } from '../src/api/lines/server.ts';
+import { deriveClusterId } from '../src/disk/data-directory.ts';
+import { NO_SECURITY, type PeerConnection, type PeerSession } from '../src/net/security.ts';
 import type { RaftNode } from '../src/node/raft-node.ts';
 import type { NodeMessage } from '../src/peers/codec.ts';
 import type { Dial } from '../src/peers/peers.ts';
-import { ENDLESS } from '../src/ports/memory.ts';
+import { UNLIMITED_MEMORY } from '../src/ports/memory.ts';
 import type { Client, Responder } from '../src/ports/requests.ts';
 import type { Storage } from '../src/ports/storage.ts';
 import type { Timing } from '../src/raft/core.ts';
 import type { Entry } from '../src/raft/log.ts';
 import type { CompactionLimits } from '../src/replica/compaction.ts';
-import type { AskStatus } from '../src/replica/membership.ts';
+import type { StatusQuery } from '../src/replica/membership.ts';
 import type { Replica } from '../src/replica/replica.ts';
-import { OPEN, type PeerConnection, type PeerSession } from '../src/net/security.ts';
-import type { LineServer } from '../src/api/lines/server.ts';
+import { OWNER_LOGIN } from '../src/state/access.ts';
+import type { HistoryBounds } from '../src/state/history.ts';
 import type { NodeAddress } from '../src/wire/address.ts';
 import { failure } from '../src/wire/errors.ts';
 import type { Request } from '../src/wire/ops.ts';
-import { failed, type Outcome, outcomeOf } from '../src/wire/reply.ts';
+import { failed, type Outcome, outcomeOfError } from '../src/wire/reply.ts';
 import type { Raft } from '../stages/8-membership/raft.ts';
-import type { Dice } from './core/dice.ts';
+import { type Build, CURRENT_BUILD } from './builds.ts';
+import type { Rng } from './core/rng.ts';
 import type { Timeline } from './core/timeline.ts';
 import { DurableLog } from './durable-log.ts';
 import { EventLoop } from './event-loop.ts';
-import { type Program, THIS_VERSION } from './programs.ts';
 import { SimConnection } from './sim-connection.ts';
 import { SimDisk } from './sim-disk.ts';
 import { SimFile } from './sim-file.ts';
 import { type LinkEnd, simCodec } from './sim-link.ts';
 
-const DATA = '/data';
+const DATA_DIR = '/data';
 /** Milliseconds between two checks for expired requests, as in a real server. */
-const SWEEP = 50;
+const SWEEP_INTERVAL_MS = 50;
 /** The part of the server that `status` needs. */
-const SERVER = { connections: 0, uptime: 0, security: OPEN } as LineServer;
+const STUB_SERVER = { connections: 0, uptime: 0, security: NO_SECURITY } as LineServer;
 
 /** Events of a node. */
 export interface NodeEvents {
-  onBegin(node: SimNode): void;
+  onStart(node: SimNode): void;
   /** Called after each callback of its event loop. */
-  onRan(node: SimNode): void;
+  afterCallback(node: SimNode): void;
   /** Called when the code of the node throws. */
   onThrow(node: SimNode, error: unknown): void;
   /** Called when the node reports that it must stop. */
@@ -51,7 +51,7 @@ export interface SimNodeOptions extends NodeAddress {
   /** The first members of the cluster, including this node. Without them, the node waits until it is added. */
   readonly nodes: readonly NodeAddress[] | undefined;
   readonly timeline: Timeline;
-  readonly dice: Dice;
+  readonly rng: Rng;
   readonly clockRate: number;
   /** The size of a segment of the log and of the file of votes, in bytes. */
   readonly segmentBytes: number;
@@ -61,22 +61,22 @@ export interface SimNodeOptions extends NodeAddress {
   readonly timing: Timing | undefined;
   readonly dial: (node: SimNode) => Dial;
   /** Asks another node for its status. */
-  readonly ask: (node: SimNode) => AskStatus;
+  readonly queryStatus: (node: SimNode) => StatusQuery;
   readonly events: NodeEvents;
 }
 
 /** A pending request at the server of a node. */
-interface Asked extends Responder {
+interface PendingRequest extends Responder {
   readonly request: Request;
 }
 
 /** The state that is lost when the process ends. */
 export interface SimProcess {
   readonly loop: EventLoop;
-  readonly program: Program;
+  readonly build: Build;
   readonly node: RaftNode;
   readonly storage: Storage;
-  readonly asked: Set<Asked>;
+  readonly pending: Set<PendingRequest>;
   /** The sessions that receive the messages of the other nodes. */
   readonly sessions: Map<string, PeerSession>;
 }
@@ -87,44 +87,44 @@ export class SimNode implements LinkEnd {
   readonly address: string;
   readonly disk: SimDisk;
   /** The version of the production code for its next start. */
-  program = THIS_VERSION;
+  build = CURRENT_BUILD;
   /** Unlimited, unless a scenario sets a limit. */
-  readonly memory = { ...ENDLESS };
+  readonly memory = { ...UNLIMITED_MEMORY };
   durable: DurableLog;
   /** The durable data of the disk that was lost. */
-  lost: DurableLog | undefined;
+  lostDisk: DurableLog | undefined;
   process: SimProcess | undefined;
-  life = 0;
+  incarnation = 0;
   /** The machine was turned off for ever. */
-  isGone = false;
+  isDecommissioned = false;
   /** The disk was lost, and the node has a new, empty one. */
-  isLost = false;
+  isWiped = false;
   readonly #options: SimNodeOptions;
 
   constructor(options: SimNodeOptions) {
     this.id = options.id;
     this.address = options.address;
     this.#options = options;
-    const { timeline, dice, events } = options;
+    const { timeline, rng, events } = options;
     this.disk = new SimDisk({
-      dice: dice.fork(),
+      rng: rng.fork(),
       after: (delay, run) => void timeline.after(delay, run),
       onDurable: () => {
         this.durable.update();
         events.onDurable(this);
       },
     });
-    this.durable = new DurableLog(this.disk, DATA);
+    this.durable = new DurableLog(this.disk, DATA_DIR);
   }
 
   /** The data that the promises of this node depend on: that of the lost disk, if the disk was lost. */
-  get promised(): DurableLog {
-    return this.lost ?? this.durable;
+  get accountableDisk(): DurableLog {
+    return this.lostDisk ?? this.durable;
   }
 
   /** Whether this node has durably stored the data-directory id of another node. */
-  hasMet({ id }: SimNode): boolean {
-    const file = this.disk.find(`${DATA}/node.json`);
+  knowsInstanceOf({ id }: SimNode): boolean {
+    const file = this.disk.find(`${DATA_DIR}/node.json`);
     if (!(file instanceof SimFile)) return false;
     const { peers = {} } = JSON.parse(file.syncedText(9)) as { peers?: Readonly<Record<string, string>> };
     return peers[id] !== undefined || this.raft?.state.committedConfiguration.instances?.[id] !== undefined;
@@ -150,7 +150,7 @@ export class SimNode implements LinkEnd {
   entries(from: number, to: number): readonly Entry[] {
     const log = this.raft?.state.log;
     if (this.process === undefined || log === undefined || from > to) return [];
-    const { firstCached } = log;
+    const { firstCachedIndex: firstCached } = log;
     if (from >= firstCached) return log.range(from, to);
     const stored = this.process.storage.read(from, Math.min(to, firstCached - 1), Number.POSITIVE_INFINITY);
     // The storage returns entries that wait for their write one at a time.
@@ -159,27 +159,27 @@ export class SimNode implements LinkEnd {
 
   /** Starts the process as `serve` does, but with simulated disk, network and clock. */
   start(): void {
-    const { id, nodes, timeline, dice, clockRate, events, segmentBytes, voteFileBytes } = this.#options;
-    const { program } = this;
-    const { openLocked, RaftNode, Raft } = program;
-    this.life += 1;
+    const { id, nodes, timeline, rng, clockRate, events, segmentBytes, voteFileBytes } = this.#options;
+    const { build } = this;
+    const { openLocked, RaftNode, Raft } = build;
+    this.incarnation += 1;
     const loop = new EventLoop({
       timeline,
-      dice: dice.fork(),
+      rng: rng.fork(),
       rate: clockRate,
-      onRan: () => events.onRan(this),
+      afterCallback: () => events.afterCallback(this),
       onThrow: error => events.onThrow(this, error),
     });
-    const random = dice.fork();
+    const random = rng.fork();
     const journal = openLocked(
-      DATA,
-      { node: id, ...(nodes && { cluster: clusterOf(nodes) }) },
+      DATA_DIR,
+      { node: id, ...(nodes && { cluster: deriveClusterId(nodes) }) },
       {
-        files: this.disk.filesFor(run => loop.arrive(run)),
+        files: this.disk.filesFor(run => loop.runIoCallback(run)),
         clock: loop.clock,
         segmentBytes,
         voteFileBytes,
-        newInstance: () => `${id}-${this.life}`,
+        newInstance: () => `${id}-${this.incarnation}`,
         fatal: error => events.onFatal(this, error),
         warn: () => {},
       },
@@ -188,33 +188,36 @@ export class SimNode implements LinkEnd {
     const node = new RaftNode(
       {
         id,
-        stage: { number: 8, makeCore: (begun, timing, throwDice) => new Raft(begun, timing, throwDice) },
+        stage: {
+          number: 8,
+          makeCore: (initialState, timing, nextRandom) => new Raft(initialState, timing, nextRandom),
+        },
         journal,
         dial,
         codec: simCodec,
-        ask: this.#options.ask(this),
+        ask: this.#options.queryStatus(this),
         clock: loop.clock,
         random: () => random.next(),
         limits: this.#options.limits,
         history: this.#options.history,
         memory: this.memory,
-        server: () => SERVER,
+        server: () => STUB_SERVER,
         timing: this.#options.timing,
       },
       this.address,
     );
     const process = {
       loop,
-      program,
+      build,
       node,
       storage: journal.storage,
-      asked: new Set<Asked>(),
+      pending: new Set<PendingRequest>(),
       sessions: new Map<string, PeerSession>(),
     };
     this.process = process;
     node.start({ address: this.address }, nodes);
-    loop.clock.every(SWEEP, () => sweep(process));
-    events.onBegin(this);
+    loop.clock.every(SWEEP_INTERVAL_MS, () => sweep(process));
+    events.onStart(this);
   }
 
   /** Ends the process as `kill -9` does. All its writes stay, synced or not. */
@@ -226,76 +229,77 @@ export class SimNode implements LinkEnd {
   /** Ends the process as a loss of power does: unsynced data may be lost. */
   losePower(): void {
     this.kill();
-    this.durable.forget();
+    this.durable.reset();
     this.disk.losePower();
   }
 
   /** Ends the process, and replaces the disk with an empty one. */
   wipe(): void {
     this.kill();
-    this.isLost = true;
-    this.lost = this.durable;
-    this.durable = new DurableLog(this.disk, DATA);
+    this.isWiped = true;
+    this.lostDisk = this.durable;
+    this.durable = new DurableLog(this.disk, DATA_DIR);
     this.disk.wipe();
   }
 
   /** Handles a client's request. Without a login, everything is allowed. */
   request(
     request: Request,
-    answer: (outcome: Outcome) => void,
+    onReply: (outcome: Outcome) => void,
     client?: Client,
-    login: number = OWNER,
+    login: number = OWNER_LOGIN,
   ): void {
     const process = this.process;
     if (process === undefined) return;
-    process.loop.arrive(() => {
+    process.loop.runIoCallback(() => {
       const deadline = process.loop.clock.now() + (request.timeout ?? 5_000);
-      const asked: Asked = {
+      const pendingRequest: PendingRequest = {
         request,
         deadline,
         login,
         ...(client && { client }),
-        answer: (outcome, onSent) => {
-          if (!process.asked.delete(asked) || this.process !== process) return;
-          answer(outcome);
+        reply: (outcome, onSent) => {
+          if (!process.pending.delete(pendingRequest) || this.process !== process) return;
+          onReply(outcome);
           onSent?.();
         },
       };
-      process.asked.add(asked);
+      process.pending.add(pendingRequest);
       try {
-        if (Object.hasOwn(process.program.OPS, request.op)) process.node.requests.execute(request, asked);
-        else asked.answer(failed(failure('UNKNOWN_OP', `there is no ${request.op}`)));
+        if (Object.hasOwn(process.build.OPS, request.op))
+          process.node.requests.execute(request, pendingRequest);
+        else pendingRequest.reply(failed(failure('UNKNOWN_OP', `there is no ${request.op}`)));
       } catch (error) {
-        asked.answer(outcomeOf(error));
+        pendingRequest.reply(outcomeOfError(error));
       }
     });
   }
 
   /** Opens a connection for requests without ids. */
-  connect(answer: (outcome: Outcome) => void): SimConnection | undefined {
+  connect(onReply: (outcome: Outcome) => void): SimConnection | undefined {
     const process = this.process;
     if (process === undefined) return undefined;
     return new SimConnection({
       clock: process.loop.clock,
       execute: (request, pending) => process.node.requests.execute(request, pending),
-      answer: outcome => {
-        if (this.process === process) answer(outcome);
+      onReply: outcome => {
+        if (this.process === process) onReply(outcome);
       },
     });
   }
 
-  arrive(run: () => void): void {
-    this.process?.loop.arrive(run);
+  runIoCallback(run: () => void): void {
+    this.process?.loop.runIoCallback(run);
   }
 
   accept(
-    hello: Readonly<Record<string, unknown>>,
+    handshake: Readonly<Record<string, unknown>>,
     connection: PeerConnection,
   ): { outcome: Outcome; session?: PeerSession } {
     const process = this.process;
     if (process === undefined) throw new Error(`${this.id} is down`);
-    const accepted = process.node.accept(hello, connection);
-    if (accepted.session !== undefined) process.sessions.set(String(hello.from), accepted.session);
+    const accepted = process.node.accept(handshake, connection);
+    if (accepted.session !== undefined) process.sessions.set(String(handshake.from), accepted.session);
     return accepted;
   }
 
@@ -309,11 +313,13 @@ export class SimNode implements LinkEnd {
 }
 
 /** Answers expired requests with TIMEOUT, as a real connection does. */
-function sweep({ loop, asked, program }: SimProcess): void {
+function sweep({ loop, pending, build }: SimProcess): void {
   const now = loop.clock.now();
-  for (const open of asked) {
-    const { request, deadline } = open;
+  for (const expiring of pending) {
+    const { request, deadline } = expiring;
     if (deadline > now) continue;
-    open.answer(failed(failure('TIMEOUT', 'not done in time', { definite: !program.mayChange(request.op) })));
+    expiring.reply(
+      failed(failure('TIMEOUT', 'not done in time', { definite: !build.isMutating(request.op) })),
+    );
   }
 }

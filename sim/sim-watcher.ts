@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Client, ClientListener, Notification } from '../src/ports/requests.ts';
 import type { RequestOf } from '../src/wire/ops.ts';
 import type { Outcome } from '../src/wire/reply.ts';
-import type { Surroundings } from './attempt.ts';
+import type { ClientContext } from './attempt.ts';
 import { MS } from './event-loop.ts';
 import type { Ledger } from './ledger.ts';
 import { compareStrings, type KeyChange, type KeyState } from './model/keys.ts';
@@ -10,14 +10,14 @@ import { abbreviate } from './model/replies.ts';
 import type { SimNode } from './sim-node.ts';
 import { violated } from './violation.ts';
 
-export interface SimWatcherOptions extends Surroundings {
+export interface SimWatcherOptions extends ClientContext {
   readonly name: string;
   readonly prefix: string;
   readonly ledger: Ledger;
 }
 
 /** A message of a watch. */
-interface Push {
+interface WatchMessage {
   readonly rev?: number;
   readonly events?: readonly { readonly key: string }[];
   readonly progress?: boolean;
@@ -25,8 +25,8 @@ interface Push {
 }
 
 /** Milliseconds after which a silent connection is closed, and roughly the longest lifetime of a connection. */
-const PATIENCE = 7_000;
-const LIFETIME = 8_000;
+const IDLE_TIMEOUT_MS = 7_000;
+const MEAN_CONNECTION_LIFETIME_MS = 8_000;
 
 /**
  * A client that watches a prefix at one node after the other, and always resumes after its last revision. It compares the
@@ -35,9 +35,9 @@ const LIFETIME = 8_000;
 export class SimWatcher {
   readonly #options: SimWatcherOptions;
   /** The last revision that is complete; undefined before the watch has begun, or if it must start again. */
-  #told: number | undefined;
+  #lastRev: number | undefined;
   #connection: Connection | undefined;
-  #choices: () => readonly SimNode[];
+  #candidateNodes: () => readonly SimNode[];
   /** The number of events, of changes to another node, and of new starts. */
   events = 0;
   resumed = 0;
@@ -45,70 +45,73 @@ export class SimWatcher {
 
   constructor(options: SimWatcherOptions) {
     this.#options = options;
-    this.#choices = () => options.nodes;
-    this.#later(100);
+    this.#candidateNodes = () => options.nodes;
+    this.#connectLater(100);
   }
 
   /** Whether it has received all committed changes. */
-  get isLevel(): boolean {
+  get isCaughtUp(): boolean {
     const { rev } = this.#options.ledger.model;
-    return this.#told !== undefined && this.#missed(this.#told, rev + 1) === undefined;
+    return this.#lastRev !== undefined && this.#firstMissedRev(this.#lastRev, rev + 1) === undefined;
   }
 
   get description(): string {
     const where = this.#connection === undefined ? 'nowhere' : this.#connection.node.id;
-    return `${this.#options.name} watches ${this.#options.prefix} at ${where}, told up to ${this.#told ?? 'nothing'}`;
+    return `${this.#options.name} watches ${this.#options.prefix} at ${where}, told up to ${this.#lastRev ?? 'nothing'}`;
   }
 
   /** From now on, uses only members. A node that was removed while it was down cannot serve, and may not know it. */
-  settle(members: () => readonly SimNode[]): void {
-    this.#choices = members;
+  restrictTo(members: () => readonly SimNode[]): void {
+    this.#candidateNodes = members;
     const connection = this.#connection;
-    if (connection !== undefined && !members().includes(connection.node)) this.#leave(connection);
+    if (connection !== undefined && !members().includes(connection.node)) this.#reconnect(connection);
   }
 
-  #later(milliseconds: number): void {
-    const { timeline, dice } = this.#options;
-    timeline.after(dice.around(milliseconds) * MS, () => this.#begin());
+  #connectLater(meanDelayMs: number): void {
+    const { timeline, rng } = this.#options;
+    timeline.after(rng.exponential(meanDelayMs) * MS, () => this.#connect());
   }
 
-  #begin(): void {
-    const { dice, prefix, timeline } = this.#options;
-    const node = dice.pick(this.#choices());
-    const from = this.#told === undefined ? {} : { from: this.#told + 1 };
+  #connect(): void {
+    const { rng, prefix, timeline } = this.#options;
+    const node = rng.pick(this.#candidateNodes());
+    const from = this.#lastRev === undefined ? {} : { from: this.#lastRev + 1 };
     const connection = new Connection(this.#options, node, {
       onPush: push => this.#onPush(connection, push),
       onOutcome: outcome => this.#onOutcome(connection, outcome),
     });
     this.#connection = connection;
     connection.send({ op: 'watch', prefix, prev: true, timeout: 3_000, ...from });
-    timeline.after((1_000 + dice.around(LIFETIME)) * MS, () => this.#leave(connection));
-    this.#watchFor(connection);
+    timeline.after((1_000 + rng.exponential(MEAN_CONNECTION_LIFETIME_MS)) * MS, () =>
+      this.#reconnect(connection),
+    );
+    this.#pollConnection(connection);
   }
 
   /** Changes the node if the process has ended, or if the connection was silent for too long. */
-  #watchFor(connection: Connection): void {
-    const { timeline, dice } = this.#options;
-    timeline.after(200 * MS + dice.around(100 * MS), () => {
+  #pollConnection(connection: Connection): void {
+    const { timeline, rng } = this.#options;
+    timeline.after(200 * MS + rng.exponential(100 * MS), () => {
       if (this.#connection !== connection) return;
-      if (connection.isBroken || timeline.now - connection.heardAt > PATIENCE * MS) this.#leave(connection);
-      else this.#watchFor(connection);
+      if (connection.isBroken || timeline.now - connection.lastReceivedAt > IDLE_TIMEOUT_MS * MS)
+        this.#reconnect(connection);
+      else this.#pollConnection(connection);
     });
   }
 
-  #leave(connection: Connection): void {
+  #reconnect(connection: Connection): void {
     if (this.#connection !== connection) return;
     this.#connection = undefined;
     connection.close();
     this.resumed += 1;
-    this.#later(100);
+    this.#connectLater(100);
   }
 
   #onOutcome(connection: Connection, outcome: Outcome): void {
     if (this.#connection !== connection) return;
     this.#options.trace(() => `${this.#options.name} watches: ${JSON.stringify(outcome)}`);
     if (outcome.ok) {
-      this.#told ??= outcome.rev;
+      this.#lastRev ??= outcome.rev;
       return;
     }
     const { code } = outcome.error;
@@ -116,55 +119,58 @@ export class SimWatcher {
       violated('a watch goes on at every node', `${connection.node.id}: ${JSON.stringify(outcome.error)}`);
     }
     if (code === 'COMPACTED') this.#restart(Number(outcome.error.compacted));
-    this.#leave(connection);
+    this.#reconnect(connection);
   }
 
   /** The history that it needs was compacted. It starts again, as a client does that reads all keys first. */
   #restart(compacted: number): void {
-    if (this.#told !== undefined && this.#told >= compacted) {
-      violated('a watch goes on at every node', `it has been told up to ${this.#told}, not of ${compacted}`);
+    if (this.#lastRev !== undefined && this.#lastRev >= compacted) {
+      violated(
+        'a watch goes on at every node',
+        `it has been told up to ${this.#lastRev}, not of ${compacted}`,
+      );
     }
-    this.#told = undefined;
+    this.#lastRev = undefined;
     this.restarted += 1;
   }
 
-  #onPush(connection: Connection, { rev, events, closed }: Push): void {
+  #onPush(connection: Connection, { rev, events, closed }: WatchMessage): void {
     if (this.#connection !== connection) return;
     const { name } = this.#options;
-    const told = this.#told ?? 0;
+    const lastRev = this.#lastRev ?? 0;
     if (closed !== undefined) {
       const { resume } = closed;
-      const missed = resume === undefined ? undefined : this.#missed(told, resume);
+      const missed = resume === undefined ? undefined : this.#firstMissedRev(lastRev, resume);
       if (missed !== undefined)
         violated('a watch misses nothing', `${name} is to go on from ${resume}, without ${missed}`);
-      if (closed.code === 'COMPACTED') this.#told = undefined;
-      this.#leave(connection);
+      if (closed.code === 'COMPACTED') this.#lastRev = undefined;
+      this.#reconnect(connection);
       return;
     }
     if (rev === undefined) return;
     if (events !== undefined) {
-      if (rev <= told) violated('a watch repeats nothing', `${name} is told of ${rev} after ${told}`);
-      const expected = this.#expected(rev);
-      const found = [...events].sort((a, b) => compareStrings(a.key, b.key));
-      if (!isDeepStrictEqual(found, expected)) {
-        const words = `${name} is told of ${rev}: ${abbreviate(found)}, not ${abbreviate(expected)}`;
-        violated('a watch tells each revision whole', words);
+      if (rev <= lastRev) violated('a watch repeats nothing', `${name} is told of ${rev} after ${lastRev}`);
+      const expected = this.#expectedEvents(rev);
+      const actual = [...events].sort((a, b) => compareStrings(a.key, b.key));
+      if (!isDeepStrictEqual(actual, expected)) {
+        const message = `${name} is told of ${rev}: ${abbreviate(actual)}, not ${abbreviate(expected)}`;
+        violated('a watch tells each revision whole', message);
       }
       this.events += 1;
     }
-    const missed = this.#missed(told, rev);
+    const missed = this.#firstMissedRev(lastRev, rev);
     if (missed !== undefined)
       violated('a watch misses nothing', `${name} is told of ${rev}, and not of ${missed}`);
-    this.#told = Math.max(told, rev);
+    this.#lastRev = Math.max(lastRev, rev);
   }
 
   /** The first revision between two others that changes a watched key. */
-  #missed(after: number, before: number): number | undefined {
-    for (let rev = after + 1; rev < before; rev += 1) if (this.#expected(rev).length > 0) return rev;
+  #firstMissedRev(after: number, before: number): number | undefined {
+    for (let rev = after + 1; rev < before; rev += 1) if (this.#expectedEvents(rev).length > 0) return rev;
     return undefined;
   }
 
-  #expected(rev: number): object[] {
+  #expectedEvents(rev: number): object[] {
     const { ledger, prefix } = this.#options;
     return ledger.model.keys
       .changesOf(rev)
@@ -188,7 +194,7 @@ interface Event extends KeyState {
 }
 
 interface ConnectionEvents {
-  readonly onPush: (push: Push) => void;
+  readonly onPush: (push: WatchMessage) => void;
   readonly onOutcome: (outcome: Outcome) => void;
 }
 
@@ -196,87 +202,87 @@ interface ConnectionEvents {
 class Connection implements Client {
   readonly node: SimNode;
   /** The time of the last message. */
-  heardAt: number;
-  readonly #world: SimWatcherOptions;
-  readonly #life: number;
+  lastReceivedAt: number;
+  readonly #context: SimWatcherOptions;
+  readonly #incarnation: number;
   readonly #events: ConnectionEvents;
   #listener: ClientListener | undefined;
   #isClosed = false;
   /** The characters in flight, and the time when the last message arrives. */
-  #underWay = 0;
+  #inFlight = 0;
   #lastArrival = 0;
   #isSlow = false;
 
-  constructor(world: SimWatcherOptions, node: SimNode, events: ConnectionEvents) {
-    this.#world = world;
+  constructor(context: SimWatcherOptions, node: SimNode, events: ConnectionEvents) {
+    this.#context = context;
     this.node = node;
-    this.#life = node.life;
+    this.#incarnation = node.incarnation;
     this.#events = events;
-    this.heardAt = world.timeline.now;
-    if (world.dice.chance(0.2)) this.#doze();
+    this.lastReceivedAt = context.timeline.now;
+    if (context.rng.chance(0.2)) this.#pauseReading();
   }
 
   /** Sometimes the client does not read for a while. */
-  #doze(): void {
-    const { timeline, dice } = this.#world;
+  #pauseReading(): void {
+    const { timeline, rng } = this.#context;
     this.#isSlow = true;
-    timeline.after(dice.around(1_500) * MS, () => {
+    timeline.after(rng.exponential(1_500) * MS, () => {
       this.#isSlow = false;
-      this.#atNode(listener => listener.onRoom());
+      this.#notifyNode(listener => listener.onDrain());
     });
   }
 
   get isBroken(): boolean {
-    return !this.node.isRunning || this.node.life !== this.#life;
+    return !this.node.isRunning || this.node.incarnation !== this.#incarnation;
   }
 
-  get isGone(): boolean {
+  get isClosed(): boolean {
     return this.#isClosed || this.isBroken;
   }
 
   get isFull(): boolean {
-    return this.#isSlow || this.#underWay > 8;
+    return this.#isSlow || this.#inFlight > 8;
   }
 
   send(request: RequestOf<'watch'>): void {
-    const { timeline, dice } = this.#world;
-    timeline.after(100 + dice.around(300), () => {
+    const { timeline, rng } = this.#context;
+    timeline.after(100 + rng.exponential(300), () => {
       if (this.isBroken || this.#isClosed) return;
-      const arrived = (outcome: Outcome) => this.#carry(() => this.#events.onOutcome(outcome));
-      this.node.request(request, arrived, this);
+      const onReply = (outcome: Outcome) => this.#deliver(() => this.#events.onOutcome(outcome));
+      this.node.request(request, onReply, this);
     });
   }
 
-  push(news: Notification): void {
-    const push = JSON.parse(`{${news.text}}`) as Push;
-    const { ledger, guard, trace, name } = this.#world;
-    trace(() => `${this.node.id} tells ${name}: ${news.text.slice(0, 80)}`);
+  push(notification: Notification): void {
+    const push = JSON.parse(`{${notification.text}}`) as WatchMessage;
+    const { ledger, guard, trace, name } = this.#context;
+    trace(() => `${this.node.id} tells ${name}: ${notification.text.slice(0, 80)}`);
     guard(() => {
       const { rev: last } = ledger.model;
       if (push.rev === undefined || push.rev <= last) return;
       violated('nothing is shown before it is committed', `${this.node.id} tells of ${push.rev} of ${last}`);
     });
-    this.#carry(() => this.#events.onPush(push));
+    this.#deliver(() => this.#events.onPush(push));
   }
 
   /** Delivers a message to the client, in order. */
-  #carry(take: () => void): void {
-    const { timeline, dice, guard } = this.#world;
-    this.#lastArrival = Math.max(this.#lastArrival, timeline.now + 100 + dice.around(300));
-    this.#underWay += 1;
+  #deliver(receive: () => void): void {
+    const { timeline, rng, guard } = this.#context;
+    this.#lastArrival = Math.max(this.#lastArrival, timeline.now + 100 + rng.exponential(300));
+    this.#inFlight += 1;
     timeline.after(this.#lastArrival - timeline.now, () => {
-      this.#underWay -= 1;
+      this.#inFlight -= 1;
       if (this.#isClosed) return;
-      this.heardAt = timeline.now;
-      guard(take);
-      if (this.#underWay === 0) this.#atNode(listener => listener.onRoom());
+      this.lastReceivedAt = timeline.now;
+      guard(receive);
+      if (this.#inFlight === 0) this.#notifyNode(listener => listener.onDrain());
     });
   }
 
-  #atNode(tell: (listener: ClientListener) => void): void {
+  #notifyNode(notify: (listener: ClientListener) => void): void {
     if (this.isBroken) return;
-    this.node.arrive(() => {
-      if (this.#listener !== undefined) tell(this.#listener);
+    this.node.runIoCallback(() => {
+      if (this.#listener !== undefined) notify(this.#listener);
     });
   }
 
@@ -287,6 +293,6 @@ class Connection implements Client {
   /** Closes the connection. The node notices it a little later. */
   close(): void {
     this.#isClosed = true;
-    this.#atNode(listener => listener.onGone());
+    this.#notifyNode(listener => listener.onClose());
   }
 }

@@ -13,13 +13,13 @@ export async function runUnitTest({ file, title }: UnitTest): Promise<string | u
   mocha.addFile(fileURLToPath(new URL(`../${file}`, import.meta.url)));
   await mocha.loadFilesAsync();
   return new Promise((resolve, reject) => {
-    let failed: string | undefined;
+    let failureMessage: string | undefined;
     const runner = mocha.run(() => {
-      if (runner.stats?.tests === 1) resolve(failed);
+      if (runner.stats?.tests === 1) resolve(failureMessage);
       else reject(new Error(`${runner.stats?.tests} tests of ${file} are called "${title}", not 1`));
     });
     runner.on('fail', (_test, { message }: Error) => {
-      failed = message;
+      failureMessage = message;
     });
   });
 }

@@ -15,20 +15,25 @@ export function violated(property: string, details: string): never {
 }
 
 /** An exception, which is noticed without any check. */
-export const FAULT = 'no node throws an exception';
+export const NO_EXCEPTION_PROPERTY = 'no node throws an exception';
 
 /** The errors of nodes that find out that a disk has forgotten something (see `raft/contradictions.ts`). */
-const FORGOTTEN: ReadonlySet<string> = new Set(['Contradiction', 'Diverged', 'LostEntries', 'TwoLeaders']);
+const DATA_LOSS_ERRORS: ReadonlySet<string> = new Set([
+  'Contradiction',
+  'Diverged',
+  'LostEntries',
+  'TwoLeaders',
+]);
 
 /** The violation for an exception: a broken invariant of the production code, or another exception. */
-export function thrownAt(place: string, error: unknown): Violation {
+export function violationFromError(source: string, error: unknown): Violation {
   const message = messageOf(error);
-  const isForgotten = error instanceof Error && FORGOTTEN.has(error.name);
-  if (isForgotten || /^(broken invariant|journal): /.test(message)) {
-    return new Violation("the node's own invariants", `${place}: ${message}`);
+  const isDataLoss = error instanceof Error && DATA_LOSS_ERRORS.has(error.name);
+  if (isDataLoss || /^(broken invariant|journal): /.test(message)) {
+    return new Violation("the node's own invariants", `${source}: ${message}`);
   }
   const details = error instanceof Error ? (error.stack ?? message) : message;
-  return new Violation(FAULT, `${place}: ${details}`);
+  return new Violation(NO_EXCEPTION_PROPERTY, `${source}: ${details}`);
 }
 
 export function messageOf(error: unknown): string {

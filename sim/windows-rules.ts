@@ -1,8 +1,8 @@
-import { codeOf } from '../src/disk/disk-errors.ts';
+import { errorCodeOf } from '../src/disk/disk-errors.ts';
 import type { FileSystem } from '../src/disk/file-system.ts';
 
-function refused(call: string, why: string): NodeJS.ErrnoException {
-  return Object.assign(new Error(`EPERM: Windows refuses to ${call}: ${why}`), {
+function permissionError(call: string, reason: string): NodeJS.ErrnoException {
+  return Object.assign(new Error(`EPERM: Windows refuses to ${call}: ${reason}`), {
     code: 'EPERM',
     syscall: call,
   });
@@ -17,7 +17,7 @@ function refused(call: string, why: string): NodeJS.ErrnoException {
  * - A rename replaces neither an open file nor a directory, and does not move a directory with an open file (MoveFileEx).
  * - A removed file keeps its name until it is closed. So no file may be removed while it is open.
  */
-export function underWindowsRules(files: FileSystem): FileSystem {
+export function withWindowsRules(files: FileSystem): FileSystem {
   const open = new Map<number, { path: string; readonly isReadOnly: boolean }>();
   const isOpen = (path: string) => [...open.values()].some(file => file.path === path);
   const isDirectory = (path: string) => {
@@ -25,22 +25,22 @@ export function underWindowsRules(files: FileSystem): FileSystem {
       files.list(path);
       return true;
     } catch (error) {
-      if (codeOf(error) === 'ENOENT' || codeOf(error) === 'ENOTDIR') return false;
+      if (errorCodeOf(error) === 'ENOENT' || errorCodeOf(error) === 'ENOTDIR') return false;
       throw error;
     }
   };
   const checkSync = (fd: number) => {
     const file = open.get(fd);
     if (file?.isReadOnly && !isDirectory(file.path))
-      throw refused('sync', `${file.path} is open for reading`);
+      throw permissionError('sync', `${file.path} is open for reading`);
   };
   const checkRename = (from: string, to: string) => {
-    if (isOpen(to)) throw refused('rename', `${to} is open`);
-    if (isDirectory(to)) throw refused('rename', `${to} is a directory`);
+    if (isOpen(to)) throw permissionError('rename', `${to} is open`);
+    if (isDirectory(to)) throw permissionError('rename', `${to} is a directory`);
     const inside = [...open.values()].find(({ path }) => path.startsWith(`${from}/`));
-    if (inside !== undefined) throw refused('rename', `${inside.path} is open`);
+    if (inside !== undefined) throw permissionError('rename', `${inside.path} is open`);
   };
-  const moved = (from: string, to: string) => {
+  const trackRename = (from: string, to: string) => {
     for (const file of open.values()) if (file.path === from) file.path = to;
   };
   return {
@@ -71,16 +71,16 @@ export function underWindowsRules(files: FileSystem): FileSystem {
     rename: (from, to) => {
       checkRename(from, to);
       files.rename(from, to);
-      moved(from, to);
+      trackRename(from, to);
     },
     tryRename: (from, to) => {
       checkRename(from, to);
       const isRenamed = files.tryRename(from, to);
-      if (isRenamed) moved(from, to);
+      if (isRenamed) trackRename(from, to);
       return isRenamed;
     },
     remove: path => {
-      if (isOpen(path)) throw refused('remove', `${path} is open`);
+      if (isOpen(path)) throw permissionError('remove', `${path} is open`);
       return files.remove(path);
     },
     list: path => files.list(path),

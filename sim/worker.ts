@@ -1,7 +1,7 @@
 import { setPriority } from 'node:os';
 import { parentPort } from 'node:worker_threads';
 import { playScenario } from './scenarios.ts';
-import { type Run, simulate } from './simulate.ts';
+import { type SeedResult, simulate } from './simulate.ts';
 import { runUnitTest, type UnitTest } from './unit-test.ts';
 
 /** A task for a worker thread. */
@@ -16,15 +16,15 @@ export interface Finding {
   readonly message: string;
 }
 
-export interface Result {
+export interface TaskResult {
   readonly task: Task;
   readonly finding: Finding | undefined;
   /** The real time of the task, in milliseconds. */
-  readonly took: number;
-  readonly run: Omit<Run, 'violation'> | undefined;
+  readonly elapsedMs: number;
+  readonly run: Omit<SeedResult, 'violation'> | undefined;
 }
 
-async function perform(task: Task): Promise<Omit<Result, 'took'>> {
+async function runTask(task: Task): Promise<Omit<TaskResult, 'elapsedMs'>> {
   switch (task.kind) {
     case 'scenario': {
       const violation = playScenario(task.name);
@@ -52,7 +52,7 @@ function findingOf({ property, message }: Finding): Finding {
 if (process.platform === 'linux') setPriority(5);
 
 parentPort?.on('message', async (task: Task) => {
-  const began = performance.now();
-  const result = await perform(task);
-  parentPort?.postMessage({ ...result, took: performance.now() - began } satisfies Result);
+  const startedAt = performance.now();
+  const result = await runTask(task);
+  parentPort?.postMessage({ ...result, elapsedMs: performance.now() - startedAt } satisfies TaskResult);
 });

@@ -1,38 +1,38 @@
-import { codeOf, type DataError } from '../src/disk/disk-errors.ts';
-import type { HistoryBounds } from '../src/state/history.ts';
+import { type DataDirectoryError, errorCodeOf } from '../src/disk/disk-errors.ts';
 import type { NodeMessage } from '../src/peers/codec.ts';
 import type { Timing } from '../src/raft/core.ts';
 import type { CompactionLimits } from '../src/replica/compaction.ts';
+import type { HistoryBounds } from '../src/state/history.ts';
 import type { Request } from '../src/wire/ops.ts';
 import type { Outcome } from '../src/wire/reply.ts';
-import { Answers } from './answers.ts';
 import { AppClient } from './app-client.ts';
-import type { Attempts, Surroundings } from './attempt.ts';
-import { Dice } from './core/dice.ts';
+import type { ClientContext, RequestSender } from './attempt.ts';
+import { CURRENT_BUILD, nextBuild } from './builds.ts';
+import { checkState } from './check-state.ts';
+import { Rng } from './core/rng.ts';
 import { Timeline } from './core/timeline.ts';
 import { MS } from './event-loop.ts';
-import { History, type Tally } from './history.ts';
+import { History, type OutcomeCounts } from './history.ts';
 import { Invariants } from './invariants.ts';
-import { LeavingUser } from './leaving-user.ts';
 import { Ledger } from './ledger.ts';
 import { Machines } from './machines.ts';
+import { MessageChecker } from './message-checker.ts';
+import type { NetworkPath } from './network-path.ts';
 import { OrderedClient, OrderedConnection } from './ordered-client.ts';
-import { nextVersion, THIS_VERSION } from './programs.ts';
-import { Promises } from './promises.ts';
 import { RandomClient, type RandomClientOptions } from './random-client.ts';
-import { checkState } from './same-state.ts';
-import { type Habits, SimClient, type SimClientOptions } from './sim-client.ts';
+import { ReplyChecker } from './reply-checker.ts';
+import { RevokedUserClient } from './revoked-user-client.ts';
+import { SimClient, type SimClientOptions, type Workload } from './sim-client.ts';
 import type { NodeEvents, SimNode } from './sim-node.ts';
-import type { SimRoad } from './sim-road.ts';
 import { SimWatcher } from './sim-watcher.ts';
-import { messageOf, thrownAt, Violation } from './violation.ts';
+import { messageOf, Violation, violationFromError } from './violation.ts';
 
 export interface WorldOptions {
   readonly seed: number;
   readonly size: number;
   /** The most by which the clock of a node is too fast or too slow, as a fraction. */
   readonly drift?: number;
-  readonly isHaunted?: boolean;
+  readonly deliversStaleMessages?: boolean;
   readonly segmentBytes?: number;
   readonly voteFileBytes?: number;
   /** When logs are compacted; almost never by default. */
@@ -46,10 +46,10 @@ export interface WorldOptions {
 }
 
 /** The most callbacks of all nodes in one run. The busiest runs need a tenth of them. */
-const MOST_TURNS = 2_000_000;
+const MAX_CALLBACKS = 2_000_000;
 
 /** Decides whether a message arrives. */
-export type Filter = (from: string, to: string, message: NodeMessage) => boolean;
+export type MessageFilter = (from: string, to: string, message: NodeMessage) => boolean;
 
 /**
  * A simulated cluster. Its nodes run the complete production code. Their disks, network, clocks and clients are simulated.
@@ -57,19 +57,19 @@ export type Filter = (from: string, to: string, message: NodeMessage) => boolean
  */
 export class World {
   readonly timeline = new Timeline();
-  readonly dice: Dice;
+  readonly rng: Rng;
   readonly machines: Machines;
   readonly ledger: Ledger;
-  readonly answers: Answers;
+  readonly replyChecker: ReplyChecker;
   readonly invariants: Invariants;
   readonly history = new History();
-  readonly tally: Tally = { done: 0, conflict: 0, unknown: 0, refused: 0, stale: 0 };
+  readonly tally: OutcomeCounts = { done: 0, conflict: 0, unknown: 0, refused: 0, stale: 0 };
   /** Callbacks that the nodes have run. */
-  turns = 0;
+  callbacks = 0;
   /** The steps that the linearizability checker needed at the end. */
-  searched = 0;
+  searchSteps = 0;
   /** Messages arrive only if this returns true. */
-  filter: Filter = () => true;
+  filter: MessageFilter = () => true;
   /** Called when the disk of a node fails. The node stops at the end of the callback. */
   onFatal: (node: SimNode, error: Error) => void = (node, error) => {
     this.fail(new Violation('no disk fails by itself', `${node.id}: ${error.message}`));
@@ -87,19 +87,19 @@ export class World {
   /** Called for each node before it starts. */
   beforeStart: (node: SimNode) => void = () => {};
   /** Changes a client's request before it is sent. */
-  asSent: (request: Request) => Request = request => request;
-  readonly #promises: Promises;
+  rewriteRequest: (request: Request) => Request = request => request;
+  readonly #messageChecker: MessageChecker;
   #violation: Violation | undefined;
   readonly watchers: SimWatcher[] = [];
-  readonly #clients: (Attempts | OrderedClient)[] = [];
-  readonly #inOrder: (OrderedClient | OrderedConnection)[] = [];
+  readonly #clients: (RequestSender | OrderedClient)[] = [];
+  readonly #orderedClients: (OrderedClient | OrderedConnection)[] = [];
   readonly #trace: ((line: string) => void) | undefined;
 
   constructor({
     seed,
     size,
     drift = 0,
-    isHaunted = false,
+    deliversStaleMessages = false,
     segmentBytes,
     voteFileBytes,
     limits,
@@ -107,27 +107,27 @@ export class World {
     timing,
     trace,
   }: WorldOptions) {
-    this.dice = new Dice(seed);
-    this.ledger = new Ledger({ now: () => this.timeline.now, fastest: 1 + drift });
-    this.answers = new Answers(this.ledger);
+    this.rng = new Rng(seed);
+    this.ledger = new Ledger({ now: () => this.timeline.now, maxClockRate: 1 + drift });
+    this.replyChecker = new ReplyChecker(this.ledger);
     this.#trace = trace;
     this.machines = new Machines({
       timeline: this.timeline,
-      dice: this.dice.fork(),
+      rng: this.rng.fork(),
       drift,
-      isHaunted,
+      deliversStaleMessages,
       segmentBytes: segmentBytes ?? 16_384,
       voteFileBytes: voteFileBytes ?? 512,
       limits,
       history,
       timing,
-      onSend: (from, to, message) => this.#sends(from, to, message),
-      onArrival: (from, to, message) => this.#arrives(from, to, message),
+      onSend: (from, to, message) => this.#onSend(from, to, message),
+      onArrival: (from, to, message) => this.#onArrival(from, to, message),
       events: this.#events,
     });
-    this.machines.found(size);
-    this.#promises = new Promises(id => this.nodes.find(node => node.id === id), this.ledger);
-    this.invariants = new Invariants(this.ledger, this.nodes, this.#promises);
+    this.machines.createInitialNodes(size);
+    this.#messageChecker = new MessageChecker(id => this.nodes.find(node => node.id === id), this.ledger);
+    this.invariants = new Invariants(this.ledger, this.nodes, this.#messageChecker);
   }
 
   get nodes(): readonly SimNode[] {
@@ -148,8 +148,8 @@ export class World {
   }
 
   /** The road from one machine to another. */
-  road(from: string, to: string): SimRoad {
-    return this.machines.network.road(from, to);
+  path(from: string, to: string): NetworkPath {
+    return this.machines.network.path(from, to);
   }
 
   /** The running leader with the highest term. */
@@ -159,49 +159,53 @@ export class World {
   }
 
   /** Whether there is a leader, and everything in its log is committed and applied everywhere. */
-  get isLevel(): boolean {
-    const { last } = this.ledger;
-    if (this.leader?.raft?.state.log.last.index !== last) return false;
+  get isConverged(): boolean {
+    const { lastIndex } = this.ledger;
+    if (this.leader?.raft?.state.log.last.index !== lastIndex) return false;
     return this.members.every(
-      ({ raft }) => raft?.state.applied === last && raft.state.log.last.index === last,
+      ({ raft }) => raft?.state.lastApplied === lastIndex && raft.state.log.last.index === lastIndex,
     );
   }
 
   /** The committed members that still exist. */
   get members(): readonly SimNode[] {
     const { nodes } = this.invariants.configuration;
-    return this.nodes.filter(({ id, isGone, isLost }) => !isGone && !isLost && Object.hasOwn(nodes, id));
+    return this.nodes.filter(
+      ({ id, isDecommissioned, isWiped }) => !isDecommissioned && !isWiped && Object.hasOwn(nodes, id),
+    );
   }
 
   /** Describes the state of the cluster. */
   get description(): string {
-    const states = this.nodes.map(({ id, raft, isGone, isLost, isRunning }) => {
-      if (isGone || isLost) return `${id} is ${isGone ? 'gone' : 'another'}`;
+    const states = this.nodes.map(({ id, raft, isDecommissioned, isWiped, isRunning }) => {
+      if (isDecommissioned || isWiped) return `${id} is ${isDecommissioned ? 'gone' : 'another'}`;
       if (raft === undefined) return `${id} ${isRunning ? 'waits' : 'is down'}`;
-      const { role, term, commit, applied, log } = raft.state;
+      const { role, term, commitIndex: commit, lastApplied: applied, log } = raft.state;
       return `${id} ${role} of term ${term}, log to ${log.last.index}, committed ${commit}, applied ${applied}`;
     });
     const { rev } = this.ledger.model;
-    const behind = this.watchers.filter(({ isLevel }) => !isLevel).map(watcher => watcher.description);
+    const behind = this.watchers
+      .filter(({ isCaughtUp: isLevel }) => !isLevel)
+      .map(watcher => watcher.description);
     const watchers = behind.length === 0 ? '' : `; at revision ${rev}: ${behind.join(', ')}`;
     const members = JSON.stringify(this.invariants.configuration);
-    return `after ${this.seconds.toFixed(1)} s, ${this.ledger.last} committed, ${members}: ${states.join('; ')}${watchers}`;
+    return `after ${this.seconds.toFixed(1)} s, ${this.ledger.lastIndex} committed, ${members}: ${states.join('; ')}${watchers}`;
   }
 
   /** Lets time pass. Returns false after a violation. */
-  run(milliseconds: number): boolean {
-    const until = this.timeline.now + milliseconds * MS;
-    while (this.#violation === undefined && this.#step(until)) this.#checkTurns();
+  run(durationMs: number): boolean {
+    const until = this.timeline.now + durationMs * MS;
+    while (this.#violation === undefined && this.#step(until)) this.#checkCallbackLimit();
     return this.#violation === undefined;
   }
 
   /** Lets time pass until a condition holds. Returns false if that takes too long. */
-  runUntil(condition: () => boolean, milliseconds: number): boolean {
-    const until = this.timeline.now + milliseconds * MS;
+  runUntil(condition: () => boolean, durationMs: number): boolean {
+    const until = this.timeline.now + durationMs * MS;
     while (this.#violation === undefined) {
       if (condition()) return true;
       if (!this.#step(until)) return condition();
-      this.#checkTurns();
+      this.#checkCallbackLimit();
     }
     return false;
   }
@@ -211,26 +215,28 @@ export class World {
     try {
       return this.timeline.step(until);
     } catch (error) {
-      this.fail(thrownAt('the simulator', error));
+      this.fail(violationFromError('the simulator', error));
       return false;
     }
   }
 
   /** Stops a run in which nodes keep each other busy without end, so that time does not pass. */
-  #checkTurns(): void {
-    if (this.turns > MOST_TURNS)
-      this.fail(new Violation('nodes do not keep each other busy without end', `${this.turns} callbacks`));
+  #checkCallbackLimit(): void {
+    if (this.callbacks > MAX_CALLBACKS)
+      this.fail(
+        new Violation('nodes do not keep each other busy without end', `${this.callbacks} callbacks`),
+      );
   }
 
   start(node: SimNode): void {
-    if (node.isRunning || node.isGone) return;
+    if (node.isRunning || node.isDecommissioned) return;
     this.report(`${node.id} starts`);
-    this.machines.network.leave(node);
+    this.machines.network.closeConnectionsOf(node);
     this.beforeStart(node);
     try {
-      startOn(node);
+      startWithCompatibleBuild(node);
     } catch (error) {
-      if (codeOf(error) === 'EIO' || codeOf(error) === 'ENOSPC') this.onFatal(node, error as Error);
+      if (errorCodeOf(error) === 'EIO' || errorCodeOf(error) === 'ENOSPC') this.onFatal(node, error as Error);
       else this.fail(new Violation('a node can open its own data', `${node.id}: ${messageOf(error)}`));
     }
   }
@@ -240,7 +246,7 @@ export class World {
     if (!node.isRunning) return;
     this.report(`${node.id} is killed`);
     node.kill();
-    this.machines.network.leave(node);
+    this.machines.network.closeConnectionsOf(node);
   }
 
   /** Cuts the power of a machine. Unsynced data may be lost, and the other nodes only notice the silence. */
@@ -250,10 +256,10 @@ export class World {
   }
 
   /** Removes a machine for ever. */
-  turnOff(node: SimNode): void {
+  decommission(node: SimNode): void {
     this.report(`${node.id} is turned off for good`);
     node.losePower();
-    node.isGone = true;
+    node.isDecommissioned = true;
   }
 
   /** Replaces the disk of a machine. The node starts again with its id and without data. */
@@ -264,69 +270,69 @@ export class World {
     this.start(node);
   }
 
-  pause(node: SimNode, milliseconds: number): void {
+  pause(node: SimNode, durationMs: number): void {
     const { process } = node;
     if (process === undefined || process.loop.isPaused) return;
-    this.report(`${node.id} is paused for ${milliseconds} ms`);
+    this.report(`${node.id} is paused for ${durationMs} ms`);
     process.loop.pause();
-    this.timeline.after(milliseconds * MS, () => {
+    this.timeline.after(durationMs * MS, () => {
       this.report(`${node.id} goes on`);
       process.loop.resume();
     });
   }
 
-  addClient(name: string, habits: Habits): void {
-    this.#clients.push(new SimClient(this.#clientOptions(name, habits)).attempts);
+  addClient(name: string, workload: Workload): void {
+    this.#clients.push(new SimClient(this.#clientOptions(name, workload)).attempts);
   }
 
   /** Adds a client with a session, leases and transactions. */
-  addApplication(name: string, habits: Habits): void {
-    this.#clients.push(new AppClient(this.#clientOptions(name, habits)).attempts);
+  addApplication(name: string, workload: Workload): void {
+    this.#clients.push(new AppClient(this.#clientOptions(name, workload)).attempts);
   }
 
   /** Adds a client that sends every kind of request. */
   addRandomClient(options: RandomClientOptions): void {
-    this.#clients.push(new RandomClient(this.#surroundings(), this.ledger.model, options).attempts);
+    this.#clients.push(new RandomClient(this.#clientContext(), this.ledger.model, options).attempts);
   }
 
   /** Adds a user who is removed while changes are pending. */
-  addLeavingUser(name: string): void {
-    this.#clients.push(new LeavingUser(this.#surroundings(), name).attempts);
+  addRevokedUserClient(name: string): void {
+    this.#clients.push(new RevokedUserClient(this.#clientContext(), name).attempts);
   }
 
   /** Adds a client that sends requests without ids on one connection. */
   addOrderedClient(name: string): void {
-    const client = new OrderedClient({ ...this.#surroundings(), name, ledger: this.ledger });
+    const client = new OrderedClient({ ...this.#clientContext(), name, ledger: this.ledger });
     this.#clients.push(client);
-    this.#inOrder.push(client);
+    this.#orderedClients.push(client);
   }
 
   /** Opens a connection for requests without ids. */
   connect(node: SimNode): OrderedConnection {
-    const name = `o${this.#inOrder.length + 1}`;
-    const connection = new OrderedConnection({ ...this.#surroundings(), name, ledger: this.ledger }, node);
-    this.#inOrder.push(connection);
+    const name = `o${this.#orderedClients.length + 1}`;
+    const connection = new OrderedConnection({ ...this.#clientContext(), name, ledger: this.ledger }, node);
+    this.#orderedClients.push(connection);
     return connection;
   }
 
   addWatcher(name: string, prefix: string): SimWatcher {
     const { ledger } = this;
-    const watcher = new SimWatcher({ ...this.#surroundings(), name, prefix, ledger });
+    const watcher = new SimWatcher({ ...this.#clientContext(), name, prefix, ledger });
     this.watchers.push(watcher);
     return watcher;
   }
 
-  #clientOptions(name: string, habits: Habits): SimClientOptions {
+  #clientOptions(name: string, workload: Workload): SimClientOptions {
     const { history, tally } = this;
-    return { ...this.#surroundings(), history, tally, name, ...habits };
+    return { ...this.#clientContext(), history, tally, name, ...workload };
   }
 
-  #surroundings(): Surroundings {
-    const { timeline, nodes, answers } = this;
+  #clientContext(): ClientContext {
+    const { timeline, nodes, replyChecker } = this;
     const guard = (checks: () => void) => this.#guard(checks);
-    const trace = (text: () => string) => this.tell(text);
-    const asSent = (request: Request) => this.asSent(request);
-    return { timeline, nodes, answers, guard, trace, asSent, dice: this.dice.fork() };
+    const trace = (text: () => string) => this.trace(text);
+    const rewriteRequest = (request: Request) => this.rewriteRequest(request);
+    return { timeline, nodes, replyChecker, guard, trace, rewriteRequest, rng: this.rng.fork() };
   }
 
   stopClients(): void {
@@ -334,41 +340,48 @@ export class World {
   }
 
   finishClients(): void {
-    for (const client of this.#clients) client.finish();
+    for (const client of this.#clients) client.abandonPending();
   }
 
   /** Sends a request to a node, checks the reply, and passes it on. With a login, the request comes from that user. */
-  ask(node: SimNode, request: Request, answer: (outcome: Outcome) => void = () => {}, login?: number): void {
-    const { floor } = this.answers;
-    const answered = (outcome: Outcome) => {
-      this.tell(() => `${node.id} answers ${request.op}: ${JSON.stringify(outcome)}`);
-      this.#guard(() => this.answers.show(this.answers.judge(node.id, request, outcome, floor)));
-      answer(outcome);
+  request(
+    node: SimNode,
+    request: Request,
+    onReply: (outcome: Outcome) => void = () => {},
+    login?: number,
+  ): void {
+    const { minRev } = this.replyChecker;
+    const checkAndReply = (outcome: Outcome) => {
+      this.trace(() => `${node.id} answers ${request.op}: ${JSON.stringify(outcome)}`);
+      this.#guard(() =>
+        this.replyChecker.markSeen(this.replyChecker.checkReply(node.id, request, outcome, minRev)),
+      );
+      onReply(outcome);
     };
-    node.request(request, answered, undefined, login);
+    node.request(request, checkAndReply, undefined, login);
   }
 
   /** The checks at the end of a run. */
-  finalChecks(): void {
+  runFinalChecks(): void {
     this.#guard(() => {
       this.invariants.checkAllDurable();
       for (const { id, raft, replica } of this.nodes) {
-        const isCaughtUp = replica !== undefined && raft?.state.applied === this.ledger.last;
+        const isCaughtUp = replica !== undefined && raft?.state.lastApplied === this.ledger.lastIndex;
         if (isCaughtUp) checkState(id, replica.store, this.ledger.model);
       }
-      for (const client of this.#inOrder) client.check();
-      this.searched = this.history.check(this.ledger);
+      for (const client of this.#orderedClients) client.check();
+      this.searchSteps = this.history.check(this.ledger);
     });
   }
 
   /** Reports a fault or another event. */
   report(text: string): void {
-    this.tell(() => text);
+    this.trace(() => text);
     this.onReport(text);
   }
 
   /** Adds a line to the trace. */
-  tell(text: () => string): void {
+  trace(text: () => string): void {
     this.#trace?.(`${this.seconds.toFixed(6).padStart(10)} ${text()}`);
   }
 
@@ -383,50 +396,50 @@ export class World {
     try {
       checks();
     } catch (error) {
-      this.fail(error instanceof Violation ? error : thrownAt('a check', error));
+      this.fail(error instanceof Violation ? error : violationFromError('a check', error));
     }
   }
 
   readonly #events: NodeEvents = {
-    onBegin: node => this.#guard(() => this.invariants.check(node)),
-    onRan: node => {
-      this.turns += 1;
+    onStart: node => this.#guard(() => this.invariants.check(node)),
+    afterCallback: node => {
+      this.callbacks += 1;
       this.#guard(() => this.invariants.check(node));
     },
     onThrow: (node, error) => {
       // An exception that is not caught ends the process.
-      if (codeOf(error) === 'EIO') this.onFatal(node, error as Error);
+      if (errorCodeOf(error) === 'EIO') this.onFatal(node, error as Error);
       else if ((error as Error).name === 'Outdated') this.onOutdated(node, error as Error);
-      else this.fail(error instanceof Violation ? error : thrownAt(node.id, error));
+      else this.fail(error instanceof Violation ? error : violationFromError(node.id, error));
     },
     onFatal: (node, error) => {
       this.report(`${node.id} cannot go on: ${error.message}`);
       this.onFatal(node, error);
     },
     onDurable: node =>
-      this.tell(() => `${node.id} has on disk: term ${node.durable.term}, log to ${node.durable.last}`),
+      this.trace(() => `${node.id} has on disk: term ${node.durable.term}, log to ${node.durable.last}`),
   };
 
-  #sends(from: string, to: string, message: NodeMessage): void {
-    this.#guard(() => this.#promises.judge(this.node(from), to, message));
+  #onSend(from: string, to: string, message: NodeMessage): void {
+    this.#guard(() => this.#messageChecker.checkMessage(this.node(from), to, message));
     this.onSent(from, to, message);
-    this.tell(() => `${from} -> ${to} ${describe(message)}`);
+    this.trace(() => `${from} -> ${to} ${describe(message)}`);
   }
 
-  #arrives(from: string, to: string, message: NodeMessage): boolean {
+  #onArrival(from: string, to: string, message: NodeMessage): boolean {
     if (!this.filter(from, to, message)) return false;
-    this.tell(() => `${to} <- ${from} ${describe(message)}`);
+    this.trace(() => `${to} <- ${from} ${describe(message)}`);
     return true;
   }
 }
 
 /** Starts a node. If its data is from the next version, it starts with that version. */
-function startOn(node: SimNode): void {
+function startWithCompatibleBuild(node: SimNode): void {
   try {
     node.start();
   } catch (error) {
-    if ((error as DataError).problem !== 'future' || node.program !== THIS_VERSION) throw error;
-    node.program = nextVersion();
+    if ((error as DataDirectoryError).problem !== 'future' || node.build !== CURRENT_BUILD) throw error;
+    node.build = nextBuild();
     node.start();
   }
 }

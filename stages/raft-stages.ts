@@ -1,4 +1,4 @@
-import { completed } from '../src/raft/core.ts';
+import { withDefaultChapters } from '../src/raft/core.ts';
 import type { RaftStage } from '../src/replica/replica.ts';
 import { Raft as Raft4 } from './4-log-replication/raft.ts';
 import { Raft as Raft5 } from './5-heartbeats/raft.ts';
@@ -6,47 +6,47 @@ import { Raft as Raft6 } from './6-election/raft.ts';
 import { Raft as Raft7 } from './7-compaction/raft.ts';
 import { Raft as Raft8 } from './8-membership/raft.ts';
 
-type MakeCore = RaftStage['makeCore'];
+type CoreFactory = RaftStage['makeCore'];
 
 /** The Raft of each stage from 4 on, for its nodes and for the page that shows them. */
 export const RAFT_STAGES: readonly {
   readonly number: number;
   readonly title: string;
   /** Makes the core of a node. Stages 4 and 5 need to know the leader, which never changes there. */
-  readonly make: (leader: string) => MakeCore;
+  readonly make: (leader: string) => CoreFactory;
 }[] = [
   {
     number: 4,
     title: 'log replication',
-    make: leader => beginning => completed(new Raft4(beginning, leader)),
+    make: leader => initialState => withDefaultChapters(new Raft4(initialState, leader)),
   },
   {
     number: 5,
     title: 'heartbeats',
-    make: leader => (beginning, timing) => completed(new Raft5(beginning, timing, leader)),
+    make: leader => (initialState, timing) => withDefaultChapters(new Raft5(initialState, timing, leader)),
   },
   {
     number: 6,
     title: 'election',
     make:
       () =>
-      (...given) =>
-        completed(new Raft6(...given)),
+      (...args) =>
+        withDefaultChapters(new Raft6(...args)),
   },
   {
     number: 7,
     title: 'compaction',
     make:
       () =>
-      (...given) =>
-        completed(new Raft7(...given)),
+      (...args) =>
+        withDefaultChapters(new Raft7(...args)),
   },
   {
     number: 8,
     title: 'membership',
     make:
       () =>
-      (...given) =>
-        new Raft8(...given),
+      (...args) =>
+        new Raft8(...args),
   },
 ];

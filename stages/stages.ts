@@ -1,9 +1,9 @@
 import type { NodeOptions, RunningNode } from '../src/node/options.ts';
-import { refuse } from '../src/wire/errors.ts';
+import { rejectRequest } from '../src/wire/errors.ts';
 import { RAFT_STAGES } from './raft-stages.ts';
 
 /** The stages whose leader never changes. */
-const GIVEN_LEADER = [4, 5];
+const FIXED_LEADER_STAGES = [4, 5];
 
 /** A stage that `serve` and the lab can run. */
 export interface Stage {
@@ -30,27 +30,31 @@ export const STAGES: readonly Stage[] = [
     load: () => import('./2-naive-replication/server.ts'),
   },
   { number: 3, title: 'protobuf and gRPC', hasPeers: true, load: () => import('./3-protobuf/server.ts') },
-  ...RAFT_STAGES.map(({ number, title, make }) => ({
-    number,
+  ...RAFT_STAGES.map(({ number: stageNumber, title, make: coreFactoryFor }) => ({
+    number: stageNumber,
     title,
     hasPeers: true,
-    load: () => loadRaft(number, make),
+    load: () => loadRaft(stageNumber, coreFactoryFor),
   })),
 ];
 
 /** The server of a stage from 4 on. */
 async function loadRaft(
-  number: number,
-  make: (typeof RAFT_STAGES)[number]['make'],
+  stageNumber: number,
+  coreFactoryFor: (typeof RAFT_STAGES)[number]['make'],
 ): ReturnType<Stage['load']> {
   const { startRaftNode } = await import('../src/node/start.ts');
   return {
     start: async options => {
-      if (!GIVEN_LEADER.includes(number)) return startRaftNode(options, { number, makeCore: make('') });
+      if (!FIXED_LEADER_STAGES.includes(stageNumber))
+        return startRaftNode(options, { number: stageNumber, makeCore: coreFactoryFor('') });
       const leader = options.nodes?.[0]?.id;
       if (leader === undefined)
-        refuse('BAD_REQUEST', `stage ${number} needs --nodes: every node of the cluster, the leader first`);
-      return startRaftNode(options, { number, leader, makeCore: make(leader) });
+        rejectRequest(
+          'BAD_REQUEST',
+          `stage ${stageNumber} needs --nodes: every node of the cluster, the leader first`,
+        );
+      return startRaftNode(options, { number: stageNumber, leader, makeCore: coreFactoryFor(leader) });
     },
   };
 }

@@ -1,15 +1,22 @@
-import { SEPARATORS } from '../../client/addresses.ts';
-import { loginFor, rememberPassword, userIn } from '../../client/login.ts';
+import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
+import { parseAddressUser, resolveLogin, setPromptedPassword } from '../../client/login.ts';
 import type { RoleLimits, RoleStatus, UserStatus, WhoamiReply } from '../../client/results.ts';
-import { visible } from '../../src/wire/text.ts';
+import { escapeInvisible } from '../../src/wire/text.ts';
 import { textLines } from '../../src/wire/text-file.ts';
-import { ask, clientVerb, confirm, type Session, targetsOf, twoWords } from '../program/client-verb.ts';
-import { count, print, quoted } from '../program/output.ts';
-import { type Call, type Flag, UsageError } from '../program/verb.ts';
+import {
+  type CommandContext,
+  clientCommand,
+  commandGroup,
+  printConfirmation,
+  sendRequest,
+  targetsOf,
+} from '../program/command-context.ts';
+import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
+import { formatCount, print, quoteIfNeeded } from '../program/output.ts';
 
 const ALL_FLAG: Flag = { type: 'boolean', about: 'all rights, including users and roles' };
 
-export const user = twoWords(
+export const user = commandGroup(
   {
     name: 'user',
     about: 'creates, changes or removes a user',
@@ -26,31 +33,39 @@ at once, and so do clients that have logged in with an earlier password.
       all: ALL_FLAG,
       'no-password': { type: 'boolean', about: 'read no password, and leave it as it is' },
     },
-    words: [2, 2],
+    arity: [2, 2],
   },
   {
-    async set(call, session) {
-      const [, name = ''] = call.words;
-      const { roles, all } = call.flags;
-      const rights = roles !== undefined || all === true ? { roles: listed(roles), all: all === true } : {};
-      const isAsked = !call.flags['no-password'] && !session.isPrompt;
-      const password = isAsked ? await newPassword(name, '(Enter: none, or as it was)') : '';
-      const fields = { user: name, ...(password !== '' && { password }), ...rights };
-      const reply = await ask<{ readonly password: boolean }>('set-user', fields, call, session);
-      const without = reply.password ? '' : ', without a password: only a certificate can name this user';
-      await confirm(call, `user ${quoted(name)} is set${without}`);
+    async set(invocation, context) {
+      const [, name = ''] = invocation.args;
+      const { roles, all } = invocation.flags;
+      const permissions =
+        roles !== undefined || all === true ? { roles: splitList(roles), all: all === true } : {};
+      const shouldPrompt = !invocation.flags['no-password'] && !context.isPrompt;
+      const password = shouldPrompt ? await readNewPassword(name, '(Enter: none, or as it was)') : '';
+      const fields = { user: name, ...(password !== '' && { password }), ...permissions };
+      const reply = await sendRequest<{ readonly password: boolean }>(
+        'set-user',
+        fields,
+        invocation,
+        context,
+      );
+      const passwordNote = reply.password
+        ? ''
+        : ', without a password: only a certificate can name this user';
+      await printConfirmation(invocation, `user ${quoteIfNeeded(name)} is set${passwordNote}`);
       return 0;
     },
-    async remove(call, session) {
-      const [, name = ''] = call.words;
-      await ask('remove-user', { user: name }, call, session);
-      await confirm(call, `user ${quoted(name)} is removed`);
+    async remove(invocation, context) {
+      const [, name = ''] = invocation.args;
+      await sendRequest('remove-user', { user: name }, invocation, context);
+      await printConfirmation(invocation, `user ${quoteIfNeeded(name)} is removed`);
       return 0;
     },
   },
 );
 
-export const role = twoWords(
+export const role = commandGroup(
   {
     name: 'role',
     about: 'says what users with a role may do, or removes the role',
@@ -88,83 +103,94 @@ who wrote it last. Watches and requests are counted by each node for itself. Of 
       'max-watches': { type: 'string', value: 'N', about: 'most watches of each user at each node' },
       'max-rate': { type: 'string', value: 'N', about: 'most requests a second of each user at each node' },
     },
-    words: [2, 2],
+    arity: [2, 2],
   },
   {
-    async set(call, session) {
-      const [, name = ''] = call.words;
-      const { read, write, cluster = false, backup, all = false } = call.flags;
-      const limits = limitsFrom(call);
+    async set(invocation, context) {
+      const [, name = ''] = invocation.args;
+      const { read, write, cluster = false, backup, all = false } = invocation.flags;
+      const limits = parseLimitFlags(invocation);
       const isLimited = Object.keys(limits).length > 0;
-      const hasRights = [read, write, backup].some(given => given !== undefined) || cluster || all;
-      const rights = { read: listed(read, true), write: listed(write, true), cluster, backup, all };
-      const fields = { ...((hasRights || !isLimited) && rights), ...(isLimited && { limits }) };
-      await ask('set-role', { role: name, ...fields }, call, session);
-      const may = 'read' in fields ? [`may ${rightsIn(rights as Omit<RoleStatus, 'role'>)}`] : [];
-      const most = isLimited ? [`gives each of its users ${limitsIn(limits)}`] : [];
-      await confirm(call, `role ${quoted(name)} ${[...may, ...most].join(', and ')}`);
+      const hasPermissions =
+        [read, write, backup].some(flagValue => flagValue !== undefined) || cluster || all;
+      const permissions = {
+        read: splitList(read, true),
+        write: splitList(write, true),
+        cluster,
+        backup,
+        all,
+      };
+      const fields = { ...((hasPermissions || !isLimited) && permissions), ...(isLimited && { limits }) };
+      await sendRequest('set-role', { role: name, ...fields }, invocation, context);
+      const permissionText =
+        'read' in fields ? [`may ${describePermissions(permissions as Omit<RoleStatus, 'role'>)}`] : [];
+      const limitText = isLimited ? [`gives each of its users ${describeLimits(limits)}`] : [];
+      await printConfirmation(
+        invocation,
+        `role ${quoteIfNeeded(name)} ${[...permissionText, ...limitText].join(', and ')}`,
+      );
       return 0;
     },
-    async remove(call, session) {
-      const [, name = ''] = call.words;
-      await ask('remove-role', { role: name }, call, session);
-      await confirm(call, `role ${quoted(name)} is removed`);
+    async remove(invocation, context) {
+      const [, name = ''] = invocation.args;
+      await sendRequest('remove-role', { role: name }, invocation, context);
+      await printConfirmation(invocation, `role ${quoteIfNeeded(name)} is removed`);
       return 0;
     },
   },
 );
 
 /** Each limit, and how people read it. */
-const LIMIT_WORDS: Readonly<Record<keyof RoleLimits, (most: number) => string>> = {
-  keys: most => count(most, 'key'),
-  bytes: most => count(most, 'byte'),
-  leases: most => count(most, 'lease'),
-  sessions: most => count(most, 'session'),
-  watches: most => `${count(most, 'watch', 'watches')} at each node`,
-  rate: most => `${count(most, 'request')} a second at each node`,
+const LIMIT_FORMATTERS: Readonly<Record<keyof RoleLimits, (max: number) => string>> = {
+  keys: max => formatCount(max, 'key'),
+  bytes: max => formatCount(max, 'byte'),
+  leases: max => formatCount(max, 'lease'),
+  sessions: max => formatCount(max, 'session'),
+  watches: max => `${formatCount(max, 'watch', 'watches')} at each node`,
+  rate: max => `${formatCount(max, 'request')} a second at each node`,
 };
-const LIMIT_NAMES = Object.keys(LIMIT_WORDS) as (keyof RoleLimits)[];
+const LIMIT_NAMES = Object.keys(LIMIT_FORMATTERS) as (keyof RoleLimits)[];
 
-function limitsIn(limits: RoleLimits): string {
-  const most = LIMIT_NAMES.flatMap(name => (limits[name] ? [LIMIT_WORDS[name](limits[name])] : []));
-  const none = LIMIT_NAMES.filter(name => limits[name] === 0);
-  const words = [
-    ...(most.length === 0 ? [] : [`at most ${most.join(', ')}`]),
-    ...(none.length === 0 ? [] : [`no limit of ${none.join(', ')}`]),
+function describeLimits(limits: RoleLimits): string {
+  const bounded = LIMIT_NAMES.flatMap(name => (limits[name] ? [LIMIT_FORMATTERS[name](limits[name])] : []));
+  const unlimited = LIMIT_NAMES.filter(name => limits[name] === 0);
+  const parts = [
+    ...(bounded.length === 0 ? [] : [`at most ${bounded.join(', ')}`]),
+    ...(unlimited.length === 0 ? [] : [`no limit of ${unlimited.join(', ')}`]),
   ];
-  return words.join(', and ');
+  return parts.join(', and ');
 }
 
-const SIZES: Readonly<Record<string, number>> = { '': 1, K: 1_024, M: 1_048_576, G: 1_073_741_824 };
+const SIZE_UNITS: Readonly<Record<string, number>> = { '': 1, K: 1_024, M: 1_048_576, G: 1_073_741_824 };
 
 /** The limits on a command line. 0 removes a limit, which is `none` there, since 0 could also mean that nothing is allowed. */
-function limitsFrom({ flags }: Call): RoleLimits {
+function parseLimitFlags({ flags }: Invocation): RoleLimits {
   const limits: Partial<Record<keyof RoleLimits, number>> = {};
   for (const name of LIMIT_NAMES) {
     const text = flags[`max-${name}`];
     if (text === undefined) continue;
     const [, digits = '', unit = ''] = /^(\d+)([KMG]?)$/i.exec(String(text)) ?? [];
-    const most = Number(digits) * (SIZES[unit.toUpperCase()] ?? 1);
+    const max = Number(digits) * (SIZE_UNITS[unit.toUpperCase()] ?? 1);
     if (text === 'none') limits[name] = 0;
-    else if (most > 0 && Number.isSafeInteger(most) && (unit === '' || name === 'bytes')) limits[name] = most;
+    else if (max > 0 && Number.isSafeInteger(max) && (unit === '' || name === 'bytes')) limits[name] = max;
     else {
       const example = name === 'bytes' ? 'a size such as 500K or 10M' : 'a positive integer';
-      const got = JSON.stringify(visible(String(text)));
-      throw new UsageError(`role: --max-${name} must be ${example}, or none for no limit, not ${got}`);
+      const shownValue = JSON.stringify(escapeInvisible(String(text)));
+      throw new UsageError(`role: --max-${name} must be ${example}, or none for no limit, not ${shownValue}`);
     }
   }
   return limits;
 }
 
 /** Splits a list at its commas. An empty text is not a valid name, but it is a valid prefix: that of all keys. */
-function listed(text: unknown, mayBeEmpty = false): string[] {
+function splitList(text: unknown, mayBeEmpty = false): string[] {
   if (text === undefined) return [];
   return String(text)
     .split(',')
     .filter(part => mayBeEmpty || part !== '');
 }
 
-export const access = twoWords(
+export const access = commandGroup(
   {
     name: 'access',
     about: 'turns access control on or off',
@@ -175,133 +201,147 @@ export const access = twoWords(
   raftline access on
   raftline --user me status`,
     flags: {},
-    words: [1, 1],
+    arity: [1, 1],
   },
-  { on: (call, session) => turn(true, call, session), off: (call, session) => turn(false, call, session) },
+  {
+    on: (invocation, context) => setAccessControl(true, invocation, context),
+    off: (invocation, context) => setAccessControl(false, invocation, context),
+  },
 );
 
-async function turn(on: boolean, call: Call, session: Session): Promise<number> {
-  await ask('access', { on }, call, session);
-  const words = on ? 'on: every request needs a user' : 'off: anyone who can reach a node may do everything';
-  await confirm(call, `access control is ${words}`);
+async function setAccessControl(
+  on: boolean,
+  invocation: Invocation,
+  context: CommandContext,
+): Promise<number> {
+  await sendRequest('access', { on }, invocation, context);
+  const description = on
+    ? 'on: every request needs a user'
+    : 'off: anyone who can reach a node may do everything';
+  await printConfirmation(invocation, `access control is ${description}`);
   return 0;
 }
 
-export const users = clientVerb({
+export const users = clientCommand({
   name: 'users',
   about: 'lists the users and their roles',
   usage: 'users [--usage]',
   details: `With --usage each line also has the keys that the user was the last to write, their bytes, and the leases and sessions of the user. So it
 shows who takes the memory of the nodes.`,
   flags: { usage: { type: 'boolean', about: 'also show the keys, bytes, leases and sessions of each user' } },
-  words: [0, 0],
-  async perform(call, session) {
-    const fields = call.flags.usage ? { usage: true } : {};
-    await eachOf<UserStatus>(
+  arity: [0, 0],
+  async perform(invocation, context) {
+    const fields = invocation.flags.usage ? { usage: true } : {};
+    await printAllPages<UserStatus>(
       'users',
       fields,
-      call,
-      session,
-      ({ user: name, roles, all, password, ...held }) => {
-        const may = all ? 'all' : roles.join(',') || 'no role';
-        const used = (['keys', 'bytes', 'leases', 'sessions'] as const).map(what =>
-          LIMIT_WORDS[what](held[what] ?? 0),
+      invocation,
+      context,
+      ({ user: name, roles, all, password, ...usage }) => {
+        const permissionText = all ? 'all' : roles.join(',') || 'no role';
+        const usageCells = (['keys', 'bytes', 'leases', 'sessions'] as const).map(label =>
+          LIMIT_FORMATTERS[label](usage[label] ?? 0),
         );
-        return [name, may, ...(call.flags.usage ? used : []), ...(password ? [] : ['no password'])];
+        return [
+          name,
+          permissionText,
+          ...(invocation.flags.usage ? usageCells : []),
+          ...(password ? [] : ['no password']),
+        ];
       },
     );
     return 0;
   },
 });
 
-export const roles = clientVerb({
+export const roles = clientCommand({
   name: 'roles',
   about: 'lists the roles and what they allow',
   usage: 'roles',
   flags: {},
-  words: [0, 0],
-  async perform(call, session) {
-    await eachOf<RoleStatus>('roles', {}, call, session, ({ limits, ...rights }) => [
+  arity: [0, 0],
+  async perform(invocation, context) {
+    await printAllPages<RoleStatus>('roles', {}, invocation, context, ({ limits, ...rights }) => [
       rights.role,
-      rightsIn(rights),
-      ...(limits === undefined ? [] : [limitsIn(limits)]),
+      describePermissions(rights),
+      ...(limits === undefined ? [] : [describeLimits(limits)]),
     ]);
     return 0;
   },
 });
 
 /** Prints a line for each user or role, page by page. */
-async function eachOf<Item>(
+async function printAllPages<Item>(
   op: 'users' | 'roles',
   fields: object,
-  call: Call,
-  session: Session,
+  invocation: Invocation,
+  context: CommandContext,
   columnsOf: (item: Item) => readonly string[],
 ): Promise<void> {
   let after: string | undefined;
   do {
-    const page = await ask<{ readonly next: string | null } & Record<typeof op, readonly Item[]>>(
+    const page = await sendRequest<{ readonly next: string | null } & Record<typeof op, readonly Item[]>>(
       op,
       { ...fields, after },
-      call,
-      session,
+      invocation,
+      context,
     );
-    if (!call.flags.json) for (const item of page[op]) await print(columnsOf(item).join('\t'));
+    if (!invocation.flags.json) for (const item of page[op]) await print(columnsOf(item).join('\t'));
     after = page.next ?? undefined;
-  } while (after !== undefined && !session.signal?.aborted);
+  } while (after !== undefined && !context.signal?.aborted);
 }
 
-export const whoami = clientVerb({
+export const whoami = clientCommand({
   name: 'whoami',
   about: 'shows your user, and what it may do',
   usage: 'whoami',
   flags: {},
-  words: [0, 0],
-  async perform(call, session) {
-    const reply = await ask<WhoamiReply>('whoami', {}, call, session);
-    if (call.flags.json) return 0;
-    if (reply.user !== null) await print(`${reply.user} may ${rightsIn(reply)}`);
+  arity: [0, 0],
+  async perform(invocation, context) {
+    const reply = await sendRequest<WhoamiReply>('whoami', {}, invocation, context);
+    if (invocation.flags.json) return 0;
+    if (reply.user !== null) await print(`${reply.user} may ${describePermissions(reply)}`);
     else {
-      const tried = targetsOf(call).login?.user;
+      const attemptedUser = targetsOf(invocation).login?.user;
       await print(
-        tried === undefined
+        attemptedUser === undefined
           ? 'nobody: log in with --user NAME, or set RAFTLINE_USER'
-          : `nobody: the login as ${quoted(tried)} was refused; check the name and the password`,
+          : `nobody: the login as ${quoteIfNeeded(attemptedUser)} was refused; check the name and the password`,
       );
     }
-    if (reply.limits !== undefined) await print(`${reply.user} may have ${limitsIn(reply.limits)}`);
+    if (reply.limits !== undefined) await print(`${reply.user} may have ${describeLimits(reply.limits)}`);
     if (!reply.access) await print('access control is off: anyone who can reach a node may do everything');
     return 0;
   },
 });
 
-function rightsIn({ read, write, cluster, backup, all }: Omit<RoleStatus, 'role'>): string {
+function describePermissions({ read, write, cluster, backup, all }: Omit<RoleStatus, 'role'>): string {
   if (all) return 'do everything';
-  const keys = (what: string, prefixes: readonly string[]) =>
-    prefixes.length === 0 ? [] : [`${what} ${prefixes.map(quoted).join(' ')}`];
-  const rights = [...keys('read', read), ...keys('write', write)];
-  if (cluster) rights.push('change the cluster');
-  if (backup) rights.push('make backups');
-  return rights.join(', ') || 'do nothing';
+  const describePrefixes = (label: string, prefixes: readonly string[]) =>
+    prefixes.length === 0 ? [] : [`${label} ${prefixes.map(quoteIfNeeded).join(' ')}`];
+  const permissions = [...describePrefixes('read', read), ...describePrefixes('write', write)];
+  if (cluster) permissions.push('change the cluster');
+  if (backup) permissions.push('make backups');
+  return permissions.join(', ') || 'do nothing';
 }
 
 /** Reads a new password; empty if there is none. It never comes from the command line, which other users can see. */
-export async function newPassword(name: string, hint = ''): Promise<string> {
-  if (!process.stdin.isTTY) return firstLine();
-  const password = await typedSecret(`New password for ${visible(name)}${hint && ` ${hint}`}: `);
-  if (password !== '' && (await typedSecret('Once more: ')) !== password)
+export async function readNewPassword(name: string, hint = ''): Promise<string> {
+  if (!process.stdin.isTTY) return readFirstLine();
+  const password = await promptSecret(`New password for ${escapeInvisible(name)}${hint && ` ${hint}`}: `);
+  if (password !== '' && (await promptSecret('Once more: ')) !== password)
     throw new UsageError('user: the two passwords differ; try again');
   return password;
 }
 
-async function firstLine(): Promise<string> {
+async function readFirstLine(): Promise<string> {
   // The loop ends after one line, and closes standard input: whoever writes it may keep it open.
   for await (const line of textLines(process.stdin, 'standard input')) return line;
   return '';
 }
 
 /** Reads a line from the terminal without showing it. */
-export function typedSecret(question: string): Promise<string> {
+export function promptSecret(question: string): Promise<string> {
   const { stdin, stderr } = process;
   // Set before the question is printed. Otherwise the terminal could show what a fast user types.
   stdin.setRawMode(true);
@@ -310,11 +350,11 @@ export function typedSecret(question: string): Promise<string> {
   stderr.write(question);
   return new Promise(resolve => {
     let text = '';
-    const take = (typed: string): void => {
-      for (const character of typed) {
+    const onInput = (input: string): void => {
+      for (const character of input) {
         if (character === '\u0003') process.exit(130);
         if (character === '\r' || character === '\n' || character === '\u0004') {
-          stdin.off('data', take);
+          stdin.off('data', onInput);
           stdin.setRawMode(false);
           stdin.pause();
           stderr.write('\n');
@@ -324,7 +364,7 @@ export function typedSecret(question: string): Promise<string> {
         text = character === '\u007f' || character === '\b' ? text.slice(0, -1) : text + character;
       }
     };
-    stdin.on('data', take);
+    stdin.on('data', onInput);
   });
 }
 
@@ -332,17 +372,19 @@ export function typedSecret(question: string): Promise<string> {
  * Uses the user from the command line for this process and its child processes. Asks for the password at the terminal,
  * unless the environment has it.
  */
-export async function logInAs({ flags }: Call): Promise<void> {
+export async function applyLogin({ flags }: Invocation): Promise<void> {
   const address = String(flags.address ?? process.env.RAFTLINE_ADDRESS ?? '');
-  const named =
-    flags.user ?? address.split(SEPARATORS).map(userIn).find(Boolean) ?? process.env.RAFTLINE_USER;
-  if (named === undefined || named === '') return;
-  process.env.RAFTLINE_USER = String(named);
+  const userName =
+    flags.user ??
+    address.split(ADDRESS_SEPARATORS).map(parseAddressUser).find(Boolean) ??
+    process.env.RAFTLINE_USER;
+  if (userName === undefined || userName === '') return;
+  process.env.RAFTLINE_USER = String(userName);
   const { RAFTLINE_PASSWORD, RAFTLINE_PASSWORD_FILE, RAFTLINE_USER } = process.env;
   if (!RAFTLINE_PASSWORD && !RAFTLINE_PASSWORD_FILE && process.stdin.isTTY)
-    rememberPassword(await typedSecret(`Password for ${visible(RAFTLINE_USER)}: `));
+    setPromptedPassword(await promptSecret(`Password for ${escapeInvisible(RAFTLINE_USER)}: `));
   try {
-    loginFor(undefined, undefined);
+    resolveLogin(undefined, undefined);
   } catch (error) {
     throw new UsageError((error as Error).message);
   }

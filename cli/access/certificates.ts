@@ -17,23 +17,28 @@ import {
   X509CertificateGenerator,
 } from '@peculiar/x509';
 import { makeDirectory } from '../../src/disk/file-system.ts';
-import { type NodeAddress, nodeName, parseAddress } from '../../src/wire/address.ts';
+import { type NodeAddress, nodeDnsName, parseAddress } from '../../src/wire/address.ts';
 import { isSystemError, RaftlineError } from '../../src/wire/errors.ts';
-import { certificatesIn, type NamedFile, privateKeyIn, untimely } from '../../src/wire/pem.ts';
-import { replaceFile } from '../files/files.ts';
-import { quoted } from '../program/output.ts';
-import { UsageError } from '../program/verb.ts';
+import {
+  describeInvalidPeriod,
+  type NamedFile,
+  parseCertificates,
+  parsePrivateKey,
+} from '../../src/wire/pem.ts';
+import { replaceFile } from '../files/atomic-file.ts';
+import { UsageError } from '../program/command-spec.ts';
+import { quoteIfNeeded } from '../program/output.ts';
 
 /**
  * Elliptic-curve keys are small, and make handshakes fast. Every TLS library of the last ten years supports
  * them.
  */
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
-const DAY = 86_400_000;
+const DAY_MS = 86_400_000;
 /** Days for which the authority is valid. */
-const AUTHORITY_DAYS = 3_650;
+const CA_VALIDITY_DAYS = 3_650;
 /** Milliseconds by which the clock of another machine may be behind. */
-const SKEW = 3_600_000;
+const CLOCK_SKEW_MS = 3_600_000;
 
 export interface CertificateOptions {
   readonly nodes?: readonly NodeAddress[];
@@ -53,18 +58,20 @@ export async function makeCertificates(
   makeDirectory(directory);
   const isNew = !existsSync(join(directory, 'ca.crt'));
   if (isNew && existsSync(join(directory, 'ca.key'))) {
-    const remedy = 'restore it from a copy on any node, or choose a new folder';
-    throw new UsageError(`certs: ${quoted(directory)} has ca.key, but no ca.crt: ${remedy}`);
+    const hint = 'restore it from a copy on any node, or choose a new folder';
+    throw new UsageError(`certs: ${quoteIfNeeded(directory)} has ca.key, but no ca.crt: ${hint}`);
   }
   if (isNew && nodes.length === 0)
-    throw new UsageError(`certs: ${quoted(directory)} has no authority yet: name the nodes with --nodes`);
+    throw new UsageError(
+      `certs: ${quoteIfNeeded(directory)} has no authority yet: name the nodes with --nodes`,
+    );
   const authority = isNew ? await makeAuthority(directory) : await readAuthority(directory);
   const isRenewal = nodes.length === 0 && users.length === 0;
   const subjects = isRenewal
-    ? subjectsIn(directory).filter(({ isAuthority }) => !isAuthority)
+    ? readSubjects(directory).filter(({ isAuthority }) => !isAuthority)
     : [...nodes.map(subjectOfNode), ...(isNew && users.length === 0 ? ['admin'] : users).map(subjectOfUser)];
   for (const subject of subjects) {
-    refuseTaken(directory, subject);
+    assertNameAvailable(directory, subject);
     const { publicKey, privateKey } = await makeKeys();
     const usages = [
       ExtendedKeyUsage.clientAuth,
@@ -73,7 +80,7 @@ export async function makeCertificates(
     const certificate = await X509CertificateGenerator.create({
       subject: [{ CN: [subject.name] }],
       issuer: authority.certificate.subject,
-      ...validity(days),
+      ...validityPeriod(days),
       signingAlgorithm: ALGORITHM,
       signingKey: authority.key,
       publicKey,
@@ -84,7 +91,7 @@ export async function makeCertificates(
         ...(subject.names.length > 0 ? [new SubjectAlternativeNameExtension([...subject.names])] : []),
       ],
     });
-    await write(directory, subject.name, certificate, privateKey);
+    await writeKeyPair(directory, subject.name, certificate, privateKey);
   }
   return subjects.map(({ name }) => name);
 }
@@ -105,48 +112,52 @@ function subjectOfUser(name: string): Subject {
 function subjectOfNode({ id, address }: NodeAddress): Subject {
   const { host } = parseAddress(address);
   const hosts = new Set([host, 'localhost', '127.0.0.1', '::1']);
-  const names = [nodeName(id), ...hosts].map(
+  const names = [nodeDnsName(id), ...hosts].map(
     value => ({ type: isIP(value) === 0 ? 'dns' : 'ip', value }) as const,
   );
   return { name: id, names };
 }
 
 /** A node and a user cannot have the same name, since the files would be the same. */
-function refuseTaken(directory: string, { name, names }: Subject): void {
-  const before = subjectsIn(directory).find(subject => subject.name === name);
-  const isAuthority = name === 'ca' || before?.isAuthority === true;
-  const isOther = before !== undefined && before.names.length > 0 !== names.length > 0;
-  if (!isOther && !isAuthority) return;
-  const what = isAuthority ? 'the authority' : names.length > 0 ? 'a user' : 'a node';
-  throw new UsageError(`certs: ${name} is the name of ${what} in ${quoted(directory)}: choose another`);
+function assertNameAvailable(directory: string, { name, names }: Subject): void {
+  const existing = readSubjects(directory).find(subject => subject.name === name);
+  const isAuthority = name === 'ca' || existing?.isAuthority === true;
+  const isOtherKind = existing !== undefined && existing.names.length > 0 !== names.length > 0;
+  if (!isOtherKind && !isAuthority) return;
+  const owner = isAuthority ? 'the authority' : names.length > 0 ? 'a user' : 'a node';
+  throw new UsageError(
+    `certs: ${name} is the name of ${owner} in ${quoteIfNeeded(directory)}: choose another`,
+  );
 }
 
 /** The owners of the certificates in a folder. */
-function subjectsIn(directory: string): Subject[] {
+function readSubjects(directory: string): Subject[] {
   const problem = 'is not a certificate: remove it, and create it again with --nodes or --user';
   return readdirSync(directory)
     .filter(file => file.endsWith('.crt') && file !== 'ca.crt')
     .flatMap(file => {
-      const [certificate] = read(join(directory, file), certificatesIn, problem);
+      const [certificate] = readPemFile(join(directory, file), parseCertificates, problem);
       if (certificate === undefined) return [];
-      const names = converted(certificate).getExtension(SubjectAlternativeNameExtension)?.names.toJSON();
+      const names = toSignableCertificate(certificate)
+        .getExtension(SubjectAlternativeNameExtension)
+        ?.names.toJSON();
       return { name: file.slice(0, -'.crt'.length), names: names ?? [], isAuthority: certificate.ca };
     });
 }
 
 /** Reads a PEM file. `problem`: what the error says if the file cannot be used, before the reason. */
-function read<Content>(path: string, parse: (file: NamedFile) => Content, problem: string): Content {
+function readPemFile<Content>(path: string, parse: (file: NamedFile) => Content, problem: string): Content {
   try {
     return parse({ name: path, content: readFileSync(path) });
   } catch (error) {
     if (isSystemError(error)) error.path ??= path; // EISDIR names no file
     if (!(error instanceof RaftlineError)) throw error;
-    throw new UsageError(`certs: ${quoted(path)} ${problem} (${error.failure.why ?? error.message})`);
+    throw new UsageError(`certs: ${quoteIfNeeded(path)} ${problem} (${error.failure.why ?? error.message})`);
   }
 }
 
 /** The same certificate for the package that signs others. */
-function converted(certificate: CheckedCertificate): X509Certificate {
+function toSignableCertificate(certificate: CheckedCertificate): X509Certificate {
   return new X509Certificate(certificate.raw);
 }
 
@@ -160,7 +171,7 @@ async function makeAuthority(directory: string): Promise<Authority> {
   const certificate = await X509CertificateGenerator.createSelfSigned({
     // Each authority gets a different name, so that the certificates of two authorities cannot be confused.
     name: [{ CN: [`raftline ${randomBytes(4).toString('hex')}`] }],
-    ...validity(AUTHORITY_DAYS),
+    ...validityPeriod(CA_VALIDITY_DAYS),
     signingAlgorithm: ALGORITHM,
     keys,
     extensions: [
@@ -169,7 +180,7 @@ async function makeAuthority(directory: string): Promise<Authority> {
       await SubjectKeyIdentifierExtension.create(keys.publicKey),
     ],
   });
-  await write(directory, 'ca', certificate, keys.privateKey);
+  await writeKeyPair(directory, 'ca', certificate, keys.privateKey);
   return { certificate, key: keys.privateKey };
 }
 
@@ -177,34 +188,37 @@ async function readAuthority(directory: string): Promise<Authority> {
   const path = join(directory, 'ca.key');
   if (!existsSync(path))
     throw new UsageError(
-      `certs: ${quoted(path)} is missing: it is needed to make certificates of this cluster`,
+      `certs: ${quoteIfNeeded(path)} is missing: it is needed to make certificates of this cluster`,
     );
-  const key = read(path, privateKeyIn, 'is no key that can sign: restore it from your copy');
+  const key = readPemFile(path, parsePrivateKey, 'is no key that can sign: restore it from your copy');
   const problem = 'is not a certificate: restore it from a copy on any node';
   // While an authority is replaced, the file has the earlier one as well.
-  const own = read(join(directory, 'ca.crt'), certificatesIn, problem).filter(each =>
-    each.checkPrivateKey(key),
+  const matching = readPemFile(join(directory, 'ca.crt'), parseCertificates, problem).filter(candidate =>
+    candidate.checkPrivateKey(key),
   );
-  const certificate = own.find(each => untimely(each) === undefined);
+  const certificate = matching.find(candidate => describeInvalidPeriod(candidate) === undefined);
   if (certificate === undefined) {
-    const [ended] = own.map(untimely);
-    const why = ended === undefined ? 'does not belong to ca.crt' : `belongs to an authority that ${ended}`;
-    const other =
-      ended === undefined
+    const [validityProblem] = matching.map(describeInvalidPeriod);
+    const reason =
+      validityProblem === undefined
+        ? 'does not belong to ca.crt'
+        : `belongs to an authority that ${validityProblem}`;
+    const hint =
+      validityProblem === undefined
         ? 'restore the two files from the same folder'
         : 'create a new authority in a new folder';
-    throw new UsageError(`certs: ${quoted(path)} ${why}: ${other}`);
+    throw new UsageError(`certs: ${quoteIfNeeded(path)} ${reason}: ${hint}`);
   }
   const der = key.export({ type: 'pkcs8', format: 'der' });
   try {
     return {
-      certificate: converted(certificate),
+      certificate: toSignableCertificate(certificate),
       key: await webcrypto.subtle.importKey('pkcs8', der, ALGORITHM, false, ['sign']),
     };
   } catch {
-    const why = 'is not a key with which certs can sign (EC P-256)';
-    const other = 'sign with another program, or create a new authority in a new folder';
-    throw new UsageError(`certs: ${quoted(path)} ${why}: ${other}`);
+    const reason = 'is not a key with which certs can sign (EC P-256)';
+    const hint = 'sign with another program, or create a new authority in a new folder';
+    throw new UsageError(`certs: ${quoteIfNeeded(path)} ${reason}: ${hint}`);
   }
 }
 
@@ -212,11 +226,11 @@ async function makeKeys(): Promise<webcrypto.CryptoKeyPair> {
   return (await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify'])) as webcrypto.CryptoKeyPair;
 }
 
-function validity(days: number) {
-  return { notBefore: new Date(Date.now() - SKEW), notAfter: new Date(Date.now() + days * DAY) };
+function validityPeriod(days: number) {
+  return { notBefore: new Date(Date.now() - CLOCK_SKEW_MS), notAfter: new Date(Date.now() + days * DAY_MS) };
 }
 
-async function write(
+async function writeKeyPair(
   directory: string,
   name: string,
   certificate: X509Certificate,
@@ -224,15 +238,15 @@ async function write(
 ): Promise<void> {
   const pkcs8 = Buffer.from(await webcrypto.subtle.exportKey('pkcs8', key)).toString('base64');
   const lines = pkcs8.match(/.{1,64}/g)?.join('\n');
-  replace(
+  writeFileAtomically(
     join(directory, `${name}.key`),
     `-----BEGIN PRIVATE KEY-----\n${lines}\n-----END PRIVATE KEY-----\n`,
   );
-  replace(join(directory, `${name}.crt`), `${certificate.toString('pem')}\n`);
+  writeFileAtomically(join(directory, `${name}.crt`), `${certificate.toString('pem')}\n`);
 }
 
 /** Replaces a file atomically, since a running node may read it at the same moment. */
-function replace(path: string, text: string): void {
+function writeFileAtomically(path: string, text: string): void {
   const temporary = `${path}.new`;
   writeFileSync(temporary, text, { mode: 0o600 });
   chmodSync(temporary, 0o600);

@@ -1,16 +1,16 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type NodeAddress, parseNodes } from '../../src/wire/address.ts';
-import { isSystemError, RaftlineError, systemWords } from '../../src/wire/errors.ts';
-import { COMMAND } from '../program/npm.ts';
-import { endWithOutput, print, quoted } from '../program/output.ts';
-import { type Call, UsageError, type Verb } from '../program/verb.ts';
+import { describeSystemError, isSystemError, RaftlineError } from '../../src/wire/errors.ts';
+import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
+import { PROGRAM_NAME } from '../program/npm.ts';
+import { exitOnOutputError, print, quoteIfNeeded } from '../program/output.ts';
 
-const DAY = 86_400_000;
+const DAY_MS = 86_400_000;
 /** The default validity of a certificate, in days. */
-const DAYS = 365;
+const DEFAULT_VALIDITY_DAYS = 365;
 
-export const certs: Verb = {
+export const certs: Command = {
   name: 'certs',
   about: 'creates and renews the TLS certificates of a cluster',
   usage: 'certs DIR --nodes n1=10.0.0.1:7001,… [--user NAME] [--days N]',
@@ -39,40 +39,44 @@ certificates. Running nodes load changed files by themselves.
     days: {
       type: 'integer',
       value: 'N',
-      about: `days for which the certificates are valid (${DAYS})`,
-      least: 1,
+      about: `days for which the certificates are valid (${DEFAULT_VALIDITY_DAYS})`,
+      min: 1,
     },
   },
-  words: [1, 1],
-  async run(call) {
-    endWithOutput();
-    const [directory = ''] = call.words;
-    const { nodes, user, days } = optionsOf(call);
+  arity: [1, 1],
+  async run(invocation) {
+    exitOnOutputError();
+    const [directory = ''] = invocation.args;
+    const { nodes, user, days } = parseOptions(invocation);
     try {
       const isNew = !existsSync(join(directory, 'ca.crt'));
       const added = nodes.filter(({ id }) => !existsSync(join(directory, `${id}.crt`)));
       // Loaded here, because it imports large packages that no other verb needs.
       const { makeCertificates } = await import('./certificates.ts');
-      const made = await makeCertificates(directory, { nodes, ...(user && { users: [user] }), days });
-      const end = new Date(Date.now() + days * DAY).toISOString().slice(0, 10);
-      await print(`${quoted(resolve(directory))}: certificates for ${made.join(', ')}, valid until ${end}`);
-      if (isNew) await print(beginning(directory, nodes, made.at(-1) ?? ''));
-      else if (added.length > 0) await print(joining(directory, added));
+      const createdNames = await makeCertificates(directory, { nodes, ...(user && { users: [user] }), days });
+      const expiryDate = new Date(Date.now() + days * DAY_MS).toISOString().slice(0, 10);
+      await print(
+        `${quoteIfNeeded(resolve(directory))}: certificates for ${createdNames.join(', ')}, valid until ${expiryDate}`,
+      );
+      if (isNew) await print(bootstrapInstructions(directory, nodes, createdNames.at(-1) ?? ''));
+      else if (added.length > 0) await print(joinInstructions(directory, added));
       return 0;
     } catch (error) {
       if (!isSystemError(error)) throw error;
-      throw new UsageError(`certs: ${systemWords(error, directory)}`);
+      throw new UsageError(`certs: ${describeSystemError(error, directory)}`);
     }
   },
 };
 
-function optionsOf({ flags }: Call) {
-  const { nodes, user, days = DAYS } = flags;
+function parseOptions({ flags }: Invocation) {
+  const { nodes, user, days = DEFAULT_VALIDITY_DAYS } = flags;
   if (user !== undefined && !/^[A-Za-z0-9][\w.@-]{0,63}$/.test(String(user)))
-    throw new UsageError(`certs: --user ${quoted(String(user))}: use up to 64 letters, digits and . _ @ -`);
+    throw new UsageError(
+      `certs: --user ${quoteIfNeeded(String(user))}: use up to 64 letters, digits and . _ @ -`,
+    );
   try {
-    const known = nodes === undefined ? [] : parseNodes(String(nodes));
-    return { nodes: known, user: user as string | undefined, days: Number(days) };
+    const parsedNodes = nodes === undefined ? [] : parseNodes(String(nodes));
+    return { nodes: parsedNodes, user: user as string | undefined, days: Number(days) };
   } catch (error) {
     if (error instanceof RaftlineError) throw new UsageError(`certs: --nodes: ${error.message}`);
     throw error;
@@ -81,16 +85,16 @@ function optionsOf({ flags }: Call) {
 
 /** The flags with which a node or a client uses its certificate. */
 function tlsFlags(directory: string, name: string): string {
-  const path = (file: string) => quoted(join(directory, file));
+  const path = (file: string) => quoteIfNeeded(join(directory, file));
   return `--tls-cert ${path(`${name}.crt`)} --tls-key ${path(`${name}.key`)} --tls-ca ${path('ca.crt')}`;
 }
 
 /** The commands that start the nodes of a new cluster. */
-function beginning(directory: string, nodes: readonly NodeAddress[], user: string): string {
+function bootstrapInstructions(directory: string, nodes: readonly NodeAddress[], user: string): string {
   const list = nodes.map(({ id, address }) => `${id}=${address}`).join(',');
   const commands = nodes.map(
     ({ id, address }) =>
-      `  ${COMMAND} serve --id ${id} --listen ${address} --data ./${id} ${tlsFlags(directory, id)} --nodes ${list}`,
+      `  ${PROGRAM_NAME} serve --id ${id} --listen ${address} --data ./${id} ${tlsFlags(directory, id)} --nodes ${list}`,
   );
   return `
 Give each node its own .crt and .key, and ca.crt. Keep ca.key where nobody else can read it${process.platform === 'win32' ? ', such as your user folder' : ''}. Start the nodes:
@@ -99,14 +103,14 @@ ${commands.join('\n')}
 
 Then check the cluster:
 
-  ${COMMAND} status --address raftlines://${nodes[0]?.address} ${tlsFlags(directory, user)}`;
+  ${PROGRAM_NAME} status --address raftlines://${nodes[0]?.address} ${tlsFlags(directory, user)}`;
 }
 
 /** The commands that start further nodes. */
-function joining(directory: string, nodes: readonly NodeAddress[]): string {
+function joinInstructions(directory: string, nodes: readonly NodeAddress[]): string {
   const commands = nodes.map(
     ({ id, address }) =>
-      `  ${COMMAND} serve --id ${id} --listen ${address} --data ./${id} ${tlsFlags(directory, id)} --join MEMBER`,
+      `  ${PROGRAM_NAME} serve --id ${id} --listen ${address} --data ./${id} ${tlsFlags(directory, id)} --join MEMBER`,
   );
   return `\nStart the new nodes. Replace MEMBER with the address of any member:\n\n${commands.join('\n')}`;
 }

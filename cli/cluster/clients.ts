@@ -1,21 +1,21 @@
 import { ClientError, connect } from '../../client/client.ts';
 import type { ConnectedClient, MemberStatus } from '../../client/results.ts';
-import { visible } from '../../src/wire/text.ts';
-import { ask, clientVerb, type Session } from '../program/client-verb.ts';
-import { complain, printTable } from '../program/output.ts';
-import { localTime } from '../program/times.ts';
-import { type Call, UsageError } from '../program/verb.ts';
+import { escapeInvisible } from '../../src/wire/text.ts';
+import { type CommandContext, clientCommand, sendRequest } from '../program/command-context.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { printError, printTable } from '../program/output.ts';
+import { formatLocalTime } from '../program/times.ts';
 
 /** Milliseconds that each member has to answer. */
-const TIMEOUT = 1_500;
+const MEMBER_TIMEOUT_MS = 1_500;
 
-interface Page {
+interface ClientsPage {
   readonly node: string;
   readonly clients: readonly ConnectedClient[];
   readonly next: number | null;
 }
 
-export const clients = clientVerb({
+export const clients = clientCommand({
   name: 'clients',
   about: 'lists who is connected to the nodes, the busiest first',
   usage: 'clients [NODE]',
@@ -26,61 +26,70 @@ answer.
   raftline clients
   raftline clients n2`,
   flags: {},
-  words: [0, 1],
-  async perform(call, session) {
-    const [wanted] = call.words;
-    const { node, address, members } = await session.client.status();
-    const all = members.some(({ id }) => id === node) ? members : [{ id: node, address }, ...members];
-    const asked = wanted === undefined ? all : all.filter(({ id }) => id === wanted);
-    if (asked.length === 0) {
-      const ids = all.map(({ id }) => id).join(', ');
+  arity: [0, 1],
+  async perform(invocation, context) {
+    const [nodeId] = invocation.args;
+    const { node, address, members } = await context.client.status();
+    const allMembers = members.some(({ id }) => id === node) ? members : [{ id: node, address }, ...members];
+    const selected = nodeId === undefined ? allMembers : allMembers.filter(({ id }) => id === nodeId);
+    if (selected.length === 0) {
+      const ids = allMembers.map(({ id }) => id).join(', ');
       throw new UsageError(
-        `clients: there is no member ${JSON.stringify(visible(wanted ?? ''))}: there are ${ids}`,
+        `clients: there is no member ${JSON.stringify(escapeInvisible(nodeId ?? ''))}: there are ${ids}`,
       );
     }
     const rows: (ConnectedClient & { readonly node: string })[] = [];
-    let silent = 0;
-    for (const member of asked) {
+    let unreachableCount = 0;
+    for (const member of selected) {
       try {
         // The address that the user has given may be the only way to this node.
-        if (member.id === node) rows.push(...(await clientsOf(call, session)));
-        else rows.push(...(await clientsAt(member, call, session)));
+        if (member.id === node) rows.push(...(await fetchClients(invocation, context)));
+        else rows.push(...(await fetchClientsAt(member, invocation, context)));
       } catch (error) {
         if (!(error instanceof ClientError) || error.code === 'DENIED') throw error;
-        silent += 1;
-        complain(`clients: ${member.id}: ${error.message}`);
+        unreachableCount += 1;
+        printError(`clients: ${member.id}: ${error.message}`);
       }
     }
     rows.sort((a, b) => b.rate - a.rate);
-    if (!call.flags.json) await printTable(HEADING, rows.map(cells));
-    return silent === 0 ? 0 : 3;
+    if (!invocation.flags.json) await printTable(HEADING, rows.map(toRow));
+    return unreachableCount === 0 ? 0 : 3;
   },
 });
 
-async function clientsAt({ address }: Pick<MemberStatus, 'address'>, call: Call, session: Session) {
-  const client = connect(address, { failFast: true, timeout: Number(call.flags.timeout ?? TIMEOUT) });
+async function fetchClientsAt(
+  { address }: Pick<MemberStatus, 'address'>,
+  invocation: Invocation,
+  context: CommandContext,
+) {
+  const client = connect(address, {
+    failFast: true,
+    timeout: Number(invocation.flags.timeout ?? MEMBER_TIMEOUT_MS),
+  });
   try {
-    return await clientsOf(call, { ...session, client });
+    return await fetchClients(invocation, { ...context, client });
   } finally {
     await client.close();
   }
 }
 
 /** All clients of the node that a client is connected to. */
-async function clientsOf(call: Call, session: Session) {
-  const found: (ConnectedClient & { readonly node: string })[] = [];
+async function fetchClients(invocation: Invocation, context: CommandContext) {
+  const connected: (ConnectedClient & { readonly node: string })[] = [];
   let from: number | undefined;
   do {
-    const page = await ask<Page>('clients', { from }, call, session);
-    found.push(...page.clients.map(client => ({ ...client, node: page.node })));
+    const page = await sendRequest<ClientsPage>('clients', { from }, invocation, context);
+    connected.push(...page.clients.map(client => ({ ...client, node: page.node })));
     from = page.next ?? undefined;
-  } while (from !== undefined && !session.signal?.aborted);
-  return found;
+  } while (from !== undefined && !context.signal?.aborted);
+  return connected;
 }
 
 const HEADING = ['NODE', 'ADDRESS', 'USER', 'SINCE', 'REQUESTS', 'WATCHES'];
 
-function cells(client: ConnectedClient & { readonly node: string }): string[] {
+function toRow(client: ConnectedClient & { readonly node: string }): string[] {
   const { node, address, user, since, rate, watches } = client;
-  return [node, address, user ?? '-', localTime(since), `${rate}/s`, String(watches)].map(visible);
+  return [node, address, user ?? '-', formatLocalTime(since), `${rate}/s`, String(watches)].map(
+    escapeInvisible,
+  );
 }

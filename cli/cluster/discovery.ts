@@ -1,16 +1,16 @@
 import { setTimeout as wait } from 'node:timers/promises';
 import { type Client, type ClientOptions, connect, RaftlineError } from '../../client/client.ts';
 import { DataDirectory } from '../../src/disk/data-directory.ts';
-import { DISK } from '../../src/disk/file-system.ts';
-import { askNode } from '../../src/peers/ask-node.ts';
+import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import type { Security } from '../../src/net/security.ts';
+import { queryNode } from '../../src/peers/query-node.ts';
 import { isNodeId, NODE_ID_RULE, type NodeAddress } from '../../src/wire/address.ts';
-import { failure, refuse } from '../../src/wire/errors.ts';
-import { complain, endWithOutput, print } from '../program/output.ts';
-import { type Call, CONNECTION_FLAGS, type Verb } from '../program/verb.ts';
+import { failure, rejectRequest } from '../../src/wire/errors.ts';
+import { CONNECTION_FLAGS, type Command, type Invocation } from '../program/command-spec.ts';
+import { exitOnOutputError, print, printError } from '../program/output.ts';
 import { joinCluster } from './join.ts';
 
-export const discover: Verb = {
+export const discover: Command = {
   name: 'discover',
   about: 'lists the nodes that have registered with a token, and which of them run',
   usage: 'discover A[,B…]/TOKEN [--json]',
@@ -22,19 +22,20 @@ id, its address, whether it is one of the first members or came later, and wheth
     ...withoutAddress(CONNECTION_FLAGS),
     json: { type: 'boolean', about: 'one JSON object for each node' },
   },
-  words: [1, 1],
-  async run({ words: [name = ''], flags }: Call): Promise<number> {
-    endWithOutput();
-    const rendezvous = parseRendezvous(name);
+  arity: [1, 1],
+  async run({ args: [name = ''], flags }: Invocation): Promise<number> {
+    exitOnOutputError();
+    const discoveryTarget = parseDiscoveryTarget(name);
     const registry = new Registry(
-      rendezvous,
+      discoveryTarget,
       typeof flags.timeout === 'number' ? { timeout: flags.timeout } : {},
     );
     try {
-      const known = await registry.known();
-      for (const node of known) await print(flags.json === true ? JSON.stringify(node) : line(node));
-      if (known.length === 0) complain(`discover: no node has registered as ${rendezvous.token}`);
-      return known.length === 0 ? 1 : 0;
+      const discovered = await registry.listWithStatus();
+      for (const node of discovered)
+        await print(flags.json === true ? JSON.stringify(node) : formatNode(node));
+      if (discovered.length === 0) printError(`discover: no node has registered as ${discoveryTarget.token}`);
+      return discovered.length === 0 ? 1 : 0;
     } finally {
       await registry.close();
     }
@@ -46,19 +47,19 @@ function withoutAddress({ address, ...others }: typeof CONNECTION_FLAGS): typeof
   return others;
 }
 
-function line({ id, address, isFounder, isUp }: Known): string {
+function formatNode({ id, address, isFounder, isUp }: DiscoveredNode): string {
   return [id, address, isFounder ? 'founder' : 'latecomer', isUp ? 'up' : 'down'].join('\t');
 }
 
 export interface DiscoveryOptions {
-  readonly rendezvous: Rendezvous;
+  readonly discoveryTarget: DiscoveryTarget;
   /** The number of nodes that begin the cluster. */
   readonly size: number;
   /** This running node, with the address at which the others connect to it. */
   readonly self: NodeAddress;
   readonly data: string;
   /** Reports progress. The text follows the name of the node. */
-  readonly say: (text: string) => void;
+  readonly log: (text: string) => void;
   readonly signal: AbortSignal;
   /** The certificates and the secret of this node. */
   readonly security?: Security | undefined;
@@ -73,68 +74,75 @@ export interface DiscoveryOptions {
  * aborted; then this resolves.
  */
 export async function formCluster(options: DiscoveryOptions): Promise<void> {
-  const { rendezvous, self, data, signal, security } = options;
+  const { discoveryTarget, self, data, signal, security } = options;
   // A registry that speaks TLS has to trust this node, and this node the registry: they need the same authority.
-  const isEncrypted = /^\s*(?:raftline|grpc)s:/i.test(rendezvous.addresses);
-  const registry = new Registry(rendezvous, isEncrypted && security?.tls ? { tls: security.tls.files } : {});
+  const isEncrypted = /^\s*(?:raftline|grpc)s:/i.test(discoveryTarget.addresses);
+  const registry = new Registry(
+    discoveryTarget,
+    isEncrypted && security?.tls ? { tls: security.tls.files } : {},
+  );
   try {
-    const { cluster, instance = '' } = new DataDirectory(DISK, data).readIdentity() ?? {};
-    const shown = registry.show(self, signal);
-    if (cluster == null) await foundOrJoin(registry, instance, options);
-    await shown;
+    const { cluster, instance = '' } = new DataDirectory(REAL_FILE_SYSTEM, data).readIdentity() ?? {};
+    const presence = registry.keepAlive(self, signal);
+    if (cluster == null) await bootstrapOrJoin(registry, instance, options);
+    await presence;
   } finally {
     await registry.close();
   }
 }
 
-async function foundOrJoin(registry: Registry, instance: string, options: DiscoveryOptions): Promise<void> {
-  const { rendezvous, size, self, say, signal, security, proxy } = options;
-  const registered: Registered = { ...self, instance };
-  await persist(() => registry.agreeOnSize(size), signal);
-  await persist(() => registry.enrol(registered), signal);
-  const waits = (came: number) =>
-    say(`waits for other nodes: ${came} of ${size} have registered as ${rendezvous.token}`);
-  const founders = await registry.founders(size, waits, signal);
+async function bootstrapOrJoin(
+  registry: Registry,
+  instance: string,
+  options: DiscoveryOptions,
+): Promise<void> {
+  const { discoveryTarget, size, self, log, signal, security, proxy } = options;
+  const registered: RegisteredNode = { ...self, instance };
+  await retryUntilAnswered(() => registry.agreeOnSize(size), signal);
+  await retryUntilAnswered(() => registry.register(registered), signal);
+  const logWaiting = (registeredCount: number) =>
+    log(`waits for other nodes: ${registeredCount} of ${size} have registered as ${discoveryTarget.token}`);
+  const founders = await registry.waitForFounders(size, logWaiting, signal);
   if (founders.some(({ id }) => id === self.id)) {
-    await begin(self, founders, options);
-    say(`begins a cluster of ${founders.map(({ id }) => id).join(', ')}`);
+    await bootstrapCluster(self, founders, options);
+    log(`begins a cluster of ${founders.map(({ id }) => id).join(', ')}`);
   } else {
-    const through = founders.map(({ address }) => address);
-    await joinCluster({ self, through, wantsVote: false, say, signal, security, proxy });
+    const seeds = founders.map(({ address }) => address);
+    await joinCluster({ self, seeds, wantsVote: false, log, signal, security, proxy });
   }
 }
 
 /** Makes this node begin the cluster. Each of the first nodes does this by itself, with the same list. */
-async function begin(
+async function bootstrapCluster(
   self: NodeAddress,
-  founders: readonly Registered[],
+  founders: readonly RegisteredNode[],
   { signal, security }: DiscoveryOptions,
 ): Promise<void> {
   const nodes = Object.fromEntries(founders.map(({ id, address }) => [id, address]));
   const instances = Object.fromEntries(founders.map(({ id, instance }) => [id, instance]));
-  await persist(async () => {
+  await retryUntilAnswered(async () => {
     const request = { op: 'init', nodes, instances, forward: false };
-    const outcome = await askNode(self, request, INIT_TIMEOUT, { signal, security });
+    const outcome = await queryNode(self, request, INIT_TIMEOUT_MS, { signal, security });
     if (!outcome.ok) throw new RaftlineError(outcome.error);
   }, signal);
 }
 
 /** Milliseconds that this node may take to answer `init`. */
-const INIT_TIMEOUT = 5_000;
+const INIT_TIMEOUT_MS = 5_000;
 /** Milliseconds between two reads of the registered nodes, and between two attempts to reach the registry. */
-const BETWEEN = 250;
+const POLL_INTERVAL_MS = 250;
 /** Seconds after which a node that has stopped renewing its key counts as gone. */
-const TTL = 5;
+const LIVENESS_TTL_SECONDS = 5;
 /** The prefix of all tokens in the keys of the registry. */
-const ROOT = '/raftline/discovery';
+const DISCOVERY_PREFIX = '/raftline/discovery';
 
 /** A registered node. `instance` is the id of its data directory: a node that lost its data has a new one. */
-export interface Registered extends NodeAddress {
+export interface RegisteredNode extends NodeAddress {
   readonly instance: string;
 }
 
 /** What a registry shows of a registered node. */
-export interface Known extends NodeAddress {
+export interface DiscoveredNode extends NodeAddress {
   /** Whether it is one of the nodes that begin the cluster. */
   readonly isFounder: boolean;
   /** Whether it has renewed its key lately. */
@@ -148,25 +156,25 @@ export interface Known extends NodeAddress {
  */
 export class Registry {
   readonly #client: Client;
-  readonly #path: string;
+  readonly #tokenPrefix: string;
 
   /** Throws BAD_REQUEST when an address is not valid. */
-  constructor({ addresses, token }: Rendezvous, options: ClientOptions = {}) {
+  constructor({ addresses, token }: DiscoveryTarget, options: ClientOptions = {}) {
     this.#client = connect(addresses, { failFast: true, ...options });
-    this.#path = `${ROOT}/${token}`;
+    this.#tokenPrefix = `${DISCOVERY_PREFIX}/${token}`;
   }
 
   /** Sets the number of founders. The first node that does so decides; for any other number this throws. */
   async agreeOnSize(size: number): Promise<void> {
-    const key = `${this.#path}/size`;
+    const key = `${this.#tokenPrefix}/size`;
     try {
       await this.#client.set(key, String(size), { if: { absent: true } });
     } catch (error) {
       if (!(error instanceof RaftlineError) || error.code !== 'CONFLICT') throw error;
       const { value } = await this.#client.get(key);
       if (value === String(size)) return;
-      const words = `this token is for a cluster of ${value} nodes, not ${size}: use the same --size, or another token`;
-      refuse('BAD_REQUEST', words);
+      const message = `this token is for a cluster of ${value} nodes, not ${size}: use the same --size, or another token`;
+      rejectRequest('BAD_REQUEST', message);
     }
   }
 
@@ -174,60 +182,62 @@ export class Registry {
    * Registers a node; repeating it changes nothing. Refuses a second node with this id, and this node with other
    * data.
    */
-  async enrol({ id, address, instance }: Registered): Promise<void> {
-    const key = `${this.#path}/nodes/${id}`;
+  async register({ id, address, instance }: RegisteredNode): Promise<void> {
+    const key = `${this.#tokenPrefix}/nodes/${id}`;
     const value = JSON.stringify({ address, instance });
     try {
       await this.#client.set(key, value, { if: { absent: true } });
     } catch (error) {
       if (!(error instanceof RaftlineError) || error.code !== 'CONFLICT') throw error;
-      const found = read(id, (await this.#client.get(key)).value);
-      if (found?.instance === instance && found.address === address) return;
-      const who = `${id} is registered already, at ${found?.address ?? 'no address'}`;
-      const why =
-        found?.address === address
+      const existing = parseRegistration(id, (await this.#client.get(key)).value);
+      if (existing?.instance === instance && existing.address === address) return;
+      const conflict = `${id} is registered already, at ${existing?.address ?? 'no address'}`;
+      const reason =
+        existing?.address === address
           ? 'with data that this directory does not have: a node that lost its data must not come back under its id'
           : 'by another node, or from another address';
-      throw new RaftlineError(failure('CLUSTER_MISMATCH', `${who}, ${why}; give this node a new --id`));
+      throw new RaftlineError(
+        failure('CLUSTER_MISMATCH', `${conflict}, ${reason}; give this node a new --id`),
+      );
     }
   }
 
   /** All registered nodes, in the order in which they registered. */
-  async nodes(): Promise<Registered[]> {
-    const prefix = `${this.#path}/nodes/`;
-    const found: { readonly create: number; readonly node: Registered }[] = [];
+  async listNodes(): Promise<RegisteredNode[]> {
+    const prefix = `${this.#tokenPrefix}/nodes/`;
+    const registrations: { readonly create: number; readonly node: RegisteredNode }[] = [];
     for await (const { key, value, create } of this.#client.list(prefix, { values: true })) {
-      const node = read(key.slice(prefix.length), value);
-      if (node !== undefined) found.push({ create, node });
+      const node = parseRegistration(key.slice(prefix.length), value);
+      if (node !== undefined) registrations.push({ create, node });
     }
-    return found.sort((a, b) => a.create - b.create).map(({ node }) => node);
+    return registrations.sort((a, b) => a.create - b.create).map(({ node }) => node);
   }
 
   /** What the registry shows of each node, in the order in which they registered. */
-  async known(): Promise<Known[]> {
-    const nodes = await this.nodes();
-    const size = Number((await this.#client.get(`${this.#path}/size`)).value ?? 0);
-    const prefix = `${this.#path}/alive/`;
-    const present = new Set<string>();
+  async listWithStatus(): Promise<DiscoveredNode[]> {
+    const nodes = await this.listNodes();
+    const size = Number((await this.#client.get(`${this.#tokenPrefix}/size`)).value ?? 0);
+    const prefix = `${this.#tokenPrefix}/alive/`;
+    const aliveIds = new Set<string>();
     for await (const { key, lease } of this.#client.list(prefix, { values: true })) {
-      if (lease !== undefined) present.add(key.slice(prefix.length));
+      if (lease !== undefined) aliveIds.add(key.slice(prefix.length));
     }
-    return nodes.map(({ id, address }, at) => ({
+    return nodes.map(({ id, address }, index) => ({
       id,
       address,
-      isFounder: at < size,
-      isUp: present.has(id),
+      isFounder: index < size,
+      isUp: aliveIds.has(id),
     }));
   }
 
   /** Keeps a key with a lease while the node runs. The key expires soon after the node has stopped. */
-  async show({ id, address }: NodeAddress, signal: AbortSignal): Promise<void> {
-    const key = `${this.#path}/alive/${id}`;
+  async keepAlive({ id, address }: NodeAddress, signal: AbortSignal): Promise<void> {
+    const key = `${this.#tokenPrefix}/alive/${id}`;
     let lease: unknown;
     while (!signal.aborted) {
       try {
         if (lease === undefined) {
-          const granted = await this.#client.request('grant', { ttl: TTL }, { signal });
+          const granted = await this.#client.request('grant', { ttl: LIVENESS_TTL_SECONDS }, { signal });
           await this.#client.request('set', { key, value: address, lease: granted.lease }, { signal });
           lease = granted.lease;
         } else {
@@ -238,19 +248,23 @@ export class Registry {
         // The registry may be unreachable for longer than the lease lasts. Then a new lease is opened.
         if (!error.retry) lease = undefined;
       }
-      await wait((TTL * 1_000) / 4, undefined, { signal }).catch(() => {});
+      await wait((LIVENESS_TTL_SECONDS * 1_000) / 4, undefined, { signal }).catch(() => {});
     }
     if (lease !== undefined) await this.#client.request('revoke', { lease }).catch(() => {});
   }
 
   /** Resolves with the first `size` nodes when that many have registered. */
-  async founders(size: number, came: (count: number) => void, signal: AbortSignal): Promise<Registered[]> {
-    for (let before = -1; ; ) {
-      const nodes = await persist(() => this.nodes(), signal);
+  async waitForFounders(
+    size: number,
+    onProgress: (count: number) => void,
+    signal: AbortSignal,
+  ): Promise<RegisteredNode[]> {
+    for (let previousCount = -1; ; ) {
+      const nodes = await retryUntilAnswered(() => this.listNodes(), signal);
       if (nodes.length >= size) return nodes.slice(0, size);
-      if (nodes.length !== before) came(nodes.length);
-      before = nodes.length;
-      await wait(BETWEEN, undefined, { signal });
+      if (nodes.length !== previousCount) onProgress(nodes.length);
+      previousCount = nodes.length;
+      await wait(POLL_INTERVAL_MS, undefined, { signal });
     }
   }
 
@@ -260,19 +274,19 @@ export class Registry {
 }
 
 /** Repeats an action until the registry has answered it. The action must be safe to repeat. */
-async function persist<T>(act: () => Promise<T>, signal: AbortSignal): Promise<T> {
+async function retryUntilAnswered<T>(action: () => Promise<T>, signal: AbortSignal): Promise<T> {
   for (;;) {
     signal.throwIfAborted();
     try {
-      return await act();
+      return await action();
     } catch (error) {
       if (!(error instanceof RaftlineError) || !error.retry) throw error;
-      await wait(BETWEEN, undefined, { signal });
+      await wait(POLL_INTERVAL_MS, undefined, { signal });
     }
   }
 }
 
-function read(id: string, value: string | null): Registered | undefined {
+function parseRegistration(id: string, value: string | null): RegisteredNode | undefined {
   try {
     const { address, instance } = JSON.parse(value ?? '') as Record<string, unknown>;
     return typeof address === 'string' && typeof instance === 'string'
@@ -284,17 +298,20 @@ function read(id: string, value: string | null): Registered | undefined {
 }
 
 /** A registry, and the token under which the nodes of one cluster find each other in it. */
-export interface Rendezvous {
+export interface DiscoveryTarget {
   readonly addresses: string;
   readonly token: string;
 }
 
 /** Reads `host:port/TOKEN`, with several addresses separated by commas. Throws BAD_REQUEST. */
-export function parseRendezvous(text: string): Rendezvous {
-  const at = text.lastIndexOf('/');
-  const token = text.slice(at + 1);
-  if (at < 1 || !isNodeId(token)) {
-    refuse('BAD_REQUEST', `${JSON.stringify(text)} is not host:port/TOKEN, with a token of ${NODE_ID_RULE}`);
+export function parseDiscoveryTarget(text: string): DiscoveryTarget {
+  const slashIndex = text.lastIndexOf('/');
+  const token = text.slice(slashIndex + 1);
+  if (slashIndex < 1 || !isNodeId(token)) {
+    rejectRequest(
+      'BAD_REQUEST',
+      `${JSON.stringify(text)} is not host:port/TOKEN, with a token of ${NODE_ID_RULE}`,
+    );
   }
-  return { addresses: text.slice(0, at), token };
+  return { addresses: text.slice(0, slashIndex), token };
 }

@@ -1,21 +1,26 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { statSync } from 'node:fs';
-import { clusterOf, DataDirectory, type Identity, lockDirectory } from '../../src/disk/data-directory.ts';
-import { DataError } from '../../src/disk/disk-errors.ts';
-import { DISK } from '../../src/disk/file-system.ts';
-import { beginWith } from '../../src/disk/restore.ts';
-import { clearLog, type LogLoss, type Salvage, salvage } from '../../src/disk/salvage.ts';
+import {
+  DataDirectory,
+  type DirectoryIdentity,
+  deriveClusterId,
+  lockDirectory,
+} from '../../src/disk/data-directory.ts';
+import { DataDirectoryError } from '../../src/disk/disk-errors.ts';
+import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
+import { seedDirectory } from '../../src/disk/restore.ts';
+import { type LogLoss, removeObsoleteSegments, type SalvageResult, salvage } from '../../src/disk/salvage.ts';
+import { type Configuration, configurationOf } from '../../src/raft/configuration.ts';
 import { isCommand } from '../../src/state/command-levels.ts';
 import { apply } from '../../src/state/commands.ts';
 import { DEFAULT_HISTORY } from '../../src/state/history.ts';
 import { Store } from '../../src/state/store.ts';
-import { type Configuration, configurationOf } from '../../src/raft/configuration.ts';
-import { isSystemError, systemWords } from '../../src/wire/errors.ts';
-import { entryOf } from '../../src/wire/text.ts';
-import { complain, count, endWithOutput, print } from '../program/output.ts';
-import { type Call, UsageError, type Verb } from '../program/verb.ts';
+import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
+import { getOwn } from '../../src/wire/text.ts';
+import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
+import { exitOnOutputError, formatCount, print, printError } from '../program/output.ts';
 
-export const recover: Verb = {
+export const recover: Command = {
   name: 'recover',
   about: 'makes a new cluster from one node, when a majority is lost or the only disk is damaged',
   usage: 'recover --data DIR --survivor [--yes]',
@@ -48,66 +53,66 @@ keys. Leases have their full ttl again, and all sessions have ended.`,
     survivor: { type: 'boolean', about: 'confirms that this node will be the only member' },
     yes: { type: 'boolean', about: 'do it; without this flag, it only prints what may be lost' },
   },
-  words: [0, 0],
-  async run({ flags }: Call): Promise<number> {
-    endWithOutput();
+  arity: [0, 0],
+  async run({ flags }: Invocation): Promise<number> {
+    exitOnOutputError();
     if (typeof flags.data !== 'string' || flags.data === '' || flags.survivor !== true) {
-      complain('recover: needs --data DIR and --survivor; raftline recover --help explains when and how');
+      printError('recover: needs --data DIR and --survivor; raftline recover --help explains when and how');
       return 2;
     }
     try {
-      return await inspect(flags.data, flags.id, flags.yes === true);
+      return await lockAndRecover(flags.data, flags.id, flags.yes === true);
     } catch (error) {
       if (error instanceof UsageError) throw error;
-      complain(`recover: ${wordsFor(error, flags.data)}`);
+      printError(`recover: ${describeError(error, flags.data)}`);
       return 2;
     }
   },
 };
 
-function wordsFor(error: unknown, path: string): string {
-  if (isSystemError(error)) return systemWords(error, path);
-  if (!(error instanceof DataError)) return (error as Error).message;
-  if (error.problem === 'damaged') return hopeless(path, error.fault);
+function describeError(error: unknown, path: string): string {
+  if (isSystemError(error)) return describeSystemError(error, path);
+  if (!(error instanceof DataDirectoryError)) return (error as Error).message;
+  if (error.problem === 'damaged') return unrecoverableMessage(path, error.fault);
   if (error.problem !== 'in use') return error.message;
   return `a node runs on ${path}: check it with raftline status; to recover, stop every node first`;
 }
 
-function hopeless(path: string, fault: string): string {
-  return `${fault}; nothing can be recovered here: keep ${path}, and restore a backup into another directory`;
+function unrecoverableMessage(path: string, problem: string): string {
+  return `${problem}; nothing can be recovered here: keep ${path}, and restore a backup into another directory`;
 }
 
-async function inspect(path: string, id: unknown, isMeant: boolean): Promise<number> {
-  const directory = new DataDirectory(DISK, path);
+async function lockAndRecover(path: string, id: unknown, isConfirmed: boolean): Promise<number> {
+  const directory = new DataDirectory(REAL_FILE_SYSTEM, path);
   // Of all that is in the directory, the log's folder is never replaced. So it belongs to the user that the node runs as.
   const owner = statSync(directory.log, { throwIfNoEntry: false });
   if (owner === undefined) {
-    complain(
+    printError(
       `recover: ${path} is not a data directory: it has no folder log; name the --data of the surviving node`,
     );
     return 2;
   }
-  const lock = await lockDirectory(path, complain);
+  const lock = await lockDirectory(path, printError);
   try {
-    return await examine(directory, id, isMeant);
+    return await recoverDirectory(directory, id, isConfirmed);
   } finally {
-    directory.giveTo(owner);
+    directory.changeOwner(owner);
     lock.release();
   }
 }
 
 /** The content of `node.json`, or what is wrong with it. */
-function identityIn(directory: DataDirectory): Identity | string {
+function tryReadIdentity(directory: DataDirectory): DirectoryIdentity | string {
   try {
     return directory.readIdentity() ?? `${directory.node} is missing`;
   } catch (error) {
-    if (!(error instanceof DataError) || error.problem !== 'damaged') throw error;
+    if (!(error instanceof DataDirectoryError) || error.problem !== 'damaged') throw error;
     return error.fault;
   }
 }
 
 /** What `node.json` would say, from the members in the log. If there are several, only a person knows which one this is. */
-function identityFrom({ nodes, voters }: Configuration, id: unknown): Identity {
+function inferIdentity({ nodes, voters }: Configuration, id: unknown): DirectoryIdentity {
   const ids = Object.keys(nodes);
   if (ids.length === 0) return { node: String(id), cluster: null };
   const node = id ?? (ids.length === 1 ? ids[0] : undefined);
@@ -115,42 +120,46 @@ function identityFrom({ nodes, voters }: Configuration, id: unknown): Identity {
     throw new UsageError(
       `recover: node.json cannot be read: say with --id which of ${ids.join(', ')} this node is`,
     );
-  const first = voters.map(voter => ({ id: voter, address: entryOf(nodes, voter) ?? '' }));
-  return { node, cluster: clusterOf(first) };
+  const founders = voters.map(voter => ({ id: voter, address: getOwn(nodes, voter) ?? '' }));
+  return { node, cluster: deriveClusterId(founders) };
 }
 
-/** Prints what the node has and, if `isMeant`, makes it the only member of a new cluster. Returns the exit status. */
-async function examine(directory: DataDirectory, id: unknown, isMeant: boolean): Promise<number> {
-  const found = identityIn(directory);
-  const left = salvage(DISK, directory);
-  const { loss, voteFault, configuration } = left;
+/** Prints what the node has and, if `isConfirmed`, makes it the only member of a new cluster. Returns the exit status. */
+async function recoverDirectory(
+  directory: DataDirectory,
+  id: unknown,
+  isConfirmed: boolean,
+): Promise<number> {
+  const storedIdentity = tryReadIdentity(directory);
+  const salvaged = salvage(REAL_FILE_SYSTEM, directory);
+  const { loss, voteFault, configuration } = salvaged;
   const { nodes, voters, old = [] } = configuration;
-  const isReadable = typeof found !== 'string';
-  const identity = isReadable ? found : identityFrom(configuration, id);
+  const isReadable = typeof storedIdentity !== 'string';
+  const identity = isReadable ? storedIdentity : inferIdentity(configuration, id);
   const { node, cluster } = identity;
-  const address = entryOf(nodes, node);
-  const faults = [
-    ...(isReadable ? [] : [found]),
+  const address = getOwn(nodes, node);
+  const problems = [
+    ...(isReadable ? [] : [storedIdentity]),
     ...[loss?.fault, voteFault].flatMap(error => error?.fault ?? []),
   ];
   if (cluster === null || voters.length === 0 || address === undefined) {
-    const words = 'there is nothing to recover; start it with --nodes, or let it join';
-    const isDamaged = faults.length > 0;
-    complain(
-      `recover: ${isDamaged ? hopeless(directory.path, faults.join('; ')) : `${node} is no member of a cluster: ${words}`}`,
+    const message = 'there is nothing to recover; start it with --nodes, or let it join';
+    const isCorrupt = problems.length > 0;
+    printError(
+      `recover: ${isCorrupt ? unrecoverableMessage(directory.path, problems.join('; ')) : `${node} is no member of a cluster: ${message}`}`,
     );
     return 2;
   }
-  const isAlone = [...voters, ...old].every(voter => voter === node);
-  if (isAlone && faults.length === 0 && identity.fencedBy === undefined) {
+  const isOnlyVoter = [...voters, ...old].every(voter => voter === node);
+  if (isOnlyVoter && problems.length === 0 && identity.fencedBy === undefined) {
     await print(`${node} is the only voter of cluster ${cluster} already: start it as usual.`);
     return 0;
   }
-  for (const fault of faults) await print(`${fault}.`);
-  if (loss !== undefined) await tellLoss(left.replay.last, loss);
-  if (faults.length > 0 && !isAlone) {
-    const words = `If the other nodes have a leader, stop here: they have everything, and ${node} can join them again.`;
-    await print(words);
+  for (const problem of problems) await print(`${problem}.`);
+  if (loss !== undefined) await printLogLoss(salvaged.replay.last, loss);
+  if (problems.length > 0 && !isOnlyVoter) {
+    const message = `If the other nodes have a leader, stop here: they have everything, and ${node} can join them again.`;
+    await print(message);
   }
   if (identity.fencedBy !== undefined) {
     const { id: peer, address: at } = identity.fencedBy;
@@ -158,57 +167,59 @@ async function examine(directory: DataDirectory, id: unknown, isMeant: boolean):
       `${node} has stopped serving this data, because it is a member of the cluster of ${peer} at ${at}. Continue only to abandon that cluster, and stop its nodes first.`,
     );
   }
-  await tell(left, identity, isAlone);
-  if (!isMeant) {
+  await printRecoveryPlan(salvaged, identity, isOnlyVoter);
+  if (!isConfirmed) {
     await print('\nNothing was changed. Run it again with --yes to do it.');
     return 0;
   }
   // First the new cluster id, without the nodes of the old cluster. If this is interrupted after that step, the node
   // can reach no other node, and the command can be repeated.
-  const successor = successorOf(identity);
+  const newClusterId = successorClusterId(identity);
   const { peers, removed, outvoted, lost, soleFounder, fencedBy, absent, ...carriedOver } = identity;
-  const { list = cluster, left: before = list, ...own } = carriedOver;
-  directory.writeIdentity({ ...own, left: before, cluster: successor });
-  survive(directory, left, address, node);
-  const kept = clearLog(DISK, directory, loss);
-  if (kept.length > 0) await print(`\nThe damaged files are kept: ${kept.join(', ')}`);
-  await print(`\n${node} is the only member of cluster ${successor} now: start it as before.`);
+  const { list = cluster, left: previousCluster = list, ...retainedFields } = carriedOver;
+  directory.writeIdentity({ ...retainedFields, left: previousCluster, cluster: newClusterId });
+  rewriteAsSoleMember(directory, salvaged, address, node);
+  const keptFiles = removeObsoleteSegments(REAL_FILE_SYSTEM, directory, loss);
+  if (keptFiles.length > 0) await print(`\nThe damaged files are kept: ${keptFiles.join(', ')}`);
+  await print(`\n${node} is the only member of cluster ${newClusterId} now: start it as before.`);
   return 0;
 }
 
 /** Prints what the damage of a log costs. */
-async function tellLoss(index: number, { last, commit }: LogLoss): Promise<void> {
+async function printLogLoss(index: number, { last, commit }: LogLoss): Promise<void> {
   if (last <= index) {
     await print(`Its log is whole up to entry ${index}. No entry can be read after the damage.`);
     return;
   }
   await print(`Its log is whole up to entry ${index}. The entries after that, up to ${last}, are lost.`);
-  const words =
+  const message =
     commit > index
       ? `Those up to ${commit} were committed: changes are lost that clients were told are done.`
       : 'Nothing shows that any of them was committed. If the power failed, they were probably never acknowledged.';
-  await print(words);
+  await print(message);
 }
 
-async function tell(
-  { replay, configuration }: Salvage,
-  { node, cluster }: Identity,
-  isAlone: boolean,
+async function printRecoveryPlan(
+  { replay, configuration }: SalvageResult,
+  { node, cluster }: DirectoryIdentity,
+  isOnlyVoter: boolean,
 ): Promise<void> {
   const { last: index, lastTerm: term, commit } = replay;
   const { voters, nodes } = configuration;
   const others = Object.keys(nodes).filter(id => id !== node);
-  const open = index - commit;
+  const uncommittedCount = index - commit;
   const lines = [
-    `${node} at ${entryOf(nodes, node)}, of cluster ${cluster}; its voters are ${voters.join(', ')}.`,
+    `${node} at ${getOwn(nodes, node)}, of cluster ${cluster}; its voters are ${voters.join(', ')}.`,
     `Its log ends with entry ${index} of term ${term}; it knows that the entries up to ${commit} are committed.`,
-    ...(open > 0
-      ? [`${count(open, 'entry', 'entries')} after that may or may not have been committed: all are kept.`]
+    ...(uncommittedCount > 0
+      ? [
+          `${formatCount(uncommittedCount, 'entry', 'entries')} after that may or may not have been committed: all are kept.`,
+        ]
       : []),
-    ...(isAlone
+    ...(isOnlyVoter
       ? []
       : [`Changes that only other nodes have are lost. This node cannot know whether there are any.`]),
-    ...(isAlone && others.length === 0
+    ...(isOnlyVoter && others.length === 0
       ? []
       : [
           `Removed from the cluster: ${others.join(', ') || 'no other node'}. Never start a removed node again with its old data.`,
@@ -221,9 +232,9 @@ async function tell(
  * Makes the directory begin with all that is left of its data, in a cluster that has only this node. Later members need not
  * be able to read the old entries.
  */
-function survive(
+function rewriteAsSoleMember(
   directory: DataDirectory,
-  { snapshot, replay, term, end }: Salvage,
+  { snapshot, replay, term, end }: SalvageResult,
   address: string,
   id: string,
 ): void {
@@ -231,15 +242,15 @@ function survive(
   const origin = randomBytes(8).toString('hex');
   const configuration = configurationOf({ nodes: { [id]: address }, voters: [id], origin });
   const store = snapshot?.state ?? new Store();
-  store.history.limit(DEFAULT_HISTORY);
+  store.history.setBounds(DEFAULT_HISTORY);
   for (const { index, command } of replay.entries)
     if (index > (snapshot?.head.index ?? 0) && isCommand(command)) apply(store, command);
-  store.succeed();
+  store.rebaseForNewCluster();
   const base = { index: end + 1, term };
-  beginWith(directory, { ...base, configuration, base }, store);
+  seedDirectory(directory, { ...base, configuration, base }, store);
 }
 
 /** A new, unique id for the cluster that replaces the old one. */
-function successorOf({ node, cluster }: Identity): string {
+function successorClusterId({ node, cluster }: DirectoryIdentity): string {
   return createHash('sha256').update(`${cluster} survived by ${node}`).digest('hex').slice(0, 16);
 }

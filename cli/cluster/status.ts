@@ -2,17 +2,17 @@ import { setTimeout as wait } from 'node:timers/promises';
 import { ClientError, connect } from '../../client/client.ts';
 import type { MemberStatus, StatusReply } from '../../client/results.ts';
 import { tolerableFailures } from '../../src/wire/status.ts';
-import { visible } from '../../src/wire/text.ts';
-import { ask, clientVerb, type Session } from '../program/client-verb.ts';
-import { aligned, count, painted, print, report } from '../program/output.ts';
-import type { Call } from '../program/verb.ts';
+import { escapeInvisible } from '../../src/wire/text.ts';
+import { type CommandContext, clientCommand, sendRequest } from '../program/command-context.ts';
+import type { Invocation } from '../program/command-spec.ts';
+import { alignColumns, colourise, formatCount, print, reportError } from '../program/output.ts';
 
 /** Milliseconds that each member has to answer. */
-const TIMEOUT = 1_500;
+const MEMBER_TIMEOUT_MS = 1_500;
 /** Milliseconds between two updates with `--watch`. */
-const PERIOD = 1_000;
+const WATCH_INTERVAL_MS = 1_000;
 
-export const status = clientVerb({
+export const status = clientCommand({
   name: 'status',
   about: 'shows every member, and says in words what is wrong',
   usage: 'status [--watch]',
@@ -25,80 +25,85 @@ With --json it prints only the reply of the first node, and exits with 0 if ther
   raftline status
   raftline status --watch            every second, until Ctrl-C`,
   flags: { watch: { type: 'boolean', about: 'look again every second, until Ctrl-C' } },
-  words: [0, 0],
-  perform: (call, session) => (call.flags.watch ? watch(call, session) : show(call, session, '')),
+  arity: [0, 0],
+  perform: (invocation, context) =>
+    invocation.flags.watch ? watchStatus(invocation, context) : printStatus(invocation, context, ''),
 });
 
-async function show(call: Call, session: Session, before: string): Promise<number> {
-  let asked: StatusReply;
+async function printStatus(invocation: Invocation, context: CommandContext, prefix: string): Promise<number> {
+  let seedStatus: StatusReply;
   try {
-    asked = await ask<StatusReply>('status', {}, call, session);
+    seedStatus = await sendRequest<StatusReply>('status', {}, invocation, context);
   } catch (error) {
     if (!(error instanceof ClientError) || error.code !== 'CLUSTER_MISMATCH') throw error;
     // The addresses lead to two clusters, which is a finding and not a usage error.
-    report(error, 'status');
+    reportError(error, 'status');
     return 1;
   }
-  if (call.flags.json) return 0;
-  const seen = await survey(asked, session);
-  await print(before + describe(asked, seen));
-  return isAtWork(asked, seen) ? 0 : 1;
+  if (invocation.flags.json) return 0;
+  const probes = await probeMembers(seedStatus, context);
+  await print(prefix + formatStatus(seedStatus, probes));
+  return isClusterAvailable(seedStatus, probes) ? 0 : 1;
 }
 
-async function watch(call: Call, session: Session): Promise<number> {
-  const stop = new AbortController();
-  const stopNow = () => stop.abort();
-  if (!session.isPrompt) process.once('SIGINT', stopNow);
-  const signal = session.signal ? AbortSignal.any([session.signal, stop.signal]) : stop.signal;
-  const clear = process.stdout.isTTY ? '\u001b[H\u001b[2J' : '';
-  let last = 0;
+async function watchStatus(invocation: Invocation, context: CommandContext): Promise<number> {
+  const stopController = new AbortController();
+  const stopNow = () => stopController.abort();
+  if (!context.isPrompt) process.once('SIGINT', stopNow);
+  const signal = context.signal
+    ? AbortSignal.any([context.signal, stopController.signal])
+    : stopController.signal;
+  const clearScreen = process.stdout.isTTY ? '\u001b[H\u001b[2J' : '';
+  let exitCode = 0;
   while (!signal.aborted) {
     try {
-      last = await show(call, { ...session, signal }, clear);
+      exitCode = await printStatus(invocation, { ...context, signal }, clearScreen);
     } catch (error) {
       if (signal.aborted) break;
-      if (clear !== '' && !call.flags.json) process.stdout.write(clear);
-      last = report(error, 'status');
-      if (last === 2) break;
+      if (clearScreen !== '' && !invocation.flags.json) process.stdout.write(clearScreen);
+      exitCode = reportError(error, 'status');
+      if (exitCode === 2) break;
     }
-    await wait(PERIOD, undefined, { signal }).catch(() => {});
+    await wait(WATCH_INTERVAL_MS, undefined, { signal }).catch(() => {});
   }
   process.off('SIGINT', stopNow);
-  return signal.aborted ? 0 : last;
+  return signal.aborted ? 0 : exitCode;
 }
 
 /** Asks all members for their status at the same time, except the node that has already answered. */
-function survey(asked: StatusReply, { signal }: Session): Promise<Seen[]> {
-  const self: MemberStatus = { id: asked.node, address: asked.address, role: 'voter' };
-  const isListed = asked.members.some(({ id }) => id === asked.node);
-  const members = isListed ? asked.members : [self, ...asked.members];
+function probeMembers(seedStatus: StatusReply, { signal }: CommandContext): Promise<MemberProbe[]> {
+  const self: MemberStatus = { id: seedStatus.node, address: seedStatus.address, role: 'voter' };
+  const isListed = seedStatus.members.some(({ id }) => id === seedStatus.node);
+  const members = isListed ? seedStatus.members : [self, ...seedStatus.members];
   return Promise.all(
-    members.map(member => (member.id === asked.node ? { member, status: asked } : askMember(member, signal))),
+    members.map(member =>
+      member.id === seedStatus.node ? { member, status: seedStatus } : probeMember(member, signal),
+    ),
   );
 }
 
-async function askMember(member: MemberStatus, signal: AbortSignal | undefined): Promise<Seen> {
+async function probeMember(member: MemberStatus, signal: AbortSignal | undefined): Promise<MemberProbe> {
   try {
-    return { member, status: await statusAt(member, signal, {}) };
+    return { member, status: await fetchStatus(member, signal, {}) };
   } catch (error) {
     if (!(error instanceof Error)) throw error;
-    const why = error.message.replace(/^no node answers: /, '');
+    const reason = error.message.replace(/^no node answers: /, '');
     const { code = '' } = error instanceof ClientError ? error : {};
-    if (code === 'NODE_UNREACHABLE') return { member, why };
+    if (code === 'NODE_UNREACHABLE') return { member, why: reason };
     // A node that has lost its data has no users, and so no login succeeds there. Without one, it answers.
-    const status = await statusAt(member, signal, { user: '' }).catch(() => undefined);
+    const status = await fetchStatus(member, signal, { user: '' }).catch(() => undefined);
     if (status !== undefined) return { member, status };
-    if (code === 'NOT_INITIALISED') return { member, why, isOutside: true };
-    return { member, why, ...(REFUSALS.has(code) && { isUp: true }) };
+    if (code === 'NOT_INITIALISED') return { member, why: reason, isOutside: true };
+    return { member, why: reason, ...(AUTH_ERROR_CODES.has(code) && { isUp: true }) };
   }
 }
 
-async function statusAt(
+async function fetchStatus(
   { address }: MemberStatus,
   signal: AbortSignal | undefined,
-  as: { readonly user?: string },
+  login: { readonly user?: string },
 ): Promise<StatusReply> {
-  const client = connect(address, { failFast: true, timeout: TIMEOUT, ...as });
+  const client = connect(address, { failFast: true, timeout: MEMBER_TIMEOUT_MS, ...login });
   try {
     return await client.status(signal && { signal });
   } finally {
@@ -107,10 +112,10 @@ async function statusAt(
 }
 
 /** Errors of a member that works, but does not show its status to this client. */
-const REFUSALS: ReadonlySet<string> = new Set(['UNAUTHENTICATED', 'DENIED']);
+const AUTH_ERROR_CODES: ReadonlySet<string> = new Set(['UNAUTHENTICATED', 'DENIED']);
 
 /** A member, with its status, or the reason why there is none. */
-export interface Seen {
+export interface MemberProbe {
   readonly member: MemberStatus;
   readonly status?: StatusReply;
   readonly why?: string;
@@ -121,59 +126,67 @@ export interface Seen {
 }
 
 /** Why the node at the address of a member is not that member; undefined if it is. */
-function strangeness(asked: StatusReply, { member, status }: Seen): string | undefined {
+function identityMismatch(seedStatus: StatusReply, { member, status }: MemberProbe): string | undefined {
   if (status === undefined) return undefined;
   if (status.node !== member.id) return 'another node';
   if (status.removed === true) return 'removed';
   // A node that waits for a cluster shows the others as they are.
-  if (asked.cluster === null) return undefined;
-  if (status.cluster !== asked.cluster) return status.cluster === null ? 'no cluster' : 'another cluster';
+  if (seedStatus.cluster === null) return undefined;
+  if (status.cluster !== seedStatus.cluster)
+    return status.cluster === null ? 'no cluster' : 'another cluster';
   // Two clusters that began with the same list of nodes have the same id.
-  const hasOrigins = asked.origin !== undefined && status.origin !== undefined;
-  if (hasOrigins && asked.origin !== status.origin) return 'another cluster';
+  const hasOrigins = seedStatus.origin !== undefined && status.origin !== undefined;
+  if (hasOrigins && seedStatus.origin !== status.origin) return 'another cluster';
   // The node is new, or it has lost its data. Until it has the log of this cluster, its vote does not count.
-  return asked.origin !== undefined && status.origin === undefined ? 'no data' : undefined;
+  return seedStatus.origin !== undefined && status.origin === undefined ? 'no data' : undefined;
 }
 
 /**
  * The members that have answered, without other nodes at their addresses. Only these count for the majority and the
  * leader.
  */
-function present(asked: StatusReply, seen: readonly Seen[]): Present[] {
-  return seen.flatMap(each =>
-    each.status === undefined || strangeness(asked, each) !== undefined
+function respondingMembers(seedStatus: StatusReply, probes: readonly MemberProbe[]): RespondingMember[] {
+  return probes.flatMap(probe =>
+    probe.status === undefined || identityMismatch(seedStatus, probe) !== undefined
       ? []
-      : [{ ...each, status: each.status }],
+      : [{ ...probe, status: probe.status }],
   );
 }
 
-interface Present extends Seen {
+interface RespondingMember extends MemberProbe {
   readonly status: StatusReply;
 }
 
 /** A member that is more entries behind the leader than this is reported. */
-const FAR_BEHIND = 1_000;
-const NONE = '–';
+const LAG_WARNING_ENTRIES = 1_000;
+const EMPTY_CELL = '–';
 
 /** The whole output of `status`. */
-export function describe(asked: StatusReply, seen: readonly Seen[]): string {
-  const [head = '', ...rows] = table(asked, seen).map(visible);
-  const words = findings(asked, seen).map(visible);
-  if (!isAtWork(asked, seen))
-    for (const [at, finding] of words.entries()) words[at] = painted('bad', finding);
-  const members = rows.map(row => (row.endsWith(' NO') ? painted('bad', row) : row));
-  return [visible(heading(asked)), '', painted('heading', head), ...members, '', ...words].join('\n');
+export function formatStatus(seedStatus: StatusReply, probes: readonly MemberProbe[]): string {
+  const [head = '', ...rows] = formatTable(seedStatus, probes).map(escapeInvisible);
+  const findingLines = collectFindings(seedStatus, probes).map(escapeInvisible);
+  if (!isClusterAvailable(seedStatus, probes))
+    for (const [index, finding] of findingLines.entries()) findingLines[index] = colourise('bad', finding);
+  const members = rows.map(row => (row.endsWith(' NO') ? colourise('bad', row) : row));
+  return [
+    escapeInvisible(formatHeading(seedStatus)),
+    '',
+    colourise('heading', head),
+    ...members,
+    '',
+    ...findingLines,
+  ].join('\n');
 }
 
-function heading(asked: StatusReply): string {
-  const { node, address, version, stage, level, uptime, rev, keys, cluster } = asked;
-  const of = cluster === null ? '' : ` of cluster ${cluster}`;
-  const has = `revision ${rev}, ${count(keys, 'key')}`;
-  const runs = `stage ${stage}, version ${version}${level === undefined ? '' : `, level ${level}`}`;
-  return `${node} at ${address}${of}: ${has}; ${runs}, up ${duration(uptime)}`;
+function formatHeading(seedStatus: StatusReply): string {
+  const { node, address, version, stage, level, uptime, rev, keys, cluster } = seedStatus;
+  const clusterNote = cluster === null ? '' : ` of cluster ${cluster}`;
+  const dataSummary = `revision ${rev}, ${formatCount(keys, 'key')}`;
+  const versionSummary = `stage ${stage}, version ${version}${level === undefined ? '' : `, level ${level}`}`;
+  return `${node} at ${address}${clusterNote}: ${dataSummary}; ${versionSummary}, up ${formatUptime(uptime)}`;
 }
 
-function duration(seconds: number): string {
+function formatUptime(seconds: number): string {
   const minutes = Math.floor(seconds / 60);
   const hours = Math.floor(minutes / 60);
   const days = Math.floor(hours / 24);
@@ -184,29 +197,29 @@ function duration(seconds: number): string {
 
 const HEADER = ['MEMBER', 'ADDRESS', 'ROLE', 'TERM', 'COMMIT', 'APPLIED', 'LAG', 'REACHABLE'];
 /** The columns of numbers. */
-const NUMBERS: ReadonlySet<number> = new Set([3, 4, 5, 6]);
+const NUMERIC_COLUMNS: ReadonlySet<number> = new Set([3, 4, 5, 6]);
 
-function table(asked: StatusReply, seen: readonly Seen[]): string[] {
-  const leader = leaderOf(present(asked, seen));
-  const rows = seen.map(each => {
-    const { member, status } = each;
+function formatTable(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
+  const leader = leaderOf(respondingMembers(seedStatus, probes));
+  const rows = probes.map(probe => {
+    const { member, status } = probe;
     const lag = leader?.members.find(({ id }) => id === member.id)?.lag;
-    const strange = strangeness(asked, each);
+    const mismatch = identityMismatch(seedStatus, probe);
     // A single node has no log, and so no term and no indexes. Those of another cluster would mean nothing here.
     const indexes =
-      status === undefined || status.role === 'single' || strange !== undefined
-        ? [NONE, NONE, NONE]
+      status === undefined || status.role === 'single' || mismatch !== undefined
+        ? [EMPTY_CELL, EMPTY_CELL, EMPTY_CELL]
         : [status.term, status.commit, status.applied];
-    const role = strange ?? status?.role ?? member.role;
-    const isUp = status !== undefined || each.isUp === true || each.isOutside === true;
-    return [member.id, member.address, role, ...indexes, lag ?? NONE, isUp ? 'yes' : 'NO'].map(String);
+    const role = mismatch ?? status?.role ?? member.role;
+    const isUp = status !== undefined || probe.isUp === true || probe.isOutside === true;
+    return [member.id, member.address, role, ...indexes, lag ?? EMPTY_CELL, isUp ? 'yes' : 'NO'].map(String);
   });
-  return aligned([HEADER, ...rows], NUMBERS);
+  return alignColumns([HEADER, ...rows], NUMERIC_COLUMNS);
 }
 
 /** The leader with the highest term. An earlier leader may not know yet that it was replaced. */
-function leaderOf(here: readonly Present[]): StatusReply | undefined {
-  const leaders = here.flatMap(({ status }) => (status.role === 'leader' ? [status] : []));
+function leaderOf(responding: readonly RespondingMember[]): StatusReply | undefined {
+  const leaders = responding.flatMap(({ status }) => (status.role === 'leader' ? [status] : []));
   return leaders.sort((a, b) => b.term - a.term)[0];
 }
 
@@ -214,23 +227,23 @@ function leaderOf(here: readonly Present[]): StatusReply | undefined {
  * The leader that the asked node follows, if that leader answers, but shows its status only to others. A leader that no
  * majority hears steps down, and its followers soon know no leader.
  */
-function hiddenLeader({ leader }: StatusReply, seen: readonly Seen[]): string | undefined {
-  return seen.find(({ member, isUp }) => isUp === true && member.id === leader?.id)?.member.id;
+function hiddenLeader({ leader }: StatusReply, probes: readonly MemberProbe[]): string | undefined {
+  return probes.find(({ member, isUp }) => isUp === true && member.id === leader?.id)?.member.id;
 }
 
 /**
  * Whether the cluster works, as seen from this machine: there is a leader that hears a majority and can commit,
  * and a majority answers. A second cluster with data at the addresses of the members needs a decision, so it counts as a fault.
  */
-export function isAtWork(asked: StatusReply, seen: readonly Seen[]): boolean {
-  if (asked.role === 'single') return true;
-  if (asked.role === 'uninitialised' || rivals(asked, seen).length > 0) return false;
-  const here = present(asked, seen);
-  const { needed, answering } = votersIn(seen, here);
-  const leader = leaderOf(here);
-  if (isCommitStalled(leader ?? asked)) return false;
-  if (leader === undefined) return hiddenLeader(asked, seen) !== undefined && answering >= needed;
-  return spareVoters(leader, here) >= 0 && (answering >= needed || hearsUnseen(leader, seen));
+export function isClusterAvailable(seedStatus: StatusReply, probes: readonly MemberProbe[]): boolean {
+  if (seedStatus.role === 'single') return true;
+  if (seedStatus.role === 'uninitialised' || conflictingClusters(seedStatus, probes).length > 0) return false;
+  const responding = respondingMembers(seedStatus, probes);
+  const { needed, answering } = countVoters(probes, responding);
+  const leader = leaderOf(responding);
+  if (isCommitStalled(leader ?? seedStatus)) return false;
+  if (leader === undefined) return hiddenLeader(seedStatus, probes) !== undefined && answering >= needed;
+  return spareVoters(leader, responding) >= 0 && (answering >= needed || leaderHearsMajority(leader, probes));
 }
 
 function isCommitStalled({ stalled }: StatusReply): boolean {
@@ -241,9 +254,9 @@ function isCommitStalled({ stalled }: StatusReply): boolean {
  * The voters that respond to the leader, but store nothing. A leader of an earlier version does not notice that, so what
  * the members say of their own disks counts too.
  */
-function stuckVoters({ members }: StatusReply, here: readonly Present[]): string[] {
+function stuckVoters({ members }: StatusReply, responding: readonly RespondingMember[]): string[] {
   const hasStalledDisk = (id: string) =>
-    here.some(({ status }) => status.node === id && status.stalled?.includes('disk'));
+    responding.some(({ status }) => status.node === id && status.stalled?.includes('disk'));
   return members
     .filter(
       ({ id, role, active, stuck }) => role === 'voter' && active !== false && (stuck || hasStalledDisk(id)),
@@ -252,25 +265,29 @@ function stuckVoters({ members }: StatusReply, here: readonly Present[]): string
 }
 
 /** How many more voters may fail before writes stop. Below 0 they have stopped. */
-function spareVoters(leader: StatusReply, here: readonly Present[]): number {
-  return tolerableFailures(leader.members) - stuckVoters(leader, here).length;
+function spareVoters(leader: StatusReply, responding: readonly RespondingMember[]): number {
+  return tolerableFailures(leader.members) - stuckVoters(leader, responding).length;
 }
 
 /** What stuck voters mean for writes, unless a notice of the leader says so. */
-function stuckQuorum(here: readonly Present[], leader: StatusReply | undefined): string[] {
+function stuckVoterFindings(
+  responding: readonly RespondingMember[],
+  leader: StatusReply | undefined,
+): string[] {
   if (leader === undefined || isCommitStalled(leader)) return [];
-  const stuck = stuckVoters(leader, here);
-  const spare = spareVoters(leader, here);
-  if (stuck.length === 0 || spare > 0) return [];
+  const stuck = stuckVoters(leader, responding);
+  const spareCount = spareVoters(leader, responding);
+  if (stuck.length === 0 || spareCount > 0) return [];
   const subject = `${stuck.join(', ')} ${stuck.length === 1 ? 'does' : 'do'} not count towards the majority`;
-  return [`${subject}${spare === 0 ? LAST_FAILURE : ': the cluster cannot commit writes'}.`];
+  return [`${subject}${spareCount === 0 ? NO_SPARE_VOTER_NOTE : ': the cluster cannot commit writes'}.`];
 }
 
 /** The members that belong to another cluster, and have data of it. */
-function rivals(asked: StatusReply, seen: readonly Seen[]): StatusReply[] {
-  return seen.flatMap(each => {
-    const isRival = strangeness(asked, each) === 'another cluster' && each.status !== undefined;
-    return isRival && hasData(each.status) ? [each.status] : [];
+function conflictingClusters(seedStatus: StatusReply, probes: readonly MemberProbe[]): StatusReply[] {
+  return probes.flatMap(probe => {
+    const isConflicting =
+      identityMismatch(seedStatus, probe) === 'another cluster' && probe.status !== undefined;
+    return isConflicting && hasData(probe.status) ? [probe.status] : [];
   });
 }
 
@@ -280,109 +297,118 @@ function hasData({ rev, log, commit }: StatusReply): boolean {
 }
 
 /** The problems and their effects, as sentences. Without problems, one sentence says so. */
-export function findings(asked: StatusReply, seen: readonly Seen[]): string[] {
-  if (asked.role === 'single')
+export function collectFindings(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
+  if (seedStatus.role === 'single')
     return ['This is a single node with one copy of the data: no other node can take over when it fails.'];
-  if (asked.role === 'uninitialised') return outside(asked, seen);
-  if (asked.removed === true) return [asked.notice ?? `${asked.node} was removed from its cluster.`];
-  const here = present(asked, seen);
-  const leader = leaderOf(here);
-  const hidden = leader === undefined ? hiddenLeader(asked, seen) : undefined;
-  const wrong = [
-    ...silent(seen),
-    ...strangers(asked, seen),
-    ...choice(asked, seen),
-    ...notices(asked, seen),
-    ...quorum(asked, seen, here, leader),
-    ...(hidden === undefined ? leadership(here, leader) : []),
-    ...unheard(here, leader),
-    ...stuckQuorum(here, leader),
-    ...divergence(here),
+  if (seedStatus.role === 'uninitialised') return uninitialisedFindings(seedStatus, probes);
+  if (seedStatus.removed === true)
+    return [seedStatus.notice ?? `${seedStatus.node} was removed from its cluster.`];
+  const responding = respondingMembers(seedStatus, probes);
+  const leader = leaderOf(responding);
+  const hiddenLeaderId = leader === undefined ? hiddenLeader(seedStatus, probes) : undefined;
+  const problems = [
+    ...unreachableFindings(probes),
+    ...mismatchFindings(seedStatus, probes),
+    ...splitClusterFindings(seedStatus, probes),
+    ...noticeFindings(seedStatus, probes),
+    ...quorumFindings(seedStatus, probes, responding, leader),
+    ...(hiddenLeaderId === undefined ? leadershipFindings(responding, leader) : []),
+    ...partitionFindings(responding, leader),
+    ...stuckVoterFindings(responding, leader),
+    ...divergenceFindings(responding),
   ];
   for (const { id, lag = 0 } of leader?.members ?? []) {
-    if (lag > FAR_BEHIND && here.some(({ member }) => member.id === id))
-      wrong.push(`${id} is ${count(lag, 'entry', 'entries')} behind the leader.`);
+    if (lag > LAG_WARNING_ENTRIES && responding.some(({ member }) => member.id === id))
+      problems.push(`${id} is ${formatCount(lag, 'entry', 'entries')} behind the leader.`);
   }
-  const held = holds(here);
-  if (wrong.length > 0) return [...wrong, ...held];
-  const everyone = seen.length === 1 ? 'the only member answers' : `all ${seen.length} members answer`;
-  const well = `All is well: ${everyone}, and ${leader?.node ?? hidden} leads.`;
-  return [well, ...held, ...discreet(seen), ...frailty(votersIn(seen, here).voters)];
+  const holdNotes = levelHoldFindings(responding);
+  if (problems.length > 0) return [...problems, ...holdNotes];
+  const membersNote = probes.length === 1 ? 'the only member answers' : `all ${probes.length} members answer`;
+  const healthyMessage = `All is well: ${membersNote}, and ${leader?.node ?? hiddenLeaderId} leads.`;
+  return [
+    healthyMessage,
+    ...holdNotes,
+    ...hiddenStatusFindings(probes),
+    ...faultToleranceFindings(countVoters(probes, responding).voters),
+  ];
 }
 
 /** What a node without a cluster waits for, and where there is data. */
-function outside({ node, notice, lost }: StatusReply, seen: readonly Seen[]): string[] {
-  const own =
+function uninitialisedFindings(
+  { node, notice, lost }: StatusReply,
+  probes: readonly MemberProbe[],
+): string[] {
+  const ownNotices =
     notice === undefined
       ? [`${node} belongs to no cluster yet: send it init, or start it with --nodes`]
       : notice.split('; ');
-  const members = seen.flatMap(({ member, status }) =>
+  const members = probes.flatMap(({ member, status }) =>
     status === undefined || status.cluster === null ? [] : [{ ...status, address: member.address }],
   );
-  const away = seen.flatMap(({ member, why }) => (why === undefined ? [] : [member.id]));
-  const elsewhere = members.map(
+  const unreachableIds = probes.flatMap(({ member, why }) => (why === undefined ? [] : [member.id]));
+  const dataHints = members.map(
     status => `${describeData(status)}: see raftline status --address ${status.address}`,
   );
-  if (lost === true && members.length === 0 && away.length > 0)
-    elsewhere.push(`${away.join(', ')} may have the data, and must not be emptied: start it`);
-  return [...own, ...elsewhere].map(sentence => `${sentence}.`);
+  if (lost === true && members.length === 0 && unreachableIds.length > 0)
+    dataHints.push(`${unreachableIds.join(', ')} may have the data, and must not be emptied: start it`);
+  return [...ownNotices, ...dataHints].map(sentence => `${sentence}.`);
 }
 
 /** A node, its cluster, and how much data it has. */
 function describeData({ node, cluster, origin, rev, keys }: StatusReply): string {
-  const began = origin === undefined ? '' : `, origin ${origin}`;
-  return `${node} has revision ${rev} and ${count(keys, 'key')} of cluster ${cluster}${began}`;
+  const originNote = origin === undefined ? '' : `, origin ${origin}`;
+  return `${node} has revision ${rev} and ${formatCount(keys, 'key')} of cluster ${cluster}${originNote}`;
 }
 
 /** Two clusters have data, and only the operator knows which to keep. */
-function choice(asked: StatusReply, seen: readonly Seen[]): string[] {
-  const others = rivals(asked, seen);
+function splitClusterFindings(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
+  const others = conflictingClusters(seedStatus, probes);
   if (others.length === 0) return [];
-  const all = [asked, ...others].map(describeData).join('. ');
+  const summary = [seedStatus, ...others].map(describeData).join('. ');
   return [
-    `There are two clusters, and each may have data that the other lacks. ${all}. Keep every data directory, and choose one: ` +
+    `There are two clusters, and each may have data that the other lacks. ${summary}. Keep every data directory, and choose one: ` +
       'raftline recover --help tells how.',
   ];
 }
 
 /** Members that work, and show their status only to users with a login, or on their own machine. */
-function discreet(seen: readonly Seen[]): string[] {
-  const ids = seen.flatMap(({ member, isUp }) => (isUp === true ? [member.id] : []));
+function hiddenStatusFindings(probes: readonly MemberProbe[]): string[] {
+  const ids = probes.flatMap(({ member, isUp }) => (isUp === true ? [member.id] : []));
   if (ids.length === 0) return [];
-  const why = seen.find(({ isUp }) => isUp === true)?.why;
-  return [`${ids.join(', ')} ${ids.length === 1 ? 'shows' : 'show'} no more from here: ${why}.`];
+  const reason = probes.find(({ isUp }) => isUp === true)?.why;
+  return [`${ids.join(', ')} ${ids.length === 1 ? 'shows' : 'show'} no more from here: ${reason}.`];
 }
 
 /** An operator holds the level, and what waits for its release. A member of an earlier version does not know it. */
-function holds(here: readonly Present[]): string[] {
-  const { level, hold } = here.find(({ status }) => status.hold !== undefined)?.status ?? {};
+function levelHoldFindings(responding: readonly RespondingMember[]): string[] {
+  const { level, hold } = responding.find(({ status }) => status.hold !== undefined)?.status ?? {};
   if (hold === undefined) return [];
   const since = new Date(hold.since).toISOString().replace('T', ' ').slice(0, 16);
-  const refused = hold.refused.length === 0 ? '' : ` Refused until then: ${hold.refused.join(', ')}.`;
+  const rejectedNote = hold.refused.length === 0 ? '' : ` Refused until then: ${hold.refused.join(', ')}.`;
   return [
-    `The level is held at ${level} since ${since} UTC, so every node can go back to the earlier version. raftline hold-level off releases it.${refused}`,
+    `The level is held at ${level} since ${since} UTC, so every node can go back to the earlier version. raftline hold-level off releases it.${rejectedNote}`,
   ];
 }
 
 /** The warning for a healthy cluster that cannot survive one failure. */
-function frailty(voters: number): string[] {
+function faultToleranceFindings(voters: number): string[] {
   if (voters > 2) return [];
-  const all =
+  const summary =
     voters === 1 ? 'One voter alone: when it fails' : 'Two voters, and both are needed: when one fails';
-  return [`${all}, writes stop. Three outlast the loss of one.`];
+  return [`${summary}, writes stop. Three outlast the loss of one.`];
 }
 
-function silent(seen: readonly Seen[]): string[] {
-  return seen.flatMap(({ member, why, isUp, isOutside }) => {
+function unreachableFindings(probes: readonly MemberProbe[]): string[] {
+  return probes.flatMap(({ member, why, isUp, isOutside }) => {
     if (why === undefined || isUp === true) return [];
     return [isOutside === true ? `${why}.` : `${member.id} does not answer: ${why}.`];
   });
 }
 
-function strangers(asked: StatusReply, seen: readonly Seen[]): string[] {
-  return seen.flatMap(each => {
-    const { member, status } = each;
-    switch (strangeness(asked, each)) {
+function mismatchFindings(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
+  return probes.flatMap(probe => {
+    const { member, status } = probe;
+    switch (identityMismatch(seedStatus, probe)) {
       case 'another node':
         return [`At ${member.address}, where ${member.id} should be, is ${status?.node}.`];
       case 'another cluster':
@@ -402,36 +428,36 @@ function strangers(asked: StatusReply, seen: readonly Seen[]): string[] {
 }
 
 /** The voters that answer, and have lost their data. */
-function losers(seen: readonly Seen[]): string[] {
-  return seen.flatMap(({ member, status }) =>
+function votersWithLostData(probes: readonly MemberProbe[]): string[] {
+  return probes.flatMap(({ member, status }) =>
     status?.lost === true && member.role === 'voter' ? [member.id] : [],
   );
 }
 
 /** Whether so many voters have lost their data that the others can elect no leader. */
-function isMajorityLost(seen: readonly Seen[]): boolean {
-  const { voters, needed } = votersIn(seen, []);
-  return voters - losers(seen).length < needed;
+function isMajorityLost(probes: readonly MemberProbe[]): boolean {
+  const { voters, needed } = countVoters(probes, []);
+  return voters - votersWithLostData(probes).length < needed;
 }
 
 /** The notices of the members for the operator. Several members may have the same one. */
-function notices(asked: StatusReply, seen: readonly Seen[]): string[] {
+function noticeFindings(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
   // Without a leader, no node can be removed. `quorum` tells the way out.
-  const lost = isMajorityLost(seen) ? losers(seen) : [];
-  const isVain = (notice: string) => lost.some(id => notice.startsWith(`${id} has lost its data`));
-  const said = seen.flatMap(each => {
-    const strange = strangeness(asked, each);
-    const isOwn = strange === undefined || strange === 'no cluster' || strange === 'no data';
-    return isOwn && each.status?.notice !== undefined ? each.status.notice.split('; ') : [];
+  const lost = isMajorityLost(probes) ? votersWithLostData(probes) : [];
+  const isMoot = (notice: string) => lost.some(id => notice.startsWith(`${id} has lost its data`));
+  const reported = probes.flatMap(probe => {
+    const mismatch = identityMismatch(seedStatus, probe);
+    const isOurMember = mismatch === undefined || mismatch === 'no cluster' || mismatch === 'no data';
+    return isOurMember && probe.status?.notice !== undefined ? probe.status.notice.split('; ') : [];
   });
-  return [...new Set(said)].filter(notice => !isVain(notice)).map(notice => `${notice}.`);
+  return [...new Set(reported)].filter(notice => !isMoot(notice)).map(notice => `${notice}.`);
 }
 
 /** The number of voters, of voters that answer, and of voters that are a majority. */
-function votersIn(seen: readonly Seen[], here: readonly Present[]) {
-  const isVoter = ({ member }: Seen) => member.role === 'voter';
-  const voters = seen.filter(isVoter).length;
-  const answering = [...here, ...seen.filter(({ isUp }) => isUp === true)].filter(isVoter).length;
+function countVoters(probes: readonly MemberProbe[], responding: readonly RespondingMember[]) {
+  const isVoter = ({ member }: MemberProbe) => member.role === 'voter';
+  const voters = probes.filter(isVoter).length;
+  const answering = [...responding, ...probes.filter(({ isUp }) => isUp === true)].filter(isVoter).length;
   return { voters, answering, needed: majorityOf(voters) };
 }
 
@@ -439,96 +465,108 @@ function majorityOf(voters: number): number {
   return Math.floor(voters / 2) + 1;
 }
 
-function quorum(
-  asked: StatusReply,
-  seen: readonly Seen[],
-  here: readonly Present[],
+function quorumFindings(
+  seedStatus: StatusReply,
+  probes: readonly MemberProbe[],
+  responding: readonly RespondingMember[],
   leader: StatusReply | undefined,
 ): string[] {
-  const { voters, answering, needed } = votersIn(seen, here);
-  if (leader === undefined && isMajorityLost(seen)) return [wayOut(asked, seen)];
+  const { voters, answering, needed } = countVoters(probes, responding);
+  if (leader === undefined && isMajorityLost(probes)) return [recoveryAdvice(seedStatus, probes)];
   if (answering === voters) return [];
-  const answer = `${answering} of ${count(voters, 'voter')} ${answering === 1 ? 'answers' : 'answer'}`;
-  if (answering < needed && leader !== undefined && hearsUnseen(leader, seen)) {
-    if (isCommitStalled(leader)) return [`Only ${answer} from here.`];
+  const answeringText = `${answering} of ${formatCount(voters, 'voter')} ${answering === 1 ? 'answers' : 'answer'}`;
+  if (answering < needed && leader !== undefined && leaderHearsMajority(leader, probes)) {
+    if (isCommitStalled(leader)) return [`Only ${answeringText} from here.`];
     return [
-      `Only ${answer} from here; ${leader.node} leads and has heard a majority lately, so writes go on.`,
+      `Only ${answeringText} from here; ${leader.node} leads and has heard a majority lately, so writes go on.`,
     ];
   }
   if (answering < needed) {
     return [
-      `Only ${answer}, and ${needed} are needed: no writes and no linearizable reads until more are back. If they are lost for good, see raftline recover --help.`,
+      `Only ${answeringText}, and ${needed} are needed: no writes and no linearizable reads until more are back. If they are lost for good, see raftline recover --help.`,
     ];
   }
   const isLastFailure = answering === needed && (leader === undefined || !isCommitStalled(leader));
-  return [`${answer}${isLastFailure ? LAST_FAILURE : ''}.`];
+  return [`${answeringText}${isLastFailure ? NO_SPARE_VOTER_NOTE : ''}.`];
 }
 
 /** How a cluster goes on whose last copies are too few to elect a leader. */
-function wayOut({ node }: StatusReply, seen: readonly Seen[]): string {
-  const lost = losers(seen);
-  const others = seen.flatMap(({ member, why }) => (why === undefined ? [] : [member.id]));
-  const first = others.length === 0 ? '' : ` First start ${others.join(', ')}, which may have more.`;
+function recoveryAdvice({ node }: StatusReply, probes: readonly MemberProbe[]): string {
+  const lost = votersWithLostData(probes);
+  const others = probes.flatMap(({ member, why }) => (why === undefined ? [] : [member.id]));
+  const startOthersHint =
+    others.length === 0 ? '' : ` First start ${others.join(', ')}, which may have more.`;
   return (
     `${lost.join(', ')} ${lost.length === 1 ? 'has lost its' : 'have lost their'} data. ${node} still has it, but no majority, and must not be emptied.` +
-    `${first} To go on with the data of ${node}, stop it, run raftline recover --data DIR --survivor on its directory, and start it again. ` +
+    `${startOthersHint} To go on with the data of ${node}, stop it, run raftline recover --data DIR --survivor on its directory, and start it again. ` +
     `${lost.join(', ')} then ${lost.length === 1 ? 'joins' : 'join'} again.`
   );
 }
 
-const LAST_FAILURE = ': one more failure, and writes stop';
+const NO_SPARE_VOTER_NOTE = ': one more failure, and writes stop';
 
 /**
  * Whether a leader has lately heard a majority, including members that do not answer this machine. A member that
  * refuses connections has ended, even if the leader does not know that yet.
  */
-function hearsUnseen({ node, members }: StatusReply, seen: readonly Seen[]): boolean {
-  const ended = new Set(seen.flatMap(({ member, why }) => (why?.includes('ECONNREFUSED') ? member.id : [])));
+function leaderHearsMajority({ node, members }: StatusReply, probes: readonly MemberProbe[]): boolean {
+  const stoppedIds = new Set(
+    probes.flatMap(({ member, why }) => (why?.includes('ECONNREFUSED') ? member.id : [])),
+  );
   const voters = members.filter(({ role }) => role === 'voter');
-  const heard = voters.filter(({ id, active }) => id === node || (active === true && !ended.has(id)));
-  return heard.length >= majorityOf(voters.length);
+  const activeVoters = voters.filter(
+    ({ id, active }) => id === node || (active === true && !stoppedIds.has(id)),
+  );
+  return activeVoters.length >= majorityOf(voters.length);
 }
 
 /** Members that answer this machine, but not their leader. The network between them is broken. */
-function unheard(here: readonly Present[], leader: StatusReply | undefined): string[] {
+function partitionFindings(
+  responding: readonly RespondingMember[],
+  leader: StatusReply | undefined,
+): string[] {
   if (leader === undefined) return [];
-  const answering = new Set(here.map(({ member }) => member.id));
+  const answering = new Set(responding.map(({ member }) => member.id));
   const lost = leader.members.filter(({ id, active }) => active === false && answering.has(id));
   if (lost.length === 0) return [];
   const ids = lost.map(({ id }) => id).join(', ');
-  const words = `${leader.node} leads, but does not hear ${ids}, which ${lost.length === 1 ? 'answers' : 'answer'} from here`;
-  const spare = tolerableFailures(leader.members);
-  if (spare < 0) return [`${words}: without a majority, no writes and no linearizable reads.`];
-  return [`${words}${spare === 0 ? LAST_FAILURE : ''}.`];
+  const message = `${leader.node} leads, but does not hear ${ids}, which ${lost.length === 1 ? 'answers' : 'answer'} from here`;
+  const spareCount = tolerableFailures(leader.members);
+  if (spareCount < 0) return [`${message}: without a majority, no writes and no linearizable reads.`];
+  return [`${message}${spareCount === 0 ? NO_SPARE_VOTER_NOTE : ''}.`];
 }
 
 /**
  * Members with different states after the same entry, which must never happen. Members that have applied different
  * entries cannot be compared.
  */
-function divergence(here: readonly Present[]): string[] {
+function divergenceFindings(responding: readonly RespondingMember[]): string[] {
   const byEntry = new Map<number, Map<string, string[]>>();
-  for (const { status } of here) {
+  for (const { status } of responding) {
     const { node, applied, hash } = status;
     if (hash === undefined) continue;
     const byHash = byEntry.get(applied) ?? new Map<string, string[]>();
     byEntry.set(applied, byHash.set(hash, [...(byHash.get(hash) ?? []), node]));
   }
   return [...byEntry].flatMap(([applied, byHash]) => {
-    const [most = [], ...others] = [...byHash.values()].sort((a, b) => b.length - a.length);
+    const [largestGroup = [], ...others] = [...byHash.values()].sort((a, b) => b.length - a.length);
     return others.map(
       ids =>
-        `${ids.join(', ')} and ${most.join(', ')} hold different states after entry ${applied}, as no two members may: ` +
+        `${ids.join(', ')} and ${largestGroup.join(', ')} hold different states after entry ${applied}, as no two members may: ` +
         'keep a copy of each data directory before anything else, and compare them with raftline log --data DIR.',
     );
   });
 }
 
-function leadership(here: readonly Present[], leader: StatusReply | undefined): string[] {
+function leadershipFindings(
+  responding: readonly RespondingMember[],
+  leader: StatusReply | undefined,
+): string[] {
   if (leader === undefined) return ['No member that answers is the leader: writes wait until there is one.'];
-  return here.flatMap(({ status }) => {
+  return responding.flatMap(({ status }) => {
     if (status.leader?.id === leader.node) return [];
-    const follows = status.leader === null ? 'knows no leader' : `takes ${status.leader.id} for the leader`;
-    return [`${status.node} ${follows}; ${leader.node} leads in term ${leader.term}.`];
+    const leaderView =
+      status.leader === null ? 'knows no leader' : `takes ${status.leader.id} for the leader`;
+    return [`${status.node} ${leaderView}; ${leader.node} leads in term ${leader.term}.`];
   });
 }

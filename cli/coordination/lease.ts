@@ -1,51 +1,63 @@
 import type { LeaseReply, LeasesReply } from '../../client/results.ts';
-import { type LeaseId, leaseIn } from '../../src/wire/fields.ts';
-import { nearest, visible } from '../../src/wire/text.ts';
-import { ask, clientVerb, type Session } from '../program/client-verb.ts';
-import { count, print, printTable } from '../program/output.ts';
-import { secondsIn } from '../program/times.ts';
-import { type Call, UsageError } from '../program/verb.ts';
+import { type LeaseId, parseLeaseId } from '../../src/wire/fields.ts';
+import { closestMatch, escapeInvisible } from '../../src/wire/text.ts';
+import { type CommandContext, clientCommand, sendRequest } from '../program/command-context.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { formatCount, print, printTable } from '../program/output.ts';
+import { parseSeconds } from '../program/times.ts';
 
 /** The actions of `lease`, by their names. */
-const ACTIONS: Readonly<Record<string, (call: Call, session: Session) => Promise<number>>> = {
-  async grant(call, session) {
-    const { lease, ttl } = await ask<LeaseReply>('grant', { ttl: ttlOf(call) }, call, session);
-    if (!call.flags.json) await print(`lease ${lease}, ${ttl} s`);
+const SUBCOMMANDS: Readonly<
+  Record<string, (invocation: Invocation, context: CommandContext) => Promise<number>>
+> = {
+  async grant(invocation, context) {
+    const { lease, ttl } = await sendRequest<LeaseReply>(
+      'grant',
+      { ttl: parseTtlArg(invocation) },
+      invocation,
+      context,
+    );
+    if (!invocation.flags.json) await print(`lease ${lease}, ${ttl} s`);
     return 0;
   },
-  async renew(call, session) {
-    const { lease, ttl } = await ask<LeaseReply>('renew', { lease: idOf(call) }, call, session);
-    if (!call.flags.json) await print(`lease ${lease} is renewed, ${ttl} s`);
+  async renew(invocation, context) {
+    const { lease, ttl } = await sendRequest<LeaseReply>(
+      'renew',
+      { lease: parseLeaseIdArg(invocation) },
+      invocation,
+      context,
+    );
+    if (!invocation.flags.json) await print(`lease ${lease} is renewed, ${ttl} s`);
     return 0;
   },
-  async revoke(call, session) {
-    const lease = idOf(call);
-    await ask('revoke', { lease }, call, session);
-    if (!call.flags.json) await print(`lease ${lease} is revoked`);
+  async revoke(invocation, context) {
+    const lease = parseLeaseIdArg(invocation);
+    await sendRequest('revoke', { lease }, invocation, context);
+    if (!invocation.flags.json) await print(`lease ${lease} is revoked`);
     return 0;
   },
-  async list(call, session) {
-    if (call.words.length > 1) throw new UsageError('lease list: it takes no further words');
+  async list(invocation, context) {
+    if (invocation.args.length > 1) throw new UsageError('lease list: it takes no further words');
     let from: LeaseId | undefined;
     do {
-      const page = await ask<LeasesReply>('leases', { from }, call, session);
+      const page = await sendRequest<LeasesReply>('leases', { from }, invocation, context);
       const rows = page.leases.map(({ lease, ttl, left, keys }) => [
         String(lease),
         `${ttl} s`,
         `${left} s left`,
-        count(keys, 'key'),
+        formatCount(keys, 'key'),
       ]);
-      if (!call.flags.json) await printTable(['LEASE', 'TTL', 'LEFT', 'KEYS'], rows);
+      if (!invocation.flags.json) await printTable(['LEASE', 'TTL', 'LEFT', 'KEYS'], rows);
       from = page.next ?? undefined;
-    } while (from !== undefined && !session.signal?.aborted);
+    } while (from !== undefined && !context.signal?.aborted);
     return 0;
   },
 };
 
 /** The words that may follow `lease`. */
-export const LEASE_WORDS: readonly string[] = Object.keys(ACTIONS);
+export const LEASE_SUBCOMMANDS: readonly string[] = Object.keys(SUBCOMMANDS);
 
-export const lease = clientVerb({
+export const lease = clientCommand({
   name: 'lease',
   about: 'grants, renews, revokes or lists leases',
   usage: 'lease grant TTL | lease renew ID | lease revoke ID | lease list',
@@ -58,27 +70,31 @@ removed. Exits with 1 if there is no such lease.
   raftline lease renew 7
   raftline lease revoke 7`,
   flags: {},
-  words: [1, 2],
-  perform(call, session) {
-    const [action = ''] = call.words;
-    const perform = Object.hasOwn(ACTIONS, action) ? ACTIONS[action] : undefined;
-    if (perform !== undefined) return perform(call, session);
-    const near = nearest(action, LEASE_WORDS);
-    const hint = near === undefined ? `there are ${LEASE_WORDS.join(', ')}` : `did you mean ${near}?`;
-    throw new UsageError(`lease: ${JSON.stringify(visible(action))} is not known: ${hint}`);
+  arity: [1, 2],
+  perform(invocation, context) {
+    const [action = ''] = invocation.args;
+    const perform = Object.hasOwn(SUBCOMMANDS, action) ? SUBCOMMANDS[action] : undefined;
+    if (perform !== undefined) return perform(invocation, context);
+    const suggestion = closestMatch(action, LEASE_SUBCOMMANDS);
+    const hint =
+      suggestion === undefined ? `there are ${LEASE_SUBCOMMANDS.join(', ')}` : `did you mean ${suggestion}?`;
+    throw new UsageError(`lease: ${JSON.stringify(escapeInvisible(action))} is not known: ${hint}`);
   },
 });
 
-function ttlOf(call: Call): number {
-  return secondsIn(call.words[1] ?? '') || wrong(call, 'TTL');
+function parseTtlArg(invocation: Invocation): number {
+  return parseSeconds(invocation.args[1] ?? '') || rejectArgument(invocation, 'TTL');
 }
 
-function idOf(call: Call): LeaseId {
-  return leaseIn((call.words[1] ?? '').replace(/^0+(?=\d)/, '')) ?? wrong(call, 'ID');
+function parseLeaseIdArg(invocation: Invocation): LeaseId {
+  return (
+    parseLeaseId((invocation.args[1] ?? '').replace(/^0+(?=\d)/, '')) ?? rejectArgument(invocation, 'ID')
+  );
 }
 
-function wrong({ words: [action, text = ''] }: Call, name: string): never {
+function rejectArgument({ args: [action, text = ''] }: Invocation, name: string): never {
   const rule = name === 'TTL' ? 'seconds, or a time such as 5m' : 'a positive integer';
-  const given = text === '' ? 'is missing' : `must be ${rule}, not ${JSON.stringify(visible(text))}`;
-  throw new UsageError(`lease ${action}: ${name} ${given}`);
+  const problem =
+    text === '' ? 'is missing' : `must be ${rule}, not ${JSON.stringify(escapeInvisible(text))}`;
+  throw new UsageError(`lease ${action}: ${name} ${problem}`);
 }

@@ -3,22 +3,28 @@ import type { Client } from '../../client/client.ts';
 import { ClientError } from '../../client/errors.ts';
 import { sleep } from '../../client/recipes/context.ts';
 import type { Instance, Registration, Services } from '../../client/recipes/services.ts';
-import { LONGEST_TIMER } from '../../src/wire/limits.ts';
-import { clientVerb, raised, type Session, sayNo, untilStopped } from '../program/client-verb.ts';
-import { Command, warnOfOrphans } from '../program/command.ts';
-import { complain, count, print, printTable, quoted } from '../program/output.ts';
-import { type Call, UsageError } from '../program/verb.ts';
-import { endTree, lostQuotes } from '../program/windows.ts';
-import { refuseAtPrompt, TTL_FLAG } from './lock.ts';
+import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
+import { ChildCommand, warnOfOrphans } from '../program/child-command.ts';
+import {
+  type CommandContext,
+  clientCommand,
+  reportNoResult,
+  runUntilStopped,
+  whenAborted,
+} from '../program/command-context.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
+import { killProcessTree, strippedQuotesHint } from '../program/windows.ts';
+import { rejectAtPrompt, TTL_FLAG } from './lock.ts';
 
 /** The default time between two checks, in milliseconds. */
-const EVERY = 10_000;
+const DEFAULT_CHECK_INTERVAL_MS = 10_000;
 /** The shortest timeout of a check, in milliseconds. */
-const CHECK_TIMEOUT = 10_000;
+const MIN_CHECK_TIMEOUT_MS = 10_000;
 /** The most milliseconds that a command runs on until its instance is removed, when it has to end. */
-const FAREWELL = 1_000;
+const DEREGISTER_TIMEOUT_MS = 1_000;
 
-export const register = clientVerb({
+export const register = clientCommand({
   name: 'register',
   staysConnected: true,
   hasSession: true,
@@ -44,29 +50,29 @@ replaces this instance. This process says so, and registers again when the other
     ttl: TTL_FLAG,
     json: { type: 'boolean', about: 'print the instance as a JSON object' },
   },
-  words: [3, 3],
+  arity: [3, 3],
   takesCommand: true,
-  async perform(call, session) {
-    const { check, every } = call.flags;
+  async perform(invocation, context) {
+    const { check, every } = invocation.flags;
     if (every !== undefined && check === undefined)
       throw new UsageError('register: --every goes with --check');
-    if (call.rest.length > 0) refuseAtPrompt('register', session);
-    const presence = new Presence(call, session.client);
-    return untilStopped(session, async stopped => {
+    if (invocation.childArgv.length > 0) rejectAtPrompt('register', context);
+    const managed = new ManagedRegistration(invocation, context.client);
+    return runUntilStopped(context, async stopSignal => {
       try {
         // Without a check, the instance is registered first, so that the command is not started in vain. With a check,
         // the command must already run.
-        if (check === undefined) await presence.enter(stopped);
-        if (call.rest.length === 0) {
-          await presence.keep(stopped);
+        if (check === undefined) await managed.register(stopSignal);
+        if (invocation.childArgv.length === 0) {
+          await managed.maintain(stopSignal);
           return 0;
         }
-        return await runRegistered(call.rest, presence, stopped);
+        return await runRegistered(invocation.childArgv, managed, stopSignal);
       } catch (error) {
-        if (!stopped.aborted) throw error;
+        if (!stopSignal.aborted) throw error;
         return 0;
       } finally {
-        await presence.leave();
+        await managed.deregister();
       }
     });
   },
@@ -74,103 +80,103 @@ replaces this instance. This process says so, and registers again when the other
 
 /** Runs the command of a registered instance, and resolves with its exit status. */
 async function runRegistered(
-  words: readonly string[],
-  presence: Presence,
-  stopped: AbortSignal,
+  argv: readonly string[],
+  managed: ManagedRegistration,
+  stopSignal: AbortSignal,
 ): Promise<number> {
-  const command = new Command(words, { verb: 'register', forwardsSignals: false });
-  const over = new AbortController();
-  const status = command.ended().finally(() => over.abort());
-  const kept = presence.keep(AbortSignal.any([stopped, over.signal]));
+  const child = new ChildCommand(argv, { commandName: 'register', forwardsSignals: false });
+  const exitController = new AbortController();
+  const status = child.waitForExit().finally(() => exitController.abort());
+  const maintaining = managed.maintain(AbortSignal.any([stopSignal, exitController.signal]));
   try {
-    await kept;
+    await maintaining;
   } catch (error) {
-    await command.end(CHECK_TIMEOUT);
+    await child.terminate(MIN_CHECK_TIMEOUT_MS);
     throw error;
   }
-  if (stopped.aborted && !over.signal.aborted) {
-    await Promise.race([presence.leave(), sleep(FAREWELL, over.signal)]);
-    command.forwardSignals();
-    command.handOn(stopped.reason);
+  if (stopSignal.aborted && !exitController.signal.aborted) {
+    await Promise.race([managed.deregister(), sleep(DEREGISTER_TIMEOUT_MS, exitController.signal)]);
+    child.forwardSignals();
+    child.forwardSignal(stopSignal.reason);
   }
   return status;
 }
 
 /** An instance that is registered, always or while its check passes. */
-class Presence {
+class ManagedRegistration {
   readonly #client: Client;
   readonly #service: string;
   readonly #instance: Instance;
-  readonly #flags: Call['flags'];
+  readonly #flags: Invocation['flags'];
   #registration: Registration | undefined;
-  #complaint = '';
+  #lastProblem = '';
 
-  constructor({ words: [service = '', id = '', address = ''], flags }: Call, client: Client) {
+  constructor({ args: [service = '', id = '', address = ''], flags }: Invocation, client: Client) {
     const { meta } = flags;
     this.#client = client;
     this.#service = service;
-    this.#instance = { id, address, ...(meta !== undefined && { meta: metaOf(String(meta)) }) };
+    this.#instance = { id, address, ...(meta !== undefined && { meta: parseMeta(String(meta)) }) };
     this.#flags = flags;
   }
 
   get #name(): string {
-    return `${quoted(this.#instance.id)} of ${quoted(this.#service)}`;
+    return `${quoteIfNeeded(this.#instance.id)} of ${quoteIfNeeded(this.#service)}`;
   }
 
-  async enter(signal: AbortSignal): Promise<void> {
+  async register(signal: AbortSignal): Promise<void> {
     const { ttl, json, quiet } = this.#flags;
     const options = { signal, ...(typeof ttl === 'number' && { ttl }) };
     const registration = await this.#client.register(this.#service, this.#instance, options);
     this.#registration = registration;
-    const registered = json
+    const confirmation = json
       ? JSON.stringify({ service: this.#service, ...this.#instance, key: registration.key })
-      : `${this.#name} is registered at ${quoted(this.#instance.address)}`;
-    const tell = () => (quiet ? Promise.resolve() : print(registered));
+      : `${this.#name} is registered at ${quoteIfNeeded(this.#instance.address)}`;
+    const printRegistered = () => (quiet ? Promise.resolve() : print(confirmation));
     registration.onChange(() => {
-      if (registration.isThere) void tell();
-      else complain(`register: ${this.#name} ${absenceOf(registration)}`);
+      if (registration.isThere) void printRegistered();
+      else printError(`register: ${this.#name} ${describeAbsence(registration)}`);
     });
-    await tell();
+    await printRegistered();
   }
 
   /** Keeps the instance registered while its check passes, until the signal is aborted. */
-  async keep(signal: AbortSignal): Promise<void> {
-    const { check, every = EVERY } = this.#flags;
-    if (check === undefined) return raised(signal);
-    const period = Number(every);
+  async maintain(signal: AbortSignal): Promise<void> {
+    const { check, every = DEFAULT_CHECK_INTERVAL_MS } = this.#flags;
+    if (check === undefined) return whenAborted(signal);
+    const intervalMs = Number(every);
     while (!signal.aborted) {
-      const fault = await faultOf(String(check), Math.max(period, CHECK_TIMEOUT), signal);
+      const problem = await runHealthCheck(String(check), Math.max(intervalMs, MIN_CHECK_TIMEOUT_MS), signal);
       if (signal.aborted) return;
-      if (fault === undefined) await this.#tryToEnter(signal);
+      if (problem === undefined) await this.#tryRegister(signal);
       else {
-        this.#complain(`is not registered: its check ${fault}`);
-        await this.leave();
+        this.#reportProblem(`is not registered: its check ${problem}`);
+        await this.deregister();
       }
-      await sleep(period, signal);
+      await sleep(intervalMs, signal);
     }
   }
 
   /** Registers the instance. The command already runs, so if no node can be reached, the next check tries again. */
-  async #tryToEnter(signal: AbortSignal): Promise<void> {
+  async #tryRegister(signal: AbortSignal): Promise<void> {
     if (this.#registration !== undefined) return;
     try {
-      await this.enter(signal);
-      this.#complaint = '';
+      await this.register(signal);
+      this.#lastProblem = '';
     } catch (error) {
       if (signal.aborted) return;
       if (!(error instanceof ClientError && error.retry)) throw error;
-      this.#complain(`is not registered yet: ${error.message}`);
+      this.#reportProblem(`is not registered yet: ${error.message}`);
     }
   }
 
   /** Prints a problem, unless it was the last one printed. */
-  #complain(words: string): void {
-    if (this.#complaint !== words) complain(`register: ${this.#name} ${words}`);
-    this.#complaint = words;
+  #reportProblem(message: string): void {
+    if (this.#lastProblem !== message) printError(`register: ${this.#name} ${message}`);
+    this.#lastProblem = message;
   }
 
   /** Removes the instance. If that fails, the client reports it when it is closed. */
-  async leave(): Promise<void> {
+  async deregister(): Promise<void> {
     const registration = this.#registration;
     this.#registration = undefined;
     await registration?.withdraw().catch(() => {});
@@ -178,14 +184,14 @@ class Presence {
 }
 
 /** Runs a check in a shell. Resolves with the fault, or with undefined if the check passes. */
-function faultOf(check: string, timeout: number, signal: AbortSignal): Promise<string | undefined> {
+function runHealthCheck(check: string, timeout: number, signal: AbortSignal): Promise<string | undefined> {
   return new Promise(resolve => {
     const isWindows = process.platform === 'win32';
     const child = spawn(check, { shell: true, stdio: 'ignore', detached: !isWindows, windowsHide: true });
-    let fault: string | undefined;
-    const end = () => {
+    let problem: string | undefined;
+    const killCheck = () => {
       try {
-        if (isWindows) endTree(child);
+        if (isWindows) killProcessTree(child);
         else if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL');
       } catch {
         // The check has already ended.
@@ -193,17 +199,17 @@ function faultOf(check: string, timeout: number, signal: AbortSignal): Promise<s
     };
     const timer = setTimeout(
       () => {
-        fault = `did not end within ${timeout / 1_000} s`;
-        end();
+        problem = `did not end within ${timeout / 1_000} s`;
+        killCheck();
         warnOfOrphans('register');
       },
-      Math.min(timeout, LONGEST_TIMER),
+      Math.min(timeout, MAX_TIMER_MS),
     );
-    signal.addEventListener('abort', end);
-    const done = (found: string | undefined) => {
+    signal.addEventListener('abort', killCheck);
+    const done = (exitProblem: string | undefined) => {
       clearTimeout(timer);
-      signal.removeEventListener('abort', end);
-      resolve(fault ?? found);
+      signal.removeEventListener('abort', killCheck);
+      resolve(problem ?? exitProblem);
     };
     child.on('error', error => done(`cannot be run: ${error.message}`));
     child.on('exit', (status, name) => {
@@ -214,24 +220,24 @@ function faultOf(check: string, timeout: number, signal: AbortSignal): Promise<s
 }
 
 /** Why an instance is not registered, as text that follows its name. */
-function absenceOf({ successor, failure }: Registration): string {
+function describeAbsence({ successor, failure }: Registration): string {
   if (successor !== undefined) {
-    const at = quoted(successor.address);
-    return `is taken over by another, registered at ${at}: it is registered here again once that one is gone`;
+    const successorAddress = quoteIfNeeded(successor.address);
+    return `is taken over by another, registered at ${successorAddress}: it is registered here again once that one is gone`;
   }
   if (failure !== undefined) return `is no longer registered: ${failure.message}`;
   return 'is not registered at the moment: no node could be reached in time; it is tried again';
 }
 
-function metaOf(text: string): unknown {
+function parseMeta(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    throw new UsageError(`register: --meta is not JSON: ${JSON.stringify(text)}${lostQuotes(text)}`);
+    throw new UsageError(`register: --meta is not JSON: ${JSON.stringify(text)}${strippedQuotesHint(text)}`);
   }
 }
 
-export const services = clientVerb({
+export const services = clientCommand({
   name: 'services',
   staysConnected: true,
   about: 'lists the services, or the instances of one',
@@ -247,39 +253,48 @@ prints a line when an instance is registered ("up" and the same fields) or remov
     watch: { type: 'boolean', about: 'continue, with a line for each change' },
     json: { type: 'boolean', about: 'a JSON object for each' },
   },
-  words: [0, 1],
-  async perform(call, session) {
-    const [service] = call.words;
-    const { watch, json } = call.flags;
+  arity: [0, 1],
+  async perform(invocation, context) {
+    const [service] = invocation.args;
+    const { watch, json } = invocation.flags;
     if (service === undefined) {
       if (watch) throw new UsageError('services: --watch needs a SERVICE: whose instances?');
-      return listServices(call, session);
+      return listServices(invocation, context);
     }
-    const found = session.client.services(service);
+    const serviceList = context.client.services(service);
     try {
       if (watch) {
-        return await untilStopped(session, stopped => follow(found, Boolean(json), stopped));
+        return await runUntilStopped(context, stopSignal =>
+          printInstanceChanges(serviceList, Boolean(json), stopSignal),
+        );
       }
-      await found.ready;
-      const instances = found.list();
+      await serviceList.ready;
+      const instances = serviceList.list();
       if (instances.length === 0)
-        return sayNo(call, `services ${quoted(service)} at ${session.client.address}: there is none`);
+        return reportNoResult(
+          invocation,
+          `services ${quoteIfNeeded(service)} at ${context.client.address}: there is none`,
+        );
       if (json) for (const instance of instances) await print(JSON.stringify(instance));
-      else await printTable(['ID', 'ADDRESS', 'META'], instances.map(fieldsOf));
+      else await printTable(['ID', 'ADDRESS', 'META'], instances.map(instanceColumns));
       return 0;
     } finally {
-      found.close();
+      serviceList.close();
     }
   },
 });
 
-async function listServices(call: Call, { client, signal }: Session): Promise<number> {
+async function listServices(invocation: Invocation, { client, signal }: CommandContext): Promise<number> {
   const counts = [...(await client.serviceCounts(signal && { signal }))];
-  if (counts.length === 0) return sayNo(call, `services at ${client.address}: none is registered`);
-  if (call.flags.json)
+  if (counts.length === 0)
+    return reportNoResult(invocation, `services at ${client.address}: none is registered`);
+  if (invocation.flags.json)
     for (const [service, instances] of counts) await print(JSON.stringify({ service, instances }));
   else {
-    const rows = counts.map(([service, instances]) => [quoted(service), count(instances, 'instance')]);
+    const rows = counts.map(([service, instances]) => [
+      quoteIfNeeded(service),
+      formatCount(instances, 'instance'),
+    ]);
     await printTable(['SERVICE', 'INSTANCES'], rows);
   }
   return 0;
@@ -289,28 +304,36 @@ async function listServices(call: Call, { client, signal }: Session): Promise<nu
  * Prints a line for each instance that is registered or removed. Each line waits for the one before, so that they stay
  * in order.
  */
-async function follow(found: Services, isJson: boolean, stopped: AbortSignal): Promise<number> {
-  let known = new Map<string, string>();
-  let lines = Promise.resolve();
-  found.onChange(instances => {
-    const now = new Map(instances.map(instance => [instance.id, lineOf(instance)]));
-    const gone = [...known.keys()].filter(id => !now.has(id));
-    const come = instances.filter(instance => known.get(instance.id) !== lineOf(instance));
-    known = now;
-    const down = gone.map(id => (isJson ? JSON.stringify({ type: 'down', id }) : `down\t${quoted(id)}`));
-    const up = come.map(one => (isJson ? JSON.stringify({ type: 'up', ...one }) : `up\t${lineOf(one)}`));
-    for (const line of [...down, ...up]) lines = lines.then(() => print(line));
+async function printInstanceChanges(
+  serviceList: Services,
+  isJson: boolean,
+  stopSignal: AbortSignal,
+): Promise<number> {
+  let previous = new Map<string, string>();
+  let printQueue = Promise.resolve();
+  serviceList.onChange(instances => {
+    const current = new Map(instances.map(instance => [instance.id, formatInstance(instance)]));
+    const removedIds = [...previous.keys()].filter(id => !current.has(id));
+    const added = instances.filter(instance => previous.get(instance.id) !== formatInstance(instance));
+    previous = current;
+    const down = removedIds.map(id =>
+      isJson ? JSON.stringify({ type: 'down', id }) : `down\t${quoteIfNeeded(id)}`,
+    );
+    const up = added.map(instance =>
+      isJson ? JSON.stringify({ type: 'up', ...instance }) : `up\t${formatInstance(instance)}`,
+    );
+    for (const line of [...down, ...up]) printQueue = printQueue.then(() => print(line));
   });
-  await Promise.race([found.ready, raised(stopped)]);
-  await raised(stopped);
-  await lines;
+  await Promise.race([serviceList.ready, whenAborted(stopSignal)]);
+  await whenAborted(stopSignal);
+  await printQueue;
   return 0;
 }
 
-function lineOf(instance: Instance): string {
-  return fieldsOf(instance).join('\t');
+function formatInstance(instance: Instance): string {
+  return instanceColumns(instance).join('\t');
 }
 
-function fieldsOf({ id, address, meta }: Instance): string[] {
-  return [quoted(id), quoted(address), ...(meta === undefined ? [] : [JSON.stringify(meta)])];
+function instanceColumns({ id, address, meta }: Instance): string[] {
+  return [quoteIfNeeded(id), quoteIfNeeded(address), ...(meta === undefined ? [] : [JSON.stringify(meta)])];
 }

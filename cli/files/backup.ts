@@ -2,30 +2,44 @@ import { type BigIntStats, constants, createWriteStream, fstatSync, openSync, st
 import { sep } from 'node:path';
 import { finished } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
-import { placesOf, type Targets } from '../../client/addresses.ts';
-import { type BackupReply, backUp } from '../../client/backup.ts';
+import { resolveAddress, type Targets } from '../../client/addresses.ts';
+import { type BackupReply, streamBackup } from '../../client/backup.ts';
 import { ClientError, connect } from '../../client/client.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
-import { codeOf } from '../../src/disk/disk-errors.ts';
+import { errorCodeOf } from '../../src/disk/disk-errors.ts';
 import { FILE_MODE } from '../../src/disk/file-system.ts';
-import { NO_IMAGE, SnapshotReader } from '../../src/disk/snapshot-format.ts';
+import { NULL_STATE_BUILDER, SnapshotReader } from '../../src/disk/snapshot-format.ts';
 import { type Address, formatAddress } from '../../src/wire/address.ts';
-import { isSystemError, systemWords } from '../../src/wire/errors.ts';
+import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
 import { OPS } from '../../src/wire/ops.ts';
-import { clientFor, targetsOf } from '../program/client-verb.ts';
-import { complain, count, endWithOutput, PROGRESS_FLAG, Progress, print, quoted } from '../program/output.ts';
-import { localTime } from '../program/times.ts';
-import { type Call, CONNECTION_FLAGS, QUIET_FLAG, UsageError, type Verb } from '../program/verb.ts';
-import { Draft, withFile } from './files.ts';
+import { clientFor, targetsOf } from '../program/command-context.ts';
+import {
+  CONNECTION_FLAGS,
+  type Command,
+  type Invocation,
+  QUIET_FLAG,
+  UsageError,
+} from '../program/command-spec.ts';
+import {
+  exitOnOutputError,
+  formatCount,
+  PROGRESS_FLAG,
+  ProgressReporter,
+  print,
+  printError,
+  quoteIfNeeded,
+} from '../program/output.ts';
+import { formatLocalTime } from '../program/times.ts';
+import { AtomicFile, withFileErrors } from './atomic-file.ts';
 
 /** The default timeout of a backup, in milliseconds. */
-const TIMEOUT = 3_600_000;
+const DEFAULT_BACKUP_TIMEOUT_MS = 3_600_000;
 /** Milliseconds that a node has to answer a first request. After that, another node is asked. */
-const ANSWER_TIMEOUT = 5_000;
+const PING_TIMEOUT_MS = 5_000;
 /** The same, if there are other nodes to ask. */
-const SILENCE = 2_000;
+const FAILOVER_PING_TIMEOUT_MS = 2_000;
 
-export const backup: Verb = {
+export const backup: Command = {
   name: 'backup',
   about: 'saves the whole store, as of one moment, to a file',
   usage: 'backup FILE | backup --check FILE',
@@ -43,64 +57,66 @@ something is wrong, the message names the place, and the exit status is 2.
   flags: {
     check: { type: 'boolean', about: 'read a backup to its end, and say what is in it' },
     ...CONNECTION_FLAGS,
-    timeout: { type: 'milliseconds', about: `milliseconds that it may take (${TIMEOUT})` },
+    timeout: { type: 'milliseconds', about: `milliseconds that it may take (${DEFAULT_BACKUP_TIMEOUT_MS})` },
     quiet: QUIET_FLAG,
     json: { type: 'boolean', about: 'print the reply, with the hash, as JSON' },
     ...PROGRESS_FLAG,
   },
-  words: [1, 1],
-  asksNode: ({ flags }) => flags.check !== true,
-  async run(call) {
-    const [file = ''] = call.words;
-    if (call.flags.check) return check(file, call);
-    const timeout = typeof call.flags.timeout === 'number' ? call.flags.timeout : TIMEOUT;
+  arity: [1, 1],
+  contactsNode: ({ flags }) => flags.check !== true,
+  async run(invocation) {
+    const [file = ''] = invocation.args;
+    if (invocation.flags.check) return check(file, invocation);
+    const timeout =
+      typeof invocation.flags.timeout === 'number' ? invocation.flags.timeout : DEFAULT_BACKUP_TIMEOUT_MS;
     /** Prints messages. They must not go to standard output when the backup is written there. */
-    let say = print;
+    let printMessage = print;
     try {
-      await rejectTwoClusters(call);
+      await rejectTwoClusters(invocation);
       const output = openOutput(file);
-      if (output.isStandardOutput) say = async line => void process.stderr.write(`${line}\n`);
-      else endWithOutput();
+      if (output.isStandardOutput) printMessage = async line => void process.stderr.write(`${line}\n`);
+      else exitOnOutputError();
       // At a terminal, the progress would be printed in the middle of the backup.
       const isQuiet = output.isStandardOutput && process.stdout.isTTY === true;
-      const progress = isQuiet ? undefined : new Progress(call.flags.progress === true);
-      const { reply, bytes } = await filled(output, () =>
-        fetchFromAny(targetsOf(call), timeout, output, progress),
+      const progress = isQuiet ? undefined : new ProgressReporter(invocation.flags.progress === true);
+      const { reply, bytes } = await writeOrDiscard(output, () =>
+        fetchFromAny(targetsOf(invocation), timeout, output, progress),
       ).finally(() => progress?.end()); // clears the progress line for the result
-      await noteBackup(call);
-      const words = `${file}: revision ${reply.rev}, ${count(bytes, 'byte')}, hash ${reply.hash}`;
-      if (call.flags.json) await say(JSON.stringify(reply));
-      else if (!call.flags.quiet) await say(words);
+      await recordBackup(invocation);
+      const message = `${file}: revision ${reply.rev}, ${formatCount(bytes, 'byte')}, hash ${reply.hash}`;
+      if (invocation.flags.json) await printMessage(JSON.stringify(reply));
+      else if (!invocation.flags.quiet) await printMessage(message);
       return 0;
     } catch (error) {
-      if (error instanceof ClientError && error.line !== undefined && call.flags.json) await say(error.line);
+      if (error instanceof ClientError && error.line !== undefined && invocation.flags.json)
+        await printMessage(error.line);
       if (error instanceof ClientError || !isSystemError(error)) throw error;
-      if (codeOf(error) !== 'ENOENT') error.path = file;
-      complain(`backup: ${systemWords(error, file)}`);
+      if (errorCodeOf(error) !== 'ENOENT') error.path = file;
+      printError(`backup: ${describeSystemError(error, file)}`);
       return 2;
     }
   },
 };
 
 /** Tells the cluster that this backup is complete. If that fails, the backup is as good. */
-async function noteBackup(call: Call): Promise<void> {
-  const client = clientFor({ ...call, flags: { ...call.flags, timeout: ANSWER_TIMEOUT } });
+async function recordBackup(invocation: Invocation): Promise<void> {
+  const client = clientFor({ ...invocation, flags: { ...invocation.flags, timeout: PING_TIMEOUT_MS } });
   try {
     // During an upgrade, the cluster does not count the days since the last backup yet.
     const { level = 0 } = await client.status();
     if (level >= OPS['note-backup'].level) await client.request('note-backup', {});
   } catch (error) {
     if (!(error instanceof ClientError)) throw error;
-    complain(`backup: the backup is complete, but the cluster did not note it: ${error.message}`);
+    printError(`backup: the backup is complete, but the cluster did not note it: ${error.message}`);
   } finally {
     await client.close();
   }
 }
 
 /** Reads a backup to its end, and prints what it has. */
-async function check(file: string, { flags }: Call): Promise<number> {
-  endWithOutput();
-  const { state, hash, bytes } = await withFile('backup', file, () =>
+async function check(file: string, { flags }: Invocation): Promise<number> {
+  exitOnOutputError();
+  const { state, hash, bytes } = await withFileErrors('backup', file, () =>
     loadBackup(file, 'Use another backup.'),
   );
   const { rev, size: keys } = state;
@@ -109,26 +125,26 @@ async function check(file: string, { flags }: Call): Promise<number> {
   if (flags.json) await print(JSON.stringify({ rev, time, keys, bytes, sha256: hash }));
   else if (!flags.quiet) {
     const name = file === '-' ? 'standard input' : file;
-    const parts = [`revision ${rev}`, count(keys, 'key'), count(bytes, 'byte')];
-    if (time !== undefined) parts.push(`last change ${localTime(time)}`);
+    const parts = [`revision ${rev}`, formatCount(keys, 'key'), formatCount(bytes, 'byte')];
+    if (time !== undefined) parts.push(`last change ${formatLocalTime(time)}`);
     await print(`${name}: ${parts.join(', ')}`);
   }
   return 0;
 }
 
 /** Fills the output and keeps it. If that fails, discards it. */
-async function filled(output: BackupOutput, fill: () => Promise<Fetched>): Promise<Fetched> {
+async function writeOrDiscard(output: BackupOutput, fill: () => Promise<FetchResult>): Promise<FetchResult> {
   try {
     const fetched = await fill();
-    await output.keep();
+    await output.commit();
     return fetched;
   } catch (error) {
-    output.drop();
+    output.discard();
     throw error;
   }
 }
 
-interface Fetched {
+interface FetchResult {
   readonly reply: BackupReply;
   readonly bytes: number;
 }
@@ -141,41 +157,42 @@ async function fetchFromAny(
   { addresses, isGrpc, login, tls }: Targets,
   timeout: number,
   output: BackupOutput,
-  progress: Progress | undefined,
-): Promise<Fetched> {
-  let failed: unknown;
-  const places = await Promise.all(
+  progress: ProgressReporter | undefined,
+): Promise<FetchResult> {
+  let lastError: unknown;
+  const resolved = await Promise.all(
     addresses.map(async address => {
-      const found = await placesOf(address);
-      return found.length === 0 ? [address] : found;
+      const candidatesForName = await resolveAddress(address);
+      return candidatesForName.length === 0 ? [address] : candidatesForName;
     }),
   );
-  const asked = places.flat();
-  const isAlone = asked.length === 1;
-  const answerTimeout = Math.min(timeout, isAlone ? ANSWER_TIMEOUT : SILENCE);
-  for (const address of asked) {
+  const candidates = resolved.flat();
+  const hasSingleAddress = candidates.length === 1;
+  const pingTimeoutMs = Math.min(timeout, hasSingleAddress ? PING_TIMEOUT_MS : FAILOVER_PING_TIMEOUT_MS);
+  for (const address of candidates) {
     try {
-      await greet(address, isGrpc, answerTimeout);
-      return await fetchFrom(backUp(address, timeout, { isGrpc, login, tls }), output, progress);
+      await pingNode(address, isGrpc, pingTimeoutMs);
+      return await fetchFrom(streamBackup(address, timeout, { isGrpc, login, tls }), output, progress);
     } catch (error) {
       const mayTryAnother =
         error instanceof ClientError && (error.retry || error.code === 'NODE_UNREACHABLE');
       if (!mayTryAnother || !output.restart()) throw error;
       // Only the connection may have failed. Behind a load balancer, the next one may lead to another node.
-      if (isAlone && failed === undefined && error.code === 'LEADER_LOST') asked.push(address);
+      if (hasSingleAddress && lastError === undefined && error.code === 'LEADER_LOST')
+        candidates.push(address);
       // What a node has answered says more than that another cannot be reached.
-      const isAnswered = failed instanceof ClientError && failed.code !== 'NODE_UNREACHABLE';
-      if (!isAnswered || error.code !== 'NODE_UNREACHABLE') failed = error;
+      const hasNodeError = lastError instanceof ClientError && lastError.code !== 'NODE_UNREACHABLE';
+      if (!hasNodeError || error.code !== 'NODE_UNREACHABLE') lastError = error;
     }
   }
-  throw failed;
+  throw lastError;
 }
 
 /** Throws if the addresses lead to two clusters. The download uses connections of its own, which do not check that. */
-async function rejectTwoClusters(call: Call): Promise<void> {
-  const { addresses } = targetsOf(call);
-  if ((await Promise.all(addresses.map(address => placesOf(address)))).flat().length < 2) return;
-  const client = clientFor(call);
+async function rejectTwoClusters(invocation: Invocation): Promise<void> {
+  const { addresses } = targetsOf(invocation);
+  if ((await Promise.all(addresses.map(address => resolveAddress(address)))).flat().length < 2) return;
+  const client = clientFor(invocation);
   try {
     await client.ping();
   } catch (error) {
@@ -186,7 +203,7 @@ async function rejectTwoClusters(call: Call): Promise<void> {
 }
 
 /** Throws if a node does not answer. Without this check, a node that hangs would use up the timeout of the backup. */
-async function greet(address: Address, isGrpc: boolean, timeout: number): Promise<void> {
+async function pingNode(address: Address, isGrpc: boolean, timeout: number): Promise<void> {
   const client = connect(`${isGrpc ? 'grpc://' : ''}${formatAddress(address)}`, { failFast: true, timeout });
   try {
     await client.ping();
@@ -196,24 +213,24 @@ async function greet(address: Address, isGrpc: boolean, timeout: number): Promis
 }
 
 async function fetchFrom(
-  chunks: ReturnType<typeof backUp>,
+  chunks: ReturnType<typeof streamBackup>,
   output: BackupOutput,
-  progress: Progress | undefined,
-): Promise<Fetched> {
-  const check = new SnapshotReader(NO_IMAGE);
+  progress: ProgressReporter | undefined,
+): Promise<FetchResult> {
+  const verifier = new SnapshotReader(NULL_STATE_BUILDER);
   let bytes = 0;
   try {
     for (;;) {
       const { done, value } = await chunks.next();
       if (done === true) {
-        if (check.loaded === undefined) throw new Error('the backup ends before its last line; try again');
+        if (verifier.loaded === undefined) throw new Error('the backup ends before its last line; try again');
         return { reply: value, bytes };
       }
       const chunk = Buffer.from(value);
-      check.add(chunk);
+      verifier.add(chunk);
       await output.write(chunk);
       bytes += chunk.length;
-      progress?.tell(() => `${(bytes / 1_048_576).toFixed(1)} MiB`);
+      progress?.update(() => `${(bytes / 1_048_576).toFixed(1)} MiB`);
     }
   } finally {
     // A stream that is not read to its end would keep its connection open, and this process running.
@@ -222,7 +239,7 @@ async function fetchFrom(
 }
 
 /** The descriptor of standard output. */
-const STDOUT = 1;
+const STDOUT_FD = 1;
 /** Where a backup goes. */
 export interface BackupOutput {
   /** Whether it is standard output. Then messages must go elsewhere. */
@@ -231,20 +248,21 @@ export interface BackupOutput {
   /** Deletes what was written, to begin again. False if that is impossible. */
   restart(): boolean;
   /** The backup is complete. */
-  keep(): Promise<void>;
+  commit(): Promise<void>;
   /** The backup has failed. */
-  drop(): void;
+  discard(): void;
 }
 
 /** Opens the output. Throws a UsageError or an error of the system; no node has been asked yet. */
 function openOutput(path: string): BackupOutput {
   if (path === '' || path.endsWith('/') || path.endsWith(sep))
-    throw new UsageError(`backup: ${quoted(path)} does not name a file`);
-  const found = path === '-' ? undefined : statSync(path, { bigint: true, throwIfNoEntry: false });
-  if (found?.isDirectory()) throw new UsageError(`backup: ${quoted(path)} is a directory: name a file`);
-  if (path === '-' || isStandardOutput(found))
+    throw new UsageError(`backup: ${quoteIfNeeded(path)} does not name a file`);
+  const stats = path === '-' ? undefined : statSync(path, { bigint: true, throwIfNoEntry: false });
+  if (stats?.isDirectory())
+    throw new UsageError(`backup: ${quoteIfNeeded(path)} is a directory: name a file`);
+  if (path === '-' || isStandardOutput(stats))
     return new StreamOutput(process.stdout, { isStandardOutput: true });
-  if (found === undefined || found.isFile()) {
+  if (stats === undefined || stats.isFile()) {
     const output = new FileOutput(path);
     return path.endsWith('.gz') ? new GzipOutput(output) : output;
   }
@@ -255,7 +273,7 @@ function openOutput(path: string): BackupOutput {
 function isStandardOutput(file: BigIntStats | undefined): boolean {
   if (file === undefined) return false;
   try {
-    const { dev, ino } = fstatSync(STDOUT, { bigint: true });
+    const { dev, ino } = fstatSync(STDOUT_FD, { bigint: true });
     return dev === file.dev && ino === file.ino;
   } catch {
     return false; // a program in the background of Windows may have no standard output
@@ -265,27 +283,27 @@ function isStandardOutput(file: BigIntStats | undefined): boolean {
 /** A file. It gets its name only when it is complete and durable. */
 class FileOutput implements BackupOutput {
   readonly isStandardOutput = false;
-  readonly #draft: Draft;
+  readonly #file: AtomicFile;
 
   constructor(path: string) {
-    this.#draft = new Draft(path, FILE_MODE);
+    this.#file = new AtomicFile(path, FILE_MODE);
   }
 
   async write(bytes: Buffer): Promise<void> {
-    this.#draft.write(bytes);
+    this.#file.write(bytes);
   }
 
   restart(): boolean {
-    this.#draft.restart();
+    this.#file.restart();
     return true;
   }
 
-  async keep(): Promise<void> {
-    this.#draft.keep();
+  async commit(): Promise<void> {
+    this.#file.commit();
   }
 
-  drop(): void {
-    this.#draft.drop();
+  discard(): void {
+    this.#file.discard();
   }
 }
 
@@ -294,11 +312,11 @@ class GzipOutput implements BackupOutput {
   readonly isStandardOutput = false;
   readonly #output: BackupOutput;
   #gzip = createGzip();
-  #written: Promise<void>;
+  #pumping: Promise<void>;
 
   constructor(output: BackupOutput) {
     this.#output = output;
-    this.#written = this.#pump();
+    this.#pumping = this.#pump();
   }
 
   async #pump(): Promise<void> {
@@ -307,29 +325,29 @@ class GzipOutput implements BackupOutput {
 
   async write(bytes: Buffer): Promise<void> {
     // An error of the output must end this wait, too.
-    const taken = new Promise<void>(resolve => this.#gzip.write(bytes, () => resolve()));
-    await Promise.race([taken, this.#written]);
+    const accepted = new Promise<void>(resolve => this.#gzip.write(bytes, () => resolve()));
+    await Promise.race([accepted, this.#pumping]);
   }
 
   restart(): boolean {
     if (!this.#output.restart()) return false;
-    this.#written.catch(() => {});
+    this.#pumping.catch(() => {});
     this.#gzip.destroy();
     this.#gzip = createGzip();
-    this.#written = this.#pump();
+    this.#pumping = this.#pump();
     return true;
   }
 
-  async keep(): Promise<void> {
+  async commit(): Promise<void> {
     this.#gzip.end();
-    await this.#written;
-    await this.#output.keep();
+    await this.#pumping;
+    await this.#output.commit();
   }
 
-  drop(): void {
-    this.#written.catch(() => {});
+  discard(): void {
+    this.#pumping.catch(() => {});
     this.#gzip.destroy();
-    this.#output.drop();
+    this.#output.discard();
   }
 }
 
@@ -337,7 +355,7 @@ class GzipOutput implements BackupOutput {
 class StreamOutput implements BackupOutput {
   readonly isStandardOutput: boolean;
   readonly #stream: NodeJS.WritableStream;
-  #isBegun = false;
+  #hasWritten = false;
 
   constructor(stream: NodeJS.WritableStream, { isStandardOutput }: { readonly isStandardOutput: boolean }) {
     this.isStandardOutput = isStandardOutput;
@@ -347,21 +365,21 @@ class StreamOutput implements BackupOutput {
   }
 
   async write(bytes: Buffer): Promise<void> {
-    this.#isBegun = true;
+    this.#hasWritten = true;
     await new Promise<void>((resolve, reject) => {
       this.#stream.write(bytes, error => (error ? reject(error) : resolve()));
     });
   }
 
   restart(): boolean {
-    return !this.#isBegun;
+    return !this.#hasWritten;
   }
 
-  async keep(): Promise<void> {
+  async commit(): Promise<void> {
     if (!this.isStandardOutput) await finished(this.#stream.end());
   }
 
-  drop(): void {
+  discard(): void {
     if (!this.isStandardOutput) this.#stream.end();
   }
 }

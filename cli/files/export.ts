@@ -4,16 +4,23 @@ import ndjson from 'ndjson';
 import { ClientError, type Entry } from '../../client/client.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
-import { folderPrefix, keyBelow, keyPrefix } from '../keys/prefix.ts';
-import { clientVerb, confirm } from '../program/client-verb.ts';
-import { complain, count, endWithOutput, PROGRESS_FLAG, Progress, quoted } from '../program/output.ts';
-import { localTime } from '../program/times.ts';
-import { type Call, UsageError, type Verb } from '../program/verb.ts';
-import { inAscii } from '../program/windows.ts';
-import { withFile } from './files.ts';
-import { writeFolder } from './key-folder.ts';
+import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
+import { clientCommand, printConfirmation } from '../program/command-context.ts';
+import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
+import {
+  exitOnOutputError,
+  formatCount,
+  PROGRESS_FLAG,
+  ProgressReporter,
+  printError,
+  quoteIfNeeded,
+} from '../program/output.ts';
+import { formatLocalTime } from '../program/times.ts';
+import { escapeNonAscii } from '../program/windows.ts';
+import { withFileErrors } from './atomic-file.ts';
+import { writeKeyDirectory } from './key-directory.ts';
 
-const exportFromCluster = clientVerb({
+const exportFromCluster = clientCommand({
   name: 'export',
   about: 'prints keys with their values as JSON lines, or writes each to a file',
   usage:
@@ -52,39 +59,40 @@ With --from, the keys are those of a file that raftline backup has made, and no 
     },
     json: { type: 'boolean', about: 'has no effect: the output is always JSON' },
   },
-  words: [0, 1],
-  async perform(call, { client, signal }) {
-    const { rev, at } = call.flags;
+  arity: [0, 1],
+  async perform(invocation, { client, signal }) {
+    const { rev, at } = invocation.flags;
     if (rev !== undefined && at !== undefined) throw new UsageError('export: give --rev or --at, not both');
     const options = signal === undefined ? {} : { signal };
     if (rev === undefined && at === undefined)
-      return exportAll(call, prefix => client.list(prefix, { values: true, ...options }));
+      return exportAll(invocation, prefix => client.list(prefix, { values: true, ...options }));
     const when = rev === undefined ? new Date(Number(at)) : Number(rev);
     try {
-      return await exportAll(call, prefix => client.listAt(prefix, when, options));
+      return await exportAll(invocation, prefix => client.listAt(prefix, when, options));
     } catch (error) {
       if (!(error instanceof ClientError) || error.code !== 'COMPACTED') throw error;
       // People have typed local time, and get it back.
-      const words = error.message.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, localTime);
-      complain(`export: ${words}`);
+      const message = error.message.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, formatLocalTime);
+      printError(`export: ${message}`);
       return 1;
     }
   },
 });
 
-export const exportKeys: Verb = {
+export const exportKeys: Command = {
   ...exportFromCluster,
-  asksNode: ({ flags }) => flags.from === undefined,
-  run: call => (call.flags.from === undefined ? exportFromCluster.run(call) : exportFromBackup(call)),
+  contactsNode: ({ flags }) => flags.from === undefined,
+  run: invocation =>
+    invocation.flags.from === undefined ? exportFromCluster.run(invocation) : exportFromBackup(invocation),
 };
 
-async function exportFromBackup(call: Call): Promise<number> {
-  if (call.flags.rev !== undefined || call.flags.at !== undefined)
+async function exportFromBackup(invocation: Invocation): Promise<number> {
+  if (invocation.flags.rev !== undefined || invocation.flags.at !== undefined)
     throw new UsageError('export: a backup has the keys as of one moment: leave out --rev and --at');
-  endWithOutput();
-  const file = String(call.flags.from);
-  const { state } = await withFile('export', file, () => loadBackup(file, 'Use another backup.'));
-  return exportAll(call, async function* (prefix) {
+  exitOnOutputError();
+  const file = String(invocation.flags.from);
+  const { state } = await withFileErrors('export', file, () => loadBackup(file, 'Use another backup.'));
+  return exportAll(invocation, async function* (prefix) {
     for (const [key, entry] of state.entries(prefix)) {
       if (!key.startsWith(prefix)) return;
       yield { key, ...entry };
@@ -93,92 +101,100 @@ async function exportFromBackup(call: Call): Promise<number> {
 }
 
 /** A key as the library reads it, or as a backup has it. */
-type Exported = Omit<Entry, 'lease'> & { readonly lease?: LeaseId };
+type ExportedEntry = Omit<Entry, 'lease'> & { readonly lease?: LeaseId };
 
 /** Gives the keys that begin with a prefix, in order. */
-type Read = (prefix: string) => AsyncIterable<Exported>;
+type EntryReader = (prefix: string) => AsyncIterable<ExportedEntry>;
 
-async function exportAll(call: Call, read: Read): Promise<number> {
-  const { to, prune, leased, as } = call.flags;
+async function exportAll(invocation: Invocation, read: EntryReader): Promise<number> {
+  const { to, prune, leased, as } = invocation.flags;
   if (prune && to === undefined) throw new UsageError('export: --prune needs --to');
   if (as !== undefined && to !== undefined)
     throw new UsageError('export: a file is named without the PREFIX: leave out --as, and name the folder');
   if (leased && to !== undefined)
     throw new UsageError('export: a file cannot have a lease: leave out --leased');
-  const progress = new Progress(call.flags.progress === true);
-  const left = await (to === undefined
-    ? printLines(call, read, progress)
-    : writeFiles(String(to), call, read, progress));
-  if (left > 0 && !call.flags.quiet)
-    complain(
-      `export: ${count(left, 'key')} left out because of a lease${to === undefined ? ' (--leased prints them)' : ''}`,
+  const progress = new ProgressReporter(invocation.flags.progress === true);
+  const leasedCount = await (to === undefined
+    ? printLines(invocation, read, progress)
+    : writeFiles(String(to), invocation, read, progress));
+  if (leasedCount > 0 && !invocation.flags.quiet)
+    printError(
+      `export: ${formatCount(leasedCount, 'key')} left out because of a lease${to === undefined ? ' (--leased prints them)' : ''}`,
     );
   return 0;
 }
 
 /** Resolves with the number of keys that were left out. */
 async function printLines(
-  { words: [prefix = ''], flags }: Call,
-  read: Read,
-  progress: Progress,
+  { args: [prefix = ''], flags }: Invocation,
+  read: EntryReader,
+  progress: ProgressReporter,
 ): Promise<number> {
   const { as } = flags;
   const from = as === undefined ? prefix : keyPrefix(prefix);
-  const nameOf = (key: string) => (as === undefined ? key : keyBelow(String(as), key.slice(from.length)));
+  const exportedKeyOf = (key: string) =>
+    as === undefined ? key : joinKey(String(as), key.slice(from.length));
   const lines = ndjson.stringify();
   // On Windows, the library ends a line with CR LF, and PowerShell replaces letters that are not in ASCII.
-  const forWindows = new Transform({
+  const windowsTransform = new Transform({
     objectMode: true,
-    transform: (line: string, _, done) => {
+    transform: (line: string, _, counts) => {
       const text = `${line.trimEnd()}\n`;
-      done(null, process.stdout.isTTY ? text : inAscii(text));
+      counts(null, process.stdout.isTTY ? text : escapeNonAscii(text));
     },
   });
-  const output = process.platform === 'win32' ? lines.pipe(forWindows) : lines;
+  const output = process.platform === 'win32' ? lines.pipe(windowsTransform) : lines;
   output.pipe(process.stdout, { end: false });
   let keys = 0;
-  let left = 0;
+  let leasedCount = 0;
   for await (const { key, value, lease } of read(from)) {
     if (lease !== undefined && flags.leased !== true) {
-      left += 1;
+      leasedCount += 1;
       continue;
     }
-    if (!lines.write({ key: nameOf(key), value, lease })) await once(lines, 'drain');
+    if (!lines.write({ key: exportedKeyOf(key), value, lease })) await once(lines, 'drain');
     keys += 1;
-    progress.tell(() => `${count(keys, 'key')} exported`);
+    progress.update(() => `${formatCount(keys, 'key')} exported`);
   }
   lines.end();
   await once(output, 'end');
   progress.end();
-  return left;
+  return leasedCount;
 }
 
 /** Resolves with the number of keys that were left out. */
-async function writeFiles(folder: string, call: Call, read: Read, progress: Progress): Promise<number> {
-  const [given] = call.words;
-  const prefix = folderPrefix(given ?? '/');
+async function writeFiles(
+  directory: string,
+  invocation: Invocation,
+  read: EntryReader,
+  progress: ProgressReporter,
+): Promise<number> {
+  const [prefixArg] = invocation.args;
+  const prefix = directoryPrefix(prefixArg ?? '/');
   const values = new Map<string, string>();
-  let left = 0;
+  let leasedCount = 0;
   // Without a prefix all keys are exported, including those that do not begin with a slash.
-  for await (const entry of read(given === undefined ? '' : prefix)) {
-    if (entry.lease !== undefined) left += 1;
+  for await (const entry of read(prefixArg === undefined ? '' : prefix)) {
+    if (entry.lease !== undefined) leasedCount += 1;
     else values.set(pathOf(entry, prefix), entry.value ?? '');
-    progress.tell(() => `${count(values.size, 'key')} read`);
+    progress.update(() => `${formatCount(values.size, 'key')} read`);
   }
   progress.end();
-  const done = writeFolder(folder, values, prefix, call.flags.prune === true);
-  const parts = [`${count(done.written, 'file')} written`];
-  if (done.unchanged > 0) parts.push(`${count(done.unchanged, 'file')} unchanged`);
-  if (done.removed > 0) parts.push(`${count(done.removed, 'file')} removed`);
-  await confirm(call, parts.join(', '));
-  if (done.left > 0 && !call.flags.quiet)
-    complain(`export: ${count(done.left, 'file')} in ${quoted(folder)} with no key (--prune removes them)`);
-  return left;
+  const counts = writeKeyDirectory(directory, values, prefix, invocation.flags.prune === true);
+  const parts = [`${formatCount(counts.written, 'file')} written`];
+  if (counts.unchanged > 0) parts.push(`${formatCount(counts.unchanged, 'file')} unchanged`);
+  if (counts.removed > 0) parts.push(`${formatCount(counts.removed, 'file')} removed`);
+  await printConfirmation(invocation, parts.join(', '));
+  if (counts.left > 0 && !invocation.flags.quiet)
+    printError(
+      `export: ${formatCount(counts.left, 'file')} in ${quoteIfNeeded(directory)} with no key (--prune removes them)`,
+    );
+  return leasedCount;
 }
 
-function pathOf({ key }: Exported, prefix: string): string {
+function pathOf({ key }: ExportedEntry, prefix: string): string {
   if (key.startsWith(prefix)) return key.slice(prefix.length);
   throw new UsageError(
-    `export: ${quoted(key)} does not begin with /: export such keys by themselves, with their prefix`,
+    `export: ${quoteIfNeeded(key)} does not begin with /: export such keys by themselves, with their prefix`,
   );
 }

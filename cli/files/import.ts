@@ -3,19 +3,26 @@ import { hashOfText } from '../../src/state/digest.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { batchesOf } from '../keys/batches.ts';
-import { hasName, keyPrefix } from '../keys/prefix.ts';
-import { type ClientVerb, clientVerb, confirm } from '../program/client-verb.ts';
-import { complain, count, PROGRESS_FLAG, Progress, print, quoted } from '../program/output.ts';
-import { type Call, UsageError } from '../program/verb.ts';
-import { namesOf } from './key-folder.ts';
-import { FORMATS, type Format, openSource, type Source } from './key-sources.ts';
+import { containsName, keyPrefix } from '../keys/prefix.ts';
+import { type ClientCommand, clientCommand, printConfirmation } from '../program/command-context.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
+import {
+  formatCount,
+  PROGRESS_FLAG,
+  ProgressReporter,
+  print,
+  printError,
+  quoteIfNeeded,
+} from '../program/output.ts';
+import { summariseProblems } from './key-directory.ts';
+import { FORMATS, type Format, type KeySource, openSource } from './key-sources.ts';
 
 /** What an import does to a key. */
-type KeyChange =
+type KeyWrite =
   | { readonly op: 'set'; readonly key: string; readonly value: string }
   | { readonly op: 'remove'; readonly key: string };
 
-export const importKeys: ClientVerb = clientVerb({
+export const importKeys: ClientCommand = clientCommand({
   name: 'import',
   hasSession: true,
   about: 'writes keys from a file, a folder or another store',
@@ -64,33 +71,36 @@ in the cluster, and its value in the source.
       about: 'print the numbers of keys as a JSON object, or with --compare one for each key',
     },
   },
-  words: [0, 1],
-  async perform(call, { client }) {
-    const [from = '-'] = call.words;
-    const { flags } = call;
+  arity: [0, 1],
+  async perform(invocation, { client }) {
+    const [from = '-'] = invocation.args;
+    const { flags } = invocation;
     if (from === '-' && process.stdin.isTTY)
       throw new UsageError('import: name a file or a folder, or give the keys on standard input');
-    const progress = new Progress(flags.progress === true);
-    const source = await unwritten(openSource(from, flags.prefix as string | undefined, formatIn(call)));
+    const progress = new ProgressReporter(flags.progress === true);
+    const source = await withNothingWrittenNote(
+      openSource(from, flags.prefix as string | undefined, parseFormatFlag(invocation)),
+    );
     try {
-      const prefix = prunedPrefix(source, call);
+      const prefix = prunedPrefix(source, invocation);
       if (source.isZeroBytes && !flags['allow-empty'])
         throw new UsageError(
           `import: ${source.name} is empty; check the command that should have written it, or add --allow-empty`,
         );
-      const survey = await unwritten(surveyOf(source, prefix !== undefined, progress));
-      const gone = prefix === undefined ? [] : await keysWithout(survey.keys, prefix, client);
-      if (survey.count === 0 && gone.length > 0)
+      const scan = await withNothingWrittenNote(scanSource(source, prefix !== undefined, progress));
+      const staleKeys = prefix === undefined ? [] : await findStaleKeys(scan.keys, prefix, client);
+      if (scan.count === 0 && staleKeys.length > 0)
         throw new UsageError(
-          `import: ${quoted(source.name)} has no files or settings, and --prune would remove all keys below ${quoted(prefix ?? '')}`,
+          `import: ${quoteIfNeeded(source.name)} has no files or settings, and --prune would remove all keys below ${quoteIfNeeded(prefix ?? '')}`,
         );
-      if (flags.compare) return await compareAll(wanted(source, survey), gone, client, call, survey.count);
-      const done = await writeAll(wanted(source, survey), gone, client, progress, survey.count);
+      if (flags.compare)
+        return await compareAll(writesFromSource(source, scan), staleKeys, client, invocation, scan.count);
+      const counts = await writeAll(writesFromSource(source, scan), staleKeys, client, progress, scan.count);
       progress.end();
-      if (survey.leased > 0 && !flags.quiet)
-        complain(`import: ${count(survey.leased, 'key')} skipped because of a lease in the source`);
-      if (flags.json) await print(JSON.stringify(done));
-      else await confirm(call, summary(done));
+      if (scan.leased > 0 && !flags.quiet)
+        printError(`import: ${formatCount(scan.leased, 'key')} skipped because of a lease in the source`);
+      if (flags.json) await print(JSON.stringify(counts));
+      else await printConfirmation(invocation, formatCounts(counts));
       return 0;
     } finally {
       progress.end();
@@ -99,26 +109,26 @@ in the cluster, and its value in the source.
   },
 });
 
-function formatIn({ flags: { format } }: Call): Format | undefined {
+function parseFormatFlag({ flags: { format } }: Invocation): Format | undefined {
   if (format === undefined) return undefined;
-  const known = FORMATS.find(name => name === format);
-  if (known !== undefined) return known;
+  const matched = FORMATS.find(name => name === format);
+  if (matched !== undefined) return matched;
   throw new UsageError(
-    `import: --format must be one of ${FORMATS.join(', ')}, not ${quoted(String(format))}`,
+    `import: --format must be one of ${FORMATS.join(', ')}, not ${quoteIfNeeded(String(format))}`,
   );
 }
 
 /** The prefix below which other keys are removed; undefined without --prune. */
-function prunedPrefix({ prefix }: Source, { flags }: Call): string | undefined {
+function prunedPrefix({ prefix }: KeySource, { flags }: Invocation): string | undefined {
   if (!flags.prune) return undefined;
   if (prefix === undefined) throw new UsageError('import: --prune needs a DIRECTORY or a configuration file');
-  if (hasName(prefix) || flags.yes || flags.compare) return keyPrefix(prefix);
-  const words = `import: --prune would remove all keys without a file here from ${quoted(prefix)}, the whole store`;
-  throw new UsageError(`${words}: limit it with --prefix, such as /app/, or add --yes`);
+  if (containsName(prefix) || flags.yes || flags.compare) return keyPrefix(prefix);
+  const message = `import: --prune would remove all keys without a file here from ${quoteIfNeeded(prefix)}, the whole store`;
+  throw new UsageError(`${message}: limit it with --prefix, such as /app/, or add --yes`);
 }
 
 /** Adds to an error that the store is unchanged. */
-async function unwritten<T>(work: Promise<T>): Promise<T> {
+async function withNothingWrittenNote<T>(work: Promise<T>): Promise<T> {
   try {
     return await work;
   } catch (error) {
@@ -129,7 +139,7 @@ async function unwritten<T>(work: Promise<T>): Promise<T> {
 }
 
 /** What is known of a source after it was read for the first time. */
-interface Survey {
+interface SourceScan {
   readonly count: number;
   readonly leased: number;
   /** All keys, if they are needed to find those to remove. */
@@ -139,178 +149,186 @@ interface Survey {
 }
 
 /** Reads the whole source. Throws if it has something that cannot be written. */
-async function surveyOf(source: Source, needsKeys: boolean, progress: Progress): Promise<Survey> {
+async function scanSource(
+  source: KeySource,
+  needsKeys: boolean,
+  progress: ProgressReporter,
+): Promise<SourceScan> {
   const keys = new Set<string>();
-  const faults: string[] = [];
-  const repeats = new Repeats();
-  let found = 0;
+  const problems: string[] = [];
+  const duplicates = new DuplicateDetector();
+  let keyCount = 0;
   let leased = 0;
   for await (const { key, fault, isLeased } of source.read()) {
-    if (fault !== undefined) faults.push(fault);
+    if (fault !== undefined) problems.push(fault);
     else if (isLeased) leased += 1;
     else {
-      found += 1;
-      repeats.add(key);
+      keyCount += 1;
+      duplicates.add(key);
       if (needsKeys) keys.add(key);
     }
-    progress.tell(() => `${count(found, 'key')} read`);
+    progress.update(() => `${formatCount(keyCount, 'key')} read`);
   }
-  if (faults.length > 0)
+  if (problems.length > 0)
     throw new UsageError(
-      `import: ${namesOf(faults)}; move files that are not configuration out of ${source.name}`,
+      `import: ${summariseProblems(problems)}; move files that are not configuration out of ${source.name}`,
     );
-  const marks = repeats.found();
+  const duplicateHashes = duplicates.duplicateHashes();
   const repeated = new Map<string, number>();
-  let at = 0;
-  if (marks.size > 0)
+  let index = 0;
+  if (duplicateHashes.size > 0)
     for await (const { key, isLeased } of source.read()) {
-      if (!isLeased && marks.has(markOf(key))) repeated.set(key, at);
-      at += 1;
+      if (!isLeased && duplicateHashes.has(hashKey(key))) repeated.set(key, index);
+      index += 1;
     }
-  return { count: found, leased, keys, repeated };
+  return { count: keyCount, leased, keys, repeated };
 }
 
 /** Finds keys that are there several times. Of each key it keeps 8 bytes, since a source can have many millions. */
-class Repeats {
-  #marks = new Float64Array(1_024);
+class DuplicateDetector {
+  #hashes = new Float64Array(1_024);
   #size = 0;
 
   add(key: string): void {
-    if (this.#size === this.#marks.length) {
+    if (this.#size === this.#hashes.length) {
       const larger = new Float64Array(this.#size * 2);
-      larger.set(this.#marks);
-      this.#marks = larger;
+      larger.set(this.#hashes);
+      this.#hashes = larger;
     }
-    this.#marks[this.#size] = markOf(key);
+    this.#hashes[this.#size] = hashKey(key);
     this.#size += 1;
   }
 
   /** The marks that were added more than once. Seldom, two keys have the same. */
-  found(): ReadonlySet<number> {
-    const sorted = this.#marks.subarray(0, this.#size).sort();
-    return new Set(sorted.filter((mark, at) => at > 0 && mark === sorted[at - 1]));
+  duplicateHashes(): ReadonlySet<number> {
+    const sorted = this.#hashes.subarray(0, this.#size).sort();
+    return new Set(sorted.filter((hash, index) => index > 0 && hash === sorted[index - 1]));
   }
 }
 
 /** A number of 53 bits for a key, nearly always another for another key. */
-function markOf(key: string): number {
+function hashKey(key: string): number {
   const { high, low } = hashOfText(key);
   return (high >>> 0) * 2 ** 21 + (low >>> 11);
 }
 
 /** The keys to write. If a key is there several times, the last value counts. */
-async function* wanted(source: Source, { repeated }: Survey): AsyncGenerator<KeyChange> {
-  let at = -1;
+async function* writesFromSource(source: KeySource, { repeated }: SourceScan): AsyncGenerator<KeyWrite> {
+  let index = -1;
   for await (const { key, value, isLeased } of source.read()) {
-    at += 1;
-    if (isLeased || (repeated.get(key) ?? at) !== at) continue;
-    if (value === undefined) throw new UsageError(`import: ${quoted(key)} is not text any more`);
+    index += 1;
+    if (isLeased || (repeated.get(key) ?? index) !== index) continue;
+    if (value === undefined) throw new UsageError(`import: ${quoteIfNeeded(key)} is not text any more`);
     yield { op: 'set', key, value };
   }
 }
 
 /** Writes all batches, and returns the numbers of keys. */
 async function writeAll(
-  sets: AsyncIterable<KeyChange>,
-  gone: readonly string[],
+  sets: AsyncIterable<KeyWrite>,
+  staleKeys: readonly string[],
   client: Client,
-  progress: Progress,
+  progress: ProgressReporter,
   total: number,
 ): Promise<{ imported: number; unchanged: number; removed: number }> {
-  const done = { imported: 0, unchanged: 0, removed: 0 };
+  const counts = { imported: 0, unchanged: 0, removed: 0 };
   try {
-    for await (const batch of batchesOf(changesOf(sets, gone), op => [op])) {
-      const changes = (await changesIn(batch, client)).map(({ op }) => op);
-      const removed = changes.filter(({ op }) => op === 'remove').length;
-      await write(changes, client);
-      done.imported += changes.length - removed;
-      done.removed += removed;
-      done.unchanged += batch.length - changes.length;
-      progress.tell(() => {
-        const [written] = count(done.imported + done.unchanged, 'key').split(' ');
-        return `${written} of ${count(total, 'key')} imported`;
+    for await (const batch of batchesOf(withRemovals(sets, staleKeys), op => [op])) {
+      const writes = (await effectiveWrites(batch, client)).map(({ op }) => op);
+      const removed = writes.filter(({ op }) => op === 'remove').length;
+      await writeBatch(writes, client);
+      counts.imported += writes.length - removed;
+      counts.removed += removed;
+      counts.unchanged += batch.length - writes.length;
+      progress.update(() => {
+        const [written] = formatCount(counts.imported + counts.unchanged, 'key').split(' ');
+        return `${written} of ${formatCount(total, 'key')} imported`;
       });
     }
-    return done;
+    return counts;
   } catch (error) {
     progress.end();
-    if (done.imported + done.removed > 0)
-      complain(`import: stopped after ${summary(done)}; run the import again`);
+    if (counts.imported + counts.removed > 0)
+      printError(`import: stopped after ${formatCounts(counts)}; run the import again`);
     throw error;
   }
 }
 
-function summary({ imported, unchanged, removed }: Readonly<Record<string, number>>): string {
-  const parts = [`${count(imported ?? 0, 'key')} imported`];
-  if (unchanged) parts.push(`${count(unchanged, 'key')} unchanged`);
-  if (removed) parts.push(`${count(removed, 'key')} removed`);
+function formatCounts({ imported, unchanged, removed }: Readonly<Record<string, number>>): string {
+  const parts = [`${formatCount(imported ?? 0, 'key')} imported`];
+  if (unchanged) parts.push(`${formatCount(unchanged, 'key')} unchanged`);
+  if (removed) parts.push(`${formatCount(removed, 'key')} removed`);
   return parts.join(', ');
 }
 
 /** Keys with this prefix that are not in the source. Keys with a lease are left out. */
-async function keysWithout(known: ReadonlySet<string>, prefix: string, client: Client): Promise<string[]> {
-  const gone: string[] = [];
+async function findStaleKeys(
+  sourceKeys: ReadonlySet<string>,
+  prefix: string,
+  client: Client,
+): Promise<string[]> {
+  const staleKeys: string[] = [];
   for await (const { key, lease } of client.list(prefix, { values: true }))
-    if (lease === undefined && !known.has(key)) gone.push(key);
-  return gone;
+    if (lease === undefined && !sourceKeys.has(key)) staleKeys.push(key);
+  return staleKeys;
 }
 
-async function* changesOf(
-  sets: AsyncIterable<KeyChange>,
-  gone: readonly string[],
-): AsyncGenerator<KeyChange> {
+async function* withRemovals(
+  sets: AsyncIterable<KeyWrite>,
+  staleKeys: readonly string[],
+): AsyncGenerator<KeyWrite> {
   yield* sets;
-  for (const key of gone) yield { op: 'remove', key };
+  for (const key of staleKeys) yield { op: 'remove', key };
 }
 
 /** The operations of a batch that would change something, each with the value that the key has now. */
-async function changesIn(
-  batch: readonly KeyChange[],
+async function effectiveWrites(
+  batch: readonly KeyWrite[],
   client: Client,
-): Promise<{ readonly op: KeyChange; readonly now: string | null }[]> {
-  const found = await client.getMany(batch.map(({ key }) => key));
-  return batch.flatMap((op, at) => {
-    const { value: now = null, lease } = found[at] ?? {};
+): Promise<{ readonly op: KeyWrite; readonly now: string | null }[]> {
+  const currentEntries = await client.getMany(batch.map(({ key }) => key));
+  return batch.flatMap((op, index) => {
+    const { value: now = null, lease } = currentEntries[index] ?? {};
     // A key with a lease has to be written even if the value is the same: otherwise it would end with the lease.
-    const isChange = op.op === 'remove' ? now !== null : now !== op.value || lease !== undefined;
-    return isChange ? [{ op, now }] : [];
+    const isEffective = op.op === 'remove' ? now !== null : now !== op.value || lease !== undefined;
+    return isEffective ? [{ op, now }] : [];
   });
 }
 
 /** Prints what an import would change, and resolves with the exit status. */
 async function compareAll(
-  sets: AsyncIterable<KeyChange>,
-  gone: readonly string[],
+  sets: AsyncIterable<KeyWrite>,
+  staleKeys: readonly string[],
   client: Client,
-  call: Call,
+  invocation: Invocation,
   total: number,
 ): Promise<number> {
   let isEqual = true;
-  for await (const batch of batchesOf(changesOf(sets, gone), op => [op])) {
-    for (const { op, now } of await changesIn(batch, client)) {
+  for await (const batch of batchesOf(withRemovals(sets, staleKeys), op => [op])) {
+    for (const { op, now } of await effectiveWrites(batch, client)) {
       isEqual = false;
       const value = op.op === 'remove' ? null : op.value;
       const state =
         value === null ? 'extra' : now === null ? 'missing' : now === value ? 'leased' : 'different';
-      if (call.flags.json) await print(JSON.stringify({ state, key: op.key, now, value }));
-      else if (!call.flags.quiet)
+      if (invocation.flags.json) await print(JSON.stringify({ state, key: op.key, now, value }));
+      else if (!invocation.flags.quiet)
         await print(
-          [state, ...[op.key, now, value].map(text => (text === null ? '' : quoted(text)))].join('\t'),
+          [state, ...[op.key, now, value].map(text => (text === null ? '' : quoteIfNeeded(text)))].join('\t'),
         );
     }
   }
-  if (isEqual) await confirm(call, `${count(total, 'key')} compared: equal`);
+  if (isEqual) await printConfirmation(invocation, `${formatCount(total, 'key')} compared: equal`);
   return isEqual ? 0 : 1;
 }
 
 /** Writes a batch in one revision; before stage 4, which has no transactions, one key after the other. */
-async function write(changes: readonly KeyChange[], client: Client): Promise<void> {
-  if (changes.length === 0) return;
+async function writeBatch(writes: readonly KeyWrite[], client: Client): Promise<void> {
+  if (writes.length === 0) return;
   try {
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    await client.txn({ then: changes });
+    await client.txn({ then: writes });
   } catch (error) {
     if (!(error instanceof ClientError) || error.code !== 'WRONG_STAGE') throw error;
-    for (const { op, ...fields } of changes) await client.request(op, fields);
+    for (const { op, ...fields } of writes) await client.request(op, fields);
   }
 }

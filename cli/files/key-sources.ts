@@ -1,29 +1,29 @@
 import { isUtf8 } from 'node:buffer';
 import { statSync } from 'node:fs';
-import { unzipped } from '../../src/disk/backup-file.ts';
-import { valueFor } from '../../src/wire/binary-value.ts';
+import { gunzipIfNeeded } from '../../src/disk/backup-file.ts';
+import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
-import { jsonFault, lineAt, whyNotJson } from '../../src/wire/json-fault.ts';
+import { describeJsonFault, findJsonFault, lineAt } from '../../src/wire/json-fault.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { decodeText, textLines } from '../../src/wire/text-file.ts';
-import { folderPrefix, keyBelow } from '../keys/prefix.ts';
-import { quoted } from '../program/output.ts';
-import { UsageError } from '../program/verb.ts';
+import { directoryPrefix, joinKey } from '../keys/prefix.ts';
+import { UsageError } from '../program/command-spec.ts';
+import { quoteIfNeeded } from '../program/output.ts';
 import { jsonObjects } from './json-objects.ts';
-import { filesIn } from './key-folder.ts';
+import { readKeyFiles } from './key-directory.ts';
 import { RepeatableInput } from './repeatable-input.ts';
 import {
-  MOST_SETTINGS,
+  MAX_SETTINGS_CHARS,
+  parseSettings,
   SETTING_FORMATS,
   type SettingFormat,
   SettingsError,
   settingFormatOf,
-  settingsIn,
 } from './settings.ts';
 
 /** A key of a source, before it is written. */
-export interface Item {
+export interface SourceItem {
   readonly key: string;
   /** Undefined if a file is not text. */
   readonly value: string | undefined;
@@ -34,13 +34,13 @@ export interface Item {
 }
 
 /** Keys to import. They can be read several times, and are not kept in memory. */
-export interface Source {
+export interface KeySource {
   readonly name: string;
   /** The prefix below which the source has all keys, so that others can be removed; undefined for an export. */
   readonly prefix: string | undefined;
   /** True for a file or pipe without any content, which is what a failed command leaves. */
   readonly isZeroBytes: boolean;
-  read(): AsyncIterable<Item>;
+  read(): AsyncIterable<SourceItem>;
   close(): Promise<void>;
 }
 
@@ -50,24 +50,24 @@ export type Format = SettingFormat | (typeof EXPORT_FORMATS)[number];
 export const FORMATS: readonly Format[] = [...SETTING_FORMATS, ...EXPORT_FORMATS];
 
 /** How the keys are found in a text: those of `raftline` are JSON lines, or JSON objects with line breaks, or a list. */
-type Shape = SettingFormat | 'lines' | 'objects' | 'consul' | 'etcd';
+type InputLayout = SettingFormat | 'lines' | 'objects' | 'consul' | 'etcd';
 
 /** The beginning of a backup: a checksum and the first record. */
-const BACKUP = /^[0-9a-f]{8} \{"format":/;
+const BACKUP_HEADER = /^[0-9a-f]{8} \{"format":/;
 /** The number of characters that are enough to recognise the format. */
-const BEGINNING = 4_096;
+const SNIFF_CHARS = 4_096;
 /** The most characters of an object with a key. White space and escapes may double it. */
-const LONGEST = 2 * LIMITS.line;
+const MAX_OBJECT_CHARS = 2 * LIMITS.line;
 /** `etcdctl -w json` prints a header and the keys. Both are searched for before the first list. */
-const ETCD = /^\s*\{[^[\]]*"header"\s*:\s*\{[^[\]]*"kvs"\s*:\s*\[/;
+const ETCD_REPLY_START = /^\s*\{[^[\]]*"header"\s*:\s*\{[^[\]]*"kvs"\s*:\s*\[/;
 /** An answer of etcd that has no keys. `jq -S` puts its count first. */
-const ETCD_NOTHING =
+const ETCD_EMPTY_REPLY =
   /^\s*\{\s*(?:"count"\s*:\s*"?0"?\s*,\s*)?"header"\s*:\s*\{\s*(?:"(?:cluster_id|member_id|revision|raft_term)"\s*:\s*[\w"]+\s*,?\s*)*\}(?:\s*,\s*"(?:count|more)"\s*:\s*[\w"]+)*\s*\}\s*$/;
 /** An empty list, or the start of a list of objects. */
 const JSON_LIST = /^\[\s*(?:\]\s*$|\{\s*")/;
 /** Base64 that a tool has broken into lines, usually of 60, 64 or 76 characters. */
-const WRAPPED = /^[^\r\n]{60,}\r?\n./;
-const END_OF_ETCD = /^\s*\](?:\s*,\s*"\w+"\s*:\s*[\w"]+)*\s*\}\s*$/;
+const WRAPPED_BASE64 = /^[^\r\n]{60,}\r?\n./;
+const ETCD_REPLY_END = /^\s*\](?:\s*,\s*"\w+"\s*:\s*[\w"]+)*\s*\}\s*$/;
 
 /**
  * Opens a file, standard input (`-`), or a folder. The format is recognised by the name of the file and by its text.
@@ -77,31 +77,37 @@ export async function openSource(
   from: string,
   prefix: string | undefined,
   format: Format | undefined,
-): Promise<Source> {
+): Promise<KeySource> {
   if (from !== '-' && statSync(from).isDirectory()) {
     if (format !== undefined)
       throw new UsageError('import: --format is for a file; each file of a folder is a value');
-    return folderSource(from, folderPrefix(prefix ?? '/'));
+    return directorySource(from, directoryPrefix(prefix ?? '/'));
   }
   const name = from === '-' ? 'standard input' : from;
   const input = await RepeatableInput.open(from);
   const bytes = () => unzippedFile(input, name);
   const text = () => decodeText(bytes(), name);
   const lines = () => textLines(bytes(), name, LIMITS.line);
-  const shape = await shapeOf(from, format, text);
-  const isSettings = (SETTING_FORMATS as readonly string[]).includes(shape);
-  const above = prefix ?? (isSettings ? '/' : '');
-  async function* read(): AsyncGenerator<Item> {
+  const layout = await detectLayout(from, format, text);
+  const isSettings = (SETTING_FORMATS as readonly string[]).includes(layout);
+  const effectivePrefix = prefix ?? (isSettings ? '/' : '');
+  async function* read(): AsyncGenerator<SourceItem> {
     const items = isSettings
-      ? settingItems(text(), shape as SettingFormat, name)
-      : shape === 'lines'
+      ? settingItems(text(), layout as SettingFormat, name)
+      : layout === 'lines'
         ? lineItems(lines())
-        : objectItems(text(), shape as 'objects' | 'consul' | 'etcd');
-    for await (const { place, ...item } of items)
-      yield checked({ ...item, key: keyBelow(above, item.key) }, place);
+        : objectItems(text(), layout as 'objects' | 'consul' | 'etcd');
+    for await (const { location: place, ...item } of items)
+      yield validateItem({ ...item, key: joinKey(effectivePrefix, item.key) }, place);
   }
   const isZeroBytes = await isEmpty(bytes());
-  return { name, prefix: isSettings ? above : undefined, isZeroBytes, read, close: () => input.close() };
+  return {
+    name,
+    prefix: isSettings ? effectivePrefix : undefined,
+    isZeroBytes,
+    read,
+    close: () => input.close(),
+  };
 }
 
 async function isEmpty(chunks: AsyncIterable<Buffer>): Promise<boolean> {
@@ -111,7 +117,7 @@ async function isEmpty(chunks: AsyncIterable<Buffer>): Promise<boolean> {
 
 async function* unzippedFile(input: RepeatableInput, name: string): AsyncGenerator<Buffer> {
   try {
-    yield* unzipped(input.read());
+    yield* gunzipIfNeeded(input.read());
   } catch (error) {
     const { code = '', message } = error as NodeJS.ErrnoException;
     throw code.startsWith('Z_')
@@ -120,84 +126,91 @@ async function* unzippedFile(input: RepeatableInput, name: string): AsyncGenerat
   }
 }
 
-function folderSource(folder: string, prefix: string): Source {
+function directorySource(directory: string, prefix: string): KeySource {
   return {
-    name: folder,
+    name: directory,
     prefix,
     isZeroBytes: false,
     async *read() {
-      for (const { path, ...item } of filesIn(folder)) yield checked({ ...item, key: prefix + path }, path);
+      for (const { path, ...item } of readKeyFiles(directory))
+        yield validateItem({ ...item, key: prefix + path }, path);
     },
     async close() {},
   };
 }
 
 /** An item with its place in the source, for error messages: `line 3`, `db/host`. */
-interface Placed extends Item {
-  readonly place: string;
+interface LocatedItem extends SourceItem {
+  readonly location: string;
 }
 
 /** Throws if a node would refuse this key or value. */
-function checked(item: Item, place: string): Item {
+function validateItem(item: SourceItem, location: string): SourceItem {
   try {
     keyField.check(item.key, 'key', 0);
     if (item.value !== undefined) valueField.check(item.value, 'value', 0);
     return item;
   } catch (error) {
     if (!(error instanceof RaftlineError)) throw error;
-    throw new UsageError(`import: ${place}: ${error.message} (${error.code})`);
+    throw new UsageError(`import: ${location}: ${error.message} (${error.code})`);
   }
 }
 
-async function shapeOf(
+async function detectLayout(
   from: string,
   format: Format | undefined,
   text: () => AsyncIterable<string>,
-): Promise<Shape> {
+): Promise<InputLayout> {
   if (format !== undefined && format !== 'raftline') return format;
-  const byName = format === undefined ? settingFormatOf(from) : undefined;
-  const beginning = await beginningOf(text());
-  if (byName !== undefined && !(await isExport(beginning, text(), byName))) return byName;
-  if (beginning === '') return 'lines';
-  if (BACKUP.test(beginning)) {
-    const file = from === '-' ? 'FILE' : quoted(from);
-    const remedy = `import its keys with raftline export --from ${file} | raftline import`;
-    throw new UsageError(`import: this is what raftline backup has saved: ${remedy}`);
+  const formatByName = format === undefined ? settingFormatOf(from) : undefined;
+  const head = await readHead(text());
+  if (formatByName !== undefined && !(await isExport(head, text(), formatByName))) return formatByName;
+  if (head === '') return 'lines';
+  if (BACKUP_HEADER.test(head)) {
+    const file = from === '-' ? 'FILE' : quoteIfNeeded(from);
+    const hint = `import its keys with raftline export --from ${file} | raftline import`;
+    throw new UsageError(`import: this is what raftline backup has saved: ${hint}`);
   }
-  if (format === undefined && (ETCD.test(beginning) || ETCD_NOTHING.test(beginning))) return 'etcd';
+  if (format === undefined && (ETCD_REPLY_START.test(head) || ETCD_EMPTY_REPLY.test(head))) return 'etcd';
   // A list of keys begins with an object. Other text after the bracket is a section of an INI or TOML file.
-  if (/^\[\s*(?:[{\]]|$)/.test(beginning)) return format === undefined ? shapeOfList(text()) : 'objects';
-  if (!beginning.startsWith('{')) {
-    const line = quoted(beginning.split('\n', 1)[0]?.trimEnd().slice(0, 60) ?? '');
-    const remedy = `if it is a configuration file, name its format with --format (${SETTING_FORMATS.join(', ')})`;
-    throw new UsageError(`import: line 1 is not a JSON object: ${line}; ${remedy}`);
+  if (/^\[\s*(?:[{\]]|$)/.test(head)) return format === undefined ? detectListLayout(text()) : 'objects';
+  if (!head.startsWith('{')) {
+    const line = quoteIfNeeded(head.split('\n', 1)[0]?.trimEnd().slice(0, 60) ?? '');
+    const hint = `if it is a configuration file, name its format with --format (${SETTING_FORMATS.join(', ')})`;
+    throw new UsageError(`import: line 1 is not a JSON object: ${line}; ${hint}`);
   }
-  for await (const { text: first } of jsonObjects(text(), LONGEST)) {
-    const { key, value } = (parsed(first) ?? {}) as Record<string, unknown>;
+  for await (const { text: first } of jsonObjects(text(), MAX_OBJECT_CHARS)) {
+    const { key, value } = (tryParseJson(first) ?? {}) as Record<string, unknown>;
     if (format === undefined && (key === undefined || value === undefined)) return 'json';
     // Lines can also end with a carriage return alone.
-    return first.includes('\n') || /\r(?!\n)/.test(beginning) ? 'objects' : 'lines';
+    return first.includes('\n') || /\r(?!\n)/.test(head) ? 'objects' : 'lines';
   }
   return 'json';
 }
 
 /** Whether a file that is named like a configuration file holds an export, as after `raftline export > prod.env`. */
 async function isExport(
-  beginning: string,
+  head: string,
   text: AsyncIterable<string>,
-  byName: SettingFormat,
+  formatByName: SettingFormat,
 ): Promise<boolean> {
-  if ([BACKUP, ETCD, ETCD_NOTHING, JSON_LIST].some(pattern => pattern.test(beginning))) return true;
-  if (!beginning.startsWith('{')) return false;
+  if ([BACKUP_HEADER, ETCD_REPLY_START, ETCD_EMPTY_REPLY, JSON_LIST].some(pattern => pattern.test(head)))
+    return true;
+  if (!head.startsWith('{')) return false;
   let objects = 0;
   try {
-    for await (const object of jsonObjects(text, LONGEST)) {
+    for await (const object of jsonObjects(text, MAX_OBJECT_CHARS)) {
       objects += 1;
       if (objects > 1) return true;
-      const { key, value, lease: _, ...others } = (parsed(object.text) ?? {}) as Record<string, unknown>;
+      const {
+        key,
+        value,
+        lease: _,
+        ...others
+      } = (tryParseJson(object.text) ?? {}) as Record<string, unknown>;
       if (typeof key !== 'string' || typeof value !== 'string') return false;
       // One JSON object is also valid YAML, whose other settings must not be dropped.
-      if (byName !== 'yaml' || Object.keys(others).length === 0) return true;
+      if (formatByName !== 'yaml' || Object.keys(others).length === 0) return true;
     }
   } catch (error) {
     if (!(error instanceof UsageError)) throw error;
@@ -206,13 +219,13 @@ async function isExport(
 }
 
 /** The first characters of a text after white space. */
-async function beginningOf(text: AsyncIterable<string>): Promise<string> {
-  let beginning = '';
-  for await (const piece of text) {
-    beginning = (beginning + piece).trimStart();
-    if (beginning.length >= BEGINNING) break;
+async function readHead(text: AsyncIterable<string>): Promise<string> {
+  let head = '';
+  for await (const chunk of text) {
+    head = (head + chunk).trimStart();
+    if (head.length >= SNIFF_CHARS) break;
   }
-  return beginning.slice(0, BEGINNING);
+  return head.slice(0, SNIFF_CHARS);
 }
 
 /**
@@ -221,11 +234,11 @@ async function beginningOf(text: AsyncIterable<string>): Promise<string> {
  * is the base64 of text. Values such as `true` and `8080` are base64 too, of other bytes: if the list has nothing else,
  * the user has to choose.
  */
-async function shapeOfList(text: AsyncIterable<string>): Promise<'objects' | 'consul'> {
+async function detectListLayout(text: AsyncIterable<string>): Promise<'objects' | 'consul'> {
   let isEncoded = false;
   let isAmbiguous = false;
-  for await (const object of jsonObjects(text, LONGEST)) {
-    const item = parsed(object.text) as Record<string, unknown> | undefined;
+  for await (const object of jsonObjects(text, MAX_OBJECT_CHARS)) {
+    const item = tryParseJson(object.text) as Record<string, unknown> | undefined;
     if (item === undefined) continue; // it is refused when it is read
     if ('flags' in item || 'Flags' in item || 'Key' in item) return 'consul';
     const { value = null } = item;
@@ -233,9 +246,9 @@ async function shapeOfList(text: AsyncIterable<string>): Promise<'objects' | 'co
     if (value !== null) {
       if (typeof value !== 'string' || 'lease' in item) return 'objects';
       const unwrapped = value.replace(/\r?\n/g, '');
-      const bytes = decoded(unwrapped);
+      const bytes = decodeBase64(unwrapped);
       if (bytes.toString('base64') !== unwrapped) return 'objects';
-      if (unwrapped === value || WRAPPED.test(value)) isAmbiguous ||= !isUtf8(bytes);
+      if (unwrapped === value || WRAPPED_BASE64.test(value)) isAmbiguous ||= !isUtf8(bytes);
       // A word with a newline, as `echo` writes it, is more likely than the base64 of unprintable bytes.
       else if (!isPrintable(bytes)) return 'objects';
     }
@@ -251,7 +264,7 @@ function isPrintable(bytes: Buffer): boolean {
   return bytes.length > 0 && isUtf8(bytes) && !/[^\P{Cc}\t\r\n]/u.test(bytes.toString());
 }
 
-function parsed(text: string): unknown {
+function tryParseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
@@ -260,20 +273,21 @@ function parsed(text: string): unknown {
 }
 
 async function* settingItems(
-  pieces: AsyncIterable<string>,
+  chunks: AsyncIterable<string>,
   format: SettingFormat,
   name: string,
-): AsyncGenerator<Placed> {
+): AsyncGenerator<LocatedItem> {
   let text = '';
-  for await (const piece of pieces) {
-    text += piece;
-    if (text.length > MOST_SETTINGS)
+  for await (const chunk of chunks) {
+    text += chunk;
+    if (text.length > MAX_SETTINGS_CHARS)
       throw new UsageError(
-        `import: ${name} is longer than ${MOST_SETTINGS} characters: split it, or write JSON lines`,
+        `import: ${name} is longer than ${MAX_SETTINGS_CHARS} characters: split it, or write JSON lines`,
       );
   }
   try {
-    for (const [key, value] of await settingsIn(text, format)) yield { place: quoted(key), key, value };
+    for (const [key, value] of await parseSettings(text, format))
+      yield { location: quoteIfNeeded(key), key, value };
   } catch (error) {
     if (!(error instanceof SettingsError)) throw error;
     throw new UsageError(`import: ${name} cannot be read as ${format}: ${error.message}`);
@@ -281,42 +295,45 @@ async function* settingItems(
 }
 
 /** The items of `raftline export`: one JSON object on each line. */
-async function* lineItems(lines: AsyncIterable<string>): AsyncGenerator<Placed> {
-  let number = 0;
+async function* lineItems(lines: AsyncIterable<string>): AsyncGenerator<LocatedItem> {
+  let lineNumber = 0;
   for await (const line of lines) {
-    number += 1;
+    lineNumber += 1;
     if (/^[ \t\r]*$/.test(line)) continue;
-    if (!/^[ \t]*\{/.test(line)) throw bad(number, `is not a JSON object: ${quoted(line.slice(0, 60))}`);
-    yield exported(line, number);
+    if (!/^[ \t]*\{/.test(line))
+      throw lineError(lineNumber, `is not a JSON object: ${quoteIfNeeded(line.slice(0, 60))}`);
+    yield parseExportedItem(line, lineNumber);
   }
 }
 
 /** The items of a list, or of objects with line breaks. */
 async function* objectItems(
   text: AsyncIterable<string>,
-  shape: 'objects' | 'consul' | 'etcd',
-): AsyncGenerator<Placed> {
+  layout: 'objects' | 'consul' | 'etcd',
+): AsyncGenerator<LocatedItem> {
   const objects =
-    shape === 'etcd' ? jsonObjects(listOfEtcd(text), LONGEST, END_OF_ETCD) : jsonObjects(text, LONGEST);
+    layout === 'etcd'
+      ? jsonObjects(etcdKeyList(text), MAX_OBJECT_CHARS, ETCD_REPLY_END)
+      : jsonObjects(text, MAX_OBJECT_CHARS);
   for await (const object of objects) {
-    if (shape === 'objects') yield exported(object.text, object.line);
+    if (layout === 'objects') yield parseExportedItem(object.text, object.line);
     else {
-      const item = fieldsOf(object.text, object.line);
-      const placed = shape === 'etcd' ? etcdItem(item, object.line) : consulItem(item, object.line);
-      if (placed !== undefined) yield placed;
+      const item = parseObject(object.text, object.line);
+      const located = layout === 'etcd' ? etcdItem(item, object.line) : consulItem(item, object.line);
+      if (located !== undefined) yield located;
     }
   }
 }
 
 /** The list of keys in an answer of etcd, without the text before it. An answer without keys has no list. */
-async function* listOfEtcd(text: AsyncIterable<string>): AsyncGenerator<string> {
+async function* etcdKeyList(text: AsyncIterable<string>): AsyncGenerator<string> {
   let head: string | undefined = '';
-  for await (const piece of text) {
+  for await (const chunk of text) {
     if (head === undefined) {
-      yield piece;
+      yield chunk;
       continue;
     }
-    head += piece;
+    head += chunk;
     const start = head.indexOf('[');
     if (start === -1) continue;
     // The lines before the list are kept, so that later ones have their number.
@@ -325,47 +342,50 @@ async function* listOfEtcd(text: AsyncIterable<string>): AsyncGenerator<string> 
   }
 }
 
-function fieldsOf(text: string, line: number): Readonly<Record<string, unknown>> {
+function parseObject(text: string, line: number): Readonly<Record<string, unknown>> {
   try {
     return JSON.parse(text);
   } catch {
-    if (!text.includes('\n')) throw bad(line, `is not JSON${whyNotJson(text)}`);
-    const { at = 0, why = 'it is too deep' } = jsonFault(text) ?? {};
-    throw bad(line + lineAt(text, at) - 1, `is not JSON: ${why}`);
+    if (!text.includes('\n')) throw lineError(line, `is not JSON${describeJsonFault(text)}`);
+    const { at: offset = 0, why = 'it is too deep' } = findJsonFault(text) ?? {};
+    throw lineError(line + lineAt(text, offset) - 1, `is not JSON: ${why}`);
   }
 }
 
-function exported(text: string, line: number): Placed {
-  const { key, value, lease } = fieldsOf(text, line);
+function parseExportedItem(text: string, line: number): LocatedItem {
+  const { key, value, lease } = parseObject(text, line);
   if (typeof key !== 'string' || typeof value !== 'string')
-    throw bad(line, 'is not an object with "key" and "value", both strings');
-  return { place: `line ${line}`, key, value, isLeased: lease !== undefined && lease !== null };
+    throw lineError(line, 'is not an object with "key" and "value", both strings');
+  return { location: `line ${line}`, key, value, isLeased: lease !== undefined && lease !== null };
 }
 
-function etcdItem({ key, value = '', lease }: Readonly<Record<string, unknown>>, line: number): Placed {
-  const name = decoded(key);
-  if (!isUtf8(name)) throw bad(line, 'has a key that is not text (UTF-8)');
+function etcdItem({ key, value = '', lease }: Readonly<Record<string, unknown>>, line: number): LocatedItem {
+  const name = decodeBase64(key);
+  if (!isUtf8(name)) throw lineError(line, 'has a key that is not text (UTF-8)');
   // etcd writes numbers of 64 bits as texts in its gateway, where "0" is no lease.
-  return { ...encoded(name.toString(), value, line), isLeased: lease !== undefined && Number(lease) !== 0 };
+  return {
+    ...base64Item(name.toString(), value, line),
+    isLeased: lease !== undefined && Number(lease) !== 0,
+  };
 }
 
 /** An item of `consul kv export`, or of Consul's HTTP interface, whose names begin with capitals. */
-function consulItem(item: Readonly<Record<string, unknown>>, line: number): Placed | undefined {
+function consulItem(item: Readonly<Record<string, unknown>>, line: number): LocatedItem | undefined {
   const { Key, Value, key = Key, value = Value } = item;
   // In Consul, a folder is a key without a value. Here a folder needs no key.
   if (typeof key === 'string' && key.endsWith('/') && !value) return undefined;
-  if (typeof key !== 'string') throw bad(line, 'has no "key", unlike those of consul kv export');
-  return encoded(key, value ?? '', line);
+  if (typeof key !== 'string') throw lineError(line, 'has no "key", unlike those of consul kv export');
+  return base64Item(key, value ?? '', line);
 }
 
-function encoded(key: string, value: unknown, line: number): Placed {
-  return { place: `line ${line}`, key, value: valueFor(decoded(value)) };
+function base64Item(key: string, value: unknown, line: number): LocatedItem {
+  return { location: `line ${line}`, key, value: encodeBinaryValue(decodeBase64(value)) };
 }
 
-function decoded(text: unknown): Buffer {
+function decodeBase64(text: unknown): Buffer {
   return Buffer.from(String(text), 'base64');
 }
 
-function bad(number: number, words: string): UsageError {
-  return new UsageError(`import: line ${number} ${words}`);
+function lineError(lineNumber: number, message: string): UsageError {
+  return new UsageError(`import: line ${lineNumber} ${message}`);
 }

@@ -1,21 +1,26 @@
 import { readFileSync } from 'node:fs';
-import { SEPARATORS } from '../../client/addresses.ts';
+import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
 import { type Client, ClientError, type ClientOptions, connect } from '../../client/client.ts';
-import { passwordFrom, userIn } from '../../client/login.ts';
-import { isSystemError, RaftlineError, systemWords } from '../../src/wire/errors.ts';
-import { typedSecret } from '../access/access.ts';
+import { parseAddressUser, readPasswordFile } from '../../client/login.ts';
+import { describeSystemError, isSystemError, RaftlineError } from '../../src/wire/errors.ts';
+import { promptSecret } from '../access/access.ts';
 import { keyPrefix } from '../keys/prefix.ts';
-import { clientVerb, type Session, sayNo, untilStopped } from '../program/client-verb.ts';
-import { complain, count, exitStatus, print, quoted } from '../program/output.ts';
-import { type Call, UsageError } from '../program/verb.ts';
-import { differences } from './compared-copy.ts';
-import { CopiedPrefix } from './copied-prefix.ts';
-import { changesSince, Mirror, MirrorRefused, positionOf } from './mirroring.ts';
+import {
+  type CommandContext,
+  clientCommand,
+  reportNoResult,
+  runUntilStopped,
+} from '../program/command-context.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { exitStatus, formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
+import { compareWithSource } from './mirror-compare.ts';
+import { countChangesSince, Mirror, MirrorConfigError, readPosition } from './mirroring.ts';
+import { PrefixMapping } from './prefix-mapping.ts';
 
 /** Milliseconds between two reports, if there is something to report. */
-const EVERY = 60_000;
+const REPORT_INTERVAL_MS = 60_000;
 
-export const mirror = clientVerb({
+export const mirror = clientCommand({
   name: 'mirror',
   staysConnected: true,
   about: 'copies a prefix into another cluster, and follows its changes',
@@ -57,29 +62,29 @@ The flags --address, --user and --tls-… are for the cluster that is copied. Th
     'to-tls-key': { type: 'string', value: 'FILE', about: 'its key (RAFTLINE_TO_TLS_KEY)' },
     json: { type: 'boolean', about: 'print each report as a JSON object' },
   },
-  words: [1, 1],
-  async perform(call, session) {
-    const [given = ''] = call.words;
-    const { as, status, compare } = call.flags;
+  arity: [1, 1],
+  async perform(invocation, context) {
+    const [prefixArg = ''] = invocation.args;
+    const { as, status, compare } = invocation.flags;
     if (status && compare) throw new UsageError('mirror: give --status or --compare, not both');
-    if (given === '' && as !== undefined)
+    if (prefixArg === '' && as !== undefined)
       throw new UsageError('mirror: with --as, write / for all keys that begin with a slash');
-    const prefix = new CopiedPrefix(keyPrefix(given), keyPrefix(String(as ?? given)));
-    const target = await targetFor(call);
+    const mapping = new PrefixMapping(keyPrefix(prefixArg), keyPrefix(String(as ?? prefixArg)));
+    const target = await connectToTarget(invocation);
     try {
-      if (status) return await printStatus(call, session, target, prefix);
-      if (compare) return await printDifferences(call, session, target, prefix);
-      return await follow(call, session, target, prefix);
+      if (status) return await printStatus(invocation, context, target, mapping);
+      if (compare) return await printDifferences(invocation, context, target, mapping);
+      return await runMirror(invocation, context, target, mapping);
     } catch (error) {
-      if (error instanceof MirrorRefused) {
-        complain(`mirror ${quoted(given)}: ${error.message}`);
+      if (error instanceof MirrorConfigError) {
+        printError(`mirror ${quoteIfNeeded(prefixArg)}: ${error.message}`);
         return 1;
       }
-      const isOfTarget = error instanceof ClientError && error.address === target.address;
-      if (!isOfTarget || error.address === session.client.address) throw error;
+      const isTargetError = error instanceof ClientError && error.address === target.address;
+      if (!isTargetError || error.address === context.client.address) throw error;
       // The usual advice is about --address and --user, which are for the other cluster.
       const advice = error.code === 'UNAUTHENTICATED' ? '; the user there is --to-user' : '';
-      complain(`mirror ${quoted(given)}: --to ${target.address}: ${error.message}${advice}`);
+      printError(`mirror ${quoteIfNeeded(prefixArg)}: --to ${target.address}: ${error.message}${advice}`);
       return exitStatus(error.code);
     } finally {
       await target.close();
@@ -87,126 +92,146 @@ The flags --address, --user and --tls-… are for the cluster that is copied. Th
   },
 });
 
-async function follow(call: Call, session: Session, target: Client, prefix: CopiedPrefix): Promise<number> {
-  const { client: source } = session;
-  const name = `mirror ${quoted(prefix.from)}`;
-  const say = async (
+async function runMirror(
+  invocation: Invocation,
+  context: CommandContext,
+  target: Client,
+  mapping: PrefixMapping,
+): Promise<number> {
+  const { client: source } = context;
+  const name = `mirror ${quoteIfNeeded(mapping.from)}`;
+  const printEvent = async (
     event: 'continues' | 'compared' | 'progress',
     report: Readonly<Record<string, unknown>>,
-    words: string,
+    message: string,
   ) => {
-    if (call.flags.json) await print(JSON.stringify({ time: new Date().toISOString(), event, ...report }));
-    else if (!call.flags.quiet) await print(`${new Date().toISOString()} ${words}`);
+    if (invocation.flags.json)
+      await print(JSON.stringify({ time: new Date().toISOString(), event, ...report }));
+    else if (!invocation.flags.quiet) await print(`${new Date().toISOString()} ${message}`);
   };
-  const copying = new Mirror({
+  const runner = new Mirror({
     source,
     target,
-    prefix,
-    overwrites: call.flags.overwrite === true,
+    prefix: mapping,
+    overwrites: invocation.flags.overwrite === true,
     events: {
-      waits: who => complain(`${name}: ${who} makes this copy; this mirror waits for its turn`),
-      continues: rev => void say('continues', { rev }, `continues after revision ${rev}`),
-      compared: changes => {
+      onWaiting: leaderName =>
+        printError(`${name}: ${leaderName} makes this copy; this mirror waits for its turn`),
+      onResumed: rev => void printEvent('continues', { rev }, `continues after revision ${rev}`),
+      onResynced: changes => {
         const { written, removed } = changes;
-        const words = `${comparedWords(changes)}, ${written} written, ${removed} removed`;
-        void say('compared', { ...changes, rev: copying.done.rev }, words);
+        const message = `${describeComparison(changes)}, ${written} written, ${removed} removed`;
+        void printEvent('compared', { ...changes, rev: runner.progress.rev }, message);
       },
-      interrupted: error => complain(`${name}: ${error.message}; the mirror tries again`),
+      onRetry: error => printError(`${name}: ${error.message}; the mirror tries again`),
     },
   });
-  let reported = '';
+  let lastReported = '';
   const report = async () => {
-    if (!copying.isActive) return;
-    const { rev, written, removed } = copying.done;
-    const behind = await changesSince(source, prefix, { rev }).catch(() => null);
-    const state = JSON.stringify([written, removed, behind]);
-    if (state === reported) return;
-    reported = state;
-    const words = `revision ${rev}, ${count(written, 'key')} written, ${removed} removed, ${behindWords(behind)}`;
-    await say('progress', { rev, written, removed, behind: behind ?? null }, words);
+    if (!runner.isActive) return;
+    const { rev, written, removed } = runner.progress;
+    const lag = await countChangesSince(source, mapping, { rev }).catch(() => null);
+    const state = JSON.stringify([written, removed, lag]);
+    if (state === lastReported) return;
+    lastReported = state;
+    const message = `revision ${rev}, ${formatCount(written, 'key')} written, ${removed} removed, ${describeLag(lag)}`;
+    await printEvent('progress', { rev, written, removed, behind: lag ?? null }, message);
   };
-  const timer = setInterval(() => void report(), EVERY);
+  const timer = setInterval(() => void report(), REPORT_INTERVAL_MS);
   try {
-    await untilStopped(session, stopped => copying.run(stopped));
+    await runUntilStopped(context, stopSignal => runner.run(stopSignal));
     return 0;
   } finally {
     clearInterval(timer);
   }
 }
 
-function comparedWords({ keys, leased }: { readonly keys: number; readonly leased: number }): string {
-  const left = leased === 0 ? '' : ` (${leased} with a lease left out)`;
-  return `${count(keys, 'key')} compared${left}`;
+function describeComparison({ keys, leased }: { readonly keys: number; readonly leased: number }): string {
+  const leasedNote = leased === 0 ? '' : ` (${leased} with a lease left out)`;
+  return `${formatCount(keys, 'key')} compared${leasedNote}`;
 }
 
-/** `behind`: see `changesSince`. Null if the cluster that is copied does not answer. */
-function behindWords(behind: number | null | undefined): string {
-  if (behind === null) return 'and the cluster that is copied does not answer';
-  if (behind === undefined) return 'too far behind to count';
-  return behind === 0 ? 'up to date' : `${count(behind, 'change')} behind`;
+/** `behind`: see `countChangesSince`. Null if the cluster that is copied does not answer. */
+function describeLag(lag: number | null | undefined): string {
+  if (lag === null) return 'and the cluster that is copied does not answer';
+  if (lag === undefined) return 'too far behind to count';
+  return lag === 0 ? 'up to date' : `${formatCount(lag, 'change')} behind`;
 }
 
 async function printStatus(
-  call: Call,
-  { client: source }: Session,
+  invocation: Invocation,
+  { client: source }: CommandContext,
   target: Client,
-  prefix: CopiedPrefix,
+  mapping: PrefixMapping,
 ): Promise<number> {
   const [{ position }, leader, { cluster, origin }] = await Promise.all([
-    positionOf(target, prefix),
-    target.namespace(prefix.own).leader('mirror'),
+    readPosition(target, mapping),
+    target.namespace(mapping.statePrefix).leader('mirror'),
     source.status(),
   ]);
   if (position === undefined)
-    return sayNo(call, `mirror: no mirror has copied to ${quoted(prefix.to)} at ${target.address}`);
-  const isSame = position.cluster === cluster && position.origin === origin && !position.comparing;
-  const behind = isSame ? await changesSince(source, prefix, position) : undefined;
-  const { rev, at } = position;
-  if (call.flags.json)
-    await print(JSON.stringify({ rev, at, behind: behind ?? null, mirror: leader?.value ?? null }));
+    return reportNoResult(
+      invocation,
+      `mirror: no mirror has copied to ${quoteIfNeeded(mapping.to)} at ${target.address}`,
+    );
+  const isSameSource = position.cluster === cluster && position.origin === origin && !position.comparing;
+  const lag = isSameSource ? await countChangesSince(source, mapping, position) : undefined;
+  const { rev, at: updatedAt } = position;
+  if (invocation.flags.json)
+    await print(JSON.stringify({ rev, at: updatedAt, behind: lag ?? null, mirror: leader?.value ?? null }));
   else {
-    const who = leader === null ? 'no mirror is running' : `copied by ${leader.value}`;
-    await print(`${quoted(prefix.to)}: ${behindWords(behind)}, at revision ${rev} since ${at}, ${who}`);
+    const runnerNote = leader === null ? 'no mirror is running' : `copied by ${leader.value}`;
+    await print(
+      `${quoteIfNeeded(mapping.to)}: ${describeLag(lag)}, at revision ${rev} since ${updatedAt}, ${runnerNote}`,
+    );
   }
   return 0;
 }
 
 async function printDifferences(
-  call: Call,
-  { client: source }: Session,
+  invocation: Invocation,
+  { client: source }: CommandContext,
   target: Client,
-  prefix: CopiedPrefix,
+  mapping: PrefixMapping,
 ): Promise<number> {
-  const { different, ...compared } = await differences(source, target, prefix);
-  if (call.flags.json) await print(JSON.stringify({ equal: different.length === 0, ...compared, different }));
-  else if (!call.flags.quiet) {
-    for (const { key, state } of different) await print(`${state}\t${quoted(key)}`);
-    if (different.length === 0) await print(`${comparedWords(compared)}: equal`);
+  const { different, ...compared } = await compareWithSource(source, target, mapping);
+  if (invocation.flags.json)
+    await print(JSON.stringify({ equal: different.length === 0, ...compared, different }));
+  else if (!invocation.flags.quiet) {
+    for (const { key, state } of different) await print(`${state}\t${quoteIfNeeded(key)}`);
+    if (different.length === 0) await print(`${describeComparison(compared)}: equal`);
   }
   return different.length === 0 ? 0 : 1;
 }
 
 /** The client for the cluster with the copy. It never uses the user or the certificates of the other cluster. */
-async function targetFor({ flags }: Call): Promise<Client> {
+async function connectToTarget({ flags }: Invocation): Promise<Client> {
   const setting = (name: string) => {
     const value = flags[name] ?? process.env[`RAFTLINE_${name.toUpperCase().replaceAll('-', '_')}`];
     return value === undefined || value === '' ? undefined : String(value);
   };
   const address = flags.to ?? process.env.RAFTLINE_TO_ADDRESS;
   if (!address) throw new UsageError('mirror: --to is missing: name the nodes of the other cluster');
-  const file = (name: string) => {
+  const readSettingFile = (name: string) => {
     const path = setting(name);
     try {
       return path === undefined ? undefined : readFileSync(path);
     } catch (error) {
       if (!isSystemError(error)) throw error;
-      throw new UsageError(`mirror: --${name}: ${systemWords(error, path ?? '')}`);
+      throw new UsageError(`mirror: --${name}: ${describeSystemError(error, path ?? '')}`);
     }
   };
-  const [ca, cert, key] = [file('to-tls-ca'), file('to-tls-cert'), file('to-tls-key')];
+  const [ca, cert, key] = [
+    readSettingFile('to-tls-ca'),
+    readSettingFile('to-tls-cert'),
+    readSettingFile('to-tls-key'),
+  ];
   const isEncrypted = /^\s*\w+s:\/\//i.test(String(address)) || ca !== undefined || cert !== undefined;
   try {
-    const user = setting('to-user') ?? String(address).split(SEPARATORS).map(userIn).find(Boolean) ?? '';
+    const user =
+      setting('to-user') ??
+      String(address).split(ADDRESS_SEPARATORS).map(parseAddressUser).find(Boolean) ??
+      '';
     const options: ClientOptions = {
       user,
       ...(user !== '' && { password: await passwordFor(user) }),
@@ -222,11 +247,11 @@ async function targetFor({ flags }: Call): Promise<Client> {
 }
 
 async function passwordFor(user: string): Promise<string> {
-  const { RAFTLINE_TO_PASSWORD: password, RAFTLINE_TO_PASSWORD_FILE: file } = process.env;
+  const { RAFTLINE_TO_PASSWORD: password, RAFTLINE_TO_PASSWORD_FILE: readSettingFile } = process.env;
   if (password) return password;
-  if (file) return passwordFrom(file);
-  if (process.stdin.isTTY) return typedSecret(`Password for ${quoted(user)} in the other cluster: `);
+  if (readSettingFile) return readPasswordFile(readSettingFile);
+  if (process.stdin.isTTY) return promptSecret(`Password for ${quoteIfNeeded(user)} in the other cluster: `);
   throw new UsageError(
-    `mirror: the password of ${quoted(user)} is missing: set RAFTLINE_TO_PASSWORD or RAFTLINE_TO_PASSWORD_FILE`,
+    `mirror: the password of ${quoteIfNeeded(user)} is missing: set RAFTLINE_TO_PASSWORD or RAFTLINE_TO_PASSWORD_FILE`,
   );
 }

@@ -1,6 +1,6 @@
 import { hostname } from 'node:os';
 import { setImmediate as soon } from 'node:timers/promises';
-import { backOff } from '../../client/back-off.ts';
+import { backoffMs } from '../../client/backoff.ts';
 import {
   type Client,
   ClientError,
@@ -10,14 +10,14 @@ import {
   type TxnOp,
   type WatchUpdate,
 } from '../../client/client.ts';
-import { ALWAYS_HAS_ORIGIN } from '../../client/cluster-identity.ts';
+import { FIRST_STAGE_WITH_ORIGIN } from '../../client/cluster-identity.ts';
 import { sleep } from '../../client/recipes/context.ts';
 import { batchesOf } from '../keys/batches.ts';
-import { quoted } from '../program/output.ts';
-import { type CopiedPrefix, MIRRORS } from './copied-prefix.ts';
+import { quoteIfNeeded } from '../program/output.ts';
+import { MIRRORS_PREFIX, type PrefixMapping } from './prefix-mapping.ts';
 
 /** How far a copy is. It is a key in the other cluster, and changes in the same revision as the copy. */
-export interface Position {
+export interface MirrorPosition {
   /** The prefix that is copied, and its cluster. */
   readonly from: string;
   readonly cluster: string | null;
@@ -33,34 +33,34 @@ export interface Position {
 }
 
 /** What a mirror has done since it began. */
-export interface Progress {
+export interface MirrorProgress {
   rev: number;
   written: number;
   removed: number;
 }
 
 /** The copy cannot be made as the command line says. */
-export class MirrorRefused extends Error {}
+export class MirrorConfigError extends Error {}
 
 /** Something is not as it should be for a moment, so the mirror begins again from its position. */
-class Postponed extends Error {}
+class TransientMirrorError extends Error {}
 
 /** A cluster that was restored or recovered continues in the next block of so many revisions. */
-const SUCCESSION = 1_000_000_000_000;
+const RESTORE_REVISION_GAP = 1_000_000_000_000;
 /** Seconds after which another mirror may take over from one that was killed. */
-const TTL = 5;
+const LEADER_TTL_SECONDS = 5;
 /**
  * While other keys change, the position is written again after so many revisions. So the source still knows what happened
  * since when the mirror is started again.
  */
-const FAR = 1_000;
+const CHECKPOINT_INTERVAL_REVISIONS = 1_000;
 /** Updates that are written together, if they have arrived. */
-const MOST_TOGETHER = 1_000;
+const MAX_BATCHED_UPDATES = 1_000;
 
 /** A change that waits to be written, and the position of the copy when it is. */
-interface Waiting {
+interface PendingWrite {
   readonly change: TxnOp | undefined;
-  readonly position: Pick<Position, 'rev' | 'part'>;
+  readonly position: Pick<MirrorPosition, 'rev' | 'part'>;
 }
 
 /** The result of comparing the whole prefix. */
@@ -75,19 +75,19 @@ export interface Comparison {
 /** What a mirror tells the people who run it. */
 export interface MirrorEvents {
   /** Another mirror makes this copy, so this one waits. */
-  waits(who: string): void;
+  onWaiting(leaderName: string): void;
   /** The copy has all changes up to this revision, and the mirror goes on from there. */
-  continues(rev: number): void;
+  onResumed(rev: number): void;
   /** The whole prefix was compared, and the differences are written. */
-  compared(changes: Comparison): void;
+  onResynced(changes: Comparison): void;
   /** A cluster does not answer as it should. The mirror tries again. */
-  interrupted(error: Error): void;
+  onRetry(error: Error): void;
 }
 
 export interface MirrorOptions {
   readonly source: Client;
   readonly target: Client;
-  readonly prefix: CopiedPrefix;
+  readonly prefix: PrefixMapping;
   /** Whether keys may be replaced that the mirror has not written. */
   readonly overwrites: boolean;
   readonly events: MirrorEvents;
@@ -98,13 +98,17 @@ export interface MirrorOptions {
  * changes, and only if nobody else has written it. So each change is applied once, whatever is killed or repeated.
  */
 export class Mirror {
-  readonly done: Progress = { rev: 0, written: 0, removed: 0 };
+  readonly progress: MirrorProgress = { rev: 0, written: 0, removed: 0 };
   readonly #options: MirrorOptions;
-  readonly #key: string;
+  readonly #positionKey: string;
   /** The revision that wrote the position; 0 if there is none. */
-  #mod = 0;
+  #positionMod = 0;
   /** The prefix and the cluster that the position names. */
-  #origin: Pick<Position, 'from' | 'cluster' | 'origin'> = { from: '', cluster: null, origin: undefined };
+  #sourceIdentity: Pick<MirrorPosition, 'from' | 'cluster' | 'origin'> = {
+    from: '',
+    cluster: null,
+    origin: undefined,
+  };
   /** Up to this revision, the copy may have keys that are newer than its position. */
   #aheadUntil = 0;
 
@@ -112,7 +116,7 @@ export class Mirror {
 
   constructor(options: MirrorOptions) {
     this.#options = options;
-    this.#key = positionKey(options.prefix);
+    this.#positionKey = positionKey(options.prefix);
   }
 
   /** Whether this mirror makes the copy. False while it waits for its turn. */
@@ -121,216 +125,229 @@ export class Mirror {
   }
 
   /** Copies until the signal is aborted. Of several mirrors for one copy, one works, and the others wait. */
-  async run(stopped: AbortSignal): Promise<void> {
+  async run(stopSignal: AbortSignal): Promise<void> {
     const { target, prefix, events } = this.#options;
-    const own = target.namespace(prefix.own);
-    const self = `${hostname()} ${process.pid}`;
-    await this.#outlasting(stopped, async () => {
-      const leader = await own.leader('mirror');
-      if (leader !== null) events.waits(leader.value);
+    const stateClient = target.namespace(prefix.statePrefix);
+    const processName = `${hostname()} ${process.pid}`;
+    await this.#retryUntilAborted(stopSignal, async () => {
+      const leader = await stateClient.leader('mirror');
+      if (leader !== null) events.onWaiting(leader.value);
       const work = async ({ signal }: { readonly signal: AbortSignal }) => {
         this.#isActive = true;
-        await this.#outlasting(signal, () => this.#follow(signal)).finally(() => {
+        await this.#retryUntilAborted(signal, () => this.#replicate(signal)).finally(() => {
           this.#isActive = false;
         });
       };
-      await own.lead('mirror', self, work, { ttl: TTL, signal: stopped });
+      await stateClient.lead('mirror', processName, work, { ttl: LEADER_TTL_SECONDS, signal: stopSignal });
     });
   }
 
   /** Repeats work that fails because a cluster does not answer, until the signal is aborted. */
-  async #outlasting(signal: AbortSignal, work: () => Promise<void>): Promise<void> {
+  async #retryUntilAborted(signal: AbortSignal, work: () => Promise<void>): Promise<void> {
     for (let failures = 1; !signal.aborted; failures += 1) {
-      const { rev } = this.done;
+      const { rev } = this.progress;
       try {
         return await work();
       } catch (error) {
         if (signal.aborted) return;
-        if (!mayPass(error)) throw error;
-        if (this.done.rev > rev) failures = 1;
-        if (failures === 1) this.#options.events.interrupted(error);
-        await sleep(backOff(failures), signal);
+        if (!isRetryable(error)) throw error;
+        if (this.progress.rev > rev) failures = 1;
+        if (failures === 1) this.#options.events.onRetry(error);
+        await sleep(backoffMs(failures), signal);
       }
     }
   }
 
-  async #follow(signal: AbortSignal): Promise<void> {
+  async #replicate(signal: AbortSignal): Promise<void> {
     const { source, target, prefix } = this.#options;
-    const found = await positionOf(target, prefix);
-    this.#mod = found.mod;
-    const isKnown = await this.#isSameSource(found.position);
-    const { rev = 0, part = 0 } = found.position ?? {};
-    const begin = isKnown ? { from: rev + 1 } : { initial: true };
-    this.done.rev = rev;
+    const stored = await readPosition(target, prefix);
+    this.#positionMod = stored.mod;
+    const canResume = await this.#isSameSource(stored.position);
+    const { rev = 0, part = 0 } = stored.position ?? {};
+    const start = canResume ? { from: rev + 1 } : { initial: true };
+    this.progress.rev = rev;
     this.#aheadUntil = 0;
-    if (isKnown) this.#options.events.continues(rev);
-    const stop = new AbortController();
-    const options = { ...begin, progress: true, signal: AbortSignal.any([signal, stop.signal]) };
-    let skipped = part;
+    if (canResume) this.#options.events.onResumed(rev);
+    const stopController = new AbortController();
+    const options = { ...start, progress: true, signal: AbortSignal.any([signal, stopController.signal]) };
+    let skipCount = part;
     try {
-      for await (const updates of gathered(source.watch(prefix.from, options))) {
-        let waiting: Waiting[] = [];
+      for await (const updates of batchUpdates(source.watch(prefix.from, options))) {
+        let pending: PendingWrite[] = [];
         for (const update of updates) {
           if (update.type === 'reset') {
-            await this.#writeAll(waiting);
-            waiting = [];
-            await this.#compare(update);
-          } else waiting.push(...this.#waiting(update, skipped));
-          skipped = 0;
+            await this.#writeAll(pending);
+            pending = [];
+            await this.#resync(update);
+          } else pending.push(...this.#toPendingWrites(update, skipCount));
+          skipCount = 0;
         }
-        await this.#writeAll(waiting);
+        await this.#writeAll(pending);
       }
     } finally {
-      stop.abort();
+      stopController.abort();
     }
   }
 
   /** Whether the position is one of this source, so that the copy can continue from there. */
-  async #isSameSource(position: Position | undefined): Promise<boolean> {
+  async #isSameSource(position: MirrorPosition | undefined): Promise<boolean> {
     const { source, target, prefix, overwrites } = this.#options;
-    const [here, there] = await Promise.all([source.status(), target.status()]);
-    const { cluster, origin } = here;
-    if (cluster === null || (origin === undefined && here.stage >= ALWAYS_HAS_ORIGIN))
-      throw new Postponed(`${source.address} has yet to hear from its cluster`);
-    if (cluster === there.cluster && origin === there.origin) refuseCircle(prefix);
-    this.#origin = { from: prefix.from, cluster, origin };
+    const [sourceStatus, targetStatus] = await Promise.all([source.status(), target.status()]);
+    const { cluster, origin } = sourceStatus;
+    if (cluster === null || (origin === undefined && sourceStatus.stage >= FIRST_STAGE_WITH_ORIGIN))
+      throw new TransientMirrorError(`${source.address} has yet to hear from its cluster`);
+    if (cluster === targetStatus.cluster && origin === targetStatus.origin) assertNoOverlap(prefix);
+    this.#sourceIdentity = { from: prefix.from, cluster, origin };
     if (position === undefined) return false;
     if (position.from !== prefix.from && !overwrites) {
-      const words = `${quoted(prefix.to)} there is the copy of ${quoted(position.from)}`;
-      throw new MirrorRefused(
-        `${words}: give this one another name with --as, or replace it with --overwrite`,
+      const message = `${quoteIfNeeded(prefix.to)} there is the copy of ${quoteIfNeeded(position.from)}`;
+      throw new MirrorConfigError(
+        `${message}: give this one another name with --as, or replace it with --overwrite`,
       );
     }
     const isSame = position.cluster === cluster && position.origin === origin;
-    if (!isSame && !isRestored(here.rev, position) && !overwrites) {
-      const words = `${source.address} belongs to another cluster than the one that ${quoted(prefix.to)} was copied from`;
-      const why = 'it was not restored from a backup, but began anew';
-      throw new MirrorRefused(`${words}, and ${why}: if the copy should become like it, add --overwrite`);
+    if (!isSame && !isRestored(sourceStatus.rev, position) && !overwrites) {
+      const message = `${source.address} belongs to another cluster than the one that ${quoteIfNeeded(prefix.to)} was copied from`;
+      const reason = 'it was not restored from a backup, but began anew';
+      throw new MirrorConfigError(
+        `${message}, and ${reason}: if the copy should become like it, add --overwrite`,
+      );
     }
     return isSame && position.from === prefix.from && position.comparing !== true;
   }
 
   /** The changes of a revision, each with the position after it. `skipped`: how many of them the copy has already. */
-  #waiting({ rev, events }: EventsUpdate, skipped: number): Waiting[] {
+  #toPendingWrites({ rev, events }: EventsUpdate, skipCount: number): PendingWrite[] {
     const { prefix } = this.#options;
-    const waiting: Waiting[] = [];
-    for (const [at, event] of events.entries()) {
-      const name = prefix.nameOf(event.key);
-      if (at < skipped || name === undefined) continue;
+    const pending: PendingWrite[] = [];
+    for (const [index, event] of events.entries()) {
+      const name = prefix.targetKeyOf(event.key);
+      if (index < skipCount || name === undefined) continue;
       const value = prefix.valueOf(event);
       const change: TxnOp =
         value === undefined ? { op: 'remove', key: name } : { op: 'set', key: name, value };
-      waiting.push({ change, position: { rev: rev - 1, part: at + 1 } });
+      pending.push({ change, position: { rev: rev - 1, part: index + 1 } });
     }
     // The last change completes the revision.
-    return [...waiting.slice(0, -1), { change: waiting.at(-1)?.change, position: { rev } }];
+    return [...pending.slice(0, -1), { change: pending.at(-1)?.change, position: { rev } }];
   }
 
-  async #writeAll(all: readonly Waiting[]): Promise<void> {
-    const changesOf = ({ change }: Waiting) => (change === undefined ? [] : [change]);
-    for await (const batch of batchesOf(all, changesOf, 1)) {
+  async #writeAll(writes: readonly PendingWrite[]): Promise<void> {
+    const changesOf = ({ change }: PendingWrite) => (change === undefined ? [] : [change]);
+    for await (const batch of batchesOf(writes, changesOf, 1)) {
       const changes = batch.flatMap(changesOf);
-      const { position } = batch.at(-1) as Waiting;
-      const { rev } = this.done;
+      const { position } = batch.at(-1) as PendingWrite;
+      const { rev } = this.progress;
       const isComplete = rev < this.#aheadUntil && position.rev >= this.#aheadUntil;
-      if (changes.length > 0 || isComplete || position.rev >= rev + FAR) await this.#write(changes, position);
+      if (changes.length > 0 || isComplete || position.rev >= rev + CHECKPOINT_INTERVAL_REVISIONS)
+        await this.#commitBatch(changes, position);
     }
   }
 
   /** Makes the copy like the original, with as few changes as possible. */
-  async #compare(reset: ResetUpdate): Promise<void> {
+  async #resync(reset: ResetUpdate): Promise<void> {
     const { target, prefix, overwrites } = this.#options;
-    const isFirst = this.#mod === 0;
-    if (!isFirst) await this.#isSameSource((await positionOf(target, prefix)).position);
-    const seen = await mirrorKeys(target, prefix);
-    this.#refuseNested(seen, reset.rev);
+    const isFirst = this.#positionMod === 0;
+    if (!isFirst) await this.#isSameSource((await readPosition(target, prefix)).position);
+    const visibleMirrors = await readMirrorKeys(target, prefix);
+    this.#assertNoNestedMirror(visibleMirrors, reset.rev);
     const { wanted, leased } = prefix.wanted(reset.entries);
     const keys = wanted.size;
     const changes: TxnOp[] = [];
-    for await (const { key, value, lease } of prefix.copies(target)) {
-      const should = wanted.get(key);
-      if (should === undefined && lease === undefined) changes.push({ op: 'remove', key });
-      else if (should !== undefined && (should !== value || lease !== undefined))
-        changes.push({ op: 'set', key, value: should });
+    for await (const { key, value, lease } of prefix.listTargetEntries(target)) {
+      const expected = wanted.get(key);
+      if (expected === undefined && lease === undefined) changes.push({ op: 'remove', key });
+      else if (expected !== undefined && (expected !== value || lease !== undefined))
+        changes.push({ op: 'set', key, value: expected });
       wanted.delete(key);
     }
-    const [foreign] = changes;
-    if (isFirst && foreign !== undefined && 'key' in foreign && !overwrites) {
-      const words = `${quoted(prefix.to)} there has other keys already, such as ${quoted(foreign.key)}`;
-      const remedy = 'copy to another name with --as, or replace them with --overwrite';
-      const doubt = `which may belong to a larger copy: let this user read ${MIRRORS} to find out`;
-      throw new MirrorRefused(seen.isPartial ? `${words}, ${doubt}; or ${remedy}` : `${words}: ${remedy}`);
+    const [foreignKeyWrite] = changes;
+    if (isFirst && foreignKeyWrite !== undefined && 'key' in foreignKeyWrite && !overwrites) {
+      const message = `${quoteIfNeeded(prefix.to)} there has other keys already, such as ${quoteIfNeeded(foreignKeyWrite.key)}`;
+      const hint = 'copy to another name with --as, or replace them with --overwrite';
+      const caveat = `which may belong to a larger copy: let this user read ${MIRRORS_PREFIX} to find out`;
+      throw new MirrorConfigError(
+        visibleMirrors.isPartial ? `${message}, ${caveat}; or ${hint}` : `${message}: ${hint}`,
+      );
     }
     for (const [key, value] of wanted) changes.push({ op: 'set', key, value });
     const removed = changes.filter(({ op }) => op === 'remove').length;
     const { rev } = reset;
     this.#aheadUntil = Number.POSITIVE_INFINITY;
-    for await (const batch of batchesOf(changes, change => [change], 1)) await this.#write(batch, { rev });
+    for await (const batch of batchesOf(changes, change => [change], 1))
+      await this.#commitBatch(batch, { rev });
     // The pages of a long list were read one after the other, so the later ones may be newer than the revision.
     this.#aheadUntil = reset.entries.reduce((latest, { mod }) => Math.max(latest, mod), rev);
-    await this.#write([], { rev });
-    this.#options.events.compared({ keys, leased, written: changes.length - removed, removed });
+    await this.#commitBatch([], { rev });
+    this.#options.events.onResynced({ keys, leased, written: changes.length - removed, removed });
   }
 
   /**
    * Refuses a copy that lies in another one, or around it: whichever mirror compares would remove the keys of the other.
    * `rev`: the revision of the source.
    */
-  #refuseNested({ entries }: Seen, rev: number): void {
+  #assertNoNestedMirror({ entries }: VisibleMirrors, rev: number): void {
     const { prefix } = this.#options;
-    const { cluster, origin } = this.#origin;
+    const { cluster, origin } = this.#sourceIdentity;
     for (const { key, value } of entries) {
-      const own = key.slice(0, -POSITION.length);
-      const isOther = key.endsWith(POSITION) && key !== this.#key;
-      if (value === null || !isOther || !prefix.overlaps(own)) continue;
-      const position = parsed(key, value);
+      const statePrefix = key.slice(0, -POSITION_SUFFIX.length);
+      const isOther = key.endsWith(POSITION_SUFFIX) && key !== this.#positionKey;
+      if (value === null || !isOther || !prefix.overlaps(statePrefix)) continue;
+      const position = parsePosition(key, value);
       const isSame =
         (position.cluster === cluster && position.origin === origin) || isRestored(rev, position);
-      if (isSame && prefix.agreesWith(own, position.from)) continue;
-      const place = quoted(key.slice(MIRRORS.length - 1, -POSITION.length));
-      const words = `${quoted(prefix.to)} and ${place} there would be copies of different keys, one within the other`;
-      const remedy = `name another place with --as, or remove ${quoted(key)} there if nobody needs the copy ${place}`;
-      throw new MirrorRefused(`${words}, and their mirrors would remove each other's keys: ${remedy}`);
+      if (isSame && prefix.agreesWith(statePrefix, position.from)) continue;
+      const otherCopy = quoteIfNeeded(key.slice(MIRRORS_PREFIX.length - 1, -POSITION_SUFFIX.length));
+      const message = `${quoteIfNeeded(prefix.to)} and ${otherCopy} there would be copies of different keys, one within the other`;
+      const hint = `name another place with --as, or remove ${quoteIfNeeded(key)} there if nobody needs the copy ${otherCopy}`;
+      throw new MirrorConfigError(`${message}, and their mirrors would remove each other's keys: ${hint}`);
     }
   }
 
   /** Writes changes together with the position that the copy then has. */
-  async #write(changes: readonly TxnOp[], { rev, part }: Pick<Position, 'rev' | 'part'>): Promise<void> {
-    const position: Position = {
-      ...this.#origin,
+  async #commitBatch(
+    changes: readonly TxnOp[],
+    { rev, part }: Pick<MirrorPosition, 'rev' | 'part'>,
+  ): Promise<void> {
+    const position: MirrorPosition = {
+      ...this.#sourceIdentity,
       rev,
       ...(part !== undefined && { part }),
       ...(rev < this.#aheadUntil && { comparing: true }),
       at: new Date().toISOString(),
     };
     const reply = await this.#options.target.txn({
-      if: { key: this.#key, mod: this.#mod },
+      if: { key: this.#positionKey, mod: this.#positionMod },
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-      then: [...changes, { op: 'set', key: this.#key, value: JSON.stringify(position) }],
+      then: [...changes, { op: 'set', key: this.#positionKey, value: JSON.stringify(position) }],
     });
-    if (!reply.succeeded) throw new Postponed('another mirror has written to the copy');
-    this.#mod = reply.rev;
-    this.done.rev = rev;
-    for (const [at, { op }] of changes.entries()) {
+    if (!reply.succeeded) throw new TransientMirrorError('another mirror has written to the copy');
+    this.#positionMod = reply.rev;
+    this.progress.rev = rev;
+    for (const [index, { op }] of changes.entries()) {
       // Most keys with a lease never had a copy that could be removed.
-      if (op === 'remove') this.done.removed += Number(reply.results[at]?.removed);
-      else this.done.written += 1;
+      if (op === 'remove') this.progress.removed += Number(reply.results[index]?.removed);
+      else this.progress.written += 1;
     }
   }
 }
 
 /** Groups the updates that have arrived, so that they can be written together. */
-async function* gathered(updates: AsyncGenerator<WatchUpdate, void, void>): AsyncGenerator<WatchUpdate[]> {
+async function* batchUpdates(
+  updates: AsyncGenerator<WatchUpdate, void, void>,
+): AsyncGenerator<WatchUpdate[]> {
   for (let next = updates.next(); ; ) {
     const group: WatchUpdate[] = [];
-    for (let found: Awaited<typeof next> | undefined = await next; found !== undefined; ) {
-      if (found.done) return;
-      group.push(found.value);
+    for (let result: Awaited<typeof next> | undefined = await next; result !== undefined; ) {
+      if (result.done) return;
+      group.push(result.value);
       next = updates.next();
       // An error is thrown when the group is written.
-      const arrived = next.catch(() => undefined);
-      found =
-        group.length < MOST_TOGETHER ? ((await Promise.race([arrived, soon()])) ?? undefined) : undefined;
+      const nextOrError = next.catch(() => undefined);
+      result =
+        group.length < MAX_BATCHED_UPDATES
+          ? ((await Promise.race([nextOrError, soon()])) ?? undefined)
+          : undefined;
     }
     yield group;
   }
@@ -340,56 +357,56 @@ async function* gathered(updates: AsyncGenerator<WatchUpdate, void, void>): Asyn
  * How many changes of the original a copy lacks. Undefined if the cluster no longer knows them all, so that the mirror
  * has to compare.
  */
-export async function changesSince(
+export async function countChangesSince(
   source: Client,
-  prefix: CopiedPrefix,
-  { rev }: Pick<Position, 'rev'>,
+  prefix: PrefixMapping,
+  { rev }: Pick<MirrorPosition, 'rev'>,
 ): Promise<number | undefined> {
-  const now = await source.request('list', { prefix: prefix.from, limit: 1 });
-  if (now.rev <= rev) return 0;
+  const current = await source.request('list', { prefix: prefix.from, limit: 1 });
+  if (current.rev <= rev) return 0;
   let changes = 0;
   for await (const update of source.watch(prefix.from, { from: rev + 1, progress: true })) {
     if (update.type === 'reset') return undefined;
-    changes += update.events.filter(({ key }) => prefix.nameOf(key) !== undefined).length;
-    if (update.rev >= now.rev) break;
+    changes += update.events.filter(({ key }) => prefix.targetKeyOf(key) !== undefined).length;
+    if (update.rev >= current.rev) break;
   }
   return changes;
 }
 
 /** The end of the key of a position. */
-const POSITION = 'position';
+const POSITION_SUFFIX = 'position';
 
-function positionKey(prefix: CopiedPrefix): string {
-  return prefix.own + POSITION;
+function positionKey(prefix: PrefixMapping): string {
+  return prefix.statePrefix + POSITION_SUFFIX;
 }
 
 /** What a user can see of the mirrors in a cluster. */
-interface Seen {
+interface VisibleMirrors {
   readonly entries: readonly Pick<Entry, 'key' | 'value'>[];
   /** Whether there may be a larger copy around this one that the user cannot see. */
   readonly isPartial: boolean;
 }
 
 /** The keys of all mirrors. If the user may not read them all, only of those within this copy and around it. */
-async function mirrorKeys(target: Client, prefix: CopiedPrefix): Promise<Seen> {
-  const entries = await unlessDenied(listed(target, MIRRORS));
+async function readMirrorKeys(target: Client, prefix: PrefixMapping): Promise<VisibleMirrors> {
+  const entries = await unlessDenied(listEntries(target, MIRRORS_PREFIX));
   if (entries !== undefined) return { entries, isPartial: false };
-  const around = await Promise.all(
-    prefix.around.map(async own => {
-      const key = own + POSITION;
-      const found = await unlessDenied(target.get(key));
-      return found && { key, value: found.value };
+  const enclosing = await Promise.all(
+    prefix.enclosingStatePrefixes.map(async statePrefix => {
+      const key = statePrefix + POSITION_SUFFIX;
+      const entry = await unlessDenied(target.get(key));
+      return entry && { key, value: entry.value };
     }),
   );
-  const seen = around.filter(entry => entry !== undefined);
-  const within = await listed(target, prefix.own);
-  return { entries: [...seen, ...within], isPartial: seen.length < around.length };
+  const visibleMirrors = enclosing.filter(entry => entry !== undefined);
+  const within = await listEntries(target, prefix.statePrefix);
+  return { entries: [...visibleMirrors, ...within], isPartial: visibleMirrors.length < enclosing.length };
 }
 
-async function listed(target: Client, prefix: string): Promise<readonly Entry[]> {
-  const found: Entry[] = [];
-  for await (const entry of target.list(prefix, { values: true })) found.push(entry);
-  return found;
+async function listEntries(target: Client, prefix: string): Promise<readonly Entry[]> {
+  const entries: Entry[] = [];
+  for await (const entry of target.list(prefix, { values: true })) entries.push(entry);
+  return entries;
 }
 
 /** What a read returns; undefined if the user has no right to it. */
@@ -403,38 +420,43 @@ async function unlessDenied<T>(read: Promise<T>): Promise<T | undefined> {
 }
 
 /** Whether the source was restored from a backup since a position, as its revision shows. */
-function isRestored(rev: number, position: Position): boolean {
-  return rev >= SUCCESSION && Math.floor(rev / SUCCESSION) >= Math.floor(position.rev / SUCCESSION);
+function isRestored(rev: number, position: MirrorPosition): boolean {
+  return (
+    rev >= RESTORE_REVISION_GAP &&
+    Math.floor(rev / RESTORE_REVISION_GAP) >= Math.floor(position.rev / RESTORE_REVISION_GAP)
+  );
 }
 
 /** How far the copy of a prefix is. Undefined if there is none. */
-export async function positionOf(
+export async function readPosition(
   target: Client,
-  prefix: CopiedPrefix,
-): Promise<{ readonly mod: number; readonly position: Position | undefined }> {
+  prefix: PrefixMapping,
+): Promise<{ readonly mod: number; readonly position: MirrorPosition | undefined }> {
   const key = positionKey(prefix);
   const { mod, value } = await target.get(key);
-  return { mod, position: value === null ? undefined : parsed(key, value) };
+  return { mod, position: value === null ? undefined : parsePosition(key, value) };
 }
 
-function parsed(key: string, value: string): Position {
+function parsePosition(key: string, value: string): MirrorPosition {
   try {
-    return JSON.parse(value) as Position;
+    return JSON.parse(value) as MirrorPosition;
   } catch {
-    throw new MirrorRefused(`${quoted(key)} there is not what a mirror writes: remove it to begin again`);
+    throw new MirrorConfigError(
+      `${quoteIfNeeded(key)} there is not what a mirror writes: remove it to begin again`,
+    );
   }
 }
 
-function refuseCircle({ from, to }: CopiedPrefix): void {
+function assertNoOverlap({ from, to }: PrefixMapping): void {
   if (from.startsWith(to) || to.startsWith(from))
-    throw new MirrorRefused(
-      `both addresses lead to the same cluster, where ${quoted(to)} and ${quoted(from)} overlap: correct --to or --as`,
+    throw new MirrorConfigError(
+      `both addresses lead to the same cluster, where ${quoteIfNeeded(to)} and ${quoteIfNeeded(from)} overlap: correct --to or --as`,
     );
 }
 
 /** Whether the mirror can go on later. It reads its position again, so the outcome of a change need not be known. */
-function mayPass(error: unknown): error is Error {
-  if (error instanceof Postponed) return true;
+function isRetryable(error: unknown): error is Error {
+  if (error instanceof TransientMirrorError) return true;
   return (
     error instanceof ClientError &&
     (error.retry || !error.definite || ['NODE_UNREACHABLE', 'CLUSTER_MISMATCH'].includes(error.code))

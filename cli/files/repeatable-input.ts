@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 /** The most bytes of a pipe that are kept in memory. */
-const MOST_IN_MEMORY = 16_777_216;
+const MAX_IN_MEMORY_BYTES = 16_777_216;
 /** Bytes of a copy that are read at once. */
-const PIECE = 65_536;
+const READ_CHUNK_BYTES = 65_536;
 
 /**
  * An input that can be read several times: a file, or a copy of what came through a pipe. A large copy is in a
@@ -15,9 +15,9 @@ const PIECE = 65_536;
 export class RepeatableInput {
   readonly #path: string;
   /** The copy of a pipe while it is small. */
-  #copy: Buffer[] | undefined;
+  #memoryCopy: Buffer[] | undefined;
   /** The copy of a pipe when it is large. */
-  #file: FileHandle | undefined;
+  #spoolFile: FileHandle | undefined;
 
   private constructor(path: string) {
     this.#path = path;
@@ -26,52 +26,57 @@ export class RepeatableInput {
   /** `from`: the path of a file, or `-` for standard input. */
   static async open(from: string): Promise<RepeatableInput> {
     const input = new RepeatableInput(from);
-    if (from === '-') await input.#keep(process.stdin);
-    else if (!statSync(from).isFile()) await input.#keep(createReadStream(from));
+    if (from === '-') await input.#spool(process.stdin);
+    else if (!statSync(from).isFile()) await input.#spool(createReadStream(from));
     return input;
   }
 
   /** The whole input, from its beginning. */
   async *read(): AsyncGenerator<Buffer> {
-    if (this.#file !== undefined) yield* contentOf(this.#file);
-    else yield* this.#copy ?? createReadStream(this.#path);
+    if (this.#spoolFile !== undefined) yield* readChunks(this.#spoolFile);
+    else yield* this.#memoryCopy ?? createReadStream(this.#path);
   }
 
   async close(): Promise<void> {
-    await this.#file?.close();
+    await this.#spoolFile?.close();
   }
 
-  async #keep(stream: AsyncIterable<Buffer>): Promise<void> {
+  async #spool(stream: AsyncIterable<Buffer>): Promise<void> {
     let copy: Buffer[] = [];
     let size = 0;
     for await (const chunk of stream) {
       copy.push(chunk);
       size += chunk.length;
-      if (size <= MOST_IN_MEMORY) continue;
-      this.#file ??= await openNameless();
-      for (const kept of copy) await this.#file.appendFile(kept);
+      if (size <= MAX_IN_MEMORY_BYTES) continue;
+      this.#spoolFile ??= await openUnlinkedTempFile();
+      for (const buffered of copy) await this.#spoolFile.appendFile(buffered);
       copy = [];
     }
-    this.#copy = copy;
+    this.#memoryCopy = copy;
   }
 }
 
 /** Opens a temporary file that only this user can read, and removes its name. */
-async function openNameless(): Promise<FileHandle> {
-  const folder = mkdtempSync(join(tmpdir(), 'raftline-'));
+async function openUnlinkedTempFile(): Promise<FileHandle> {
+  const directory = mkdtempSync(join(tmpdir(), 'raftline-'));
   try {
-    return await open(join(folder, 'input'), 'wx+', 0o600);
+    return await open(join(directory, 'input'), 'wx+', 0o600);
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 }
 
 /** The whole file. A stream would close it at its end, but it is read again. */
-async function* contentOf(file: FileHandle): AsyncGenerator<Buffer> {
-  for (let at = 0; ; ) {
-    const { bytesRead, buffer } = await file.read(Buffer.allocUnsafe(PIECE), 0, PIECE, at);
+async function* readChunks(file: FileHandle): AsyncGenerator<Buffer> {
+  for (let offset = 0; ; ) {
+    const { bytesRead, buffer } = await file.read(
+      Buffer.allocUnsafe(READ_CHUNK_BYTES),
+      0,
+      READ_CHUNK_BYTES,
+      offset,
+    );
     if (bytesRead === 0) return;
-    at += bytesRead;
+    offset += bytesRead;
     yield buffer.subarray(0, bytesRead);
   }
 }

@@ -1,11 +1,11 @@
 import { restore as restoreTo } from '../../src/disk/restore.ts';
 import { isNodeId, parseNodes } from '../../src/wire/address.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
-import { count, endWithOutput, print } from '../program/output.ts';
-import { type Call, UsageError, type Verb } from '../program/verb.ts';
-import { withFile } from './files.ts';
+import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
+import { exitOnOutputError, formatCount, print } from '../program/output.ts';
+import { withFileErrors } from './atomic-file.ts';
 
-export const restore: Verb = {
+export const restore: Command = {
   name: 'restore',
   about: 'makes the data directory of a new cluster from a backup',
   usage: 'restore FILE|- --data DIR --id n1 --nodes n1=…,n2=…',
@@ -37,36 +37,36 @@ have ended.
       about: 'all nodes of the new cluster; use the same list for each',
     },
   },
-  words: [1, 1],
-  async run(call) {
-    endWithOutput();
-    const [backup = ''] = call.words;
-    const { data, id, nodes } = optionsOf(call);
-    const restored = await withFile('restore', backup, () => restoreTo({ backup, data, id, nodes }));
+  arity: [1, 1],
+  async run(invocation) {
+    exitOnOutputError();
+    const [backup = ''] = invocation.args;
+    const { data, id, nodes } = parseOptions(invocation);
+    const restored = await withFileErrors('restore', backup, () => restoreTo({ backup, data, id, nodes }));
     const { cluster, rev, keys, hash } = restored;
     await print(
-      `${data}: ${id} of cluster ${cluster}, at revision ${rev} with ${count(keys, 'key')}, hash ${hash}`,
+      `${data}: ${id} of cluster ${cluster}, at revision ${rev} with ${formatCount(keys, 'key')}, hash ${hash}`,
     );
     return 0;
   },
 };
 
-function optionsOf({ flags }: Call) {
-  const { data, nodes: listed } = flags;
+function parseOptions({ flags }: Invocation) {
+  const { data, nodes: nodesFlag } = flags;
   if (typeof data !== 'string' || data === '')
     throw new UsageError('restore: --data is missing: name the directory to create');
-  if (listed === undefined)
+  if (nodesFlag === undefined)
     throw new UsageError('restore: --nodes is missing: list every node of the new cluster');
-  const nodes = nodesIn(String(listed));
+  const nodes = parseNodesFlag(String(nodesFlag));
   const id = String(flags.id ?? (nodes.length === 1 ? nodes[0]?.id : ''));
   if (!isNodeId(id) || !nodes.some(node => node.id === id)) {
-    const known = nodes.map(node => node.id).join(', ');
-    throw new UsageError(`restore: --id must say which of ${known} this directory is for`);
+    const knownIds = nodes.map(node => node.id).join(', ');
+    throw new UsageError(`restore: --id must say which of ${knownIds} this directory is for`);
   }
   return { data, id, nodes };
 }
 
-function nodesIn(text: string) {
+function parseNodesFlag(text: string) {
   try {
     return parseNodes(text);
   } catch (error) {

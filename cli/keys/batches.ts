@@ -3,7 +3,7 @@ import { LIMITS } from '../../src/wire/limits.ts';
 import { jsonBytesOf } from '../../src/wire/text.ts';
 
 /** The most bytes of JSON for the changes of one revision, so that they fit into one line of the protocol. */
-const BATCH_BYTES = LIMITS.line - 65_536;
+const MAX_BATCH_BYTES = LIMITS.line - 65_536;
 
 /**
  * Groups items so that the changes of each group fit into one transaction, and so into one revision. `own`: how many
@@ -11,24 +11,24 @@ const BATCH_BYTES = LIMITS.line - 65_536;
  */
 export async function* batchesOf<Item>(
   items: AsyncIterable<Item> | Iterable<Item>,
-  changesFor: (item: Item) => readonly TxnOp[],
-  own = 0,
+  writesFor: (item: Item) => readonly TxnOp[],
+  reservedOps = 0,
 ): AsyncGenerator<Item[]> {
   let batch: Item[] = [];
-  let operations = own;
+  let operations = reservedOps;
   let size = 0;
   for await (const item of items) {
-    const changes = changesFor(item);
-    const bytes = changes.reduce((sum, change) => sum + jsonBytesOf(change) + 1, 0);
-    const isFull = operations + changes.length > LIMITS.operations || size + bytes > BATCH_BYTES;
+    const writes = writesFor(item);
+    const bytes = writes.reduce((sum, write) => sum + jsonBytesOf(write) + 1, 0);
+    const isFull = operations + writes.length > LIMITS.operations || size + bytes > MAX_BATCH_BYTES;
     if (isFull && batch.length > 0) {
       yield batch;
       batch = [];
-      operations = own;
+      operations = reservedOps;
       size = 0;
     }
     batch.push(item);
-    operations += changes.length;
+    operations += writes.length;
     size += bytes;
   }
   if (batch.length > 0) yield batch;

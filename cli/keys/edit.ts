@@ -6,11 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ClientError } from '../../client/client.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
-import { clientVerb, confirm } from '../program/client-verb.ts';
-import { complain, quoted } from '../program/output.ts';
-import { UsageError } from '../program/verb.ts';
+import { clientCommand, printConfirmation } from '../program/command-context.ts';
+import { UsageError } from '../program/command-spec.ts';
+import { printError, quoteIfNeeded } from '../program/output.ts';
 
-export const edit = clientVerb({
+export const edit = clientCommand({
   name: 'edit',
   about: 'opens a key in an editor',
   usage: 'edit KEY',
@@ -23,37 +23,37 @@ value did not end with one, or if the value of a new key is a single line.
 
   raftline edit /nginx/site.conf`,
   flags: {},
-  words: [1, 1],
-  async perform(call, { client }) {
-    const [key = ''] = call.words;
+  arity: [1, 1],
+  async perform(invocation, { client }) {
+    const [key = ''] = invocation.args;
     const { value, mod } = await client.get(key);
-    const folder = mkdtempSync(join(tmpdir(), 'raftline-'));
+    const directory = mkdtempSync(join(tmpdir(), 'raftline-'));
     // The file has the extension of the key, so that an editor knows the format.
-    const file = join(folder, key.replace(/[^\w.-]+/g, '_').slice(-100));
-    const before = value ?? '';
-    const isOpen = before !== '' && !before.endsWith('\n');
-    const shown = Buffer.from(isOpen ? `${before}\n` : before);
-    writeFileSync(file, shown, { mode: 0o600 });
-    let isKept = false;
+    const file = join(directory, key.replace(/[^\w.-]+/g, '_').slice(-100));
+    const original = value ?? '';
+    const lacksFinalNewline = original !== '' && !original.endsWith('\n');
+    const initialBytes = Buffer.from(lacksFinalNewline ? `${original}\n` : original);
+    writeFileSync(file, initialBytes, { mode: 0o600 });
+    let keepsTempFile = false;
     try {
       await runEditor(file);
       const bytes = await readFile(file);
-      isKept = true;
+      keepsTempFile = true;
       // A byte-order mark that the editor adds is dropped, but one that the value had is a part of it.
-      const mark = before.startsWith('\ufeff') && bytes.toString().startsWith('\ufeff') ? '\ufeff' : '';
-      const text = mark + ownLineEnds(decodeTextFile(bytes, file), before);
-      const isLine = before === '' && text.indexOf('\n') === text.length - 1;
-      const edited = isOpen || isLine ? text.replace(/\n$/, '') : text;
-      const isSame = edited === before || bytes.equals(shown);
-      if (!isSame) await client.set(key, edited, { if: mod === 0 ? { absent: true } : { mod } });
-      isKept = false;
-      await confirm(call, `${quoted(key)} is ${isSame ? 'unchanged' : 'set'}`);
+      const bom = original.startsWith('\ufeff') && bytes.toString().startsWith('\ufeff') ? '\ufeff' : '';
+      const text = bom + restoreLineEndings(decodeTextFile(bytes, file), original);
+      const isSingleLine = original === '' && text.indexOf('\n') === text.length - 1;
+      const edited = lacksFinalNewline || isSingleLine ? text.replace(/\n$/, '') : text;
+      const isUnchanged = edited === original || bytes.equals(initialBytes);
+      if (!isUnchanged) await client.set(key, edited, { if: mod === 0 ? { absent: true } : { mod } });
+      keepsTempFile = false;
+      await printConfirmation(invocation, `${quoteIfNeeded(key)} is ${isUnchanged ? 'unchanged' : 'set'}`);
       return 0;
     } catch (error) {
-      if (error instanceof ClientError) complain(`edit: your text is in ${file}`);
+      if (error instanceof ClientError) printError(`edit: your text is in ${file}`);
       throw error;
     } finally {
-      if (!isKept) rmSync(folder, { recursive: true, force: true });
+      if (!keepsTempFile) rmSync(directory, { recursive: true, force: true });
     }
   },
 });
@@ -76,6 +76,6 @@ async function runEditor(file: string): Promise<void> {
 }
 
 /** Many editors on Windows end each line with CR LF. The value keeps the line ends that it had. */
-export function ownLineEnds(text: string, before: string, platform = process.platform): string {
-  return platform !== 'win32' || before.includes('\r\n') ? text : text.replaceAll('\r\n', '\n');
+export function restoreLineEndings(text: string, original: string, platform = process.platform): string {
+  return platform !== 'win32' || original.includes('\r\n') ? text : text.replaceAll('\r\n', '\n');
 }

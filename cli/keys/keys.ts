@@ -2,29 +2,43 @@ import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client } from '../../client/client.ts';
 import type { Entry, GetReply, PageReply, RemoveReply, SetReply, TxnReply } from '../../client/results.ts';
-import { bytesOf, MOST_BYTES, valueFor } from '../../src/wire/binary-value.ts';
+import { decodeBinaryValue, encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
-import { type LeaseId, leaseIn } from '../../src/wire/fields.ts';
-import { whyNotJson } from '../../src/wire/json-fault.ts';
+import { type LeaseId, parseLeaseId } from '../../src/wire/fields.ts';
+import { describeJsonFault } from '../../src/wire/json-fault.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
-import { visible } from '../../src/wire/text.ts';
+import { escapeInvisible } from '../../src/wire/text.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
-import { ask, clientVerb, confirm, type Session, sayNo } from '../program/client-verb.ts';
-import { complain, count, painted, print, printTable, quoted, write } from '../program/output.ts';
-import { type Call, UsageError } from '../program/verb.ts';
-import { lostQuotes } from '../program/windows.ts';
-import { folderPrefix, hasName } from './prefix.ts';
+import {
+  type CommandContext,
+  clientCommand,
+  printConfirmation,
+  reportNoResult,
+  sendRequest,
+} from '../program/command-context.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
+import {
+  colourise,
+  formatCount,
+  print,
+  printError,
+  printTable,
+  quoteIfNeeded,
+  write,
+} from '../program/output.ts';
+import { strippedQuotesHint } from '../program/windows.ts';
+import { containsName, directoryPrefix } from './prefix.ts';
 
 /** Keys that may be removed by prefix without a question. */
-const HANDFUL = 10;
+const MAX_UNCONFIRMED_REMOVALS = 10;
 
-const STALE = { type: 'boolean', about: 'what the node has itself, even without a leader' } as const;
+const STALE_FLAG = { type: 'boolean', about: 'what the node has itself, even without a leader' } as const;
 
 function readMode(isStale: unknown): string | undefined {
   return isStale ? 'stale' : undefined;
 }
 
-export const get = clientVerb({
+export const get = clientCommand({
   name: 'get',
   about: 'prints the value of a key',
   usage: 'get KEY [--raw | --bytes] [--default VALUE] [--rev REV | --stale]',
@@ -44,32 +58,32 @@ A value that is not text is printed as a data URL. With --bytes its bytes are wr
     raw: { type: 'boolean', about: 'print no newline after the value' },
     bytes: { type: 'boolean', about: 'write the bytes of a value that is not text' },
     default: { type: 'string', value: 'VALUE', about: 'the value to print if there is no such key' },
-    rev: { type: 'integer', value: 'REV', about: 'the value at this revision', least: 1 },
-    stale: STALE,
+    rev: { type: 'integer', value: 'REV', about: 'the value at this revision', min: 1 },
+    stale: STALE_FLAG,
   },
-  words: [1, 1],
-  async perform(call, session) {
-    const [key = ''] = call.words;
-    const { raw, bytes, rev, stale, json, default: other } = call.flags;
-    const { client, signal } = session;
+  arity: [1, 1],
+  async perform(invocation, context) {
+    const [key = ''] = invocation.args;
+    const { raw, bytes, rev, stale, json, default: alternative } = invocation.flags;
+    const { client, signal } = context;
     if (stale && rev !== undefined) throw new UsageError('get: give --rev or --stale, not both');
-    if (json && other !== undefined)
+    if (json && alternative !== undefined)
       throw new UsageError('get: --json prints the reply as it came: leave out --default');
-    let found: Entry;
+    let entry: Entry;
     if (typeof rev === 'number') {
-      found = await client.getAt(key, rev, signal && { signal });
-      if (json) await print(JSON.stringify(found));
-    } else found = await ask<GetReply>('get', { key, read: readMode(stale) }, call, session);
-    const value = found.value ?? other;
+      entry = await client.getAt(key, rev, signal && { signal });
+      if (json) await print(JSON.stringify(entry));
+    } else entry = await sendRequest<GetReply>('get', { key, read: readMode(stale) }, invocation, context);
+    const value = entry.value ?? alternative;
     if (value === undefined) {
-      const nothing =
+      const notFoundMessage =
         rev !== undefined
           ? `there was no such key at revision ${rev}`
-          : `there is no such key${stale ? '' : await othersLike(key, call, client)}`;
-      return sayNo(call, `get ${quoted(key)} at ${client.address}: ${nothing}`);
+          : `there is no such key${stale ? '' : await similarKeysHint(key, invocation, client)}`;
+      return reportNoResult(invocation, `get ${quoteIfNeeded(key)} at ${client.address}: ${notFoundMessage}`);
     }
     if (json) return 0;
-    if (bytes) await write(bytesOf(String(value)));
+    if (bytes) await write(decodeBinaryValue(String(value)));
     else await (raw ? write(String(value)) : print(String(value)));
     return 0;
   },
@@ -79,26 +93,27 @@ A value that is not text is printed as a data URL. With --bytes its bytes are wr
  * The end of the message for a missing key: people forget the first slash, or name a folder. Says nothing if there are
  * no such keys, or the user may not read them.
  */
-async function othersLike(key: string, { flags }: Call, client: Client): Promise<string> {
+async function similarKeysHint(key: string, { flags }: Invocation, client: Client): Promise<string> {
   if (flags.quiet) return '';
-  const [curly] = /^[“”„‘’]|[“”„‘’]$/.exec(key) ?? [];
-  if (curly !== undefined) return `; ${curly} is a part of its name here: write plain quotes (")`;
-  const other = withOtherSlash(key);
-  const folder = folderPrefix(key);
+  const [curlyQuote] = /^[“”„‘’]|[“”„‘’]$/.exec(key) ?? [];
+  if (curlyQuote !== undefined) return `; ${curlyQuote} is a part of its name here: write plain quotes (")`;
+  const otherSpelling = toggleLeadingSlash(key);
+  const directory = directoryPrefix(key);
   try {
-    if (other !== '' && (await client.get(other)).value !== null) return `, but there is ${quoted(other)}`;
+    if (otherSpelling !== '' && (await client.get(otherSpelling)).value !== null)
+      return `, but there is ${quoteIfNeeded(otherSpelling)}`;
   } catch (error) {
     if (!(error instanceof RaftlineError)) throw error;
   }
-  return (await hasKeys(folder, client)) ? `, but there are keys below ${quoted(folder)}` : '';
+  return (await hasKeys(directory, client)) ? `, but there are keys below ${quoteIfNeeded(directory)}` : '';
 }
 
 /** Keys in Consul begin without a slash, and most others with one. */
-function withOtherSlash(name: string): string {
+function toggleLeadingSlash(name: string): string {
   return name.startsWith('/') ? name.slice(1) : `/${name}`;
 }
 
-export const set = clientVerb({
+export const set = clientCommand({
   name: 'set',
   about: 'writes a key',
   usage: 'set KEY VALUE [--bytes] [--if-changed | --if-mod N | --if-absent] [--ttl SECONDS]',
@@ -121,41 +136,45 @@ With --ttl the key is removed after that time, unless it is set again.
     'if-mod': { type: 'integer', value: 'N', about: 'only if its revision is still N (0: it is absent)' },
     'if-absent': { type: 'boolean', about: 'only if there is no such key yet' },
     bytes: { type: 'boolean', about: 'standard input may have any bytes' },
-    ttl: { type: 'seconds', about: 'remove it after this time', least: 1 },
+    ttl: { type: 'seconds', about: 'remove it after this time', min: 1 },
     lease: { type: 'string', value: 'ID', about: 'the lease that the key ends with' },
   },
-  words: [1, 2],
-  async perform(call, session) {
-    const [key = '', given] = call.words;
-    const { 'if-mod': mod, 'if-absent': absent, 'if-changed': changed, ttl, json } = call.flags;
-    const lease = leaseOf(call);
-    if ([mod !== undefined, absent, changed].filter(Boolean).length > 1)
+  arity: [1, 2],
+  async perform(invocation, context) {
+    const [key = '', arg] = invocation.args;
+    const { 'if-mod': mod, 'if-absent': absent, 'if-changed': ifChanged, ttl, json } = invocation.flags;
+    const lease = parseLeaseFlag(invocation);
+    if ([mod !== undefined, absent, ifChanged].filter(Boolean).length > 1)
       throw new UsageError('set: give one of --if-changed, --if-mod and --if-absent');
     if (ttl !== undefined && lease !== undefined)
       throw new UsageError('set: give --ttl or --lease, not both');
-    const value = await valueFrom(given, key, call.flags.bytes === true, session);
-    if (lostQuotes(value) !== '') complain(`set: the value is ${quoted(value)}${lostQuotes(value)}`);
-    if (changed) {
+    const value = await readValueArg(arg, key, invocation.flags.bytes === true, context);
+    if (strippedQuotesHint(value) !== '')
+      printError(`set: the value is ${quoteIfNeeded(value)}${strippedQuotesHint(value)}`);
+    if (ifChanged) {
       // An additional read costs the nodes less than a change that changes nothing.
-      const found = await session.client.get(key);
+      const entry = await context.client.get(key);
       // With another lease, the key would end at another time.
-      if (found.value === value && found.lease === lease && ttl === undefined) {
-        if (json) await print(JSON.stringify(found));
-        await confirm(call, `${quoted(key)} has this value already`);
+      if (entry.value === value && entry.lease === lease && ttl === undefined) {
+        if (json) await print(JSON.stringify(entry));
+        await printConfirmation(invocation, `${quoteIfNeeded(key)} has this value already`);
         return 0;
       }
     }
     const condition = mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
-    const write = (leased: unknown) =>
-      ask<SetReply>('set', { key, value, if: condition, lease: leased }, call, session);
+    const write = (leaseId: unknown) =>
+      sendRequest<SetReply>('set', { key, value, if: condition, lease: leaseId }, invocation, context);
     if (typeof ttl !== 'number') {
-      await confirm(call, `${quoted(key)} is set, mod ${(await write(lease)).mod}`);
+      await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${(await write(lease)).mod}`);
       return 0;
     }
-    const { client } = session;
+    const { client } = context;
     const granted = await client.grant(ttl);
     try {
-      await confirm(call, `${quoted(key)} is set, mod ${(await write(granted.lease)).mod}, for ${ttl} s`);
+      await printConfirmation(
+        invocation,
+        `${quoteIfNeeded(key)} is set, mod ${(await write(granted.lease)).mod}, for ${ttl} s`,
+      );
       return 0;
     } catch (error) {
       await client.revoke(granted.lease).catch(() => {}); // it ends by itself
@@ -165,39 +184,39 @@ With --ttl the key is removed after that time, unless it is set again.
 });
 
 /** The value that `set` writes. */
-async function valueFrom(
-  given: string | undefined,
+async function readValueArg(
+  arg: string | undefined,
   key: string,
   isBinary: boolean,
-  session: Session,
+  context: CommandContext,
 ): Promise<string> {
-  if (given === undefined)
+  if (arg === undefined)
     throw new UsageError(
       'set: the value is missing: set KEY VALUE, or set KEY - to read it from standard input',
     );
-  if (given !== '-' && isBinary)
+  if (arg !== '-' && isBinary)
     throw new UsageError('set: --bytes is for standard input: set KEY - --bytes < FILE');
-  if (given !== '-') return given;
-  if (session.isPrompt)
+  if (arg !== '-') return arg;
+  if (context.isPrompt)
     throw new UsageError(
       'set: - reads standard input, where these commands come from; give the value itself',
     );
-  const bytes = await readInput('set', LIMITS.value);
+  const bytes = await readStdin('set', LIMITS.value);
   // The value is the file to the last byte, its byte-order mark too, so that `get --raw` gives the same file back.
   if (!isBinary && !isUtf8(bytes))
     throw new UsageError('set: standard input is not UTF-8; if it is not meant to be text, add --bytes');
-  const value = isBinary ? valueFor(bytes) : bytes.toString();
+  const value = isBinary ? encodeBinaryValue(bytes) : bytes.toString();
   if (value.length > LIMITS.value)
     throw new UsageError(
-      `set: standard input has ${bytes.length} bytes, and a value that is not text has at most ${MOST_BYTES}`,
+      `set: standard input has ${bytes.length} bytes, and a value that is not text has at most ${MAX_BINARY_VALUE_BYTES}`,
     );
   // An empty pipe may come from a command that failed, and must not replace a value. An empty file is meant.
-  if (bytes.length > 0 || !isPipe(STDIN) || !(await session.client.get(key)).value) return value;
+  if (bytes.length > 0 || !isPipe(STDIN_FD) || !(await context.client.get(key)).value) return value;
   throw new UsageError('set: standard input is empty, and nothing was written; if that is meant: set KEY ""');
 }
 
 /** The descriptor of standard input. */
-const STDIN = 0;
+const STDIN_FD = 0;
 
 /** Whether an input is a pipe or a socket. */
 function isPipe(descriptor: number): boolean {
@@ -206,7 +225,7 @@ function isPipe(descriptor: number): boolean {
   return type === 0o010000 || type === 0o140000;
 }
 
-export const add = clientVerb({
+export const add = clientCommand({
   name: 'add',
   about: 'adds to the number in a key',
   usage: 'add KEY [BY] [--ttl SECONDS]',
@@ -218,26 +237,31 @@ With --ttl a new key is removed after that time, and the count begins again. An 
   raftline add /visits
   raftline add /stock -3
   raftline add /limits/ann --ttl 60     requests of ann in this minute`,
-  flags: { ttl: { type: 'seconds', about: 'remove a new key after this time', least: 1 } },
-  words: [1, 2],
-  async perform(call, session) {
-    const [key = '', given = '1'] = call.words;
-    const by = /^[+-]?\d+$/.test(given) ? Number(given) : Number.NaN;
+  flags: { ttl: { type: 'seconds', about: 'remove a new key after this time', min: 1 } },
+  arity: [1, 2],
+  async perform(invocation, context) {
+    const [key = '', arg = '1'] = invocation.args;
+    const by = /^[+-]?\d+$/.test(arg) ? Number(arg) : Number.NaN;
     if (!Number.isSafeInteger(by))
-      throw new UsageError(`add: BY must be an integer within ±(2^53-1), not ${quoted(given)}`);
-    const { value } = await ask<Entry>('add', { key, by, ttl: call.flags.ttl }, call, session);
-    if (!call.flags.json) await print(String(value));
+      throw new UsageError(`add: BY must be an integer within ±(2^53-1), not ${quoteIfNeeded(arg)}`);
+    const { value } = await sendRequest<Entry>(
+      'add',
+      { key, by, ttl: invocation.flags.ttl },
+      invocation,
+      context,
+    );
+    if (!invocation.flags.json) await print(String(value));
     return 0;
   },
 });
 
-export const remove = clientVerb({
+export const remove = clientCommand({
   name: 'remove',
   about: 'removes a key, or all that begin with a prefix',
   usage: 'remove KEY [--prefix [--yes]]',
   details: `Exits with 1 when there was nothing to remove.
 
-With --prefix, at a terminal, it says how many keys there are and asks, if there are more than ${HANDFUL}. In a script it
+With --prefix, at a terminal, it says how many keys there are and asks, if there are more than ${MAX_UNCONFIRMED_REMOVALS}. In a script it
 does not ask, but a prefix without a name in it, as "" or "/", needs --yes: it may come from a variable that is not set.
 
   raftline remove /app/db
@@ -246,20 +270,32 @@ does not ask, but a prefix without a name in it, as "" or "/", needs --yes: it m
     prefix: { type: 'boolean', about: 'remove every key that begins with KEY' },
     yes: { type: 'boolean', about: 'do not ask, however many keys there are' },
   },
-  words: [1, 1],
-  async perform(call, session) {
-    const [key = ''] = call.words;
-    const { prefix, yes } = call.flags;
-    if (prefix && !yes && !(await isMeant(key, session))) return sayNo(call, 'remove: nothing was removed');
-    const done = await ask<RemoveReply>('remove', prefix ? { prefix: key } : { key }, call, session);
-    if (done.removed === 0) {
-      const { client } = session;
-      const nothing = prefix
-        ? `no key begins with ${quoted(key)}`
-        : `there is no such key${await othersLike(key, call, client)}`;
-      return sayNo(call, `remove ${quoted(key)} at ${client.address}: ${nothing}`);
+  arity: [1, 1],
+  async perform(invocation, context) {
+    const [key = ''] = invocation.args;
+    const { prefix, yes } = invocation.flags;
+    if (prefix && !yes && !(await confirmPrefixRemoval(key, context)))
+      return reportNoResult(invocation, 'remove: nothing was removed');
+    const reply = await sendRequest<RemoveReply>(
+      'remove',
+      prefix ? { prefix: key } : { key },
+      invocation,
+      context,
+    );
+    if (reply.removed === 0) {
+      const { client } = context;
+      const notFoundMessage = prefix
+        ? `no key begins with ${quoteIfNeeded(key)}`
+        : `there is no such key${await similarKeysHint(key, invocation, client)}`;
+      return reportNoResult(
+        invocation,
+        `remove ${quoteIfNeeded(key)} at ${client.address}: ${notFoundMessage}`,
+      );
     }
-    await confirm(call, prefix ? `${count(done.removed, 'key')} removed` : `${quoted(key)} is removed`);
+    await printConfirmation(
+      invocation,
+      prefix ? `${formatCount(reply.removed, 'key')} removed` : `${quoteIfNeeded(key)} is removed`,
+    );
     return 0;
   },
 });
@@ -268,21 +304,25 @@ does not ask, but a prefix without a name in it, as "" or "/", needs --yes: it m
  * Whether to remove all keys with a prefix. At a terminal the user is asked. A script needs `--yes` if the prefix has
  * no name.
  */
-async function isMeant(prefix: string, { client, signal, isPrompt }: Session): Promise<boolean> {
-  const isNamed = hasName(prefix);
+async function confirmPrefixRemoval(
+  prefix: string,
+  { client, signal, isPrompt }: CommandContext,
+): Promise<boolean> {
+  const isNamed = containsName(prefix);
   const isAtTerminal = process.stdin.isTTY === true && process.stderr.isTTY === true;
   if (isNamed && !isAtTerminal) return true;
   let keys = 0;
   for await (const _ of client.list(prefix, { limit: LIMITS.list, ...(signal && { signal }) })) keys += 1;
-  if (keys === 0 || (isNamed && keys <= HANDFUL)) return true;
-  const words = `${count(keys, 'key')} ${keys === 1 ? 'begins' : 'begin'} with ${quoted(prefix)}`;
-  if (isAtTerminal && !isPrompt) return agreed(`${words}. Remove ${keys === 1 ? 'it' : 'them all'}? [y/N] `);
+  if (keys === 0 || (isNamed && keys <= MAX_UNCONFIRMED_REMOVALS)) return true;
+  const message = `${formatCount(keys, 'key')} ${keys === 1 ? 'begins' : 'begin'} with ${quoteIfNeeded(prefix)}`;
+  if (isAtTerminal && !isPrompt)
+    return promptYesNo(`${message}. Remove ${keys === 1 ? 'it' : 'them all'}? [y/N] `);
   const warning = isNamed ? '' : ', which has no name in it: is a variable not set?';
-  throw new UsageError(`remove: ${words}${warning} Nothing was removed; add --yes to remove them`);
+  throw new UsageError(`remove: ${message}${warning} Nothing was removed; add --yes to remove them`);
 }
 
 /** Asks the user at the terminal. No answer counts as no. */
-async function agreed(question: string): Promise<boolean> {
+async function promptYesNo(question: string): Promise<boolean> {
   const { createInterface } = await import('node:readline'); // loaded only here, since it would slow down every command
   const lines = createInterface({ input: process.stdin, output: process.stderr });
   const answer = await new Promise<string>(resolve => {
@@ -293,7 +333,7 @@ async function agreed(question: string): Promise<boolean> {
   return /^y(es)?$/i.test(answer.trim());
 }
 
-export const list = clientVerb({
+export const list = clientCommand({
   name: 'list',
   about: 'lists keys in order',
   usage: 'list [PREFIX] [--depth N] [--values] [--stale]',
@@ -306,30 +346,38 @@ is always JSON, and all other text is unchanged. With --depth, deeper keys are s
   raftline list /app/ --values
   raftline list / --depth 1          the top of the tree`,
   flags: {
-    depth: { type: 'integer', value: 'N', about: 'show only N levels below the prefix', least: 1 },
+    depth: { type: 'integer', value: 'N', about: 'show only N levels below the prefix', min: 1 },
     values: { type: 'boolean', about: 'show values too' },
-    stale: STALE,
+    stale: STALE_FLAG,
   },
-  words: [0, 1],
-  async perform(call, session) {
-    const [prefix = ''] = call.words;
-    const { depth, values, stale, json } = call.flags;
+  arity: [0, 1],
+  async perform(invocation, context) {
+    const [prefix = ''] = invocation.args;
+    const { depth, values, stale, json } = invocation.flags;
     let after: string | undefined;
     let isEmpty = true;
     do {
-      const page = await ask<PageReply>(
+      const page = await sendRequest<PageReply>(
         'list',
         { prefix, depth, values, after, read: readMode(stale) },
-        call,
-        session,
+        invocation,
+        context,
       );
       if (!json) await printPage(page);
       isEmpty &&= (page.entries ?? page.keys ?? []).length === 0;
       after = page.next ?? undefined;
-    } while (after !== undefined && !session.signal?.aborted);
-    const other = withOtherSlash(prefix);
-    if (isEmpty && hasName(prefix) && !stale && !call.flags.quiet && (await hasKeys(other, session.client)))
-      complain(`list ${quoted(prefix)}: no key begins with it, but some begin with ${quoted(other)}`);
+    } while (after !== undefined && !context.signal?.aborted);
+    const alternative = toggleLeadingSlash(prefix);
+    if (
+      isEmpty &&
+      containsName(prefix) &&
+      !stale &&
+      !invocation.flags.quiet &&
+      (await hasKeys(alternative, context.client))
+    )
+      printError(
+        `list ${quoteIfNeeded(prefix)}: no key begins with it, but some begin with ${quoteIfNeeded(alternative)}`,
+      );
     return 0;
   },
 });
@@ -345,18 +393,19 @@ async function hasKeys(prefix: string, client: Client): Promise<boolean> {
 }
 
 async function printPage({ entries, keys = [] }: PageReply): Promise<void> {
-  const nameOf = (key: string) => (key.endsWith('/') ? painted('directory', quoted(key)) : quoted(key));
+  const formatKey = (key: string) =>
+    key.endsWith('/') ? colourise('directory', quoteIfNeeded(key)) : quoteIfNeeded(key);
   if (entries === undefined) {
-    if (keys.length > 0) await print(keys.map(nameOf).join('\n'));
+    if (keys.length > 0) await print(keys.map(formatKey).join('\n'));
     return;
   }
   const rows = entries.map(({ key, value }) =>
-    value === null ? [quoted(key)] : [quoted(key), quoted(value)],
+    value === null ? [quoteIfNeeded(key)] : [quoteIfNeeded(key), quoteIfNeeded(value)],
   );
   await printTable(['KEY', 'VALUE'], rows);
 }
 
-export const txn = clientVerb({
+export const txn = clientCommand({
   name: 'txn',
   about: 'does several operations at once, or none',
   usage: 'txn [JSON]',
@@ -370,34 +419,36 @@ if a condition did not hold.
     "else": [{"op":"get","key":"/stock"}] }
   END`,
   flags: {},
-  words: [0, 1],
-  async perform(call, session) {
-    const [word] = call.words;
-    const given = word === '-' ? undefined : word;
-    if (given === undefined && session.isPrompt) {
+  arity: [0, 1],
+  async perform(invocation, context) {
+    const [jsonArg] = invocation.args;
+    const arg = jsonArg === '-' ? undefined : jsonArg;
+    if (arg === undefined && context.isPrompt) {
       throw new UsageError(`txn: give the transaction after the verb, in quotes: txn '{"then":[…]}'`);
     }
-    const fields = parse(given ?? decodeTextFile(await readInput('txn', LIMITS.line), 'standard input'));
-    const reply = await ask<TxnReply>('txn', fields, call, session);
-    if (!call.flags.json) {
+    const fields = parseTxn(arg ?? decodeTextFile(await readStdin('txn', LIMITS.line), 'standard input'));
+    const reply = await sendRequest<TxnReply>('txn', fields, invocation, context);
+    if (!invocation.flags.json) {
       for (const result of reply.results) await print(JSON.stringify(result));
       if (!reply.succeeded)
-        complain(`txn at ${session.client.address}: the conditions do not hold${otherwise(fields)}`);
+        printError(
+          `txn at ${context.client.address}: the conditions do not hold${describeElseBranch(fields)}`,
+        );
     }
     return reply.succeeded ? 0 : 1;
   },
 });
 
-function otherwise(fields: Readonly<Record<string, unknown>>): string {
+function describeElseBranch(fields: Readonly<Record<string, unknown>>): string {
   return fields.else === undefined ? ', and nothing was done' : '; "else" was done';
 }
 
-function parse(text: string): Readonly<Record<string, unknown>> {
+function parseTxn(text: string): Readonly<Record<string, unknown>> {
   let input: unknown;
   try {
     input = JSON.parse(text);
   } catch {
-    throw new UsageError(`txn: this is not JSON${whyNotJson(text)}${lostQuotes(text)}`);
+    throw new UsageError(`txn: this is not JSON${describeJsonFault(text)}${strippedQuotesHint(text)}`);
   }
   if (typeof input !== 'object' || input === null || Array.isArray(input)) {
     throw new UsageError('txn: a transaction is an object with "then", and perhaps "if" and "else"');
@@ -411,26 +462,28 @@ function parse(text: string): Readonly<Record<string, unknown>> {
 }
 
 /** The whole standard input. `limit`: the most bytes that it may have. */
-async function readInput(verb: string, limit: number): Promise<Buffer> {
+async function readStdin(commandName: string, limit: number): Promise<Buffer> {
   const chunks: Buffer[] = [];
   let size = 0;
   for await (const chunk of process.stdin) {
     chunks.push(chunk);
     size += chunk.length;
     if (size > limit) {
-      const what = verb === 'set' ? 'a value' : 'a request';
-      throw new UsageError(`${verb}: standard input is longer than ${what} may be (${limit} bytes)`);
+      const subject = commandName === 'set' ? 'a value' : 'a request';
+      throw new UsageError(
+        `${commandName}: standard input is longer than ${subject} may be (${limit} bytes)`,
+      );
     }
   }
   return Buffer.concat(chunks);
 }
 
 /** The lease in the flags, if there is one. */
-function leaseOf({ flags: { lease } }: Call): LeaseId | undefined {
+function parseLeaseFlag({ flags: { lease } }: Invocation): LeaseId | undefined {
   if (lease === undefined) return undefined;
-  const id = leaseIn(String(lease).replace(/^\+?0*(?=\d)/, ''));
+  const id = parseLeaseId(String(lease).replace(/^\+?0*(?=\d)/, ''));
   if (id !== undefined) return id;
   throw new UsageError(
-    `set: --lease must be an integer from 1, not ${JSON.stringify(visible(String(lease)))}`,
+    `set: --lease must be an integer from 1, not ${JSON.stringify(escapeInvisible(String(lease)))}`,
   );
 }

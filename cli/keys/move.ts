@@ -1,23 +1,30 @@
 import { type Client, ClientError, type Entry, type TxnOp } from '../../client/client.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
-import { clientVerb, confirm, sayNo } from '../program/client-verb.ts';
-import { complain, count, PROGRESS_FLAG, Progress, print, quoted } from '../program/output.ts';
-import { UsageError } from '../program/verb.ts';
+import { clientCommand, printConfirmation, reportNoResult } from '../program/command-context.ts';
+import { UsageError } from '../program/command-spec.ts';
+import {
+  formatCount,
+  PROGRESS_FLAG,
+  ProgressReporter,
+  print,
+  printError,
+  quoteIfNeeded,
+} from '../program/output.ts';
 import { batchesOf } from './batches.ts';
-import { isName, keyPrefix } from './prefix.ts';
+import { endsWithName, keyPrefix } from './prefix.ts';
 
 /** The keys that fit into one revision: each is written at its new place, and removed from its old one. */
-const AT_ONCE = LIMITS.operations / 2;
+const MAX_KEYS_PER_TXN = LIMITS.operations / 2;
 /** How often keys that others change are read again before the command gives up. */
-const ATTEMPTS = 100;
+const MAX_ATTEMPTS = 100;
 
-export const move = clientVerb({
+export const move = clientCommand({
   name: 'move',
   hasSession: true,
   about: 'renames a key, or all that begin with a prefix',
   usage: 'move PREFIX TO [--overwrite]',
   details: `With /a/ and /b/, the key /a/x becomes /b/x. Without slashes at the end, /a and /b mean the key of that name and all keys below
-it. Up to ${AT_ONCE} keys are renamed in one revision, and more of them step by step. Each step writes some keys at their new place and
+it. Up to ${MAX_KEYS_PER_TXN} keys are renamed in one revision, and more of them step by step. Each step writes some keys at their new place and
 removes them from the old one, both or neither. So the command can be interrupted, and run again to do the rest.
 
 Changes that others make meanwhile are kept, and so are leases. But the old key of a lock or a registered service is gone, and its
@@ -31,66 +38,73 @@ Other keys there always stay. If a program goes on writing old names, they are k
     ...PROGRESS_FLAG,
     json: { type: 'boolean', about: 'print the numbers of keys and revisions as a JSON object' },
   },
-  words: [2, 2],
-  async perform(call, { client }) {
-    const { flags } = call;
-    const renaming = new Renaming(client, namesFrom(call.words), flags.overwrite === true);
-    const { from, to } = renaming;
-    const progress = new Progress(flags.progress === true);
-    const { keys, taken } = await renaming.survey();
+  arity: [2, 2],
+  async perform(invocation, { client }) {
+    const { flags } = invocation;
+    const mover = new KeyMover(client, parseMoveArgs(invocation.args), flags.overwrite === true);
+    const { from, to } = mover;
+    const progress = new ProgressReporter(flags.progress === true);
+    const { keys, taken } = await mover.scan();
     if (keys === 0)
-      return sayNo(
-        call,
-        `move: there is no key ${quoted(from)}${isName(from) ? ', and none below it' : '…'}`,
+      return reportNoResult(
+        invocation,
+        `move: there is no key ${quoteIfNeeded(from)}${endsWithName(from) ? ', and none below it' : '…'}`,
       );
     if (taken.length > 0 && !flags.overwrite) {
-      const words = `${count(taken.length, 'key')} would be replaced, such as ${quoted(taken[0] ?? '')}`;
-      return sayNo(call, `move: ${words}; nothing was renamed (--overwrite replaces them)`);
+      const message = `${formatCount(taken.length, 'key')} would be replaced, such as ${quoteIfNeeded(taken[0] ?? '')}`;
+      return reportNoResult(invocation, `move: ${message}; nothing was renamed (--overwrite replaces them)`);
     }
-    const done = { moved: 0, revisions: 0, rev: 0 };
+    const totals = { moved: 0, revisions: 0, rev: 0 };
     try {
-      for await (const { moved, rev } of renaming.run()) {
-        done.moved += moved;
-        done.revisions += 1;
-        done.rev = rev;
-        progress.tell(() => `${done.moved} of ${count(keys, 'key')} renamed`);
+      for await (const { moved, rev } of mover.run()) {
+        totals.moved += moved;
+        totals.revisions += 1;
+        totals.rev = rev;
+        progress.update(() => `${totals.moved} of ${formatCount(keys, 'key')} renamed`);
       }
     } catch (error) {
       progress.end();
-      if (done.moved > 0)
-        complain(`move: stopped after ${count(done.moved, 'key')}; run it again for the rest`);
+      if (totals.moved > 0)
+        printError(`move: stopped after ${formatCount(totals.moved, 'key')}; run it again for the rest`);
       if (error instanceof ClientError && error.code === 'LEASE_NOT_FOUND')
-        complain('move: only a user with --all can rename keys with the lease of another user');
+        printError('move: only a user with --all can rename keys with the lease of another user');
       throw error;
     }
     progress.end();
-    const place = done.revisions === 1 ? `revision ${done.rev}` : count(done.revisions, 'revision');
-    if (flags.json) await print(JSON.stringify(done));
+    const revisionText =
+      totals.revisions === 1 ? `revision ${totals.rev}` : formatCount(totals.revisions, 'revision');
+    if (flags.json) await print(JSON.stringify(totals));
     else
-      await confirm(
-        call,
-        `${count(done.moved, 'key')} renamed from ${quoted(from)} to ${quoted(to)} in ${place}`,
+      await printConfirmation(
+        invocation,
+        `${formatCount(totals.moved, 'key')} renamed from ${quoteIfNeeded(from)} to ${quoteIfNeeded(to)} in ${revisionText}`,
       );
-    const { keys: late } = await renaming.survey();
-    if (late === 0) return 0;
-    const words = `${count(late, 'key')} with old names were written meanwhile, and are still there`;
-    return sayNo(call, `move: ${words}: have programs use ${quoted(to)}, and run it again`);
+    const { keys: remainingKeys } = await mover.scan();
+    if (remainingKeys === 0) return 0;
+    const message = `${formatCount(remainingKeys, 'key')} with old names were written meanwhile, and are still there`;
+    return reportNoResult(
+      invocation,
+      `move: ${message}: have programs use ${quoteIfNeeded(to)}, and run it again`,
+    );
   },
 });
 
-function namesFrom([from = '', to = '']: readonly string[]): { readonly from: string; readonly to: string } {
-  if (isName(from) !== isName(to))
+function parseMoveArgs([from = '', to = '']: readonly string[]): {
+  readonly from: string;
+  readonly to: string;
+} {
+  if (endsWithName(from) !== endsWithName(to))
     throw new UsageError('move: end both names with a slash, or neither: /a/ /b/ or /a /b');
-  const [one, other] = [keyPrefix(from), keyPrefix(to)];
-  if (one.startsWith(other) || other.startsWith(one))
+  const [fromPrefix, toPrefix] = [keyPrefix(from), keyPrefix(to)];
+  if (fromPrefix.startsWith(toPrefix) || toPrefix.startsWith(fromPrefix))
     throw new UsageError(
-      `move: ${quoted(from)} and ${quoted(to)} overlap: move the keys to a third name first`,
+      `move: ${quoteIfNeeded(from)} and ${quoteIfNeeded(to)} overlap: move the keys to a third name first`,
     );
   return { from, to };
 }
 
 /** The renaming of all keys that begin with `from`. */
-class Renaming {
+class KeyMover {
   readonly from: string;
   readonly to: string;
   readonly #client: Client;
@@ -108,45 +122,47 @@ class Renaming {
   }
 
   /** The number of keys to rename, and the keys that exist at their new places. */
-  async survey(): Promise<{ readonly keys: number; readonly taken: readonly string[] }> {
+  async scan(): Promise<{ readonly keys: number; readonly taken: readonly string[] }> {
     const names = new Set<string>();
-    for await (const { key } of this.#entries(this.from, false)) {
-      const name = this.#renamed(key);
+    for await (const { key } of this.#listEntries(this.from, false)) {
+      const name = this.#newKeyOf(key);
       if (Buffer.byteLength(name) > LIMITS.key)
         throw new UsageError(
-          `move: ${quoted(name)} would be longer than ${LIMITS.key} bytes; nothing was renamed`,
+          `move: ${quoteIfNeeded(name)} would be longer than ${LIMITS.key} bytes; nothing was renamed`,
         );
       names.add(name);
     }
     const taken: string[] = [];
     if (names.size > 0)
-      for await (const { key } of this.#entries(this.to, false)) if (names.has(key)) taken.push(key);
+      for await (const { key } of this.#listEntries(this.to, false)) if (names.has(key)) taken.push(key);
     return { keys: names.size, taken };
   }
 
   /** Renames all keys. Yields each revision, with the number of keys in it. */
   async *run(): AsyncGenerator<{ readonly moved: number; readonly rev: number }> {
-    for await (const batch of batchesOf(this.#entries(this.from, true), entry => this.#changesFor(entry))) {
-      const step = await this.#move(batch);
+    for await (const batch of batchesOf(this.#listEntries(this.from, true), entry =>
+      this.#writesFor(entry),
+    )) {
+      const step = await this.#moveBatch(batch);
       if (step !== undefined) yield step;
     }
   }
 
-  async *#entries(prefix: string, values: boolean): AsyncGenerator<Pick<Entry, 'key'> & Partial<Entry>> {
-    if (isName(prefix)) {
+  async *#listEntries(prefix: string, values: boolean): AsyncGenerator<Pick<Entry, 'key'> & Partial<Entry>> {
+    if (endsWithName(prefix)) {
       const { rev: _, ok: __, ...entry } = await this.#client.get(prefix);
       if (entry.value !== null) yield entry;
     }
-    for await (const found of this.#client.list(keyPrefix(prefix), { values }))
-      yield typeof found === 'string' ? { key: found } : found;
+    for await (const item of this.#client.list(keyPrefix(prefix), { values }))
+      yield typeof item === 'string' ? { key: item } : item;
   }
 
-  #renamed(key: string): string {
+  #newKeyOf(key: string): string {
     return this.to + key.slice(this.from.length);
   }
 
-  #changesFor({ key, value, lease, mod = 0 }: Pick<Entry, 'key'> & Partial<Entry>): TxnOp[] {
-    const target = { key: this.#renamed(key), value: value ?? '', ...(lease !== undefined && { lease }) };
+  #writesFor({ key, value, lease, mod = 0 }: Pick<Entry, 'key'> & Partial<Entry>): TxnOp[] {
+    const target = { key: this.#newKeyOf(key), value: value ?? '', ...(lease !== undefined && { lease }) };
     return [
       { op: 'set', ...target, ...(!this.#overwrites && { if: { absent: true } }) },
       { op: 'remove', key, if: { mod } },
@@ -154,23 +170,24 @@ class Renaming {
   }
 
   /** Renames some keys in one revision, as they are then. Undefined if others have removed them all. */
-  async #move(batch: readonly (Pick<Entry, 'key'> & Partial<Entry>)[]) {
+  async #moveBatch(batch: readonly (Pick<Entry, 'key'> & Partial<Entry>)[]) {
     let entries = batch;
     for (let attempt = 1; entries.length > 0; attempt += 1) {
       try {
         // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-        const { rev } = await this.#client.txn({ then: entries.flatMap(entry => this.#changesFor(entry)) });
+        const { rev } = await this.#client.txn({ then: entries.flatMap(entry => this.#writesFor(entry)) });
         return { moved: entries.length, rev };
       } catch (error) {
-        if (!(error instanceof ClientError) || attempt === ATTEMPTS) throw error;
-        const now = (await this.#client.getMany(entries.map(({ key }) => key))).filter(
+        if (!(error instanceof ClientError) || attempt === MAX_ATTEMPTS) throw error;
+        const current = (await this.#client.getMany(entries.map(({ key }) => key))).filter(
           ({ value }) => value !== null,
         );
-        const known = new Map(entries.map(({ key, mod }) => [key, mod]));
-        const hasChanged = now.length < entries.length || now.some(({ key, mod }) => known.get(key) !== mod);
+        const modByKey = new Map(entries.map(({ key, mod }) => [key, mod]));
+        const hasChanged =
+          current.length < entries.length || current.some(({ key, mod }) => modByKey.get(key) !== mod);
         // Others have changed a key, or its lease has ended. Everything else is a reason to stop.
         if (!hasChanged || !['CONFLICT', 'LEASE_NOT_FOUND'].includes(error.code)) throw error;
-        entries = now;
+        entries = current;
       }
     }
     return undefined;

@@ -7,27 +7,27 @@
  * The prefix of the keys that are meant: after a name comes a slash, so that `/app` does not stand for
  * `/application/db`. A prefix that ends with another character, such as `_` or `:`, stays as it is.
  */
-export function keyPrefix(given: string): string {
-  return isName(given) ? `${given}/` : given;
+export function keyPrefix(input: string): string {
+  return endsWithName(input) ? `${input}/` : input;
 }
 
 /** Whether a prefix ends with a name, and not with a character that a name could follow. */
-export function isName(given: string): boolean {
-  return /[\p{L}\p{M}\p{N}]$/u.test(given);
+export function endsWithName(input: string): boolean {
+  return /[\p{L}\p{M}\p{N}]$/u.test(input);
 }
 
 /** The prefix for the keys of a folder. It ends with a slash, except the empty prefix, which means all keys. */
-export function folderPrefix(given: string): string {
-  return given === '' || given.endsWith('/') ? given : `${given}/`;
+export function directoryPrefix(input: string): string {
+  return input === '' || input.endsWith('/') ? input : `${input}/`;
 }
 
 /** A key below a prefix. Where both have a slash, there is one. */
-export function keyBelow(prefix: string, key: string): string {
-  const above = keyPrefix(prefix);
-  return above + (above.endsWith('/') && key.startsWith('/') ? key.slice(1) : key);
+export function joinKey(prefix: string, key: string): string {
+  const normalised = keyPrefix(prefix);
+  return normalised + (normalised.endsWith('/') && key.startsWith('/') ? key.slice(1) : key);
 }
 
 /** Whether a prefix contains a name. A prefix such as `/` may come from an empty variable. */
-export function hasName(prefix: string): boolean {
+export function containsName(prefix: string): boolean {
   return /[^/\s]/.test(prefix);
 }

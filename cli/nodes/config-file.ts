@@ -1,29 +1,29 @@
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
-import { UsageError } from '../program/verb.ts';
+import { UsageError } from '../program/command-spec.ts';
 
 /** A line `name = value` of a config file. */
 export interface ConfigLine {
   readonly name: string;
   readonly value: string;
   /** The value as it was written, with its quotes and its comment. */
-  readonly written: string;
+  readonly raw: string;
   /** The file and the line, for error messages. */
-  readonly place: string;
+  readonly location: string;
 }
 
-const BLANK = /^\s*(?:[#;].*|\[[^\]]*\]\s*(?:[#;].*)?)?$/;
-const SETTING = /^\s*(?:export\s+)?([\w-]+)\s*=(.*)$/;
+const IGNORED_LINE = /^\s*(?:[#;].*|\[[^\]]*\]\s*(?:[#;].*)?)?$/;
+const SETTING_LINE = /^\s*(?:export\s+)?([\w-]+)\s*=(.*)$/;
 /** An odd number of backslashes at the end: the last one is not escaped. */
-const CONTINUED = /(?<!\\)(?:\\\\)*\\$/;
+const LINE_CONTINUATION = /(?<!\\)(?:\\\\)*\\$/;
 /** A backslash in a comment continues nothing. */
-const COMMENTED = /\s[#;][^'"]*$/;
+const ENDS_IN_COMMENT = /\s[#;][^'"]*$/;
 /** What may follow the quotes around a value. */
-const AFTER = String.raw`\s*(?:[#;].*)?$`;
-const SINGLE_QUOTED = new RegExp(`^'([^']*)'${AFTER}`);
-const DOUBLE_QUOTED = new RegExp(String.raw`^"((?:[^"\\]|\\.)*)"${AFTER}`);
+const TRAILING_COMMENT = String.raw`\s*(?:[#;].*)?$`;
+const SINGLE_QUOTED = new RegExp(`^'([^']*)'${TRAILING_COMMENT}`);
+const DOUBLE_QUOTED = new RegExp(String.raw`^"((?:[^"\\]|\\.)*)"${TRAILING_COMMENT}`);
 /** A space belongs to the value if more of the value follows. */
-const PLAIN = /^(?:\\.|[^\s\\]|\s+(?=[^\s#;]))*/;
+const UNQUOTED_VALUE = /^(?:\\.|[^\s\\]|\s+(?=[^\s#;]))*/;
 /** A path that begins with a drive of Windows, or with a server there. */
 const WINDOWS_PATH = /^(?:[A-Za-z]:|\\\\[\w.-]+)\\(?:\S|\s+(?=[^\s#;]))*/;
 
@@ -39,31 +39,35 @@ const WINDOWS_PATH = /^(?:[A-Za-z]:|\\\\[\w.-]+)\\(?:\S|\s+(?=[^\s#;]))*/;
  * Throws a UsageError with the name of the file and the line if the meaning is not clear.
  */
 export function readConfig(bytes: Uint8Array, path: string): ConfigLine[] {
-  const lines = textOf(bytes, path).split(/\r\n?|\n/);
+  const lines = decodeConfig(bytes, path).split(/\r\n?|\n/);
   const settings: ConfigLine[] = [];
-  for (let at = 0; at < lines.length; at += 1) {
-    const place = `${path}, line ${at + 1}`;
-    let line = lines[at] ?? '';
-    if (BLANK.test(line)) continue;
-    while (CONTINUED.test(line) && !COMMENTED.test(line) && !WINDOWS_PATH.test(valueIn(line))) {
-      at += 1;
-      line = line.slice(0, -1) + (lines[at] ?? '');
+  for (let index = 0; index < lines.length; index += 1) {
+    const location = `${path}, line ${index + 1}`;
+    let line = lines[index] ?? '';
+    if (IGNORED_LINE.test(line)) continue;
+    while (
+      LINE_CONTINUATION.test(line) &&
+      !ENDS_IN_COMMENT.test(line) &&
+      !WINDOWS_PATH.test(rawValueOf(line))
+    ) {
+      index += 1;
+      line = line.slice(0, -1) + (lines[index] ?? '');
     }
-    const [, name, rest = ''] = SETTING.exec(line) ?? [];
-    if (name === undefined) throw new UsageError(`${place}: write NAME = VALUE with the name of a flag`);
-    const written = rest.trim();
+    const [, name, rest = ''] = SETTING_LINE.exec(line) ?? [];
+    if (name === undefined) throw new UsageError(`${location}: write NAME = VALUE with the name of a flag`);
+    const raw = rest.trim();
     // A comment may follow the equals sign directly after a space.
-    const value = /^\s+[#;]/.test(rest) ? '' : meaningOf(written, place);
-    settings.push({ name, value, written, place });
+    const value = /^\s+[#;]/.test(rest) ? '' : parseValue(raw, location);
+    settings.push({ name, value, raw, location });
   }
   return settings;
 }
 
-function valueIn(line: string): string {
-  return SETTING.exec(line)?.[2]?.trim() ?? '';
+function rawValueOf(line: string): string {
+  return SETTING_LINE.exec(line)?.[2]?.trim() ?? '';
 }
 
-function textOf(bytes: Uint8Array, path: string): string {
+function decodeConfig(bytes: Uint8Array, path: string): string {
   try {
     return decodeTextFile(bytes, path);
   } catch (error) {
@@ -71,20 +75,20 @@ function textOf(bytes: Uint8Array, path: string): string {
   }
 }
 
-function meaningOf(written: string, place: string): string {
-  const [first = ''] = written;
-  const single = SINGLE_QUOTED.exec(written)?.[1];
-  if (single !== undefined) return single;
-  const double = DOUBLE_QUOTED.exec(written)?.[1];
-  if (double !== undefined) return double.replace(/\\(["\\$`])/g, '$1');
+function parseValue(raw: string, location: string): string {
+  const [first = ''] = raw;
+  const singleQuoted = SINGLE_QUOTED.exec(raw)?.[1];
+  if (singleQuoted !== undefined) return singleQuoted;
+  const doubleQuoted = DOUBLE_QUOTED.exec(raw)?.[1];
+  if (doubleQuoted !== undefined) return doubleQuoted.replace(/\\(["\\$`])/g, '$1');
   if (`'"`.includes(first) && first !== '')
     throw new UsageError(
-      `${place}: put the whole value between two ${first}, with nothing but a comment after it`,
+      `${location}: put the whole value between two ${first}, with nothing but a comment after it`,
     );
-  if (/[“”„‘’‚]/.test(first)) throw new UsageError(`${place}: ${first} is no quote here: write " or '`);
-  const [path] = WINDOWS_PATH.exec(written) ?? [];
+  if (/[“”„‘’‚]/.test(first)) throw new UsageError(`${location}: ${first} is no quote here: write " or '`);
+  const [path] = WINDOWS_PATH.exec(raw) ?? [];
   if (path !== undefined) return path;
-  const [plain = ''] = PLAIN.exec(written) ?? [];
+  const [plain = ''] = UNQUOTED_VALUE.exec(raw) ?? [];
   // A backslash before a letter or a digit stays, as in an INI file: `C:\data` is a folder.
   return plain.replace(/\\([^A-Za-z0-9])/g, '$1');
 }

@@ -1,23 +1,30 @@
 import { basename } from 'node:path';
-import { DataDirectory, type Identity } from '../../src/disk/data-directory.ts';
-import { codeOf, DataError, damageOf } from '../../src/disk/disk-errors.ts';
-import { DISK } from '../../src/disk/file-system.ts';
+import { DataDirectory, type DirectoryIdentity } from '../../src/disk/data-directory.ts';
+import { corruptionError, DataDirectoryError, errorCodeOf } from '../../src/disk/disk-errors.ts';
+import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { readVoteFile } from '../../src/disk/journal.ts';
-import { beginOf, commitOf, entryOf, isTorn, parseJson, RecordReader } from '../../src/disk/record.ts';
-import { findStart } from '../../src/disk/recovery.ts';
+import {
+  commitFromRecord,
+  entryFromRecord,
+  isTornWrite,
+  parseJson,
+  RecordReader,
+  resetFromRecord,
+} from '../../src/disk/record.ts';
+import { readStartupState } from '../../src/disk/recovery.ts';
 import { listSegments } from '../../src/disk/segmented-log.ts';
 import { listSnapshots } from '../../src/disk/snapshot-files.ts';
-import { readHead } from '../../src/disk/snapshot-format.ts';
-import type { SnapshotHead } from '../../src/ports/storage.ts';
+import { readSnapshotHeader } from '../../src/disk/snapshot-format.ts';
+import type { SnapshotHeader } from '../../src/ports/storage.ts';
 import type { Vote } from '../../src/raft/log.ts';
-import { isSystemError, systemWords } from '../../src/wire/errors.ts';
-import { complain, endWithOutput } from '../program/output.ts';
-import type { Call, Verb } from '../program/verb.ts';
+import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
+import type { Command, Invocation } from '../program/command-spec.ts';
+import { exitOnOutputError, printError } from '../program/output.ts';
 
 /** Output is collected and printed in parts of this many characters. */
-const PIECE = 65_536;
+const FLUSH_THRESHOLD_CHARS = 65_536;
 /** The number of times that a log is read before it is reported as damaged. */
-const LOOKS = 3;
+const MAX_READ_ATTEMPTS = 3;
 
 /** Leaves out password hashes, as a replacer for `JSON.stringify`: people may show the output to others. */
 function withoutHash(name: string, value: unknown): unknown {
@@ -25,20 +32,20 @@ function withoutHash(name: string, value: unknown): unknown {
 }
 
 /** Standard output, in pieces. */
-class Output {
-  #held: string[] = [];
+class BufferedOutput {
+  #buffered: string[] = [];
   #size = 0;
 
-  line(text: string): void {
-    this.#held.push(text, '\n');
+  writeLine(text: string): void {
+    this.#buffered.push(text, '\n');
     this.#size += text.length + 1;
   }
 
   /** Prints the collected text if it has at least `least` characters, and waits until it is written. */
-  async flush(least = 0): Promise<void> {
-    if (this.#size <= least) return;
-    const text = this.#held.join('');
-    this.#held = [];
+  async flush(minChars = 0): Promise<void> {
+    if (this.#size <= minChars) return;
+    const text = this.#buffered.join('');
+    this.#buffered = [];
     this.#size = 0;
     await new Promise<void>(resolve => {
       process.stdout.write(text, () => resolve());
@@ -48,13 +55,13 @@ class Output {
 
 /** Prints the records of a log in the order in which they were written. */
 class LogPrinter {
-  readonly #output = new Output();
+  readonly #output = new BufferedOutput();
   readonly #from: number;
   readonly #isJson: boolean;
   /** The index of the last entry so far. */
-  #last = 0;
+  #lastIndex = 0;
   /** The first damage that was found. */
-  damage: DataError | undefined;
+  corruption: DataDirectoryError | undefined;
 
   constructor(from: number, isJson: boolean) {
     this.#from = from;
@@ -62,17 +69,19 @@ class LogPrinter {
   }
 
   /** One line about the node. */
-  node({ node, cluster }: Identity, vote: Vote | undefined): void {
+  printNode({ node, cluster }: DirectoryIdentity, vote: Vote | undefined): void {
     if (this.#isJson) return;
-    const whose = `node ${node}, ${cluster === null ? 'no cluster' : `cluster ${cluster}`}`;
-    this.#output.line(`${whose}: ${vote === undefined ? 'its vote cannot be read' : wordsOf(vote)}`);
+    const nodeLabel = `node ${node}, ${cluster === null ? 'no cluster' : `cluster ${cluster}`}`;
+    this.#output.writeLine(
+      `${nodeLabel}: ${vote === undefined ? 'its vote cannot be read' : describeVote(vote)}`,
+    );
   }
 
   /** One line about the snapshot, which replaces the beginning of the log. */
-  snapshot({ index, term, base }: SnapshotHead): void {
+  printSnapshot({ index, term, base }: SnapshotHeader): void {
     if (this.#isJson) return;
     const tail = base.index < index ? `; entries from ${base.index + 1} on are kept for followers` : '';
-    this.#output.line(`a snapshot replaces the log up to entry ${index} of term ${term}${tail}`);
+    this.#output.writeLine(`a snapshot replaces the log up to entry ${index} of term ${term}${tail}`);
   }
 
   /** Prints the text that is still held. */
@@ -81,132 +90,134 @@ class LogPrinter {
   }
 
   /** Prints a segment. Damaged records are left out, and so is one that is being written. */
-  async segment(path: string, fd: number, isLast: boolean): Promise<void> {
-    const reader = new RecordReader(DISK, fd);
+  async printSegment(path: string, fd: number, isLast: boolean): Promise<void> {
+    const reader = new RecordReader(REAL_FILE_SYSTEM, fd);
     while (reader.next()) {
-      if (reader.isSound) this.#record(reader);
-      else this.#damaged(path, reader, 'the checksum of this record does not match its text');
-      await this.#output.flush(PIECE);
+      if (reader.isValid) this.#printRecord(reader);
+      else this.#reportCorruption(path, reader, 'the checksum of this record does not match its text');
+      await this.#output.flush(FLUSH_THRESHOLD_CHARS);
     }
-    if (reader.rest.length === 0) return;
-    if (!isLast || !isTorn(reader.rest)) {
-      this.#damaged(path, reader, 'this record is incomplete, but is not the last one');
+    if (reader.trailingBytes.length === 0) return;
+    if (!isLast || !isTornWrite(reader.trailingBytes)) {
+      this.#reportCorruption(path, reader, 'this record is incomplete, but is not the last one');
       return;
     }
     await this.#output.flush();
-    complain(
+    printError(
       `log: ${path}: the record at byte ${reader.offset} is incomplete: the node is writing it, or stopped while writing it`,
     );
   }
 
-  #damaged(path: string, { offset }: RecordReader, what: string): void {
-    this.damage ??= damageOf(path, offset, what);
-    if (!this.#isJson) this.#output.line(`          damaged at byte ${offset} of ${basename(path)}`);
+  #reportCorruption(path: string, { offset }: RecordReader, problem: string): void {
+    this.corruption ??= corruptionError(path, offset, problem);
+    if (!this.#isJson) this.#output.writeLine(`          damaged at byte ${offset} of ${basename(path)}`);
   }
 
-  #record(reader: RecordReader): void {
+  #printRecord(reader: RecordReader): void {
     const json = reader.json;
     const content = parseJson(json);
-    const entry = entryOf(content, reader.size);
-    const begin = beginOf(content);
-    const index = entry?.index ?? commitOf(content) ?? begin?.index ?? this.#from;
-    if (begin !== undefined) this.#last = begin.index;
-    if (entry !== undefined) this.#moveTo(entry.index);
+    const entry = entryFromRecord(content, reader.size);
+    const logStart = resetFromRecord(content);
+    const index = entry?.index ?? commitFromRecord(content) ?? logStart?.index ?? this.#from;
+    if (logStart !== undefined) this.#lastIndex = logStart.index;
+    if (entry !== undefined) this.#advanceTo(entry.index);
     if (index < this.#from) return;
     if (this.#isJson) {
-      this.#output.line(json);
+      this.#output.writeLine(json);
     } else if (entry !== undefined) {
       const command =
-        entry.command === null ? 'no-op' : printable(JSON.stringify(entry.command, withoutHash));
-      this.#output.line(`${String(index).padStart(8)}  term ${entry.term}  ${command}`);
+        entry.command === null ? 'no-op' : escapeC1Controls(JSON.stringify(entry.command, withoutHash));
+      this.#output.writeLine(`${String(index).padStart(8)}  term ${entry.term}  ${command}`);
     } else {
-      this.#output.line(`          ${wordsFor(content) ?? printable(json)}`);
+      this.#output.writeLine(`          ${describeRecord(content) ?? escapeC1Controls(json)}`);
     }
   }
 
-  #moveTo(index: number): void {
-    if (index <= this.#last && this.#last >= this.#from && !this.#isJson) {
-      this.#output.line(`          replaced from ${index} on`);
+  #advanceTo(index: number): void {
+    if (index <= this.#lastIndex && this.#lastIndex >= this.#from && !this.#isJson) {
+      this.#output.writeLine(`          replaced from ${index} on`);
     }
-    this.#last = index;
+    this.#lastIndex = index;
   }
 }
 
-function wordsOf({ term, votedFor }: Vote): string {
+function describeVote({ term, votedFor }: Vote): string {
   return `term ${term}, ${votedFor === null ? 'no vote' : `voted for ${votedFor}`}`;
 }
 
 /** Describes a record that is not an entry; undefined for an unknown one. */
-function wordsFor(content: unknown): string | undefined {
-  const begin = beginOf(content);
-  if (begin !== undefined)
-    return `the log restarts after a snapshot of entry ${begin.index} of term ${begin.term}`;
-  const commit = commitOf(content);
+function describeRecord(content: unknown): string | undefined {
+  const logStart = resetFromRecord(content);
+  if (logStart !== undefined)
+    return `the log restarts after a snapshot of entry ${logStart.index} of term ${logStart.term}`;
+  const commit = commitFromRecord(content);
   return commit === undefined ? undefined : `committed up to ${commit}`;
 }
 
 /** Makes JSON safe for a terminal: escapes the control characters that JSON itself does not escape. */
-function printable(json: string): string {
+function escapeC1Controls(json: string): string {
   return json.replace(/[\x7f-\x9f]/g, char => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }
 
 /** Opens a file, calls `use`, and closes it. Undefined if the file does not exist. */
-async function withFile<T>(path: string, use: (fd: number) => T | Promise<T>): Promise<T | undefined> {
+async function withOpenFile<T>(path: string, use: (fd: number) => T | Promise<T>): Promise<T | undefined> {
   let fd: number;
   try {
-    fd = DISK.open(path, 'r');
+    fd = REAL_FILE_SYSTEM.open(path, 'r');
   } catch (error) {
-    if (codeOf(error) !== 'ENOENT') throw error;
+    if (errorCodeOf(error) !== 'ENOENT') throw error;
     return undefined;
   }
   try {
     return await use(fd);
   } finally {
-    DISK.close(fd);
+    REAL_FILE_SYSTEM.close(fd);
   }
 }
 
-async function print(path: string, wanted: number | undefined, isJson: boolean): Promise<number> {
-  const directory = new DataDirectory(DISK, path);
+async function printLog(path: string, requestedFrom: number | undefined, isJson: boolean): Promise<number> {
+  const directory = new DataDirectory(REAL_FILE_SYSTEM, path);
   const identity = directory.readIdentity();
   if (identity === undefined) {
-    complain(
+    printError(
       `log: ${path} is not a data directory: it has no node.json; use the same --data as for raftline serve`,
     );
     return 2;
   }
-  const head = await newestHead(directory);
-  const from = wanted ?? (head?.base.index ?? 0) + 1;
+  const head = await newestSnapshotHeader(directory);
+  const from = requestedFrom ?? (head?.base.index ?? 0) + 1;
   const printer = new LogPrinter(from, isJson);
-  printer.node(identity, await voteIn(directory));
-  if (head !== undefined) printer.snapshot(head);
+  printer.printNode(identity, await tryReadVote(directory));
+  if (head !== undefined) printer.printSnapshot(head);
   await printSegments(directory, from, printer);
   await printer.finish();
   // A starting node checks more than single records, so its error is reported first.
-  const damage =
-    damageIn(() => directory.checkState(identity)) ?? damageIn(() => examine(directory)) ?? printer.damage;
-  if (damage === undefined) return 0;
-  complain(`log: ${damage.message}`);
+  const corruption =
+    catchCorruption(() => directory.assertNotOutvoted(identity)) ??
+    catchCorruption(() => verifyStartup(directory)) ??
+    printer.corruption;
+  if (corruption === undefined) return 0;
+  printError(`log: ${corruption.message}`);
   return 1;
 }
 
 async function printSegments({ log }: DataDirectory, from: number, printer: LogPrinter): Promise<void> {
-  const segments = listSegments(DISK, log);
-  for (const [at, segment] of segments.entries()) {
-    const next = segments[at + 1];
+  const segments = listSegments(REAL_FILE_SYSTEM, log);
+  for (const [index, segment] of segments.entries()) {
+    const next = segments[index + 1];
     // Only the beginning of the next segment tells where this one ends.
     if (next !== undefined && next.first <= from) continue;
     // A running node may have removed the segment in the meantime.
-    await withFile(segment.path, fd => printer.segment(segment.path, fd, next === undefined));
+    await withOpenFile(segment.path, fd => printer.printSegment(segment.path, fd, next === undefined));
   }
 }
 
 /** The last vote, or undefined where it cannot be read. */
-async function voteIn({ vote }: DataDirectory): Promise<Vote | undefined> {
+async function tryReadVote({ vote }: DataDirectory): Promise<Vote | undefined> {
   try {
-    return await withFile(vote, fd => readVoteFile(DISK, vote, fd).last);
+    return await withOpenFile(vote, fd => readVoteFile(REAL_FILE_SYSTEM, vote, fd).last);
   } catch (error) {
-    if (!(error instanceof DataError)) throw error;
+    if (!(error instanceof DataDirectoryError)) throw error;
     return undefined;
   }
 }
@@ -215,39 +226,41 @@ async function voteIn({ vote }: DataDirectory): Promise<Vote | undefined> {
  * Reads everything like a starting node, and throws if something is damaged. A running node may change files during the
  * read, so the damage has to be found several times in a row.
  */
-function examine(directory: DataDirectory): void {
-  for (let look = 1; ; look += 1) {
+function verifyStartup(directory: DataDirectory): void {
+  for (let attempt = 1; ; attempt += 1) {
     try {
-      findStart(DISK, directory, { keepsCommands: false });
+      readStartupState(REAL_FILE_SYSTEM, directory, { keepsCommands: false });
       return;
     } catch (error) {
-      if (look === LOOKS) throw error;
+      if (attempt === MAX_READ_ATTEMPTS) throw error;
     }
   }
 }
 
 /** The damage that `read` finds, if any. */
-function damageIn(read: () => void): DataError | undefined {
+function catchCorruption(read: () => void): DataDirectoryError | undefined {
   try {
     read();
     return undefined;
   } catch (error) {
-    if (!(error instanceof DataError)) throw error;
+    if (!(error instanceof DataDirectoryError)) throw error;
     return error;
   }
 }
 
 /** The header of the newest snapshot that is not damaged. */
-async function newestHead({ snapshots: directory }: DataDirectory): Promise<SnapshotHead | undefined> {
-  for (const { path } of listSnapshots(DISK, directory).snapshots) {
-    const head = await withFile(path, fd => readHead(DISK, fd));
+async function newestSnapshotHeader({
+  snapshots: directory,
+}: DataDirectory): Promise<SnapshotHeader | undefined> {
+  for (const { path } of listSnapshots(REAL_FILE_SYSTEM, directory).snapshots) {
+    const head = await withOpenFile(path, fd => readSnapshotHeader(REAL_FILE_SYSTEM, fd));
     if (head !== undefined) return head;
-    complain(`log: ${path} has no valid snapshot header; the node starts without this file, if possible`);
+    printError(`log: ${path} has no valid snapshot header; the node starts without this file, if possible`);
   }
   return undefined;
 }
 
-export const log: Verb = {
+export const log: Command = {
   name: 'log',
   about: "prints a node's log, terms and commit points, running or stopped",
   usage: 'log --data DIR [--from N] [--json]',
@@ -267,19 +280,21 @@ term]} where the log restarts after a snapshot from another node.
     from: { type: 'integer', value: 'N', about: 'begin at entry N' },
     json: { type: 'boolean', about: 'print the JSON text of each record' },
   },
-  words: [0, 0],
-  async run({ flags }: Call): Promise<number> {
-    endWithOutput();
+  arity: [0, 0],
+  async run({ flags }: Invocation): Promise<number> {
+    exitOnOutputError();
     const { data, from, json = false } = flags;
     if (typeof data !== 'string' || data === '') {
-      complain('log: --data is missing: name the data directory of a node');
+      printError('log: --data is missing: name the data directory of a node');
       return 2;
     }
     try {
-      return await print(data, from === undefined ? undefined : Number(from), json === true);
+      return await printLog(data, from === undefined ? undefined : Number(from), json === true);
     } catch (error) {
-      complain(`log: ${isSystemError(error) ? systemWords(error, data) : (error as Error).message}`);
-      return error instanceof DataError ? 1 : 2;
+      printError(
+        `log: ${isSystemError(error) ? describeSystemError(error, data) : (error as Error).message}`,
+      );
+      return error instanceof DataDirectoryError ? 1 : 2;
     }
   },
 };

@@ -1,4 +1,4 @@
-import { type NodeEvent, onEvents, printNow } from '../../src/ports/events.ts';
+import { addEventsListener, type NodeEvent, printErrorSync } from '../../src/ports/events.ts';
 
 export const LOG_FORMATS = ['text', 'json'] as const;
 export type LogFormat = (typeof LOG_FORMATS)[number];
@@ -10,32 +10,33 @@ export type LogFormat = (typeof LOG_FORMATS)[number];
 export class NodeLog {
   readonly isJson: boolean;
   readonly #node: string;
-  readonly #leave: () => void;
+  readonly #unsubscribe: () => void;
 
   constructor(node: string, format: LogFormat) {
     this.#node = node;
     this.isJson = format === 'json';
-    this.#leave = onEvents(event => this.write(event));
+    this.#unsubscribe = addEventsListener(event => this.write(event));
   }
 
   /** `text` follows the name of the node. */
-  say(event: string, text: string): void {
-    if (this.isJson) console.log(this.#record({ event, level: 'info', message: `${this.#node} ${text}` }));
+  announce(event: string, text: string): void {
+    if (this.isJson)
+      console.log(this.#toJsonLine({ event, level: 'info', message: `${this.#node} ${text}` }));
     else console.log(`raftline ${this.#node} ${text}`);
   }
 
   /** Writes at once, since the process may be about to end. */
   write(event: NodeEvent): void {
     const { level, message } = event;
-    const words = level === 'info' ? message : `${level}: ${message}`;
-    printNow(this.isJson ? this.#record(event) : `${new Date().toISOString()} ${words}`);
+    const text = level === 'info' ? message : `${level}: ${message}`;
+    printErrorSync(this.isJson ? this.#toJsonLine(event) : `${new Date().toISOString()} ${text}`);
   }
 
-  #record({ event, level, message, ...details }: NodeEvent): string {
+  #toJsonLine({ event, level, message, ...details }: NodeEvent): string {
     return JSON.stringify({ time: new Date(), level, node: this.#node, event, message, ...details });
   }
 
   close(): void {
-    this.#leave();
+    this.#unsubscribe();
   }
 }

@@ -1,8 +1,8 @@
 import { Security } from '../../src/net/security.ts';
 import type { TlsOptions } from '../../src/net/tls.ts';
 import { type Address, formatAddress, isLoopback } from '../../src/wire/address.ts';
-import { refuse } from '../../src/wire/errors.ts';
-import type { Call, Flag } from '../program/verb.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
+import type { Flag, Invocation } from '../program/command-spec.ts';
 
 /** Authentication of nodes, and encryption of connections. */
 export const SECURITY_FLAGS: Readonly<Record<string, Flag>> = {
@@ -37,7 +37,7 @@ export const SECURITY_FLAGS: Readonly<Record<string, Flag>> = {
 };
 
 /** The address of a node, and whether it has peers. */
-interface Listening {
+interface ListenConfig {
   readonly id: string;
   readonly listen: Address;
   /** Whether the stage has other nodes. */
@@ -49,23 +49,27 @@ interface Listening {
  * have no effect. Also throws it if other machines can reach the node, and nothing proves which of them are its
  * peers.
  */
-export function readSecurity({ flags }: Call, { id, listen, hasPeers }: Listening): Security {
+export function readSecurity({ flags }: Invocation, { id, listen, hasPeers }: ListenConfig): Security {
   const isInsecure = flags.insecure === true;
   const tls = readTls(flags);
   const secretFile = flags['secret-file'] === undefined ? undefined : String(flags['secret-file']);
   if (secretFile !== undefined && !hasPeers)
-    refuse(
+    rejectRequest(
       'BAD_REQUEST',
       '--secret-file is for nodes of a cluster, and this stage runs one node: leave it out',
     );
   if (secretFile !== undefined && tls !== undefined && !tls.isOptional) {
-    const words = '--secret-file has no effect with TLS, where certificates prove who a node is';
-    refuse('BAD_REQUEST', `${words}: leave it out, or add --tls-optional while the cluster changes to TLS`);
+    const message = '--secret-file has no effect with TLS, where certificates prove who a node is';
+    rejectRequest(
+      'BAD_REQUEST',
+      `${message}: leave it out, or add --tls-optional while the cluster changes to TLS`,
+    );
   }
   if (isInsecure && tls?.clientAuth)
-    refuse('BAD_REQUEST', '--insecure and --tls-client-auth contradict each other: leave one out');
-  const isProven = (tls !== undefined && !tls.isOptional) || secretFile !== undefined;
-  if (!isLoopback(listen.host) && !isProven && !isInsecure) refuseOpen(formatAddress(listen), hasPeers);
+    rejectRequest('BAD_REQUEST', '--insecure and --tls-client-auth contradict each other: leave one out');
+  const authenticatesPeers = (tls !== undefined && !tls.isOptional) || secretFile !== undefined;
+  if (!isLoopback(listen.host) && !authenticatesPeers && !isInsecure)
+    rejectUnprotectedListener(formatAddress(listen), hasPeers);
   return new Security(id, {
     ...(tls && { tls }),
     ...(secretFile !== undefined && { secretFile }),
@@ -73,14 +77,15 @@ export function readSecurity({ flags }: Call, { id, listen, hasPeers }: Listenin
   });
 }
 
-function readTls(flags: Call['flags']): TlsOptions | undefined {
+function readTls(flags: Invocation['flags']): TlsOptions | undefined {
   const names = ['tls-cert', 'tls-key', 'tls-ca'] as const;
   const [cert, key, ca] = names.map(name => flags[name]);
-  const dependent = ['tls-client-auth', 'tls-optional'].filter(name => flags[name]);
-  if (cert === undefined && key === undefined && ca === undefined && dependent.length === 0) return undefined;
+  const dependentFlags = ['tls-client-auth', 'tls-optional'].filter(name => flags[name]);
+  if (cert === undefined && key === undefined && ca === undefined && dependentFlags.length === 0)
+    return undefined;
   if (cert === undefined || key === undefined || ca === undefined) {
     const missing = names.filter(name => flags[name] === undefined).map(name => `--${name}`);
-    refuse(
+    rejectRequest(
       'BAD_REQUEST',
       `${missing.join(' and ')} missing: TLS needs all three; raftline certs makes the files`,
     );
@@ -94,27 +99,27 @@ function readTls(flags: Call['flags']): TlsOptions | undefined {
   };
 }
 
-function refuseOpen(address: string, hasPeers: boolean): never {
+function rejectUnprotectedListener(address: string, hasPeers: boolean): never {
   const danger = hasPeers
     ? 'and anyone there could pretend to be a node'
     : 'and anyone there could read and change everything';
-  const remedy = hasPeers
+  const hint = hasPeers
     ? 'make certificates with raftline certs, or give all nodes the same --secret-file'
     : 'make a certificate with raftline certs';
   // With the secret alone, an upgraded node would refuse the others, and they could not prove anything to it.
-  const upgrade = hasPeers
+  const upgradeHint = hasPeers
     ? '. To upgrade a running cluster that has neither, start each node with --secret-file and --insecure first (docs/operating.md, "Restart and upgrade")'
     : '';
-  const words = `other machines can reach ${address}, ${danger}`;
-  refuse(
+  const message = `other machines can reach ${address}, ${danger}`;
+  rejectRequest(
     'BAD_REQUEST',
-    `${words}: ${remedy}; or start it with --insecure, if you trust everyone who can reach it${upgrade}`,
+    `${message}: ${hint}; or start it with --insecure, if you trust everyone who can reach it${upgradeHint}`,
   );
 }
 
 /** What `--insecure` means for a node with this address, as text that follows its name. */
-export function insecureWords(address: string, hasPeers: boolean, { tls }: Security): string {
-  const who = `anyone who can reach ${address} can`;
-  const most = 'read and change everything while access control is off';
-  return `is insecure: ${who} ${hasPeers && (tls === undefined || tls.isOptional) ? 'pose as a node, and ' : ''}${most}`;
+export function insecureWarning(address: string, hasPeers: boolean, { tls }: Security): string {
+  const subject = `anyone who can reach ${address} can`;
+  const exposure = 'read and change everything while access control is off';
+  return `is insecure: ${subject} ${hasPeers && (tls === undefined || tls.isOptional) ? 'pose as a node, and ' : ''}${exposure}`;
 }

@@ -2,36 +2,36 @@ import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join as joinPath } from 'node:path';
-import { DEFAULT_HISTORY, type HistoryBounds } from '../../src/state/history.ts';
 import {
   BOOTSTRAP_DELAY_MS,
   type NodeOptions,
   TRANSPORTS,
   type TransportName,
 } from '../../src/node/options.ts';
-import { askNode } from '../../src/peers/ask-node.ts';
+import { queryNode } from '../../src/peers/query-node.ts';
 import { DEFAULT_TIMING, type Timing } from '../../src/raft/core.ts';
 import {
   type CompactionLimits,
-  DEFAULT_LIMITS,
-  LEAST_BYTES,
-  MOST_BYTES,
+  DEFAULT_COMPACTION_LIMITS,
+  MAX_SNAPSHOT_INTERVAL_BYTES,
+  MIN_SNAPSHOT_INTERVAL_BYTES,
 } from '../../src/replica/compaction.ts';
+import { DEFAULT_HISTORY, type HistoryBounds } from '../../src/state/history.ts';
 import {
   type Address,
   formatAddress,
-  isAnyHost,
   isNodeId,
+  isWildcardHost,
   NODE_ID_RULE,
   type NodeAddress,
   parseAddress,
   parseNodes,
 } from '../../src/wire/address.ts';
-import { RaftlineError, refuse } from '../../src/wire/errors.ts';
+import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { OPS } from '../../src/wire/ops.ts';
-import { nearestId } from '../../src/wire/text.ts';
+import { closestNodeId } from '../../src/wire/text.ts';
 import { FIRST_STAGE_WITH_DATA, STAGES, type Stage } from '../../stages/stages.ts';
-import type { Call, Flag } from '../program/verb.ts';
+import type { Flag, Invocation } from '../program/command-spec.ts';
 import { LOG_FORMATS, type LogFormat } from './node-log.ts';
 import { readSecurity, SECURITY_FLAGS } from './security-options.ts';
 
@@ -51,33 +51,36 @@ const TIMING_FLAGS: Readonly<Record<string, Flag>> = {
 };
 
 /** The timing from the flags; undefined without any. */
-export function readTiming({ flags }: Call): Timing | undefined {
+export function readTiming({ flags }: Invocation): Timing | undefined {
   const names = Object.keys(TIMING_FLAGS).filter(name => flags[name] !== undefined);
   if (names.length === 0) return undefined;
-  const length = Number(flags.tick ?? tick);
-  const ticks = (name: string, usual: number) =>
-    Math.max(1, Math.round(Number(flags[name] ?? usual * tick) / length));
+  const tickMs = Number(flags.tick ?? tick);
+  const toTicks = (name: string, defaultTicks: number) =>
+    Math.max(1, Math.round(Number(flags[name] ?? defaultTicks * tick) / tickMs));
   const timing = {
-    tick: length,
-    heartbeatTicks: ticks('heartbeat', heartbeatTicks),
-    electionTicks: ticks('election-timeout', electionTicks),
+    tick: tickMs,
+    heartbeatTicks: toTicks('heartbeat', heartbeatTicks),
+    electionTicks: toTicks('election-timeout', electionTicks),
   };
   if (timing.electionTicks < timing.heartbeatTicks * 2) {
-    const words = 'or every lost heartbeat would cause an election';
-    refuse('BAD_REQUEST', `--election-timeout must be at least twice --heartbeat, ${words}`);
+    const message = 'or every lost heartbeat would cause an election';
+    rejectRequest('BAD_REQUEST', `--election-timeout must be at least twice --heartbeat, ${message}`);
   }
   return timing;
 }
 
 /** Refuses two flags with one address. Otherwise the node would say that another program uses it. */
-function checkPorts(addresses: Readonly<Record<string, Address | undefined>>): void {
+function assertDistinctAddresses(addresses: Readonly<Record<string, Address | undefined>>): void {
   const flags = new Map<string, string>();
   for (const [flag, address] of Object.entries(addresses)) {
     if (address === undefined || address.port === 0) continue;
     const text = formatAddress(address);
     const other = flags.get(text);
     if (other !== undefined)
-      refuse('BAD_REQUEST', `--${flag}: ${text} is already the address of --${other}: choose another port`);
+      rejectRequest(
+        'BAD_REQUEST',
+        `--${flag}: ${text} is already the address of --${other}: choose another port`,
+      );
     flags.set(text, flag);
   }
 }
@@ -87,29 +90,29 @@ const COMPACTION_FLAGS: Readonly<Record<string, Flag>> = {
   'compact-entries': {
     type: 'integer',
     value: 'N',
-    about: `compact the log after this many entries, from stage 7 (${DEFAULT_LIMITS.entries})`,
-    least: 1,
+    about: `compact the log after this many entries, from stage 7 (${DEFAULT_COMPACTION_LIMITS.entries})`,
+    min: 1,
   },
   'compact-bytes': {
     type: 'integer',
     value: 'BYTES',
-    about: `compact the log after this many bytes or after --compact-entries, whichever comes first (16 times the size of the last snapshot, ${LEAST_BYTES} to ${MOST_BYTES})`,
-    least: 1,
+    about: `compact the log after this many bytes or after --compact-entries, whichever comes first (16 times the size of the last snapshot, ${MIN_SNAPSHOT_INTERVAL_BYTES} to ${MAX_SNAPSHOT_INTERVAL_BYTES})`,
+    min: 1,
   },
   'catch-up-bytes': {
     type: 'integer',
     value: 'BYTES',
-    about: `most bytes of the log that a leader keeps for nodes that are catching up (${DEFAULT_LIMITS.catchUp})`,
-    least: 1,
+    about: `most bytes of the log that a leader keeps for nodes that are catching up (${DEFAULT_COMPACTION_LIMITS.catchUp})`,
+    min: 1,
   },
 };
 
 /** The limits from the flags; undefined without any. */
-function readLimits({ flags }: Call): CompactionLimits | undefined {
+function readLimits({ flags }: Invocation): CompactionLimits | undefined {
   const { 'compact-entries': entries, 'compact-bytes': bytes, 'catch-up-bytes': catchUp } = flags;
   if (entries === undefined && bytes === undefined && catchUp === undefined) return undefined;
   return {
-    entries: Number(entries ?? DEFAULT_LIMITS.entries),
+    entries: Number(entries ?? DEFAULT_COMPACTION_LIMITS.entries),
     ...(bytes !== undefined && { bytes: Number(bytes) }),
     ...(catchUp !== undefined && { catchUp: Number(catchUp) }),
   };
@@ -123,7 +126,7 @@ const HISTORY_FLAGS: Readonly<Record<string, Flag>> = {
     type: 'integer',
     value: 'N',
     about: `revisions that the history keeps for watches, from stage 4 (${revisions})`,
-    least: 1,
+    min: 1,
   },
   'history-time': {
     type: 'duration',
@@ -134,16 +137,16 @@ const HISTORY_FLAGS: Readonly<Record<string, Flag>> = {
     type: 'integer',
     value: 'N',
     about: `characters of keys and values that the history may always keep (${characters})`,
-    least: 1,
+    min: 1,
   },
 };
 
 /** The bounds from the flags; undefined without any. */
-export function readHistory({ flags }: Call): HistoryBounds | undefined {
-  const { 'history-revisions': most, 'history-time': time, 'history-size': size } = flags;
-  if (most === undefined && size === undefined && time === undefined) return undefined;
+export function readHistory({ flags }: Invocation): HistoryBounds | undefined {
+  const { 'history-revisions': maxRevisions, 'history-time': time, 'history-size': size } = flags;
+  if (maxRevisions === undefined && size === undefined && time === undefined) return undefined;
   return {
-    revisions: Number(most ?? revisions),
+    revisions: Number(maxRevisions ?? revisions),
     characters: Number(size ?? characters),
     ...(time !== undefined && { time: Number(time) }),
   };
@@ -184,7 +187,7 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
     type: 'integer',
     value: 'N',
     about: 'with --discovery: the number of first members',
-    least: 1,
+    min: 1,
   },
   data: {
     type: 'string',
@@ -198,7 +201,7 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
   stage: {
     type: 'integer',
     value: 'N',
-    about: `which stage to run (${STAGES.map(each => each.number).join(', ')}; default ${lastStage})`,
+    about: `which stage to run (${STAGES.map(candidate => candidate.number).join(', ')}; default ${lastStage})`,
   },
   transport: {
     type: 'string',
@@ -245,72 +248,84 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
   },
 };
 
-export function readLogFormat({ flags }: Call): LogFormat {
+export function readLogFormat({ flags }: Invocation): LogFormat {
   const name = flags['log-format'] ?? 'text';
-  const format = LOG_FORMATS.find(known => known === name);
+  const format = LOG_FORMATS.find(candidate => candidate === name);
   if (format !== undefined) return format;
-  refuse('BAD_REQUEST', `--log-format ${name}: there is no such format; use ${LOG_FORMATS.join(' or ')}`);
+  rejectRequest(
+    'BAD_REQUEST',
+    `--log-format ${name}: there is no such format; use ${LOG_FORMATS.join(' or ')}`,
+  );
 }
 
-export function readStage({ flags }: Call): Stage {
+export function readStage({ flags }: Invocation): Stage {
   const number = flags.stage === undefined ? lastStage : Number(flags.stage);
   const stage = STAGES.find(candidate => candidate.number === number);
   if (stage !== undefined) return stage;
-  const known = STAGES.map(each => each.number).join(', ');
-  refuse('BAD_REQUEST', `--stage ${flags.stage}: there is no such stage yet; this raftline has ${known}`);
+  const stageNumbers = STAGES.map(candidate => candidate.number).join(', ');
+  rejectRequest(
+    'BAD_REQUEST',
+    `--stage ${flags.stage}: there is no such stage yet; this raftline has ${stageNumbers}`,
+  );
 }
 
-export function readOptions(call: Call, stage: Stage): NodeOptions {
-  const { flags } = call;
-  const text = (name: string) => (flags[name] === undefined ? undefined : String(flags[name]));
-  const named = <T>(name: string, read: (value: string) => T): T | undefined => {
-    const value = text(name);
+export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
+  const { flags } = invocation;
+  const flagText = (name: string) => (flags[name] === undefined ? undefined : String(flags[name]));
+  const parseFlag = <T>(name: string, read: (value: string) => T): T | undefined => {
+    const value = flagText(name);
     try {
       return value === undefined ? undefined : read(value);
     } catch (error) {
-      if (error instanceof RaftlineError) refuse('BAD_REQUEST', `--${name}: ${error.message}`);
+      if (error instanceof RaftlineError) rejectRequest('BAD_REQUEST', `--${name}: ${error.message}`);
       throw error;
     }
   };
-  const nodes = named('nodes', parseNodes);
-  const id = readId(text('id'), nodes);
-  const own = nodes?.find(node => node.id === id)?.address ?? '127.0.0.1:7001';
-  const listen = named('listen', parseAddress) ?? parseAddress(own);
-  const peerProxy = named('peer-proxy', readProxy);
-  if (flags.temporary === true && text('data') !== undefined)
-    refuse('BAD_REQUEST', '--data and --temporary exclude each other: give only one of them');
+  const nodes = parseFlag('nodes', parseNodes);
+  const id = readId(flagText('id'), nodes);
+  const ownAddress = nodes?.find(node => node.id === id)?.address ?? '127.0.0.1:7001';
+  const listen = parseFlag('listen', parseAddress) ?? parseAddress(ownAddress);
+  const peerProxy = parseFlag('peer-proxy', readProxy);
+  if (flags.temporary === true && flagText('data') !== undefined)
+    rejectRequest('BAD_REQUEST', '--data and --temporary exclude each other: give only one of them');
   const data =
-    flags.temporary === true ? joinPath(tmpdir(), `raftline-temporary-${randomUUID()}`) : text('data');
-  const timing = readTiming(call);
-  const usual = process.env.RAFTLINE_TRANSPORT || undefined;
+    flags.temporary === true ? joinPath(tmpdir(), `raftline-temporary-${randomUUID()}`) : flagText('data');
+  const timing = readTiming(invocation);
+  const envTransport = process.env.RAFTLINE_TRANSPORT || undefined;
   const transport =
-    named('transport', name => readTransport(name, stage)) ??
-    (usual === undefined || stage.number === 3 ? undefined : readTransport(usual, stage));
-  const grpcListen = named('grpc-listen', parseAddress);
-  const http = named('http', parseAddress);
-  const etcd = named('etcd', value => parseAddress(value, 2_379));
-  checkPorts({ listen, 'grpc-listen': grpcListen, http, etcd });
-  const limits = readLimits(call);
-  const history = readHistory(call);
+    parseFlag('transport', name => readTransport(name, stage)) ??
+    (envTransport === undefined || stage.number === 3 ? undefined : readTransport(envTransport, stage));
+  const grpcListen = parseFlag('grpc-listen', parseAddress);
+  const http = parseFlag('http', parseAddress);
+  const etcd = parseFlag('etcd', value => parseAddress(value, 2_379));
+  assertDistinctAddresses({ listen, 'grpc-listen': grpcListen, http, etcd });
+  const limits = readLimits(invocation);
+  const history = readHistory(invocation);
   if (!stage.hasPeers && nodes !== undefined && nodes.length > 1) {
-    refuse(
+    rejectRequest(
       'BAD_REQUEST',
       `--nodes: stage ${stage.number} (${stage.title}) runs one node, not ${nodes.length}`,
     );
   }
   if (stage.hasPeers && nodes === undefined && stage.number < OPS.init.stage) {
-    refuse(
+    rejectRequest(
       'BAD_REQUEST',
       `--nodes is missing: stage ${stage.number} needs every node of the cluster, the leader first`,
     );
   }
   if (stage.number >= FIRST_STAGE_WITH_DATA && !data) {
-    refuse('BAD_REQUEST', `--data is missing: stage ${stage.number} needs a folder for this node's log`);
+    rejectRequest(
+      'BAD_REQUEST',
+      `--data is missing: stage ${stage.number} needs a folder for this node's log`,
+    );
   }
   if (data && /^~(?:\/|$)|\$(?:\{|[A-Z_]{2,})/.test(data) && !existsSync(data)) {
-    refuse('BAD_REQUEST', `--data ${data}: only a shell replaces ~ and variables: write the whole path`);
+    rejectRequest(
+      'BAD_REQUEST',
+      `--data ${data}: only a shell replaces ~ and variables: write the whole path`,
+    );
   }
-  const security = readSecurity(call, { id, listen, hasPeers: stage.hasPeers });
+  const security = readSecurity(invocation, { id, listen, hasPeers: stage.hasPeers });
   return {
     id,
     listen,
@@ -330,78 +345,85 @@ export function readOptions(call: Call, stage: Stage): NodeOptions {
 }
 
 /** Takes a running node into a cluster. Resolves when that is done. */
-export type EnterCluster = (
+export type ClusterBootstrap = (
   self: NodeAddress,
-  say: (text: string) => void,
+  log: (text: string) => void,
   signal: AbortSignal,
 ) => Promise<void>;
 
-export async function readEnterCluster(
-  { flags }: Call,
+export async function readClusterBootstrap(
+  { flags }: Invocation,
   stage: Stage,
   { listen, data, nodes, security, peerProxy: proxy }: NodeOptions,
-): Promise<EnterCluster | undefined> {
+): Promise<ClusterBootstrap | undefined> {
   const { join, discovery, size } = flags;
   const temporary = flags.temporary === true || undefined;
-  const given = Object.entries({ nodes, join, discovery, temporary }).filter(
+  const bootstrapFlags = Object.entries({ nodes, join, discovery, temporary }).filter(
     ([, value]) => value !== undefined,
   );
-  const names = given.map(([name]) => `--${name}`);
+  const names = bootstrapFlags.map(([name]) => `--${name}`);
   if (names.length > 1)
-    refuse('BAD_REQUEST', `${names.join(' and ')} exclude each other: give only one of them`);
-  if (size !== undefined && discovery === undefined) refuse('BAD_REQUEST', '--size needs --discovery');
+    rejectRequest('BAD_REQUEST', `${names.join(' and ')} exclude each other: give only one of them`);
+  if (size !== undefined && discovery === undefined) rejectRequest('BAD_REQUEST', '--size needs --discovery');
   if (temporary && stage.number < OPS.init.stage)
-    refuse('BAD_REQUEST', `--temporary needs stage ${OPS.init.stage} or later; this is ${stage.number}`);
-  if (temporary) return self => beginAlone(self, security);
+    rejectRequest(
+      'BAD_REQUEST',
+      `--temporary needs stage ${OPS.init.stage} or later; this is ${stage.number}`,
+    );
+  if (temporary) return self => bootstrapSingleNode(self, security);
   if (join === undefined && discovery === undefined) return undefined;
-  const first = OPS['add-learner'].stage;
-  if (stage.number < first || data === undefined) {
-    refuse('BAD_REQUEST', `${names[0]}: members are fixed before stage ${first}; this is ${stage.number}`);
+  const minStage = OPS['add-learner'].stage;
+  if (stage.number < minStage || data === undefined) {
+    rejectRequest(
+      'BAD_REQUEST',
+      `${names[0]}: members are fixed before stage ${minStage}; this is ${stage.number}`,
+    );
   }
-  if (isAnyHost(listen.host)) {
-    const words = `--listen ${formatAddress(listen)} is not an address to which other nodes can connect`;
-    refuse('BAD_REQUEST', `${words}: give the address that they should use`);
+  if (isWildcardHost(listen.host)) {
+    const message = `--listen ${formatAddress(listen)} is not an address to which other nodes can connect`;
+    rejectRequest('BAD_REQUEST', `${message}: give the address that they should use`);
   }
   if (join !== undefined) {
-    return async (self, say, signal) => {
+    return async (self, log, signal) => {
       const { joinCluster } = await import('../cluster/join.ts');
       const { DataDirectory } = await import('../../src/disk/data-directory.ts');
-      const { DISK } = await import('../../src/disk/file-system.ts');
+      const { REAL_FILE_SYSTEM: DISK } = await import('../../src/disk/file-system.ts');
       const cluster = new DataDirectory(DISK, data).readIdentity()?.cluster;
-      const through = String(join);
-      await joinCluster({ self, through, cluster, wantsVote: true, say, signal, security, proxy });
+      const seeds = String(join);
+      await joinCluster({ self, seeds, cluster, wantsVote: true, log, signal, security, proxy });
     };
   }
-  if (size === undefined) refuse('BAD_REQUEST', '--size is missing: how many nodes begin the cluster?');
-  const { formCluster, parseRendezvous } = await import('../cluster/discovery.ts');
-  const rendezvous = parseRendezvous(String(discovery));
-  return (self, say, signal) =>
-    formCluster({ rendezvous, size: Number(size), self, data, say, signal, security, proxy });
+  if (size === undefined)
+    rejectRequest('BAD_REQUEST', '--size is missing: how many nodes begin the cluster?');
+  const { formCluster, parseDiscoveryTarget: parseRendezvous } = await import('../cluster/discovery.ts');
+  const discoveryTarget = parseRendezvous(String(discovery));
+  return (self, log, signal) =>
+    formCluster({ discoveryTarget, size: Number(size), self, data, log, signal, security, proxy });
 }
 
 /** Milliseconds that a node may take to begin its own cluster. */
-const INIT_TIMEOUT = 5_000;
+const INIT_TIMEOUT_MS = 5_000;
 
 /** Begins a cluster of one node. Its address is known only now if the system has chosen the port. */
-async function beginAlone(self: NodeAddress, security: NodeOptions['security']): Promise<void> {
+async function bootstrapSingleNode(self: NodeAddress, security: NodeOptions['security']): Promise<void> {
   const request = { op: 'init', nodes: { [self.id]: self.address } };
-  const outcome = await askNode(self, request, INIT_TIMEOUT, { security });
+  const outcome = await queryNode(self, request, INIT_TIMEOUT_MS, { security });
   if (!outcome.ok) throw new RaftlineError(outcome.error);
 }
 
 function readId(id: string | undefined, nodes: readonly NodeAddress[] | undefined): string {
-  const known = nodes?.map(node => node.id);
+  const knownIds = nodes?.map(node => node.id);
   if (id === undefined) {
-    if (known !== undefined && known.length > 1) {
-      refuse('BAD_REQUEST', `--id is missing: which of ${known.join(', ')} is this node?`);
+    if (knownIds !== undefined && knownIds.length > 1) {
+      rejectRequest('BAD_REQUEST', `--id is missing: which of ${knownIds.join(', ')} is this node?`);
     }
-    return known?.[0] ?? 'n1';
+    return knownIds?.[0] ?? 'n1';
   }
-  if (!isNodeId(id)) refuse('BAD_REQUEST', `--id ${JSON.stringify(id)}: use ${NODE_ID_RULE}`);
-  if (known !== undefined && !known.includes(id)) {
-    const near = nearestId(id, known);
-    const hint = near === undefined ? `it has ${known.join(', ')}` : `did you mean ${near}?`;
-    refuse('BAD_REQUEST', `--id ${id} is not in --nodes: ${hint}`);
+  if (!isNodeId(id)) rejectRequest('BAD_REQUEST', `--id ${JSON.stringify(id)}: use ${NODE_ID_RULE}`);
+  if (knownIds !== undefined && !knownIds.includes(id)) {
+    const suggestion = closestNodeId(id, knownIds);
+    const hint = suggestion === undefined ? `it has ${knownIds.join(', ')}` : `did you mean ${suggestion}?`;
+    rejectRequest('BAD_REQUEST', `--id ${id} is not in --nodes: ${hint}`);
   }
   return id;
 }
@@ -409,21 +431,21 @@ function readId(id: string | undefined, nodes: readonly NodeAddress[] | undefine
 function readProxy(text: string): string {
   const match = /^http:\/\/([^@/]+)@(.+)$/.exec(text);
   if (match?.[1] === undefined || match[2] === undefined || !isNodeId(match[1])) {
-    refuse('BAD_REQUEST', `${JSON.stringify(text)} is not http://ID@host:port`);
+    rejectRequest('BAD_REQUEST', `${JSON.stringify(text)} is not http://ID@host:port`);
   }
   return `http://${match[1]}@${formatAddress(parseAddress(match[2]))}`;
 }
 
 function readTransport(name: string, stage: Stage): TransportName {
-  const transport = TRANSPORTS.find(known => known === name);
+  const transport = TRANSPORTS.find(candidate => candidate === name);
   if (transport === undefined) {
-    refuse(
+    rejectRequest(
       'BAD_REQUEST',
       `${JSON.stringify(name)}: there is no such transport; use ${TRANSPORTS.join(' or ')}`,
     );
   }
   if (stage.number === 3 && transport !== 'grpc') {
-    refuse('BAD_REQUEST', `${transport}: stage 3 uses only gRPC; stage 2 is the same over lines`);
+    rejectRequest('BAD_REQUEST', `${transport}: stage 3 uses only gRPC; stage 2 is the same over lines`);
   }
   return transport;
 }

@@ -1,7 +1,7 @@
 import minimist from 'minimist';
-import { nearest, visible } from '../../src/wire/text.ts';
-import { localTime, parseTime, secondsIn, TIME_RULE, UNITS } from './times.ts';
-import { type Call, type Flag, UsageError, type Verb } from './verb.ts';
+import { closestMatch, escapeInvisible } from '../../src/wire/text.ts';
+import { type Command, type Flag, type Invocation, UsageError } from './command-spec.ts';
+import { formatLocalTime, MS_PER_UNIT, parseSeconds, parseTime, TIME_RULE } from './times.ts';
 
 /**
  * Parses the arguments of a verb. Throws a UsageError that names the wrong argument.
@@ -10,68 +10,79 @@ import { type Call, type Flag, UsageError, type Verb } from './verb.ts';
  * `007` for 7. Values must stay unchanged. So words and flags are separated here, and minimist gets only flags in the
  * form `--name=value`.
  */
-export function parseCall(verb: Verb, args: readonly string[]): Call {
-  const end = args.indexOf('--');
-  const before = end === -1 ? args : args.slice(0, end);
-  const after = end === -1 ? [] : args.slice(end + 1);
-  const words: string[] = [];
+export function parseInvocation(command: Command, args: readonly string[]): Invocation {
+  const separatorIndex = args.indexOf('--');
+  const before = separatorIndex === -1 ? args : args.slice(0, separatorIndex);
+  const after = separatorIndex === -1 ? [] : args.slice(separatorIndex + 1);
+  const positionals: string[] = [];
   const flags: string[] = [];
-  for (let at = 0; at < before.length; at += 1) {
-    const arg = before[at] ?? '';
+  for (let index = 0; index < before.length; index += 1) {
+    const arg = before[index] ?? '';
     if (!arg.startsWith('--')) {
-      if (words.length === 0 && /^-./.test(arg)) throw shortFlag(verb, arg);
-      words.push(arg);
+      if (positionals.length === 0 && /^-./.test(arg)) throw shortFlagError(command, arg);
+      positionals.push(arg);
       continue;
     }
-    const { name, flag, value } = flagOf(verb, arg);
+    const { name, flag, value } = lookUpFlag(command, arg);
     if (flag.type === 'boolean') {
       if (value !== undefined && value !== 'true' && value !== 'false') {
-        throw wrong(verb, `--${name} is on or off and takes no value`);
+        throw usageError(command, `--${name} is on or off and takes no value`);
       }
       flags.push(`--${name}=${value ?? 'true'}`);
     } else if (value !== undefined) {
       flags.push(arg);
     } else {
-      const next = before[at + 1];
+      const next = before[index + 1];
       if (next === undefined || next.startsWith('--'))
-        throw wrong(verb, `--${name} needs a value (${shape(flag)})`);
+        throw usageError(command, `--${name} needs a value (${flagPlaceholder(flag)})`);
       flags.push(`--${name}=${next}`);
-      at += 1;
+      index += 1;
     }
   }
-  if (!verb.takesCommand) words.push(...after);
-  countWords(verb, words);
-  return { words, flags: parseFlags(verb, flags), rest: verb.takesCommand ? after : [] };
+  if (!command.takesCommand) positionals.push(...after);
+  checkArity(command, positionals);
+  return {
+    args: positionals,
+    flags: parseFlags(command, flags),
+    childArgv: command.takesCommand ? after : [],
+  };
 }
 
 /** PowerShell removes a plain `--` before the scripts that npm installs get it. */
-const COMMAND_BEHIND = `put the command after --${process.platform === 'win32' ? " (in PowerShell, after '--' with its quotes)" : ''}`;
+const CHILD_COMMAND_HINT = `put the command after --${process.platform === 'win32' ? " (in PowerShell, after '--' with its quotes)" : ''}`;
 /** Word processors and chats replace two hyphens by one of these, and quotes by curly ones. */
-const DASH = /^[‒–—―−]-?(?=[a-z])/;
-const CURLY = /[“”„‟‘’‚]/;
+const UNICODE_DASH = /^[‒–—―−]-?(?=[a-z])/;
+const CURLY_QUOTE = /[“”„‟‘’‚]/;
 
 /** How to write a key or a value that looks like a flag. Some verbs take neither. */
-function asItIs({ words: [, most] }: Verb): string {
-  return most === 0 ? '' : '; if it is meant as it is, put -- before it';
+function literalArgumentHint({ arity: [, maxArgs] }: Command): string {
+  return maxArgs === 0 ? '' : '; if it is meant as it is, put -- before it';
 }
 
-function flagOf(verb: Verb, arg: string): { name: string; flag: Flag; value: string | undefined } {
-  const equals = arg.indexOf('=');
-  const name = arg.slice(2, equals === -1 ? undefined : equals);
-  const flag = Object.hasOwn(verb.flags, name) ? verb.flags[name] : undefined;
-  if (flag !== undefined) return { name, flag, value: equals === -1 ? undefined : arg.slice(equals + 1) };
-  const near = nearest(name, Object.keys(verb.flags));
-  const remedy = verb.takesCommand ? `; ${COMMAND_BEHIND}` : asItIs(verb);
-  const hint = near === undefined ? `its flags are ${flagNames(verb)}${remedy}` : `did you mean --${near}?`;
-  throw wrong(verb, `there is no flag ${visible(`--${name}`)}: ${hint}`);
+function lookUpFlag(command: Command, arg: string): { name: string; flag: Flag; value: string | undefined } {
+  const equalsIndex = arg.indexOf('=');
+  const name = arg.slice(2, equalsIndex === -1 ? undefined : equalsIndex);
+  const flag = Object.hasOwn(command.flags, name) ? command.flags[name] : undefined;
+  if (flag !== undefined)
+    return { name, flag, value: equalsIndex === -1 ? undefined : arg.slice(equalsIndex + 1) };
+  const suggestion = closestMatch(name, Object.keys(command.flags));
+  const advice = command.takesCommand ? `; ${CHILD_COMMAND_HINT}` : literalArgumentHint(command);
+  const hint =
+    suggestion === undefined
+      ? `its flags are ${flagNames(command)}${advice}`
+      : `did you mean --${suggestion}?`;
+  throw usageError(command, `there is no flag ${escapeInvisible(`--${name}`)}: ${hint}`);
 }
 
-function flagNames(verb: Verb): string {
-  return [...Object.keys(verb.flags), 'help'].map(name => `--${name}`).join(', ');
+function flagNames(command: Command): string {
+  return [...Object.keys(command.flags), 'help'].map(name => `--${name}`).join(', ');
 }
 
-function shortFlag(verb: Verb, arg: string): UsageError {
-  return wrong(verb, `${visible(arg)} is no flag: flags are spelt out (${flagNames(verb)})${asItIs(verb)}`);
+function shortFlagError(command: Command, arg: string): UsageError {
+  return usageError(
+    command,
+    `${escapeInvisible(arg)} is no flag: flags are spelt out (${flagNames(command)})${literalArgumentHint(command)}`,
+  );
 }
 
 const PLACEHOLDERS = {
@@ -85,88 +96,97 @@ const PLACEHOLDERS = {
 } as const;
 
 /** How help shows the value of a flag. */
-export function shape(flag: Flag): string {
+export function flagPlaceholder(flag: Flag): string {
   return flag.value ?? PLACEHOLDERS[flag.type];
 }
 
-function countWords(verb: Verb, words: readonly string[]): void {
-  const [least, most] = verb.words;
-  if (words.length < least) throw wrong(verb, `something is missing: it is ${verb.usage}`);
-  if (words.length > most) {
-    const first = visible(words[most] ?? '');
-    const remedy = DASH.test(first)
-      ? `write ${first.replace(DASH, '--')} with two plain hyphens`
-      : words.some(word => CURLY.test(word))
+function checkArity(command: Command, positionals: readonly string[]): void {
+  const [minArgs, maxArgs] = command.arity;
+  if (positionals.length < minArgs) throw usageError(command, `something is missing: it is ${command.usage}`);
+  if (positionals.length > maxArgs) {
+    const firstExtra = escapeInvisible(positionals[maxArgs] ?? '');
+    const hint = UNICODE_DASH.test(firstExtra)
+      ? `write ${firstExtra.replace(UNICODE_DASH, '--')} with two plain hyphens`
+      : positionals.some(arg => CURLY_QUOTE.test(arg))
         ? 'write plain quotes (") around what has spaces'
-        : verb.takesCommand
-          ? COMMAND_BEHIND
+        : command.takesCommand
+          ? CHILD_COMMAND_HINT
           : 'quote what has spaces';
-    throw wrong(verb, `${JSON.stringify(first)} is too much: it is ${verb.usage}; ${remedy}`);
+    throw usageError(command, `${JSON.stringify(firstExtra)} is too much: it is ${command.usage}; ${hint}`);
   }
 }
 
-function parseFlags(verb: Verb, spelt: string[]): Call['flags'] {
-  const names = Object.keys(verb.flags);
-  const parsed: Record<string, unknown> = minimist(spelt, {
-    boolean: names.filter(name => verb.flags[name]?.type === 'boolean'),
-    string: names.filter(name => verb.flags[name]?.type !== 'boolean'),
+function parseFlags(command: Command, flagArgs: string[]): Invocation['flags'] {
+  const names = Object.keys(command.flags);
+  const parsed: Record<string, unknown> = minimist(flagArgs, {
+    boolean: names.filter(name => command.flags[name]?.type === 'boolean'),
+    string: names.filter(name => command.flags[name]?.type !== 'boolean'),
   });
   const flags: Record<string, string | number | boolean | undefined> = {};
-  for (const [name, flag] of Object.entries(verb.flags)) {
+  for (const [name, flag] of Object.entries(command.flags)) {
     const value = parsed[name];
-    if (Array.isArray(value)) throw wrong(verb, `--${name} is given ${value.length} times; give it once`);
-    if (flag.type === 'integer' && typeof value === 'string') flags[name] = integer(verb, name, flag, value);
+    if (Array.isArray(value))
+      throw usageError(command, `--${name} is given ${value.length} times; give it once`);
+    if (flag.type === 'integer' && typeof value === 'string')
+      flags[name] = parseIntegerFlag(command, name, flag, value);
     else if ((flag.type === 'duration' || flag.type === 'milliseconds') && typeof value === 'string')
-      flags[name] = duration(verb, name, flag, value);
+      flags[name] = parseDurationFlag(command, name, flag, value);
     else if (flag.type === 'seconds' && typeof value === 'string')
-      flags[name] = seconds(verb, name, flag, value);
-    else if (flag.type === 'time' && typeof value === 'string') flags[name] = time(verb, name, value);
-    else if (value === false && !(verb.hasSettings && spelt.includes(`--${name}=false`))) continue;
+      flags[name] = parseSecondsFlag(command, name, flag, value);
+    else if (flag.type === 'time' && typeof value === 'string')
+      flags[name] = parseTimeFlag(command, name, value);
+    else if (value === false && !(command.hasSettings && flagArgs.includes(`--${name}=false`))) continue;
     else if (value !== undefined) flags[name] = value as string | boolean;
   }
   return flags;
 }
 
-function integer(verb: Verb, name: string, { least = 0 }: Flag, text: string): number {
+function parseIntegerFlag(command: Command, name: string, { min = 0 }: Flag, text: string): number {
   const number = /^[+-]?\d+$/.test(text) ? Number(text) : Number.NaN;
-  if (Number.isSafeInteger(number) && number >= least) return number;
-  throw wrong(verb, `--${name} must be an integer from ${least}, not ${JSON.stringify(visible(text))}`);
+  if (Number.isSafeInteger(number) && number >= min) return number;
+  throw usageError(
+    command,
+    `--${name} must be an integer from ${min}, not ${JSON.stringify(escapeInvisible(text))}`,
+  );
 }
 
-function seconds(verb: Verb, name: string, { least = 0 }: Flag, text: string): number {
-  const found = secondsIn(text);
-  if (found !== undefined && found >= least) return found;
-  const rule = `a whole number of seconds from ${least}, or a time such as 90s, 5m or 12h`;
-  throw wrong(verb, `--${name} must be ${rule}, not ${JSON.stringify(visible(text))}`);
+function parseSecondsFlag(command: Command, name: string, { min = 0 }: Flag, text: string): number {
+  const parsed = parseSeconds(text);
+  if (parsed !== undefined && parsed >= min) return parsed;
+  const rule = `a whole number of seconds from ${min}, or a time such as 90s, 5m or 12h`;
+  throw usageError(command, `--${name} must be ${rule}, not ${JSON.stringify(escapeInvisible(text))}`);
 }
 
 /** A length of time such as `30m`, in milliseconds. */
-function duration(verb: Verb, name: string, { type, least = 1 }: Flag, text: string): number {
+function parseDurationFlag(command: Command, name: string, { type, min = 1 }: Flag, text: string): number {
   const isPlain = type === 'milliseconds';
   const [, amount, unit = isPlain ? 'ms' : 's'] = /^\+?(\d+)(ms|[smhd])?$/.exec(text) ?? [];
-  const milliseconds = Number(amount) * (UNITS[unit] ?? 1);
-  if (milliseconds >= least && Number.isSafeInteger(milliseconds)) return milliseconds;
+  const milliseconds = Number(amount) * (MS_PER_UNIT[unit] ?? 1);
+  if (milliseconds >= min && Number.isSafeInteger(milliseconds)) return milliseconds;
   const rule = isPlain
-    ? `milliseconds from ${least}, or a time such as 30s or 5m`
+    ? `milliseconds from ${min}, or a time such as 30s or 5m`
     : 'a time such as 90s, 30m, 12h or 7d';
-  throw wrong(verb, `--${name} must be ${rule}, not ${JSON.stringify(visible(text))}`);
+  throw usageError(command, `--${name} must be ${rule}, not ${JSON.stringify(escapeInvisible(text))}`);
 }
 
 /** A point in time such as `yesterday`, in milliseconds since 1970. */
-function time(verb: Verb, name: string, text: string): number {
-  const found = parseTime(text);
-  if (found === undefined)
-    throw wrong(verb, `--${name} must be ${TIME_RULE}, not ${JSON.stringify(visible(text))}`);
-  if (found <= Date.now()) return found;
-  throw wrong(verb, `--${name} ${visible(text)} is in the future: ${localTime(found)}`);
+function parseTimeFlag(command: Command, name: string, text: string): number {
+  const parsed = parseTime(text);
+  if (parsed === undefined)
+    throw usageError(command, `--${name} must be ${TIME_RULE}, not ${JSON.stringify(escapeInvisible(text))}`);
+  if (parsed <= Date.now()) return parsed;
+  throw usageError(
+    command,
+    `--${name} ${escapeInvisible(text)} is in the future: ${formatLocalTime(parsed)}`,
+  );
 }
 
-function wrong(verb: Verb, words: string): UsageError {
-  return new UsageError(`${verb.name}: ${words} (raftline ${verb.name} --help says more)`);
+function usageError(command: Command, message: string): UsageError {
+  return new UsageError(`${command.name}: ${message} (raftline ${command.name} --help says more)`);
 }
 
 /** Verbs that the prompt does not have, since they work with files, or do not end. */
-export const SHELL_VERBS: readonly string[] = [
+export const SHELL_ONLY_COMMANDS: readonly string[] = [
   'serve',
   'lab',
   'backup',
@@ -187,18 +207,22 @@ export const SHELL_VERBS: readonly string[] = [
 ];
 
 /** The error for an unknown verb. It says where the verb can be used, or which verb may have been meant. */
-export function unknownVerb(name: string, known: readonly string[]): string {
-  if (SHELL_VERBS.includes(name))
+export function unknownCommandMessage(name: string, commandNames: readonly string[]): string {
+  if (SHELL_ONLY_COMMANDS.includes(name))
     return `${name} is for a shell, not for this prompt: raftline ${name} --help`;
-  const near = nearest(name, known);
-  const hint = near === undefined ? `the verbs are ${known.join(', ')}` : `did you mean ${near}?`;
-  return `there is no verb ${JSON.stringify(visible(name))}: ${hint}`;
+  const suggestion = closestMatch(name, commandNames);
+  const hint =
+    suggestion === undefined ? `the verbs are ${commandNames.join(', ')}` : `did you mean ${suggestion}?`;
+  return `there is no verb ${JSON.stringify(escapeInvisible(name))}: ${hint}`;
 }
 
 /** The error for an unknown flag without a verb. */
-export function unknownFlag(flag: string): string {
-  const own = ['--version', '--help', '--address', '--timeout'];
-  const near = nearest(flag, own);
-  const hint = near === undefined ? `without a verb there are ${own.join(', ')}` : `did you mean ${near}?`;
-  return `${visible(flag)} is no flag of the program: ${hint}`;
+export function unknownFlagMessage(flag: string): string {
+  const globalFlags = ['--version', '--help', '--address', '--timeout'];
+  const suggestion = closestMatch(flag, globalFlags);
+  const hint =
+    suggestion === undefined
+      ? `without a verb there are ${globalFlags.join(', ')}`
+      : `did you mean ${suggestion}?`;
+  return `${escapeInvisible(flag)} is no flag of the program: ${hint}`;
 }

@@ -1,33 +1,33 @@
-import { shape } from './arguments.ts';
+import { flagPlaceholder } from './arguments.ts';
+import { ALIASES, type Command, type Flag, UsageError } from './command-spec.ts';
 import { print } from './output.ts';
-import { ALIASES, type Flag, UsageError, type Verb } from './verb.ts';
 
 /** What can be completed after a verb. */
-interface Completion {
+interface CompletionSpec {
   readonly name: string;
   readonly about: string;
   readonly flags: readonly (readonly [name: string, Flag])[];
   /** The possible first words, if there are only a few. */
-  readonly words: readonly string[];
+  readonly subcommands: readonly string[];
   /** Whether its first word is a key or a prefix. */
   readonly takesKey: boolean;
 }
 
-function completionsOf(verbs: readonly Verb[]): Completion[] {
-  const known = verbs.map(({ name, about, usage, flags }): Completion => {
-    const ways = usage.split(' | ').map(way => way.split(' ')[1] ?? '');
+function completionsOf(commands: readonly Command[]): CompletionSpec[] {
+  const specs = commands.map(({ name, about, usage, flags }): CompletionSpec => {
+    const usageForms = usage.split(' | ').map(form => form.split(' ')[1] ?? '');
     return {
       name,
       about,
       flags: Object.entries(flags),
-      words: ways.flatMap(word => word.split('|')).filter(word => /^[a-z]+$/.test(word)),
+      subcommands: usageForms.flatMap(word => word.split('|')).filter(word => /^[a-z]+$/.test(word)),
       takesKey: /^\S+ \[?(KEY|PREFIX)\b/.test(usage),
     };
   });
   const aliases = [...ALIASES].flatMap(([alias, name]) =>
-    known.filter(verb => verb.name === name).map(verb => ({ ...verb, name: alias })),
+    specs.filter(command => command.name === name).map(command => ({ ...command, name: alias })),
   );
-  return [...known, ...aliases];
+  return [...specs, ...aliases];
 }
 
 /** The possible values of a flag, if there are only a few. */
@@ -41,21 +41,21 @@ const takesValue = ({ type }: Flag) => type !== 'boolean';
  * Lists the next level of keys with a prefix. Standard input is no terminal, so that the program cannot ask for a
  * password.
  */
-const KEYS = 'raftline list "$1" --depth 1 --timeout 500 </dev/null 2>/dev/null';
+const LIST_KEYS_COMMAND = 'raftline list "$1" --depth 1 --timeout 500 </dev/null 2>/dev/null';
 
-function bash(verbs: readonly Completion[]): string {
-  const cases = verbs.map(({ name, flags, words, takesKey }) => {
-    const names = (chosen: typeof flags) => chosen.map(([flag]) => `--${flag}`).join(' ');
+function bashScript(commands: readonly CompletionSpec[]): string {
+  const cases = commands.map(({ name, flags, subcommands, takesKey }) => {
+    const names = (selected: typeof flags) => selected.map(([flag]) => `--${flag}`).join(' ');
     const choices = flags.flatMap(([flag, spec]) => {
       const values = choicesOf(spec);
       return values.length === 0 ? [] : [`--${flag}) choices='${values.join(' ')}' ;;`];
     });
-    const chosen = choices.length === 0 ? '' : ` case $previous in ${choices.join(' ')} esac;`;
-    const valued = names(flags.filter(([, flag]) => takesValue(flag)));
-    return `    ${name})${chosen} flags='${names(flags)}' valued='${valued}' words='${words.join(' ')}' keys=${takesKey ? 1 : ''} ;;`;
+    const choiceCase = choices.length === 0 ? '' : ` case $previous in ${choices.join(' ')} esac;`;
+    const valueFlags = names(flags.filter(([, flag]) => takesValue(flag)));
+    return `    ${name})${choiceCase} flags='${names(flags)}' valued='${valueFlags}' words='${subcommands.join(' ')}' keys=${takesKey ? 1 : ''} ;;`;
   });
   return `# Completion of raftline for bash: source <(raftline completion bash)
-_raftline_keys() { ${KEYS} | grep -v '["'"'"' $\\\`\\\\]'; }
+_raftline_keys() { ${LIST_KEYS_COMMAND} | grep -v '["'"'"' $\\\`\\\\]'; }
 _raftline() {
   local current=\${COMP_WORDS[COMP_CWORD]} previous=\${COMP_WORDS[COMP_CWORD - 1]}
   local verb='' count=0 at choices='' flags='--help --version' valued='' words='' keys=''
@@ -73,7 +73,7 @@ ${cases.join('\n')}
   if [[ -n $choices ]]; then COMPREPLY=($(compgen -W "$choices" -- "$current"))
   elif [[ " $valued " == *" $previous "* ]]; then compopt -o default 2>/dev/null
   elif [[ $current == -* ]]; then COMPREPLY=($(compgen -W "$flags --help" -- "$current"))
-  elif [[ -z $verb ]]; then COMPREPLY=($(compgen -W '${verbs.map(({ name }) => name).join(' ')} help' -- "$current"))
+  elif [[ -z $verb ]]; then COMPREPLY=($(compgen -W '${commands.map(({ name }) => name).join(' ')} help' -- "$current"))
   elif [[ $count == 0 && -n $words ]]; then COMPREPLY=($(compgen -W "$words" -- "$current"))
   elif [[ $count == 0 && -n $keys ]]; then
     COMPREPLY=($(_raftline_keys "$current"))
@@ -85,35 +85,36 @@ complete -F _raftline raftline`;
 }
 
 /** Text in single quotes for zsh and fish. */
-function single(text: string): string {
+function singleQuote(text: string): string {
   return `'${text.replaceAll('\\', '\\\\').replaceAll("'", "'\\''")}'`;
 }
 
-function zsh(verbs: readonly Completion[]): string {
+function zshScript(commands: readonly CompletionSpec[]): string {
   // Brackets and colons are special in the specification of an argument.
-  const plain = (text: string) => text.replace(/[[\]:\\]/g, '\\$&');
-  const cases = verbs.map(({ name, flags, words, takesKey }) => {
+  const escapeSpec = (text: string) => text.replace(/[[\]:\\]/g, '\\$&');
+  const cases = commands.map(({ name, flags, subcommands, takesKey }) => {
     const specs = flags.map(([flag, spec]) => {
       const choices = choicesOf(spec);
       const action = choices.length > 0 ? `(${choices.join(' ')})` : '_files';
-      return single(
-        `--${flag}[${plain(spec.about)}]${takesValue(spec) ? `:${plain(shape(spec))}:${action}` : ''}`,
+      return singleQuote(
+        `--${flag}[${escapeSpec(spec.about)}]${takesValue(spec) ? `:${escapeSpec(flagPlaceholder(spec))}:${action}` : ''}`,
       );
     });
-    const first = words.length > 0 ? `1: :(${words.join(' ')})` : takesKey ? '1: :_raftline_keys' : '';
-    return `    ${name}) _arguments ${[...specs, ...(first === '' ? [] : [single(first)]), "'*: :_files'"].join(' ')} ;;`;
+    const first =
+      subcommands.length > 0 ? `1: :(${subcommands.join(' ')})` : takesKey ? '1: :_raftline_keys' : '';
+    return `    ${name}) _arguments ${[...specs, ...(first === '' ? [] : [singleQuote(first)]), "'*: :_files'"].join(' ')} ;;`;
   });
   return `#compdef raftline
 # Completion of raftline for zsh: source <(raftline completion zsh)
 _raftline_keys() {
   local -a keys
-  keys=(\${(f)"$(set -- "$PREFIX"; ${KEYS})"})
+  keys=(\${(f)"$(set -- "$PREFIX"; ${LIST_KEYS_COMMAND})"})
   compadd -S '' -- $keys
 }
 _raftline() {
   local -a verbs line
   local state
-  verbs=(${verbs.map(({ name, about }) => single(`${name}:${plain(about)}`)).join(' ')})
+  verbs=(${commands.map(({ name, about }) => singleQuote(`${name}:${escapeSpec(about)}`)).join(' ')})
   _arguments -C '1: :->verb' '*:: :->rest'
   if [[ $state == verb ]]; then _describe verb verbs; return; fi
   case $line[1] in
@@ -123,43 +124,45 @@ ${cases.join('\n')}
 (( $+functions[compdef] )) && compdef _raftline raftline`;
 }
 
-function fish(verbs: readonly Completion[]): string {
-  const lines = verbs.flatMap(({ name, about, flags, words, takesKey }) => {
-    const behind = `complete -c raftline -n '__fish_seen_subcommand_from ${name}'`;
+function fishScript(commands: readonly CompletionSpec[]): string {
+  const lines = commands.flatMap(({ name, about, flags, subcommands, takesKey }) => {
+    const completePrefix = `complete -c raftline -n '__fish_seen_subcommand_from ${name}'`;
     return [
-      `complete -c raftline -n __fish_use_subcommand -a ${name} -d ${single(about)}`,
+      `complete -c raftline -n __fish_use_subcommand -a ${name} -d ${singleQuote(about)}`,
       ...flags.map(([flag, spec]) => {
         const choices = choicesOf(spec);
         const values =
-          choices.length > 0 ? ` -x -a ${single(choices.join(' '))}` : takesValue(spec) ? ' -r' : '';
-        return `${behind} -l ${flag}${values} -d ${single(spec.about)}`;
+          choices.length > 0 ? ` -x -a ${singleQuote(choices.join(' '))}` : takesValue(spec) ? ' -r' : '';
+        return `${completePrefix} -l ${flag}${values} -d ${singleQuote(spec.about)}`;
       }),
-      ...(words.length > 0 ? [`${behind} -a ${single(words.join(' '))}`] : []),
-      ...(takesKey ? [`${behind} -a '(__raftline_keys (commandline -ct))'`] : []),
+      ...(subcommands.length > 0 ? [`${completePrefix} -a ${singleQuote(subcommands.join(' '))}`] : []),
+      ...(takesKey ? [`${completePrefix} -a '(__raftline_keys (commandline -ct))'`] : []),
     ];
   });
   return `# Completion of raftline for fish: raftline completion fish | source
 function __raftline_keys
-  ${KEYS.replace('$1', '$argv[1]')}
+  ${LIST_KEYS_COMMAND.replace('$1', '$argv[1]')}
 end
 complete -c raftline -f
 ${lines.join('\n')}`;
 }
 
-function powershell(verbs: readonly Completion[]): string {
+function powershellScript(commands: readonly CompletionSpec[]): string {
   // Windows PowerShell reads the script in another encoding.
   const text = (value: string) => `'${value.replaceAll('…', '...').replaceAll("'", "''")}'`;
   const table = (rows: readonly (readonly [string, string])[]) =>
     `[ordered]@{ ${rows.map(([name, value]) => `${text(name)} = ${value}`).join('; ')} }`;
-  const lines = verbs.map(({ name, about, flags, words, takesKey }) => {
+  const lines = commands.map(({ name, about, flags, subcommands, takesKey }) => {
     // Of a flag with a value: its choices, which may be none.
-    const valued = flags.filter(([, flag]) => takesValue(flag));
-    const choices = valued.map(([flag, spec]) => [`--${flag}`, `@(${choicesOf(spec).map(text)})`] as const);
+    const valueFlags = flags.filter(([, flag]) => takesValue(flag));
+    const choices = valueFlags.map(
+      ([flag, spec]) => [`--${flag}`, `@(${choicesOf(spec).map(text)})`] as const,
+    );
     const fields = [
       ['about', text(about)],
       ['flags', table([...flags.map(([flag, spec]) => [`--${flag}`, text(spec.about)] as const)])],
       ['choices', table(choices)],
-      ['words', `@(${words.map(text)})`],
+      ['words', `@(${subcommands.map(text)})`],
       ['takesKey', takesKey ? '$true' : '$false'],
     ] as const;
     return `    ${text(name)} = ${table(fields)}`;
@@ -191,15 +194,15 @@ ${lines.join('\n')}
 }`;
 }
 
-const SHELLS: Readonly<Record<string, (verbs: readonly Completion[]) => string>> = {
-  bash,
-  zsh,
-  fish,
-  powershell,
+const SHELLS: Readonly<Record<string, (commands: readonly CompletionSpec[]) => string>> = {
+  bash: bashScript,
+  zsh: zshScript,
+  fish: fishScript,
+  powershell: powershellScript,
 };
 
 /** The verb `raftline completion`. The scripts are made from all verbs, including this one. */
-export function completionOf(load: () => Promise<readonly Verb[]>): Verb {
+export function completionCommand(load: () => Promise<readonly Command[]>): Command {
   return {
     name: 'completion',
     about: 'prints what a shell needs to complete verbs, flags and keys',
@@ -211,8 +214,8 @@ export function completionOf(load: () => Promise<readonly Verb[]>): Verb {
   raftline completion fish | source             ~/.config/fish/config.fish
   raftline completion powershell | Out-String | Invoke-Expression     $PROFILE`,
     flags: {},
-    words: [1, 1],
-    async run({ words: [shell = ''] }) {
+    arity: [1, 1],
+    async run({ args: [shell = ''] }) {
       const script = Object.hasOwn(SHELLS, shell) ? SHELLS[shell] : undefined;
       if (script === undefined)
         throw new UsageError(`completion: the shell is one of ${Object.keys(SHELLS).join(', ')}`);

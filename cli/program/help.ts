@@ -1,11 +1,11 @@
 import { VERSION } from '../../src/wire/version.ts';
-import { shape } from './arguments.ts';
-import { columns, hanging, paragraphs } from './layout.ts';
-import { painted } from './output.ts';
-import { ALIASES, type Verb } from './verb.ts';
+import { flagPlaceholder } from './arguments.ts';
+import { ALIASES, type Command } from './command-spec.ts';
+import { formatColumns, hangingIndent, wrapParagraphs } from './layout.ts';
+import { colourise } from './output.ts';
 
 /** Verbs by what people want to do, in the order of help. */
-const GROUPS: readonly (readonly [title: string, names: readonly string[]])[] = [
+const COMMAND_GROUPS: readonly (readonly [title: string, names: readonly string[]])[] = [
   ['Keys', ['get', 'set', 'add', 'remove', 'move', 'list', 'txn', 'edit', 'history', 'changes']],
   ['When something changes', ['watch', 'render', 'env']],
   ['Files and other stores', ['import', 'export', 'backup', 'restore', 'mirror']],
@@ -20,28 +20,28 @@ const GROUPS: readonly (readonly [title: string, names: readonly string[]])[] = 
 ];
 
 /** Verbs under their titles; those that no group has come last, so that none is left out. */
-function grouped(verbs: readonly Verb[]): string {
-  const left = new Map(verbs.map(verb => [verb.name, verb]));
-  const groups = GROUPS.map(([title, names]): [string, Verb[]] => [
+function formatCommandGroups(commands: readonly Command[]): string {
+  const ungrouped = new Map(commands.map(command => [command.name, command]));
+  const groups = COMMAND_GROUPS.map(([title, names]): [string, Command[]] => [
     title,
     names.flatMap(name => {
-      const verb = left.get(name);
-      left.delete(name);
-      return verb ?? [];
+      const command = ungrouped.get(name);
+      ungrouped.delete(name);
+      return command ?? [];
     }),
   ]);
-  const width = Math.max(...verbs.map(({ name }) => name.length));
-  return [...groups, ['More', [...left.values()]] as const]
+  const width = Math.max(...commands.map(({ name }) => name.length));
+  return [...groups, ['More', [...ungrouped.values()]] as const]
     .filter(([, members]) => members.length > 0)
     .map(([title, members]) => {
       const rows = members.map(({ name, about }): [string, string] => [name.padEnd(width), about]);
-      return `${painted('heading', title)}\n${columns(rows)}`;
+      return `${colourise('heading', title)}\n${formatColumns(rows)}`;
     })
     .join('\n\n');
 }
 
 /** The same as in docs/command-line.md, in fewer words. Also used by the manual page. */
-export const EXIT_STATUS: readonly (readonly [status: string, about: string])[] = [
+export const EXIT_STATUS_HELP: readonly (readonly [status: string, about: string])[] = [
   ['0', 'the command has succeeded'],
   ['1', 'the key does not exist, a condition does not hold, or status finds a fault'],
   ['2', 'the command line, the request or a file is wrong'],
@@ -52,45 +52,45 @@ export const EXIT_STATUS: readonly (readonly [status: string, about: string])[] 
 ];
 
 /** The page of the whole program. */
-export function programHelp(verbs: readonly Verb[]): string {
+export function programHelp(commands: readonly Command[]): string {
   return `raftline ${VERSION}, a replicated configuration store
 
 usage: raftline VERB …        (raftline VERB --help describes each)
 
-${grouped(verbs)}
+${formatCommandGroups(commands)}
 
-${paragraphs(`Verbs that ask a node take --address A[,B…] (or RAFTLINE_ADDRESS; 127.0.0.1:7001 by default) and --timeout MS.
+${wrapParagraphs(`Verbs that ask a node take --address A[,B…] (or RAFTLINE_ADDRESS; 127.0.0.1:7001 by default) and --timeout MS.
 With a terminal and no verb, raftline opens the prompt. raftline --version prints the version.`)}
 
-${painted('heading', 'Exit status')}
-${columns(EXIT_STATUS)}`;
+${colourise('heading', 'Exit status')}
+${formatColumns(EXIT_STATUS_HELP)}`;
 }
 
 /** What the prompt says to `help`. */
-export function promptHelp(verbs: readonly Verb[]): string {
-  const rows = verbs.map(({ usage, about }): [string, string] => [usage, about]);
-  const own: [string, string][] = [
+export function promptHelp(commands: readonly Command[]): string {
+  const rows = commands.map(({ usage, about }): [string, string] => [usage, about]);
+  const promptRows: [string, string][] = [
     ['{"op":"get","key":"/k"}', 'a line of the protocol, sent as it is; the reply as it comes'],
     ['help [VERB]', 'this, or more of one'],
     ['quit', 'leave (also Ctrl-D)'],
   ];
-  return `${columns([...rows, ...own])}\n\nQuote what has spaces: set /greeting "good morning". Tab completes verbs and keys.`;
+  return `${formatColumns([...rows, ...promptRows])}\n\nQuote what has spaces: set /greeting "good morning". Tab completes verbs and keys.`;
 }
 
 /** The page of one verb. */
-export function verbHelp(verb: Verb): string {
-  const flags = Object.entries(verb.flags).map(([name, flag]): [string, string] => [
-    `--${name} ${shape(flag)}`.trimEnd(),
+export function commandHelp(command: Command): string {
+  const flags = Object.entries(command.flags).map(([name, flag]): [string, string] => [
+    `--${name} ${flagPlaceholder(flag)}`.trimEnd(),
     flag.about,
   ]);
-  const parts = [hanging('usage: raftline ', verb.usage), sentence(verb.about)];
-  const aliases = [...ALIASES].filter(([, name]) => name === verb.name).map(([alias]) => alias);
+  const parts = [hangingIndent('usage: raftline ', command.usage), toSentence(command.about)];
+  const aliases = [...ALIASES].filter(([, name]) => name === command.name).map(([alias]) => alias);
   if (aliases.length > 0) parts.push(`Also called ${aliases.join(', ')}.`);
-  if (verb.details !== undefined) parts.push(paragraphs(verb.details));
-  if (flags.length > 0) parts.push(`flags:\n${columns(flags)}`);
+  if (command.details !== undefined) parts.push(wrapParagraphs(command.details));
+  if (flags.length > 0) parts.push(`flags:\n${formatColumns(flags)}`);
   return parts.join('\n\n');
 }
 
-function sentence(text: string): string {
+function toSentence(text: string): string {
   return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
 }

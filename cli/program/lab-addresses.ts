@@ -1,13 +1,14 @@
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { DEFAULT_ADDRESS } from './verb.ts';
+import { DEFAULT_ADDRESS } from './command-spec.ts';
 
 /** The path of a file that the program keeps for its user between runs. */
 export function statePath(name: string): string {
   const { XDG_STATE_HOME, LOCALAPPDATA } = process.env;
-  const usual = (process.platform === 'win32' && LOCALAPPDATA) || join(homedir(), '.local', 'state');
-  return join(XDG_STATE_HOME || usual, 'raftline', name);
+  const defaultStateHome =
+    (process.platform === 'win32' && LOCALAPPDATA) || join(homedir(), '.local', 'state');
+  return join(XDG_STATE_HOME || defaultStateHome, 'raftline', name);
 }
 
 /**
@@ -15,7 +16,7 @@ export function statePath(name: string): string {
  * first is down. Returns a function that removes the file. If the file cannot be written, commands try only the first
  * node.
  */
-export function noteLab(addresses: readonly string[]): () => void {
+export function saveLabAddresses(addresses: readonly string[]): () => void {
   const path = statePath('lab.json');
   const text = JSON.stringify({ pid: process.pid, addresses });
   try {
@@ -30,7 +31,7 @@ export function noteLab(addresses: readonly string[]): () => void {
 }
 
 /** The default addresses: the nodes of the lab on the default ports while it runs, or else the default address. */
-export function usualAddresses(): string {
+export function defaultAddresses(): string {
   try {
     const { pid, addresses } = JSON.parse(readText(statePath('lab.json')));
     process.kill(pid, 0); // throws if the lab has ended without removing the file

@@ -1,21 +1,21 @@
 /** The width of a line of help, and the widest left column that has its right column on the same line. */
-const WIDTH = 80;
-const WIDEST = 26;
+const LINE_WIDTH = 80;
+const MAX_LEFT_COLUMN_WIDTH = 26;
 
 /** Wraps paragraphs. Indented lines are examples, and stay as they are. */
-export function paragraphs(text: string): string {
+export function wrapParagraphs(text: string): string {
   const wrapped = text.split('\n\n').map(paragraph => {
     const lines = paragraph.split('\n');
-    const words = lines.filter(line => !line.startsWith(' ')).join(' ');
+    const prose = lines.filter(line => !line.startsWith(' ')).join(' ');
     const examples = lines.filter(line => line.startsWith(' '));
-    return [...(words === '' ? [] : wrap(words, WIDTH)), ...examples].join('\n');
+    return [...(prose === '' ? [] : wrap(prose, LINE_WIDTH)), ...examples].join('\n');
   });
   return wrapped.join('\n\n');
 }
 
 /** Text after a head. The further lines are indented by the length of the head. */
-export function hanging(head: string, text: string): string {
-  return `${head}${wrap(text, WIDTH - head.length).join(`\n${' '.repeat(head.length)}`)}`;
+export function hangingIndent(head: string, text: string): string {
+  return `${head}${wrap(text, LINE_WIDTH - head.length).join(`\n${' '.repeat(head.length)}`)}`;
 }
 
 function wrap(text: string, width: number): string[] {
@@ -32,14 +32,14 @@ function wrap(text: string, width: number): string[] {
 }
 
 /** Two columns. A text that is too long for the left column gets its own line. */
-export function columns(rows: readonly (readonly [string, string])[]): string {
-  const fitting = rows.map(([left]) => left.length).filter(length => length <= WIDEST);
+export function formatColumns(rows: readonly (readonly [string, string])[]): string {
+  const fitting = rows.map(([left]) => left.length).filter(length => length <= MAX_LEFT_COLUMN_WIDTH);
   const width = Math.max(0, ...fitting);
   const indent = ' '.repeat(width + 4);
   return rows
     .map(([left, right]) => {
-      if (left.length <= width) return hanging(`  ${left.padEnd(width)}  `, right);
-      return `${hanging('  ', left)}\n${hanging(indent, right)}`;
+      if (left.length <= width) return hangingIndent(`  ${left.padEnd(width)}  `, right);
+      return `${hangingIndent('  ', left)}\n${hangingIndent(indent, right)}`;
     })
     .join('\n');
 }

@@ -1,9 +1,9 @@
 import { VERSION } from '../../src/wire/version.ts';
-import { shape } from './arguments.ts';
-import { EXIT_STATUS } from './help.ts';
-import { ALIASES, CLIENT_FLAGS, type Flag, type Verb } from './verb.ts';
+import { flagPlaceholder } from './arguments.ts';
+import { ALIASES, CLIENT_FLAGS, type Command, type Flag } from './command-spec.ts';
+import { EXIT_STATUS_HELP } from './help.ts';
 
-const VARIABLES: readonly (readonly [names: string, about: string])[] = [
+const ENV_VARIABLES: readonly (readonly [names: string, about: string])[] = [
   ['RAFTLINE_ADDRESS', 'Nodes to ask, with commas between them.'],
   ['RAFTLINE_USER, RAFTLINE_PASSWORD, RAFTLINE_PASSWORD_FILE', 'As whom to log in.'],
   ['RAFTLINE_TLS_CA, RAFTLINE_TLS_CERT, RAFTLINE_TLS_KEY', 'The files for TLS.'],
@@ -11,7 +11,7 @@ const VARIABLES: readonly (readonly [names: string, about: string])[] = [
 ];
 
 /** Escapes text for troff: hyphens can be copied from the page, and no line begins like a command. */
-function plain(text: string): string {
+function escapeTroff(text: string): string {
   return text
     .replaceAll('\\', '\\e')
     .replaceAll('-', '\\-')
@@ -19,44 +19,44 @@ function plain(text: string): string {
 }
 
 /** Formats paragraphs. Examples stay as they are. */
-function paragraphs(text: string): string[] {
+function formatParagraphs(text: string): string[] {
   return text.split('\n\n').flatMap(paragraph => {
     const lines = paragraph.split('\n');
     const examples = lines.filter(line => line.startsWith(' '));
-    const words = lines.filter(line => !line.startsWith(' ')).join(' ');
+    const prose = lines.filter(line => !line.startsWith(' ')).join(' ');
     return [
-      ...(words === '' ? [] : ['.PP', plain(words)]),
-      ...(examples.length === 0 ? [] : ['.PP', '.nf', ...examples.map(plain), '.fi']),
+      ...(prose === '' ? [] : ['.PP', escapeTroff(prose)]),
+      ...(examples.length === 0 ? [] : ['.PP', '.nf', ...examples.map(escapeTroff), '.fi']),
     ];
   });
 }
 
-function flagsIn(flags: readonly (readonly [name: string, Flag])[]): string[] {
+function formatFlags(flags: readonly (readonly [name: string, Flag])[]): string[] {
   return flags.flatMap(([name, flag]) => [
     '.TP',
-    `.B ${plain(`--${name} ${shape(flag)}`.trimEnd())}`,
-    plain(flag.about),
+    `.B ${escapeTroff(`--${name} ${flagPlaceholder(flag)}`.trimEnd())}`,
+    escapeTroff(flag.about),
   ]);
 }
 
-function section({ name, about, usage, details = '', flags }: Verb): string[] {
-  const aliases = [...ALIASES].filter(([, verb]) => verb === name).map(([alias]) => alias);
+function commandSection({ name, about, usage, details = '', flags }: Command): string[] {
+  const aliases = [...ALIASES].filter(([, command]) => command === name).map(([alias]) => alias);
   return [
-    `.SS ${plain(name)}`,
-    `.B ${plain(`raftline ${usage}`)}`,
+    `.SS ${escapeTroff(name)}`,
+    `.B ${escapeTroff(`raftline ${usage}`)}`,
     '.PP',
-    plain(
+    escapeTroff(
       `${about[0]?.toUpperCase()}${about.slice(1)}.${aliases.length > 0 ? ` Also called ${aliases.join(', ')}.` : ''}`,
     ),
-    ...(details === '' ? [] : paragraphs(details)),
+    ...(details === '' ? [] : formatParagraphs(details)),
     // Flags that many verbs share are described only once.
-    ...flagsIn(Object.entries(flags).filter(([flag, spec]) => CLIENT_FLAGS[flag] !== spec)),
+    ...formatFlags(Object.entries(flags).filter(([flag, spec]) => CLIENT_FLAGS[flag] !== spec)),
   ];
 }
 
 /** The manual page. It is made from the same texts as `--help`. */
-export function manPage(verbs: readonly Verb[]): string {
-  const verbsByName = verbs.toSorted((a, b) => a.name.localeCompare(b.name));
+export function manPage(commands: readonly Command[]): string {
+  const commandsByName = commands.toSorted((a, b) => a.name.localeCompare(b.name));
   return [
     `.TH RAFTLINE 1 "" "raftline ${VERSION}"`,
     '.SH NAME',
@@ -69,12 +69,12 @@ export function manPage(verbs: readonly Verb[]): string {
     'Keeps keys and values on several nodes, and answers to one JSON object a line over TCP.',
     'Without a verb, at a terminal, it opens a prompt.',
     '.SH FLAGS OF ALL VERBS THAT ASK A NODE',
-    ...flagsIn(Object.entries(CLIENT_FLAGS)),
+    ...formatFlags(Object.entries(CLIENT_FLAGS)),
     '.SH VERBS',
-    ...verbsByName.flatMap(section),
+    ...commandsByName.flatMap(commandSection),
     '.SH ENVIRONMENT',
-    ...VARIABLES.flatMap(([names, about]) => ['.TP', `.B ${names}`, about]),
+    ...ENV_VARIABLES.flatMap(([names, about]) => ['.TP', `.B ${names}`, about]),
     '.SH EXIT STATUS',
-    ...EXIT_STATUS.flatMap(([status, about]) => ['.TP', `.B ${status}`, about]),
+    ...EXIT_STATUS_HELP.flatMap(([status, about]) => ['.TP', `.B ${status}`, about]),
   ].join('\n');
 }

@@ -1,13 +1,13 @@
 import { readFileSync } from 'node:fs';
 
 /** How this program was called, for commands that are printed to be pasted. In a clone, only npx finds it. */
-export const COMMAND = process.env.npm_command === 'exec' ? 'npx raftline' : 'raftline';
+export const PROGRAM_NAME = process.env.npm_command === 'exec' ? 'npx raftline' : 'raftline';
 
 /** Milliseconds between two checks of npm. */
-const PERIOD = 250;
+const POLL_INTERVAL_MS = 250;
 
 /** A script that starts its command in the background, or detaches it. Such a command should outlive npm. */
-const LOOSE = /(^|[^&<>])&([^&>]|$)|\b(nohup|setsid|disown)\b/;
+const DETACHING_SCRIPT = /(^|[^&<>])&([^&>]|$)|\b(nohup|setsid|disown)\b/;
 
 /**
  * Calls `end` if npm or npx has started this process, and ends before it. Both run a program in a shell. They forward a
@@ -15,38 +15,38 @@ const LOOSE = /(^|[^&<>])&([^&>]|$)|\b(nohup|setsid|disown)\b/;
  * Other processes, such as a daemon that a script has started, are not ended. On Windows, each process of a console gets its
  * signals, so there is nothing to do.
  */
-export function endWithNpm(end: () => void = () => process.kill(process.pid, 'SIGTERM')): boolean {
+export function endWithNpm(onNpmExit: () => void = () => process.kill(process.pid, 'SIGTERM')): boolean {
   const parent = process.ppid;
-  const npm = npmAbove(parent);
+  const npm = findNpmAncestor(parent);
   if (npm === undefined) return false;
-  const watch = setInterval(() => {
+  const pollTimer = setInterval(() => {
     // A signal ends the shell, and so the parent changes. If npm is killed, the shell goes on waiting, so npm is
     // checked, too.
     if (process.ppid === parent && isAlive(npm)) return;
-    clearInterval(watch);
-    end();
-  }, PERIOD).unref();
+    clearInterval(pollTimer);
+    onNpmExit();
+  }, POLL_INTERVAL_MS).unref();
   return true;
 }
 
 /** The process id of npm, if `parent` is npm or its shell. */
-function npmAbove(parent: number): number | undefined {
+function findNpmAncestor(parent: number): number | undefined {
   const { npm_lifecycle_script: script, npm_execpath: npm } = process.env;
   if (script === undefined || process.platform === 'win32') return undefined;
-  const { command, above } = look(parent);
+  const { command, above } = inspectProcess(parent);
   // Some shells replace themselves with the program, so npm is the parent. npm also changes its process title to its
   // own arguments.
   if (command.startsWith('npm ') || (npm !== undefined && command.includes(` ${npm}`))) return parent;
   const isShell = command.includes(` -c ${script}`);
-  return isShell && !LOOSE.test(unquoted(command)) ? above : undefined;
+  return isShell && !DETACHING_SCRIPT.test(stripQuotedText(command)) ? above : undefined;
 }
 
-function unquoted(command: string): string {
+function stripQuotedText(command: string): string {
   return command.replace(/'[^']*'|"[^"]*"/g, '');
 }
 
 /** The command line and the parent of a process; empty if the process has ended. */
-function look(pid: number): { readonly command: string; readonly above: number } {
+function inspectProcess(pid: number): { readonly command: string; readonly above: number } {
   try {
     if (process.platform === 'linux') {
       const command = readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ');

@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { ClientError } from '../../client/errors.ts';
-import { type ErrorCode, isSystemError, RaftlineError, systemWords } from '../../src/wire/errors.ts';
-import { escapeControls, shortened, visible } from '../../src/wire/text.ts';
-import { type Call, UsageError, type Verb } from './verb.ts';
+import { describeSystemError, type ErrorCode, isSystemError, RaftlineError } from '../../src/wire/errors.ts';
+import { escapeControls, escapeInvisible, truncateText } from '../../src/wire/text.ts';
+import { type Command, type Invocation, UsageError } from './command-spec.ts';
 
 /*
  * What the command line writes to the terminal: results (`print`), errors (`complain`, `report`) and progress. Anything that
@@ -14,10 +14,10 @@ import { type Call, UsageError, type Verb } from './verb.ts';
  * quote is always quoted, so that each line has one meaning. Text with a space at its end is quoted, too, since the
  * space would not be seen. Invisible characters are escaped only for a terminal: a program needs the text itself.
  */
-export function quoted(text: string): string {
-  const escaped = process.stdout.isTTY ? visible : escapeControls;
-  const isPlain = escaped(text) === text && text !== '' && text.trim() === text && !text.startsWith('"');
-  return isPlain ? text : escaped(JSON.stringify(text));
+export function quoteIfNeeded(text: string): string {
+  const escapeText = process.stdout.isTTY ? escapeInvisible : escapeControls;
+  const isPlain = escapeText(text) === text && text !== '' && text.trim() === text && !text.startsWith('"');
+  return isPlain ? text : escapeText(JSON.stringify(text));
 }
 
 /** Prints a line, and waits if the reader of the output is slow. */
@@ -31,15 +31,15 @@ export async function write(text: string | Uint8Array): Promise<void> {
 }
 
 /** Prints one line to standard error. */
-export function complain(line: string): void {
-  process.stderr.write(`${painted('bad', 'raftline:', process.stderr)} ${visible(line)}\n`);
+export function printError(line: string): void {
+  process.stderr.write(`${colourise('bad', 'raftline:', process.stderr)} ${escapeInvisible(line)}\n`);
 }
 
 /** The terminal codes of the colours, by their meaning. */
 const COLOURS = { bad: 31, good: 32, directory: 34, heading: 1 } as const;
 
 /** Text in colour on a terminal that supports it, unless NO_COLOR is set. Otherwise the text is unchanged. */
-export function painted(
+export function colourise(
   colour: keyof typeof COLOURS,
   text: string,
   stream: NodeJS.WriteStream = process.stdout,
@@ -49,16 +49,18 @@ export function painted(
 }
 
 /** Formats rows as lines with aligned columns. `numbers`: the indexes of right-aligned columns. */
-export function aligned(
+export function alignColumns(
   rows: readonly (readonly string[])[],
-  numbers: ReadonlySet<number> = new Set(),
+  numericColumns: ReadonlySet<number> = new Set(),
 ): string[] {
   const widths: number[] = [];
   for (const row of rows)
-    for (const [at, cell] of row.entries()) widths[at] = Math.max(widths[at] ?? 0, cell.length);
+    for (const [index, cell] of row.entries()) widths[index] = Math.max(widths[index] ?? 0, cell.length);
   return rows.map(row =>
     row
-      .map((cell, at) => (numbers.has(at) ? cell.padStart(widths[at] ?? 0) : cell.padEnd(widths[at] ?? 0)))
+      .map((cell, index) =>
+        numericColumns.has(index) ? cell.padStart(widths[index] ?? 0) : cell.padEnd(widths[index] ?? 0),
+      )
       .join('  ')
       .trimEnd(),
   );
@@ -71,24 +73,24 @@ export async function printTable(
 ): Promise<void> {
   if (rows.length === 0) return;
   if (process.stdout.isTTY) {
-    const [first = '', ...lines] = aligned([heading, ...rows]);
-    await print([painted('heading', first), ...lines].join('\n'));
+    const [first = '', ...lines] = alignColumns([heading, ...rows]);
+    await print([colourise('heading', first), ...lines].join('\n'));
   } else await print(rows.map(row => row.join('\t')).join('\n'));
 }
 
 /** The exit status when the output cannot be written. */
-const UNWRITABLE = 3;
+const EXIT_OUTPUT_FAILED = 3;
 
 /**
  * Ends this process when its output cannot be written. If the reader has closed the pipe, as `head -1` does, this is no
  * error. Otherwise the reason is printed. The request itself may have succeeded.
  */
-export function endWithOutput(): void {
+export function exitOnOutputError(): void {
   if (process.stdout.listenerCount('error') > 0) return;
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code === 'EPIPE' || error.code === 'EOF') process.exit(0); // EOF: Windows, before Node 22
-    complain(systemWords(error, 'standard output'));
-    process.exit(UNWRITABLE);
+    printError(describeSystemError(error, 'standard output'));
+    process.exit(EXIT_OUTPUT_FAILED);
   });
 }
 
@@ -96,13 +98,13 @@ export function endWithOutput(): void {
  * Formats a count: `1 key`, `2 keys`, `1,000 keys`. `toLocaleString` is not used, since loading a locale takes longer
  * than most verbs.
  */
-export function count(number: number, one: string, many = `${one}s`): string {
+export function formatCount(number: number, singular: string, plural = `${singular}s`): string {
   const grouped = String(number).replace(/\B(?=(?:\d{3})+$)/g, ',');
-  return `${grouped} ${number === 1 ? one : many}`;
+  return `${grouped} ${number === 1 ? singular : plural}`;
 }
 
 /** 1: the key does not exist, or a condition does not hold. 2: wrong usage or a bad request. 3: no answer. 4: access denied. */
-const STATUS: Readonly<Record<ErrorCode, 1 | 2 | 3 | 4>> = {
+const EXIT_STATUS_BY_CODE: Readonly<Record<ErrorCode, 1 | 2 | 3 | 4>> = {
   BAD_JSON: 2,
   BAD_ENCODING: 2,
   BAD_REQUEST: 2,
@@ -146,78 +148,78 @@ const STATUS: Readonly<Record<ErrorCode, 1 | 2 | 3 | 4>> = {
 
 /** The exit status for an error code. An unknown code, from a newer node, counts as no answer. */
 export function exitStatus(code: string): number {
-  return Object.hasOwn(STATUS, code) ? STATUS[code as ErrorCode] : 3;
+  return Object.hasOwn(EXIT_STATUS_BY_CODE, code) ? EXIT_STATUS_BY_CODE[code as ErrorCode] : 3;
 }
 
 /** The beginning of an error message: the verb and its first word. */
-export function titleOf({ name }: Verb, { words: [first] }: Call): string {
-  return first === undefined ? name : `${name} ${first === '' ? '""' : shortened(quoted(first))}`;
+export function errorPrefixOf({ name }: Command, { args: [first] }: Invocation): string {
+  return first === undefined ? name : `${name} ${first === '' ? '""' : truncateText(quoteIfNeeded(first))}`;
 }
 
 /** Prints on one line what failed, at which node, why, and what to do. Returns the exit status. */
-export function report(error: unknown, what: string): number {
+export function reportError(error: unknown, prefix: string): number {
   if (error instanceof UsageError) {
-    complain(error.message);
+    printError(error.message);
     return 2;
   }
   if (error instanceof RaftlineError) {
-    complain(`${what}${reason(error)}`);
+    printError(`${prefix}${describeFailure(error)}`);
     return exitStatus(error.code);
   }
   if (isSystemError(error)) {
-    complain(`${what}: ${systemWords(error, 'it')}`);
+    printError(`${prefix}: ${describeSystemError(error, 'it')}`);
     return 2;
   }
-  const words = error instanceof Error ? error.message : String(error);
-  complain(`${what} failed: ${words}`);
+  const message = error instanceof Error ? error.message : String(error);
+  printError(`${prefix} failed: ${message}`);
   if (process.env.DEBUG !== undefined && error instanceof Error) process.stderr.write(`${error.stack}\n`);
   return 3;
 }
 
-function reason(error: RaftlineError): string {
+function describeFailure(error: RaftlineError): string {
   if (!(error instanceof ClientError)) return `: ${error.message}`;
   if (error.line !== undefined)
-    return ` at ${error.address}: ${error.message} (${error.code})${withSlash(error)}`;
+    return ` at ${error.address}: ${error.message} (${error.code})${trailingSlashHint(error)}`;
   if (error.code !== 'NODE_UNREACHABLE') return `: ${error.message}`;
   return `: ${error.message}; start a node there (raftline serve), or name another with --address`;
 }
 
 /** What helps a user who has rights to `/app/` and asks for `/app`, which would also show `/application`. */
-function withSlash({ code, failure: { prefix } }: RaftlineError): string {
+function trailingSlashHint({ code, failure: { prefix } }: RaftlineError): string {
   const isName = typeof prefix === 'string' && prefix !== '' && !prefix.endsWith('/');
-  return code === 'DENIED' && isName ? `; for the keys below it, write ${quoted(`${prefix}/`)}` : '';
+  return code === 'DENIED' && isName ? `; for the keys below it, write ${quoteIfNeeded(`${prefix}/`)}` : '';
 }
 
 /** Milliseconds between two reports of progress. */
-const EVERY = 250;
+const PROGRESS_INTERVAL_MS = 250;
 
 /**
  * Reports progress on standard error. On a terminal, one line is overwritten each time. Elsewhere, lines are printed
  * only with `--progress`.
  */
-export class Progress {
+export class ProgressReporter {
   readonly #isTerminal = process.stderr.isTTY === true;
-  readonly #isWanted: boolean;
-  #lastAt = performance.now();
-  #hasSpoken = false;
+  readonly #isEnabled: boolean;
+  #lastPrintedAt = performance.now();
+  #hasPrinted = false;
 
-  constructor(isWanted: boolean) {
-    this.#isWanted = isWanted || this.#isTerminal;
+  constructor(isRequested: boolean) {
+    this.#isEnabled = isRequested || this.#isTerminal;
   }
 
   /** Prints the progress, unless it was printed a moment ago. */
-  tell(words: () => string): void {
+  update(getMessage: () => string): void {
     const now = performance.now();
-    if (!this.#isWanted || now - this.#lastAt < EVERY) return;
-    this.#lastAt = now;
-    this.#hasSpoken = true;
-    process.stderr.write(this.#isTerminal ? `\r\u001b[K${words()}` : `${words()}\n`);
+    if (!this.#isEnabled || now - this.#lastPrintedAt < PROGRESS_INTERVAL_MS) return;
+    this.#lastPrintedAt = now;
+    this.#hasPrinted = true;
+    process.stderr.write(this.#isTerminal ? `\r\u001b[K${getMessage()}` : `${getMessage()}\n`);
   }
 
   /** Clears the line on the terminal. */
   end(): void {
-    if (this.#isTerminal && this.#hasSpoken) process.stderr.write('\r\u001b[K');
-    this.#hasSpoken = false;
+    if (this.#isTerminal && this.#hasPrinted) process.stderr.write('\r\u001b[K');
+    this.#hasPrinted = false;
   }
 }
 

@@ -1,5 +1,5 @@
 /** The units of a length of time, in milliseconds. */
-export const UNITS: Readonly<Record<string, number>> = {
+export const MS_PER_UNIT: Readonly<Record<string, number>> = {
   ms: 1,
   s: 1_000,
   m: 60_000,
@@ -8,70 +8,74 @@ export const UNITS: Readonly<Record<string, number>> = {
 };
 
 /** The seconds in a length of time such as `30`, `30s` or `5m`; undefined if it is none. */
-export function secondsIn(text: string): number | undefined {
+export function parseSeconds(text: string): number | undefined {
   const [, amount, unit = 's'] = /^\+?(\d+)([smhd])?$/.exec(text) ?? [];
-  const found = Number(amount) * ((UNITS[unit] ?? 1) / 1_000);
-  return Number.isSafeInteger(found) ? found : undefined;
+  const seconds = Number(amount) * ((MS_PER_UNIT[unit] ?? 1) / 1_000);
+  return Number.isSafeInteger(seconds) ? seconds : undefined;
 }
 
 /** What a person may type for a time, in words that follow "must be". */
 export const TIME_RULE =
   'a time such as "2026-12-22 18:00", 18:00, yesterday, "yesterday 18:00", or 2h for two hours ago';
 
-const CLOCK = /^(\d{1,2}):(\d{2})(?::(\d{2})(?:[.,](\d{1,3})\d*)?)?$/;
-const DATE = /^(\d{4})-(\d{1,2})-(\d{1,2})$/;
-const ZONE = /^(.*:\d{2}(?:[.,]\d+)?)\s*(z|[+-]\d{2}(?::?\d{2})?)$/;
+const TIME_OF_DAY_PATTERN = /^(\d{1,2}):(\d{2})(?::(\d{2})(?:[.,](\d{1,3})\d*)?)?$/;
+const DATE_PATTERN = /^(\d{4})-(\d{1,2})-(\d{1,2})$/;
+const ZONE_SUFFIX_PATTERN = /^(.*:\d{2}(?:[.,]\d+)?)\s*(z|[+-]\d{2}(?::?\d{2})?)$/;
 
 /**
  * The time that a person has typed, in milliseconds since 1970; undefined if it is none. Without a zone it is local time.
  * A day without a time of day is its beginning.
  */
 export function parseTime(text: string, now = new Date()): number | undefined {
-  const words = text.trim().toLowerCase();
-  if (words === 'now') return now.getTime();
-  const [, amount, unit = ''] = /^(\d+) ?(ms|[smhd])(?: ago)?$/.exec(words) ?? [];
+  const normalised = text.trim().toLowerCase();
+  if (normalised === 'now') return now.getTime();
+  const [, amount, unit = ''] = /^(\d+) ?(ms|[smhd])(?: ago)?$/.exec(normalised) ?? [];
   if (amount !== undefined) {
-    const time = now.getTime() - Number(amount) * (UNITS[unit] ?? 1);
+    const time = now.getTime() - Number(amount) * (MS_PER_UNIT[unit] ?? 1);
     return Number.isSafeInteger(time) && time >= 0 ? time : undefined;
   }
-  const [, zoned = words, zone] = ZONE.exec(words) ?? [];
-  const [first = '', second, ...more] = zoned.split(/(?<=\d)t(?=\d)|\s+/);
-  if (more.length > 0) return undefined;
+  const [, withoutZone = normalised, zone] = ZONE_SUFFIX_PATTERN.exec(normalised) ?? [];
+  const [first = '', second, ...extra] = withoutZone.split(/(?<=\d)t(?=\d)|\s+/);
+  if (extra.length > 0) return undefined;
   // "18:00" alone is today.
-  const isClock = second === undefined && CLOCK.test(first);
-  const day = dayOf(isClock ? 'today' : first, now);
-  const clock = isClock ? first : (second ?? '0:00');
+  const isTimeOnly = second === undefined && TIME_OF_DAY_PATTERN.test(first);
+  const day = parseDay(isTimeOnly ? 'today' : first, now);
+  const timeOfDay = isTimeOnly ? first : (second ?? '0:00');
   // The day that is today here may be another one in the zone.
-  if (day === undefined || (zone !== undefined && isClock)) return undefined;
-  return timeOf(day, clock, zone);
+  if (day === undefined || (zone !== undefined && isTimeOnly)) return undefined;
+  return toTimestamp(day, timeOfDay, zone);
 }
 
 type Day = readonly [year: number, month: number, day: number];
 
-function dayOf(word: string, now: Date): Day | undefined {
+function parseDay(word: string, now: Date): Day | undefined {
   if (word === 'today' || word === 'yesterday') {
-    const ago = word === 'today' ? 0 : 1;
-    const then = new Date(now.getFullYear(), now.getMonth(), now.getDate() - ago);
-    return [then.getFullYear(), then.getMonth(), then.getDate()];
+    const daysAgo = word === 'today' ? 0 : 1;
+    const date = new Date(now.getFullYear(), now.getMonth(), now.getDate() - daysAgo);
+    return [date.getFullYear(), date.getMonth(), date.getDate()];
   }
-  const [, year, month, day] = DATE.exec(word) ?? [];
+  const [, year, month, day] = DATE_PATTERN.exec(word) ?? [];
   return year === undefined ? undefined : [Number(year), Number(month) - 1, Number(day)];
 }
 
-function timeOf([year, month, day]: Day, clock: string, zone: string | undefined): number | undefined {
-  const [, hours, minutes, seconds = '0', fraction = '0'] = CLOCK.exec(clock) ?? [];
+function toTimestamp(
+  [year, month, day]: Day,
+  timeOfDay: string,
+  zone: string | undefined,
+): number | undefined {
+  const [, hours, minutes, seconds = '0', fraction = '0'] = TIME_OF_DAY_PATTERN.exec(timeOfDay) ?? [];
   if (hours === undefined) return undefined;
   const parts = [Number(hours), Number(minutes), Number(seconds), Number(fraction.padEnd(3, '0'))] as const;
   // JavaScript would take the 31st of February as a day in March, and 25:00 as the next day.
-  const days = new Date(Date.UTC(year, month, day));
-  const isValid = days.getUTCMonth() === month && parts[0] < 24 && parts[1] < 60 && parts[2] < 60;
+  const utcMidnight = new Date(Date.UTC(year, month, day));
+  const isValid = utcMidnight.getUTCMonth() === month && parts[0] < 24 && parts[1] < 60 && parts[2] < 60;
   if (!isValid) return undefined;
   if (zone === undefined) return new Date(year, month, day, ...parts).getTime();
-  return Date.UTC(year, month, day, ...parts) - offsetOf(zone);
+  return Date.UTC(year, month, day, ...parts) - zoneOffsetMs(zone);
 }
 
 /** The milliseconds by which a zone such as `+01:00` is ahead of UTC. */
-function offsetOf(zone: string): number {
+function zoneOffsetMs(zone: string): number {
   if (zone === 'z') return 0;
   const hours = Number(zone.slice(1, 3));
   const minutes = Number(zone.slice(3).replace(':', ''));
@@ -79,10 +83,10 @@ function offsetOf(zone: string): number {
 }
 
 /** A time as people read it: local time, to the second. Empty if it is not known. */
-export function localTime(time: string | number | undefined): string {
+export function formatLocalTime(time: string | number | undefined): string {
   if (time === undefined) return '';
   const date = new Date(time);
-  const two = (number: number) => String(number).padStart(2, '0');
-  const day = [date.getFullYear(), two(date.getMonth() + 1), two(date.getDate())].join('-');
-  return `${day} ${[date.getHours(), date.getMinutes(), date.getSeconds()].map(two).join(':')}`;
+  const padTwo = (number: number) => String(number).padStart(2, '0');
+  const day = [date.getFullYear(), padTwo(date.getMonth() + 1), padTwo(date.getDate())].join('-');
+  return `${day} ${[date.getHours(), date.getMinutes(), date.getSeconds()].map(padTwo).join(':')}`;
 }

@@ -2,41 +2,41 @@ import type { Socket } from 'node:net';
 import split2 from 'split2';
 import { parseTargets } from '../../client/addresses.ts';
 import type { Client } from '../../client/client.ts';
-import { isCutOff, localError, reasonOf } from '../../client/errors.ts';
-import { loginFor } from '../../client/login.ts';
+import { describeSocketError, isTruncatedLine, localError } from '../../client/errors.ts';
+import { resolveLogin } from '../../client/login.ts';
 import { openSocket } from '../../client/tls.ts';
 import type { Address } from '../../src/wire/address.ts';
-import { LONGEST_TIMER } from '../../src/wire/limits.ts';
-import { parseCall, unknownVerb } from '../program/arguments.ts';
-import type { ClientVerb } from '../program/client-verb.ts';
-import { promptHelp, verbHelp } from '../program/help.ts';
-import { complain, exitStatus, print, report, titleOf } from '../program/output.ts';
-import { verbNamed } from '../program/verb.ts';
-import { splitWords } from '../program/words.ts';
+import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
+import { parseInvocation, unknownCommandMessage } from '../program/arguments.ts';
+import type { ClientCommand } from '../program/command-context.ts';
+import { resolveAlias } from '../program/command-spec.ts';
+import { commandHelp, promptHelp } from '../program/help.ts';
+import { errorPrefixOf, exitStatus, print, printError, reportError } from '../program/output.ts';
+import { splitWords } from '../program/split-words.ts';
 
 /** The words that the prompt knows in addition to the verbs of the client. */
-export const PROMPT_WORDS = ['help', 'quit', 'exit'] as const;
+export const PROMPT_BUILTINS = ['help', 'quit', 'exit'] as const;
 
 /** Carries out the lines of a prompt, one at a time. They come from a terminal or a pipe. */
 export class Prompt {
   readonly client: Client;
-  readonly #verbs: readonly ClientVerb[];
+  readonly #commands: readonly ClientCommand[];
   readonly #timeout: number;
-  #raw: RawLine | undefined;
-  #running: AbortController | undefined;
+  #rawConnection: RawLineConnection | undefined;
+  #currentLineController: AbortController | undefined;
   /** The exit status of the last line. */
   status = 0;
 
   /** `timeout`: milliseconds for a line of the protocol. */
-  constructor(client: Client, verbs: readonly ClientVerb[], timeout: number) {
+  constructor(client: Client, commands: readonly ClientCommand[], timeout: number) {
     this.client = client;
-    this.#verbs = verbs;
+    this.#commands = commands;
     this.#timeout = timeout;
   }
 
   /** Cancels the current line. */
   interrupt(): void {
-    this.#running?.abort();
+    this.#currentLineController?.abort();
   }
 
   /** Carries out one line. Resolves with false if the line ends the prompt. */
@@ -44,45 +44,51 @@ export class Prompt {
     const text = line.trim();
     if (text === '' || text.startsWith('#')) return true;
     if (text === 'quit' || text === 'exit') return false;
-    this.#running = new AbortController();
-    const { signal } = this.#running;
+    this.#currentLineController = new AbortController();
+    const { signal } = this.#currentLineController;
     try {
-      this.status = text.startsWith('{') ? await this.#send(line, signal) : await this.#command(text, signal);
+      this.status = text.startsWith('{')
+        ? await this.#sendRawLine(line, signal)
+        : await this.#runCommand(text, signal);
     } finally {
-      this.#running = undefined;
+      this.#currentLineController = undefined;
     }
     return true;
   }
 
-  async #command(text: string, signal: AbortSignal): Promise<number> {
-    let what = 'the prompt';
+  async #runCommand(text: string, signal: AbortSignal): Promise<number> {
+    let errorPrefix = 'the prompt';
     try {
       const [name = '', ...args] = splitWords(text);
-      if (name === 'help') return await this.#help(args);
-      const found = this.#verbs.find(one => one.name === verbNamed(name));
-      if (found === undefined) return this.#unknown(name);
-      what = name;
-      if (args.includes('--help')) return await this.#help([name]);
-      const call = parseCall(found, args);
-      what = titleOf(found, call);
-      const { address, timeout, user } = call.flags;
-      const isElsewhere = address !== undefined || timeout !== undefined || user !== undefined;
-      if (isElsewhere) return await found.run(call);
-      return await found.perform(call, { client: this.client, signal, isPrompt: true });
+      if (name === 'help') return await this.#printHelp(args);
+      const command = this.#commands.find(candidate => candidate.name === resolveAlias(name));
+      if (command === undefined) return this.#reportUnknownCommand(name);
+      errorPrefix = name;
+      if (args.includes('--help')) return await this.#printHelp([name]);
+      const invocation = parseInvocation(command, args);
+      errorPrefix = errorPrefixOf(command, invocation);
+      const { address, timeout, user } = invocation.flags;
+      const needsOwnClient = address !== undefined || timeout !== undefined || user !== undefined;
+      if (needsOwnClient) return await command.run(invocation);
+      return await command.perform(invocation, { client: this.client, signal, isPrompt: true });
     } catch (error) {
-      return report(error, what);
+      return reportError(error, errorPrefix);
     }
   }
 
-  async #help([name]: readonly string[]): Promise<number> {
-    const verb = this.#verbs.find(one => name !== undefined && one.name === verbNamed(name));
-    if (name !== undefined && verb === undefined) return this.#unknown(name);
-    await print(verb === undefined ? promptHelp(this.#verbs) : verbHelp(verb));
+  async #printHelp([name]: readonly string[]): Promise<number> {
+    const command = this.#commands.find(
+      candidate => name !== undefined && candidate.name === resolveAlias(name),
+    );
+    if (name !== undefined && command === undefined) return this.#reportUnknownCommand(name);
+    await print(command === undefined ? promptHelp(this.#commands) : commandHelp(command));
     return 0;
   }
 
-  #unknown(name: string): number {
-    complain(unknownVerb(name, [...this.#verbs.map(one => one.name), ...PROMPT_WORDS]));
+  #reportUnknownCommand(name: string): number {
+    printError(
+      unknownCommandMessage(name, [...this.#commands.map(candidate => candidate.name), ...PROMPT_BUILTINS]),
+    );
     return 2;
   }
 
@@ -90,36 +96,37 @@ export class Prompt {
    * Sends a line of the protocol. It has a separate connection, so that its ids cannot collide with those of the
    * client.
    */
-  async #send(line: string, signal: AbortSignal): Promise<number> {
+  async #sendRawLine(line: string, signal: AbortSignal): Promise<number> {
     try {
-      if (this.#raw === undefined || this.#raw.isClosed) {
+      if (this.#rawConnection === undefined || this.#rawConnection.isClosed) {
         await this.client.ping({ signal }); // finds an address that answers
-        if (this.client.address.startsWith('grpc')) return this.#noLines();
-        this.#raw = new RawLine(this.client.address, pushed => void print(pushed));
-        const login = loginFor(undefined, undefined);
+        if (this.client.address.startsWith('grpc')) return this.#reportGrpcOnly();
+        this.#rawConnection = new RawLineConnection(this.client.address, pushLine => void print(pushLine));
+        const login = resolveLogin(undefined, undefined);
         const request = login && { op: 'auth', user: login.user, password: login.password() };
-        if (request !== undefined) await this.#raw.send(JSON.stringify(request), this.#timeout, signal);
+        if (request !== undefined)
+          await this.#rawConnection.send(JSON.stringify(request), this.#timeout, signal);
       }
-      const reply = await this.#raw.send(line, this.#timeout, signal);
+      const reply = await this.#rawConnection.send(line, this.#timeout, signal);
       await print(reply);
       if (isQuit(line)) this.close();
-      return statusOf(reply);
+      return exitStatusOf(reply);
     } catch (error) {
-      return report(error, 'the line');
+      return reportError(error, 'the line');
     }
   }
 
-  #noLines(): number {
+  #reportGrpcOnly(): number {
     const { address } = this.client;
-    complain(
+    printError(
       `${address} does not take lines: use the verbs (help lists them), or an address without grpc://`,
     );
     return 2;
   }
 
   close(): void {
-    this.#raw?.close();
-    this.#raw = undefined;
+    this.#rawConnection?.close();
+    this.#rawConnection = undefined;
   }
 }
 
@@ -135,7 +142,7 @@ function isQuit(line: string): boolean {
   }
 }
 
-function statusOf(reply: string): number {
+function exitStatusOf(reply: string): number {
   try {
     const { ok, error } = JSON.parse(reply) as { ok?: unknown; error?: { code?: unknown } };
     return ok === true ? 0 : exitStatus(String(error?.code));
@@ -144,41 +151,44 @@ function statusOf(reply: string): number {
   }
 }
 
-interface Waiting {
+interface PendingReply {
   readonly resolve: (line: string) => void;
   readonly reject: (error: Error) => void;
 }
 
 /** A connection that sends lines exactly as they were typed, like `nc`, one at a time. */
-export class RawLine {
+export class RawLineConnection {
   readonly #address: string;
   readonly #socket: Socket;
-  #waiting: Waiting | undefined;
-  #why: string | undefined;
+  #pending: PendingReply | undefined;
+  #closeReason: string | undefined;
   #isClosed = false;
 
   /** `pushed` is called with each line that is no reply, such as an event of a watch. */
-  constructor(address: string, pushed: (line: string) => void) {
+  constructor(address: string, onPush: (line: string) => void) {
     this.#address = address;
     const { addresses, tls } = parseTargets(address);
     this.#socket = openSocket(addresses[0] as Address, tls, () => {});
     const lines = split2('\n');
     lines.on('data', (line: string) => {
       const kind = kindOf(line);
-      if (kind === 'other' && isCutOff(line, this.#socket)) return;
-      const waiting = this.#waiting;
-      if (waiting === undefined || kind === 'push') pushed(line);
+      if (kind === 'other' && isTruncatedLine(line, this.#socket)) return;
+      const pending = this.#pending;
+      if (pending === undefined || kind === 'push') onPush(line);
       else {
-        this.#waiting = undefined;
-        waiting.resolve(line);
+        this.#pending = undefined;
+        pending.resolve(line);
       }
     });
     lines.on('close', () => {
       this.#isClosed = true;
-      this.#fail('LEADER_LOST', `${this.#why ?? 'closed the connection'} before it answered`);
+      this.#rejectPending(
+        'LEADER_LOST',
+        `${this.#closeReason ?? 'closed the connection'} before it answered`,
+      );
     });
     this.#socket.on('error', error => {
-      this.#why = reasonOf(error);
+      this.#closeReason = describeSocketError(error);
     });
     this.#socket.on('close', () => lines.end());
     this.#socket.pipe(lines);
@@ -190,20 +200,20 @@ export class RawLine {
 
   /** Resolves with the unchanged reply line. */
   async send(line: string, timeout: number, signal: AbortSignal | undefined): Promise<string> {
-    const stop = () => this.#end('TIMEOUT', 'was interrupted');
+    const onAbort = () => this.#failAndClose('TIMEOUT', 'was interrupted');
     const timer = setTimeout(
-      () => this.#end('TIMEOUT', `did not answer within ${timeout} ms`),
-      Math.min(timeout, LONGEST_TIMER),
+      () => this.#failAndClose('TIMEOUT', `did not answer within ${timeout} ms`),
+      Math.min(timeout, MAX_TIMER_MS),
     );
-    signal?.addEventListener('abort', stop);
+    signal?.addEventListener('abort', onAbort);
     try {
       return await new Promise((resolve, reject) => {
-        this.#waiting = { resolve, reject };
+        this.#pending = { resolve, reject };
         this.#socket.write(`${line}\n`);
       });
     } finally {
       clearTimeout(timer);
-      signal?.removeEventListener('abort', stop);
+      signal?.removeEventListener('abort', onAbort);
     }
   }
 
@@ -212,16 +222,16 @@ export class RawLine {
   }
 
   /** Closes the connection after an error. Otherwise a late reply would be taken for the reply to the next line. */
-  #end(code: 'TIMEOUT', why: string): void {
-    this.#fail(code, why);
+  #failAndClose(code: 'TIMEOUT', reason: string): void {
+    this.#rejectPending(code, reason);
     this.#isClosed = true;
     this.close();
   }
 
-  #fail(code: 'TIMEOUT' | 'LEADER_LOST', why: string): void {
+  #rejectPending(code: 'TIMEOUT' | 'LEADER_LOST', reason: string): void {
     const advice = 'if it was a change, it may or may not have happened';
-    this.#waiting?.reject(localError(code, `${this.#address} ${why}; ${advice}`, { op: 'raw' }));
-    this.#waiting = undefined;
+    this.#pending?.reject(localError(code, `${this.#address} ${reason}; ${advice}`, { op: 'raw' }));
+    this.#pending = undefined;
   }
 }
 

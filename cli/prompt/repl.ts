@@ -3,20 +3,20 @@ import { dirname } from 'node:path';
 import type { Client } from '../../client/client.ts';
 import { textLines } from '../../src/wire/text-file.ts';
 import { VERSION } from '../../src/wire/version.ts';
-import { LEASE_WORDS } from '../coordination/lease.ts';
-import { type ClientVerb, clientFor, leave } from '../program/client-verb.ts';
+import { LEASE_SUBCOMMANDS } from '../coordination/lease.ts';
+import { loadClientCommands } from '../program/client-commands.ts';
+import { type ClientCommand, clientFor, closeClient } from '../program/command-context.ts';
+import { CONNECTION_FLAGS, type Command, resolveAlias } from '../program/command-spec.ts';
 import { statePath } from '../program/lab-addresses.ts';
-import { complain, endWithOutput, print } from '../program/output.ts';
-import { CONNECTION_FLAGS, type Verb, verbNamed } from '../program/verb.ts';
-import { loadClientVerbs } from '../program/verbs.ts';
-import { quoteWord } from '../program/words.ts';
-import { PROMPT_WORDS, Prompt } from './prompt.ts';
+import { exitOnOutputError, print, printError } from '../program/output.ts';
+import { quoteWord } from '../program/split-words.ts';
+import { PROMPT_BUILTINS, Prompt } from './prompt.ts';
 import { type Completion, Terminal } from './terminal.ts';
 
 /** Milliseconds to wait for the reply to a line of the protocol. */
-const TIMEOUT = 5_000;
+const RAW_LINE_TIMEOUT_MS = 5_000;
 
-export const repl: Verb = {
+export const repl: Command = {
   name: 'repl',
   about: 'opens a prompt on a cluster',
   usage: 'repl',
@@ -26,25 +26,25 @@ a pipe it carries out each line, and exits with the status of the last.
   raftline repl --address 127.0.0.1:7001,127.0.0.1:7002
   printf 'set /a 1\\nget /a\\n' | raftline repl`,
   flags: CONNECTION_FLAGS,
-  words: [0, 0],
-  async run(call) {
-    endWithOutput();
-    const client = clientFor(call);
-    const { timeout } = call.flags;
-    const verbs = await loadClientVerbs();
-    const prompt = new Prompt(client, verbs, typeof timeout === 'number' ? timeout : TIMEOUT);
+  arity: [0, 0],
+  async run(invocation) {
+    exitOnOutputError();
+    const client = clientFor(invocation);
+    const { timeout } = invocation.flags;
+    const commands = await loadClientCommands();
+    const prompt = new Prompt(client, commands, typeof timeout === 'number' ? timeout : RAW_LINE_TIMEOUT_MS);
     try {
-      if (process.stdin.isTTY) await atTerminal(prompt, verbs);
-      else await overPipe(prompt);
+      if (process.stdin.isTTY) await runInteractive(prompt, commands);
+      else await runPiped(prompt);
       return prompt.status;
     } finally {
       prompt.close();
-      await leave(client, 'repl');
+      await closeClient(client, 'repl');
     }
   },
 };
 
-async function overPipe(prompt: Prompt): Promise<void> {
+async function runPiped(prompt: Prompt): Promise<void> {
   for await (const line of textLines(process.stdin, 'standard input')) {
     if (!(await prompt.run(line))) break;
   }
@@ -54,16 +54,16 @@ async function overPipe(prompt: Prompt): Promise<void> {
  * Reads lines at a terminal until the user leaves, with editing, history and completion. Ctrl-C cancels only the
  * current line.
  */
-async function atTerminal(prompt: Prompt, verbs: readonly ClientVerb[]): Promise<void> {
+async function runInteractive(prompt: Prompt, commands: readonly ClientCommand[]): Promise<void> {
   const history = new History();
-  await greet(prompt);
+  await printBanner(prompt);
   const terminal = new Terminal(
     {
       get prompt() {
         return `${prompt.client.address}> `;
       },
       hint: 'quit or Ctrl-D leaves',
-      complete: line => complete(prompt.client, verbs, line),
+      complete: line => complete(prompt.client, commands, line),
       onTyped: line => history.add(line),
       run: line => prompt.run(line),
       interrupt() {
@@ -77,61 +77,69 @@ async function atTerminal(prompt: Prompt, verbs: readonly ClientVerb[]): Promise
   prompt.interrupt();
 }
 
-async function greet({ client }: Prompt): Promise<void> {
+async function printBanner({ client }: Prompt): Promise<void> {
   await print(`raftline ${VERSION}: help lists what you can say, Tab completes it, Ctrl-D leaves.`);
   try {
     const { node, stage, role } = await client.hello();
     await print(`${node ?? client.address} answers (stage ${stage}, ${role}).`);
   } catch (error) {
-    complain(error instanceof Error ? error.message : String(error));
+    printError(error instanceof Error ? error.message : String(error));
   }
 }
 
 /** The most milliseconds that a completion may take. */
-const COMPLETION_TIMEOUT = 500;
+const COMPLETION_TIMEOUT_MS = 500;
 /** The most keys that are offered. */
-const MOST_KEYS = 100;
+const MAX_COMPLETED_KEYS = 100;
 /** Verbs whose first word is a key. */
-const ABOUT_KEYS: ReadonlySet<string> = new Set(['get', 'set', 'add', 'remove', 'list', 'watch', 'history']);
+const KEY_COMMANDS: ReadonlySet<string> = new Set([
+  'get',
+  'set',
+  'add',
+  'remove',
+  'list',
+  'watch',
+  'history',
+]);
 
 /** The possible completions of a line, and the part of the line that they replace. Never fails. */
 export async function complete(
   client: Client,
-  verbs: readonly ClientVerb[],
+  commands: readonly ClientCommand[],
   line: string,
 ): Promise<Completion> {
   const words = line.trimStart().split(/\s+/);
   const last = words.at(-1) ?? '';
   const [name = ''] = words;
-  const names = verbs.map(verb => verb.name);
-  if (words.length === 1) return [startingWith(last, [...names, ...PROMPT_WORDS]), last];
+  const names = commands.map(command => command.name);
+  if (words.length === 1) return [startingWith(last, [...names, ...PROMPT_BUILTINS]), last];
   if (name === 'help' && words.length === 2) return [startingWith(last, names), last];
-  const verb = verbs.find(one => one.name === verbNamed(name));
-  if (verb === undefined) return [[], last];
+  const command = commands.find(candidate => candidate.name === resolveAlias(name));
+  if (command === undefined) return [[], last];
   if (last.startsWith('--')) {
-    const flags = Object.keys(verb.flags).map(flag => `--${flag}`);
+    const flags = Object.keys(command.flags).map(flag => `--${flag}`);
     return [startingWith(last, flags), last];
   }
-  if (words.length === 2 && name === 'lease') return [startingWith(last, LEASE_WORDS), last];
-  if (words.length === 2 && ABOUT_KEYS.has(verb.name)) return [await keys(client, last), last];
+  if (words.length === 2 && name === 'lease') return [startingWith(last, LEASE_SUBCOMMANDS), last];
+  if (words.length === 2 && KEY_COMMANDS.has(command.name)) return [await completeKeys(client, last), last];
   return [[], last];
 }
 
 /** The words that begin with `start`, each with a space at the end, since the next word follows. */
-function startingWith(start: string, words: readonly string[]): string[] {
-  return words.filter(word => word.startsWith(start)).map(word => `${word} `);
+function startingWith(prefix: string, words: readonly string[]): string[] {
+  return words.filter(word => word.startsWith(prefix)).map(word => `${word} `);
 }
 
 /** The next level of keys. A directory is offered without a space, since its keys follow. */
-async function keys(client: Client, start: string): Promise<string[]> {
+async function completeKeys(client: Client, prefix: string): Promise<string[]> {
   try {
     const page = await client.request(
       'list',
-      { prefix: start, depth: 1, limit: MOST_KEYS },
-      { timeout: COMPLETION_TIMEOUT },
+      { prefix: prefix, depth: 1, limit: MAX_COMPLETED_KEYS },
+      { timeout: COMPLETION_TIMEOUT_MS },
     );
-    const found = (page.keys ?? []) as readonly string[];
-    const plain = found.filter(key => quoteWord(key) === key);
+    const candidates = (page.keys ?? []) as readonly string[];
+    const plain = candidates.filter(key => quoteWord(key) === key);
     return plain.map(key => (key.endsWith('/') ? key : `${key} `));
   } catch {
     return [];
@@ -139,7 +147,7 @@ async function keys(client: Client, start: string): Promise<string[]> {
 }
 
 /** The most lines in the history. */
-const MOST = 1_000;
+const MAX_HISTORY_LINES = 1_000;
 
 /**
  * The lines that were typed at the prompt, kept in a file between sessions. If the file cannot be used, there is no
@@ -159,7 +167,7 @@ export class History {
       const lines = readFileSync(this.#path, 'utf8').split('\n');
       return lines
         .filter(line => line !== '')
-        .slice(-MOST)
+        .slice(-MAX_HISTORY_LINES)
         .reverse();
     } catch {
       return [];

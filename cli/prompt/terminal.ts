@@ -4,7 +4,7 @@ import { createInterface, type Interface } from 'node:readline';
 export type Completion = [candidates: string[], word: string];
 
 /** What the lines that a person types at a terminal do. */
-export interface Conversation {
+export interface LineHandler {
   /** The text before the next line. */
   readonly prompt: string;
   /** Says how to leave. Without it, Ctrl-C on an empty line leaves. */
@@ -23,24 +23,24 @@ export interface Conversation {
  * or pasted meanwhile. Ctrl-C interrupts them, or drops the line that is being typed.
  */
 export class Terminal {
-  readonly #conversation: Conversation;
-  readonly #lines: Interface;
-  #typed: string[] = [];
+  readonly #handler: LineHandler;
+  readonly #readline: Interface;
+  #queuedLines: string[] = [];
   #wake = () => {};
   #isBusy = true;
   #isClosed = false;
 
   /** `history`: earlier lines, the newest first. */
-  constructor(conversation: Conversation, history: string[] = []) {
-    this.#conversation = conversation;
-    this.#lines = createInterface({
+  constructor(handler: LineHandler, history: string[] = []) {
+    this.#handler = handler;
+    this.#readline = createInterface({
       input: process.stdin,
       output: process.stdout,
       history,
       historySize: 1_000,
       removeHistoryDuplicates: true,
       completer: (line: string, done: (error: null, result: Completion) => void) => {
-        void Promise.resolve(conversation.complete(line)).then(result => done(null, result));
+        void Promise.resolve(handler.complete(line)).then(result => done(null, result));
       },
     });
   }
@@ -52,64 +52,64 @@ export class Terminal {
   /** Carries out lines until one of them, Ctrl-C or Ctrl-D ends the conversation. */
   async run(): Promise<void> {
     const closed = new Promise<false>(resolve => {
-      this.#lines.on('close', () => {
+      this.#readline.on('close', () => {
         this.#isClosed = true;
         resolve(false);
       });
     });
-    this.#lines.on('SIGINT', () => this.#interrupt());
-    this.#lines.on('line', line => {
-      this.#conversation.onTyped?.(line);
-      this.#typed.push(line);
+    this.#readline.on('SIGINT', () => this.#interrupt());
+    this.#readline.on('line', line => {
+      this.#handler.onTyped?.(line);
+      this.#queuedLines.push(line);
       this.#wake();
     });
-    for (let goesOn = true; goesOn; ) {
-      if (this.#typed.length === 0) {
+    for (let shouldContinue = true; shouldContinue; ) {
+      if (this.#queuedLines.length === 0) {
         this.#isBusy = false;
-        this.#ask();
-        const typed = new Promise<true>(resolve => {
+        this.#showPrompt();
+        const lineEntered = new Promise<true>(resolve => {
           this.#wake = () => resolve(true);
         });
-        if (!(await Promise.race([closed, typed]))) {
+        if (!(await Promise.race([closed, lineEntered]))) {
           if (!this.#isBusy) process.stdout.write('\n');
           return;
         }
         this.#isBusy = true;
       }
-      goesOn = await Promise.race([this.#conversation.run(this.#typed.shift() ?? ''), closed]);
+      shouldContinue = await Promise.race([this.#handler.run(this.#queuedLines.shift() ?? ''), closed]);
     }
     this.close();
   }
 
-  #ask(): void {
-    this.#lines.setPrompt(this.#conversation.prompt);
-    this.#lines.prompt();
+  #showPrompt(): void {
+    this.#readline.setPrompt(this.#handler.prompt);
+    this.#readline.prompt();
   }
 
   #interrupt(): void {
-    const { hint } = this.#conversation;
+    const { hint } = this.#handler;
     if (this.#isBusy) {
-      this.#typed = [];
-      if (!this.#conversation.interrupt()) this.#lines.close();
-    } else if (this.#lines.line === '' && hint === undefined) this.#lines.close();
+      this.#queuedLines = [];
+      if (!this.#handler.interrupt()) this.#readline.close();
+    } else if (this.#readline.line === '' && hint === undefined) this.#readline.close();
     else {
-      process.stdout.write(this.#lines.line === '' ? `^C (${hint})\n` : '^C\n');
+      process.stdout.write(this.#readline.line === '' ? `^C (${hint})\n` : '^C\n');
       // readline has no call that empties the line. So this goes to its end, and deletes everything before.
-      this.#lines.write(null, { ctrl: true, name: 'e' });
-      this.#lines.write(null, { ctrl: true, name: 'u' });
-      this.#ask();
+      this.#readline.write(null, { ctrl: true, name: 'e' });
+      this.#readline.write(null, { ctrl: true, name: 'u' });
+      this.#showPrompt();
     }
   }
 
   /** Prints a message between commands. A line that is being typed stays intact. */
-  say(text: string): void {
+  printMessage(text: string): void {
     if (!this.#isBusy) process.stdout.write('\r\x1b[K');
     console.log(text);
-    if (!this.#isBusy) this.#lines.prompt(true);
+    if (!this.#isBusy) this.#readline.prompt(true);
   }
 
   close(): void {
     this.#isBusy = true;
-    this.#lines.close();
+    this.#readline.close();
   }
 }

@@ -1,15 +1,15 @@
 import type { Change, ChangesReply } from '../../client/results.ts';
-import { isBeginning } from '../../src/wire/limits.ts';
-import { shortened } from '../../src/wire/text.ts';
-import { clientVerb, sayNo } from '../program/client-verb.ts';
-import { complain, count, print, printTable, quoted } from '../program/output.ts';
-import { localTime } from '../program/times.ts';
-import { UsageError } from '../program/verb.ts';
+import { isInitialRevision } from '../../src/wire/limits.ts';
+import { truncateText } from '../../src/wire/text.ts';
+import { clientCommand, reportNoResult } from '../program/command-context.ts';
+import { UsageError } from '../program/command-spec.ts';
+import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
+import { formatLocalTime } from '../program/times.ts';
 
 /** The most characters of a value at a terminal. */
-const WIDTH = 40;
+const MAX_VALUE_WIDTH = 40;
 
-export const changes = clientVerb({
+export const changes = clientCommand({
   name: 'changes',
   about: 'prints what has happened to keys, when, and who did it',
   usage: 'changes [PREFIX] [--since TIME | --from REV]',
@@ -26,24 +26,24 @@ is known.
   raftline export /app/ --at 18:00     all keys as they were then`,
   flags: {
     since: { type: 'time', about: 'begin at this time' },
-    from: { type: 'integer', value: 'REV', about: 'begin with this revision', least: 1 },
+    from: { type: 'integer', value: 'REV', about: 'begin with this revision', min: 1 },
     json: { type: 'boolean', about: 'a JSON object for each change' },
   },
-  words: [0, 1],
-  async perform(call, { client, signal }) {
-    const [prefix = ''] = call.words;
-    const { since, from, json, quiet } = call.flags;
+  arity: [0, 1],
+  async perform(invocation, { client, signal }) {
+    const [prefix = ''] = invocation.args;
+    const { since, from, json, quiet } = invocation.flags;
     if (since !== undefined && from !== undefined)
       throw new UsageError('changes: give --since or --from, not both');
     const time = typeof since === 'number' ? new Date(since) : undefined;
     const fields = { prefix, since: time?.toISOString(), from };
-    let found = 0;
+    let changeCount = 0;
     let page: ChangesReply | undefined;
     do {
       const after: string | undefined = page?.next ?? undefined;
       page = (await client.request('changes', { ...fields, after }, signal && { signal })) as ChangesReply;
-      if (after === undefined && !quiet) tellMissing(page, time, from);
-      found += page.changes.length;
+      if (after === undefined && !quiet) warnIfCompacted(page, time, from);
+      changeCount += page.changes.length;
       if (json) for (const change of page.changes) await print(JSON.stringify(change));
       else
         await printTable(
@@ -51,45 +51,54 @@ is known.
           page.changes.map(rowOf),
         );
     } while (page.next !== null && !signal?.aborted);
-    if (found > 0) return 0;
-    return sayNo(call, `changes ${quoted(prefix)} at ${client.address}: no change is known since then`);
+    if (changeCount > 0) return 0;
+    return reportNoResult(
+      invocation,
+      `changes ${quoteIfNeeded(prefix)} at ${client.address}: no change is known since then`,
+    );
   },
 });
 
 /** Says on standard error that the nodes have forgotten a part of what was asked for. */
-function tellMissing({ before, oldest }: ChangesReply, since: Date | undefined, from: unknown): void {
-  const isWhole =
-    isBeginning(oldest.rev) ||
+function warnIfCompacted({ before, oldest }: ChangesReply, since: Date | undefined, from: unknown): void {
+  const isComplete =
+    isInitialRevision(oldest.rev) ||
     before.rev > oldest.rev ||
     (typeof from === 'number' && from > oldest.rev) ||
     (since !== undefined && oldest.time !== undefined && Date.parse(oldest.time) < since.getTime());
-  if (isWhole) return;
-  const time = oldest.time === undefined ? '' : `, of ${localTime(oldest.time)}`;
-  complain(
+  if (isComplete) return;
+  const time = oldest.time === undefined ? '' : `, of ${formatLocalTime(oldest.time)}`;
+  printError(
     `changes: what happened up to revision ${oldest.rev}${time} is forgotten (serve --history-time keeps more)`,
   );
 }
 
 function rowOf(change: Change): string[] {
   const { time, user = '', rev } = change;
-  const who = [localTime(time), shown(user), String(rev)];
+  const attribution = [formatLocalTime(time), quoteOrEmpty(user), String(rev)];
   if (change.type === 'access') {
-    const { op, name = '', about = '', count: refused, address } = change;
-    if (refused === undefined) return [...who, op, shown(name), shown(about), ''];
-    const words = `${count(refused, 'login')} refused${address ? `, the last from ${address}` : ''}`;
-    return [...who, op, shown(name), words, ''];
+    const { op, name = '', about = '', count: failedLogins, address } = change;
+    if (failedLogins === undefined) return [...attribution, op, quoteOrEmpty(name), quoteOrEmpty(about), ''];
+    const message = `${formatCount(failedLogins, 'login')} refused${address ? `, the last from ${address}` : ''}`;
+    return [...attribution, op, quoteOrEmpty(name), message, ''];
   }
   const value = change.type === 'set' ? quotedValue(change.value) : '';
-  return [...who, change.type, quoted(change.key), value, change.prev ? quotedValue(change.prev.value) : ''];
+  return [
+    ...attribution,
+    change.type,
+    quoteIfNeeded(change.key),
+    value,
+    change.prev ? quotedValue(change.prev.value) : '',
+  ];
 }
 
 /** A name or a text that may be missing. */
-function shown(text: string): string {
-  return text === '' ? '' : quoted(text);
+function quoteOrEmpty(text: string): string {
+  return text === '' ? '' : quoteIfNeeded(text);
 }
 
 function quotedValue(value: string): string {
-  if (!process.stdout.isTTY) return quoted(value);
+  if (!process.stdout.isTTY) return quoteIfNeeded(value);
   // Escapes make a text longer, so it is shortened after them, too. The quotes and the ellipsis have room.
-  return shortened(quoted(shortened(value, WIDTH)), WIDTH + 3);
+  return truncateText(quoteIfNeeded(truncateText(value, MAX_VALUE_WIDTH)), MAX_VALUE_WIDTH + 3);
 }

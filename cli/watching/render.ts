@@ -5,19 +5,24 @@ import { dirname } from 'node:path';
 import { defaultOptions, type ForTag, Liquid, type Template, tags, toValue } from 'liquidjs';
 import type { Cached, Client, Services } from '../../client/client.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
-import { whyNotJson } from '../../src/wire/json-fault.ts';
+import { describeJsonFault } from '../../src/wire/json-fault.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
-import { draftOf } from '../files/files.ts';
-import { clientVerb, confirm, raised, untilStopped } from '../program/client-verb.ts';
-import { Command } from '../program/command.ts';
-import { complain, quoted, write } from '../program/output.ts';
-import { type Call, UsageError } from '../program/verb.ts';
-import { Changes } from './watch.ts';
+import { stageIfChanged } from '../files/atomic-file.ts';
+import { ChildCommand } from '../program/child-command.ts';
+import {
+  clientCommand,
+  printConfirmation,
+  runUntilStopped,
+  whenAborted,
+} from '../program/command-context.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { printError, quoteIfNeeded, write } from '../program/output.ts';
+import { ChangeTracker } from './watch.ts';
 
 /** Milliseconds to wait until a change has arrived on all watches that it concerns. */
-const SETTLE = 50;
+const DEBOUNCE_MS = 50;
 
-export const render = clientVerb({
+export const render = clientCommand({
   name: 'render',
   staysConnected: true,
   about: 'writes a file from a template and keys',
@@ -54,42 +59,48 @@ If a key is missing, nothing is written, and the exit status is 1. With --watch,
     then: { type: 'string', value: 'COMMAND', about: 'run this command after the file has changed' },
     json: { type: 'boolean', about: 'has no effect' },
   },
-  words: [1, 1],
-  async perform(call, session) {
-    const { out, watch, check, then } = call.flags;
+  arity: [1, 1],
+  async perform(invocation, context) {
+    const { out, watch, check, then } = invocation.flags;
     if (out === undefined && (watch || check !== undefined || then !== undefined))
       throw new UsageError('render: --watch, --check and --then need --out: name the file');
-    const [path = ''] = call.words;
-    const template = new Rendering(path, session.client);
-    return untilStopped(session, stopped => (watch ? keepUp(template, call, stopped) : once(template, call)));
+    const [path = ''] = invocation.args;
+    const renderer = new TemplateRenderer(path, context.client);
+    return runUntilStopped(context, stopSignal =>
+      watch ? renderOnChanges(renderer, invocation, stopSignal) : renderOnce(renderer, invocation),
+    );
   },
 });
 
-async function once(template: Rendering, call: Call): Promise<number> {
+async function renderOnce(renderer: TemplateRenderer, invocation: Invocation): Promise<number> {
   try {
-    return await put(await template.text(), call);
+    return await writeOutput(await renderer.render(), invocation);
   } catch (error) {
-    return failed(error, call);
+    return reportRenderError(error, invocation);
   }
 }
 
 /** Renders again after each change, until the signal is aborted. After an error, the next change may help. */
-async function keepUp(template: Rendering, call: Call, stopped: AbortSignal): Promise<number> {
-  while (!stopped.aborted) {
+async function renderOnChanges(
+  renderer: TemplateRenderer,
+  invocation: Invocation,
+  stopSignal: AbortSignal,
+): Promise<number> {
+  while (!stopSignal.aborted) {
     try {
-      const text = await Promise.race([template.text(), raised(stopped)]);
-      if (text !== undefined) await put(text, call);
+      const text = await Promise.race([renderer.render(), whenAborted(stopSignal)]);
+      if (text !== undefined) await writeOutput(text, invocation);
     } catch (error) {
-      failed(error, call);
+      reportRenderError(error, invocation);
     }
-    await template.changed(stopped);
+    await renderer.waitForChange(stopSignal);
   }
   return 0;
 }
 
 /** Writes the result to the file or to standard output, and resolves with the exit status. */
-async function put(text: string, call: Call): Promise<number> {
-  const { out, check, then, watch } = call.flags;
+async function writeOutput(text: string, invocation: Invocation): Promise<number> {
+  const { out, check, then, watch } = invocation.flags;
   // A device such as /dev/stdout is written to directly. Replacing it would turn it into a regular file.
   const isFile = out !== undefined && (statSync(String(out), { throwIfNoEntry: false })?.isFile() ?? true);
   if (!isFile) {
@@ -97,57 +108,60 @@ async function put(text: string, call: Call): Promise<number> {
     else writeFileSync(String(out), text);
     return 0;
   }
-  const name = quoted(String(out));
-  const draft = draftOf(String(out), text, { mayOverwrite: true });
-  if (draft === undefined) {
-    if (!watch) await confirm(call, `${name} is unchanged`);
+  const name = quoteIfNeeded(String(out));
+  const atomicFile = stageIfChanged(String(out), text, { mayOverwrite: true });
+  if (atomicFile === undefined) {
+    if (!watch) await printConfirmation(invocation, `${name} is unchanged`);
     return 0;
   }
-  const refusal = check === undefined ? 0 : await shell(check, { RAFTLINE_FILE: draft.draft });
-  if (refusal !== 0) {
-    draft.drop();
-    complain(`render: ${name} was not changed: ${quoted(String(check))} exited with ${refusal}`);
-    return refusal;
+  const checkStatus = check === undefined ? 0 : await runShell(check, { RAFTLINE_FILE: atomicFile.tempPath });
+  if (checkStatus !== 0) {
+    atomicFile.discard();
+    printError(`render: ${name} was not changed: ${quoteIfNeeded(String(check))} exited with ${checkStatus}`);
+    return checkStatus;
   }
-  draft.keep();
-  await confirm(call, `${name} is written`);
-  const status = then === undefined ? 0 : await shell(then);
-  if (status !== 0) complain(`render: ${name} is written, but ${quoted(String(then))} exited with ${status}`);
+  atomicFile.commit();
+  await printConfirmation(invocation, `${name} is written`);
+  const status = then === undefined ? 0 : await runShell(then);
+  if (status !== 0)
+    printError(`render: ${name} is written, but ${quoteIfNeeded(String(then))} exited with ${status}`);
   return status;
 }
 
 /** Runs a command line, and resolves with its exit status. */
-function shell(line: unknown, env: Readonly<Record<string, string>> = {}): Promise<number> {
-  return new Command([String(line)], { verb: 'render', env, isShellLine: true }).ended();
+function runShell(line: unknown, env: Readonly<Record<string, string>> = {}): Promise<number> {
+  return new ChildCommand([String(line)], { commandName: 'render', env, isShellLine: true }).waitForExit();
 }
 
 /** Prints the error of a template or of a missing key, and returns the exit status. Throws all other errors. */
-function failed(error: unknown, { words: [path = ''] }: Call): number {
+function reportRenderError(error: unknown, { args: [path = ''] }: Invocation): number {
   const { name, message, originalError } = error as Error & { originalError?: unknown };
   // The template, or a file that it includes, is not text.
-  const unread = error instanceof RaftlineError ? error : originalError;
-  if (unread instanceof RaftlineError && unread.code === 'BAD_REQUEST') {
-    complain(`render: ${unread.message}`);
+  const readError = error instanceof RaftlineError ? error : originalError;
+  if (readError instanceof RaftlineError && readError.code === 'BAD_REQUEST') {
+    printError(`render: ${readError.message}`);
     return 2;
   }
   if (!/^(Parse|Render|Tokenization|UndefinedVariable|Assertion)Error$/.test(name)) throw error;
-  const [, words = message, file = path, line, column] =
+  const [, text = message, file = path, line, column] =
     /^(.*?)(?:, file:(.*))?, line:(\d+), col:(\d+)$/s.exec(message) ?? [];
-  const place = line === undefined ? quoted(path) : `${quoted(file)}, line ${line}, column ${column}`;
-  const remedy = OF_CONSUL.test(words)
+  const location =
+    line === undefined ? quoteIfNeeded(path) : `${quoteIfNeeded(file)}, line ${line}, column ${column}`;
+  const hint = CONSUL_TEMPLATE_ERROR.test(text)
     ? '; this is how consul-template writes it: here it is {{ "/app/db" | key }} (raftline render --help)'
-    : words.startsWith('invalid value expression')
+    : text.startsWith('invalid value expression')
       ? '; write a key in plain quotes: {{ "/app/db" | key }}'
       : '';
-  complain(`render ${place}: ${words}${remedy}`);
-  return originalError instanceof MissingKey ? 1 : 2;
+  printError(`render ${location}: ${text}${hint}`);
+  return originalError instanceof MissingKeyError ? 1 : 2;
 }
 
 /** The error for a function of consul-template, which stands before its argument. */
-const OF_CONSUL = /^undefined variable: (?:key|keyOrDefault|keyExists|ls|tree|services?|range|with|end)$/;
+const CONSUL_TEMPLATE_ERROR =
+  /^undefined variable: (?:key|keyOrDefault|keyExists|ls|tree|services?|range|with|end)$/;
 
 /** Refuses a value that LiquidJS would write as `[object Object]`. */
-function asText(value: unknown): string {
+function assertRenderable(value: unknown): string {
   const parts: unknown[] = Array.isArray(value) ? value.flat(Number.POSITIVE_INFINITY) : [value];
   // Words of the language, such as `nil`, are objects that stand for a value.
   if (!parts.map(toValue).some(part => typeof part === 'object' && String(part) === '[object Object]'))
@@ -158,14 +172,14 @@ function asText(value: unknown): string {
 }
 
 /** A template uses a key that does not exist, and has no default for it. */
-class MissingKey extends Error {}
+class MissingKeyError extends Error {}
 
 /** A template, and the keys that it reads. Watches keep them up to date. */
-class Rendering {
+class TemplateRenderer {
   readonly #path: string;
   readonly #client: Client;
   readonly #engine: Liquid;
-  readonly #changes = new Changes();
+  readonly #changeTracker = new ChangeTracker();
   /** Caches by the name in the template: a key, a prefix, or a service. */
   readonly #caches = new Map<string, Cached>();
   readonly #services = new Map<string, Services>();
@@ -183,54 +197,54 @@ class Rendering {
       lenientIf: true,
       ownPropertyOnly: true,
       globals: { env: process.env },
-      outputEscape: asText,
+      outputEscape: assertRenderable,
       fs: { ...defaultOptions.fs, readFileSync: readTemplate },
     });
     for (const name of ['for', 'tablerow', 'render', 'include'])
-      this.#engine.registerTag(name, withoutFilter(tags[name] as TagClass));
-    this.#engine.registerFilter('key', (key: unknown, ...other: unknown[]) =>
-      this.#value(String(key), other),
+      this.#engine.registerTag(name, rejectingFilters(tags[name] as TagClass));
+    this.#engine.registerFilter('key', (key: unknown, ...fallback: unknown[]) =>
+      this.#keyFilter(String(key), fallback),
     );
-    this.#engine.registerFilter('keys', (prefix: unknown) => this.#entries(String(prefix)));
-    this.#engine.registerFilter('service', (name: unknown) => this.#instances(String(name)));
-    this.#engine.registerFilter('parse_json', (text: unknown) => parseJson(String(text)));
+    this.#engine.registerFilter('keys', (prefix: unknown) => this.#keysFilter(String(prefix)));
+    this.#engine.registerFilter('service', (name: unknown) => this.#serviceFilter(String(name)));
+    this.#engine.registerFilter('parse_json', (render: unknown) => parseJson(String(render)));
   }
 
   /**
    * The rendered text. The template is run again until all keys are loaded: one key can decide which key is read
    * next.
    */
-  async text(): Promise<string> {
+  async render(): Promise<string> {
     const template = this.#parse();
     for (;;) {
       this.#loading = [];
-      this.#changes.seen();
+      this.#changeTracker.markSeen();
       let text = '';
-      let fault: unknown;
+      let renderError: unknown;
       try {
         text = this.#engine.renderSync(template);
       } catch (error) {
-        fault = error;
+        renderError = error;
       }
       if (this.#loading.length === 0) {
-        if (fault !== undefined) throw fault;
+        if (renderError !== undefined) throw renderError;
         return text;
       }
       await Promise.all(this.#loading);
       // The caches may have different revisions, because they were loaded one after the other. The watches then
       // deliver the missing changes.
-      if (new Set([...this.#all()].map(({ rev }) => rev)).size > 1) await settled();
+      if (new Set([...this.#allCaches()].map(({ rev }) => rev)).size > 1) await debounce();
     }
   }
 
   /** Resolves when a key that the template reads has changed, or the signal is aborted. */
-  async changed(signal: AbortSignal): Promise<void> {
-    await this.#changes.next(signal);
-    if (!signal.aborted) await settled();
-    for (const { failure } of this.#all()) if (failure !== undefined) throw failure;
+  async waitForChange(signal: AbortSignal): Promise<void> {
+    await this.#changeTracker.waitForChange(signal);
+    if (!signal.aborted) await debounce();
+    for (const { failure } of this.#allCaches()) if (failure !== undefined) throw failure;
   }
 
-  #all(): (Cached | Services)[] {
+  #allCaches(): (Cached | Services)[] {
     return [...this.#caches.values(), ...this.#services.values()];
   }
 
@@ -240,46 +254,48 @@ class Rendering {
   }
 
   /** The cache for a name; undefined while it is loading. */
-  #ready<Kept extends Cached | Services>(
-    known: Map<string, Kept>,
+  #cacheIfLoaded<Cache extends Cached | Services>(
+    caches: Map<string, Cache>,
     name: string,
-    open: () => Kept,
-  ): Kept | undefined {
-    const found = known.get(name);
-    if (found !== undefined) return found;
-    const kept = open();
-    known.set(name, kept);
-    this.#changes.follow(kept);
-    this.#loading.push(kept.ready);
+    open: () => Cache,
+  ): Cache | undefined {
+    const existing = caches.get(name);
+    if (existing !== undefined) return existing;
+    const cache = open();
+    caches.set(name, cache);
+    this.#changeTracker.track(cache);
+    this.#loading.push(cache.ready);
     return undefined;
   }
 
-  #value(key: string, [other]: readonly unknown[]): unknown {
-    const cache = this.#ready(this.#caches, key, () => this.#client.cached(key));
-    const value = cache === undefined ? '' : (cache.get(key) ?? other);
+  #keyFilter(key: string, [fallback]: readonly unknown[]): unknown {
+    const cache = this.#cacheIfLoaded(this.#caches, key, () => this.#client.cached(key));
+    const value = cache === undefined ? '' : (cache.get(key) ?? fallback);
     if (value !== undefined) return value;
-    throw new MissingKey(`there is no key ${quoted(key)}; create it, or give a default value: key: "…"`);
+    throw new MissingKeyError(
+      `there is no key ${quoteIfNeeded(key)}; create it, or give a default value: key: "…"`,
+    );
   }
 
-  #entries(prefix: string): object[] {
-    const cache = this.#ready(this.#caches, prefix, () => this.#client.cached(prefix));
+  #keysFilter(prefix: string): object[] {
+    const cache = this.#cacheIfLoaded(this.#caches, prefix, () => this.#client.cached(prefix));
     return (cache?.entries() ?? []).map(({ key, value }) => ({ key, name: key.slice(prefix.length), value }));
   }
 
-  #instances(name: string): readonly object[] {
-    return this.#ready(this.#services, name, () => this.#client.services(name))?.list() ?? [];
+  #serviceFilter(name: string): readonly object[] {
+    return this.#cacheIfLoaded(this.#services, name, () => this.#client.services(name))?.list() ?? [];
   }
 }
 
 function readTemplate(path: string): string {
-  return decodeTextFile(readFileSync(path), quoted(path));
+  return decodeTextFile(readFileSync(path), quoteIfNeeded(path));
 }
 
 function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    throw new Error(`the value is not JSON${whyNotJson(text)}`);
+    throw new Error(`the value is not JSON${describeJsonFault(text)}`);
   }
 }
 
@@ -287,8 +303,8 @@ function parseJson(text: string): unknown {
 type TagClass = typeof ForTag;
 
 /** A tag that refuses a filter. LiquidJS would ignore the filter, and use the text before it. */
-function withoutFilter(Kind: TagClass): TagClass {
-  return class extends Kind {
+function rejectingFilters(BaseTag: TagClass): TagClass {
+  return class extends BaseTag {
     constructor(...parts: ConstructorParameters<TagClass>) {
       const [{ name, args }] = parts;
       if (args.replace(/"[^"]*"|'[^']*'/g, '').includes('|')) {
@@ -301,8 +317,8 @@ function withoutFilter(Kind: TagClass): TagClass {
   };
 }
 
-function settled(): Promise<void> {
+function debounce(): Promise<void> {
   return new Promise(resolve => {
-    setTimeout(resolve, SETTLE);
+    setTimeout(resolve, DEBOUNCE_MS);
   });
 }

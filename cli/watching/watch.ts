@@ -1,13 +1,19 @@
 import type { Cached, Services } from '../../client/client.ts';
 import type { ClusterEvent, HistoryEvent, WatchUpdate } from '../../client/results.ts';
-import { refuseAtPrompt } from '../coordination/lock.ts';
-import { clientVerb, raised, type Session, sayNo, untilStopped } from '../program/client-verb.ts';
-import { Command, NOT_FOUND } from '../program/command.ts';
-import { complain, count, painted, print, printTable, quoted } from '../program/output.ts';
-import { localTime } from '../program/times.ts';
-import { type Call, UsageError } from '../program/verb.ts';
+import { rejectAtPrompt } from '../coordination/lock.ts';
+import { ChildCommand, EXIT_NOT_FOUND } from '../program/child-command.ts';
+import {
+  type CommandContext,
+  clientCommand,
+  reportNoResult,
+  runUntilStopped,
+  whenAborted,
+} from '../program/command-context.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { colourise, formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
+import { formatLocalTime } from '../program/times.ts';
 
-export const watch = clientVerb({
+export const watch = clientCommand({
   name: 'watch',
   staysConnected: true,
   about: 'prints what happens to keys, or runs a command when they change',
@@ -26,17 +32,17 @@ same time: after changes during a run, it runs once more. If it fails, a message
   raftline watch /nginx/ -- ./write-config-and-reload
   raftline watch --cluster           a line when another node leads, or the members change`,
   flags: {
-    from: { type: 'integer', value: 'REV', about: 'begin with this revision', least: 1 },
+    from: { type: 'integer', value: 'REV', about: 'begin with this revision', min: 1 },
     who: { type: 'boolean', about: 'also print when each change was made, and by whom' },
     cluster: { type: 'boolean', about: 'watch the leader and the members instead of keys' },
     json: { type: 'boolean', about: 'a JSON object for each event' },
   },
-  words: [0, 1],
+  arity: [0, 1],
   takesCommand: true,
-  async perform(call, session) {
-    const { from, who, cluster } = call.flags;
-    const [prefix] = call.words;
-    const hasCommand = call.rest.length > 0;
+  async perform(invocation, context) {
+    const { from, who, cluster } = invocation.flags;
+    const [prefix] = invocation.args;
+    const hasCommand = invocation.childArgv.length > 0;
     if (cluster && (prefix !== undefined || from !== undefined || who || hasCommand)) {
       throw new UsageError('watch: --cluster stands alone, without a prefix, --from, --who or a command');
     }
@@ -45,12 +51,12 @@ same time: after changes during a run, it runs once more. If it fails, a message
     }
     if (hasCommand && (from !== undefined || who))
       throw new UsageError('watch: a command gets the keys as they are now: leave out --from and --who');
-    if (hasCommand) refuseAtPrompt('watch', session);
-    return untilStopped(session, async signal => {
+    if (hasCommand) rejectAtPrompt('watch', context);
+    return runUntilStopped(context, async signal => {
       try {
-        if (hasCommand) return await runOnChanges(prefix ?? '', call.rest, session, signal);
-        if (cluster) await watchCluster(call, session, signal);
-        else await watchKeys(prefix ?? '', call, session, signal);
+        if (hasCommand) return await runOnChanges(prefix ?? '', invocation.childArgv, context, signal);
+        if (cluster) await watchCluster(invocation, context, signal);
+        else await watchKeys(prefix ?? '', invocation, context, signal);
       } catch (error) {
         if (!signal.aborted) throw error;
       }
@@ -60,66 +66,68 @@ same time: after changes during a run, it runs once more. If it fails, a message
 });
 
 /** Remembers whether caches have changed, so that no change is missed while a command runs. */
-export class Changes {
-  #isNew = false;
+export class ChangeTracker {
+  #isDirty = false;
   #wake = () => {};
 
-  follow(cache: Cached | Services): void {
-    const tell = () => {
-      this.#isNew = true;
+  track(cache: Cached | Services): void {
+    const markDirty = () => {
+      this.#isDirty = true;
       this.#wake();
     };
-    cache.onChange(tell);
-    void cache.ended.then(tell);
+    cache.onChange(markDirty);
+    void cache.ended.then(markDirty);
   }
 
   /** Forgets all changes until now, since the caller is about to read the caches. */
-  seen(): void {
-    this.#isNew = false;
+  markSeen(): void {
+    this.#isDirty = false;
   }
 
   /** Resolves when something has changed since the last call, or since `seen`, or when the signal is aborted. */
-  async next(signal: AbortSignal): Promise<void> {
-    if (!this.#isNew && !signal.aborted) {
+  async waitForChange(signal: AbortSignal): Promise<void> {
+    if (!this.#isDirty && !signal.aborted) {
       await new Promise<void>(resolve => {
         this.#wake = resolve;
         signal.addEventListener('abort', this.#wake);
       });
       signal.removeEventListener('abort', this.#wake);
     }
-    this.seen();
+    this.markSeen();
   }
 }
 
 /** Runs a command now, and again after each change of the keys, until the signal is aborted. */
 async function runOnChanges(
   prefix: string,
-  words: readonly string[],
-  { client }: Session,
+  argv: readonly string[],
+  { client }: CommandContext,
   signal: AbortSignal,
 ): Promise<number> {
-  const keys = client.cached(prefix);
-  await Promise.race([keys.ready, raised(signal)]);
-  const changes = new Changes();
-  changes.follow(keys);
+  const cache = client.cached(prefix);
+  await Promise.race([cache.ready, whenAborted(signal)]);
+  const changeTracker = new ChangeTracker();
+  changeTracker.track(cache);
   while (!signal.aborted) {
-    const { rev } = keys;
-    const lines = keys
+    const { rev } = cache;
+    const lines = cache
       .entries()
       .map(({ key, value, mod, lease }) => JSON.stringify({ key, value, mod, lease }));
     const input = lines.map(line => `${line}\n`).join('');
     const env = { RAFTLINE_REV: String(rev), RAFTLINE_PREFIX: prefix };
-    const status = await new Command(words, { verb: 'watch', env, input }).ended();
-    if (status === NOT_FOUND) return status;
+    const status = await new ChildCommand(argv, { commandName: 'watch', env, input }).waitForExit();
+    if (status === EXIT_NOT_FOUND) return status;
     if (status !== 0 && !signal.aborted)
-      complain(`watch ${quoted(prefix)}: ${quoted(words[0] ?? '')} exited with ${status} at revision ${rev}`);
-    await changes.next(signal);
-    if (keys.failure !== undefined) throw keys.failure;
+      printError(
+        `watch ${quoteIfNeeded(prefix)}: ${quoteIfNeeded(argv[0] ?? '')} exited with ${status} at revision ${rev}`,
+      );
+    await changeTracker.waitForChange(signal);
+    if (cache.failure !== undefined) throw cache.failure;
   }
   return 0;
 }
 
-export const history = clientVerb({
+export const history = clientCommand({
   name: 'history',
   about: 'prints what has happened to a key',
   usage: 'history KEY [--from REV] [--who]',
@@ -132,23 +140,26 @@ earlier changes may be missing, a message says so. Exits with 1 if no change is 
   raftline get /app/db --rev 41      the value as it was then
   raftline get /app/db --rev 41 --raw | raftline set /app/db -     and there it is again`,
   flags: {
-    from: { type: 'integer', value: 'REV', about: 'begin with this revision', least: 1 },
+    from: { type: 'integer', value: 'REV', about: 'begin with this revision', min: 1 },
     who: { type: 'boolean', about: 'in a pipe, too, print when each change was made, and by whom' },
     json: { type: 'boolean', about: 'a JSON object for each change, with what was there before' },
   },
-  words: [1, 1],
-  async perform(call, { client, signal }) {
-    const [key = ''] = call.words;
-    const { from = 1, who, json } = call.flags;
-    const past = await client.history(key, { from: Number(from), ...(signal && { signal }) });
-    if (json) for (const event of past.events) await print(JSON.stringify(event));
-    else await printChanges(past.events, who === true);
-    const what = `history ${quoted(key)} at ${client.address}`;
-    if (past.events.length === 0)
-      return sayNo(call, `${what}: no change is known since revision ${past.from}`);
-    const isWhole = past.from <= Number(from) || past.events[0]?.prev === null;
-    if (!isWhole && !call.flags.quiet)
-      complain(`${what}: what happened before revision ${past.from} is forgotten`);
+  arity: [1, 1],
+  async perform(invocation, { client, signal }) {
+    const [key = ''] = invocation.args;
+    const { from = 1, who, json } = invocation.flags;
+    const keyHistory = await client.history(key, { from: Number(from), ...(signal && { signal }) });
+    if (json) for (const event of keyHistory.events) await print(JSON.stringify(event));
+    else await printChanges(keyHistory.events, who === true);
+    const errorPrefix = `history ${quoteIfNeeded(key)} at ${client.address}`;
+    if (keyHistory.events.length === 0)
+      return reportNoResult(
+        invocation,
+        `${errorPrefix}: no change is known since revision ${keyHistory.from}`,
+      );
+    const isComplete = keyHistory.from <= Number(from) || keyHistory.events[0]?.prev === null;
+    if (!isComplete && !invocation.flags.quiet)
+      printError(`${errorPrefix}: what happened before revision ${keyHistory.from} is forgotten`);
     return 0;
   },
 });
@@ -157,67 +168,76 @@ earlier changes may be missing, a message says so. Exits with 1 if no change is 
  * At a terminal the value comes last, since it may be long. In a pipe it stays where scripts expect it, and nothing follows
  * unless it is asked for.
  */
-function printChanges(events: readonly HistoryEvent[], isWhoAsked: boolean): Promise<void> {
+function printChanges(events: readonly HistoryEvent[], showsAttribution: boolean): Promise<void> {
   const rows = events.map(event => {
     const { rev, type, time, user = '' } = event;
-    const change = type === 'set' ? [type, quoted(event.value)] : [type];
-    const who = [localTime(time), quotedName(user)];
+    const change = type === 'set' ? [type, quoteIfNeeded(event.value)] : [type];
+    const who = [formatLocalTime(time), quotedName(user)];
     if (process.stdout.isTTY) return [String(rev), ...who, ...change];
-    return [String(rev), ...change, ...(isWhoAsked ? [...(type === 'set' ? [] : ['']), ...who] : [])];
+    return [String(rev), ...change, ...(showsAttribution ? [...(type === 'set' ? [] : ['']), ...who] : [])];
   });
   return printTable(['REVISION', 'TIME', 'USER', 'CHANGE', 'VALUE'], rows);
 }
 
 /** The name in a certificate can have any characters. */
 function quotedName(name: string): string {
-  return name === '' ? '' : quoted(name);
+  return name === '' ? '' : quoteIfNeeded(name);
 }
 
 async function watchKeys(
   prefix: string,
-  call: Call,
-  { client }: Session,
+  invocation: Invocation,
+  { client }: CommandContext,
   signal: AbortSignal,
 ): Promise<void> {
-  const { from, who } = call.flags;
+  const { from, who } = invocation.flags;
   const options = { signal, ...(typeof from === 'number' && { from }), ...(who === true && { who }) };
   for await (const update of client.watch(prefix, options)) {
-    const lines = call.flags.json ? jsonLines(update) : eventLines(update, who === true);
+    const lines = invocation.flags.json ? jsonLines(update) : eventLines(update, who === true);
     await print(lines.join('\n'));
     if (update.type === 'reset') {
-      const keys = count(update.entries.length, 'key');
-      complain(
-        `watch ${quoted(prefix)}: what happened before revision ${update.rev} is compacted; ${keys} now`,
+      const keys = formatCount(update.entries.length, 'key');
+      printError(
+        `watch ${quoteIfNeeded(prefix)}: what happened before revision ${update.rev} is compacted; ${keys} now`,
       );
     }
   }
 }
 
-function eventLines(update: WatchUpdate, isWhoAsked: boolean): string[] {
+function eventLines(update: WatchUpdate, showsAttribution: boolean): string[] {
   if (update.type === 'reset') {
     const entries = update.entries.map(({ key, value, mod }) =>
-      line(mod, 'set', quoted(key), quoted(value ?? '')),
+      line(mod, 'set', quoteIfNeeded(key), quoteIfNeeded(value ?? '')),
     );
     return [line(update.rev, 'reset'), ...entries];
   }
   const { rev, time, user = '' } = update;
-  const who = isWhoAsked ? [localTime(time), quotedName(user)] : [];
+  const who = showsAttribution ? [formatLocalTime(time), quotedName(user)] : [];
   return update.events.map(event =>
     event.type === 'set'
-      ? line(rev, painted('good', 'set'), quoted(event.key), quoted(event.value), ...who)
-      : line(rev, painted('bad', 'remove'), quoted(event.key), ...(isWhoAsked ? ['', ...who] : [])),
+      ? line(rev, colourise('good', 'set'), quoteIfNeeded(event.key), quoteIfNeeded(event.value), ...who)
+      : line(
+          rev,
+          colourise('bad', 'remove'),
+          quoteIfNeeded(event.key),
+          ...(showsAttribution ? ['', ...who] : []),
+        ),
   );
 }
 
 function jsonLines(update: WatchUpdate): string[] {
   if (update.type === 'reset') return [JSON.stringify(update)];
-  const { type, events, ...about } = update;
-  return events.map(event => JSON.stringify({ ...about, ...event }));
+  const { type, events, ...metadata } = update;
+  return events.map(event => JSON.stringify({ ...metadata, ...event }));
 }
 
-async function watchCluster(call: Call, { client }: Session, signal: AbortSignal): Promise<void> {
+async function watchCluster(
+  invocation: Invocation,
+  { client }: CommandContext,
+  signal: AbortSignal,
+): Promise<void> {
   for await (const event of client.watchCluster({ signal })) {
-    await print(call.flags.json ? JSON.stringify(event) : clusterLine(event));
+    await print(invocation.flags.json ? JSON.stringify(event) : clusterLine(event));
   }
 }
 

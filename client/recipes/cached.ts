@@ -1,7 +1,7 @@
 import { byCodePoint, excerpt } from '../../src/wire/text.ts';
 import { localError } from '../errors.ts';
 import type { Entry, ResetUpdate, WatchEvent } from '../results.ts';
-import { type ClientContext, tell, warn } from './context.ts';
+import { type ClientContext, notifyListeners, warn } from './context.ts';
 import { watch } from './watch.ts';
 
 /** A change of one key in a cache. */
@@ -26,30 +26,30 @@ export class Cached {
   readonly #ready: Promise<void>;
   readonly #entries = new Map<string, Entry>();
   readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
-  readonly #stop = new AbortController();
+  readonly #stopController = new AbortController();
   #rev = 0;
   #isCurrent = false;
-  #isAwaited = false;
+  #isReadyAwaited = false;
   #failure: Error | undefined;
 
-  /** `timesOut`: whether the timeout of the client limits the wait for `ready`. */
-  constructor(context: ClientContext, prefix: string, timesOut = false) {
+  /** `failsOnTimeout`: whether the timeout of the client limits the wait for `ready`. */
+  constructor(context: ClientContext, prefix: string, failsOnTimeout = false) {
     this.prefix = prefix;
-    const forget = context.endOnClose(async () => this.close());
-    let end = () => {};
+    const unregister = context.endOnClose(async () => this.close());
+    let resolveEnded = () => {};
     this.ended = new Promise(resolve => {
-      end = resolve;
+      resolveEnded = resolve;
     });
     this.#ready = new Promise((resolve, reject) => {
-      this.#follow(context, resolve, () => timesOut && this.#isAwaited)
+      this.#followUpdates(context, resolve, () => failsOnTimeout && this.#isReadyAwaited)
         .catch(error => {
-          const isClosed = this.#stop.signal.aborted;
+          const isClosed = this.#stopController.signal.aborted;
           if (!isClosed) this.#fail(error, context);
           reject(isClosed ? localError('SHUTTING_DOWN', 'this cache is closed', { op: 'watch' }) : error);
         })
         .finally(() => {
-          forget();
-          end();
+          unregister();
+          resolveEnded();
         });
     });
     // The program need not wait for it, since `failure` has the error, too.
@@ -62,7 +62,7 @@ export class Cached {
    * whose `ready` is never used keeps trying, since nobody would handle that error.
    */
   get ready(): Promise<void> {
-    this.#isAwaited = true;
+    this.#isReadyAwaited = true;
     return this.#ready;
   }
 
@@ -72,21 +72,30 @@ export class Cached {
     if (!failFast) warn(`${excerpt(this.prefix)} is not kept up to date in memory: ${error.message}`);
   }
 
-  async #follow(context: ClientContext, ready: () => void, timesOut: () => boolean): Promise<void> {
-    const { signal } = this.#stop;
+  async #followUpdates(
+    context: ClientContext,
+    resolveReady: () => void,
+    failsOnTimeout: () => boolean,
+  ): Promise<void> {
+    const { signal } = this.#stopController;
     const onCurrent = (isCurrent: boolean) => {
       this.#isCurrent = isCurrent;
     };
     const target = { prefix: this.prefix };
-    for await (const update of watch(context, target, { initial: true, signal }, { onCurrent, timesOut })) {
+    for await (const update of watch(
+      context,
+      target,
+      { initial: true, signal },
+      { onCurrent, timesOut: failsOnTimeout },
+    )) {
       const changes =
         update.type === 'reset'
-          ? this.#reset(update)
-          : update.events.flatMap(event => this.#apply(event, update.rev) ?? []);
+          ? this.#applyReset(update)
+          : update.events.flatMap(event => this.#applyEvent(event, update.rev) ?? []);
       this.#rev = update.rev;
       if (update.type === 'reset') this.#isCurrent = true;
-      ready();
-      if (changes.length > 0) tell(this.#listeners, changes);
+      resolveReady();
+      if (changes.length > 0) notifyListeners(this.#listeners, changes);
     }
   }
 
@@ -142,15 +151,15 @@ export class Cached {
   /** Stops the updates. The entries can still be read. */
   close(): void {
     this.#isCurrent = false;
-    this.#stop.abort();
+    this.#stopController.abort();
   }
 
-  #reset({ rev, entries }: ResetUpdate): CacheChange[] {
+  #applyReset({ rev, entries }: ResetUpdate): CacheChange[] {
     const changes: CacheChange[] = [];
-    const gone = new Map(this.#entries);
+    const removed = new Map(this.#entries);
     for (const entry of entries) {
-      const before = gone.get(entry.key);
-      gone.delete(entry.key);
+      const before = removed.get(entry.key);
+      removed.delete(entry.key);
       // Another cluster may have the same revisions with other values.
       const isSame = before?.mod === entry.mod && before.create === entry.create;
       if (!isSame || before.value !== entry.value || before.lease !== entry.lease) {
@@ -158,7 +167,7 @@ export class Cached {
         changes.push({ key: entry.key, entry, before, rev });
       }
     }
-    for (const [key, before] of gone) {
+    for (const [key, before] of removed) {
       this.#entries.delete(key);
       changes.push({ key, entry: undefined, before, rev });
     }
@@ -166,7 +175,7 @@ export class Cached {
   }
 
   /** Applies an event. Undefined for a key that was created and removed in one revision. */
-  #apply(event: WatchEvent, rev: number): CacheChange | undefined {
+  #applyEvent(event: WatchEvent, rev: number): CacheChange | undefined {
     const { key } = event;
     const before = this.#entries.get(key);
     if (event.type === 'remove') {

@@ -1,6 +1,6 @@
-import { LONGEST_TIMER } from '../../src/wire/limits.ts';
+import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import type { Success } from '../../src/wire/reply.ts';
-import { backOff } from '../back-off.ts';
+import { backoffMs } from '../backoff.ts';
 import type { Fields } from '../call.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { Stream, StreamListener } from '../link.ts';
@@ -32,7 +32,7 @@ export interface ClientContext {
    */
   readonly clusterReplaced: AbortSignal;
   /** Changes to another node, if there is one. */
-  switchNode(why: string): void;
+  switchNode(reason: string): void;
   /**
    * Has `end` called when the client closes. Returns a function that cancels this. `until` returns the time, in
    * milliseconds of `Date.now()`, at which the lease ends by itself if no node can be told.
@@ -44,63 +44,71 @@ export interface ClientContext {
  * Says once that something waits for the store, and why, if that takes longer than a request may take. Otherwise a
  * program that does not await the result would not learn why it goes on with its defaults.
  */
-export class WaitNotice {
+export class SlowStartWarning {
   readonly #timeout: number;
-  readonly #what: string;
-  readonly #since = performance.now();
-  #isSaid = false;
+  readonly #subject: string;
+  readonly #startedAt = performance.now();
+  #hasWarned = false;
 
-  constructor({ timeout }: ClientContext, what: string) {
+  constructor({ timeout }: ClientContext, subject: string) {
     this.#timeout = timeout;
-    this.#what = what;
+    this.#subject = subject;
   }
 
   /** An attempt has failed, and another one follows. */
-  failed({ message }: ClientError): void {
-    if (this.#isSaid || performance.now() - this.#since < this.#timeout) return;
-    this.#isSaid = true;
-    warn(`${this.#what} waits for the store: ${message}; it begins as soon as a node answers`);
+  recordFailure({ message }: ClientError): void {
+    if (this.#hasWarned || performance.now() - this.#startedAt < this.#timeout) return;
+    this.#hasWarned = true;
+    warn(`${this.#subject} waits for the store: ${message}; it begins as soon as a node answers`);
   }
 }
 
-/** Repeats work that fails with a temporary error, until the signal is aborted. `mayPass` tells which errors are temporary. */
-export async function outlasting<T>(
+/** Repeats work that fails with a temporary error, until the signal is aborted. `isRetryable` tells which errors are temporary. */
+export async function retryUntilAborted<T>(
   signal: AbortSignal | undefined,
   work: () => Promise<T>,
-  notice?: WaitNotice,
-  mayPass = ({ retry }: ClientError): boolean => retry,
+  warning?: SlowStartWarning,
+  isRetryable = ({ retry }: ClientError): boolean => retry,
 ): Promise<T> {
   for (let failures = 1; ; failures += 1) {
     try {
       return await work();
     } catch (error) {
-      if (signal?.aborted || !(error instanceof ClientError && mayPass(error))) throw error;
-      notice?.failed(error);
-      await sleep(backOff(failures), signal);
+      if (signal?.aborted || !(error instanceof ClientError && isRetryable(error))) throw error;
+      warning?.recordFailure(error);
+      await sleep(backoffMs(failures), signal);
     }
   }
 }
 
 /**
  * Begins something that lasts, such as a registration. It waits for the store as long as that takes, unless the client
- * fails fast. While `timesOut()` holds, it rejects when a request has used up the timeout of the client.
+ * fails fast. While `failsOnTimeout()` holds, it rejects when a request has used up the timeout of the client.
  */
-export function beginning<T>(
+export function startWithRetry<T>(
   context: ClientContext,
-  what: string,
+  subject: string,
   signal: AbortSignal | undefined,
   work: () => Promise<T>,
-  timesOut = (): boolean => false,
+  failsOnTimeout = (): boolean => false,
 ): Promise<T> {
   if (context.failFast) return work();
-  return outlasting(signal, work, new WaitNotice(context, what), ({ retry }) => retry && !timesOut());
+  return retryUntilAborted(
+    signal,
+    work,
+    new SlowStartWarning(context, subject),
+    ({ retry }) => retry && !failsOnTimeout(),
+  );
 }
 
 /** Calls every listener. An error of one is reported to the program like any other, but nobody else misses the news. */
-export function tell<News>(listeners: Iterable<(news: News) => void>, news: News): void {
+export function notifyListeners<Payload>(
+  listeners: Iterable<(event: Payload) => void>,
+  event: Payload,
+): void {
   for (const listener of listeners) {
     try {
-      listener(news);
+      listener(event);
     } catch (error) {
       queueMicrotask(() => {
         throw error;
@@ -110,14 +118,14 @@ export function tell<News>(listeners: Iterable<(news: News) => void>, news: News
 }
 
 /** Tells the people who run the program. Node.js prints it, unless the program has other plans for its warnings. */
-export function warn(words: string): void {
-  process.emitWarning(words, 'RaftlineWarning');
+export function warn(message: string): void {
+  process.emitWarning(message, 'RaftlineWarning');
 }
 
 /** The signal of the caller was aborted while no change was under way. */
-export function interrupted(op: string, signal: AbortSignal, words = 'interrupted'): ClientError {
+export function interruptedError(op: string, signal: AbortSignal, message = 'interrupted'): ClientError {
   const details = { definite: true, retry: false };
-  const error = localError('TIMEOUT', words, { op, cause: signal.reason }, details);
+  const error = localError('TIMEOUT', message, { op, cause: signal.reason }, details);
   error.name = 'AbortError';
   return error;
 }
@@ -129,7 +137,7 @@ export function ignoreUnhandled<T>(promise: Promise<T>): Promise<T> {
 }
 
 /** A signal that is aborted when one of these is. */
-export function anyOf(...signals: (AbortSignal | undefined)[]): AbortSignal {
+export function anySignal(...signals: (AbortSignal | undefined)[]): AbortSignal {
   return AbortSignal.any(signals.filter(signal => signal !== undefined));
 }
 
@@ -142,7 +150,7 @@ export function sleep(milliseconds: number, signal: AbortSignal | undefined): Pr
       signal?.removeEventListener('abort', done);
       resolve();
     };
-    const timer = setTimeout(done, Math.min(milliseconds, LONGEST_TIMER));
+    const timer = setTimeout(done, Math.min(milliseconds, MAX_TIMER_MS));
     signal?.addEventListener('abort', done);
   });
 }

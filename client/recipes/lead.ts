@@ -1,8 +1,8 @@
 import type { Condition } from '../../src/wire/key-ops.ts';
-import { ClientError, isOutOfRoom, localError } from '../errors.ts';
+import { ClientError, isQuotaExceeded, localError } from '../errors.ts';
 import type { KeepOptions } from '../options.ts';
 import type { GetReply } from '../results.ts';
-import { anyOf, type ClientContext, outlasting } from './context.ts';
+import { anySignal, type ClientContext, retryUntilAborted } from './context.ts';
 import { elect, type Leadership, type Lock } from './lock.ts';
 
 /** What work can check while it must run on one instance only. */
@@ -27,11 +27,11 @@ export async function lead<T>(
   options: KeepOptions,
 ): Promise<T | undefined> {
   try {
-    return await inTurn(context, options.signal, () => elect(context, name, value, options), work);
+    return await runWhileHolding(context, options.signal, () => elect(context, name, value, options), work);
   } catch (error) {
     // What the work has awaited may wrap the reason for which its signal was aborted.
-    const why = error instanceof Error && error.name === 'AbortError' ? error.cause : error;
-    if (why instanceof ClientError && why.code === 'SHUTTING_DOWN' && !why.retry) return undefined;
+    const reason = error instanceof Error && error.name === 'AbortError' ? error.cause : error;
+    if (reason instanceof ClientError && reason.code === 'SHUTTING_DOWN' && !reason.retry) return undefined;
     throw error;
   }
 }
@@ -42,39 +42,50 @@ export async function lead<T>(
  *
  * After a loss it waits until the cluster works again, `signal` is aborted, or the client is closed.
  */
-export async function inTurn<T>(
+export async function runWhileHolding<T>(
   context: ClientContext,
   signal: AbortSignal | undefined,
-  enter: () => Promise<Lock | Leadership>,
+  acquire: () => Promise<Lock | Leadership>,
   work: (turn: Turn) => Promise<T>,
 ): Promise<T> {
-  const closed = new AbortController();
-  const forget = context.endOnClose(async () => {
-    closed.abort(localError('SHUTTING_DOWN', 'this client is closed', { op: 'lock' }, { retry: false }));
+  const closeController = new AbortController();
+  const unregister = context.endOnClose(async () => {
+    closeController.abort(
+      localError('SHUTTING_DOWN', 'this client is closed', { op: 'lock' }, { retry: false }),
+    );
   });
-  const stop = anyOf(signal, closed.signal);
+  const stopSignal = anySignal(signal, closeController.signal);
   try {
     // The lost lease may still count towards a limit of the user.
-    const mayPass = (error: ClientError) => error.retry || isOutOfRoom(error);
-    for (let held = await enter(); ; held = await outlasting(stop, enter, undefined, mayPass)) {
-      const { lost, fence, guard } = held;
+    const isRetryable = (error: ClientError) => error.retry || isQuotaExceeded(error);
+    for (
+      let handle = await acquire();
+      ;
+      handle = await retryUntilAborted(stopSignal, acquire, undefined, isRetryable)
+    ) {
+      const { lost, fence, guard } = handle;
       try {
-        const result = await work({ signal: anyOf(lost, stop), fence, guard });
-        if (!lost.aborted || stop.aborted) return result;
+        const result = await work({ signal: anySignal(lost, stopSignal), fence, guard });
+        if (!lost.aborted || stopSignal.aborted) return result;
       } catch (error) {
-        if (stop.aborted || !(lost.aborted || (await isRefused(context, guard, error)))) throw error;
+        if (stopSignal.aborted || !(lost.aborted || (await isGuardFailure(context, guard, error))))
+          throw error;
       } finally {
-        await held[Symbol.asyncDispose]();
+        await handle[Symbol.asyncDispose]();
       }
     }
   } finally {
-    forget();
+    unregister();
   }
 }
 
 /** Whether a write has failed because of its guard. That can happen just before the loss is reported. */
-async function isRefused(context: ClientContext, guard: Turn['guard'], error: unknown): Promise<boolean> {
+async function isGuardFailure(
+  context: ClientContext,
+  guard: Turn['guard'],
+  error: unknown,
+): Promise<boolean> {
   if (!(error instanceof ClientError && error.code === 'CONFLICT')) return false;
-  const found = await context.request('get', { key: guard.key }).catch(() => undefined);
-  return found !== undefined && (found as GetReply).create !== guard.create;
+  const reply = await context.request('get', { key: guard.key }).catch(() => undefined);
+  return reply !== undefined && (reply as GetReply).create !== guard.create;
 }

@@ -1,4 +1,4 @@
-import { backOff } from '../back-off.ts';
+import { backoffMs } from '../backoff.ts';
 import type { Fields } from '../call.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
@@ -7,14 +7,14 @@ import { clearTimeout, performance, setTimeout } from '../timers.ts';
 import { type ClientContext, ignoreUnhandled, sleep } from './context.ts';
 
 /** Renewals within the `ttl` of a lease. Two may fail before the lease is in danger. */
-const RENEWALS = 3;
+const RENEWALS_PER_TTL = 3;
 /** The part of the `ttl` for which the lease counts as held. The rest is a margin for clocks of different speed. */
-const RELIABLE = 0.9;
+const SAFE_TTL_FRACTION = 0.9;
 /** The shortest timeout of a renewal, in milliseconds. */
-const SHORTEST = 250;
-const LONGEST = 86_400_000;
+const MIN_RENEW_TIMEOUT_MS = 250;
+const MAX_TIMER_DELAY_MS = 86_400_000;
 /** Milliseconds that the cluster may need to end a lease after its `ttl`. */
-const ENDING = 2_000;
+const EXPIRY_MARGIN_MS = 2_000;
 
 /**
  * A lease that is renewed automatically. Keys that were set with its `id` are removed when it ends.
@@ -29,52 +29,52 @@ export class Lease {
   /** Seconds after which the lease ends unless it is renewed. */
   readonly ttl: number;
   readonly #context: ClientContext;
-  readonly #lost = new AbortController();
-  readonly #forget: () => void;
+  readonly #lostController = new AbortController();
+  readonly #unregister: () => void;
   /** Aborted when another cluster has taken the place of the one that granted the lease. */
   readonly #clusterReplaced: AbortSignal;
-  readonly #replaced = () => this.#lose(this.#clusterReplaced.reason);
+  readonly #onClusterReplaced = () => this.#markLost(this.#clusterReplaced.reason);
   #validUntil: number;
   #renewAt: number;
   #failures = 0;
   #isRenewing = false;
   /** The lease is no longer renewed. */
-  #isOver = false;
+  #isStopped = false;
   /** A node has confirmed that the lease has ended. */
-  #isGone = false;
+  #isRevoked = false;
   /** When it ends by itself at the latest, if it is no longer renewed, in milliseconds of `Date.now()`. */
-  #until = 0;
+  #expiresBy = 0;
   #isRetrying = false;
   #timer: NodeJS.Timeout | undefined;
 
-  private constructor(context: ClientContext, { lease, ttl }: LeaseReply, askedAt: number) {
+  private constructor(context: ClientContext, { lease, ttl }: LeaseReply, sentAt: number) {
     this.id = lease;
     this.ttl = ttl;
     this.#context = context;
     this.#validUntil = 0;
     this.#renewAt = 0;
-    this.#forget = context.endOnClose(
+    this.#unregister = context.endOnClose(
       () => this.revoke(),
-      () => this.#until,
+      () => this.#expiresBy,
     );
     this.#clusterReplaced = context.clusterReplaced;
-    this.#clusterReplaced.addEventListener('abort', this.#replaced);
-    this.#renewed(askedAt);
+    this.#clusterReplaced.addEventListener('abort', this.#onClusterReplaced);
+    this.#recordRenewal(sentAt);
   }
 
   static async grant(context: ClientContext, ttl: number, options?: CallOptions): Promise<Lease> {
-    const askedAt = performance.now();
-    return new Lease(context, (await context.request('grant', { ttl }, options)) as LeaseReply, askedAt);
+    const sentAt = performance.now();
+    return new Lease(context, (await context.request('grant', { ttl }, options)) as LeaseReply, sentAt);
   }
 
   /** Aborted when the lease is lost, with the reason. Not aborted by `revoke`. */
   get lost(): AbortSignal {
-    return this.#lost.signal;
+    return this.#lostController.signal;
   }
 
   /** Whether the lease is valid now. */
   get isHeld(): boolean {
-    return !this.#isOver && performance.now() < this.#validUntil;
+    return !this.#isStopped && performance.now() < this.#validUntil;
   }
 
   /**
@@ -91,136 +91,142 @@ export class Lease {
   }
 
   async #revoke(options?: CallOptions): Promise<void> {
-    this.#end();
+    this.#stopRenewing();
     try {
-      await this.#askToEnd(options);
+      await this.#sendRevoke(options);
     } catch (error) {
-      if (!mayPass(error)) {
-        this.#forget();
+      if (!isRetryable(error)) {
+        this.#unregister();
         throw error;
       }
-      void this.#retryEnding();
-      throw notRevoked(this.#until, error);
+      void this.#retryRevoke();
+      throw notRevokedError(this.#expiresBy, error);
     }
   }
 
-  async #askToEnd(options?: CallOptions): Promise<void> {
+  async #sendRevoke(options?: CallOptions): Promise<void> {
     // In another cluster the same id may belong to another lease.
-    if (!this.#isGone && !this.#clusterReplaced.aborted) {
+    if (!this.#isRevoked && !this.#clusterReplaced.aborted) {
       try {
         await this.#context.request('revoke', { lease: this.id }, options);
       } catch (error) {
-        const isGone = error instanceof ClientError && error.code === 'LEASE_NOT_FOUND';
-        if (!isGone && !this.#clusterReplaced.aborted) throw error;
+        const isNotFound = error instanceof ClientError && error.code === 'LEASE_NOT_FOUND';
+        if (!isNotFound && !this.#clusterReplaced.aborted) throw error;
       }
     }
-    this.#isGone = true;
-    this.#forget();
+    this.#isRevoked = true;
+    this.#unregister();
   }
 
   /** Repeats the request until a node has confirmed the end, or the lease has ended by itself. */
-  async #retryEnding(): Promise<void> {
+  async #retryRevoke(): Promise<void> {
     if (this.#isRetrying) return;
     this.#isRetrying = true;
-    for (let failures = 1; Date.now() < this.#until && !this.#isGone; failures += 1) {
-      await sleep(backOff(failures), undefined);
+    for (let failures = 1; Date.now() < this.#expiresBy && !this.#isRevoked; failures += 1) {
+      await sleep(backoffMs(failures), undefined);
       try {
-        await this.#askToEnd();
+        await this.#sendRevoke();
       } catch (error) {
-        if (!mayPass(error)) break;
+        if (!isRetryable(error)) break;
       }
     }
     this.#isRetrying = false;
-    this.#forget();
+    this.#unregister();
   }
 
-  get #period(): number {
-    return (this.ttl * 1_000) / RENEWALS;
+  get #renewIntervalMs(): number {
+    return (this.ttl * 1_000) / RENEWALS_PER_TTL;
   }
 
-  #renewed(askedAt: number): void {
+  #recordRenewal(sentAt: number): void {
     this.#failures = 0;
-    this.#validUntil = askedAt + this.ttl * 1_000 * RELIABLE;
-    this.#renewAt = askedAt + this.#period;
-    this.#plan();
+    this.#validUntil = sentAt + this.ttl * 1_000 * SAFE_TTL_FRACTION;
+    this.#renewAt = sentAt + this.#renewIntervalMs;
+    this.#scheduleTimer();
   }
 
-  #plan(): void {
+  #scheduleTimer(): void {
     clearTimeout(this.#timer);
-    if (this.#isOver) return;
-    const at = this.#isRenewing ? this.#validUntil : Math.min(this.#renewAt, this.#validUntil);
-    const wait = Math.min(LONGEST, Math.max(0, at - performance.now()));
-    this.#timer = setTimeout(() => this.#due(), wait);
+    if (this.#isStopped) return;
+    const dueAt = this.#isRenewing ? this.#validUntil : Math.min(this.#renewAt, this.#validUntil);
+    const delayMs = Math.min(MAX_TIMER_DELAY_MS, Math.max(0, dueAt - performance.now()));
+    this.#timer = setTimeout(() => this.#onTimer(), delayMs);
   }
 
-  #due(): void {
+  #onTimer(): void {
     const now = performance.now();
     if (now >= this.#validUntil) {
-      const words = `lease ${this.id} could not be renewed for ${this.ttl} s`;
-      this.#lose(localError('LEASE_NOT_FOUND', words, { op: 'renew' }));
+      const message = `lease ${this.id} could not be renewed for ${this.ttl} s`;
+      this.#markLost(localError('LEASE_NOT_FOUND', message, { op: 'renew' }));
       return;
     }
     if (now >= this.#renewAt && !this.#isRenewing) void this.#renew(now);
-    this.#plan();
+    this.#scheduleTimer();
   }
 
-  async #renew(askedAt: number): Promise<void> {
+  async #renew(sentAt: number): Promise<void> {
     this.#isRenewing = true;
     // The timeout ends before the next renewal is due. If this node hangs, the next renewal goes to another one.
-    const timeout = Math.ceil(Math.max(SHORTEST, Math.min(this.#period, this.#validUntil - askedAt)));
+    const timeout = Math.ceil(
+      Math.max(MIN_RENEW_TIMEOUT_MS, Math.min(this.#renewIntervalMs, this.#validUntil - sentAt)),
+    );
     try {
       await this.#context.request('renew', { lease: this.id }, { timeout });
       this.#isRenewing = false;
-      if (!this.#isOver) this.#renewed(askedAt);
+      if (!this.#isStopped) this.#recordRenewal(sentAt);
     } catch (error) {
       this.#isRenewing = false;
-      const isGone = error instanceof ClientError && !error.retry && error.code !== 'SESSION_EXPIRED';
-      if (isGone) this.#lose(error);
+      const isPermanent = error instanceof ClientError && !error.retry && error.code !== 'SESSION_EXPIRED';
+      if (isPermanent) this.#markLost(error);
       else {
         this.#failures += 1;
         // The node may be cut off from the others.
         if (error instanceof ClientError && error.code === 'TIMEOUT') {
           this.#context.switchNode(`did not renew lease ${this.id} in time`);
         }
-        this.#renewAt = performance.now() + backOff(this.#failures);
-        this.#plan();
+        this.#renewAt = performance.now() + backoffMs(this.#failures);
+        this.#scheduleTimer();
       }
     }
   }
 
-  #lose(error: ClientError): void {
-    if (this.#isOver) return;
-    this.#end();
-    this.#forget();
-    this.#lost.abort(error);
+  #markLost(error: ClientError): void {
+    if (this.#isStopped) return;
+    this.#stopRenewing();
+    this.#unregister();
+    this.#lostController.abort(error);
   }
 
-  #end(): void {
+  #stopRenewing(): void {
     // A renewal may have been sent just now.
-    if (!this.#isOver) this.#until = Date.now() + this.ttl * 1_000 + ENDING;
-    this.#isOver = true;
-    this.#clusterReplaced.removeEventListener('abort', this.#replaced);
+    if (!this.#isStopped) this.#expiresBy = Date.now() + this.ttl * 1_000 + EXPIRY_MARGIN_MS;
+    this.#isStopped = true;
+    this.#clusterReplaced.removeEventListener('abort', this.#onClusterReplaced);
     clearTimeout(this.#timer);
   }
 }
 
 /** Writes a key with a lease of its own, which nobody renews. */
-export async function setForTime(
+export async function setWithTtl(
   context: ClientContext,
   fields: Fields,
   ttl: number,
   options: CallOptions,
 ): Promise<SetReply> {
   if (fields.lease !== undefined) {
-    const words = 'a key ends after a time or with a lease: give "ttl" or "lease", not both';
-    throw localError('BAD_REQUEST', words, { op: 'set' }, { field: 'ttl' });
+    const message = 'a key ends after a time or with a lease: give "ttl" or "lease", not both';
+    throw localError('BAD_REQUEST', message, { op: 'set' }, { field: 'ttl' });
   }
   const { timeout = context.timeout } = options;
   const deadline = performance.now() + timeout;
   const { lease } = (await context.request('grant', { ttl }, options)) as LeaseReply;
-  const left = Math.max(1, Math.ceil(deadline - performance.now()));
+  const remainingMs = Math.max(1, Math.ceil(deadline - performance.now()));
   try {
-    return (await context.request('set', { ...fields, lease }, { ...options, timeout: left })) as SetReply;
+    return (await context.request(
+      'set',
+      { ...fields, lease },
+      { ...options, timeout: remainingMs },
+    )) as SetReply;
   } catch (error) {
     // If the key may have been written, it ends with the lease.
     if ((error as ClientError).definite) context.request('revoke', { lease }).catch(() => {});
@@ -229,18 +235,18 @@ export async function setForTime(
 }
 
 /** Whether revoking a lease may succeed later. It is also repeated when the caller was interrupted. */
-function mayPass(error: unknown): error is ClientError {
+function isRetryable(error: unknown): error is ClientError {
   return error instanceof ClientError && (error.retry || !error.definite || error.name === 'AbortError');
 }
 
 /** The error for leases that could not be revoked. `until` is the time at which the last of them ends by itself. */
-export function notRevoked(until: number, cause?: ClientError): ClientError {
-  const time = new Date(until).toISOString();
-  const why = cause === undefined ? 'no node has confirmed it in time' : cause.message;
-  const end = `it ends by itself at ${time}, or later when the cluster does not work until then`;
-  const words = `what was held is not released yet: ${why}; ${end}`;
-  const circumstances = { op: 'revoke', address: cause?.address, cause };
-  return localError(cause?.code ?? 'TIMEOUT', words, circumstances, {
+export function notRevokedError(expiresBy: number, cause?: ClientError): ClientError {
+  const time = new Date(expiresBy).toISOString();
+  const reason = cause === undefined ? 'no node has confirmed it in time' : cause.message;
+  const expiryNote = `it ends by itself at ${time}, or later when the cluster does not work until then`;
+  const message = `what was held is not released yet: ${reason}; ${expiryNote}`;
+  const errorContext = { op: 'revoke', address: cause?.address, cause };
+  return localError(cause?.code ?? 'TIMEOUT', message, errorContext, {
     definite: false,
     retry: true,
     until: time,

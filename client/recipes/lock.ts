@@ -1,18 +1,24 @@
 import { hostname } from 'node:os';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
-import { LONGEST_TIMER } from '../../src/wire/limits.ts';
+import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { localError } from '../errors.ts';
 import type { CallOptions, KeepOptions, LockOptions } from '../options.ts';
 import type { Entry, PageReply, SetReply } from '../results.ts';
 import { clearTimeout, setTimeout } from '../timers.ts';
-import { anyOf, beginning, type ClientContext, interrupted, outlasting } from './context.ts';
+import {
+  anySignal,
+  type ClientContext,
+  interruptedError,
+  retryUntilAborted,
+  startWithRetry,
+} from './context.ts';
 import { Lease } from './lease.ts';
 import { watch } from './watch.ts';
 
-const LOCKS = '/locks/';
-const ELECTIONS = '/elections/';
+const LOCKS_PREFIX = '/locks/';
+const ELECTIONS_PREFIX = '/elections/';
 
 /** What locks and leaderships have in common. */
 interface Held {
@@ -67,9 +73,9 @@ export interface Leader {
 
 export async function lock(context: ClientContext, name: string, options: LockOptions = {}): Promise<Lock> {
   const { value = `${hostname()} ${process.pid}`, ...rest } = options;
-  const queue = new Queue(context, directoryOf(LOCKS, name));
-  const place = await turnIn(queue, `the lock ${excerpt(name)}`, value, rest);
-  return Object.assign(heldBy(place), { name, release: () => place.release() });
+  const queue = new LockQueue(context, queuePrefix(LOCKS_PREFIX, name));
+  const queueEntry = await waitForTurn(queue, `the lock ${excerpt(name)}`, value, rest);
+  return Object.assign(toHandle(queueEntry), { name, release: () => queueEntry.release() });
 }
 
 /**
@@ -82,11 +88,11 @@ export async function withLock<T>(
   work: (lock: Lock) => T | Promise<T>,
   options: LockOptions,
 ): Promise<T> {
-  const held = await lock(context, name, options);
+  const acquired = await lock(context, name, options);
   try {
-    return await work(held);
+    return await work(acquired);
   } finally {
-    await held[Symbol.asyncDispose]();
+    await acquired[Symbol.asyncDispose]();
   }
 }
 
@@ -95,49 +101,62 @@ export async function elect(
   name: string,
   value: string,
   options: KeepOptions = {},
-  timesOut = false,
+  failsOnTimeout = false,
 ): Promise<Leadership> {
-  const queue = new Queue(context, directoryOf(ELECTIONS, name));
-  const what = `the election ${excerpt(name)}`;
+  const queue = new LockQueue(context, queuePrefix(ELECTIONS_PREFIX, name));
+  const subject = `the election ${excerpt(name)}`;
   // A candidate has no limit for the wait. Options may be shared with those of a lock.
   const { wait: _, ...rest }: LockOptions = options;
-  const campaign = () => turnIn(queue, what, value, rest);
+  const campaign = () => waitForTurn(queue, subject, value, rest);
   // A standby that has reached the cluster once outlasts later outages.
-  const mayTimeOut = (): boolean => timesOut && !queue.hasEnqueued;
-  const place = await beginning(context, `a candidate in ${what}`, rest.signal, campaign, mayTimeOut);
-  return Object.assign(heldBy(place), { name, value, resign: () => place.release() });
+  const mayTimeOut = (): boolean => failsOnTimeout && !queue.hasEnqueued;
+  const queueEntry = await startWithRetry(
+    context,
+    `a candidate in ${subject}`,
+    rest.signal,
+    campaign,
+    mayTimeOut,
+  );
+  return Object.assign(toHandle(queueEntry), { name, value, resign: () => queueEntry.release() });
 }
 
 /** Waits until this client is the first in the queue. If the wait ends before, the error says who is the first. */
-async function turnIn(
-  queue: Queue,
-  what: string,
+async function waitForTurn(
+  queue: LockQueue,
+  subject: string,
   value: string,
   { wait, ...options }: Omit<LockOptions, 'value'>,
-): Promise<Place> {
+): Promise<QueueEntry> {
   if (wait !== undefined && !(wait >= 0))
     throw localError('BAD_REQUEST', `"wait" is a number of seconds, 0 or more`, { op: 'lock' });
-  const over = new AbortController();
-  const timer = wait ? setTimeout(() => over.abort(), Math.min(wait * 1_000, LONGEST_TIMER)) : undefined;
+  const waitController = new AbortController();
+  const timer = wait
+    ? setTimeout(() => waitController.abort(), Math.min(wait * 1_000, MAX_TIMER_MS))
+    : undefined;
   let holder: string | undefined;
   const onWait = (first: Leader) => {
     holder = first.value;
     options.onWait?.(first);
     // Without time to wait, the first answer decides.
-    if (wait === 0) over.abort();
+    if (wait === 0) waitController.abort();
   };
   const { signal } = options;
   try {
-    return await queue.enter(value, { ...options, onWait, signal: anyOf(signal, over.signal) });
+    return await queue.acquire(value, {
+      ...options,
+      onWait,
+      signal: anySignal(signal, waitController.signal),
+    });
   } catch (error) {
-    const held = holder === undefined ? '' : `: ${excerpt(holder)} has it`;
-    if (signal?.aborted) throw interrupted('lock', signal, `the wait for ${what} was interrupted${held}`);
-    if (!over.signal.aborted) throw error;
+    const holderNote = holder === undefined ? '' : `: ${excerpt(holder)} has it`;
+    if (signal?.aborted)
+      throw interruptedError('lock', signal, `the wait for ${subject} was interrupted${holderNote}`);
+    if (!waitController.signal.aborted) throw error;
     const details = { definite: true, retry: true, holder };
     if (holder === undefined)
-      throw localError('TIMEOUT', `no node granted ${what} within ${wait} s`, { op: 'lock' }, details);
-    const words = `${what} is not free${wait === 0 ? '' : `, and was not within ${wait} s`}${held}`;
-    throw localError('CONFLICT', words, { op: 'lock' }, details);
+      throw localError('TIMEOUT', `no node granted ${subject} within ${wait} s`, { op: 'lock' }, details);
+    const message = `${subject} is not free${wait === 0 ? '' : `, and was not within ${wait} s`}${holderNote}`;
+    throw localError('CONFLICT', message, { op: 'lock' }, details);
   } finally {
     clearTimeout(timer);
   }
@@ -148,7 +167,7 @@ export async function leader(
   name: string,
   options: CallOptions = {},
 ): Promise<Leader | null> {
-  const head = await new Queue(context, directoryOf(ELECTIONS, name)).head(options);
+  const head = await new LockQueue(context, queuePrefix(ELECTIONS_PREFIX, name)).currentHolder(options);
   return head === undefined ? null : holderOf(head);
 }
 
@@ -156,34 +175,34 @@ function holderOf({ value, key, create }: Entry): Leader {
   return { value: value ?? '', key, fence: create };
 }
 
-function directoryOf(root: string, name: string): string {
+function queuePrefix(root: string, name: string): string {
   if (name !== '') return `${root}${name}/`;
   throw localError('BAD_REQUEST', 'a lock or an election needs a name', { op: 'lock' });
 }
 
-function heldBy(place: Place): Held {
-  const { key, create } = place;
+function toHandle(queueEntry: QueueEntry): Held {
+  const { key, create } = queueEntry;
   return {
     key,
     fence: create,
     guard: { key, create },
-    lost: place.lost,
+    lost: queueEntry.lost,
     get isHeld() {
-      return place.isHeld;
+      return queueEntry.isHeld;
     },
-    [Symbol.asyncDispose]: () => place.release().catch(() => {}),
+    [Symbol.asyncDispose]: () => queueEntry.release().catch(() => {}),
   };
 }
 
 /** Seconds after which a place in the queue ends when its client is gone. */
-export const TTL = 10;
+export const DEFAULT_TTL_SECONDS = 10;
 
 /**
  * A queue of clients for one lock or election. Each client has a key with a lease. The client whose key was created
  * first is the holder, and the others follow in the order of their keys. The revision that created a key is greater
  * than that of every earlier holder, so it is the fencing token.
  */
-export class Queue {
+export class LockQueue {
   readonly #context: ClientContext;
   readonly #directory: string;
   #hasEnqueued = false;
@@ -200,24 +219,31 @@ export class Queue {
   }
 
   /** Waits until this client is the holder. If it loses its place in the queue, it starts again at the end. */
-  async enter(value: string, { ttl = TTL, signal, onWait }: Omit<LockOptions, 'value'>): Promise<Place> {
+  async acquire(
+    value: string,
+    { ttl = DEFAULT_TTL_SECONDS, signal, onWait }: Omit<LockOptions, 'value'>,
+  ): Promise<QueueEntry> {
     for (;;) {
-      const place = await this.#enqueue(value, ttl, signal);
-      if (place === undefined) continue;
+      const queueEntry = await this.#enqueue(value, ttl, signal);
+      if (queueEntry === undefined) continue;
       this.#hasEnqueued = true;
-      if (await this.#reaches(place, signal, onWait)) return place;
-      if (place.isReleased) throw localError('SHUTTING_DOWN', 'this client is closed', { op: 'lock' });
-      void place.release();
+      if (await this.#waitOrRelease(queueEntry, signal, onWait)) return queueEntry;
+      if (queueEntry.isReleased) throw localError('SHUTTING_DOWN', 'this client is closed', { op: 'lock' });
+      void queueEntry.release();
     }
   }
 
   /** The key of the holder. */
-  async head(options: CallOptions): Promise<Entry | undefined> {
-    return (await this.#neighbours({ since: 0 }, options)).places[0];
+  async currentHolder(options: CallOptions): Promise<Entry | undefined> {
+    return (await this.#listNeighbours({ since: 0 }, options)).places[0];
   }
 
   /** Adds a key at the end of the queue; undefined when its lease was lost meanwhile. */
-  async #enqueue(value: string, ttl: number, signal: AbortSignal | undefined): Promise<Place | undefined> {
+  async #enqueue(
+    value: string,
+    ttl: number,
+    signal: AbortSignal | undefined,
+  ): Promise<QueueEntry | undefined> {
     const lease = await Lease.grant(this.#context, ttl, signal && { signal });
     // The random key is unique, even in other clusters, so a guard that names it is valid only for this place. The
     // module is loaded here, since an import at the top would make every command start later.
@@ -225,50 +251,52 @@ export class Queue {
     const key = `${this.#directory}${randomInt(2 ** 47)}`;
     const fields = { key, value, lease: lease.id, if: { absent: true } };
     try {
-      const options = { signal: anyOf(signal, lease.lost) };
+      const options = { signal: anySignal(signal, lease.lost) };
       const { mod } = (await this.#context.request('set', fields, options)) as SetReply;
-      return new Place(this.#context, lease, key, mod);
+      return new QueueEntry(this.#context, lease, key, mod);
     } catch (error) {
-      letGo(lease);
-      if (signal?.aborted) throw interrupted('lock', signal);
+      revokeInBackground(lease);
+      if (signal?.aborted) throw interruptedError('lock', signal);
       if (!lease.lost.aborted) throw error;
       return undefined;
     }
   }
 
   /** Waits until a place is the first; false when the place is lost. */
-  async #reaches(
-    place: Place,
+  async #waitOrRelease(
+    queueEntry: QueueEntry,
     signal: AbortSignal | undefined,
     onWait: LockOptions['onWait'],
   ): Promise<boolean> {
     try {
-      return await this.#isTurn(place, anyOf(signal, place.lost), onWait);
+      return await this.#waitUntilFirst(queueEntry, anySignal(signal, queueEntry.lost), onWait);
     } catch (error) {
-      if (!signal?.aborted && place.lost.aborted) return false;
-      void place.release();
-      throw signal?.aborted ? interrupted('lock', signal) : error;
+      if (!signal?.aborted && queueEntry.lost.aborted) return false;
+      void queueEntry.release();
+      throw signal?.aborted ? interruptedError('lock', signal) : error;
     }
   }
 
-  async #isTurn(
-    { key, create }: Place,
+  async #waitUntilFirst(
+    { key, create }: QueueEntry,
     signal: AbortSignal,
     onWait: LockOptions['onWait'],
   ): Promise<boolean> {
     for (;;) {
-      const upToHere = { before: create + 1 };
-      const { places, rev } = await outlasting(signal, () => this.#neighbours(upToHere, { signal }));
-      const [own, before] = places;
-      if (own?.key !== key || own.create !== create) return false;
-      if (before === undefined) return true;
+      const upToOwnEntry = { before: create + 1 };
+      const { places, rev } = await retryUntilAborted(signal, () =>
+        this.#listNeighbours(upToOwnEntry, { signal }),
+      );
+      const [ownEntry, predecessor] = places;
+      if (ownEntry?.key !== key || ownEntry.create !== create) return false;
+      if (predecessor === undefined) return true;
       if (onWait !== undefined) {
-        const holder = await outlasting(signal, () => this.head({ signal }));
+        const holder = await retryUntilAborted(signal, () => this.currentHolder({ signal }));
         if (holder === undefined || holder.create >= create) continue;
         onWait(holderOf(holder));
       }
       // Each client watches only the place before its own. So when a holder leaves, one client wakes up, and not all.
-      await outlasting(signal, () => gone(this.#context, before, rev, signal));
+      await retryUntilAborted(signal, () => waitForRemoval(this.#context, predecessor, rev, signal));
     }
   }
 
@@ -276,32 +304,32 @@ export class Queue {
    * The latest two places before a revision, or the earliest two since then, and a revision that is not later than any of
    * them was read. The replies are as short for a queue of thousands as for one of two.
    */
-  async #neighbours(
-    where: { readonly since: number } | { readonly before: number },
+  async #listNeighbours(
+    bound: { readonly since: number } | { readonly before: number },
     options: CallOptions,
   ): Promise<{ places: Entry[]; rev: number }> {
     if (this.#context.clusterLevel < FEATURE_LEVEL.listByAge) {
-      const { entries, rev } = await this.#all(options);
-      if ('since' in where) return { places: entries.sort(byCreation), rev };
-      const earlier = entries.filter(({ create }) => create < where.before);
+      const { entries, rev } = await this.#listAll(options);
+      if ('since' in bound) return { places: entries.sort(byCreation), rev };
+      const earlier = entries.filter(({ create }) => create < bound.before);
       return { places: earlier.sort(byCreation).reverse(), rev };
     }
     const places: Entry[] = [];
-    let first: number | undefined;
-    for (let from = where; ; ) {
+    let firstRev: number | undefined;
+    for (let from = bound; ; ) {
       const fields = { prefix: this.#directory, depth: 1, values: true, limit: 2, ...from };
       const page = (await this.#context.request('list', fields, options)) as PageReply;
-      first ??= page.rev;
+      firstRev ??= page.rev;
       const { entries = [] } = page;
-      places.push(...entries.filter(isPlace));
+      places.push(...entries.filter(isQueueEntry));
       const last = entries.at(-1);
-      if (places.length >= 2 || page.next === null || last === undefined) return { places, rev: first };
+      if (places.length >= 2 || page.next === null || last === undefined) return { places, rev: firstRev };
       from = 'since' in from ? { since: last.create + 1 } : { before: last.create };
     }
   }
 
   /** All keys of the queue, and a revision that is not later than any of them was read. */
-  async #all(options: CallOptions): Promise<{ entries: Entry[]; rev: number }> {
+  async #listAll(options: CallOptions): Promise<{ entries: Entry[]; rev: number }> {
     const entries: Entry[] = [];
     let rev: number | undefined;
     let after: string | undefined;
@@ -309,7 +337,7 @@ export class Queue {
       const fields = { prefix: this.#directory, depth: 1, values: true, after };
       const page = (await this.#context.request('list', fields, options)) as PageReply;
       rev ??= page.rev;
-      for (const entry of page.entries ?? []) if (isPlace(entry)) entries.push(entry);
+      for (const entry of page.entries ?? []) if (isQueueEntry(entry)) entries.push(entry);
       after = page.next ?? undefined;
     } while (after !== undefined);
     return { entries, rev };
@@ -320,7 +348,7 @@ export class Queue {
  * Whether a key is a place in the queue. Deeper keys belong to other locks. Keys without a lease were written by hand
  * or copied, and are ignored, since nothing would ever remove them.
  */
-function isPlace({ value, lease }: Entry): boolean {
+function isQueueEntry({ value, lease }: Entry): boolean {
   return value !== null && lease !== undefined;
 }
 
@@ -329,23 +357,23 @@ function byCreation(a: Entry, b: Entry): number {
 }
 
 /** Resolves when a key that existed at a revision is removed, or no longer has a lease. */
-async function gone(
+async function waitForRemoval(
   context: ClientContext,
   { key, create }: Entry,
   rev: number,
   signal: AbortSignal,
 ): Promise<void> {
   for await (const update of watch(context, { key }, { from: rev + 1, signal })) {
-    const isGone =
+    const isRemoved =
       update.type === 'reset'
-        ? !update.entries.some(entry => entry.create === create && isPlace(entry))
+        ? !update.entries.some(entry => entry.create === create && isQueueEntry(entry))
         : update.events.some(event => event.type === 'remove' || event.lease === undefined);
-    if (isGone) return;
+    if (isRemoved) return;
   }
 }
 
 /** Revokes a lease without waiting. If that fails, the lease goes on trying, or ends by itself. */
-function letGo(lease: Lease): void {
+function revokeInBackground(lease: Lease): void {
   lease.revoke().catch(() => {});
 }
 
@@ -353,14 +381,14 @@ function letGo(lease: Lease): void {
  * A place in a queue, while the client waits and while it is the holder. It is a key with a lease. Another client may
  * remove the key or revoke the lease. A watch of the key notices that at once.
  */
-export class Place {
+export class QueueEntry {
   readonly key: string;
   /** The revision that created the key. */
   readonly create: number;
   readonly #lease: Lease;
-  readonly #lost = new AbortController();
-  readonly #stop = new AbortController();
-  readonly #forget: () => void;
+  readonly #lostController = new AbortController();
+  readonly #stopController = new AbortController();
+  readonly #unregister: () => void;
   #isReleased = false;
 
   constructor(context: ClientContext, lease: Lease, key: string, create: number) {
@@ -368,34 +396,36 @@ export class Place {
     this.create = create;
     this.#lease = lease;
     // The client closes the place itself, before its lease. Otherwise the end of the lease would count as a loss.
-    this.#forget = context.endOnClose(() => this.release());
-    lease.lost.addEventListener('abort', () => this.#lose(lease.lost.reason));
-    if (lease.lost.aborted) this.#lose(lease.lost.reason);
-    else void this.#guard(context);
+    this.#unregister = context.endOnClose(() => this.release());
+    lease.lost.addEventListener('abort', () => this.#markLost(lease.lost.reason));
+    if (lease.lost.aborted) this.#markLost(lease.lost.reason);
+    else void this.#watchOwnKey(context);
   }
 
-  async #guard(context: ClientContext): Promise<void> {
+  async #watchOwnKey(context: ClientContext): Promise<void> {
     const { key, create } = this;
-    const { signal } = this.#stop;
+    const { signal } = this.#stopController;
     try {
-      await outlasting(signal, () => gone(context, { key, create } as Entry, create, signal));
+      await retryUntilAborted(signal, () =>
+        waitForRemoval(context, { key, create } as Entry, create, signal),
+      );
     } catch {
       // The watch has ended. A loss is then noticed through the lease.
       return;
     }
-    letGo(this.#lease);
-    this.#lose(new Error(`${key} was removed, or taken out of its lease`));
+    revokeInBackground(this.#lease);
+    this.#markLost(new Error(`${key} was removed, or taken out of its lease`));
   }
 
-  #lose(reason: unknown): void {
-    if (this.#isReleased || this.#lost.signal.aborted) return;
-    this.#stop.abort();
-    this.#forget();
-    this.#lost.abort(reason);
+  #markLost(reason: unknown): void {
+    if (this.#isReleased || this.#lostController.signal.aborted) return;
+    this.#stopController.abort();
+    this.#unregister();
+    this.#lostController.abort(reason);
   }
 
   get lost(): AbortSignal {
-    return this.#lost.signal;
+    return this.#lostController.signal;
   }
 
   get isReleased(): boolean {
@@ -403,15 +433,15 @@ export class Place {
   }
 
   get isHeld(): boolean {
-    return !this.#isReleased && !this.#lost.signal.aborted && this.#lease.isHeld;
+    return !this.#isReleased && !this.#lostController.signal.aborted && this.#lease.isHeld;
   }
 
   /** Rejects as the `revoke` of its lease does. */
   release(): Promise<void> {
     this.#isReleased = true;
-    this.#stop.abort();
-    this.#forget();
+    this.#stopController.abort();
+    this.#unregister();
     // A lost place need not be released.
-    return this.#lost.signal.aborted ? Promise.resolve() : this.#lease.revoke();
+    return this.#lostController.signal.aborted ? Promise.resolve() : this.#lease.revoke();
   }
 }

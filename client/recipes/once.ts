@@ -3,17 +3,17 @@ import { excerpt } from '../../src/wire/text.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { OnceOptions } from '../options.ts';
 import type { GetReply, LeaseReply } from '../results.ts';
-import { beginning, type ClientContext, outlasting } from './context.ts';
-import { inTurn, type Turn } from './lead.ts';
+import { type ClientContext, retryUntilAborted, startWithRetry } from './context.ts';
+import { runWhileHolding, type Turn } from './lead.ts';
 import { lock } from './lock.ts';
 
 /** Seconds for which the cluster remembers that work is done: a day. */
-const KEEP = 86_400;
+const DEFAULT_KEEP_SECONDS = 86_400;
 /** How often work may begin. */
-const ATTEMPTS = 3;
+const DEFAULT_MAX_ATTEMPTS = 3;
 
 /** The value of a record whose work is not done. Any other value, also one written by hand, says that it is. */
-const ATTEMPT = /^attempt (\d+) /;
+const ATTEMPT_PATTERN = /^attempt (\d+) /;
 
 /**
  * Does work once among all instances that call this with the same name and id. True if this instance has done it.
@@ -27,63 +27,73 @@ export async function once(
   name: string,
   id: string,
   work: (turn: Turn) => unknown,
-  { keep = KEEP, attempts = ATTEMPTS, signal, ttl }: OnceOptions,
+  { keep = DEFAULT_KEEP_SECONDS, attempts = DEFAULT_MAX_ATTEMPTS, signal, ttl }: OnceOptions,
 ): Promise<boolean> {
-  if (name === '' || id === '') refuse('once needs the name of the work and an id of the run');
+  if (name === '' || id === '') rejectOption('once needs the name of the work and an id of the run');
   for (const [option, value] of Object.entries({ keep, attempts }))
-    if (!(Number.isSafeInteger(value) && value > 0)) refuse(`"${option}" is an integer, 1 or more`);
+    if (!(Number.isSafeInteger(value) && value > 0)) rejectOption(`"${option}" is an integer, 1 or more`);
   const path = `once/${name}/${id}`;
-  const self = `${hostname()} ${process.pid}`;
+  const processName = `${hostname()} ${process.pid}`;
   const record = new WorkRecord(context, `/${path}`, keep);
-  const begin = <T>(step: () => Promise<T>) => beginning(context, `the work ${excerpt(path)}`, signal, step);
+  const withStartRetry = <T>(step: () => Promise<T>) =>
+    startWithRetry(context, `the work ${excerpt(path)}`, signal, step);
   // Most instances that come late need no lock.
-  if (isDone(await begin(() => record.read(signal)))) return false;
+  if (isDone(await withStartRetry(() => record.read(signal)))) return false;
   /** The work has ended here. After a loss of the lock, only the record is missing. */
   let hasWorked = false;
-  return inTurn(
+  return runWhileHolding(
     context,
     signal,
-    () => begin(() => lock(context, path, { ...(signal && { signal }), ...(ttl !== undefined && { ttl }) })),
+    () =>
+      withStartRetry(() =>
+        lock(context, path, { ...(signal && { signal }), ...(ttl !== undefined && { ttl }) }),
+      ),
     async turn => {
-      const value = await outlasting(turn.signal, () => record.read());
+      const value = await retryUntilAborted(turn.signal, () => record.read());
       if (isDone(value)) return hasWorked;
       if (!hasWorked) {
-        const begun = Number(ATTEMPT.exec(value ?? '')?.[1] ?? 0);
-        if (begun >= attempts) throw givenUp(path, begun, value);
-        await outlasting(turn.signal, () => record.write(`attempt ${begun + 1} by ${self}`, turn));
+        const startedAttempts = Number(ATTEMPT_PATTERN.exec(value ?? '')?.[1] ?? 0);
+        if (startedAttempts >= attempts) throw attemptsExhaustedError(path, startedAttempts, value);
+        await retryUntilAborted(turn.signal, () =>
+          record.write(`attempt ${startedAttempts + 1} by ${processName}`, turn),
+        );
         await work(turn);
         hasWorked = true;
       }
-      await outlasting(turn.signal, () => record.write(`done by ${self}`, turn));
+      await retryUntilAborted(turn.signal, () => record.write(`done by ${processName}`, turn));
       return true;
     },
   );
 }
 
-function refuse(words: string): never {
-  throw localError('BAD_REQUEST', words, { op: 'once' });
+function rejectOption(message: string): never {
+  throw localError('BAD_REQUEST', message, { op: 'once' });
 }
 
 function isDone(value: string | null): boolean {
-  return value !== null && !ATTEMPT.test(value);
+  return value !== null && !ATTEMPT_PATTERN.test(value);
 }
 
-function givenUp(path: string, begun: number, last: string | null): ClientError {
-  const words = `${path} has begun ${begun} times and was never done (${last}): correct the work, and remove the key /${path} to try again`;
-  return localError('CONFLICT', words, { op: 'once' }, { definite: true, retry: false });
+function attemptsExhaustedError(
+  path: string,
+  startedAttempts: number,
+  lastRecord: string | null,
+): ClientError {
+  const message = `${path} has begun ${startedAttempts} times and was never done (${lastRecord}): correct the work, and remove the key /${path} to try again`;
+  return localError('CONFLICT', message, { op: 'once' }, { definite: true, retry: false });
 }
 
 /** The key that says how far the work is. It has a lease, so that the cluster removes it in the end. */
 class WorkRecord {
   readonly #context: ClientContext;
   readonly #key: string;
-  readonly #keep: number;
+  readonly #keepSeconds: number;
   #lease: number | undefined;
 
   constructor(context: ClientContext, key: string, keep: number) {
     this.#context = context;
     this.#key = key;
-    this.#keep = keep;
+    this.#keepSeconds = keep;
   }
 
   async read(signal?: AbortSignal): Promise<string | null> {
@@ -95,13 +105,13 @@ class WorkRecord {
 
   /** Writes the value, unless the lock is lost. From now on, the cluster keeps it for the whole time. */
   async write(value: string, { guard }: Turn): Promise<void> {
-    const lease = (await this.#renewed()) ?? (await this.#granted());
+    const lease = (await this.#tryRenewLease()) ?? (await this.#grantLease());
     this.#lease = lease;
     await this.#context.request('set', { key: this.#key, value, lease, if: guard });
   }
 
   /** The lease of the last write, if it has not ended. */
-  async #renewed(): Promise<number | undefined> {
+  async #tryRenewLease(): Promise<number | undefined> {
     if (this.#lease === undefined) return undefined;
     try {
       return ((await this.#context.request('renew', { lease: this.#lease })) as LeaseReply).lease;
@@ -111,7 +121,7 @@ class WorkRecord {
     }
   }
 
-  async #granted(): Promise<number> {
-    return ((await this.#context.request('grant', { ttl: this.#keep })) as LeaseReply).lease;
+  async #grantLease(): Promise<number> {
+    return ((await this.#context.request('grant', { ttl: this.#keepSeconds })) as LeaseReply).lease;
   }
 }

@@ -1,15 +1,15 @@
 import { excerpt } from '../../src/wire/text.ts';
-import { backOff } from '../back-off.ts';
-import { ClientError, isOutOfRoom, localError } from '../errors.ts';
+import { backoffMs } from '../backoff.ts';
+import { ClientError, isQuotaExceeded, localError } from '../errors.ts';
 import type { CallOptions, KeepOptions } from '../options.ts';
 import type { Entry, PageReply, SetReply, WatchUpdate } from '../results.ts';
 import { Cached } from './cached.ts';
-import { anyOf, beginning, type ClientContext, sleep } from './context.ts';
+import { anySignal, type ClientContext, sleep, startWithRetry } from './context.ts';
 import { Lease } from './lease.ts';
-import { TTL } from './lock.ts';
+import { DEFAULT_TTL_SECONDS } from './lock.ts';
 import { watch } from './watch.ts';
 
-const SERVICES = '/services/';
+const SERVICES_PREFIX = '/services/';
 
 /** One instance of a service. */
 export interface Instance {
@@ -29,9 +29,9 @@ export class Services {
   readonly service: string;
   readonly #cache: Cached;
 
-  constructor(context: ClientContext, service: string, timesOut = false) {
+  constructor(context: ClientContext, service: string, failsOnTimeout = false) {
     this.service = service;
-    this.#cache = new Cached(context, directoryOf(service), timesOut);
+    this.#cache = new Cached(context, servicePrefix(service), failsOnTimeout);
   }
 
   /** Resolves when the list is loaded. Rejects as `ready` of a cache does. */
@@ -75,8 +75,8 @@ export class Services {
   }
 }
 
-function directoryOf(service: string): string {
-  if (service !== '') return `${SERVICES}${service}/`;
+function servicePrefix(service: string): string {
+  if (service !== '') return `${SERVICES_PREFIX}${service}/`;
   throw localError('BAD_REQUEST', 'a service needs a name', { op: 'set' });
 }
 
@@ -88,11 +88,11 @@ export async function countInstances(
   const counts = new Map<string, number>();
   let after: string | undefined;
   do {
-    const fields = { prefix: SERVICES, values: true, after };
+    const fields = { prefix: SERVICES_PREFIX, values: true, after };
     const page = (await context.request('list', fields, options)) as PageReply;
     for (const entry of page.entries ?? []) {
       const directory = entry.key.slice(0, entry.key.lastIndexOf('/') + 1);
-      const service = directory.slice(SERVICES.length, -1);
+      const service = directory.slice(SERVICES_PREFIX.length, -1);
       if (service === '' || instanceOf(directory, entry).length === 0) continue;
       counts.set(service, (counts.get(service) ?? 0) + 1);
     }
@@ -102,8 +102,8 @@ export async function countInstances(
 }
 
 /** The key of an instance. */
-export function keyOf(service: string, id: string): string {
-  if (id !== '' && !id.includes('/')) return `${directoryOf(service)}${id}`;
+export function instanceKey(service: string, id: string): string {
+  if (id !== '' && !id.includes('/')) return `${servicePrefix(service)}${id}`;
   throw localError('BAD_REQUEST', 'the id of an instance must not be empty, nor have a /', { op: 'set' });
 }
 
@@ -111,12 +111,12 @@ export function keyOf(service: string, id: string): string {
 function instanceOf(directory: string, { key, value, lease }: Entry): Instance[] {
   const id = key.slice(directory.length);
   if (id.includes('/') || lease === undefined) return [];
-  const written = readInstance(id, value);
-  return written === undefined ? [] : [written];
+  const instance = parseInstance(id, value);
+  return instance === undefined ? [] : [instance];
 }
 
 /** Reads an instance from its value; undefined when the value has another format. */
-function readInstance(id: string, value: string | null | undefined): Instance | undefined {
+function parseInstance(id: string, value: string | null | undefined): Instance | undefined {
   try {
     const { address, meta } = JSON.parse(value ?? '') as Partial<Instance>;
     return typeof address === 'string' ? { id, address, ...(meta !== undefined && { meta }) } : undefined;
@@ -126,10 +126,10 @@ function readInstance(id: string, value: string | null | undefined): Instance | 
 }
 
 /** Errors after which a new attempt can succeed: the lease has ended, or belonged to another cluster. */
-const MAY_PASS: ReadonlySet<string> = new Set(['LEASE_NOT_FOUND', 'CLUSTER_MISMATCH']);
+const RETRYABLE_CODES: ReadonlySet<string> = new Set(['LEASE_NOT_FOUND', 'CLUSTER_MISMATCH']);
 
 /** The known content of the key of an instance. */
-interface Holding {
+interface KeyState {
   readonly mod: number;
   readonly lease: number | undefined;
   readonly value: string;
@@ -145,18 +145,18 @@ export class Registration {
   readonly instance: Instance;
   readonly #context: ClientContext;
   readonly #ttl: number;
-  readonly #stop = new AbortController();
-  readonly #forget: () => void;
+  readonly #stopController = new AbortController();
+  readonly #unregister: () => void;
   readonly #listeners = new Set<() => void>();
   /** Every lease under which this process may have written the key. */
   readonly #leases = new Set<number>();
   #lease: Lease | undefined;
   #clusterReplaced: AbortSignal;
   /** The content of the key at the latest revision that is known. */
-  #holding: Holding | undefined;
+  #keyState: KeyState | undefined;
   #rev = 0;
-  #told = '';
-  #isSettling = false;
+  #lastNotifiedState = '';
+  #isReconciling = false;
   #failure: Error | undefined;
 
   private constructor(context: ClientContext, service: string, instance: Instance, ttl: number) {
@@ -165,58 +165,58 @@ export class Registration {
     this.#context = context;
     this.#ttl = ttl;
     this.#clusterReplaced = context.clusterReplaced;
-    this.#forget = context.endOnClose(() => this.withdraw());
+    this.#unregister = context.endOnClose(() => this.withdraw());
   }
 
   static async register(
     context: ClientContext,
     service: string,
     { id, address, meta }: Instance,
-    { ttl = TTL, signal }: KeepOptions = {},
-    timesOut = false,
+    { ttl = DEFAULT_TTL_SECONDS, signal }: KeepOptions = {},
+    failsOnTimeout = false,
   ): Promise<Registration> {
     const instance = { id, address, ...(meta !== undefined && { meta }) };
-    keyOf(service, id);
+    instanceKey(service, id);
     const registration = new Registration(context, service, instance, ttl);
     try {
       // A new registration replaces an existing one: it may be the same program after a restart, whose old lease is
       // still valid.
-      const stopped = anyOf(signal, registration.#stop.signal);
-      const what = `the registration of ${excerpt(`${service}/${id}`)}`;
-      await beginning(
+      const stopSignal = anySignal(signal, registration.#stopController.signal);
+      const subject = `the registration of ${excerpt(`${service}/${id}`)}`;
+      await startWithRetry(
         context,
-        what,
-        stopped,
-        () => registration.#enter({}, stopped),
-        () => timesOut,
+        subject,
+        stopSignal,
+        () => registration.#writeKey({}, stopSignal),
+        () => failsOnTimeout,
       );
     } catch (error) {
-      const isClosed = registration.#stop.signal.aborted && signal?.aborted !== true;
+      const isClosed = registration.#stopController.signal.aborted && signal?.aborted !== true;
       void registration.withdraw();
       if (!isClosed) throw error;
       throw localError('SHUTTING_DOWN', 'this client is closed', { op: 'set' }, { retry: false });
     }
-    void registration.#follow();
+    void registration.#watchKey();
     return registration;
   }
 
   /** The key of the instance. */
   get key(): string {
-    return keyOf(this.service, this.instance.id);
+    return instanceKey(this.service, this.instance.id);
   }
 
   /** Whether other clients can find the instance now, as far as this process knows. */
   get isThere(): boolean {
-    const isOwn = this.#holding !== undefined && this.#holding.lease === this.#lease?.id;
-    return isOwn && this.#lease?.isHeld === true && !this.#stop.signal.aborted;
+    const isOwn = this.#keyState !== undefined && this.#keyState.lease === this.#lease?.id;
+    return isOwn && this.#lease?.isHeld === true && !this.#stopController.signal.aborted;
   }
 
   /** The instance that another process registered under the same id, while it is registered. */
   get successor(): Instance | undefined {
     const { id } = this.instance;
     // A key without a lease was written by hand, and does not count.
-    if (this.#holding?.lease === undefined || this.#isOwn(this.#holding)) return undefined;
-    return readInstance(id, this.#holding.value) ?? { id, address: this.#holding.value };
+    if (this.#keyState?.lease === undefined || this.#hasOwnLease(this.#keyState)) return undefined;
+    return parseInstance(id, this.#keyState.value) ?? { id, address: this.#keyState.value };
   }
 
   /** The error with which a node refused the registration for good; undefined otherwise. */
@@ -238,8 +238,8 @@ export class Registration {
    */
   withdraw(): Promise<void> {
     this.#listeners.clear();
-    this.#stop.abort();
-    this.#forget();
+    this.#stopController.abort();
+    this.#unregister();
     return this.#lease?.revoke() ?? Promise.resolve();
   }
 
@@ -248,124 +248,130 @@ export class Registration {
     return this.withdraw().catch(() => {});
   }
 
-  #isOwn({ lease }: Holding): boolean {
+  #hasOwnLease({ lease }: KeyState): boolean {
     return lease !== undefined && this.#leases.has(lease);
   }
 
   /** Another cluster answers now: forgets what the earlier one has said. */
-  #checkCluster(): void {
+  #resetIfClusterReplaced(): void {
     if (!this.#clusterReplaced.aborted) return;
     this.#clusterReplaced = this.#context.clusterReplaced;
     this.#leases.clear();
-    this.#holding = undefined;
+    this.#keyState = undefined;
     this.#rev = 0;
   }
 
   /** Writes the key with a valid lease, if a condition holds. */
-  async #enter(condition: object, signal: AbortSignal): Promise<void> {
-    const lease = this.#lease?.isHeld === true ? this.#lease : await this.#grant(signal);
+  async #writeKey(condition: object, signal: AbortSignal): Promise<void> {
+    const lease = this.#lease?.isHeld === true ? this.#lease : await this.#grantLease(signal);
     const { address, meta } = this.instance;
     const value = JSON.stringify({ address, meta });
     const fields = { key: this.key, value, lease: lease.id, ...condition };
     const { mod } = (await this.#context.request('set', fields, { signal })) as SetReply;
     this.#failure = undefined;
-    if (mod > this.#rev) this.#holds({ mod, lease: lease.id, value }, mod);
+    if (mod > this.#rev) this.#setKeyState({ mod, lease: lease.id, value }, mod);
   }
 
-  async #grant(signal: AbortSignal): Promise<Lease> {
+  async #grantLease(signal: AbortSignal): Promise<Lease> {
     const lease = await Lease.grant(this.#context, this.#ttl, { signal });
     this.#lease = lease;
     this.#leases.add(lease.id);
     lease.lost.addEventListener('abort', () => {
-      this.#tell();
-      void this.#settle();
+      this.#notifyIfChanged();
+      void this.#reconcile();
     });
-    if (this.#stop.signal.aborted) await lease.revoke().catch(() => {});
+    if (this.#stopController.signal.aborted) await lease.revoke().catch(() => {});
     return lease;
   }
 
   /** Watches the key. */
-  async #follow(): Promise<void> {
-    const { signal } = this.#stop;
+  async #watchKey(): Promise<void> {
+    const { signal } = this.#stopController;
     for (let failures = 1; !signal.aborted; failures += 1) {
       try {
         for await (const update of watch(this.#context, { key: this.key }, { initial: true, signal })) {
           failures = 0;
-          this.#heard(update);
+          this.#handleUpdate(update);
         }
       } catch (error) {
-        if (!this.#mayPass(error)) return;
-        await sleep(backOff(failures), signal);
+        if (!this.#shouldRetry(error)) return;
+        await sleep(backoffMs(failures), signal);
       }
     }
   }
 
-  #heard(update: WatchUpdate): void {
-    this.#checkCluster();
+  #handleUpdate(update: WatchUpdate): void {
+    this.#resetIfClusterReplaced();
     if (update.type === 'reset') {
       const [entry] = update.entries;
-      this.#holds(entry && { mod: entry.mod, lease: entry.lease, value: entry.value ?? '' }, update.rev);
+      this.#setKeyState(
+        entry && { mod: entry.mod, lease: entry.lease, value: entry.value ?? '' },
+        update.rev,
+      );
     } else if (update.rev > this.#rev) {
       const event = update.events.at(-1);
-      if (event?.type === 'set') this.#holds(event as Holding, update.rev);
-      else this.#holds(undefined, update.rev);
+      if (event?.type === 'set') this.#setKeyState(event as KeyState, update.rev);
+      else this.#setKeyState(undefined, update.rev);
     }
-    void this.#settle();
+    void this.#reconcile();
   }
 
-  #holds(holding: Holding | undefined, rev: number): void {
-    this.#holding = holding;
+  #setKeyState(keyState: KeyState | undefined, rev: number): void {
+    this.#keyState = keyState;
     this.#rev = rev;
     // A removed key is written again at once. Only the result of that is reported.
-    if (holding !== undefined) this.#tell();
+    if (keyState !== undefined) this.#notifyIfChanged();
   }
 
   /** Registers the instance again, while neither it nor a successor is registered. */
-  async #settle(): Promise<void> {
-    if (this.#isSettling) return;
-    this.#isSettling = true;
-    const { signal } = this.#stop;
+  async #reconcile(): Promise<void> {
+    if (this.#isReconciling) return;
+    this.#isReconciling = true;
+    const { signal } = this.#stopController;
     for (let failures = 0; !signal.aborted && !this.isThere && this.successor === undefined; ) {
-      this.#checkCluster();
+      this.#resetIfClusterReplaced();
       const rev = this.#rev;
-      const { mod } = this.#holding ?? {};
+      const { mod } = this.#keyState ?? {};
       try {
-        await this.#enter({ if: mod === undefined ? { absent: true } : { mod } }, signal);
+        await this.#writeKey({ if: mod === undefined ? { absent: true } : { mod } }, signal);
       } catch (error) {
         const code = error instanceof ClientError ? error.code : undefined;
         if (code === 'LEASE_NOT_FOUND') this.#lease?.revoke().catch(() => {});
         if (code === 'CONFLICT') {
           // The key has changed, and the watch will report it. Then this method is called again.
           if (this.#rev === rev) break;
-        } else if (!this.#mayPass(error)) break;
+        } else if (!this.#shouldRetry(error)) break;
         else {
-          this.#tell();
+          this.#notifyIfChanged();
           failures += 1;
-          await sleep(backOff(failures), signal);
+          await sleep(backoffMs(failures), signal);
         }
       }
     }
-    this.#isSettling = false;
+    this.#isReconciling = false;
   }
 
   /**
    * Whether to try again after an error. A permanent refusal ends the registration. A limit of the user does not, since the
    * lost lease may still count.
    */
-  #mayPass(error: unknown): boolean {
-    if (this.#stop.signal.aborted) return false;
-    if (error instanceof ClientError && (error.retry || isOutOfRoom(error) || MAY_PASS.has(error.code)))
+  #shouldRetry(error: unknown): boolean {
+    if (this.#stopController.signal.aborted) return false;
+    if (
+      error instanceof ClientError &&
+      (error.retry || isQuotaExceeded(error) || RETRYABLE_CODES.has(error.code))
+    )
       return true;
     this.#failure = error as Error;
-    this.#tell();
+    this.#notifyIfChanged();
     return false;
   }
 
-  #tell(): void {
+  #notifyIfChanged(): void {
     const { isThere, successor, failure } = this;
-    const told = JSON.stringify([isThere, successor?.address, failure?.message]);
-    if (told === this.#told) return;
-    this.#told = told;
+    const state = JSON.stringify([isThere, successor?.address, failure?.message]);
+    if (state === this.#lastNotifiedState) return;
+    this.#lastNotifiedState = state;
     for (const listener of this.#listeners) listener();
   }
 }

@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { excerpt } from '../../src/wire/text.ts';
 import { localError } from '../errors.ts';
 import { type CacheChange, Cached } from './cached.ts';
-import { type ClientContext, tell, warn } from './context.ts';
+import { type ClientContext, notifyListeners, warn } from './context.ts';
 
 /**
  * A validator of the Standard Schema kind (https://standardschema.dev), such as a schema of zod, valibot or arktype. This
@@ -75,32 +75,34 @@ export function settings<Values extends object>(
   const listeners = new Set<(changes: readonly SettingChange<Values>[]) => void>();
   const cache = new Cached(context, directory);
   const current: Record<string, unknown> = {};
-  const put = (name: string, value: unknown) =>
+  const defineSetting = (name: string, value: unknown) =>
     Object.defineProperty(current, name, { value, enumerable: true, configurable: true });
-  for (const [name, value] of Object.entries(defaults)) put(name, value);
+  for (const [name, value] of Object.entries(defaults)) defineSetting(name, value);
 
-  const apply = (changes: readonly CacheChange[]) => {
+  const applyChanges = (changes: readonly CacheChange[]) => {
     const changed: { name: string; value: unknown; before: unknown }[] = [];
     const problems: SettingProblem[] = [];
     for (const { key, entry } of changes) {
       const name = key.slice(directory.length);
       if (!Object.hasOwn(defaults, name)) continue;
-      const usual = (defaults as Readonly<Record<string, unknown>>)[name];
+      const defaultValue = (defaults as Readonly<Record<string, unknown>>)[name];
       const before = current[name];
       const text = entry?.value ?? undefined;
-      const read = text === undefined ? { value: usual } : readSetting(text, usual, validators[name]);
-      if ('problem' in read) {
-        const message = `${excerpt(key)} ${read.problem}: the setting keeps its last value`;
+      const parsed =
+        text === undefined ? { value: defaultValue } : readSetting(text, defaultValue, validators[name]);
+      if ('problem' in parsed) {
+        const message = `${excerpt(key)} ${parsed.problem}: the setting keeps its last value`;
         problems.push({ name, key, message });
-      } else if (!isDeepStrictEqual(read.value, before)) {
-        put(name, read.value);
-        changed.push({ name, value: read.value, before });
+      } else if (!isDeepStrictEqual(parsed.value, before)) {
+        defineSetting(name, parsed.value);
+        changed.push({ name, value: parsed.value, before });
       }
     }
-    if (changed.length > 0) tell(listeners, changed as unknown as readonly SettingChange<Values>[]);
-    for (const problem of problems) tell([onInvalid], problem);
+    if (changed.length > 0)
+      notifyListeners(listeners, changed as unknown as readonly SettingChange<Values>[]);
+    for (const problem of problems) notifyListeners([onInvalid], problem);
   };
-  cache.onChange(apply);
+  cache.onChange(applyChanges);
 
   return Object.defineProperties(current, {
     $ready: { value: cache.ready },
@@ -117,22 +119,24 @@ export function settings<Values extends object>(
 
 /** Refuses a default that says nothing about the text of its key. */
 function checkDefault(name: string, value: unknown): void {
-  const refuse = (words: string) => {
+  const rejectDefault = (message: string) => {
     throw localError(
       'BAD_REQUEST',
-      `the setting ${excerpt(name)} ${words}`,
+      `the setting ${excerpt(name)} ${message}`,
       { op: 'watch' },
       { field: name },
     );
   };
-  if (name.startsWith('$')) refuse('needs a name that does not begin with $');
+  if (name.startsWith('$')) rejectDefault('needs a name that does not begin with $');
   if (['bigint', 'function', 'symbol'].includes(typeof value))
-    refuse(`has a ${typeof value} as its default: use a text, a number, a boolean, or what JSON can express`);
+    rejectDefault(
+      `has a ${typeof value} as its default: use a text, a number, a boolean, or what JSON can express`,
+    );
 }
 
-type Reading = { readonly value: unknown } | { readonly problem: string };
+type ParseResult = { readonly value: unknown } | { readonly problem: string };
 
-const WORDS: ReadonlyMap<string, boolean> = new Map([
+const BOOLEAN_WORDS: ReadonlyMap<string, boolean> = new Map([
   ['true', true],
   ['yes', true],
   ['on', true],
@@ -144,11 +148,15 @@ const WORDS: ReadonlyMap<string, boolean> = new Map([
 ]);
 
 /** Reads the text of a key as a value of the same kind as the default, and has it checked. */
-function readSetting(text: string, usual: unknown, validator: Validator<unknown> | undefined): Reading {
-  const read = parse(text, usual);
-  if ('problem' in read || validator === undefined) return read;
+function readSetting(
+  text: string,
+  defaultValue: unknown,
+  validator: Validator<unknown> | undefined,
+): ParseResult {
+  const parsed = parseLikeDefault(text, defaultValue);
+  if ('problem' in parsed || validator === undefined) return parsed;
   try {
-    const result = validator['~standard'].validate(read.value);
+    const result = validator['~standard'].validate(parsed.value);
     if (result instanceof Promise) {
       result.catch(() => {});
       return { problem: 'cannot be checked: its validator is asynchronous, and must not be' };
@@ -160,15 +168,15 @@ function readSetting(text: string, usual: unknown, validator: Validator<unknown>
   }
 }
 
-function parse(text: string, usual: unknown): Reading {
-  if (typeof usual === 'string') return { value: text };
-  const word = text.trim();
-  if (typeof usual === 'number') {
-    const value = Number(word);
-    return word !== '' && Number.isFinite(value) ? { value } : { problem: 'is not a number' };
+function parseLikeDefault(text: string, defaultValue: unknown): ParseResult {
+  if (typeof defaultValue === 'string') return { value: text };
+  const trimmed = text.trim();
+  if (typeof defaultValue === 'number') {
+    const value = Number(trimmed);
+    return trimmed !== '' && Number.isFinite(value) ? { value } : { problem: 'is not a number' };
   }
-  if (typeof usual === 'boolean') {
-    const value = WORDS.get(word.toLowerCase());
+  if (typeof defaultValue === 'boolean') {
+    const value = BOOLEAN_WORDS.get(trimmed.toLowerCase());
     return value === undefined ? { problem: 'is neither true nor false' } : { value };
   }
   let value: unknown;
@@ -178,13 +186,20 @@ function parse(text: string, usual: unknown): Reading {
     return { problem: 'is not JSON' };
   }
   // Without a validator, at least the kind is right. A default that is null says nothing about it.
-  const kind = kindOf(usual);
-  return kind === 'null' || kindOf(value) === kind ? { value } : { problem: `is not ${ARTICLES[kind]}` };
+  const kind = kindOf(defaultValue);
+  return kind === 'null' || kindOf(value) === kind
+    ? { value }
+    : { problem: `is not ${KIND_DESCRIPTIONS[kind]}` };
 }
 
-const ARTICLES = { array: 'a JSON array', object: 'a JSON object', null: 'null', other: 'of the right kind' };
+const KIND_DESCRIPTIONS = {
+  array: 'a JSON array',
+  object: 'a JSON object',
+  null: 'null',
+  other: 'of the right kind',
+};
 
-function kindOf(value: unknown): keyof typeof ARTICLES {
+function kindOf(value: unknown): keyof typeof KIND_DESCRIPTIONS {
   if (value === null || value === undefined) return 'null';
   if (Array.isArray(value)) return 'array';
   return typeof value === 'object' ? 'object' : 'other';

@@ -1,19 +1,19 @@
 import type { Condition } from '../../src/wire/key-ops.ts';
-import { LIMITS, LONGEST_TIMER } from '../../src/wire/limits.ts';
+import { LIMITS, MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions, TxnOp } from '../options.ts';
 import type { Entry, GetReply, TxnReply } from '../results.ts';
 import { clearTimeout, performance, setTimeout } from '../timers.ts';
-import { type ClientContext, interrupted, sleep } from './context.ts';
+import { type ClientContext, interruptedError, sleep } from './context.ts';
 import { Speculation, type SpeculativeReads } from './speculation.ts';
 
 /** The longest pause before a transaction is repeated, in milliseconds. */
-const LONGEST_PAUSE = 1_000;
+const MAX_RETRY_DELAY_MS = 1_000;
 /** Milliseconds after the deadline in which a read may still report why it failed. */
-const LAST_WORD = 500;
+const READ_GRACE_MS = 500;
 /** The shortest interval between two checks of the deadline, in milliseconds. */
-const LOOK = 25;
+const MIN_DEADLINE_CHECK_INTERVAL_MS = 25;
 
 /** What `work` can do in a transaction. */
 export interface Transaction {
@@ -27,7 +27,7 @@ export interface Transaction {
    */
   add(key: string, by?: number, options?: { readonly ttl?: number }): void;
   /** Removes a key, or every key that begins with `prefix`, when the transaction is committed. */
-  remove(what: string | { readonly prefix: string }): void;
+  remove(target: string | { readonly prefix: string }): void;
 }
 
 export interface TransactionOptions extends CallOptions {
@@ -46,56 +46,66 @@ export interface TransactionOptions extends CallOptions {
 export async function transaction<T>(
   context: ClientContext,
   work: (transaction: Transaction) => T | Promise<T>,
-  { if: required = [], timeout = context.timeout, signal }: TransactionOptions = {},
+  { if: conditionsOption = [], timeout = context.timeout, signal }: TransactionOptions = {},
 ): Promise<T> {
-  const guards = Array.isArray(required) ? (required as readonly Condition[]) : [required as Condition];
+  const guards = Array.isArray(conditionsOption)
+    ? (conditionsOption as readonly Condition[])
+    : [conditionsOption as Condition];
   const deadline = performance.now() + timeout;
   const options = () => ({
     timeout: Math.max(1, Math.ceil(deadline - performance.now())),
     ...(signal && { signal }),
   });
   /** The keys that the last run has read, and how long it took, if it has collided with another transaction. */
-  let last: { readonly keys: readonly string[]; readonly took: number } | undefined;
-  for (let nth = 1; ; nth += 1) {
-    const began = performance.now();
-    const guesses = last && speculationOf(context).begin(last.keys, last.took);
-    const attempt = new Attempt(context, options, guesses);
+  let lastAttempt: { readonly keys: readonly string[]; readonly took: number } | undefined;
+  for (let attemptNumber = 1; ; attemptNumber += 1) {
+    const startedAt = performance.now();
+    const speculativeReads =
+      lastAttempt && speculationOf(context).startAttempt(lastAttempt.keys, lastAttempt.took);
+    const attempt = new Attempt(context, options, speculativeReads);
     const { clusterReplaced } = context;
-    const late = () => (nth === 1 ? overdue(timeout) : contended(nth - 1));
+    const late = () => (attemptNumber === 1 ? timeoutError(timeout) : contentionError(attemptNumber - 1));
     let reply: TxnReply | undefined;
     try {
-      const result = await inTime(work(attempt), attempt, { deadline, signal, late });
-      if (attempt.isDone(guards)) return result;
-      reply = await replyOf(clusterReplaced, guards, () => attempt.send(guards));
+      const result = await withDeadline(work(attempt), attempt, { deadline, signal, late });
+      if (attempt.needsNoCommit(guards)) return result;
+      reply = await commitUnlessReplaced(clusterReplaced, guards, () => attempt.commit(guards));
       if (reply?.succeeded) return result;
     } catch (error) {
       // What `work` has read was only a guess. So it runs again, and reads from the store.
-      if (guesses?.hasGuessed && !attempt.isSent && !signal?.aborted && performance.now() < deadline) {
-        last = undefined;
+      if (
+        speculativeReads?.hasSpeculated &&
+        !attempt.isSent &&
+        !signal?.aborted &&
+        performance.now() < deadline
+      ) {
+        lastAttempt = undefined;
         continue;
       }
       // The last read ran out of time because other changes always came first. Only that reason helps the caller.
-      const isOver = error instanceof ClientError && error.code === 'TIMEOUT' && error.name !== 'AbortError';
-      const isLate = nth > 1 && isOver && !attempt.isSent && performance.now() > deadline - 1;
-      throw isLate ? late() : error;
+      const isTimeout =
+        error instanceof ClientError && error.code === 'TIMEOUT' && error.name !== 'AbortError';
+      const isContended =
+        attemptNumber > 1 && isTimeout && !attempt.isSent && performance.now() > deadline - 1;
+      throw isContended ? late() : error;
     } finally {
-      guesses?.end(reply?.succeeded === true);
+      speculativeReads?.end(reply?.succeeded === true);
     }
     if (reply === undefined) continue;
-    const failed = failedGuard(guards, reply);
-    if (failed !== undefined) {
-      const words = `${failed.key} is not as the transaction requires; read it, and decide anew`;
-      throw localError('CONFLICT', words, { op: 'txn' }, { key: failed.key });
+    const violated = failedGuard(guards, reply);
+    if (violated !== undefined) {
+      const message = `${violated.key} is not as the transaction requires; read it, and decide anew`;
+      throw localError('CONFLICT', message, { op: 'txn' }, { key: violated.key });
     }
     const now = performance.now();
-    const took = now - began;
-    last = { keys: attempt.keys, took };
+    const elapsedMs = now - startedAt;
+    lastAttempt = { keys: attempt.keys, took: elapsedMs };
     // Of the clients that collide, one succeeds in the time of a run. So a pause is counted in runs: it leaves room for as
     // many others as this transaction seems to have, and no gaps.
-    const wait = Math.random() * Math.min(took * nth, LONGEST_PAUSE);
-    if (now + wait >= deadline) throw contended(nth);
-    await sleep(wait, signal);
-    if (signal?.aborted) throw interrupted('txn', signal);
+    const delayMs = Math.random() * Math.min(elapsedMs * attemptNumber, MAX_RETRY_DELAY_MS);
+    if (now + delayMs >= deadline) throw contentionError(attemptNumber);
+    await sleep(delayMs, signal);
+    if (signal?.aborted) throw interruptedError('txn', signal);
   }
 }
 
@@ -113,14 +123,14 @@ function speculationOf(context: ClientContext): Speculation {
  * read, so that nothing was written. Then `work` runs again, unless the caller's conditions contain revisions of the
  * earlier cluster.
  */
-async function replyOf(
+async function commitUnlessReplaced(
   clusterReplaced: AbortSignal,
   guards: readonly Condition[],
-  ask: () => Promise<Success>,
+  send: () => Promise<Success>,
 ): Promise<TxnReply | undefined> {
   try {
     clusterReplaced.throwIfAborted();
-    return (await ask()) as TxnReply;
+    return (await send()) as TxnReply;
   } catch (error) {
     if (clusterReplaced.aborted && guards.length === 0 && (error as ClientError).definite === true)
       return undefined;
@@ -132,54 +142,58 @@ async function replyOf(
  * Resolves with the result of `work`, or rejects when the deadline has passed or the signal is aborted. Then nothing
  * is written. A read that is still open has the same deadline, and its error is preferred, since it says more.
  */
-function inTime<T>(
+function withDeadline<T>(
   work: T | Promise<T>,
   attempt: Attempt,
   { deadline, signal, late }: { deadline: number; signal: AbortSignal | undefined; late: () => ClientError },
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     let timer: NodeJS.Timeout | undefined;
-    const end = (settle: () => void) => {
+    const finish = (settle: () => void) => {
       clearTimeout(timer);
       signal?.removeEventListener('abort', abort);
       settle();
     };
-    const abort = () => end(() => reject(interrupted('txn', signal as AbortSignal)));
-    const giveUp = () => end(() => reject(late()));
-    const look = () => {
-      const left = deadline - performance.now();
-      if (left <= 0 && !(attempt.isReading && left > -LAST_WORD)) giveUp();
-      else timer = setTimeout(look, Math.min(Math.max(left, LOOK), LONGEST_TIMER));
+    const abort = () => finish(() => reject(interruptedError('txn', signal as AbortSignal)));
+    const giveUp = () => finish(() => reject(late()));
+    const checkDeadline = () => {
+      const remainingMs = deadline - performance.now();
+      if (remainingMs <= 0 && !(attempt.isReading && remainingMs > -READ_GRACE_MS)) giveUp();
+      else
+        timer = setTimeout(
+          checkDeadline,
+          Math.min(Math.max(remainingMs, MIN_DEADLINE_CHECK_INTERVAL_MS), MAX_TIMER_MS),
+        );
     };
-    look();
+    checkDeadline();
     if (signal?.aborted) abort();
     signal?.addEventListener('abort', abort);
     Promise.resolve(work).then(
-      result => (performance.now() < deadline ? end(() => resolve(result)) : giveUp()),
-      error => end(() => reject(error)),
+      result => (performance.now() < deadline ? finish(() => resolve(result)) : giveUp()),
+      error => finish(() => reject(error)),
     );
   });
 }
 
-function overdue(timeout: number): ClientError {
-  const words = `the work of the transaction was not done within ${timeout} ms; nothing was changed`;
-  return localError('TIMEOUT', words, { op: 'txn' }, { definite: true });
+function timeoutError(timeout: number): ClientError {
+  const message = `the work of the transaction was not done within ${timeout} ms; nothing was changed`;
+  return localError('TIMEOUT', message, { op: 'txn' }, { definite: true });
 }
 
 /** The transaction was repeated until its deadline, and other changes always came first. */
-function contended(times: number): ClientError {
-  const words = `what the transaction read was changed each of the ${times} times that it was tried; try again`;
-  return localError('CONFLICT', words, { op: 'txn' }, { retry: true });
+function contentionError(attempts: number): ClientError {
+  const message = `what the transaction read was changed each of the ${attempts} times that it was tried; try again`;
+  return localError('CONFLICT', message, { op: 'txn' }, { retry: true });
 }
 
 /** A value that `work` has read, and the condition that it is still there. */
-interface Read {
+interface RecordedRead {
   readonly value: string | null;
   readonly condition: Condition;
 }
 
 /** A change of one key. */
-type Change = Extract<
+type KeyWrite = Extract<
   TxnOp,
   { readonly op: 'set' | 'add' } | { readonly op: 'remove'; readonly key: string }
 >;
@@ -188,68 +202,73 @@ type Change = Extract<
 class Attempt implements Transaction {
   readonly #context: ClientContext;
   readonly #options: () => CallOptions;
-  readonly #guesses: SpeculativeReads | undefined;
-  readonly #reads = new Map<string, Promise<Read>>();
-  readonly #read = new Map<string, Read>();
+  readonly #speculativeReads: SpeculativeReads | undefined;
+  readonly #readPromises = new Map<string, Promise<RecordedRead>>();
+  readonly #readSet = new Map<string, RecordedRead>();
   /** Prefixes whose keys are removed before the other changes. */
-  readonly #removed = new Set<string>();
+  readonly #removedPrefixes = new Set<string>();
   /** The changes of each key: at most one `set` or `remove`, and then at most one `add`. */
-  readonly #changes = new Map<string, readonly Change[]>();
-  #reading = 0;
+  readonly #writes = new Map<string, readonly KeyWrite[]>();
+  #pendingReads = 0;
   #isSent = false;
 
-  constructor(context: ClientContext, options: () => CallOptions, guesses: SpeculativeReads | undefined) {
+  constructor(
+    context: ClientContext,
+    options: () => CallOptions,
+    speculativeReads: SpeculativeReads | undefined,
+  ) {
     this.#context = context;
     this.#options = options;
-    this.#guesses = guesses;
+    this.#speculativeReads = speculativeReads;
   }
 
-  async get(spelt: string): Promise<string | null> {
-    const key = this.#context.canonicalKey(spelt);
-    const changes = this.#changes.get(key);
-    return valueAfter(changes, this.#isReplaced(key) ? null : await this.#stored(key));
+  async get(rawKey: string): Promise<string | null> {
+    const key = this.#context.canonicalKey(rawKey);
+    const writes = this.#writes.get(key);
+    return valueAfter(writes, this.#isOverwritten(key) ? null : await this.#readStored(key));
   }
 
   /** Whether the value after the changes does not depend on the one in the store. */
-  #isReplaced(key: string): boolean {
-    const [first] = this.#changes.get(key) ?? [];
+  #isOverwritten(key: string): boolean {
+    const [first] = this.#writes.get(key) ?? [];
     return (
-      (first !== undefined && first.op !== 'add') || [...this.#removed].some(prefix => key.startsWith(prefix))
+      (first !== undefined && first.op !== 'add') ||
+      [...this.#removedPrefixes].some(prefix => key.startsWith(prefix))
     );
   }
 
-  async #stored(key: string): Promise<string | null> {
-    let reading = this.#reads.get(key);
-    if (reading === undefined) {
-      reading = this.#ask(key);
-      this.#reads.set(key, reading);
+  async #readStored(key: string): Promise<string | null> {
+    let pendingRead = this.#readPromises.get(key);
+    if (pendingRead === undefined) {
+      pendingRead = this.#fetchKey(key);
+      this.#readPromises.set(key, pendingRead);
     }
-    this.#reading += 1;
+    this.#pendingReads += 1;
     try {
-      const read = await reading;
-      this.#read.set(key, read);
+      const read = await pendingRead;
+      this.#readSet.set(key, read);
       return read.value;
     } finally {
-      this.#reading -= 1;
+      this.#pendingReads -= 1;
     }
   }
 
-  async #ask(key: string): Promise<Read> {
-    const guess = await this.#guesses?.read(key);
-    if (guess === null) return { value: guess, condition: { key, absent: true } };
-    if (guess !== undefined) return { value: guess, condition: { key, value: guess } };
+  async #fetchKey(key: string): Promise<RecordedRead> {
+    const speculated = await this.#speculativeReads?.read(key);
+    if (speculated === null) return { value: speculated, condition: { key, absent: true } };
+    if (speculated !== undefined) return { value: speculated, condition: { key, value: speculated } };
     const { value, mod } = (await this.#context.request('get', { key }, this.#options())) as GetReply;
     return { value, condition: { key, mod } };
   }
 
   /** The keys that were read. */
   get keys(): readonly string[] {
-    return [...this.#read.keys()];
+    return [...this.#readSet.keys()];
   }
 
   /** Whether a read is open. */
   get isReading(): boolean {
-    return this.#reading > 0;
+    return this.#pendingReads > 0;
   }
 
   /** Whether the changes are on their way, so that an error is about them and not about `work`. */
@@ -257,101 +276,101 @@ class Attempt implements Transaction {
     return this.#isSent;
   }
 
-  set(spelt: string, value: string, { lease }: { readonly lease?: number } = {}): void {
-    const key = this.#context.canonicalKey(spelt);
-    this.#changes.set(key, [{ op: 'set', key, value, ...(lease !== undefined && { lease }) }]);
+  set(rawKey: string, value: string, { lease }: { readonly lease?: number } = {}): void {
+    const key = this.#context.canonicalKey(rawKey);
+    this.#writes.set(key, [{ op: 'set', key, value, ...(lease !== undefined && { lease }) }]);
   }
 
-  add(spelt: string, by = 1, { ttl }: { readonly ttl?: number } = {}): void {
-    const key = this.#context.canonicalKey(spelt);
-    const changes = this.#changes.get(key) ?? [];
-    const last = changes.at(-1);
+  add(rawKey: string, by = 1, { ttl }: { readonly ttl?: number } = {}): void {
+    const key = this.#context.canonicalKey(rawKey);
+    const writes = this.#writes.get(key) ?? [];
+    const last = writes.at(-1);
     // Only the first `add` can create the key, so only its `ttl` counts.
-    if (last?.op === 'add') this.#changes.set(key, [...changes.slice(0, -1), { ...last, by: last.by + by }]);
-    else this.#changes.set(key, [...changes, { op: 'add', key, by, ...(ttl !== undefined && { ttl }) }]);
+    if (last?.op === 'add') this.#writes.set(key, [...writes.slice(0, -1), { ...last, by: last.by + by }]);
+    else this.#writes.set(key, [...writes, { op: 'add', key, by, ...(ttl !== undefined && { ttl }) }]);
   }
 
-  remove(what: string | { readonly prefix: string }): void {
-    if (typeof what === 'string') {
-      const key = this.#context.canonicalKey(what);
-      this.#changes.set(key, [{ op: 'remove', key }]);
+  remove(target: string | { readonly prefix: string }): void {
+    if (typeof target === 'string') {
+      const key = this.#context.canonicalKey(target);
+      this.#writes.set(key, [{ op: 'remove', key }]);
       return;
     }
-    const prefix = this.#context.canonicalKey(what.prefix);
-    this.#removed.add(prefix);
-    for (const key of this.#changes.keys()) if (key.startsWith(prefix)) this.#changes.delete(key);
+    const prefix = this.#context.canonicalKey(target.prefix);
+    this.#removedPrefixes.add(prefix);
+    for (const key of this.#writes.keys()) if (key.startsWith(prefix)) this.#writes.delete(key);
   }
 
   /** Whether nothing has to be sent: there are no changes, and at most one key was read, from the store. */
-  isDone(guards: readonly Condition[]): boolean {
-    const isCertain = this.#read.size <= 1 && this.#guesses?.hasGuessed !== true;
-    return this.#changes.size + this.#removed.size === 0 && isCertain && guards.length === 0;
+  needsNoCommit(guards: readonly Condition[]): boolean {
+    const isConsistent = this.#readSet.size <= 1 && this.#speculativeReads?.hasSpeculated !== true;
+    return this.#writes.size + this.#removedPrefixes.size === 0 && isConsistent && guards.length === 0;
   }
 
-  send(guards: readonly Condition[]): Promise<Success> {
-    const request = this.#request(guards);
+  commit(guards: readonly Condition[]): Promise<Success> {
+    const request = this.#buildRequest(guards);
     this.#isSent = true;
     const reply = this.#context.request('txn', request, this.#options());
-    this.#guesses?.sent(key => {
-      const before = this.#isReplaced(key) ? null : this.#read.get(key)?.value;
-      return before === undefined ? undefined : valueAfter(this.#changes.get(key), before);
+    this.#speculativeReads?.publishValues(key => {
+      const before = this.#isOverwritten(key) ? null : this.#readSet.get(key)?.value;
+      return before === undefined ? undefined : valueAfter(this.#writes.get(key), before);
     });
     return reply;
   }
 
-  #request(guards: readonly Condition[]): Readonly<Record<string, unknown>> {
-    const reads = [...this.#read.values()].map(({ condition }) => condition);
+  #buildRequest(guards: readonly Condition[]): Readonly<Record<string, unknown>> {
+    const reads = [...this.#readSet.values()].map(({ condition }) => condition);
     const conditions = [...guards, ...reads];
-    const removals = [...this.#removed].map(prefix => ({ op: 'remove', prefix }) as const);
-    const changes = [...removals, ...[...this.#changes.values()].flat()];
-    tooMany('reads and conditions', conditions.length, LIMITS.conditions);
-    tooMany('changes', changes.length, MOST_CHANGES);
+    const removals = [...this.#removedPrefixes].map(prefix => ({ op: 'remove', prefix }) as const);
+    const writes = [...removals, ...[...this.#writes.values()].flat()];
+    checkCount('reads and conditions', conditions.length, LIMITS.conditions);
+    checkCount('changes', writes.length, MAX_TXN_WRITES);
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    const fields = { if: conditions, then: changes };
+    const fields = { if: conditions, then: writes };
     // If the transaction fails, it also reads the keys of the guards, to see whether a guard has failed or a key has
     // changed.
-    const asked = guards.map(({ key = '' }): TxnOp => ({ op: 'get', key }));
+    const guardReads = guards.map(({ key = '' }): TxnOp => ({ op: 'get', key }));
     return {
       ...fields,
       ...(conditions.length === 0 && { if: undefined }),
-      ...(asked.length > 0 && { else: asked }),
+      ...(guardReads.length > 0 && { else: guardReads }),
     };
   }
 }
 
 /** The value of a key after its changes; null if it does not exist. */
-function valueAfter(changes: readonly Change[] = [], before: string | null): string | null {
+function valueAfter(writes: readonly KeyWrite[] = [], before: string | null): string | null {
   let value = before;
-  for (const change of changes) {
-    if (change.op === 'add') value = String(Number(value ?? 0) + change.by);
-    else value = change.op === 'set' ? change.value : null;
+  for (const write of writes) {
+    if (write.op === 'add') value = String(Number(value ?? 0) + write.by);
+    else value = write.op === 'set' ? write.value : null;
   }
   return value;
 }
 
 /** The most operations of a `txn`. */
-const MOST_CHANGES = 128;
+const MAX_TXN_WRITES = 128;
 
-function tooMany(what: string, count: number, limit: number): void {
+function checkCount(label: string, count: number, limit: number): void {
   if (count <= limit) return;
-  const words = `a transaction may have ${limit} ${what}, and this one has ${count}; split it up`;
-  throw localError('BAD_REQUEST', words, { op: 'txn' }, { limit });
+  const message = `a transaction may have ${limit} ${label}, and this one has ${count}; split it up`;
+  throw localError('BAD_REQUEST', message, { op: 'txn' }, { limit });
 }
 
 /** The first guard that does not hold for the keys that the transaction has read. */
 function failedGuard(guards: readonly Condition[], { results }: TxnReply): Condition | undefined {
-  return guards.find((guard, at) => !holds(guard, results[at] as unknown as Entry));
+  return guards.find((guard, index) => !conditionHolds(guard, results[index] as unknown as Entry));
 }
 
-function holds(condition: Condition, found: Entry): boolean {
+function conditionHolds(condition: Condition, entry: Entry): boolean {
   const { mod, create, version, value, absent, exists } = condition;
-  const isThere = found.value !== null;
+  const keyExists = entry.value !== null;
   return (
-    (mod === undefined || mod === found.mod) &&
-    (create === undefined || create === found.create) &&
-    (version === undefined || version === found.version) &&
-    (value === undefined || value === found.value) &&
-    (absent === undefined || !isThere) &&
-    (exists === undefined || isThere)
+    (mod === undefined || mod === entry.mod) &&
+    (create === undefined || create === entry.create) &&
+    (version === undefined || version === entry.version) &&
+    (value === undefined || value === entry.value) &&
+    (absent === undefined || !keyExists) &&
+    (exists === undefined || keyExists)
   );
 }

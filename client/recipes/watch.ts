@@ -1,7 +1,7 @@
 import type { Success } from '../../src/wire/reply.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { backOff } from '../back-off.ts';
-import { ClientError, isOutOfRoom, localError, retraced } from '../errors.ts';
+import { backoffMs } from '../backoff.ts';
+import { ClientError, isQuotaExceeded, localError, withCurrentStack } from '../errors.ts';
 import type { Push, StreamListener } from '../link.ts';
 import type { WatchOptions } from '../options.ts';
 import type {
@@ -16,13 +16,20 @@ import type {
   WatchUpdate,
 } from '../results.ts';
 import { performance } from '../timers.ts';
-import { type ClientContext, interrupted, sleep, tell, WaitNotice, warn } from './context.ts';
+import {
+  type ClientContext,
+  interruptedError,
+  notifyListeners,
+  SlowStartWarning,
+  sleep,
+  warn,
+} from './context.ts';
 
 /** Characters of pushes that may wait for a slow reader. Beyond that, the stream is closed, and resumed later. */
-const MOST_WAITING = 4_194_304;
+const MAX_BUFFERED_CHARS = 4_194_304;
 
 /** A stream that lasted for this many milliseconds counts as a success, and resets the count of failures. */
-const LASTING = 1_000;
+const STABLE_STREAM_MS = 1_000;
 
 /** How a watch reports to the recipe that uses it. */
 interface WatchHooks {
@@ -41,56 +48,57 @@ interface WatchHooks {
  */
 export async function* watch(
   context: ClientContext,
-  target: Target,
+  target: WatchTarget,
   { from, initial = false, prev, who, progress, signal }: WatchOptions = {},
   { onCurrent, timesOut }: WatchHooks = {},
 ): AsyncGenerator<WatchUpdate, void, void> {
   if (initial && from !== undefined) {
-    const words = '"initial" begins with what is there now, and "from" with a revision: give one of the two';
-    throw localError('BAD_REQUEST', words, { op: 'watch' });
+    const message =
+      '"initial" begins with what is there now, and "from" with a revision: give one of the two';
+    throw localError('BAD_REQUEST', message, { op: 'watch' });
   }
-  let next = from;
+  let nextRev = from;
   let mustReset = initial;
   let { clusterReplaced } = context;
   const retries = new WatchRetries(context, excerpt('key' in target ? target.key : target.prefix), timesOut);
-  const known = new ResetFilter();
+  const resetFilter = new ResetFilter();
   for (;;) {
     try {
-      if (signal?.aborted) throw interrupted('watch', signal);
+      if (signal?.aborted) throw interruptedError('watch', signal);
       if (clusterReplaced.aborted) {
         clusterReplaced = context.clusterReplaced;
-        mustReset ||= next !== undefined;
+        mustReset ||= nextRev !== undefined;
       }
       if (mustReset) {
         const reset = await readState(context, target, signal);
         if (clusterReplaced.aborted) continue;
         mustReset = false;
-        next = reset.rev + 1;
-        known.begin(reset);
-        retries.begun();
+        nextRev = reset.rev + 1;
+        resetFilter.recordReset(reset);
+        retries.recordStart();
         yield reset;
       }
-      let latest = 0;
-      for await (const push of follow(context, { ...target, from: next, prev, who }, signal)) {
+      let nodeRev = 0;
+      for await (const push of streamWatch(context, { ...target, from: nextRev, prev, who }, signal)) {
         if (push.isReply) {
-          retries.begun();
+          retries.recordStart();
           // This is the node's current revision, which may be far ahead of the next event.
-          latest = push.rev;
+          nodeRev = push.rev;
         }
-        next ??= push.rev + 1;
-        if (!push.isReply && push.rev >= next) {
-          next = push.rev + 1;
-          const events = known.unseen(push.rev, push.events ?? []);
+        nextRev ??= push.rev + 1;
+        if (!push.isReply && push.rev >= nextRev) {
+          nextRev = push.rev + 1;
+          const events = resetFilter.filterNew(push.rev, push.events ?? []);
           if (events.length > 0 || progress)
             yield { type: 'events', rev: push.rev, ...attributionOf(push), events } satisfies EventsUpdate;
         }
-        if (next > latest) onCurrent?.(true);
+        if (nextRev > nodeRev) onCurrent?.(true);
       }
       onCurrent?.(false);
     } catch (error) {
       onCurrent?.(false);
       if (clusterReplaced.aborted && !signal?.aborted) continue;
-      mustReset = (await retries.afterError(error, signal)) || mustReset;
+      mustReset = (await retries.waitAfterError(error, signal)) || mustReset;
     }
   }
 }
@@ -99,27 +107,27 @@ export async function* watch(
 export async function* watchCluster(
   context: ClientContext,
   signal: AbortSignal | undefined,
-  timesOut = false,
+  failsOnTimeout = false,
 ): AsyncGenerator<ClusterEvent, void, void> {
-  const retries = new WatchRetries(context, 'the cluster', () => timesOut);
+  const retries = new WatchRetries(context, 'the cluster', () => failsOnTimeout);
   /** The last event of each type. Each new stream begins with the current state, which may already be known. */
-  const told = new Map<string, string>();
+  const lastEventByType = new Map<string, string>();
   for (;;) {
     const { clusterReplaced } = context;
     try {
-      if (signal?.aborted) throw interrupted('watch', signal);
-      for await (const push of follow(context, { cluster: true }, signal)) {
-        if (push.isReply) retries.begun();
+      if (signal?.aborted) throw interruptedError('watch', signal);
+      for await (const push of streamWatch(context, { cluster: true }, signal)) {
+        if (push.isReply) retries.recordStart();
         for (const event of (push.events ?? []) as unknown as readonly ClusterEvent[]) {
           const text = JSON.stringify(event);
-          if (told.get(event.type) === text) continue;
-          told.set(event.type, text);
+          if (lastEventByType.get(event.type) === text) continue;
+          lastEventByType.set(event.type, text);
           yield event;
         }
       }
     } catch (error) {
       if (clusterReplaced.aborted && !signal?.aborted) continue;
-      await retries.afterError(error, signal);
+      await retries.waitAfterError(error, signal);
     }
   }
 }
@@ -132,7 +140,7 @@ export async function followLeader(
 ): Promise<void> {
   try {
     for await (const event of watchCluster(context, signal))
-      if (event.type === 'leader') tell([listener], event);
+      if (event.type === 'leader') notifyListeners([listener], event);
   } catch (error) {
     if (!signal.aborted) warn(`the client no longer tells who leads: ${(error as Error).message}`);
   }
@@ -142,7 +150,7 @@ export async function followLeader(
  * The reply to a watch, or one of its pushes. A push without events reports progress. It has a time and a user if the
  * watch has asked for them, and if they are known.
  */
-interface Told extends Attribution {
+interface WatchMessage extends Attribution {
   readonly isReply?: true;
   readonly rev: number;
   readonly events?: readonly WatchEvent[];
@@ -153,20 +161,20 @@ function attributionOf({ time, user }: Attribution): Attribution {
 }
 
 /** Yields the reply and all pushes of one stream, until the reader is too slow. */
-export async function* follow(
+export async function* streamWatch(
   context: ClientContext,
   fields: Readonly<Record<string, unknown>>,
   signal: AbortSignal | undefined,
-): AsyncGenerator<Told, void, void> {
-  const buffer: StreamBuffer = new StreamBuffer(MOST_WAITING, () => stream.close());
+): AsyncGenerator<WatchMessage, void, void> {
+  const buffer: StreamBuffer = new StreamBuffer(MAX_BUFFERED_CHARS, () => stream.close());
   const stream = context.open('watch', fields, buffer);
   try {
-    const { rev } = await buffer.reply(signal);
+    const { rev } = await buffer.waitForReply(signal);
     yield { isReply: true, rev };
     for (;;) {
-      const push: Push | undefined = await buffer.take(signal);
+      const push: Push | undefined = await buffer.nextPush(signal);
       if (push === undefined) return;
-      yield push as unknown as Told;
+      yield push as unknown as WatchMessage;
     }
   } finally {
     stream.close();
@@ -179,49 +187,49 @@ export async function* follow(
  */
 class WatchRetries {
   /** Milliseconds that a node may be behind the revisions that the watch knows. */
-  readonly #limit: number;
+  readonly #maxLagMs: number;
   readonly #failFast: boolean;
   readonly #timesOut: () => boolean;
-  readonly #notice: WaitNotice;
+  readonly #slowStartWarning: SlowStartWarning;
   /** Whether a node has ever accepted the watch. */
-  #hasBegun = false;
+  #hasStarted = false;
   /** When a node accepted the present stream. Undefined after it has failed. */
-  #begunAt: number | undefined;
+  #streamStartedAt: number | undefined;
   #failures = 0;
   /** When the nodes began to answer that a revision does not exist yet. */
-  #aheadSince: number | undefined;
+  #futureRevSince: number | undefined;
 
-  constructor(context: ClientContext, what: string, timesOut: () => boolean = () => false) {
-    this.#limit = context.timeout;
+  constructor(context: ClientContext, subject: string, failsOnTimeout: () => boolean = () => false) {
+    this.#maxLagMs = context.timeout;
     this.#failFast = context.failFast;
-    this.#timesOut = timesOut;
-    this.#notice = new WaitNotice(context, `the watch of ${what}`);
+    this.#timesOut = failsOnTimeout;
+    this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
   }
 
-  begun(): void {
-    this.#begunAt = performance.now();
-    this.#hasBegun = true;
-    this.#aheadSince = undefined;
+  recordStart(): void {
+    this.#streamStartedAt = performance.now();
+    this.#hasStarted = true;
+    this.#futureRevSince = undefined;
   }
 
   /** Waits before the next attempt. Resolves with whether it has to begin with a reset, or throws a permanent error. */
-  async afterError(error: unknown, signal: AbortSignal | undefined): Promise<boolean> {
+  async waitAfterError(error: unknown, signal: AbortSignal | undefined): Promise<boolean> {
     if (!(error instanceof ClientError)) throw error;
     if (error.code === 'COMPACTED') return true;
     const now = performance.now();
     if (error.code === 'FUTURE_REV') {
-      this.#aheadSince ??= now;
-      if (now - this.#aheadSince > this.#limit) {
-        if (this.#hasBegun) return true;
-        throw retraced(error);
+      this.#futureRevSince ??= now;
+      if (now - this.#futureRevSince > this.#maxLagMs) {
+        if (this.#hasStarted) return true;
+        throw withCurrentStack(error);
       }
     } else if (error.name === 'AbortError' || !this.#mayContinue(error)) {
-      throw retraced(error);
-    } else if (!this.#hasBegun) this.#notice.failed(error);
-    this.#failures = now - (this.#begunAt ?? now) > LASTING ? 1 : this.#failures + 1;
-    this.#begunAt = undefined;
+      throw withCurrentStack(error);
+    } else if (!this.#hasStarted) this.#slowStartWarning.recordFailure(error);
+    this.#failures = now - (this.#streamStartedAt ?? now) > STABLE_STREAM_MS ? 1 : this.#failures + 1;
+    this.#streamStartedAt = undefined;
     // After the first failure the watch continues at once, and after later ones with longer and longer pauses.
-    if (this.#failures > 1 || error.code === 'FUTURE_REV') await sleep(backOff(this.#failures), signal);
+    if (this.#failures > 1 || error.code === 'FUTURE_REV') await sleep(backoffMs(this.#failures), signal);
     return false;
   }
 
@@ -230,7 +238,7 @@ class WatchRetries {
    * connection, or have the programs of a node that has gone.
    */
   #mayContinue(error: ClientError): boolean {
-    if (this.#hasBegun) return error.retry || isOutOfRoom(error);
+    if (this.#hasStarted) return error.retry || isQuotaExceeded(error);
     return error.retry && !this.#failFast && !this.#timesOut();
   }
 }
@@ -241,22 +249,24 @@ class WatchRetries {
  * an earlier value.
  */
 class ResetFilter {
-  #ahead = new Map<string, number>();
-  #until = 0;
+  #newerModByKey = new Map<string, number>();
+  #maxMod = 0;
 
-  begin({ rev, entries }: ResetUpdate): void {
-    this.#ahead = new Map(entries.filter(({ mod }) => mod > rev).map(({ key, mod }: Entry) => [key, mod]));
-    this.#until = rev;
-    for (const mod of this.#ahead.values()) this.#until = Math.max(this.#until, mod);
+  recordReset({ rev, entries }: ResetUpdate): void {
+    this.#newerModByKey = new Map(
+      entries.filter(({ mod }) => mod > rev).map(({ key, mod }: Entry) => [key, mod]),
+    );
+    this.#maxMod = rev;
+    for (const mod of this.#newerModByKey.values()) this.#maxMod = Math.max(this.#maxMod, mod);
   }
 
-  unseen(rev: number, events: readonly WatchEvent[]): readonly WatchEvent[] {
-    if (this.#ahead.size === 0) return events;
-    if (rev > this.#until) {
-      this.#ahead.clear();
+  filterNew(rev: number, events: readonly WatchEvent[]): readonly WatchEvent[] {
+    if (this.#newerModByKey.size === 0) return events;
+    if (rev > this.#maxMod) {
+      this.#newerModByKey.clear();
       return events;
     }
-    return events.filter(({ key }) => (this.#ahead.get(key) ?? 0) < rev);
+    return events.filter(({ key }) => (this.#newerModByKey.get(key) ?? 0) < rev);
   }
 }
 
@@ -266,8 +276,8 @@ class ResetFilter {
  * does not delay the other requests of the client.
  */
 class StreamBuffer implements StreamListener {
-  readonly #most: number;
-  readonly #full: () => void;
+  readonly #maxChars: number;
+  readonly #onFull: () => void;
   #reply: Success | undefined;
   #pushes: { push: Push; size: number }[] = [];
   #size = 0;
@@ -276,21 +286,21 @@ class StreamBuffer implements StreamListener {
   #wake: (() => void) | undefined;
 
   /** `most`: the limit in characters; a single push may be larger. `full` is called to close the stream. */
-  constructor(most: number, full: () => void) {
-    this.#most = most;
-    this.#full = full;
+  constructor(maxChars: number, onFull: () => void) {
+    this.#maxChars = maxChars;
+    this.#onFull = onFull;
   }
 
-  opened(reply: Success): void {
+  onOpen(reply: Success): void {
     this.#reply = reply;
     this.#wake?.();
   }
 
-  pushed(push: Push, size: number): void {
+  onPush(push: Push, size: number): void {
     if (this.#isFull) return;
-    if (this.#pushes.length > 0 && this.#size + size > this.#most) {
+    if (this.#pushes.length > 0 && this.#size + size > this.#maxChars) {
       this.#isFull = true;
-      this.#full();
+      this.#onFull();
       return;
     }
     // Only the latest progress matters.
@@ -300,16 +310,16 @@ class StreamBuffer implements StreamListener {
     this.#wake?.();
   }
 
-  ended(error: ClientError): void {
+  onEnd(error: ClientError): void {
     this.#error = error;
     this.#wake?.();
   }
 
   /** Resolves with the reply of the node. Rejects when it refuses. */
-  async reply(signal: AbortSignal | undefined): Promise<Success> {
+  async waitForReply(signal: AbortSignal | undefined): Promise<Success> {
     while (this.#reply === undefined) {
       if (this.#error !== undefined) throw this.#error;
-      await this.#changed(signal);
+      await this.#waitForActivity(signal);
     }
     return this.#reply;
   }
@@ -318,9 +328,9 @@ class StreamBuffer implements StreamListener {
    * The next push. Undefined when the buffer was full and is now empty. Rejects after the last push of an ended
    * stream.
    */
-  async take(signal: AbortSignal | undefined): Promise<Push | undefined> {
+  async nextPush(signal: AbortSignal | undefined): Promise<Push | undefined> {
     for (;;) {
-      if (signal?.aborted) throw interrupted('watch', signal);
+      if (signal?.aborted) throw interruptedError('watch', signal);
       const next = this.#pushes.shift();
       if (next !== undefined) {
         this.#size -= next.size;
@@ -328,12 +338,12 @@ class StreamBuffer implements StreamListener {
       }
       if (this.#isFull) return undefined;
       if (this.#error !== undefined) throw this.#error;
-      await this.#changed(signal);
+      await this.#waitForActivity(signal);
     }
   }
 
-  async #changed(signal: AbortSignal | undefined): Promise<void> {
-    if (signal?.aborted) throw interrupted('watch', signal);
+  async #waitForActivity(signal: AbortSignal | undefined): Promise<void> {
+    if (signal?.aborted) throw interruptedError('watch', signal);
     const wake = () => this.#wake?.();
     signal?.addEventListener('abort', wake);
     await new Promise<void>(resolve => {
@@ -341,12 +351,12 @@ class StreamBuffer implements StreamListener {
     });
     this.#wake = undefined;
     signal?.removeEventListener('abort', wake);
-    if (signal?.aborted) throw interrupted('watch', signal);
+    if (signal?.aborted) throw interruptedError('watch', signal);
   }
 }
 
 /** One key, or all that begin with a prefix. */
-export type Target = { readonly key: string } | { readonly prefix: string };
+export type WatchTarget = { readonly key: string } | { readonly prefix: string };
 
 /**
  * Reads all current entries. `rev` is the revision of the first page. Entries on later pages may be newer. The events
@@ -354,13 +364,13 @@ export type Target = { readonly key: string } | { readonly prefix: string };
  */
 async function readState(
   context: ClientContext,
-  target: Target,
+  target: WatchTarget,
   signal: AbortSignal | undefined,
 ): Promise<ResetUpdate> {
   const options = signal === undefined ? {} : { signal };
   if ('key' in target) {
-    const { rev, ...found } = (await context.request('get', { key: target.key }, options)) as GetReply;
-    return { type: 'reset', rev, entries: found.value === null ? [] : [entryOf(found)] };
+    const { rev, ...reply } = (await context.request('get', { key: target.key }, options)) as GetReply;
+    return { type: 'reset', rev, entries: reply.value === null ? [] : [entryOf(reply)] };
   }
   const entries: Entry[] = [];
   let rev: number | undefined;

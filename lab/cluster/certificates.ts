@@ -8,7 +8,7 @@ import { PROGRAM } from './node-process.ts';
 /** The user whose certificate the lab uses. */
 const USER = 'admin';
 /** Milliseconds that the cluster has to turn access control on. */
-const TIMEOUT = 10_000;
+const ACCESS_TIMEOUT_MS = 10_000;
 
 /** Certificates for the nodes of a lab and for one user, made with `raftline certs`. */
 export class LabCertificates {
@@ -16,12 +16,12 @@ export class LabCertificates {
 
   /** Creates certificates for these nodes and one user. All clients of this process then use that of the user. */
   constructor(ids: readonly string[]) {
-    this.#make(ids);
-    Object.assign(process.env, this.variables);
+    this.#createCertificates(ids);
+    Object.assign(process.env, this.env);
   }
 
-  #make(ids: readonly string[]): void {
-    const nodes = ids.map((id, at) => `${id}=127.0.0.1:${at + 1}`).join(',');
+  #createCertificates(ids: readonly string[]): void {
+    const nodes = ids.map((id, index) => `${id}=127.0.0.1:${index + 1}`).join(',');
     const args = [PROGRAM, 'certs', this.#directory, '--nodes', nodes, '--days', '30'];
     const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
     if (status !== 0) throw new Error(`there are no certificates: ${stderr.trim()}`);
@@ -29,7 +29,7 @@ export class LabCertificates {
 
   /** The flags of `serve` for a node. Creates a certificate if the node is new. */
   flagsOf(id: string): readonly string[] {
-    if (!existsSync(join(this.#directory, `${id}.crt`))) this.#make([id]);
+    if (!existsSync(join(this.#directory, `${id}.crt`))) this.#createCertificates([id]);
     const path = (file: string) => join(this.#directory, file);
     const files = [
       '--tls-cert',
@@ -43,7 +43,7 @@ export class LabCertificates {
   }
 
   /** The environment variables with which `raftline` connects as the user. */
-  get variables(): Readonly<Record<string, string>> {
+  get env(): Readonly<Record<string, string>> {
     return {
       RAFTLINE_TLS_CA: join(this.#directory, 'ca.crt'),
       RAFTLINE_TLS_CERT: join(this.#directory, `${USER}.crt`),
@@ -52,8 +52,8 @@ export class LabCertificates {
   }
 
   /** Turns access control on, with a user who has all rights. The certificate replaces the password. */
-  async turnAccessOn(addresses: readonly string[]): Promise<void> {
-    const client = connect(addresses, { timeout: TIMEOUT });
+  async enableAccessControl(addresses: readonly string[]): Promise<void> {
+    const client = connect(addresses, { timeout: ACCESS_TIMEOUT_MS });
     try {
       await client.request('set-user', { user: USER, all: true });
       await client.request('access', { on: true });

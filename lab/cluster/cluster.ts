@@ -9,31 +9,31 @@ import {
   parseAddress,
 } from '../../src/wire/address.ts';
 import { OPS } from '../../src/wire/ops.ts';
-import type { Look } from '../../src/wire/status.ts';
-import { nearestId } from '../../src/wire/text.ts';
+import type { ReportRequest } from '../../src/wire/status.ts';
+import { closestNodeId } from '../../src/wire/text.ts';
 import { STAGES, type Stage } from '../../stages/stages.ts';
 import type { LabCluster } from './commands.ts';
-import { Load } from './load.ts';
-import { ask, NodeProcess, type ProcessOptions, StartFailure } from './node-process.ts';
-import { anyPort, areFree, type Block, blocks, etcdPortBeside } from './ports.ts';
+import { LoadGenerator } from './load.ts';
+import { NodeProcess, type ProcessOptions, requestOnce, StartFailure } from './node-process.ts';
+import { arePortsFree, etcdPortFor, type PortBlock, portBlocks, randomFirstPort } from './ports.ts';
 import { Switchboard } from './switchboard.ts';
 
 /** Blocks of ports that are tried before giving up. */
-const MOST_BLOCKS = 100;
+const MAX_PORT_BLOCKS = 100;
 
 /** Milliseconds between two checks for a leader, and the time that a node has to answer. */
-const BETWEEN_LOOKS = 25;
-const LOOK_TIMEOUT = 500;
+const POLL_INTERVAL_MS = 25;
+const POLL_TIMEOUT_MS = 500;
 /** Milliseconds between two reports of a node that is watched, at real speed and in slow motion. */
-const LOOK_FAST = 200;
-const LOOK_SLOW = 20;
+const REPORT_INTERVAL_MS = 200;
+const SLOW_MOTION_REPORT_INTERVAL_MS = 20;
 /** Milliseconds that the removal of a node may take. */
-const REMOVE_TIMEOUT = 10_000;
+const REMOVE_TIMEOUT_MS = 10_000;
 
 export interface ClusterOptions {
   /** The number of the stage; by default the last one. */
   readonly stage?: number;
-  /** The number of nodes; by default `usualSize` of the stage. Their ids are n1, n2, … */
+  /** The number of nodes; by default `defaultClusterSize` of the stage. Their ids are n1, n2, … */
   readonly nodes?: number;
   /** How many of the nodes, the last ones, start without a cluster and wait to be added. */
   readonly waiting?: number;
@@ -75,7 +75,7 @@ export class Cluster implements LabCluster {
   readonly #options: ClusterOptions;
   /** The ids of removed nodes. No other node gets one of them. */
   readonly #removed = new Set<string>();
-  readonly #load = new Load(() => this.nodes);
+  readonly #load = new LoadGenerator(() => this.nodes);
   #pace = 1;
   #isWatched = false;
 
@@ -94,23 +94,27 @@ export class Cluster implements LabCluster {
   /** Starts the nodes, and resolves when all of them listen. If one fails, the others are stopped. */
   static async start(options: ClusterOptions = {}): Promise<Cluster> {
     const stage = findStage(options.stage);
-    const size = options.nodes ?? usualSize(stage);
+    const size = options.nodes ?? defaultClusterSize(stage);
     if (!Number.isSafeInteger(size) || size < 1) throw new Error(`a cluster has 1 node or more, not ${size}`);
     if (!stage.hasPeers && size > 1) {
       throw new Error(`stage ${stage.number} (${stage.title}) runs one node, not ${size}`);
     }
-    let tried = 0;
-    for (const block of blocks(options.firstPort ?? anyPort(), size)) {
+    let attempts = 0;
+    for (const block of portBlocks(options.firstPort ?? randomFirstPort(), size)) {
       const cluster = await Cluster.#startOn(block, stage, options);
       if (cluster !== undefined) return cluster;
-      tried += 1;
-      if (tried === MOST_BLOCKS) break;
+      attempts += 1;
+      if (attempts === MAX_PORT_BLOCKS) break;
     }
     throw new Error(`no ${size} free ports in a row from ${options.firstPort}`);
   }
 
   /** Starts the nodes on these ports; undefined when one of the ports is in use. */
-  static async #startOn(block: Block, stage: Stage, options: ClusterOptions): Promise<Cluster | undefined> {
+  static async #startOn(
+    block: PortBlock,
+    stage: Stage,
+    options: ClusterOptions,
+  ): Promise<Cluster | undefined> {
     const switchboard = new Switchboard();
     try {
       await switchboard.open(block.claim);
@@ -118,24 +122,24 @@ export class Cluster implements LabCluster {
       if (isInUse(error)) return undefined;
       throw error;
     }
-    if (!(await areFree(block.ports))) {
+    if (!(await arePortsFree(block.ports))) {
       await switchboard.close();
       return undefined;
     }
-    const members = block.ports.map((port, at) => ({
-      id: `n${at + 1}`,
+    const members = block.ports.map((port, index) => ({
+      id: `n${index + 1}`,
       address: formatAddress({ host: '127.0.0.1', port }),
     }));
     for (const { id, address } of members) switchboard.register(id, address);
     const founders = members.slice(0, members.length - (options.waiting ?? 0));
-    const list = founders.map(({ id, address }) => `${id}=${address}`).join(',');
+    const memberList = founders.map(({ id, address }) => `${id}=${address}`).join(',');
     const nodes = await Promise.all(
       members.map(async member => {
-        const way = [
-          ...(founders.includes(member) ? ['--nodes', list] : []),
+        const clusterFlags = [
+          ...(founders.includes(member) ? ['--nodes', memberList] : []),
           ...(await etcdFlags(member, stage, options)),
         ];
-        return nodeOf(member, way, switchboard, stage, options);
+        return createNodeProcess(member, clusterFlags, switchboard, stage, options);
       }),
     );
     const cluster = new Cluster(stage, nodes, switchboard, options);
@@ -143,23 +147,23 @@ export class Cluster implements LabCluster {
     const failures = outcomes.flatMap(outcome => (outcome.status === 'rejected' ? [outcome.reason] : []));
     if (failures.length === 0) return cluster;
     await cluster.stop();
-    const real = failures.find(failure => !isInUse(failure));
-    if (real === undefined) return undefined;
-    throw real;
+    const fatalError = failures.find(failure => !isInUse(failure));
+    if (fatalError === undefined) return undefined;
+    throw fatalError;
   }
 
   /**
    * Waits until a node leads and is connected to all others, and resolves with it. Undefined when that takes longer
    * than `timeout` milliseconds. Before that, a change may be refused, and early stages do not retry it.
    */
-  async leader(timeout = 10_000): Promise<NodeProcess | undefined> {
+  async waitForLeader(timeout = 10_000): Promise<NodeProcess | undefined> {
     const deadline = performance.now() + timeout;
     do {
       const running = this.nodes.filter(node => node.state === 'running');
-      const leads = await Promise.all(running.map(isConnectedLeader));
-      const leader = running.find((_, at) => leads[at]);
+      const isLeaderByIndex = await Promise.all(running.map(isConnectedLeader));
+      const leader = running.find((_, index) => isLeaderByIndex[index]);
       if (leader !== undefined) return leader;
-      await new Promise(resolve => setTimeout(resolve, BETWEEN_LOOKS));
+      await new Promise(resolve => setTimeout(resolve, POLL_INTERVAL_MS));
     } while (performance.now() < deadline);
     return undefined;
   }
@@ -181,8 +185,9 @@ export class Cluster implements LabCluster {
     const node = this.#nodes.get(id);
     if (node !== undefined) return node;
     if (this.#removed.has(id)) throw new Error(`${id} was removed from the cluster: add brings a new node`);
-    const near = nearestId(id, this.#nodes.keys());
-    const hint = near === undefined ? `there are ${this.ids.join(', ')}` : `did you mean ${near}?`;
+    const suggestion = closestNodeId(id, this.#nodes.keys());
+    const hint =
+      suggestion === undefined ? `there are ${this.ids.join(', ')}` : `did you mean ${suggestion}?`;
     throw new Error(`there is no node ${JSON.stringify(id)}: ${hint}`);
   }
 
@@ -240,7 +245,7 @@ export class Cluster implements LabCluster {
       throw new Error('the nodes of this cluster cannot be slowed down');
     this.#pace = pace;
     this.#switchboard.pace = pace;
-    this.#look();
+    this.#configureReporting();
   }
 
   get load(): number {
@@ -254,22 +259,22 @@ export class Cluster implements LabCluster {
   /** Whether the nodes report what they do. */
   set isWatched(isWatched: boolean) {
     this.#isWatched = isWatched;
-    this.#look();
+    this.#configureReporting();
   }
 
-  #look(): void {
-    for (const node of this.nodes) node.look(this.#lookNow);
+  #configureReporting(): void {
+    for (const node of this.nodes) node.configureReporting(this.#reportSettings);
   }
 
-  get #lookNow(): Look {
+  get #reportSettings(): ReportRequest {
     const isSlow = this.#pace < 1;
-    const every = this.#isWatched ? (isSlow ? LOOK_SLOW : LOOK_FAST) : 0;
+    const every = this.#isWatched ? (isSlow ? SLOW_MOTION_REPORT_INTERVAL_MS : REPORT_INTERVAL_MS) : 0;
     return { raftline: 'look', every, isDetailed: isSlow, pace: this.#pace };
   }
 
   /** Milliseconds that a message from one node to another takes now. */
   delayOf(from: string, to: string): number {
-    const { delay, slowness } = this.#switchboard.link(from, to);
+    const { delay, slowMotionDelay: slowness } = this.#switchboard.link(from, to);
     return delay + slowness;
   }
 
@@ -288,21 +293,25 @@ export class Cluster implements LabCluster {
    * free id. `timeout` is in milliseconds.
    */
   async add(id = this.#nextId(), timeout = 60_000): Promise<NodeProcess> {
-    this.#needsStage('add-learner');
+    this.#requireStage('add-learner');
     if (!isNodeId(id)) throw new Error(`${JSON.stringify(id)} is not a node id: use ${NODE_ID_RULE}`);
     if (this.#nodes.has(id)) throw new Error(`${id} is a node already: name another, or none`);
     if (this.#removed.has(id))
       throw new Error(`${id} was removed, and its id cannot be used again: name another, or none`);
-    const through = this.nodes.filter(({ state }) => state === 'running').map(({ address }) => address);
-    if (through.length === 0)
+    const joinAddresses = this.nodes.filter(({ state }) => state === 'running').map(({ address }) => address);
+    if (joinAddresses.length === 0)
       throw new Error('no node runs that could add another one: restart or resume one');
     const address = formatAddress({ host: '127.0.0.1', port: await this.#freePort() });
     this.#switchboard.register(id, address);
     const member = { id, address };
-    const way = ['--join', through.join(','), ...(await etcdFlags(member, this.stage, this.#options))];
-    const node = nodeOf(member, way, this.#switchboard, this.stage, this.#options);
+    const clusterFlags = [
+      '--join',
+      joinAddresses.join(','),
+      ...(await etcdFlags(member, this.stage, this.#options)),
+    ];
+    const node = createNodeProcess(member, clusterFlags, this.#switchboard, this.stage, this.#options);
     this.#nodes.set(id, node);
-    node.look(this.#lookNow);
+    node.configureReporting(this.#reportSettings);
     await node.start();
     const deadline = performance.now() + timeout;
     while (!(await isVoter(node))) {
@@ -310,22 +319,22 @@ export class Cluster implements LabCluster {
       if (performance.now() > deadline) {
         throw new Error(`${id} runs, but does not vote yet after ${timeout / 1_000} s: see status`);
       }
-      await new Promise(resolve => setTimeout(resolve, BETWEEN_LOOKS));
+      await new Promise(resolve => setTimeout(resolve, POLL_INTERVAL_MS));
     }
     return node;
   }
 
   /** Removes a node from the cluster, and ends its process. */
   async remove(id: string): Promise<void> {
-    this.#needsStage('remove-node');
+    this.#requireStage('remove-node');
     const node = this.node(id);
     const others = this.nodes.filter(other => other !== node && other.state === 'running');
     if (others.length === 0) throw new Error(`no other node runs that could remove ${id}`);
-    await expel(id, others);
+    await removeMember(id, others);
     await node.stop();
     this.#nodes.delete(id);
     this.#removed.add(id);
-    this.#switchboard.forget(id);
+    this.#switchboard.unregister(id);
   }
 
   /** The id with the next number that no node has had. */
@@ -336,7 +345,7 @@ export class Cluster implements LabCluster {
     return `n${Math.max(...numbers) + 1}`;
   }
 
-  #needsStage(op: 'add-learner' | 'remove-node'): void {
+  #requireStage(op: 'add-learner' | 'remove-node'): void {
     const { stage } = OPS[op];
     if (this.stage.number >= stage) return;
     throw new Error(`members change from stage ${stage} on; this cluster runs stage ${this.stage.number}`);
@@ -346,10 +355,10 @@ export class Cluster implements LabCluster {
   async #freePort(): Promise<number> {
     const ports = this.nodes.map(({ address }) => parseAddress(address).port);
     for (let port = Math.max(...ports) + 1; port % 10 !== 0; port += 1)
-      if (await areFree([port])) return port;
-    for (const block of blocks(anyPort(), 1)) {
+      if (await arePortsFree([port])) return port;
+    for (const block of portBlocks(randomFirstPort(), 1)) {
       const [port = 0] = block.ports;
-      if (await areFree([port])) return port;
+      if (await arePortsFree([port])) return port;
     }
     throw new Error('no port is free');
   }
@@ -362,19 +371,21 @@ export class Cluster implements LabCluster {
   }
 
   /** Kills every node at once, when there is no time for `stop`. */
-  abandon(): void {
+  killAll(): void {
     for (const { pid } of this.nodes) if (pid !== undefined) process.kill(pid, 'SIGKILL');
   }
 }
 
 export function findStage(number: number | undefined): Stage {
-  const stage = number === undefined ? STAGES.at(-1) : STAGES.find(each => each.number === number);
+  const stage = number === undefined ? STAGES.at(-1) : STAGES.find(candidate => candidate.number === number);
   if (stage !== undefined) return stage;
-  throw new Error(`there is no stage ${number} yet: there are ${STAGES.map(each => each.number).join(', ')}`);
+  throw new Error(
+    `there is no stage ${number} yet: there are ${STAGES.map(candidate => candidate.number).join(', ')}`,
+  );
 }
 
 /** The number of nodes that a cluster of a stage has, unless another one is asked for. */
-export function usualSize({ hasPeers }: Stage): number {
+export function defaultClusterSize({ hasPeers }: Stage): number {
   return hasPeers ? 5 : 1;
 }
 
@@ -384,26 +395,26 @@ async function etcdFlags(
   { hasEtcd }: ClusterOptions,
 ): Promise<string[]> {
   if (!hasEtcd || number < OPS.grant.stage) return [];
-  const port = await etcdPortBeside(parseAddress(address).port);
+  const port = await etcdPortFor(parseAddress(address).port);
   return ['--etcd', formatAddress({ host: '127.0.0.1', port })];
 }
 
-function nodeOf(
+function createNodeProcess(
   { id, address }: NodeAddress,
-  way: readonly string[],
+  clusterFlags: readonly string[],
   switchboard: Switchboard,
   stage: Stage,
   { data, flags = [], flagsOf, program, nodeFlags, onEnd, onLine, onReport }: ClusterOptions,
 ): NodeProcess {
-  const own = ['--stage', String(stage.number)];
+  const stageFlags = ['--stage', String(stage.number)];
   if (stage.hasPeers) {
-    own.push(...way, '--peer-proxy', switchboard.proxyOf(id));
+    stageFlags.push(...clusterFlags, '--peer-proxy', switchboard.proxyOf(id));
   }
-  if (data !== undefined) own.push('--data', join(data, id));
+  if (data !== undefined) stageFlags.push('--data', join(data, id));
   return new NodeProcess(
     { id, address },
     {
-      flags: [...own, ...flags, ...(flagsOf?.(id) ?? [])],
+      flags: [...stageFlags, ...flags, ...(flagsOf?.(id) ?? [])],
       ...(program !== undefined && { program }),
       ...(nodeFlags && { nodeFlags: nodeFlags(id) }),
       ...(onEnd && { onEnd }),
@@ -416,7 +427,7 @@ function nodeOf(
 /** Whether a node leads, and all other members are connected to it. */
 async function isConnectedLeader(node: NodeProcess): Promise<boolean> {
   try {
-    const { role, members } = JSON.parse(await ask(node.address, '{"op":"status"}', LOOK_TIMEOUT));
+    const { role, members } = JSON.parse(await requestOnce(node.address, '{"op":"status"}', POLL_TIMEOUT_MS));
     const isAlone = role === 'single';
     return isAlone || (role === 'leader' && members.every((member: { active?: boolean }) => member.active));
   } catch {
@@ -426,9 +437,9 @@ async function isConnectedLeader(node: NodeProcess): Promise<boolean> {
 
 /** Whether a node says that it is a voter. */
 /** The members as a node knows them, each with its role; undefined if the node does not answer. */
-async function rolesFrom({ address }: NodeProcess): Promise<ReadonlyMap<string, string> | undefined> {
+async function fetchRoles({ address }: NodeProcess): Promise<ReadonlyMap<string, string> | undefined> {
   try {
-    const { members } = JSON.parse(await ask(address, '{"op":"members"}', LOOK_TIMEOUT));
+    const { members } = JSON.parse(await requestOnce(address, '{"op":"members"}', POLL_TIMEOUT_MS));
     return new Map(members.map(({ id, role }: { id: string; role: string }) => [id, role]));
   } catch {
     return undefined;
@@ -436,25 +447,25 @@ async function rolesFrom({ address }: NodeProcess): Promise<ReadonlyMap<string, 
 }
 
 async function isVoter(node: NodeProcess): Promise<boolean> {
-  return (await rolesFrom(node))?.get(node.id) === 'voter';
+  return (await fetchRoles(node))?.get(node.id) === 'voter';
 }
 
 /**
  * Asks the other nodes to remove a node. If the answer is lost, the removal may have happened, or the request was lost, too: a
  * leader that removes itself may be gone before it answers. Then the others know, or are asked again.
  */
-async function expel(id: string, others: readonly NodeProcess[]): Promise<void> {
+async function removeMember(id: string, others: readonly NodeProcess[]): Promise<void> {
   // The client retries if the leader has just died.
   const client = connect(others.map(({ address }) => address));
   try {
-    for (const end = performance.now() + REMOVE_TIMEOUT; ; ) {
+    for (const deadline = performance.now() + REMOVE_TIMEOUT_MS; ; ) {
       try {
-        await client.request('remove-node', { node: id }, { timeout: REMOVE_TIMEOUT });
+        await client.request('remove-node', { node: id }, { timeout: REMOVE_TIMEOUT_MS });
         return;
       } catch (error) {
         const isUnknown = error instanceof ClientError && !error.definite;
-        if (isUnknown && (await becomesStranger(id, others))) return;
-        if (!isUnknown || performance.now() > end) throw error;
+        if (isUnknown && (await waitUntilRemoved(id, others))) return;
+        if (!isUnknown || performance.now() > deadline) throw error;
       }
     }
   } finally {
@@ -463,12 +474,12 @@ async function expel(id: string, others: readonly NodeProcess[]): Promise<void> 
 }
 
 /** Whether one of these nodes learns within a moment that another one is no longer a member. */
-async function becomesStranger(id: string, nodes: readonly NodeProcess[]): Promise<boolean> {
-  for (const end = performance.now() + 10 * LOOK_TIMEOUT; ; ) {
-    const known = await Promise.all(nodes.map(rolesFrom));
-    if (known.some(roles => roles?.has(id) === false)) return true;
-    if (performance.now() > end) return false;
-    await new Promise(resolve => setTimeout(resolve, BETWEEN_LOOKS));
+async function waitUntilRemoved(id: string, nodes: readonly NodeProcess[]): Promise<boolean> {
+  for (const deadline = performance.now() + 10 * POLL_TIMEOUT_MS; ; ) {
+    const rolesByNode = await Promise.all(nodes.map(fetchRoles));
+    if (rolesByNode.some(roles => roles?.has(id) === false)) return true;
+    if (performance.now() > deadline) return false;
+    await new Promise(resolve => setTimeout(resolve, POLL_INTERVAL_MS));
   }
 }
 

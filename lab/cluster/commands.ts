@@ -7,12 +7,12 @@ export interface Exit {
 }
 
 /** Describes the end of a process, in words that follow the name of the node: `ended with status 1`. */
-export function describeExit({ status, signal }: Exit): string {
-  return signal === null ? `ended with status ${status}` : `was ended by ${signal}`;
+export function describeExit({ status: formatStatus, signal }: Exit): string {
+  return signal === null ? `ended with status ${formatStatus}` : `was ended by ${signal}`;
 }
 
 /** A request got no answer. `isRefused`: nobody listens there, so the request did not arrive. */
-export class NoAnswer extends Error {
+export class NoReplyError extends Error {
   readonly isRefused: boolean;
 
   constructor(message: string, isRefused: boolean) {
@@ -34,8 +34,8 @@ export interface LabNode {
   restart(): Promise<void>;
   pause(): void;
   resume(): void;
-  /** Sends one line, and resolves with the reply; rejects with `NoAnswer`. `timeout` is in milliseconds. */
-  ask(line: string, timeout: number): Promise<string>;
+  /** Sends one line, and resolves with the reply; rejects with `NoReplyError`. `timeout` is in milliseconds. */
+  request(line: string, timeout: number): Promise<string>;
 }
 
 /** A cluster for the commands: that of the lab, or a simulated one in a browser. */
@@ -60,65 +60,68 @@ export interface LabCluster {
 }
 
 /** Milliseconds that a node has to answer `status`. */
-const STATUS_TIMEOUT = 1_000;
+const STATUS_TIMEOUT_MS = 1_000;
 /** The longest delay of a link that makes sense. */
-const MOST_DELAY = 60_000;
+const MAX_DELAY_MS = 60_000;
 /** How many times slower than real a cluster may be. */
-const SLOWEST = 100;
+const MAX_SLOWDOWN = 100;
 /** Changes per second that `load on` makes, and the highest number that can be set. */
-const USUAL_LOAD = 20;
-const MOST_LOAD = 1_000;
+const DEFAULT_WRITES_PER_SECOND = 20;
+const MAX_WRITES_PER_SECOND = 1_000;
 
 /** A command for the cluster. `run` returns the text to print. Errors are printed, too. */
-export interface Command {
+export interface LabCommand {
   readonly usage: string;
   readonly about: string;
-  readonly run: (cluster: LabCluster, rest: string) => Promise<string> | string;
+  readonly run: (cluster: LabCluster, args: string) => Promise<string> | string;
   /** Decides whether this command is meant, if a verb for keys has the same name. */
-  readonly isMeant?: (cluster: LabCluster, rest: string) => boolean;
+  readonly matches?: (cluster: LabCluster, args: string) => boolean;
 }
 
 /** Does the same to each named node, one after the other. */
-function toNodes(done: string, act: (node: LabNode) => Promise<void> | void): Command['run'] {
-  return async (cluster, rest) => {
-    const nodes = idsIn(rest).map(id => cluster.node(id));
+function forEachNamedNode(
+  doneMessage: string,
+  action: (node: LabNode) => Promise<void> | void,
+): LabCommand['run'] {
+  return async (cluster, args) => {
+    const nodes = parseIds(args).map(id => cluster.node(id));
     if (nodes.length === 0) throw new Error(`which node? There are ${cluster.ids.join(', ')}`);
     const lines: string[] = [];
     for (const node of nodes) {
-      await act(node);
-      lines.push(`${node.id} ${done}${node.pid === undefined ? '' : ` (pid ${node.pid})`}`);
+      await action(node);
+      lines.push(`${node.id} ${doneMessage}${node.pid === undefined ? '' : ` (pid ${node.pid})`}`);
     }
     return lines.join('\n');
   };
 }
 
 /** A command without arguments. It refuses any, since the person expects more than it would do. */
-function alone(
+function withoutArguments(
   name: string,
-  act: (cluster: LabCluster) => Promise<string> | string,
-  more = '',
-): Command['run'] {
-  return (cluster, rest) => {
-    if (rest !== '') throw new Error(`usage: ${name}${more}`);
-    return act(cluster);
+  action: (cluster: LabCluster) => Promise<string> | string,
+  usageSuffix = '',
+): LabCommand['run'] {
+  return (cluster, args) => {
+    if (args !== '') throw new Error(`usage: ${name}${usageSuffix}`);
+    return action(cluster);
   };
 }
 
-export const COMMANDS: Readonly<Record<string, Command>> = {
+export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   status: {
     usage: 'status',
     about: 'shows every node, and the links that are cut or slow',
-    run: alone('status', status, '; @n2 status asks one node'),
+    run: withoutArguments('status', formatStatus, '; @n2 status asks one node'),
   },
   kill: {
     usage: 'kill n2',
     about: 'SIGKILL: ends the node at once',
-    run: toNodes('is killed', node => node.kill()),
+    run: forEachNamedNode('is killed', node => node.kill()),
   },
   stop: {
     usage: 'stop n2',
     about: 'SIGTERM: lets the node shut down',
-    run: toNodes('is stopped', node => {
+    run: forEachNamedNode('is stopped', node => {
       if (node.pid === undefined) throw new Error(`${node.id} does not run: it is ${node.state}`);
       return node.stop();
     }),
@@ -126,23 +129,23 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
   restart: {
     usage: 'restart n2',
     about: 'starts the node again; if it runs, stops it first',
-    run: toNodes('runs again', node => node.restart()),
+    run: forEachNamedNode('runs again', node => node.restart()),
   },
   pause: {
     usage: 'pause n3',
     about: 'SIGSTOP: freezes the node; its connections stay open',
-    run: toNodes('is paused', node => node.pause()),
+    run: forEachNamedNode('is paused', node => node.pause()),
   },
   resume: {
     usage: 'resume n3',
     about: 'SIGCONT: lets the node continue',
-    run: toNodes('goes on', node => node.resume()),
+    run: forEachNamedNode('goes on', node => node.resume()),
   },
   partition: {
     usage: 'partition n1,n2 | n3,n4,n5',
     about: 'nodes reach only their own side; you still reach all of them',
-    run: (cluster, rest) => {
-      const groups = rest.split('|').map(idsIn);
+    run: (cluster, args) => {
+      const groups = args.split('|').map(parseIds);
       if (groups.some(group => group.length === 0)) throw new Error('usage: partition n1,n2 | n3,n4,n5');
       cluster.partition(groups);
       const others = cluster.ids.filter(id => !groups.flat().includes(id));
@@ -153,8 +156,8 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
   cut: {
     usage: 'cut n1 n2',
     about: 'nothing that n1 sends reaches n2; the other direction still works',
-    run: (cluster, rest) => {
-      const [from, to] = pairIn(rest, 'cut');
+    run: (cluster, args) => {
+      const [from, to] = parsePair(args, 'cut');
       cluster.cut(from, to);
       return `cut: ${from} → ${to}`;
     },
@@ -162,8 +165,8 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
   mend: {
     usage: 'mend n1 n2',
     about: 'ends the cut from n1 to n2',
-    run: (cluster, rest) => {
-      const [from, to] = pairIn(rest, 'mend');
+    run: (cluster, args) => {
+      const [from, to] = parsePair(args, 'mend');
       cluster.mend(from, to);
       return `whole: ${from} → ${to}`;
     },
@@ -171,8 +174,8 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
   reset: {
     usage: 'reset n1 n2',
     about: 'breaks the connections between two nodes; they can reconnect',
-    run: (cluster, rest) => {
-      const [a, b] = pairIn(rest, 'reset');
+    run: (cluster, args) => {
+      const [a, b] = parsePair(args, 'reset');
       cluster.reset(a, b);
       return `the connections between ${a} and ${b} are broken`;
     },
@@ -180,48 +183,56 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
   heal: {
     usage: 'heal',
     about: 'ends every cut, and delivers what was held back; delays stay',
-    run: alone('heal', cluster => {
+    run: withoutArguments('heal', cluster => {
       cluster.heal();
-      const slow = cluster.delays.map(
-        ([id, milliseconds]) => `${away(id, milliseconds)} still: delay ${id} 0 ends that`,
+      const delayNotes = cluster.delays.map(
+        ([id, milliseconds]) => `${describeDelay(id, milliseconds)} still: delay ${id} 0 ends that`,
       );
-      const still = cluster.nodes
+      const pauseNotes = cluster.nodes
         .filter(({ state }) => state === 'paused')
         .map(({ id }) => `${id} is paused still: resume ${id} ends that`);
-      return ['no link is cut', ...slow, ...still].join('\n');
+      return ['no link is cut', ...delayNotes, ...pauseNotes].join('\n');
     }),
   },
   delay: {
     usage: 'delay n3 200ms',
     about: 'delays all messages between n3 and other nodes; 0 ends it',
-    run: (cluster, rest) => {
-      const [, id, amount, unit] = /^(\S+)\s+(\d+(?:\.\d+)?)\s*(ms|s)?$/.exec(rest) ?? [];
+    run: (cluster, args) => {
+      const [, id, amount, unit] = /^(\S+)\s+(\d+(?:\.\d+)?)\s*(ms|s)?$/.exec(args) ?? [];
       const milliseconds = Number(amount) * (unit === 's' ? 1_000 : 1);
-      if (id === undefined || milliseconds > MOST_DELAY) {
-        throw new Error(`usage: delay n3 200ms, at most ${MOST_DELAY / 1_000} s`);
+      if (id === undefined || milliseconds > MAX_DELAY_MS) {
+        throw new Error(`usage: delay n3 200ms, at most ${MAX_DELAY_MS / 1_000} s`);
       }
       cluster.delay(id, milliseconds);
-      return milliseconds > 0 ? away(id, milliseconds) : `${id} is not delayed`;
+      return milliseconds > 0 ? describeDelay(id, milliseconds) : `${id} is not delayed`;
     },
   },
   speed: {
     usage: 'speed 1/10',
     about: 'slow motion: timers and links take ten times as long; speed 1 ends it',
-    run: (cluster, rest) => {
-      const [, one, slower = '1'] = /^(1)(?:\/(\d+))?$/.exec(rest) ?? [];
-      const factor = Number(slower);
-      if (one === undefined || factor < 1 || factor > SLOWEST)
-        throw new Error(`usage: speed 1/10, from 1 to 1/${SLOWEST}`);
+    run: (cluster, args) => {
+      const [, numerator, denominator = '1'] = /^(1)(?:\/(\d+))?$/.exec(args) ?? [];
+      const factor = Number(denominator);
+      if (numerator === undefined || factor < 1 || factor > MAX_SLOWDOWN)
+        throw new Error(`usage: speed 1/10, from 1 to 1/${MAX_SLOWDOWN}`);
       cluster.pace = 1 / factor;
       return factor === 1 ? 'real speed' : `${factor} times slower than real`;
     },
   },
   load: {
     usage: 'load on|off|50',
-    about: `changes keys below /load/ all the time, at any node: ${USUAL_LOAD} or N times per second`,
-    run: (cluster, rest) => {
-      const rate = rest === 'on' ? USUAL_LOAD : rest === 'off' ? 0 : /^\d+$/.test(rest) ? Number(rest) : -1;
-      if (rate < 0 || rate > MOST_LOAD) throw new Error(`usage: load on|off|50, at most ${MOST_LOAD}`);
+    about: `changes keys below /load/ all the time, at any node: ${DEFAULT_WRITES_PER_SECOND} or N times per second`,
+    run: (cluster, args) => {
+      const rate =
+        args === 'on'
+          ? DEFAULT_WRITES_PER_SECOND
+          : args === 'off'
+            ? 0
+            : /^\d+$/.test(args)
+              ? Number(args)
+              : -1;
+      if (rate < 0 || rate > MAX_WRITES_PER_SECOND)
+        throw new Error(`usage: load on|off|50, at most ${MAX_WRITES_PER_SECOND}`);
       cluster.load = rate;
       return rate === 0 ? 'the load has stopped' : `${rate} changes per second`;
     },
@@ -229,36 +240,36 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
   add: {
     usage: 'add [n6]',
     about: 'adds a node: first as a learner, then as a voter when it has everything',
-    isMeant: (_cluster, rest) => !rest.startsWith('/'),
-    run: async (cluster, rest) => {
-      const [named, ...more] = idsIn(rest);
-      if (more.length > 0) throw new Error('usage: add [n6]; one at a time');
-      const { id, address, pid } = await cluster.add(named);
+    matches: (_cluster, args) => !args.startsWith('/'),
+    run: async (cluster, args) => {
+      const [requestedId, ...extra] = parseIds(args);
+      if (extra.length > 0) throw new Error('usage: add [n6]; one at a time');
+      const { id, address, pid } = await cluster.add(requestedId);
       return `${id} at ${address} votes now (pid ${pid})`;
     },
   },
   remove: {
     usage: 'remove n3',
     about: 'removes a node from the cluster, and ends it; to remove a key of that name: @n1 remove n3',
-    isMeant: (cluster, rest) => {
-      const ids = idsIn(rest);
+    matches: (cluster, args) => {
+      const ids = parseIds(args);
       return ids.length > 0 && ids.every(id => cluster.ids.includes(id));
     },
-    run: async (cluster, rest) => {
-      const ids = idsIn(rest);
+    run: async (cluster, args) => {
+      const ids = parseIds(args);
       for (const id of ids) await cluster.remove(id);
       return `${ids.join(', ')} ${ids.length === 1 ? 'is no longer a member' : 'are no longer members'}; members: ${cluster.ids.join(', ')}`;
     },
   },
 };
 
-function idsIn(text: string): string[] {
+function parseIds(text: string): string[] {
   return text.split(/[\s,]+/).filter(id => id !== '');
 }
 
-function pairIn(text: string, name: string): [string, string] {
-  const [from, to, ...more] = idsIn(text);
-  if (from === undefined || to === undefined || from === to || more.length > 0) {
+function parsePair(text: string, name: string): [string, string] {
+  const [from, to, ...extra] = parseIds(text);
+  if (from === undefined || to === undefined || from === to || extra.length > 0) {
     throw new Error(`usage: ${name} n1 n2`);
   }
   return [from, to];
@@ -268,24 +279,31 @@ function pairIn(text: string, name: string): [string, string] {
 const NEEDS_LOGIN = 'needs a login';
 const COLUMNS = ['role', 'term', 'leader', 'commit', 'applied', 'rev', 'keys'] as const;
 
-async function status(cluster: LabCluster): Promise<string> {
+async function formatStatus(cluster: LabCluster): Promise<string> {
   const rows = await Promise.all(
-    cluster.nodes.map(async node => [node.id, node.address, stateOf(node), ...(await told(node))]),
+    cluster.nodes.map(async node => [
+      node.id,
+      node.address,
+      describeProcessState(node),
+      ...(await fetchStatusCells(node)),
+    ]),
   );
-  const nodes = table(['node', 'address', 'process', ...COLUMNS], rows);
-  const logins = rows.some(row => row.includes(NEEDS_LOGIN))
+  const nodes = formatTable(['node', 'address', 'process', ...COLUMNS], rows);
+  const loginHints = rows.some(row => row.includes(NEEDS_LOGIN))
     ? ['access control is on: log in with {"op":"auth","user":"…","password":"…"}']
     : [];
-  return [nodes, ...logins, ...cuts(cluster), ...delays(cluster), ...moods(cluster)].join('\n');
+  return [nodes, ...loginHints, ...cuts(cluster), ...delays(cluster), ...describePaceAndLoad(cluster)].join(
+    '\n',
+  );
 }
 
 /** The status of a node, in the order of the columns. */
-async function told(node: LabNode): Promise<string[]> {
+async function fetchStatusCells(node: LabNode): Promise<string[]> {
   if (node.state !== 'running') return COLUMNS.map(() => '-');
   try {
-    const reply = JSON.parse(await node.ask('{"op":"status"}', STATUS_TIMEOUT));
+    const reply = JSON.parse(await node.request('{"op":"status"}', STATUS_TIMEOUT_MS));
     if (reply.ok === false && reply.error.code === 'UNAUTHENTICATED')
-      return COLUMNS.map((_, at) => (at === 0 ? NEEDS_LOGIN : '-'));
+      return COLUMNS.map((_, index) => (index === 0 ? NEEDS_LOGIN : '-'));
     return COLUMNS.map(column => {
       if (column === 'role' && reply.removed === true) return 'removed';
       // A leader without a majority. Before stage 6 it stays the leader; later it steps down soon.
@@ -295,11 +313,11 @@ async function told(node: LabNode): Promise<string[]> {
       return String(cell ?? '-');
     });
   } catch {
-    return COLUMNS.map((_, at) => (at === 0 ? 'no answer' : '-'));
+    return COLUMNS.map((_, index) => (index === 0 ? 'no answer' : '-'));
   }
 }
 
-function stateOf({ state, exit }: LabNode): string {
+function describeProcessState({ state, exit }: LabNode): string {
   return state === 'ended' && exit !== undefined ? describeExit(exit) : state;
 }
 
@@ -318,27 +336,27 @@ function sidesOf({ ids, cuts }: LabCluster): string[] | undefined {
 }
 
 function delays(cluster: LabCluster): string[] {
-  return cluster.delays.map(([id, milliseconds]) => away(id, milliseconds));
+  return cluster.delays.map(([id, milliseconds]) => describeDelay(id, milliseconds));
 }
 
 /** Slow motion and load, which last until a command ends them. */
-function moods({ pace, load }: LabCluster): string[] {
+function describePaceAndLoad({ pace, load }: LabCluster): string[] {
   return [
     ...(pace < 1 ? [`slow motion, 1/${Math.round(1 / pace)} of real speed: speed 1 ends it`] : []),
     ...(load > 0 ? [`${load} changes per second: load off ends them`] : []),
   ];
 }
 
-function away(id: string, milliseconds: number): string {
+function describeDelay(id: string, milliseconds: number): string {
   return `${id} is ${milliseconds} ms away`;
 }
 
 /** The lines of a table with columns as wide as their content. */
-export function table(heads: readonly string[], rows: readonly (readonly string[])[]): string {
-  const widths = heads.map((head, column) =>
+export function formatTable(headers: readonly string[], rows: readonly (readonly string[])[]): string {
+  const widths = headers.map((head, column) =>
     Math.max(head.length, ...rows.map(row => row[column]?.length ?? 0)),
   );
-  const lines = [heads, ...rows].map(row =>
+  const lines = [headers, ...rows].map(row =>
     row
       .map((cell, column) => cell.padEnd(widths[column] ?? 0))
       .join('  ')

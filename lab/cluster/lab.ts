@@ -2,36 +2,36 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { leave } from '../../cli/program/client-verb.ts';
-import { noteLab } from '../../cli/program/lab-addresses.ts';
+import { CLIENT_COMMANDS, loadClientCommands } from '../../cli/program/client-commands.ts';
+import { closeClient } from '../../cli/program/command-context.ts';
+import { type Command, DEFAULT_ADDRESS, type Invocation } from '../../cli/program/command-spec.ts';
+import { saveLabAddresses } from '../../cli/program/lab-addresses.ts';
 import { endWithNpm } from '../../cli/program/npm.ts';
-import { complain } from '../../cli/program/output.ts';
-import { type Call, DEFAULT_ADDRESS, type Verb } from '../../cli/program/verb.ts';
-import { CLIENT_VERBS, loadClientVerbs } from '../../cli/program/verbs.ts';
+import { printError } from '../../cli/program/output.ts';
 import { Prompt as ClientPrompt } from '../../cli/prompt/prompt.ts';
 import { connect } from '../../client/client.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { FIRST_STAGE_WITH_DATA, STAGES, type Stage } from '../../stages/stages.ts';
 import { LabCertificates } from './certificates.ts';
-import { Cluster, type ClusterOptions, findStage, usualSize } from './cluster.ts';
-import { COMMANDS, describeExit, type LabNode, table } from './commands.ts';
+import { Cluster, type ClusterOptions, defaultClusterSize, findStage } from './cluster.ts';
+import { COMMANDS, describeExit, formatTable, type LabNode } from './commands.ts';
 import { LiveCluster } from './live.ts';
 import { type NodeProcess, StartFailure } from './node-process.ts';
 import { PageServer } from './page-server.ts';
 import { openPrompt, type Prompt } from './prompt.ts';
-import { KV_VERBS, type OtherVerbs, Session } from './session.ts';
+import { type ExternalCommands, KV_COMMANDS, Session } from './session.ts';
 
 /** The first port that the lab tries. */
 const FIRST_PORT = 7_001;
 /** Milliseconds that the lab waits for a leader before it starts without one. */
-const LEADER_TIMEOUT = 5_000;
+const LEADER_TIMEOUT_MS = 5_000;
 /** A second signal within this many milliseconds counts as the first one, sent again by npm. */
-const ECHO = 1_000;
+const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
 /** The most nodes that a lab starts, since each is a process. */
-const MOST_NODES = 25;
+const MAX_NODES = 25;
 
 /** `raftline lab`: a whole cluster on this machine, to use and to break. */
-export const lab: Verb = {
+export const lab: Command = {
   name: 'lab',
   about: 'a whole cluster of real node processes on this machine, with a prompt',
   usage: 'lab [STAGE] [--nodes N] [--data DIR] [--secure]',
@@ -57,32 +57,32 @@ Stages: ${STAGES.map(stage => `${stage.number} ${stage.title}`).join(', ')}.`,
       about: `with TLS, a certificate for each client, and from stage ${OPS.access.stage} on access control`,
     },
   },
-  words: [0, 1],
+  arity: [0, 1],
   run,
 };
 
-async function run(call: Call): Promise<number> {
+async function run(call: Invocation): Promise<number> {
   process.stdout.on('error', () => {});
   process.stderr.on('error', () => {});
-  const wrong = (message: string) => {
-    complain(`lab: ${message}`);
+  const usageError = (message: string) => {
+    printError(`lab: ${message}`);
     return 2;
   };
-  const [word] = call.words;
-  if (word !== undefined && !/^\d+$/.test(word))
-    return wrong(`${JSON.stringify(word)} is not the number of a stage`);
+  const [stageArg] = call.args;
+  if (stageArg !== undefined && !/^\d+$/.test(stageArg))
+    return usageError(`${JSON.stringify(stageArg)} is not the number of a stage`);
   let stage: Stage;
   try {
-    stage = findStage(word === undefined ? undefined : Number(word));
+    stage = findStage(stageArg === undefined ? undefined : Number(stageArg));
   } catch (error) {
-    return wrong((error as Error).message);
+    return usageError((error as Error).message);
   }
-  const nodes = call.flags.nodes === undefined ? usualSize(stage) : Number(call.flags.nodes);
-  if (!Number.isSafeInteger(nodes) || nodes < 1 || nodes > MOST_NODES) {
-    return wrong(`--nodes ${call.flags.nodes}: a lab has 1 to ${MOST_NODES} nodes`);
+  const nodes = call.flags.nodes === undefined ? defaultClusterSize(stage) : Number(call.flags.nodes);
+  if (!Number.isSafeInteger(nodes) || nodes < 1 || nodes > MAX_NODES) {
+    return usageError(`--nodes ${call.flags.nodes}: a lab has 1 to ${MAX_NODES} nodes`);
   }
   if (!stage.hasPeers && nodes > 1) {
-    return wrong(`--nodes ${nodes}: stage ${stage.number} (${stage.title}) runs one node`);
+    return usageError(`--nodes ${nodes}: stage ${stage.number} (${stage.title}) runs one node`);
   }
   const data = call.flags.data === undefined ? undefined : String(call.flags.data);
   return runLab(stage, nodes, data, call.flags.secure === true);
@@ -91,21 +91,25 @@ async function run(call: Call): Promise<number> {
 async function runLab(
   stage: Stage,
   nodes: number,
-  named: string | undefined,
+  dataFlag: string | undefined,
   isSecure: boolean,
 ): Promise<number> {
   const hasData = stage.number >= FIRST_STAGE_WITH_DATA;
-  const data = !hasData ? undefined : named ? resolve(named) : mkdtempSync(join(tmpdir(), 'raftline-lab-'));
+  const data = !hasData
+    ? undefined
+    : dataFlag
+      ? resolve(dataFlag)
+      : mkdtempSync(join(tmpdir(), 'raftline-lab-'));
   let certificates: LabCertificates | undefined;
-  const clear = () => {
+  const cleanUp = () => {
     certificates?.remove();
-    if (data !== undefined && named === undefined)
+    if (data !== undefined && dataFlag === undefined)
       rmSync(data, { recursive: true, force: true, maxRetries: 5 });
   };
-  const told = untilTold();
+  const shutdown = listenForShutdown();
   let prompt: Prompt | undefined;
   let live: LiveCluster | undefined;
-  const ids = Array.from({ length: nodes }, (_, at) => `n${at + 1}`);
+  const ids = Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
   const options: ClusterOptions = {
     stage: stage.number,
     nodes,
@@ -113,38 +117,38 @@ async function runLab(
     firstPort: FIRST_PORT,
     hasEtcd: true,
     ...(data && { data }),
-    onEnd: node => prompt?.say(lastWords(node)),
+    onEnd: node => prompt?.print(describeUnexpectedExit(node)),
     onReport: (node, report) => live?.report(node, report),
     ...(process.env.DEBUG && { onLine: (node, line) => console.error(`${node.id} ${line}`) }),
   };
   try {
     if (isSecure) certificates = new LabCertificates(ids);
     const cluster = await Cluster.start(options);
-    told.abandons(() => {
-      cluster.abandon();
-      clear();
+    shutdown.onForceExit(() => {
+      cluster.killAll();
+      cleanUp();
     });
-    const note = new Note(cluster);
-    const watched = new LiveCluster(cluster, (line, answer) => {
-      note.update();
-      prompt?.say(`page> ${line}\n${answer}`);
+    const addressFile = new AddressFile(cluster);
+    const liveCluster = new LiveCluster(cluster, (line, reply) => {
+      addressFile.update();
+      prompt?.print(`page> ${line}\n${reply}`);
     });
-    live = watched;
-    const page = new PageServer({ live: watched, token: randomBytes(12).toString('hex') });
+    live = liveCluster;
+    const page = new PageServer({ live: liveCluster, token: randomBytes(12).toString('hex') });
     try {
-      const did = (line: string, answer: string) => {
-        note.update();
-        watched.did(line, answer);
+      const onCommand = (line: string, reply: string) => {
+        addressFile.update();
+        liveCluster.recordCommand(line, reply);
       };
-      const session = new Session(cluster, did, new ClientVerbs());
-      const picture = await page.open();
-      await Promise.race([cluster.leader(LEADER_TIMEOUT), told.first]);
-      if (stage.number >= OPS.access.stage) await certificates?.turnAccessOn(cluster.addresses);
-      console.log(introduction(cluster, picture, data, named === undefined, certificates));
+      const session = new Session(cluster, onCommand, new CliCommands());
+      const pageUrl = await page.open();
+      await Promise.race([cluster.waitForLeader(LEADER_TIMEOUT_MS), shutdown.requested]);
+      if (stage.number >= OPS.access.stage) await certificates?.enableAccessControl(cluster.addresses);
+      console.log(formatBanner(cluster, pageUrl, data, dataFlag === undefined, certificates));
       prompt = openPrompt();
-      await Promise.race([prompt.run(session), told.first]);
+      await Promise.race([prompt.run(session), shutdown.requested]);
     } finally {
-      note.remove();
+      addressFile.remove();
       prompt?.close();
       await page.close();
       await cluster.stop();
@@ -154,12 +158,12 @@ async function runLab(
     console.error(`raftline lab: ${(error as Error).message}`);
     return error instanceof StartFailure ? 3 : 1;
   } finally {
-    clear();
+    cleanUp();
   }
 }
 
 /** The file by which commands without an address find the nodes. Only one lab can have the usual ports. */
-class Note {
+class AddressFile {
   readonly #cluster: Cluster;
   #addresses = '';
   #remove = () => {};
@@ -174,7 +178,7 @@ class Note {
     const { addresses } = this.#cluster;
     if (!addresses.includes(DEFAULT_ADDRESS) || addresses.join() === this.#addresses) return;
     this.#addresses = addresses.join();
-    this.#remove = noteLab(addresses);
+    this.#remove = saveLabAddresses(addresses);
   }
 
   remove(): void {
@@ -183,12 +187,12 @@ class Note {
 }
 
 /** Milliseconds that a node has to answer a line of JSON. */
-const LINE_TIMEOUT = 5_000;
+const REQUEST_TIMEOUT_MS = 5_000;
 
 /** The verbs of the command line. Each uses a new client, since the running nodes may have changed. */
-class ClientVerbs implements OtherVerbs {
-  readonly names = Object.keys(CLIENT_VERBS).filter(
-    name => !Object.hasOwn(KV_VERBS, name) && !Object.hasOwn(COMMANDS, name),
+class CliCommands implements ExternalCommands {
+  readonly names = Object.keys(CLIENT_COMMANDS).filter(
+    name => !Object.hasOwn(KV_COMMANDS, name) && !Object.hasOwn(COMMANDS, name),
   );
   #running: ClientPrompt | undefined;
 
@@ -198,12 +202,12 @@ class ClientVerbs implements OtherVerbs {
       nodes.map(({ address }) => address),
       { failFast: true },
     );
-    this.#running = new ClientPrompt(client, await loadClientVerbs(), LINE_TIMEOUT);
+    this.#running = new ClientPrompt(client, await loadClientCommands(), REQUEST_TIMEOUT_MS);
     try {
       await this.#running.run(line);
     } finally {
       this.#running = undefined;
-      await leave(client, 'lab');
+      await closeClient(client, 'lab');
     }
   }
 
@@ -213,67 +217,69 @@ class ClientVerbs implements OtherVerbs {
   }
 }
 
-interface Told {
+interface ShutdownSignals {
   /** Resolves at the first signal. */
-  readonly first: Promise<void>;
+  readonly requested: Promise<void>;
   /** Sets what happens at the second signal, before this process ends. */
-  readonly abandons: (act: () => void) => void;
+  readonly onForceExit: (handler: () => void) => void;
 }
 
-function untilTold(): Told {
-  let abandon = () => {};
-  const first = new Promise<void>(tell => {
-    let toldAt: number | undefined;
+function listenForShutdown(): ShutdownSignals {
+  let forceExit = () => {};
+  const requested = new Promise<void>(resolveRequested => {
+    let signalledAt: number | undefined;
     endWithNpm(() => {
-      toldAt ??= performance.now();
-      tell();
+      signalledAt ??= performance.now();
+      resolveRequested();
     });
     for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGBREAK'] as const) {
       process.on(signal, () => {
-        toldAt ??= performance.now();
-        tell();
+        signalledAt ??= performance.now();
+        resolveRequested();
         // A terminal sends the signal to npm and to this process, and npm sends it on: that is still the first signal.
-        if (performance.now() - toldAt < ECHO) return;
-        abandon();
+        if (performance.now() - signalledAt < DUPLICATE_SIGNAL_WINDOW_MS) return;
+        forceExit();
         process.exit(1);
       });
     }
   });
   return {
-    first,
-    abandons: act => {
-      abandon = act;
+    requested,
+    onForceExit: handler => {
+      forceExit = handler;
     },
   };
 }
 
-function introduction(
+function formatBanner(
   cluster: Cluster,
-  picture: string,
+  pageUrl: string,
   data: string | undefined,
-  isOurs: boolean,
+  isTemporary: boolean,
   certificates: LabCertificates | undefined,
 ): string {
   const { stage, nodes, addresses } = cluster;
-  const isUsual = addresses.includes(DEFAULT_ADDRESS);
-  const kept =
-    data === undefined ? 'in memory alone, at this stage' : `${data}${isOurs ? ' (removed at the end)' : ''}`;
+  const hasDefaultPorts = addresses.includes(DEFAULT_ADDRESS);
+  const dataDescription =
+    data === undefined
+      ? 'in memory alone, at this stage'
+      : `${data}${isTemporary ? ' (removed at the end)' : ''}`;
   const etcd = nodes.flatMap(({ etcdAddress = [] }) => etcdAddress).join(',');
   const size = `${nodes.length} ${nodes.length === 1 ? 'node' : 'nodes'}`;
   return [
     `raftline lab, stage ${stage.number} (${stage.title}), ${size}`,
-    ...(isUsual ? [] : [`the usual ports from ${FIRST_PORT} are in use: these are others`]),
+    ...(hasDefaultPorts ? [] : [`the usual ports from ${FIRST_PORT} are in use: these are others`]),
     '',
-    table(
+    formatTable(
       ['node', 'address', 'pid'],
       nodes.map(node => [node.id, node.address, String(node.pid)]),
     ),
     '',
-    `data: ${kept}`,
-    `see it, and break it, in a browser: ${picture}`,
+    `data: ${dataDescription}`,
+    `see it, and break it, in a browser: ${pageUrl}`,
     ...(etcd === '' ? [] : [`for etcdctl and all other clients of etcd: ${etcd}`]),
     'from another terminal:',
-    ...waysIn(addresses, certificates?.variables).map(line => `  ${line}`),
+    ...connectionExamples(addresses, certificates?.env).map(line => `  ${line}`),
     'here: help lists the commands, quit ends it all',
     '',
   ].join('\n');
@@ -285,13 +291,13 @@ const EXAMPLES = ['{"op":"set","key":"/app/db","value":"pg"}', '{"op":"get","key
  * How the nodes are reached from another terminal. `certificate`: the variables that name it, if clients need one. Windows has no
  * `nc`, and cmd and PowerShell set variables in different ways, so there a prompt gets the same settings as flags.
  */
-export function waysIn(
+export function connectionExamples(
   addresses: readonly string[],
   certificate: Readonly<Record<string, string>> = {},
   platform: NodeJS.Platform = process.platform,
 ): readonly string[] {
-  const others = addresses.includes(DEFAULT_ADDRESS) ? {} : { RAFTLINE_ADDRESS: addresses.join(',') };
-  const settings = Object.entries({ ...others, ...certificate });
+  const addressEnv = addresses.includes(DEFAULT_ADDRESS) ? {} : { RAFTLINE_ADDRESS: addresses.join(',') };
+  const settings = Object.entries({ ...addressEnv, ...certificate });
   if (platform === 'win32') {
     const flagOf = (name: string) => name.replace('RAFTLINE_', '').replaceAll('_', '-').toLowerCase();
     const flags = settings.map(([name, value]) => ` --${flagOf(name)} "${value}"`);
@@ -304,11 +310,11 @@ export function waysIn(
     Object.keys(certificate).length === 0
       ? `printf '${text}' | nc -N ${first.replace(':', ' ')}`
       : `printf '${text}quit\\n' | openssl s_client -quiet -connect ${first} ${files} 2>/dev/null`;
-  const aboutOf = (name: string) => (name === 'RAFTLINE_ADDRESS' ? '    # for npx raftline' : '');
-  return [...settings.map(([name, value]) => `export ${name}=${value}${aboutOf(name)}`), request];
+  const commentFor = (name: string) => (name === 'RAFTLINE_ADDRESS' ? '    # for npx raftline' : '');
+  return [...settings.map(([name, value]) => `export ${name}=${value}${commentFor(name)}`), request];
 }
 
-function lastWords(node: NodeProcess): string {
+function describeUnexpectedExit(node: NodeProcess): string {
   const exit = node.exit === undefined ? 'ended' : describeExit(node.exit);
   return [
     `${node.id} ${exit}, and nobody here stopped it; restart ${node.id} starts it again`,

@@ -1,47 +1,47 @@
-import type { Report } from '../../src/wire/status.ts';
-import { shortened } from '../../src/wire/text.ts';
+import type { NodeReport } from '../../src/wire/status.ts';
+import { truncateText } from '../../src/wire/text.ts';
 import type { Cluster } from './cluster.ts';
 import type { NodeProcess } from './node-process.ts';
-import type { Live } from './page-server.ts';
+import type { LiveFeed } from './page-server.ts';
 import { Session } from './session.ts';
 
 /** Milliseconds between two checks of what nodes do not report themselves: processes, links, and the load. */
-const LOOK = 100;
+const POLL_INTERVAL_MS = 100;
 /** The number of latest commands that a page gets when it opens. */
-const MOST_TOLD = 30;
+const MAX_RECENT_COMMANDS = 30;
 /** Characters of a command that a page shows. */
-const MOST_SHOWN = 200;
+const MAX_COMMAND_CHARS = 200;
 
 /** Reports the events of a lab to open pages, and runs their commands. Does nothing while no page is open. */
-export class LiveCluster implements Live {
+export class LiveCluster implements LiveFeed {
   readonly #cluster: Cluster;
   readonly #session: Session;
   readonly #watchers = new Set<(event: string) => void>();
   readonly #views = new Map<string, unknown>();
   /** The latest commands with consecutive numbers. So a page that reconnects knows which ones it has already. */
-  readonly #told: { readonly number: number; readonly text: string }[] = [];
+  readonly #recentCommands: { readonly number: number; readonly text: string }[] = [];
   #timer: NodeJS.Timeout | undefined;
-  #state = '';
+  #lastStateJson = '';
 
   /** `onCommand` is called with each command from a page. */
-  constructor(cluster: Cluster, onCommand: (line: string, answer: string) => void) {
+  constructor(cluster: Cluster, onCommand: (line: string, reply: string) => void) {
     this.#cluster = cluster;
-    this.#session = new Session(cluster, (line, answer) => {
-      onCommand(line, answer);
-      this.did(line, answer);
+    this.#session = new Session(cluster, (line, reply) => {
+      onCommand(line, reply);
+      this.recordCommand(line, reply);
     });
   }
 
-  watch(hear: (event: string) => void): () => void {
-    this.#watchers.add(hear);
+  watch(listener: (event: string) => void): () => void {
+    this.#watchers.add(listener);
     this.#cluster.isWatched = true;
-    this.#timer ??= setInterval(() => this.#look(), LOOK).unref();
-    this.#state = '';
-    this.#look();
-    for (const [node, view] of this.#views) hear(JSON.stringify({ type: 'view', node, view }));
-    for (const told of this.#told) hear(JSON.stringify({ type: 'told', ...told }));
+    this.#timer ??= setInterval(() => this.#pollState(), POLL_INTERVAL_MS).unref();
+    this.#lastStateJson = '';
+    this.#pollState();
+    for (const [node, view] of this.#views) listener(JSON.stringify({ type: 'view', node, view }));
+    for (const command of this.#recentCommands) listener(JSON.stringify({ type: 'told', ...command }));
     return () => {
-      this.#watchers.delete(hear);
+      this.#watchers.delete(listener);
       if (this.#watchers.size > 0) return;
       clearInterval(this.#timer);
       this.#timer = undefined;
@@ -56,44 +56,44 @@ export class LiveCluster implements Live {
   }
 
   /** Called after each command, from the prompt or from a page. `answer`: what was printed. */
-  did(line: string, answer: string): void {
-    const refusal = /"ok":false,"error":\{"code":"(\w+)"/.exec(answer)?.[1];
-    const outcome = refusal ?? (answer.includes('{"ok":true') ? 'done' : undefined);
-    const short = shortened(line, MOST_SHOWN);
-    const text = outcome === undefined ? short : `${short}: ${outcome}`;
-    const told = { number: (this.#told.at(-1)?.number ?? 0) + 1, text };
-    this.#told.push(told);
-    if (this.#told.length > MOST_TOLD) this.#told.shift();
-    this.#tell({ type: 'told', ...told });
-    if (this.#timer !== undefined) this.#look();
+  recordCommand(line: string, reply: string): void {
+    const errorCode = /"ok":false,"error":\{"code":"(\w+)"/.exec(reply)?.[1];
+    const outcome = errorCode ?? (reply.includes('{"ok":true') ? 'done' : undefined);
+    const truncated = truncateText(line, MAX_COMMAND_CHARS);
+    const text = outcome === undefined ? truncated : `${truncated}: ${outcome}`;
+    const command = { number: (this.#recentCommands.at(-1)?.number ?? 0) + 1, text };
+    this.#recentCommands.push(command);
+    if (this.#recentCommands.length > MAX_RECENT_COMMANDS) this.#recentCommands.shift();
+    this.#broadcast({ type: 'told', ...command });
+    if (this.#timer !== undefined) this.#pollState();
   }
 
   /** Called with each report of a node. */
-  report({ id }: NodeProcess, { view, messages, counts }: Report): void {
+  report({ id }: NodeProcess, { view, messages, counts }: NodeReport): void {
     if (view !== undefined) {
-      this.#look(); // so that a page knows of the process before it hears from it
+      this.#pollState(); // so that a page knows of the process before it hears from it
       this.#views.set(id, view);
-      this.#tell({ type: 'view', node: id, view });
+      this.#broadcast({ type: 'view', node: id, view });
     }
     const delays = Object.keys(counts).map(to => [to, this.#cluster.delayOf(id, to)] as const);
-    this.#tell({ type: 'sent', node: id, messages, counts, delays: Object.fromEntries(delays) });
+    this.#broadcast({ type: 'sent', node: id, messages, counts, delays: Object.fromEntries(delays) });
   }
 
-  #look(): void {
+  #pollState(): void {
     const { stage, nodes, cuts, delays, pace, load } = this.#cluster;
     const processes = Object.fromEntries(nodes.map(({ id, state }) => [id, state]));
     for (const id of this.#views.keys())
       if (processes[id] !== 'running' && processes[id] !== 'paused') this.#views.delete(id);
     const state = { type: 'state', stage: stage.number, processes, cuts, delays, pace, load };
     const text = JSON.stringify(state);
-    if (text === this.#state) return;
-    this.#state = text;
-    this.#tell(state);
+    if (text === this.#lastStateJson) return;
+    this.#lastStateJson = text;
+    this.#broadcast(state);
   }
 
-  #tell(event: object): void {
+  #broadcast(event: object): void {
     if (this.#watchers.size === 0) return;
     const text = JSON.stringify(event);
-    for (const hear of this.#watchers) hear(text);
+    for (const listener of this.#watchers) listener(text);
   }
 }

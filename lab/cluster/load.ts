@@ -1,18 +1,18 @@
 import type { LabNode } from './commands.ts';
 
 /** Keys that are written again and again. */
-const KEYS = 4;
+const KEY_COUNT = 4;
 /** The timeout of a change in milliseconds, and the most changes under way. */
-const TIMEOUT = 5_000;
-const MOST_OPEN = 100;
+const WRITE_TIMEOUT_MS = 5_000;
+const MAX_IN_FLIGHT = 100;
 
 /** Changes keys all the time, each time through another node. Errors are ignored. */
-export class Load {
+export class LoadGenerator {
   readonly #nodes: () => readonly LabNode[];
   #rate = 0;
   #timer: NodeJS.Timeout | undefined;
-  #written = 0;
-  #open = 0;
+  #writeCount = 0;
+  #inFlight = 0;
 
   constructor(nodes: () => readonly LabNode[]) {
     this.#nodes = nodes;
@@ -31,15 +31,15 @@ export class Load {
 
   #write(): void {
     const running = this.#nodes().filter(({ state }) => state === 'running');
-    this.#written += 1;
-    const node = running[this.#written % running.length];
-    if (node === undefined || this.#open >= MOST_OPEN) return;
-    const key = `/load/${1 + (this.#written % KEYS)}`;
-    const line = JSON.stringify({ op: 'set', key, value: String(this.#written) });
-    this.#open += 1;
+    this.#writeCount += 1;
+    const node = running[this.#writeCount % running.length];
+    if (node === undefined || this.#inFlight >= MAX_IN_FLIGHT) return;
+    const key = `/load/${1 + (this.#writeCount % KEY_COUNT)}`;
+    const line = JSON.stringify({ op: 'set', key, value: String(this.#writeCount) });
+    this.#inFlight += 1;
     const done = () => {
-      this.#open -= 1;
+      this.#inFlight -= 1;
     };
-    node.ask(line, TIMEOUT).then(done, done);
+    node.request(line, WRITE_TIMEOUT_MS).then(done, done);
   }
 }

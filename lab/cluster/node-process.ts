@@ -3,19 +3,19 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import type { Writable } from 'node:stream';
 import split2 from 'split2';
-import { rememberPassword } from '../../client/login.ts';
-import { openSocket, tlsFor } from '../../client/tls.ts';
+import { setPromptedPassword } from '../../client/login.ts';
+import { openSocket, resolveTls } from '../../client/tls.ts';
 import { type NodeAddress, parseAddress } from '../../src/wire/address.ts';
-import type { Look, Report } from '../../src/wire/status.ts';
+import type { NodeReport, ReportRequest } from '../../src/wire/status.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
-import { describeExit, type Exit, type LabNode, NoAnswer } from './commands.ts';
+import { describeExit, type Exit, type LabNode, NoReplyError } from './commands.ts';
 
 /** Milliseconds until a node must listen. It is long, since the machine may be busy. */
-const START_TIMEOUT = 30_000;
+const START_TIMEOUT_MS = 30_000;
 /** Milliseconds that a node has to shut down before it is killed. */
-const STOP_TIMEOUT = 12_000;
+const STOP_TIMEOUT_MS = 12_000;
 /** Lines of standard error that are kept. */
-const TAIL = 20;
+const STDERR_TAIL_LINES = 20;
 
 /** `raftline` as it is installed. */
 export const PROGRAM = join(PACKAGE.folder, 'dist', 'raftline.cjs');
@@ -28,8 +28,9 @@ export class StartFailure extends Error {
   readonly exit: Exit | undefined;
 
   constructor(id: string, exit: Exit | undefined, stderr: readonly string[]) {
-    const what = exit === undefined ? `did not listen within ${START_TIMEOUT / 1_000} s` : describeExit(exit);
-    super([`${id} ${what} before it listened`, ...stderr].join('\n  '));
+    const reason =
+      exit === undefined ? `did not listen within ${START_TIMEOUT_MS / 1_000} s` : describeExit(exit);
+    super([`${id} ${reason} before it listened`, ...stderr].join('\n  '));
     this.name = 'StartFailure';
     this.exit = exit;
   }
@@ -47,7 +48,7 @@ export interface ProcessOptions {
   /** Called with each line that the node writes to standard error. */
   readonly onLine?: (node: NodeProcess, line: string) => void;
   /** Receives the reports of the node, after `look` has requested them. */
-  readonly onReport?: (node: NodeProcess, report: Report) => void;
+  readonly onReport?: (node: NodeProcess, report: NodeReport) => void;
 }
 
 /** A node in its own process. It can be stopped and started again, with the same address and flags. */
@@ -62,8 +63,8 @@ export class NodeProcess implements LabNode {
   #state: ProcessState = 'stopped';
   #exit: Exit | undefined;
   #stderr: string[] = [];
-  #guard: ChildProcess | undefined;
-  #look: Look | undefined;
+  #resumeGuard: ChildProcess | undefined;
+  #reportSettings: ReportRequest | undefined;
   #etcdAddress: string | undefined;
   #httpAddress: string | undefined;
 
@@ -116,7 +117,7 @@ export class NodeProcess implements LabNode {
     // Detached, so that Ctrl-C in a terminal reaches only the lab, which then stops the nodes in order.
     const { nodeFlags = [], flags, onReport } = this.#options;
     const pausesItself = process.platform === 'win32';
-    const program = [...nodeFlags, ...(pausesItself ? PAUSES_ITSELF : []), this.program];
+    const program = [...nodeFlags, ...(pausesItself ? SELF_PAUSE_FLAGS : []), this.program];
     const args = ['serve', '--id', this.id, '--listen', this.address, ...flags, '--stop-with-stdin'];
     const child = spawn(process.execPath, [...program, ...args], {
       detached: true,
@@ -127,23 +128,23 @@ export class NodeProcess implements LabNode {
         : ['pipe', 'pipe', 'pipe', ...(onReport === undefined ? [] : ['ipc' as const])],
     }) as ChildProcessWithoutNullStreams;
     this.#child = child;
-    child.on('message', report => onReport?.(this, report as Report));
+    child.on('message', report => onReport?.(this, report as NodeReport));
     child.on('error', error => this.#stderr.push(error.message));
-    for (const pipe of [child.stdin, child.stdio[PAUSE_PIPE]]) pipe?.on('error', () => {});
-    child.stderr.pipe(split2()).on('data', (line: string) => this.#said(line));
+    for (const pipe of [child.stdin, child.stdio[PAUSE_PIPE_FD]]) pipe?.on('error', () => {});
+    child.stderr.pipe(split2()).on('data', (line: string) => this.#onStderrLine(line));
     this.#closed = once(child, 'close');
     child.on('close', (status: number | null, signal: NodeJS.Signals | null) =>
-      this.#ended({ status, signal }),
+      this.#onExit({ status, signal }),
     );
-    await this.#listens(child);
+    await this.#waitUntilListening(child);
   }
 
-  async #listens(child: ChildProcess): Promise<void> {
-    let isLate = false;
+  async #waitUntilListening(child: ChildProcess): Promise<void> {
+    let hasTimedOut = false;
     const timer = setTimeout(() => {
-      isLate = true;
+      hasTimedOut = true;
       child.kill('SIGKILL');
-    }, START_TIMEOUT);
+    }, START_TIMEOUT_MS);
     const output = child.stdout?.pipe(split2());
     const isListening = await new Promise<boolean>(resolve => {
       output?.on('data', (line: string) => {
@@ -155,36 +156,36 @@ export class NodeProcess implements LabNode {
       child.on('close', () => resolve(false));
     });
     clearTimeout(timer);
-    if (!isListening) throw new StartFailure(this.id, isLate ? undefined : this.#exit, this.#stderr);
+    if (!isListening) throw new StartFailure(this.id, hasTimedOut ? undefined : this.#exit, this.#stderr);
     if (this.#state === 'starting') this.#state = 'running';
-    if (this.#look !== undefined) this.look(this.#look);
+    if (this.#reportSettings !== undefined) this.configureReporting(this.#reportSettings);
   }
 
   /** Asks the node to report what it does, from now on and after each start; needs `onReport`. */
-  look(look: Look): void {
-    this.#look = look;
+  configureReporting(settings: ReportRequest): void {
+    this.#reportSettings = settings;
     // A node that is just ending no longer receives this.
-    if (this.#child?.connected) this.#child.send(look, () => {});
+    if (this.#child?.connected) this.#child.send(settings, () => {});
   }
 
-  #said(line: string): void {
+  #onStderrLine(line: string): void {
     this.#stderr.push(line);
-    if (this.#stderr.length > TAIL) this.#stderr.shift();
+    if (this.#stderr.length > STDERR_TAIL_LINES) this.#stderr.shift();
     this.#options.onLine?.(this, line);
   }
 
-  #ended(exit: Exit): void {
-    const before = this.#state;
+  #onExit(exit: Exit): void {
+    const previousState = this.#state;
     this.#exit = exit;
-    this.#dismissGuard();
-    if (before === 'stopping') this.#state = 'stopped';
-    else if (before !== 'killed') this.#state = 'ended';
-    if (before === 'running' || before === 'paused') this.#options.onEnd?.(this);
+    this.#stopResumeGuard();
+    if (previousState === 'stopping') this.#state = 'stopped';
+    else if (previousState !== 'killed') this.#state = 'ended';
+    if (previousState === 'running' || previousState === 'paused') this.#options.onEnd?.(this);
   }
 
   /** Ends the process with SIGKILL, so that it cannot react. Resolves when it is gone. */
   async kill(): Promise<void> {
-    if (!this.#isAlive) throw this.#notAlive();
+    if (!this.#isAlive) throw this.#notRunningError();
     this.#state = 'killed';
     this.#child?.kill('SIGKILL');
     await this.#closed;
@@ -201,7 +202,7 @@ export class NodeProcess implements LabNode {
       this.#continue();
       this.#child?.stdin?.end();
     } else for (const signal of ['SIGTERM', 'SIGCONT'] as const) this.#child?.kill(signal);
-    const timer = setTimeout(() => this.#child?.kill('SIGKILL'), STOP_TIMEOUT);
+    const timer = setTimeout(() => this.#child?.kill('SIGKILL'), STOP_TIMEOUT_MS);
     await this.#closed;
     clearTimeout(timer);
   }
@@ -215,13 +216,13 @@ export class NodeProcess implements LabNode {
   /** Pauses the process with SIGSTOP, or lets it pause itself on Windows. Its connections stay open. */
   pause(): void {
     const pid = this.pid;
-    if (this.#state !== 'running' || pid === undefined) throw this.#notAlive();
+    if (this.#state !== 'running' || pid === undefined) throw this.#notRunningError();
     this.#state = 'paused';
     if (process.platform === 'win32') {
       this.#child?.send('pause', () => {});
       return;
     }
-    this.#guard = guard(pid);
+    this.#resumeGuard = spawnResumeGuard(pid);
     process.kill(pid, 'SIGSTOP');
   }
 
@@ -230,46 +231,46 @@ export class NodeProcess implements LabNode {
     if (this.#state !== 'paused') throw new Error(`${this.id} is not paused: it is ${this.#state}`);
     this.#state = 'running';
     this.#continue();
-    this.#dismissGuard();
+    this.#stopResumeGuard();
   }
 
   #continue(): void {
-    const pipe = this.#child?.stdio[PAUSE_PIPE] as Writable | null | undefined;
+    const pipe = this.#child?.stdio[PAUSE_PIPE_FD] as Writable | null | undefined;
     if (pipe) pipe.write('\n');
     else this.#child?.kill('SIGCONT');
   }
 
-  async ask(line: string, timeout: number): Promise<string> {
-    const reply = await ask(this.address, line, timeout);
+  async request(line: string, timeout: number): Promise<string> {
+    const reply = await requestOnce(this.address, line, timeout);
     if (isLogin(line) && JSON.parse(reply).ok) rememberLogin(line);
     return reply;
   }
 
-  #dismissGuard(): void {
-    this.#guard?.kill('SIGKILL');
-    this.#guard = undefined;
+  #stopResumeGuard(): void {
+    this.#resumeGuard?.kill('SIGKILL');
+    this.#resumeGuard = undefined;
   }
 
-  #notAlive(): Error {
+  #notRunningError(): Error {
     return new Error(`${this.id} does not run: it is ${this.#state}`);
   }
 }
 
 /** A node reads from this pipe while it is paused on Windows. */
-const PAUSE_PIPE = 4;
+const PAUSE_PIPE_FD = 4;
 
 /**
  * Windows has no SIGSTOP. There a node pauses itself when its parent says so: it waits for a byte from a pipe, and nothing else in
  * the process goes on. It also continues when its parent has ended.
  */
-const PAUSES_ITSELF = [
+const SELF_PAUSE_FLAGS = [
   '--import',
   `data:text/javascript,${encodeURIComponent(`
     import { readSync } from 'node:fs';
     process.on('message', message => {
       if (message !== 'pause') return;
       try {
-        readSync(${PAUSE_PIPE}, Buffer.alloc(1));
+        readSync(${PAUSE_PIPE_FD}, Buffer.alloc(1));
       } catch {} // the end of a pipe can be an error on Windows
     });
     process.channel.unref(); // it must not keep the process running
@@ -286,7 +287,7 @@ function environmentOfNode(): NodeJS.ProcessEnv {
  * Starts a process that continues a paused node when this process ends. Otherwise the node would stay paused for
  * ever. Once it continues, it notices that its standard input has ended, and stops.
  */
-function guard(pid: number): ChildProcess {
+function spawnResumeGuard(pid: number): ChildProcess {
   const script = 'read -r _; kill -CONT "$1"';
   return spawn('/bin/sh', ['-c', script, 'sh', String(pid)], {
     detached: true,
@@ -295,39 +296,39 @@ function guard(pid: number): ChildProcess {
 }
 
 /** The `auth` request with which each new connection begins. */
-let login: string | undefined;
+let loginLine: string | undefined;
 
 /** A person has logged in at the lab: from now on, all that the lab asks is asked as this user. */
 function rememberLogin(line: string): void {
   const { user, password } = JSON.parse(line);
-  login = line;
+  loginLine = line;
   process.env.RAFTLINE_USER = user;
-  rememberPassword(password);
+  setPromptedPassword(password);
 }
 
 /** Sends one line over a new connection, and resolves with the reply line. */
-export function ask(address: string, line: string, timeout: number): Promise<string> {
-  const lines = login === undefined || isLogin(line) ? [line] : [login, line];
+export function requestOnce(address: string, line: string, timeout: number): Promise<string> {
+  const lines = loginLine === undefined || isLogin(line) ? [line] : [loginLine, line];
   return new Promise((resolve, reject) => {
-    const socket = openSocket(parseAddress(address), tlsFor(undefined, false), () => {});
-    const deadline = setTimeout(() => give(`no answer within ${timeout} ms`), timeout);
-    const give = (why: string, isRefused = false) => {
-      reject(new NoAnswer(why, isRefused));
+    const socket = openSocket(parseAddress(address), resolveTls(undefined, false), () => {});
+    const deadline = setTimeout(() => fail(`no answer within ${timeout} ms`), timeout);
+    const fail = (reason: string, isRefused = false) => {
+      reject(new NoReplyError(reason, isRefused));
       socket.destroy();
     };
     socket.once('error', (error: NodeJS.ErrnoException) => {
       const isRefused = error.code === 'ECONNREFUSED';
-      give(isRefused ? 'nobody listens there' : error.message, isRefused);
+      fail(isRefused ? 'nobody listens there' : error.message, isRefused);
     });
     socket.once('close', () => {
       clearTimeout(deadline);
-      give('it closed the connection without an answer');
+      fail('it closed the connection without an answer');
     });
     // If the node ends in the middle of a line, that is not an answer.
-    let replies = 0;
+    let replyCount = 0;
     socket.pipe(split2(), { end: false }).on('data', (reply: string) => {
-      replies += 1;
-      if (replies < lines.length) return;
+      replyCount += 1;
+      if (replyCount < lines.length) return;
       resolve(reply);
       socket.destroy();
     });

@@ -8,8 +8,8 @@ import { brotliCompress, constants, gzip } from 'node:zlib';
 import { PACKAGE } from '../../src/wire/version.ts';
 
 /** The folder of the page, with its files and compiled modules. */
-const ROOT = join(PACKAGE.folder, 'dist', 'page');
-const TYPES: Readonly<Record<string, string>> = {
+const PAGE_ROOT = join(PACKAGE.folder, 'dist', 'page');
+const CONTENT_TYPES: Readonly<Record<string, string>> = {
   '.html': 'text/html; charset=utf-8',
   '.css': 'text/css; charset=utf-8',
   '.js': 'text/javascript', // browsers read all modules as UTF-8
@@ -18,14 +18,14 @@ const TYPES: Readonly<Record<string, string>> = {
   '.txt': 'text/plain; charset=utf-8',
 };
 /** The most bytes of events that wait for one page. */
-const MOST_WAITING = 8_388_608;
+const MAX_BUFFERED_BYTES = 8_388_608;
 /** Bytes of a command that a page may send. */
-const MOST_COMMAND = 1_048_576;
+const MAX_COMMAND_BYTES = 1_048_576;
 
 /** What the server offers to a page that watches the lab. */
-export interface Live {
+export interface LiveFeed {
   /** Calls back with every event as text, until the returned function is called. */
-  watch(hear: (event: string) => void): () => void;
+  watch(listener: (event: string) => void): () => void;
   /** Runs a command, and resolves with the text to print. */
   execute(line: string): Promise<string>;
 }
@@ -34,7 +34,7 @@ interface PageServerOptions {
   readonly root?: string;
   readonly port?: number;
   /** The lab. Without it, the page can only show clusters that it simulates itself. */
-  readonly live?: Live;
+  readonly live?: LiveFeed;
   /** Needed for everything about the lab. */
   readonly token?: string;
 }
@@ -47,14 +47,14 @@ interface PageServerOptions {
 export class PageServer {
   readonly #options: PageServerOptions;
   readonly #server: Server;
-  readonly #packed = new Map<string, Promise<Buffer>>();
+  readonly #compressedCache = new Map<string, Promise<Buffer>>();
 
   constructor(options: PageServerOptions = {}) {
     this.#options = options;
     this.#server = createServer((request, response) => {
       this.#route(request, response).catch(error => {
         if (response.headersSent) response.destroy();
-        else refuse(response, 500, String(error));
+        else sendError(response, 500, String(error));
       });
     });
   }
@@ -87,89 +87,92 @@ export class PageServer {
     const { host = '', origin } = request.headers;
     // Any port is allowed, because the page may be reached through a forwarded port.
     if (!/^(?:127\.0\.0\.1|localhost)(?::\d+)?$/.test(host))
-      return refuse(response, 421, 'this server has another name');
+      return sendError(response, 421, 'this server has another name');
     if (origin !== undefined && origin !== `http://${host}`)
-      return refuse(response, 403, 'no other page may ask here');
+      return sendError(response, 403, 'no other page may ask here');
     response.setHeader('cache-control', 'no-cache');
     const url = new URL(request.url ?? '/', `http://${host}`);
-    if (url.pathname === '/live' || url.pathname === '/command') return this.#lab(url, request, response);
-    if (request.method !== 'GET' && request.method !== 'HEAD') return refuse(response, 405, 'only GET');
-    return this.#file(url.pathname, request, response);
+    if (url.pathname === '/live' || url.pathname === '/command')
+      return this.#serveLab(url, request, response);
+    if (request.method !== 'GET' && request.method !== 'HEAD') return sendError(response, 405, 'only GET');
+    return this.#serveFile(url.pathname, request, response);
   }
 
   // Files.
 
-  async #file(path: string, request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #serveFile(path: string, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const name = path === '/' ? 'index.html' : normalize(decodeURIComponent(path)).slice(1);
-    const type = TYPES[extname(name)];
-    if (type === undefined) return refuse(response, 404, 'there is no such file');
-    let text: Buffer;
+    const type = CONTENT_TYPES[extname(name)];
+    if (type === undefined) return sendError(response, 404, 'there is no such file');
+    let content: Buffer;
     try {
-      text = await readFile(join(this.#options.root ?? ROOT, name));
+      content = await readFile(join(this.#options.root ?? PAGE_ROOT, name));
     } catch {
-      return refuse(response, 404, 'there is no such file');
+      return sendError(response, 404, 'there is no such file');
     }
     const encoding = /\bbr\b/.test(String(request.headers['accept-encoding'])) ? 'br' : 'gzip';
     if (name === 'index.html') response.setHeader('content-security-policy', "frame-ancestors 'none'");
-    const packed = await this.#pack(`${encoding} ${name}`, text, encoding);
+    const compressed = await this.#compress(`${encoding} ${name}`, content, encoding);
     // The first view has a hundred small files, so each is sent with few headers.
     response.sendDate = false;
     response.removeHeader('connection');
     response.writeHead(200, {
       'content-type': type,
       'content-encoding': encoding,
-      'content-length': packed.length,
+      'content-length': compressed.length,
     });
-    response.end(request.method === 'HEAD' ? undefined : packed);
+    response.end(request.method === 'HEAD' ? undefined : compressed);
   }
 
-  #pack(name: string, text: Buffer, encoding: 'br' | 'gzip'): Promise<Buffer> {
-    let packed = this.#packed.get(name);
-    if (packed === undefined) {
+  #compress(name: string, content: Buffer, encoding: 'br' | 'gzip'): Promise<Buffer> {
+    let compressed = this.#compressedCache.get(name);
+    if (compressed === undefined) {
       const params = { [constants.BROTLI_PARAM_QUALITY]: constants.BROTLI_MAX_QUALITY };
-      packed =
-        encoding === 'br' ? promisify(brotliCompress)(text, { params }) : promisify(gzip)(text, { level: 9 });
-      this.#packed.set(name, packed);
+      compressed =
+        encoding === 'br'
+          ? promisify(brotliCompress)(content, { params })
+          : promisify(gzip)(content, { level: 9 });
+      this.#compressedCache.set(name, compressed);
     }
-    return packed;
+    return compressed;
   }
 
   // The lab.
 
-  async #lab(url: URL, request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #serveLab(url: URL, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { live, token } = this.#options;
     // What a lab says is for its own page. The files are not secret, and such headers would take a tenth of the first view.
     response.setHeader('x-content-type-options', 'nosniff');
     response.setHeader('cross-origin-resource-policy', 'same-origin');
-    if (live === undefined || token === undefined) return refuse(response, 404, 'no lab runs here');
-    if (!isSame(url.searchParams.get('token') ?? '', token))
-      return refuse(response, 403, 'open the address that the lab has printed: its token is wrong here');
+    if (live === undefined || token === undefined) return sendError(response, 404, 'no lab runs here');
+    if (!tokensMatch(url.searchParams.get('token') ?? '', token))
+      return sendError(response, 403, 'open the address that the lab has printed: its token is wrong here');
     if (url.pathname === '/live') {
       response.writeHead(200, { 'content-type': 'text/event-stream' });
       const stop = live.watch(event => {
         // A page may stop reading, for example on a sleeping laptop. It reconnects by itself.
-        if (response.writableLength > MOST_WAITING) response.destroy();
+        if (response.writableLength > MAX_BUFFERED_BYTES) response.destroy();
         else response.write(`data: ${event}\n\n`);
       });
       response.on('close', stop);
       return;
     }
-    if (request.method !== 'POST') return refuse(response, 405, 'a command is posted');
+    if (request.method !== 'POST') return sendError(response, 405, 'a command is posted');
     let line = '';
     for await (const chunk of request.setEncoding('utf8')) {
       line += chunk;
-      if (line.length > MOST_COMMAND) return refuse(response, 413, 'the command is too long');
+      if (line.length > MAX_COMMAND_BYTES) return sendError(response, 413, 'the command is too long');
     }
-    const text = await live.execute(line);
-    response.writeHead(200, { 'content-type': 'text/plain; charset=utf-8' }).end(text);
+    const content = await live.execute(line);
+    response.writeHead(200, { 'content-type': 'text/plain; charset=utf-8' }).end(content);
   }
 }
 
-function refuse(response: ServerResponse, status: number, why: string): void {
-  response.writeHead(status, { 'content-type': 'text/plain; charset=utf-8' }).end(`${why}\n`);
+function sendError(response: ServerResponse, status: number, reason: string): void {
+  response.writeHead(status, { 'content-type': 'text/plain; charset=utf-8' }).end(`${reason}\n`);
 }
 
-function isSame(given: string, token: string): boolean {
-  const [a, b] = [given, token].map(text => Buffer.from(text));
+function tokensMatch(presented: string, token: string): boolean {
+  const [a, b] = [presented, token].map(content => Buffer.from(content));
   return a !== undefined && b !== undefined && a.length === b.length && timingSafeEqual(a, b);
 }

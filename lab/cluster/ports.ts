@@ -1,21 +1,21 @@
 import { createServer } from 'node:net';
 
 /** A cluster uses a block of this many ports, or a multiple of it. The last port of a block is for the switchboard. */
-const BLOCK = 10;
+const PORTS_PER_BLOCK = 10;
 
 /** A block of ports: some for nodes, and one that the lab keeps open to reserve the block. */
-export interface Block {
+export interface PortBlock {
   readonly ports: readonly number[];
   /** This port is open as long as the cluster exists, even while nodes are down. So two clusters never share a block. */
   readonly claim: number;
 }
 
 /** The blocks from a port upwards, each with room for this many nodes. */
-export function* blocks(first: number, nodes: number): Generator<Block> {
-  const size = Math.ceil((nodes + 1) / BLOCK) * BLOCK;
+export function* portBlocks(first: number, nodes: number): Generator<PortBlock> {
+  const size = Math.ceil((nodes + 1) / PORTS_PER_BLOCK) * PORTS_PER_BLOCK;
   for (let port = first; port + size <= 65_536; port += size) {
     yield {
-      ports: Array.from({ length: nodes }, (_, at) => port + at),
+      ports: Array.from({ length: nodes }, (_, index) => port + index),
       claim: port + size - 1,
     };
   }
@@ -25,30 +25,30 @@ export function* blocks(first: number, nodes: number): Generator<Block> {
  * A random first port. It lies below the range that systems use for outgoing connections. Otherwise such a connection
  * could take the port of a node that is down, or even connect to itself.
  */
-export function anyPort(): number {
-  return 12_001 + Math.floor(Math.random() * 1_800) * BLOCK;
+export function randomFirstPort(): number {
+  return 12_001 + Math.floor(Math.random() * 1_800) * PORTS_PER_BLOCK;
 }
 
 /** The port that clients of etcd try first, and the port of the node beside it. */
-const ETCD = 2_379;
-const BESIDE = 7_001;
+const ETCD_DEFAULT_PORT = 2_379;
+const NODE_DEFAULT_PORT = 7_001;
 
 /**
  * The port for the clients of etcd at a node: 2379 beside 7001, 2380 beside 7002, and so on, so that two clusters never want
  * the same. 0 if it is in use: then the system chooses one.
  */
-export async function etcdPortBeside(port: number): Promise<number> {
-  const wanted = port - BESIDE + ETCD;
-  return (await areFree([wanted])) ? wanted : 0;
+export async function etcdPortFor(port: number): Promise<number> {
+  const preferredPort = port - NODE_DEFAULT_PORT + ETCD_DEFAULT_PORT;
+  return (await arePortsFree([preferredPort])) ? preferredPort : 0;
 }
 
 /** Whether all of these ports are free now. */
-export async function areFree(ports: readonly number[]): Promise<boolean> {
-  for (const port of ports) if (!(await isFree(port))) return false;
+export async function arePortsFree(ports: readonly number[]): Promise<boolean> {
+  for (const port of ports) if (!(await isPortFree(port))) return false;
   return true;
 }
 
-function isFree(port: number): Promise<boolean> {
+function isPortFree(port: number): Promise<boolean> {
   return new Promise(resolve => {
     const server = createServer();
     server.once('error', () => resolve(false));

@@ -6,7 +6,7 @@ import type { Session } from './session.ts';
 /** Reads commands, and prints their results. */
 export interface Prompt {
   /** Prints a message between commands. A line that is being typed stays intact. */
-  say(text: string): void;
+  print(text: string): void;
   /** Reads commands, and resolves at the end of the session. */
   run(session: Session): Promise<void>;
   /** Reads no more commands. */
@@ -15,16 +15,18 @@ export interface Prompt {
 
 /** Opens a prompt for a terminal, or for a pipe or file, whichever standard input is. */
 export function openPrompt(): Prompt {
-  return process.stdin.isTTY && process.stdout.isTTY && isForeground() ? new TerminalPrompt() : new Script();
+  return process.stdin.isTTY && process.stdout.isTTY && isForeground()
+    ? new TerminalPrompt()
+    : new ScriptPrompt();
 }
 
 /** A prompt at a terminal. Ctrl-C on an empty line ends the lab. */
 class TerminalPrompt implements Prompt {
   #terminal: Terminal | undefined;
 
-  say(text: string): void {
+  print(text: string): void {
     if (this.#terminal === undefined) console.log(text);
-    else this.#terminal.say(text);
+    else this.#terminal.printMessage(text);
   }
 
   run(session: Session): Promise<void> {
@@ -33,9 +35,9 @@ class TerminalPrompt implements Prompt {
         return session.prompt;
       },
       async run(line) {
-        const answer = await session.execute(line);
-        if (answer !== '' && !terminal.isClosed) console.log(answer);
-        return !session.isOver;
+        const reply = await session.execute(line);
+        if (reply !== '' && !terminal.isClosed) console.log(reply);
+        return !session.hasQuit;
       },
       complete: line => session.complete(line),
       interrupt: () => session.interrupt(),
@@ -50,10 +52,10 @@ class TerminalPrompt implements Prompt {
 }
 
 /** Reads commands from a pipe or a file. If they end without `quit`, the cluster continues to run. */
-class Script implements Prompt {
+class ScriptPrompt implements Prompt {
   readonly #lines = split2('\n');
 
-  say(text: string): void {
+  print(text: string): void {
     console.log(text);
   }
 
@@ -63,9 +65,9 @@ class Script implements Prompt {
       process.stdin.on('error', () => this.#lines.end());
       process.stdin.pipe(this.#lines);
       for await (const line of this.#lines) {
-        const answer = await session.execute(String(line));
-        if (answer !== '') console.log(answer);
-        if (session.isOver) return;
+        const reply = await session.execute(String(line));
+        if (reply !== '') console.log(reply);
+        if (session.hasQuit) return;
       }
     }
     await new Promise<never>(() => {});

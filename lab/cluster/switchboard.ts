@@ -1,18 +1,18 @@
 import { createServer, type IncomingMessage, type Server } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { formatAddress, parseAddress } from '../../src/wire/address.ts';
-import { LONGEST_TIMER } from '../../src/wire/limits.ts';
+import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 
 /** Bytes that a caller may send before it is connected. */
-const MOST_EARLY = 65_536;
+const MAX_EARLY_BYTES = 65_536;
 
 /** Milliseconds of the cluster's time that a message takes in slow motion, so that it can be seen. */
-const VISIBLE = 30;
+const VISIBLE_DELAY_MS = 30;
 /** The longest delay in slow motion. With a longer one, nodes would treat the connection as broken. */
-const MOST_SLOWNESS = 900;
+const MAX_SLOW_MOTION_DELAY_MS = 900;
 
 /** A CONNECT request that is not answered yet. */
-interface Caller {
+interface PendingConnect {
   readonly from: string;
   readonly to: string;
   readonly socket: Socket;
@@ -37,13 +37,13 @@ interface Tunnel {
  */
 export class Switchboard {
   readonly #server: Server;
-  readonly #ids = new Map<string, string>();
+  readonly #idsByAddress = new Map<string, string>();
   readonly #links = new Map<string, Link>();
   readonly #delays = new Map<string, number>();
   /** The delays of single links, by their names. They are added to the delays of the nodes. */
   readonly #linkDelays = new Map<string, number>();
   readonly #sockets = new Set<Socket>();
-  readonly #callers = new Set<Caller>();
+  readonly #pendingConnects = new Set<PendingConnect>();
   #pace = 1;
   readonly #tunnels = new Set<Tunnel>();
 
@@ -51,7 +51,9 @@ export class Switchboard {
     this.#server = createServer((_request, response) => {
       response.writeHead(405, { allow: 'CONNECT' }).end('this proxy connects the nodes of a raftline lab\n');
     });
-    this.#server.on('connect', (request, socket, head) => this.#call(request, socket as Socket, head));
+    this.#server.on('connect', (request, socket, head) =>
+      this.#onConnectRequest(request, socket as Socket, head),
+    );
     this.#server.on('connection', socket => {
       this.#sockets.add(socket);
       socket.on('close', () => this.#sockets.delete(socket));
@@ -67,18 +69,18 @@ export class Switchboard {
 
   /** Adds a node. Only known nodes are connected. */
   register(id: string, address: string): void {
-    this.#ids.set(formatAddress(parseAddress(address)), id);
+    this.#idsByAddress.set(formatAddress(parseAddress(address)), id);
   }
 
   /** Removes a node. Nobody is connected to it from now on. */
-  forget(id: string): void {
-    for (const [address, other] of this.#ids) if (other === id) this.#ids.delete(address);
+  unregister(id: string): void {
+    for (const [address, other] of this.#idsByAddress) if (other === id) this.#idsByAddress.delete(address);
     for (const [name, { from, to }] of this.#links) if (from === id || to === id) this.#links.delete(name);
     this.#delays.delete(id);
-    for (const caller of this.#callers) {
-      if (caller.from !== id && caller.to !== id) continue;
-      this.#callers.delete(caller);
-      turnAway(caller.socket, NO_SUCH_NODE);
+    for (const pending of this.#pendingConnects) {
+      if (pending.from !== id && pending.to !== id) continue;
+      this.#pendingConnects.delete(pending);
+      rejectConnect(pending.socket, NO_SUCH_NODE);
     }
   }
 
@@ -90,7 +92,7 @@ export class Switchboard {
 
   /** The link from one node to another. A connection needs the links of both directions. */
   link(from: string, to: string): Link {
-    const name = nameOf(from, to);
+    const name = linkName(from, to);
     let link = this.#links.get(name);
     if (link === undefined) {
       link = new Link(from, to);
@@ -108,7 +110,7 @@ export class Switchboard {
   /** Ends a cut of one direction. */
   mend(from: string, to: string): void {
     this.link(from, to).isCut = false;
-    this.#putThrough();
+    this.#connectPending();
   }
 
   /**
@@ -117,17 +119,17 @@ export class Switchboard {
    */
   partition(groups: readonly (readonly string[])[]): void {
     const groupOf = (id: string) => groups.findIndex(group => group.includes(id));
-    const ids = [...this.#ids.values()];
+    const ids = [...this.#idsByAddress.values()];
     for (const from of ids) {
       for (const to of ids) if (from !== to) this.link(from, to).isCut = groupOf(from) !== groupOf(to);
     }
-    this.#putThrough();
+    this.#connectPending();
   }
 
   /** Ends all cuts. Delays stay. */
   heal(): void {
     for (const link of this.#links.values()) link.isCut = false;
-    this.#putThrough();
+    this.#connectPending();
   }
 
   /** Delays all messages to and from a node by this many milliseconds. Between two delayed nodes the delays are added. */
@@ -145,18 +147,21 @@ export class Switchboard {
   #setDelay(link: Link): void {
     const delay = this.#delayOf(link.from, link.to);
     link.delay = delay;
-    link.slowness = this.#pace === 1 ? 0 : Math.min(MOST_SLOWNESS, (delay + VISIBLE) / this.#pace - delay);
+    link.slowMotionDelay =
+      this.#pace === 1
+        ? 0
+        : Math.min(MAX_SLOW_MOTION_DELAY_MS, (delay + VISIBLE_DELAY_MS) / this.#pace - delay);
   }
 
   /** Delays all messages from one node to another by this many milliseconds. */
   delayLink(from: string, to: string, milliseconds: number): void {
-    this.#linkDelays.set(nameOf(from, to), milliseconds);
+    this.#linkDelays.set(linkName(from, to), milliseconds);
     this.#setDelay(this.link(from, to));
   }
 
   #delayOf(from: string, to: string): number {
-    const own = this.#linkDelays.get(nameOf(from, to)) ?? 0;
-    return own + (this.#delays.get(from) ?? 0) + (this.#delays.get(to) ?? 0);
+    const linkDelay = this.#linkDelays.get(linkName(from, to)) ?? 0;
+    return linkDelay + (this.#delays.get(from) ?? 0) + (this.#delays.get(to) ?? 0);
   }
 
   /** Breaks the open connections between two nodes. They can dial again at once. */
@@ -182,66 +187,69 @@ export class Switchboard {
     await closed;
   }
 
-  #call(request: IncomingMessage, socket: Socket, head: Buffer): void {
+  #onConnectRequest(request: IncomingMessage, socket: Socket, head: Buffer): void {
     socket.on('error', () => socket.destroy());
     const from = userOf(request);
-    if (from === undefined || ![...this.#ids.values()].includes(from)) {
-      turnAway(socket, '407 Proxy Authentication Required\r\nProxy-Authenticate: Basic realm="raftline"');
+    if (from === undefined || ![...this.#idsByAddress.values()].includes(from)) {
+      rejectConnect(
+        socket,
+        '407 Proxy Authentication Required\r\nProxy-Authenticate: Basic realm="raftline"',
+      );
       return;
     }
-    const to = this.#ids.get(request.url ?? '');
+    const to = this.#idsByAddress.get(request.url ?? '');
     if (to === undefined) {
-      turnAway(socket, NO_SUCH_NODE);
+      rejectConnect(socket, NO_SUCH_NODE);
       return;
     }
     const roundTrip = this.link(from, to).delay + this.link(to, from).delay;
-    const caller = { from, to, socket, early: [head], due: performance.now() + roundTrip };
-    this.#callers.add(caller);
+    const pending = { from, to, socket, early: [head], due: performance.now() + roundTrip };
+    this.#pendingConnects.add(pending);
     // The socket is read meanwhile, since otherwise its end would not be noticed.
-    let early = head.length;
+    let earlyBytes = head.length;
     socket.on('data', bytes => {
-      early += bytes.length;
-      if (early > MOST_EARLY) socket.destroy();
-      else caller.early.push(bytes);
+      earlyBytes += bytes.length;
+      if (earlyBytes > MAX_EARLY_BYTES) socket.destroy();
+      else pending.early.push(bytes);
     });
     socket.on('end', () => {
-      if (this.#callers.has(caller)) socket.destroy();
+      if (this.#pendingConnects.has(pending)) socket.destroy();
     });
-    socket.on('close', () => this.#callers.delete(caller));
-    if (roundTrip > 0) setTimeout(() => this.#putThrough(), roundTrip + 1).unref();
-    this.#putThrough();
+    socket.on('close', () => this.#pendingConnects.delete(pending));
+    if (roundTrip > 0) setTimeout(() => this.#connectPending(), roundTrip + 1).unref();
+    this.#connectPending();
   }
 
   /** Connects the callers whose delay is over, if neither direction is cut. */
-  #putThrough(): void {
-    for (const caller of this.#callers) {
-      const { from, to, due } = caller;
+  #connectPending(): void {
+    for (const pending of this.#pendingConnects) {
+      const { from, to, due } = pending;
       if (due > performance.now() || this.link(from, to).isCut || this.link(to, from).isCut) continue;
-      this.#callers.delete(caller);
-      this.#connect(caller);
+      this.#pendingConnects.delete(pending);
+      this.#connect(pending);
     }
   }
 
-  #connect({ from, to, socket, early }: Caller): void {
-    const address = [...this.#ids].find(([, id]) => id === to)?.[0] ?? '';
-    const far = connect({ ...parseAddress(address), allowHalfOpen: true, noDelay: true });
-    this.#sockets.add(far);
-    const refused = () => turnAway(socket, '502 Nobody Listens There');
+  #connect({ from, to, socket, early }: PendingConnect): void {
+    const address = [...this.#idsByAddress].find(([, id]) => id === to)?.[0] ?? '';
+    const upstream = connect({ ...parseAddress(address), allowHalfOpen: true, noDelay: true });
+    this.#sockets.add(upstream);
+    const onRefused = () => rejectConnect(socket, '502 Nobody Listens There');
     socket.pause();
-    far.once('error', refused);
-    far.on('close', () => this.#sockets.delete(far));
-    const gone = () => far.destroy();
-    socket.once('close', gone);
-    far.once('connect', () => {
-      far.off('error', refused).on('error', () => far.destroy());
-      socket.off('close', gone).removeAllListeners('data').setNoDelay(true);
+    upstream.once('error', onRefused);
+    upstream.on('close', () => this.#sockets.delete(upstream));
+    const onClientClose = () => upstream.destroy();
+    socket.once('close', onClientClose);
+    upstream.once('connect', () => {
+      upstream.off('error', onRefused).on('error', () => upstream.destroy());
+      socket.off('close', onClientClose).removeAllListeners('data').setNoDelay(true);
       socket.write('HTTP/1.1 200 Connected\r\n\r\n');
-      for (const bytes of early) far.write(bytes);
-      const tunnel: Tunnel = { from, to, ends: [socket, far] };
+      for (const bytes of early) upstream.write(bytes);
+      const tunnel: Tunnel = { from, to, ends: [socket, upstream] };
       this.#tunnels.add(tunnel);
       for (const end of tunnel.ends) end.on('close', () => this.#tunnels.delete(tunnel));
-      this.link(from, to).carry(socket, far);
-      this.link(to, from).carry(far, socket);
+      this.link(from, to).pipe(socket, upstream);
+      this.link(to, from).pipe(upstream, socket);
     });
   }
 }
@@ -249,11 +257,11 @@ export class Switchboard {
 const NO_SUCH_NODE = '404 No Such Node';
 
 /** The name of the link in one direction. */
-function nameOf(from: string, to: string): string {
+function linkName(from: string, to: string): string {
   return `${from}>${to}`;
 }
 
-function turnAway(socket: Socket, status: string): void {
+function rejectConnect(socket: Socket, status: string): void {
   socket.end(`HTTP/1.1 ${status}\r\n\r\n`, () => socket.destroy());
 }
 
@@ -264,7 +272,7 @@ function userOf(request: IncomingMessage): string | undefined {
 }
 
 /** Bytes that one direction of a tunnel holds back. Beyond that, its source is not read. */
-const MOST_HELD = 4_194_304;
+const MAX_BUFFERED_BYTES = 4_194_304;
 
 /**
  * Carries the bytes from one node to another, whichever of the two has dialled. Its settings apply to all tunnels
@@ -289,7 +297,7 @@ export class Link {
 
   set isCut(isCut: boolean) {
     this.#isCut = isCut;
-    for (const flow of this.#flows) flow.move();
+    for (const flow of this.#flows) flow.flush();
   }
 
   /** Milliseconds that each byte takes. A new delay applies to later bytes. */
@@ -302,10 +310,10 @@ export class Link {
   }
 
   /** Milliseconds that slow motion adds. The handshake of a connection is not delayed, since nodes do not wait longer for it. */
-  slowness = 0;
+  slowMotionDelay = 0;
 
   /** Carries all bytes from `source` to `target`, until one of the sockets is closed. */
-  carry(source: Socket, target: Socket): void {
+  pipe(source: Socket, target: Socket): void {
     const flow = new Flow(this, source, target);
     this.#flows.add(flow);
     target.on('close', () => this.#flows.delete(flow));
@@ -324,8 +332,8 @@ class Flow {
   readonly #source: Socket;
   readonly #target: Socket;
   readonly #chunks: Chunk[] = [];
-  #held = 0;
-  #hasBegun = false;
+  #bufferedBytes = 0;
+  #hasStarted = false;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(link: Link, source: Socket, target: Socket) {
@@ -333,44 +341,44 @@ class Flow {
     this.#source = source;
     this.#target = target;
     let hasEnded = false;
-    source.on('data', bytes => this.#take(bytes));
+    source.on('data', bytes => this.#enqueue(bytes));
     source.on('end', () => {
       hasEnded = true;
-      this.#take('end');
+      this.#enqueue('end');
     });
     source.on('close', () => {
-      if (!hasEnded) this.#take('reset');
+      if (!hasEnded) this.#enqueue('reset');
     });
-    target.on('drain', () => this.move());
+    target.on('drain', () => this.flush());
     target.on('close', () => clearTimeout(this.#timer));
-    this.move();
+    this.flush();
   }
 
-  #take(content: Chunk['content']): void {
-    const slowness = this.#hasBegun ? this.#link.slowness : 0;
-    this.#hasBegun = true;
-    this.#chunks.push({ content, due: performance.now() + this.#link.delay + slowness });
-    if (typeof content === 'object') this.#held += content.length;
-    this.move();
+  #enqueue(content: Chunk['content']): void {
+    const slowMotionDelay = this.#hasStarted ? this.#link.slowMotionDelay : 0;
+    this.#hasStarted = true;
+    this.#chunks.push({ content, due: performance.now() + this.#link.delay + slowMotionDelay });
+    if (typeof content === 'object') this.#bufferedBytes += content.length;
+    this.flush();
   }
 
   /** Passes on what is due. Called for the timer, the `drain` of the target, new bytes, and the end of a cut. */
-  move(): void {
+  flush(): void {
     clearTimeout(this.#timer);
-    for (let next = this.#chunks[0]; next !== undefined && this.#isOpen(); next = this.#chunks[0]) {
-      const wait = next.due - performance.now();
-      if (wait > 0) {
-        this.#timer = setTimeout(() => this.move(), Math.min(wait, LONGEST_TIMER));
+    for (let next = this.#chunks[0]; next !== undefined && this.#canDeliver(); next = this.#chunks[0]) {
+      const waitMs = next.due - performance.now();
+      if (waitMs > 0) {
+        this.#timer = setTimeout(() => this.flush(), Math.min(waitMs, MAX_TIMER_MS));
         break;
       }
       this.#chunks.shift();
       this.#deliver(next.content);
     }
-    if (this.#link.isCut || this.#held >= MOST_HELD) this.#source.pause();
+    if (this.#link.isCut || this.#bufferedBytes >= MAX_BUFFERED_BYTES) this.#source.pause();
     else this.#source.resume();
   }
 
-  #isOpen(): boolean {
+  #canDeliver(): boolean {
     return !this.#link.isCut && (this.#target.destroyed || !this.#target.writableNeedDrain);
   }
 
@@ -378,7 +386,7 @@ class Flow {
     if (content === 'end') this.#target.end();
     else if (content === 'reset') this.#target.resetAndDestroy();
     else {
-      this.#held -= content.length;
+      this.#bufferedBytes -= content.length;
       if (this.#target.writable) this.#target.write(content);
     }
   }

@@ -1,8 +1,8 @@
-import type { Exercise } from './exercise.ts';
 import { ELECTION_EXERCISES } from './catalog/election.ts';
 import { MEMBER_EXERCISES } from './catalog/members.ts';
 import { REPLICATION_EXERCISES } from './catalog/replication.ts';
 import { STORE_EXERCISES } from './catalog/store.ts';
+import type { Exercise } from './exercise.ts';
 
 /** All exercises, in the order of the course. */
 export const EXERCISES: readonly Exercise[] = [

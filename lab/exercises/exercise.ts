@@ -1,15 +1,15 @@
 import { readFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { Plant } from '../../sim/mutants/plant.ts';
-import { PLANTS } from '../../sim/plants.ts';
-import { patched } from '../../sim/variants.ts';
+import type { Mutant } from '../../sim/mutants/mutant.ts';
+import { MUTANTS } from '../../sim/mutants.ts';
+import { applyPatch } from '../../sim/variants.ts';
 
 /** The folder of the project. */
-export const PROJECT = fileURLToPath(new URL('../../..', import.meta.url));
+export const PROJECT_ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 
 /** Tests that judge an exercise: all tests of a file, or some of them, or a scenario of the simulator. */
-export type Trial =
+export type TestSelection =
   | {
       /** Below `test`, without its ending: `stages/6-election/paper`. */
       readonly file: string;
@@ -18,7 +18,7 @@ export type Trial =
     }
   | { readonly scenario: string };
 
-interface Common {
+interface BaseExercise {
   /** The stage, and a word for the rule: `6/up-to-date`. */
   readonly name: string;
   /** What is to be done, in one line. */
@@ -28,7 +28,7 @@ interface Common {
   /** The situation, in a few sentences. */
   readonly story: string;
   /** A bug is also judged by the scenario that catches it. */
-  readonly trials: readonly Trial[];
+  readonly tests: readonly TestSelection[];
   /** They open one by one, and the last one nearly gives the answer. */
   readonly hints: readonly string[];
   /** What production does, and why. Shown when the exercise is done. */
@@ -36,7 +36,7 @@ interface Common {
 }
 
 /** A rule is taken out of its chapter, and has to be written again. */
-export interface RuleExercise extends Common {
+export interface RuleExercise extends BaseExercise {
   readonly kind: 'write the rule';
   /** The source with the rule. */
   readonly file: string;
@@ -45,36 +45,36 @@ export interface RuleExercise extends Common {
   /** The code of the rule. It occurs once in the file. */
   readonly code: string;
   /** The code that stands in its place. It compiles, and breaks the rule. */
-  readonly hole: string;
+  readonly stub: string;
 }
 
 /** A planted bug of the simulator has to be found. */
-export interface BugExercise extends Common {
+export interface BugExercise extends BaseExercise {
   readonly kind: 'find the bug';
   /** The name of the planted bug, which has its place and its code. */
-  readonly plant: string;
+  readonly mutant: string;
 }
 
 export type Exercise = RuleExercise | BugExercise;
 
 /** Marks the place where a rule is missing. */
-export const MARK = 'YOUR RULE';
+export const RULE_MARKER = 'YOUR RULE';
 /** The most characters of a line in a source. */
-const WIDTH = 110;
+const MAX_LINE_CHARS = 110;
 
 /** The file of the project that the exercise is about. */
 export function fileOf(exercise: Exercise): string {
-  return exercise.kind === 'write the rule' ? exercise.file : plantOf(exercise).file.replace(/\.js$/, '.ts');
+  return exercise.kind === 'write the rule' ? exercise.file : mutantOf(exercise).file.replace(/\.js$/, '.ts');
 }
 
-function plantOf(exercise: BugExercise): Plant {
-  const plant = PLANTS.find(({ name }) => name === exercise.plant);
-  if (plant === undefined) throw new Error(`there is no planted bug "${exercise.plant}"`);
-  return plant;
+function mutantOf(exercise: BugExercise): Mutant {
+  const mutant = MUTANTS.find(({ name }) => name === exercise.mutant);
+  if (mutant === undefined) throw new Error(`there is no planted bug "${exercise.mutant}"`);
+  return mutant;
 }
 
 export function sourceOf(exercise: Exercise): string {
-  return readFileSync(join(PROJECT, fileOf(exercise)), 'utf8');
+  return readFileSync(join(PROJECT_ROOT, fileOf(exercise)), 'utf8');
 }
 
 /** The source as the learner gets it: without the rule, or with the bug. */
@@ -84,12 +84,12 @@ export function brokenSourceOf(exercise: Exercise): string {
 }
 
 /** The rule in words takes the place of its code, and of the comment above it. */
-function withoutRule(source: string, { file, code, hole, rule }: RuleExercise): string {
-  const broken = patched(source, { file, find: code, replace: hole });
-  const at = source.indexOf(code) + code.search(/\S/);
-  const line = source.lastIndexOf('\n', at) + 1;
+function withoutRule(source: string, { file, code, stub, rule }: RuleExercise): string {
+  const broken = applyPatch(source, { file, find: code, replace: stub });
+  const offset = source.indexOf(code) + code.search(/\S/);
+  const line = source.lastIndexOf('\n', offset) + 1;
   const indent = /^ */.exec(source.slice(line))?.[0] ?? '';
-  const comment = wrapped(`${MARK}: ${rule}`, WIDTH - indent.length - 3);
+  const comment = wrapText(`${RULE_MARKER}: ${rule}`, MAX_LINE_CHARS - indent.length - 3);
   const before = source.slice(0, line).replace(/(?<=\n)(?: *\/\/.*\n)+$/, '');
   // A rule without a replacement leaves an empty line.
   const after = broken.slice(line).replace(/^ *\n/, '');
@@ -101,16 +101,16 @@ function withoutRule(source: string, { file, code, hole, rule }: RuleExercise): 
  * space before it goes, too: it would show the place.
  */
 function withBug(source: string, exercise: BugExercise): string {
-  const { file, find, replace } = plantOf(exercise);
-  const words = find.trim().split(/\s+/);
-  const pattern = words.map(word => word.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')).join('\\s+');
+  const { file, find, replace } = mutantOf(exercise);
+  const tokens = find.trim().split(/\s+/);
+  const pattern = tokens.map(word => word.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')).join('\\s+');
   const space = replace.trim() === '' ? '\\s*' : '';
   const [found = find] = new RegExp(`${space}${pattern}`).exec(source) ?? [];
-  return patched(source, { file, find: found, replace: replace.trim() });
+  return applyPatch(source, { file, find: found, replace: replace.trim() });
 }
 
 /** The text in lines of at most `width` characters. */
-export function wrapped(text: string, width: number): string[] {
+export function wrapText(text: string, width: number): string[] {
   const lines: string[] = [];
   let line = '';
   for (const word of text.split(/\s+/)) {
@@ -123,7 +123,7 @@ export function wrapped(text: string, width: number): string[] {
 }
 
 /** The relative imports of a module, as they have to be when it moves from one folder of the project to another. */
-export function moved(text: string, from: string, to: string): string {
+export function rebaseImports(text: string, from: string, to: string): string {
   return text.replace(
     /(\bfrom\s*|\bimport\s*)(["'])(\.{1,2}\/[^"'\n]+)\2/g,
     (_, before: string, quote: string, path: string) => {
@@ -134,16 +134,16 @@ export function moved(text: string, from: string, to: string): string {
 }
 
 /** All tests that judge an exercise. */
-export function trialsOf(exercise: Exercise): readonly Trial[] {
-  const scenario = exercise.kind === 'find the bug' ? plantOf(exercise).caughtBy : undefined;
-  return typeof scenario === 'string' ? [{ scenario }, ...exercise.trials] : exercise.trials;
+export function testsOf(exercise: Exercise): readonly TestSelection[] {
+  const scenario = exercise.kind === 'find the bug' ? mutantOf(exercise).caughtBy : undefined;
+  return typeof scenario === 'string' ? [{ scenario }, ...exercise.tests] : exercise.tests;
 }
 
 /** The scenario of the simulator that shows what is wrong, if there is one. */
 export function scenarioOf(exercise: Exercise): string | undefined {
-  return trialsOf(exercise)
-    .map(trial => ('scenario' in trial ? trial.scenario : undefined))
+  return testsOf(exercise)
+    .map(selection => ('scenario' in selection ? selection.scenario : undefined))
     .find(scenario => scenario !== undefined);
 }
 
-export const folderOf = (exercise: Exercise): string => dirname(fileOf(exercise));
+export const directoryOf = (exercise: Exercise): string => dirname(fileOf(exercise));

@@ -3,45 +3,45 @@ import { rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { type TransformFailure, transform } from 'esbuild';
-import { afterPatience } from '../../sim/patience.ts';
+import { onDeadline } from '../../sim/deadline.ts';
 import { makeVariant } from '../../sim/variants.ts';
-import { type Exercise, fileOf, folderOf, moved, PROJECT, trialsOf } from './exercise.ts';
-import type { Finding, Report, Work } from './trial-worker.ts';
+import { directoryOf, type Exercise, fileOf, PROJECT_ROOT, rebaseImports, testsOf } from './exercise.ts';
+import type { TestResult, WorkerJob, WorkerReport } from './trial-worker.ts';
 
 /** What became of a file: how many tests ended, and which failed. */
 export interface Verdict {
   readonly tests: number;
-  readonly failures: readonly Finding[];
+  readonly failures: readonly TestResult[];
   /** Why the tests did not run, or not to their end. */
-  readonly trouble: string | undefined;
+  readonly error: string | undefined;
 }
 
-export function isPassed({ tests, failures, trouble }: Verdict): boolean {
-  return trouble === undefined && failures.length === 0 && tests > 0;
+export function isPassed({ tests, failures, error: errorMessage }: Verdict): boolean {
+  return errorMessage === undefined && failures.length === 0 && tests > 0;
 }
 
 /** The folders of compiled code that any test of an exercise may need. */
-const FOLDERS = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'tools/shared', 'test/shared'];
+const COMPILED_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'tools/shared', 'test/shared'];
 /** The copies of the program that this process makes. `npm run learn` removes the folder when it ends. */
-export const COPIES = join(PROJECT, '.raftline', 'learn', String(process.pid));
-const WORKER = new URL('./trial-worker.js', import.meta.url);
+export const BUILD_COPIES_DIR = join(PROJECT_ROOT, '.raftline', 'learn', String(process.pid));
+const WORKER_URL = new URL('./trial-worker.js', import.meta.url);
 /** Milliseconds on an idle machine after which the learner's code counts as one that never ends. */
-const PATIENCE = 30_000;
+const TEST_TIMEOUT_MS = 30_000;
 /** Milliseconds on an idle machine after the first failure. Without a leader, most tests would wait for one to their end. */
-const AFTER_FAILURE = 5_000;
+const GRACE_AFTER_FAILURE_MS = 5_000;
 /** Random schedules in each test of them. The test suite runs more, but these find every hole. */
 const SCHEDULES = '15';
 
-let copies = 0;
+let copyCount = 0;
 
 /** The learner's file, and the folder of the project that its imports are written for. */
 export interface Attempt {
   readonly text: string;
-  readonly folder: string;
+  readonly directory: string;
   /** Where errors say that it is. */
   readonly path: string;
   /** The folder with the settings of the compiler for it. Without them, its types are not checked. */
-  readonly settings?: string;
+  readonly tsconfigDir?: string;
 }
 
 /**
@@ -53,14 +53,16 @@ export async function withAttempt<T>(
   attempt: Attempt,
   use: (tree: string) => Promise<T>,
 ): Promise<T> {
-  const code = await compiled(exercise, attempt);
-  copies += 1;
-  const root = join(COPIES, String(copies));
-  const tests = trialsOf(exercise).flatMap(trial => ('file' in trial ? [`test/${dirname(trial.file)}`] : []));
+  const code = await compileAttempt(exercise, attempt);
+  copyCount += 1;
+  const root = join(BUILD_COPIES_DIR, String(copyCount));
+  const tests = testsOf(exercise).flatMap(selection =>
+    'file' in selection ? [`test/${dirname(selection.file)}`] : [],
+  );
   try {
-    const tree = makeVariant(root, [...new Set([...FOLDERS, ...tests])], []);
+    const tree = makeVariant(root, [...new Set([...COMPILED_DIRECTORIES, ...tests])], []);
     // Some tests read their stories there.
-    symlinkSync(join(PROJECT, 'test'), join(root, 'test'), 'junction');
+    symlinkSync(join(PROJECT_ROOT, 'test'), join(root, 'test'), 'junction');
     const target = join(tree, fileOf(exercise).replace(/\.ts$/, '.js'));
     rmSync(target); // it is linked to the file of the project, which must stay as it is
     writeFileSync(target, code);
@@ -70,7 +72,7 @@ export async function withAttempt<T>(
   }
 }
 
-async function compiled(exercise: Exercise, { text, folder, path }: Attempt): Promise<string> {
+async function compileAttempt(exercise: Exercise, { text, directory, path }: Attempt): Promise<string> {
   const options = { target: 'es2023', verbatimModuleSyntax: true, useDefineForClassFields: true };
   try {
     const { code } = await transform(text, {
@@ -81,7 +83,10 @@ async function compiled(exercise: Exercise, { text, folder, path }: Attempt): Pr
       tsconfigRaw: { compilerOptions: options },
       logLevel: 'silent',
     });
-    return moved(code, folder, folderOf(exercise)).replace(/(\bfrom\s*"\.[^"\n]*)\.ts"/g, '$1.js"');
+    return rebaseImports(code, directory, directoryOf(exercise)).replace(
+      /(\bfrom\s*"\.[^"\n]*)\.ts"/g,
+      '$1.js"',
+    );
   } catch (error) {
     const [first] = (error as TransformFailure).errors ?? [];
     if (first === undefined) throw error;
@@ -94,27 +99,27 @@ async function compiled(exercise: Exercise, { text, folder, path }: Attempt): Pr
 /** Runs the tests of an exercise with the learner's file. They end early when the signal is raised. */
 export async function judge(exercise: Exercise, attempt: Attempt, signal?: AbortSignal): Promise<Verdict> {
   try {
-    const types = checkTypes(attempt);
+    const typeErrors = checkTypes(attempt);
     const verdict = await withAttempt(exercise, attempt, tree =>
-      run({ tree, trials: trialsOf(exercise), path: attempt.path }, signal),
+      runInWorker({ tree, tests: testsOf(exercise), path: attempt.path }, signal),
     );
-    return { ...verdict, trouble: verdict.trouble ?? (await types) };
+    return { ...verdict, error: verdict.error ?? (await typeErrors) };
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error;
-    const trouble = `${basename(attempt.path)} cannot be compiled. ${error.message}`;
-    return { tests: 0, failures: [], trouble };
+    const errorMessage = `${basename(attempt.path)} cannot be compiled. ${error.message}`;
+    return { tests: 0, failures: [], error: errorMessage };
   }
 }
 
 /** Returns what the compiler says of the types in the learner's file; undefined when it finds nothing wrong. */
-function checkTypes({ settings, path }: Attempt): Promise<string | undefined> {
-  if (settings === undefined) return Promise.resolve(undefined);
-  const compiler = join(PROJECT, 'node_modules', 'typescript', 'bin', 'tsc');
+function checkTypes({ tsconfigDir, path }: Attempt): Promise<string | undefined> {
+  if (tsconfigDir === undefined) return Promise.resolve(undefined);
+  const compiler = join(PROJECT_ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
   return new Promise(resolve => {
     execFile(
       process.execPath,
-      [compiler, '-p', settings, '--pretty', 'false'],
-      { cwd: PROJECT },
+      [compiler, '-p', tsconfigDir, '--pretty', 'false'],
+      { cwd: PROJECT_ROOT },
       (_, output) => {
         const lines = output.split('\n').filter(line => line.startsWith(path));
         resolve(lines.length === 0 ? undefined : `The compiler refuses your file.\n${lines.join('\n')}`);
@@ -124,42 +129,45 @@ function checkTypes({ settings, path }: Attempt): Promise<string | undefined> {
 }
 
 /** The tests run in a thread, which can be stopped when the learner's code does not end. */
-function run(work: Work, signal: AbortSignal | undefined): Promise<Verdict> {
+function runInWorker(job: WorkerJob, signal: AbortSignal | undefined): Promise<Verdict> {
   return new Promise(resolve => {
-    const worker = new Worker(WORKER, { workerData: work, env: { ...process.env, SCHEDULES } });
-    const failures: Finding[] = [];
+    const worker = new Worker(WORKER_URL, { workerData: job, env: { ...process.env, SCHEDULES } });
+    const failures: TestResult[] = [];
     let tests = 0;
-    let current = 'the first test';
-    let isOver = false;
-    let cancelRest = () => {};
-    const end = (trouble: string | undefined) => {
-      if (isOver) return;
-      isOver = true;
-      cancel();
-      cancelRest();
+    let currentTest = 'the first test';
+    let isFinished = false;
+    let cancelGraceTimer = () => {};
+    const finish = (errorMessage: string | undefined) => {
+      if (isFinished) return;
+      isFinished = true;
+      cancelTimeout();
+      cancelGraceTimer();
       signal?.removeEventListener('abort', stop);
-      worker.terminate().then(() => resolve({ tests, failures, trouble }));
+      worker.terminate().then(() => resolve({ tests, failures, error: errorMessage }));
     };
-    const stop = () => end('stopped');
-    const cancel = afterPatience(PATIENCE, took =>
-      end(`This test did not end within ${took}: ${current}. Does your code loop or wait for ever?`),
+    const stop = () => finish('stopped');
+    const cancelTimeout = onDeadline(TEST_TIMEOUT_MS, elapsed =>
+      finish(
+        `This test did not end within ${elapsed}: ${currentTest}. Does your code loop or wait for ever?`,
+      ),
     );
     signal?.addEventListener('abort', stop);
-    worker.on('message', (news: Report) => {
-      if (news === 'done') {
-        end(undefined);
+    worker.on('message', (report: WorkerReport) => {
+      if (report === 'done') {
+        finish(undefined);
         return;
       }
-      if ('begins' in news) {
-        current = news.begins;
+      if ('begins' in report) {
+        currentTest = report.begins;
         return;
       }
       tests += 1;
-      if (news.message === undefined) return;
-      if (failures.length === 0) cancelRest = afterPatience(AFTER_FAILURE, () => end(undefined));
-      failures.push(news);
+      if (report.message === undefined) return;
+      if (failures.length === 0)
+        cancelGraceTimer = onDeadline(GRACE_AFTER_FAILURE_MS, () => finish(undefined));
+      failures.push(report);
     });
-    worker.on('error', (error: Error) => end(`The program does not run with your file: ${error.message}`));
-    worker.on('exit', () => end('Your code has ended the process.'));
+    worker.on('error', (error: Error) => finish(`The program does not run with your file: ${error.message}`));
+    worker.on('exit', () => finish('Your code has ended the process.'));
   });
 }

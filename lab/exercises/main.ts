@@ -1,15 +1,15 @@
 import { rmSync, unwatchFile, watchFile } from 'node:fs';
 import { constants } from 'node:os';
 import { createInterface } from 'node:readline';
-import { aligned, painted } from '../../cli/program/output.ts';
+import { alignColumns, colourise } from '../../cli/program/output.ts';
 import { messageOf } from '../../sim/violation.ts';
-import { shortened } from '../../src/wire/text.ts';
-import { type Exercise, fileOf, scenarioOf, wrapped } from './exercise.ts';
+import { truncateText } from '../../src/wire/text.ts';
 import { EXERCISES } from './catalog.ts';
-import { type Showing, show } from './film.ts';
-import { COPIES, isPassed, judge, type Verdict } from './judge.ts';
-import { mostTelling, ruleOf } from './rules.ts';
-import { Workplace } from './workplace.ts';
+import { type Exercise, fileOf, scenarioOf, wrapText } from './exercise.ts';
+import { BUILD_COPIES_DIR, isPassed, judge, type Verdict } from './judge.ts';
+import { type ReplayServer, serveReplay } from './replay.ts';
+import { mostInformative, ruleOf } from './rules.ts';
+import { Workspace } from './workspace.ts';
 
 const USAGE = `usage: npm run learn                   lists the exercises, and what is done
        npm run learn 6/up-to-date      sets one up, and judges your file each time you save it
@@ -22,194 +22,200 @@ const USAGE = `usage: npm run learn                   lists the exercises, and w
 const FLAGS = ['--once', '--hint', '--film', '--again', '--help'];
 
 /** Characters of a line of text. */
-const WIDTH = 92;
+const MAX_LINE_CHARS = 92;
 /** Milliseconds between two looks at the learner's file. Unlike a watcher of the system, this also sees replaced files. */
-const PERIOD = 150;
+const POLL_INTERVAL_MS = 150;
 /** Failing tests that are shown, and characters of the message of each. */
-const MOST_SHOWN = 3;
-const MOST_CHARACTERS = 300;
+const MAX_FAILURES_SHOWN = 3;
+const MAX_MESSAGE_CHARS = 300;
 
 // The tests have a folder of their own.
-const workplace = new Workplace(process.env.RAFTLINE_EXERCISES);
-const say = (text = '') => console.log(text);
-const paragraph = (text: string, indent = '') => {
-  for (const line of wrapped(text, WIDTH - indent.length)) say(`${indent}${line}`);
+const workspace = new Workspace(process.env.RAFTLINE_EXERCISES);
+const print = (text = '') => console.log(text);
+const printParagraph = (text: string, indent = '') => {
+  for (const line of wrapText(text, MAX_LINE_CHARS - indent.length)) print(`${indent}${line}`);
 };
 
-function list(): void {
-  say(painted('heading', 'Write the rules of a production Raft, and find the bugs in it.'));
-  say('The course goes from the top to the bottom. Each stage has its text in stages/.');
-  say(
+function listExercises(): void {
+  print(colourise('heading', 'Write the rules of a production Raft, and find the bugs in it.'));
+  print('The course goes from the top to the bottom. Each stage has its text in stages/.');
+  print(
     'The paper is at https://raft.github.io/raft.pdf, and the thesis at https://github.com/ongardie/dissertation.',
   );
-  const isDone = (exercise: Exercise) => workplace.isDone(exercise);
-  const lines = aligned(EXERCISES.map(({ name, kind, title }) => [name, kind, title]));
-  for (const [at, exercise] of EXERCISES.entries()) {
-    if (exercise.name[0] !== EXERCISES[at - 1]?.name[0]) say();
-    say(`${isDone(exercise) ? painted('good', 'done') : '    '}  ${lines[at]}`);
+  const isDone = (exercise: Exercise) => workspace.isDone(exercise);
+  const lines = alignColumns(EXERCISES.map(({ name, kind, title }) => [name, kind, title]));
+  for (const [index, exercise] of EXERCISES.entries()) {
+    if (exercise.name[0] !== EXERCISES[index - 1]?.name[0]) print();
+    print(`${isDone(exercise) ? colourise('good', 'done') : '    '}  ${lines[index]}`);
   }
   const next = EXERCISES.find(exercise => !isDone(exercise));
   const count = EXERCISES.filter(isDone).length;
-  say();
-  say(`${count} of ${EXERCISES.length} are done.${next ? ` Next: npm run learn ${next.name}` : ''}`);
+  print();
+  print(`${count} of ${EXERCISES.length} are done.${next ? ` Next: npm run learn ${next.name}` : ''}`);
 }
 
-function introduce(exercise: Exercise): void {
+function printIntroduction(exercise: Exercise): void {
   const { name, kind, title, paper, story } = exercise;
-  say(painted('heading', `${name}: ${title}`));
-  say();
-  paragraph(story);
-  say();
-  const line = workplace.lineOf(exercise);
-  const path = `${workplace.pathOf(exercise)}${line === undefined ? '' : `:${line}`}`;
-  say(`${kind === 'write the rule' ? 'Write the rule in' : 'Find the bug in'}  ${path}`);
-  say(`In the paper${kind === 'write the rule' ? '     ' : '   '}  ${paper}`);
-  if (workplace.isOutdated(exercise)) {
-    say();
-    paragraph(
+  print(colourise('heading', `${name}: ${title}`));
+  print();
+  printParagraph(story);
+  print();
+  const line = workspace.lineOf(exercise);
+  const path = `${workspace.pathOf(exercise)}${line === undefined ? '' : `:${line}`}`;
+  print(`${kind === 'write the rule' ? 'Write the rule in' : 'Find the bug in'}  ${path}`);
+  print(`In the paper${kind === 'write the rule' ? '     ' : '   '}  ${paper}`);
+  if (workspace.isOutdated(exercise)) {
+    print();
+    printParagraph(
       `The project has changed ${fileOf(exercise)} since you began. If your file no longer fits, begin again with --again.`,
     );
   }
 }
 
-function tell(exercise: Exercise, verdict: Verdict): void {
-  const { tests, failures, trouble } = verdict;
-  say();
+function printVerdict(exercise: Exercise, verdict: Verdict): void {
+  const { tests, failures, error: errorMessage } = verdict;
+  print();
   if (isPassed(verdict)) {
-    say(painted('good', tests === 1 ? 'Done: the test passes.' : `Done: all ${tests} tests pass.`));
-    say();
-    say(`What production does (${fileOf(exercise)}):`);
-    paragraph(exercise.production, '  ');
+    print(colourise('good', tests === 1 ? 'Done: the test passes.' : `Done: all ${tests} tests pass.`));
+    print();
+    print(`What production does (${fileOf(exercise)}):`);
+    printParagraph(exercise.production, '  ');
     return;
   }
-  if (trouble !== undefined) {
-    say(painted('bad', trouble));
+  if (errorMessage !== undefined) {
+    print(colourise('bad', errorMessage));
     return;
   }
-  say(painted('bad', tests === 1 ? 'The test fails.' : `${failures.length} of ${tests} tests fail.`));
-  const shown = mostTelling(failures).slice(0, MOST_SHOWN);
+  print(colourise('bad', tests === 1 ? 'The test fails.' : `${failures.length} of ${tests} tests fail.`));
+  const shown = mostInformative(failures).slice(0, MAX_FAILURES_SHOWN);
   for (const failure of shown) {
     const rule = ruleOf(failure);
-    say();
-    paragraph(rule ?? failure.title, '  ');
-    paragraph(`${firstLines(failure.message)}${failure.place ? ` (${failure.place})` : ''}`, '    ');
-    if (rule !== undefined) paragraph(`test: ${failure.title}`, '    ');
+    print();
+    printParagraph(rule ?? failure.title, '  ');
+    printParagraph(
+      `${firstLines(failure.message)}${failure.location ? ` (${failure.location})` : ''}`,
+      '    ',
+    );
+    if (rule !== undefined) printParagraph(`test: ${failure.title}`, '    ');
   }
-  if (failures.length > shown.length) say(`\n  and ${failures.length - shown.length} more`);
+  if (failures.length > shown.length) print(`\n  and ${failures.length - shown.length} more`);
 }
 
 /** The beginning of a message, without the dump of two objects that an assertion may add. */
 function firstLines(message = ''): string {
-  return shortened(message.split('\n', 2).join(' '), MOST_CHARACTERS);
+  return truncateText(message.split('\n', 2).join(' '), MAX_MESSAGE_CHARS);
 }
 
 function openHint(exercise: Exercise): void {
-  const open = workplace.hint(exercise);
-  say();
-  for (const [at, hint] of open.entries()) paragraph(`Hint ${at + 1} of ${exercise.hints.length}: ${hint}`);
+  const openHints = workspace.revealHint(exercise);
+  print();
+  for (const [index, hint] of openHints.entries())
+    printParagraph(`Hint ${index + 1} of ${exercise.hints.length}: ${hint}`);
 }
 
-async function film(exercise: Exercise): Promise<Showing | undefined> {
+async function startReplay(exercise: Exercise): Promise<ReplayServer | undefined> {
   if (scenarioOf(exercise) === undefined) {
-    say('\nThis exercise has no film.');
+    print('\nThis exercise has no film.');
     return undefined;
   }
-  let shown: Showing | undefined;
-  say('\nMaking the film …');
+  let replay: ReplayServer | undefined;
+  print('\nMaking the film …');
   try {
-    shown = await show(exercise, workplace.read(exercise));
+    replay = await serveReplay(exercise, workspace.readAttempt(exercise));
   } catch (error) {
-    say(`\nThe film cannot be made: ${messageOf(error)}`);
+    print(`\nThe film cannot be made: ${messageOf(error)}`);
     return undefined;
   }
-  say();
-  if (shown === undefined)
-    paragraph('There is nothing to see: with your file, no rule is broken in the film.');
+  print();
+  if (replay === undefined)
+    printParagraph('There is nothing to see: with your file, no rule is broken in the film.');
   else {
-    say('Watch your code break the rule, second by second, while this runs:');
-    say(`  ${shown.address}`);
+    print('Watch your code break the rule, second by second, while this runs:');
+    print(`  ${replay.address}`);
   }
-  return shown;
+  return replay;
 }
 
 async function judgeOnce(exercise: Exercise): Promise<boolean> {
-  say('\nJudging your file …');
-  const verdict = await judge(exercise, workplace.read(exercise));
-  tell(exercise, verdict);
-  if (isPassed(verdict)) finish(exercise);
+  print('\nJudging your file …');
+  const verdict = await judge(exercise, workspace.readAttempt(exercise));
+  printVerdict(exercise, verdict);
+  if (isPassed(verdict)) completeExercise(exercise);
   return isPassed(verdict);
 }
 
 /** Names the next open exercise of the course, and after the last one the first that was left out. */
-function finish(exercise: Exercise): void {
-  workplace.finish(exercise);
-  const at = EXERCISES.indexOf(exercise);
-  const next = [...EXERCISES.slice(at), ...EXERCISES].find(other => !workplace.isDone(other));
-  say(next ? `\nNext: npm run learn ${next.name}` : '\nThat was the last one. All exercises are done.');
+function completeExercise(exercise: Exercise): void {
+  workspace.markDone(exercise);
+  const index = EXERCISES.indexOf(exercise);
+  const next = [...EXERCISES.slice(index), ...EXERCISES].find(other => !workspace.isDone(other));
+  print(next ? `\nNext: npm run learn ${next.name}` : '\nThat was the last one. All exercises are done.');
 }
 
 /** Judges the file now and each time it is saved, until every test passes. */
-async function attend(exercise: Exercise): Promise<void> {
-  const file = workplace.fileOf(exercise);
+async function watchAndJudge(exercise: Exercise): Promise<void> {
+  const file = workspace.fileOf(exercise);
   const input = createInterface({ input: process.stdin });
   let current = new AbortController();
-  let screen: Promise<Showing | undefined> | undefined;
+  let replayServer: Promise<ReplayServer | undefined> | undefined;
   await new Promise<void>(resolve => {
-    const look = async () => {
+    const judgeNow = async () => {
       current.abort();
-      const own = new AbortController();
-      current = own;
+      const controller = new AbortController();
+      current = controller;
       let verdict: Verdict;
-      say('\nJudging your file …');
+      print('\nJudging your file …');
       try {
-        verdict = await judge(exercise, workplace.read(exercise), own.signal);
+        verdict = await judge(exercise, workspace.readAttempt(exercise), controller.signal);
       } catch (error) {
         // An editor may be replacing the file. The next save is judged.
-        if (workplace.has(exercise)) say(`\nYour file could not be judged: ${messageOf(error)}`);
+        if (workspace.has(exercise)) print(`\nYour file could not be judged: ${messageOf(error)}`);
         return;
       }
-      if (own.signal.aborted) return;
-      tell(exercise, verdict);
+      if (controller.signal.aborted) return;
+      printVerdict(exercise, verdict);
       if (isPassed(verdict)) {
-        finish(exercise);
+        completeExercise(exercise);
         resolve();
         return;
       }
-      say('\nSave the file to be judged again. Type "hint" or "film" for help, and "quit" to end.');
-      if (exercise.kind === 'find the bug' && verdict.trouble === undefined) screen ??= film(exercise);
+      print('\nSave the file to be judged again. Type "hint" or "film" for help, and "quit" to end.');
+      if (exercise.kind === 'find the bug' && verdict.error === undefined)
+        replayServer ??= startReplay(exercise);
     };
-    watchFile(file, { interval: PERIOD }, (now, before) => {
-      if (now.mtimeMs !== before.mtimeMs) look();
+    watchFile(file, { interval: POLL_INTERVAL_MS }, (now, before) => {
+      if (now.mtimeMs !== before.mtimeMs) judgeNow();
     });
     input.on('line', async line => {
       const word = line.trim();
       if (word === 'hint') openHint(exercise);
       else if (word === 'film') {
-        const last = screen;
-        screen = last?.then(shown => shown?.close()).then(() => film(exercise)) ?? film(exercise);
+        const last = replayServer;
+        replayServer =
+          last?.then(shown => shown?.close()).then(() => startReplay(exercise)) ?? startReplay(exercise);
       } else if (word === 'quit') resolve();
-      else if (word !== '') say('Type "hint", "film" or "quit".');
+      else if (word !== '') print('Type "hint", "film" or "quit".');
     });
-    look();
+    judgeNow();
   });
   current.abort();
   unwatchFile(file);
   input.close();
-  await (await screen)?.close();
+  await (await replayServer)?.close();
 }
 
 async function main(args: readonly string[]): Promise<number> {
   const names = args.filter(arg => !arg.startsWith('-'));
   const flags = args.filter(arg => arg.startsWith('-'));
-  const wrong = flags.find(flag => !FLAGS.includes(flag));
-  if (flags.includes('--help') || wrong !== undefined || names.length > 1) {
-    if (wrong !== undefined) console.error(`raftline: there is no flag ${wrong}`);
+  const unknownFlag = flags.find(flag => !FLAGS.includes(flag));
+  if (flags.includes('--help') || unknownFlag !== undefined || names.length > 1) {
+    if (unknownFlag !== undefined) console.error(`raftline: there is no flag ${unknownFlag}`);
     console.error(USAGE);
     return flags.includes('--help') ? 0 : 2;
   }
   const [name] = names;
   if (name === undefined) {
-    list();
+    listExercises();
     return 0;
   }
   const exercise = EXERCISES.find(other => other.name === name);
@@ -217,23 +223,23 @@ async function main(args: readonly string[]): Promise<number> {
     console.error(`raftline: there is no exercise ${name}; npm run learn lists them`);
     return 2;
   }
-  if (flags.includes('--again') || !workplace.has(exercise)) workplace.setUp(exercise);
+  if (flags.includes('--again') || !workspace.has(exercise)) workspace.setUp(exercise);
   if (flags.includes('--hint')) {
     openHint(exercise);
     return 0;
   }
-  introduce(exercise);
+  printIntroduction(exercise);
   if (flags.includes('--once')) return (await judgeOnce(exercise)) ? 0 : 1;
   if (flags.includes('--film')) {
-    const shown = await film(exercise);
+    const shown = await startReplay(exercise);
     if (shown === undefined) return 0;
     await new Promise(() => {}); // Ctrl-C ends the process
   }
-  await attend(exercise);
+  await watchAndJudge(exercise);
   return 0;
 }
 
-process.on('exit', () => rmSync(COPIES, { recursive: true, force: true, maxRetries: 5 }));
+process.on('exit', () => rmSync(BUILD_COPIES_DIR, { recursive: true, force: true, maxRetries: 5 }));
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
   process.on(signal, () => process.exit(128 + constants.signals[signal]));
 process.exit(await main(process.argv.slice(2)));

@@ -1,4 +1,4 @@
-import type { Finding } from './trial-worker.ts';
+import type { TestResult } from './trial-worker.ts';
 
 /** What the checks of the tests and of the simulator say when a rule is broken, and the rule in full. */
 const RULES: readonly (readonly [property: string, rule: string])[] = [
@@ -26,15 +26,15 @@ const RULES: readonly (readonly [property: string, rule: string])[] = [
 ];
 
 /** The rule that a failure names, in one sentence; undefined when it names none of the paper's. */
-export function ruleOf({ message = '' }: Finding): string | undefined {
+export function ruleOf({ message = '' }: TestResult): string | undefined {
   return RULES.find(([property]) => message.includes(property))?.[1];
 }
 
 /** The failures that say most about what is wrong: one for each rule that is named, and then the others. */
-export function mostTelling(failures: readonly Finding[]): readonly Finding[] {
-  const named = RULES.flatMap(([property]) => {
+export function mostInformative(failures: readonly TestResult[]): readonly TestResult[] {
+  const firstPerRule = RULES.flatMap(([property]) => {
     const first = failures.find(({ message }) => message?.includes(property));
     return first === undefined ? [] : [first];
   });
-  return [...new Set([...named, ...failures.filter(failure => ruleOf(failure) === undefined)])];
+  return [...new Set([...firstPerRule, ...failures.filter(failure => ruleOf(failure) === undefined)])];
 }

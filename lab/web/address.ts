@@ -2,7 +2,7 @@
 export type Election = 'two-terms' | 'split-vote';
 
 /** What the part of the address after # says to show. */
-export type Place =
+export type Route =
   | { readonly show: 'welcome' }
   | { readonly show: 'lab' }
   | { readonly show: 'first-tour' }
@@ -17,10 +17,10 @@ export type Place =
   | { readonly show: 'nothing'; readonly name: string };
 
 /** The stages with a tour, and those that run in a browser. */
-const TOURS = [2, 3, 4, 5, 6, 7, 8];
-const STAGES = [2, 3, 4, 5, 6, 7, 8];
+const TOUR_STAGES = [2, 3, 4, 5, 6, 7, 8];
+const SANDBOX_STAGES = [2, 3, 4, 5, 6, 7, 8];
 
-export function placeOf(hash: string): Place {
+export function parseRoute(hash: string): Route {
   let name = hash.replace(/^#/, '');
   try {
     name = decodeURIComponent(name);
@@ -30,15 +30,15 @@ export function placeOf(hash: string): Place {
   if (name === '') return { show: 'welcome' };
   if (name === 'lab' || name === 'first-tour' || name === 'votes') return { show: name };
   if (name === 'two-terms' || name === 'split-vote') return { show: 'election', name };
-  const [, kind, number, dice] = /^(stage|tour)-(\d+)(?:-(\d+))?$/.exec(name) ?? [];
+  const [, kind, number, sandboxSeed] = /^(stage|tour)-(\d+)(?:-(\d+))?$/.exec(name) ?? [];
   const stage = Number(number);
-  if (kind === 'stage' && STAGES.includes(stage))
-    return { show: 'sandbox', stage, seed: dice === undefined ? undefined : Number(dice) };
-  if (kind === 'tour' && TOURS.includes(stage)) return { show: 'tour', stage };
+  if (kind === 'stage' && SANDBOX_STAGES.includes(stage))
+    return { show: 'sandbox', stage, seed: sandboxSeed === undefined ? undefined : Number(sandboxSeed) };
+  if (kind === 'tour' && TOUR_STAGES.includes(stage)) return { show: 'tour', stage };
   const [, seed, scenario, at] = /^(?:seed=(\d+)|scenario=(.+?))(?:&at=(\d+(?:\.\d+)?)s?)?$/.exec(name) ?? [];
-  const film = seed === undefined ? scenario : Number(seed);
-  if (film !== undefined)
-    return { show: 'film', of: film, at: at === undefined ? undefined : Number(at) * 1_000 };
+  const replaySource = seed === undefined ? scenario : Number(seed);
+  if (replaySource !== undefined)
+    return { show: 'film', of: replaySource, at: at === undefined ? undefined : Number(at) * 1_000 };
   return /^[a-z][a-z0-9-]*$/.test(name) && kind === undefined
     ? { show: 'story', name }
     : { show: 'nothing', name };

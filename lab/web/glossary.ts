@@ -8,28 +8,28 @@ export const GLOSSARY: Readonly<Record<string, string>> = {
 };
 
 /** A piece of a text. A word of the glossary has its entry. */
-interface Piece {
+interface TextSegment {
   readonly text: string;
   readonly entry?: string;
 }
 
-const FORMS = /\b(term|vote|majorit|quorum|commit)(?:s|d|y|ies|ted)?\b/gi;
+const TERM_PATTERN = /\b(term|vote|majorit|quorum|commit)(?:s|d|y|ies|ted)?\b/gi;
 
 /** Divides a text at the words of the glossary. Each entry is found once, where it first appears. */
-export function piecesOf(text: string): readonly Piece[] {
-  const pieces: Piece[] = [];
-  const found = new Set<string>();
+export function splitAtGlossaryTerms(text: string): readonly TextSegment[] {
+  const segments: TextSegment[] = [];
+  const seenTerms = new Set<string>();
   let end = 0;
-  for (const match of text.matchAll(FORMS)) {
+  for (const match of text.matchAll(TERM_PATTERN)) {
     const [word, stem = ''] = match;
     const name = stem.toLowerCase() === 'majorit' ? 'majority' : stem.toLowerCase();
     const entry = GLOSSARY[name];
-    if (entry === undefined || found.has(name)) continue;
-    found.add(name);
-    if (match.index > end) pieces.push({ text: text.slice(end, match.index) });
-    pieces.push({ text: word, entry });
+    if (entry === undefined || seenTerms.has(name)) continue;
+    seenTerms.add(name);
+    if (match.index > end) segments.push({ text: text.slice(end, match.index) });
+    segments.push({ text: word, entry });
     end = match.index + word.length;
   }
-  if (end < text.length) pieces.push({ text: text.slice(end) });
-  return pieces;
+  if (end < text.length) segments.push({ text: text.slice(end) });
+  return segments;
 }

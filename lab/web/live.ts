@@ -1,18 +1,18 @@
-import { type Process, Scene, type Source } from '../../sim/core/scene.ts';
+import { type ProcessState, Scene, type SceneSource } from '../../sim/core/scene.ts';
 import type { MessageView, NodeView } from '../../src/replica/view.ts';
 
 /** Milliseconds of a tick at real speed. */
-const TICK = 50;
+const TICK_MS = 50;
 
 /** The nodes report at least this often, in milliseconds. */
-const LAG = 400;
+const MAX_REPORT_LAG_MS = 400;
 
 /** The events that the lab sends to a page (see `lab/cluster/live.ts`). */
-type Event =
+type LabEvent =
   | {
       readonly type: 'state';
       readonly stage: number;
-      readonly processes: Readonly<Record<string, Process>>;
+      readonly processes: Readonly<Record<string, ProcessState>>;
       readonly cuts: readonly (readonly [from: string, to: string])[];
       readonly delays: readonly (readonly [id: string, milliseconds: number])[];
       readonly pace: number;
@@ -35,17 +35,17 @@ export interface Connection {
 }
 
 /** The real nodes of a lab. Their time is real, so it cannot be stopped or turned back. */
-export class LiveLab implements Source {
+export class LiveLab implements SceneSource {
   readonly scene: Scene;
   readonly #connection: Connection;
   #pace = 1;
   /** The number of the last command that was shown. */
-  #heard = 0;
-  readonly #processes = new Map<string, Process>();
+  #lastCommandNumber = 0;
+  readonly #processes = new Map<string, ProcessState>();
 
   constructor(stage: number, connection: Connection) {
-    this.scene = new Scene(stage, TICK);
-    this.scene.lag = LAG;
+    this.scene = new Scene(stage, TICK_MS);
+    this.scene.maxReportLagMs = MAX_REPORT_LAG_MS;
     this.#connection = connection;
   }
 
@@ -57,9 +57,9 @@ export class LiveLab implements Source {
     void this.execute(pace === 1 ? 'speed 1' : `speed 1/${Math.round(1 / pace)}`);
   }
 
-  pass(milliseconds: number): void {
+  advance(milliseconds: number): void {
     this.scene.now += milliseconds;
-    this.scene.land();
+    this.scene.removeArrived();
   }
 
   async execute(line: string): Promise<string> {
@@ -71,67 +71,67 @@ export class LiveLab implements Source {
   }
 
   /** Called when the connection to the lab is lost. What the nodes do is unknown until the lab answers again. */
-  lose(): void {
-    if (this.scene.silence !== undefined) return;
-    this.scene.silence = 'The lab does not answer. It may have ended.';
-    for (const id of this.#processes.keys()) this.scene.see(id, 'ended', undefined);
+  onDisconnect(): void {
+    if (this.scene.noReportsReason !== undefined) return;
+    this.scene.noReportsReason = 'The lab does not answer. It may have ended.';
+    for (const id of this.#processes.keys()) this.scene.updateNode(id, 'ended', undefined);
     this.#processes.clear();
     this.scene.cuts = new Set();
-    this.scene.tell('alarm', 'the lab does not answer');
+    this.scene.addEvent('alarm', 'the lab does not answer');
   }
 
-  hear(event: Event): void {
+  handleEvent(event: LabEvent): void {
     const { scene } = this;
     switch (event.type) {
       case 'state':
-        scene.silence = undefined;
+        scene.noReportsReason = undefined;
         this.#pace = event.pace;
-        scene.tick = TICK / event.pace;
+        scene.tick = TICK_MS / event.pace;
         scene.cuts = new Set(event.cuts.map(([from, to]) => `${from} ${to}`));
         scene.delays = new Map(event.delays);
         scene.load = event.load;
-        this.#seeProcesses(event.processes);
+        this.#updateProcesses(event.processes);
         return;
       case 'view': {
         // The last report of a node may arrive after it was killed.
         const process = this.#processes.get(event.node);
         if (process !== undefined && (isUp(process) || process === 'starting'))
-          scene.see(event.node, process, event.view);
+          scene.updateNode(event.node, process, event.view);
         return;
       }
       case 'sent':
-        for (const [to, count] of Object.entries(event.counts)) scene.count(event.node, to, count);
+        for (const [to, count] of Object.entries(event.counts)) scene.countMessages(event.node, to, count);
         for (const { at, ...message } of event.messages) {
           const sent = scene.now - at;
           const isLost = scene.cuts.has(`${event.node} ${message.to}`);
           const arrives = sent + Math.max(1, event.delays[message.to] ?? 0);
-          scene.send({ ...message, from: event.node, sent, arrives, isLost });
+          scene.addMessage({ ...message, from: event.node, sent, arrives, isLost });
         }
         return;
       case 'told':
-        if (event.number <= this.#heard) return; // after a lost connection, the lab sends all events again
-        this.#heard = event.number;
-        scene.tell('told', event.text);
+        if (event.number <= this.#lastCommandNumber) return; // after a lost connection, the lab sends all events again
+        this.#lastCommandNumber = event.number;
+        scene.addEvent('told', event.text);
     }
   }
 
-  #seeProcesses(processes: Readonly<Record<string, Process>>): void {
+  #updateProcesses(processes: Readonly<Record<string, ProcessState>>): void {
     for (const id of this.#processes.keys()) {
       if (Object.hasOwn(processes, id)) continue;
       this.#processes.delete(id);
-      this.scene.leave(id);
-      this.scene.tell('members', `${id} has left the cluster`);
+      this.scene.removeNode(id);
+      this.scene.addEvent('members', `${id} has left the cluster`);
     }
     for (const [id, process] of Object.entries(processes)) {
       const before = this.#processes.get(id);
       this.#processes.set(id, process);
-      this.scene.see(id, process, isUp(process) ? this.scene.nodes.get(id)?.view : undefined);
+      this.scene.updateNode(id, process, isUp(process) ? this.scene.nodes.get(id)?.view : undefined);
       if (before !== undefined && before !== process)
-        this.scene.tell(process === 'running' ? 'repair' : 'fault', `${id} is ${process}`);
+        this.scene.addEvent(process === 'running' ? 'repair' : 'fault', `${id} is ${process}`);
     }
   }
 }
 
-function isUp(process: Process): boolean {
+function isUp(process: ProcessState): boolean {
   return process === 'running' || process === 'paused';
 }

@@ -1,30 +1,35 @@
-import { type LabCluster, type LabNode, NoAnswer } from '../cluster/commands.ts';
-import { Session } from '../cluster/session.ts';
-import type { History, Scene, Source } from '../../sim/core/scene.ts';
-import { type Deed, type Done, TimedCluster, type TimedOptions } from '../../sim/core/timed-cluster.ts';
+import type { Scene, SceneSource, TimeControl } from '../../sim/core/scene.ts';
+import {
+  type ClusterAction,
+  type RecordedAction,
+  TimedCluster,
+  type TimedOptions,
+} from '../../sim/core/timed-cluster.ts';
 import { OPS } from '../../src/wire/ops.ts';
+import { type LabCluster, type LabNode, NoReplyError } from '../cluster/commands.ts';
+import { Session } from '../cluster/session.ts';
 
 /** The most milliseconds that pass in one frame. So a page that was in the background does not catch up. */
-const MOST_PASSED = 100;
+const MAX_FRAME_MS = 100;
 /** The most milliseconds of a step to the next event. */
-const MOST_STEP = 2_000;
+const MAX_STEP_MS = 2_000;
 /** The most moments that are kept for stepping back. */
-const MOST_MOMENTS = 5_000;
+const MAX_CHECKPOINTS = 5_000;
 
 /**
  * A simulated cluster in this browser, with the commands of the lab. A seed and the list of actions determine its history. So
  * time can be turned back, and continues in the same way until there is a new action.
  */
-export class Sandbox implements Source, LabCluster, History {
+export class Sandbox implements SceneSource, LabCluster, TimeControl {
   pace = 0.1;
   readonly stage: number;
   readonly #options: TimedOptions;
   readonly #session = new Session(this);
   #cluster: TimedCluster;
-  #deeds: Done[] = [];
+  #pastActions: RecordedAction[] = [];
   /** The actions that are still in the future, after time was turned back. */
-  #ahead: Done[] = [];
-  #moments: number[] = [];
+  #futureActions: RecordedAction[] = [];
+  #checkpoints: number[] = [];
   #end = 0;
 
   constructor(options: TimedOptions) {
@@ -37,7 +42,7 @@ export class Sandbox implements Source, LabCluster, History {
     return this.#cluster.scene;
   }
 
-  get history(): History {
+  get history(): TimeControl {
     return this;
   }
 
@@ -48,27 +53,31 @@ export class Sandbox implements Source, LabCluster, History {
 
   // Time.
 
-  pass(milliseconds: number): void {
-    this.#to(this.#cluster.now + Math.min(milliseconds, MOST_PASSED) * this.pace);
+  advance(milliseconds: number): void {
+    this.#advanceTo(this.#cluster.now + Math.min(milliseconds, MAX_FRAME_MS) * this.pace);
   }
 
   /** Lets time pass up to a moment, and repeats the recorded actions. */
-  #to(at: number): void {
-    for (let next = this.#ahead[0]; next !== undefined && next.at <= at; next = this.#ahead[0]) {
-      this.#ahead.shift();
+  #advanceTo(timeMs: number): void {
+    for (
+      let next = this.#futureActions[0];
+      next !== undefined && next.at <= timeMs;
+      next = this.#futureActions[0]
+    ) {
+      this.#futureActions.shift();
       this.#cluster.advance(next.at);
-      this.#deeds.push(next);
-      this.#cluster.do(next.deed, next.reply);
+      this.#pastActions.push(next);
+      this.#cluster.perform(next.action, next.reply);
     }
     const { version } = this.scene;
-    this.#cluster.advance(at);
-    if (this.scene.version !== version) this.#note();
+    this.#cluster.advance(timeMs);
+    if (this.scene.version !== version) this.#recordCheckpoint();
   }
 
-  #note(): void {
+  #recordCheckpoint(): void {
     const { now } = this.#cluster;
-    if ((this.#moments.at(-1) ?? -1) < now) this.#moments.push(now);
-    if (this.#moments.length > MOST_MOMENTS) this.#moments.shift();
+    if ((this.#checkpoints.at(-1) ?? -1) < now) this.#checkpoints.push(now);
+    if (this.#checkpoints.length > MAX_CHECKPOINTS) this.#checkpoints.shift();
     this.#end = Math.max(this.#end, now);
   }
 
@@ -76,43 +85,43 @@ export class Sandbox implements Source, LabCluster, History {
     return this.#end;
   }
 
-  goTo(at: number): void {
+  goTo(timeMs: number): void {
     const { now } = this.#cluster;
-    if (at >= now) {
-      this.#to(at);
+    if (timeMs >= now) {
+      this.#advanceTo(timeMs);
       return;
     }
-    const known = this.scene;
-    const all = [...this.#deeds, ...this.#ahead];
-    this.#deeds = all.filter(done => done.at <= at);
-    this.#ahead = all.filter(done => done.at > at);
-    this.#moments = this.#moments.filter(moment => moment <= at);
+    const previousScene = this.scene;
+    const actions = [...this.#pastActions, ...this.#futureActions];
+    this.#pastActions = actions.filter(recorded => recorded.at <= timeMs);
+    this.#futureActions = actions.filter(recorded => recorded.at > timeMs);
+    this.#checkpoints = this.#checkpoints.filter(checkpoint => checkpoint <= timeMs);
     this.#cluster = new TimedCluster(this.#options);
-    this.#cluster.repeat(Math.max(0, at), this.#deeds, known);
+    this.#cluster.replay(Math.max(0, timeMs), this.#pastActions, previousScene);
   }
 
-  step(): void {
-    const next = this.#ahead[0];
-    const most = Math.min(MOST_STEP, next === undefined ? MOST_STEP : next.at - this.#cluster.now);
-    this.#cluster.step(Math.max(0, most));
-    this.#to(this.#cluster.now);
-    this.#note();
+  stepForward(): void {
+    const next = this.#futureActions[0];
+    const maxMs = Math.min(MAX_STEP_MS, next === undefined ? MAX_STEP_MS : next.at - this.#cluster.now);
+    this.#cluster.step(Math.max(0, maxMs));
+    this.#advanceTo(this.#cluster.now);
+    this.#recordCheckpoint();
   }
 
-  back(): void {
+  stepBack(): void {
     const { now } = this.#cluster;
-    const before = this.#moments.findLast(moment => moment < now);
-    this.goTo(before ?? Math.max(0, now - MOST_PASSED));
+    const before = this.#checkpoints.findLast(checkpoint => checkpoint < now);
+    this.goTo(before ?? Math.max(0, now - MAX_FRAME_MS));
   }
 
   // What the commands need.
 
-  #do(deed: Deed, reply?: (line: string | undefined) => void): void {
-    this.#ahead = [];
+  #perform(action: ClusterAction, reply?: (line: string | undefined) => void): void {
+    this.#futureActions = [];
     this.#end = this.#cluster.now;
-    this.#deeds.push({ at: this.#cluster.now, deed, reply });
-    this.#cluster.do(deed, reply);
-    this.#note();
+    this.#pastActions.push({ at: this.#cluster.now, action, reply });
+    this.#cluster.perform(action, reply);
+    this.#recordCheckpoint();
   }
 
   get ids(): readonly string[] {
@@ -136,7 +145,7 @@ export class Sandbox implements Source, LabCluster, History {
   }
 
   set load(rate: number) {
-    this.#do({ do: 'load', rate });
+    this.#perform({ do: 'load', rate });
   }
 
   node(id: string): LabNode {
@@ -144,8 +153,8 @@ export class Sandbox implements Source, LabCluster, History {
       throw new Error(`there is no node ${JSON.stringify(id)}: there are ${this.ids.join(', ')}`);
     const state = () => this.#cluster.processOf(id) ?? 'ended';
     const isAlive = () => state() === 'running' || state() === 'paused';
-    const needs = (is: boolean) => {
-      if (!is) throw new Error(`${id} is ${state()}`);
+    const requireState = (holds: boolean) => {
+      if (!holds) throw new Error(`${id} is ${state()}`);
     };
     return {
       id,
@@ -154,30 +163,31 @@ export class Sandbox implements Source, LabCluster, History {
       exit: undefined,
       state: state(),
       kill: async () => {
-        needs(isAlive());
-        this.#do({ do: 'kill', node: id });
+        requireState(isAlive());
+        this.#perform({ do: 'kill', node: id });
       },
-      stop: async () => this.#do({ do: 'stop', node: id }),
-      restart: async () => this.#do({ do: 'start', node: id }),
+      stop: async () => this.#perform({ do: 'stop', node: id }),
+      restart: async () => this.#perform({ do: 'start', node: id }),
       pause: () => {
-        needs(state() === 'running');
-        this.#do({ do: 'pause', node: id });
+        requireState(state() === 'running');
+        this.#perform({ do: 'pause', node: id });
       },
       resume: () => {
-        needs(state() === 'paused');
-        this.#do({ do: 'resume', node: id });
+        requireState(state() === 'paused');
+        this.#perform({ do: 'resume', node: id });
       },
-      ask: (line, _timeout) => this.#ask(id, line),
+      request: (line, _timeout) => this.#request(id, line),
     };
   }
 
   /** There is no timeout here, because the simulated node uses simulated time for it. */
-  #ask(id: string, line: string): Promise<string> {
+  #request(id: string, line: string): Promise<string> {
     if (this.#cluster.processOf(id) !== 'running' && this.#cluster.processOf(id) !== 'paused')
-      return Promise.reject(new NoAnswer('nobody listens there', true));
+      return Promise.reject(new NoReplyError('nobody listens there', true));
     return new Promise((resolve, reject) => {
-      this.#do({ do: 'ask', node: id, line }, reply => {
-        if (reply === undefined) reject(new NoAnswer('no answer: the node has ended or is paused', false));
+      this.#perform({ do: 'ask', node: id, line }, reply => {
+        if (reply === undefined)
+          reject(new NoReplyError('no answer: the node has ended or is paused', false));
         else resolve(reply);
       });
     });
@@ -185,49 +195,51 @@ export class Sandbox implements Source, LabCluster, History {
 
   partition(groups: readonly (readonly string[])[]): void {
     for (const id of groups.flat()) this.node(id);
-    this.#do({ do: 'partition', groups });
+    this.#perform({ do: 'partition', groups });
   }
 
   cut(from: string, to: string): void {
-    this.#do({ do: 'cut', from: this.node(from).id, to: this.node(to).id });
+    this.#perform({ do: 'cut', from: this.node(from).id, to: this.node(to).id });
   }
 
   mend(from: string, to: string): void {
-    this.#do({ do: 'mend', from: this.node(from).id, to: this.node(to).id });
+    this.#perform({ do: 'mend', from: this.node(from).id, to: this.node(to).id });
   }
 
   reset(from: string, to: string): void {
-    this.#do({ do: 'reset', from: this.node(from).id, to: this.node(to).id });
+    this.#perform({ do: 'reset', from: this.node(from).id, to: this.node(to).id });
   }
 
   heal(): void {
-    this.#do({ do: 'heal' });
+    this.#perform({ do: 'heal' });
   }
 
   delay(id: string, milliseconds: number): void {
-    this.#do({ do: 'delay', node: this.node(id).id, milliseconds });
+    this.#perform({ do: 'delay', node: this.node(id).id, milliseconds });
   }
 
-  async add(named?: string): Promise<LabNode> {
-    this.#needsMembership();
+  async add(requestedId?: string): Promise<LabNode> {
+    this.#requireMembership();
     const numbers = this.ids.map(id => Number(/^n(\d+)$/.exec(id)?.[1] ?? 0));
-    const removed = this.#deeds.map(({ deed }) => (deed.do === 'remove' ? Number(deed.node.slice(1)) : 0));
-    const id = named ?? `n${Math.max(...numbers, ...removed) + 1}`;
+    const removed = this.#pastActions.map(({ action }) =>
+      action.do === 'remove' ? Number(action.node.slice(1)) : 0,
+    );
+    const id = requestedId ?? `n${Math.max(...numbers, ...removed) + 1}`;
     if (this.ids.includes(id)) throw new Error(`${id} is a node already: name another, or none`);
-    this.#do({ do: 'add', node: id });
+    this.#perform({ do: 'add', node: id });
     return this.node(id);
   }
 
   async remove(id: string): Promise<void> {
-    this.#needsMembership();
-    this.#do({ do: 'remove', node: this.node(id).id });
+    this.#requireMembership();
+    this.#perform({ do: 'remove', node: this.node(id).id });
   }
 
-  #needsMembership(): void {
+  #requireMembership(): void {
     const { stage } = OPS['add-learner'];
     if (this.stage >= stage) return;
-    const words = `members change from stage ${stage} on; this is stage ${this.stage}`;
-    this.scene.tell('members', `refused: ${words}`);
-    throw new Error(words);
+    const message = `members change from stage ${stage} on; this is stage ${this.stage}`;
+    this.scene.addEvent('members', `refused: ${message}`);
+    throw new Error(message);
   }
 }

@@ -1,15 +1,15 @@
 import type { CoreCluster } from '../../sim/core/core-cluster.ts';
-import { Rules } from '../../sim/core/rules.ts';
+import { DecisionTracer } from '../../sim/core/decision-tracer.ts';
 import { Scenario } from '../../sim/core/scenario.ts';
-import { type Flight, type History, Scene, type Source } from '../../sim/core/scene.ts';
+import { type InFlightMessage, Scene, type SceneSource, type TimeControl } from '../../sim/core/scene.ts';
 import { webStage } from '../../sim/core/stages.ts';
-import { Store } from '../../src/state/store.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { messageViewOf, viewOf } from '../../src/replica/view.ts';
+import { Store } from '../../src/state/store.ts';
 
 /** Milliseconds of a step, and the part of it in which messages move. */
-const STEP = 1_000;
-const FLIGHT = 0.85;
+const STEP_MS = 1_000;
+const FLIGHT_SHARE = 0.85;
 
 /** A line of a scenario, as the page shows it. */
 interface StoryLine {
@@ -22,18 +22,18 @@ interface StoryLine {
  * Shows a scenario of the tests as a picture. If a command delivers messages in several rounds, each round is a step, so that
  * people can see the messages. The result is the same as in the test.
  */
-export class ScenarioPlay implements Source, History {
+export class ScenarioPlayer implements SceneSource, TimeControl {
   readonly title: string;
   readonly lines: readonly StoryLine[];
   readonly end: number;
   pace = 1;
   readonly isStory = true;
   readonly #stage: number;
-  readonly #rules = new Rules();
+  readonly #rules = new DecisionTracer();
   readonly #store = new Store();
   #scene: Scene;
-  #moves: Iterator<void>;
-  #steps = 0;
+  #stepIterator: Iterator<void>;
+  #stepCount = 0;
   /** The index of the current line. */
   line = 0;
 
@@ -42,20 +42,20 @@ export class ScenarioPlay implements Source, History {
     this.title = title.replace(/^# /, '');
     this.lines = lines.map(line => ({ text: line.replace(/^# /, ''), isComment: line.startsWith('#') }));
     this.#stage = stage;
-    [this.#scene, this.#moves] = this.#begin();
-    while (this.#next());
-    this.end = this.#steps * STEP;
-    [this.#scene, this.#moves] = this.#begin();
-    this.#next();
+    [this.#scene, this.#stepIterator] = this.#restart();
+    while (this.#nextStep());
+    this.end = this.#stepCount * STEP_MS;
+    [this.#scene, this.#stepIterator] = this.#restart();
+    this.#nextStep();
   }
 
-  #begin(): [Scene, Iterator<void>] {
-    this.#steps = 0;
+  #restart(): [Scene, Iterator<void>] {
+    this.#stepCount = 0;
     this.line = 0;
     const { make } = webStage(this.#stage);
     const makeCore = make?.('n1');
     if (makeCore === undefined) throw new Error(`there are no scenarios of stage ${this.#stage}`);
-    const scenario = new Scenario((...given) => this.#rules.watch(makeCore(...given)));
+    const scenario = new Scenario((...args) => this.#rules.instrument(makeCore(...args)));
     const scene = new Scene(this.#stage, 50);
     return [scene, this.#play(scene, scenario)];
   }
@@ -64,101 +64,107 @@ export class ScenarioPlay implements Source, History {
     return this.#scene;
   }
 
-  get history(): History {
+  get history(): TimeControl {
     return this;
   }
 
   /** Begins the next step. Returns false at the end of the scenario. */
-  #next(): boolean {
-    this.#scene.now = this.#steps * STEP;
-    if (this.#moves.next().done === true) return false;
-    this.#steps += 1;
+  #nextStep(): boolean {
+    this.#scene.now = this.#stepCount * STEP_MS;
+    if (this.#stepIterator.next().done === true) return false;
+    this.#stepCount += 1;
     return true;
   }
 
-  pass(milliseconds: number): void {
+  advance(milliseconds: number): void {
     const scene = this.#scene;
     const next = scene.now + milliseconds * this.pace;
-    if (next < this.#steps * STEP || !this.#next()) scene.now = Math.min(next, this.end);
+    if (next < this.#stepCount * STEP_MS || !this.#nextStep()) scene.now = Math.min(next, this.end);
   }
 
-  step(): void {
-    this.#next();
+  stepForward(): void {
+    this.#nextStep();
   }
 
-  back(): void {
-    this.goTo(Math.max(0, this.#steps - 2) * STEP);
+  stepBack(): void {
+    this.goTo(Math.max(0, this.#stepCount - 2) * STEP_MS);
   }
 
-  goTo(at: number): void {
-    const wanted = Math.min(Math.floor(at / STEP) + 1, this.end / STEP);
-    if (wanted < this.#steps) [this.#scene, this.#moves] = this.#begin();
-    while (this.#steps < wanted && this.#next());
-    this.#scene.now = Math.max(at, (this.#steps - 1) * STEP);
+  goTo(timeMs: number): void {
+    const targetStep = Math.min(Math.floor(timeMs / STEP_MS) + 1, this.end / STEP_MS);
+    if (targetStep < this.#stepCount) [this.#scene, this.#stepIterator] = this.#restart();
+    while (this.#stepCount < targetStep && this.#nextStep());
+    this.#scene.now = Math.max(timeMs, (this.#stepCount - 1) * STEP_MS);
   }
 
   /** The parts of a step: first the messages move, and then they arrive. */
   *#play(scene: Scene, scenario: Scenario): Generator<void> {
-    for (const [place, { text, isComment }] of this.lines.entries()) {
+    for (const [lineIndex, { text, isComment }] of this.lines.entries()) {
       if (isComment || text.trim() === '') continue;
-      this.line = place;
+      this.line = lineIndex;
       const [command, from, to, count] = text.trim().split(/\s+/);
       const { cluster } = scenario;
       if (command === 'deliver' && from === undefined && cluster !== undefined) {
-        while (this.#fly(scene, cluster, () => true)) {
+        while (this.#launchMessages(scene, cluster, () => true)) {
           yield;
           cluster.deliverRound();
-          this.#look(scene, cluster);
+          this.#updateScene(scene, cluster);
         }
       } else if (cluster !== undefined && (command === 'round' || command === 'deliver')) {
-        const most = Number(count ?? Number.POSITIVE_INFINITY);
-        const isMoving = (flight: Flight, at: number) =>
-          command === 'round' || (flight.from === from && flight.to === to && at < most);
-        if (this.#fly(scene, cluster, isMoving)) yield;
+        const maxMessages = Number(count ?? Number.POSITIVE_INFINITY);
+        const isMoving = (flight: InFlightMessage, position: number) =>
+          command === 'round' || (flight.from === from && flight.to === to && position < maxMessages);
+        if (this.#launchMessages(scene, cluster, isMoving)) yield;
       }
       scenario.run(text);
       if (scenario.cluster === undefined) continue;
-      this.#look(scene, scenario.cluster);
+      this.#updateScene(scene, scenario.cluster);
       yield;
     }
   }
 
   /** Shows messages that leave. Returns false if there are none. */
-  #fly(scene: Scene, cluster: CoreCluster, isMoving: (flight: Flight, at: number) => boolean): boolean {
-    const waiting = travelling(cluster, (from, to, message, at) => {
+  #launchMessages(
+    scene: Scene,
+    cluster: CoreCluster,
+    isMoving: (flight: InFlightMessage, position: number) => boolean,
+  ): boolean {
+    const waiting = messagesInFlight(cluster, (from, to, message, position) => {
       const flight = this.#flightOf(from, to, message);
-      return isMoving(flight, at)
-        ? { ...flight, sent: scene.now, arrives: scene.now + STEP * FLIGHT }
+      return isMoving(flight, position)
+        ? { ...flight, sent: scene.now, arrives: scene.now + STEP_MS * FLIGHT_SHARE }
         : flight;
     });
-    scene.flights = waiting;
+    scene.inFlight = waiting;
     scene.version += 1;
     return waiting.some(({ arrives }) => arrives !== Number.POSITIVE_INFINITY);
   }
 
   /** A message in flight. */
-  #flightOf(from: string, to: string, message: Message): Flight {
-    const rule = this.#rules.ofMessage(message);
+  #flightOf(from: string, to: string, message: Message): InFlightMessage {
+    const rule = this.#rules.stackOfMessage(message);
     return { ...messageViewOf(message), from, to, sent: 0, arrives: Number.POSITIVE_INFINITY, rule };
   }
 
-  #look(scene: Scene, cluster: CoreCluster): void {
+  #updateScene(scene: Scene, cluster: CoreCluster): void {
     for (const id of cluster.ids) {
       const isRunning = cluster.isRunning(id);
       const view = isRunning ? viewOf(cluster.core(id), this.#store) : undefined;
-      scene.see(id, isRunning ? 'running' : 'killed', view, this.#rules.ofNode(id));
+      scene.updateNode(id, isRunning ? 'running' : 'killed', view, this.#rules.stackOfNode(id));
     }
     scene.cuts = new Set(cluster.cuts);
-    scene.flights = travelling(cluster, (from, to, message) => this.#flightOf(from, to, message));
+    scene.inFlight = messagesInFlight(cluster, (from, to, message) => this.#flightOf(from, to, message));
   }
 }
 
 /** All messages in flight, in order. `at` is the position on the link. */
-function travelling(
+function messagesInFlight(
   cluster: CoreCluster,
-  shown: (from: string, to: string, message: Message, at: number) => Flight,
-): Flight[] {
+  toFlight: (from: string, to: string, message: Message, position: number) => InFlightMessage,
+): InFlightMessage[] {
   return cluster.ids.flatMap(from =>
-    cluster.ids.flatMap(to => cluster.queue(from, to).map((message, at) => shown(from, to, message, at))),
+    cluster.ids.flatMap(to =>
+      cluster.queue(from, to).map((message, position) => toFlight(from, to, message, position)),
+    ),
   );
 }

@@ -1,12 +1,12 @@
 import {
   allHave,
+  countReplies,
   hasNewLeader,
   hasVoters,
   isCaughtUp,
   leaderOf,
   logAt,
-  replies,
-  running,
+  runningNodes,
   type Tour,
   valueAt,
 } from './tour.ts';
@@ -21,41 +21,50 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         text: 'Write a key. Watch the squares leave n1 and their answers come back.',
-        ask: { text: 'Which nodes get the key?', answers: ['Only n1', 'All five'], right: 1 },
-        does: () => ['set /app/db pg'],
+        question: { text: 'Which nodes get the key?', answers: ['Only n1', 'All five'], correctIndex: 1 },
+        commands: () => ['set /app/db pg'],
         until: scene => allHave(scene, '/app/db', 'pg'),
-        seen: 'All five nodes have the key, as the table of keys shows.',
+        outcome: 'All five nodes have the key, as the table of keys shows.',
       },
       {
         text: 'Now kill three nodes, and write again. A majority is missing.',
-        ask: {
+        question: {
           text: 'n2 writes the change, but a majority is missing. Does n2 undo it?',
           answers: ['Yes', 'No'],
-          right: 1,
+          correctIndex: 1,
         },
-        does: () => ['kill n3', 'kill n4', 'kill n5', '@n1 set /app/db oracle'],
+        commands: () => ['kill n3', 'kill n4', 'kill n5', '@n1 set /app/db oracle'],
         until: (scene, since) =>
-          replies(scene, since, /set \/app\/db: NO_QUORUM/) > 0 &&
-          new Set(running(scene).map(node => valueAt(node, '/app/db'))).size === 2,
-        atNext: scene =>
-          running(scene).length === 2 && (logAt(scene, 'n1')?.last ?? 0) > (logAt(scene, 'n1')?.commit ?? 0),
-        seen: 'The client gets an error. But n2 has written the change, and nothing undoes it. So n1 and n2 differ.',
+          countReplies(scene, since, /set \/app\/db: NO_QUORUM/) > 0 &&
+          new Set(runningNodes(scene).map(node => valueAt(node, '/app/db'))).size === 2,
+        untilAtNextStage: scene =>
+          runningNodes(scene).length === 2 &&
+          (logAt(scene, 'n1')?.last ?? 0) > (logAt(scene, 'n1')?.commit ?? 0),
+        outcome:
+          'The client gets an error. But n2 has written the change, and nothing undoes it. So n1 and n2 differ.',
       },
       {
         text: 'Restart the three nodes.',
-        ask: { text: 'What do they have afterwards?', answers: ['All keys, from n1', 'Nothing'], right: 1 },
-        does: ({ dead }) => dead.map(id => `restart ${id}`),
+        question: {
+          text: 'What do they have afterwards?',
+          answers: ['All keys, from n1', 'Nothing'],
+          correctIndex: 1,
+        },
+        commands: ({ dead }) => dead.map(id => `restart ${id}`),
         until: scene =>
-          running(scene).length === 5 && running(scene).filter(({ view }) => view?.size === 0).length === 3,
-        atNext: scene => running(scene).length === 5,
-        seen: 'They are empty. They never get the changes that they missed, and no later change will make the five nodes equal.',
+          runningNodes(scene).length === 5 &&
+          runningNodes(scene).filter(({ view }) => view?.size === 0).length === 3,
+        untilAtNextStage: scene => runningNodes(scene).length === 5,
+        outcome:
+          'They are empty. They never get the changes that they missed, and no later change will make the five nodes equal.',
       },
     ],
     why: 'Each change travels by itself. Nothing says which comes first, and nothing remembers which node lacks what. Stage 4 puts the changes into one sequence: the log.',
     next: {
       stage: 4,
       until: scene => allHave(scene, '/app/db', 'oracle'),
-      seen: 'The same at stage 4: the change waited in the log. When the nodes came back, they got all changes that they had missed, and all five are equal.',
+      outcome:
+        'The same at stage 4: the change waited in the log. When the nodes came back, they got all changes that they had missed, and all five are equal.',
     },
   },
   {
@@ -65,31 +74,35 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         text: 'Write a counter, and slow three nodes down, so that there is time for two clients.',
-        ask: {
+        question: {
           text: 'Does the counter still reach all five nodes?',
           answers: ['Yes, only later', 'No'],
-          right: 0,
+          correctIndex: 0,
         },
-        does: () => ['set /count 0', 'delay n3 300ms', 'delay n4 300ms', 'delay n5 300ms'],
+        commands: () => ['set /count 0', 'delay n3 300ms', 'delay n4 300ms', 'delay n5 300ms'],
         until: scene => allHave(scene, '/count', '0'),
-        seen: 'Both clients read the counter now. Its revision is 1.',
+        outcome: 'Both clients read the counter now. Its revision is 1.',
       },
       {
         text: 'Both write, each on the condition that the revision is still 1. Only one may succeed.',
-        ask: { text: 'How many clients are told that they succeeded?', answers: ['One', 'Both'], right: 1 },
-        does: () => ['set /count a --if-mod 1', 'set /count b --if-mod 1'],
-        until: (scene, since) => replies(scene, since, /set \/count: done/) === 2,
-        atNext: (scene, since) => replies(scene, since, /set \/count/) === 2,
-        seen: 'Both clients get a success, and one update is lost.',
+        question: {
+          text: 'How many clients are told that they succeeded?',
+          answers: ['One', 'Both'],
+          correctIndex: 1,
+        },
+        commands: () => ['set /count a --if-mod 1', 'set /count b --if-mod 1'],
+        until: (scene, since) => countReplies(scene, since, /set \/count: done/) === 2,
+        untilAtNextStage: (scene, since) => countReplies(scene, since, /set \/count/) === 2,
+        outcome: 'Both clients get a success, and one update is lost.',
       },
     ],
     why: 'The leader checks a condition when a change arrives, and writes when the followers have answered. In between, the second change passes the same check. With a log, the condition is checked when its entry is applied, in the order of the log.',
     next: {
       stage: 4,
       until: (scene, since) =>
-        replies(scene, since, /set \/count: CONFLICT/) === 1 &&
-        replies(scene, since, /set \/count: done/) === 2,
-      seen: 'The same at stage 4: one client succeeds, and the other gets the error CONFLICT.',
+        countReplies(scene, since, /set \/count: CONFLICT/) === 1 &&
+        countReplies(scene, since, /set \/count: done/) === 2,
+      outcome: 'The same at stage 4: one client succeeds, and the other gets the error CONFLICT.',
     },
   },
   {
@@ -100,42 +113,48 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         text: 'Write a key, and watch its box: first at n1, then at the others, then filled.',
-        ask: {
+        question: {
           text: 'When is the box filled?',
           answers: ['When n1 has the entry on disk', 'When a majority has it on disk'],
-          right: 1,
+          correctIndex: 1,
         },
-        does: () => ['set /app/db pg'],
+        commands: () => ['set /app/db pg'],
         until: scene => allHave(scene, '/app/db', 'pg'),
-        seen: 'The entry is committed. Only then do the nodes write it into their maps.',
+        outcome: 'The entry is committed. Only then do the nodes write it into their maps.',
       },
       {
         text: 'Cut n5 off from the others, and write again.',
-        ask: { text: 'Can the others commit the change without n5?', answers: ['Yes', 'No'], right: 0 },
-        look: ['truth', 'keys'],
-        does: () => ['partition n5 | n1,n2,n3,n4', '@n1 set /app/db oracle'],
-        until: scene => running(scene).filter(node => valueAt(node, '/app/db') === 'oracle').length === 4,
-        seen: 'Four nodes have the new value. n5 does not know that there is one.',
+        question: {
+          text: 'Can the others commit the change without n5?',
+          answers: ['Yes', 'No'],
+          correctIndex: 0,
+        },
+        tables: ['truth', 'keys'],
+        commands: () => ['partition n5 | n1,n2,n3,n4', '@n1 set /app/db oracle'],
+        until: scene =>
+          runningNodes(scene).filter(node => valueAt(node, '/app/db') === 'oracle').length === 4,
+        outcome: 'Four nodes have the new value. n5 does not know that there is one.',
       },
       {
         text: 'Ask n5 for the key.',
-        ask: {
+        question: {
           text: 'What does n5 answer?',
           answers: ['The old value', 'The new value', 'An error'],
-          right: 0,
+          correctIndex: 0,
         },
-        look: ['truth', 'keys'],
-        does: () => ['@n5 get /app/db'],
-        until: (scene, since) => replies(scene, since, /n5 answers get \/app\/db: pg/) > 0,
-        atNext: (scene, since) => replies(scene, since, /n5 answers get/) > 0,
-        seen: 'n5 answers with the old value, as if nothing had happened.',
+        tables: ['truth', 'keys'],
+        commands: () => ['@n5 get /app/db'],
+        until: (scene, since) => countReplies(scene, since, /n5 answers get \/app\/db: pg/) > 0,
+        untilAtNextStage: (scene, since) => countReplies(scene, since, /n5 answers get/) > 0,
+        outcome: 'n5 answers with the old value, as if nothing had happened.',
       },
     ],
     why: 'The core knows no time yet: n5 cannot tell a silent leader from one that has nothing to say. Stage 5 brings heartbeats, and a read waits until a majority has confirmed the leader.',
     next: {
       stage: 5,
-      until: (scene, since) => replies(scene, since, /n5 answers get \/app\/db: (?:TIMEOUT|NO_)/) > 0,
-      seen: 'The same at stage 5: n5 does not guess. It finds no leader that a majority confirms, and says so.',
+      until: (scene, since) => countReplies(scene, since, /n5 answers get \/app\/db: (?:TIMEOUT|NO_)/) > 0,
+      outcome:
+        'The same at stage 5: n5 does not guess. It finds no leader that a majority confirms, and says so.',
     },
   },
   {
@@ -146,26 +165,31 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         text: 'Kill the leader.',
-        ask: { text: 'Can the other nodes notice it?', answers: ['Yes, by the heartbeats', 'No'], right: 0 },
-        does: ({ leader }) => [`kill ${leader}`],
+        question: {
+          text: 'Can the other nodes notice it?',
+          answers: ['Yes, by the heartbeats', 'No'],
+          correctIndex: 0,
+        },
+        commands: ({ leader }) => [`kill ${leader}`],
         until: (scene, { leader }) => scene.nodes.get(leader)?.process === 'killed',
-        seen: 'The heartbeats have stopped. So every node can notice that the leader is gone.',
+        outcome: 'The heartbeats have stopped. So every node can notice that the leader is gone.',
       },
       {
         text: 'Write a key through another node.',
-        ask: { text: 'Does another node accept the change?', answers: ['Yes', 'No'], right: 1 },
-        does: ({ leader, followers: [other = leader] }) => ['speed 1/2', `@${other} set /app/db pg`],
+        question: { text: 'Does another node accept the change?', answers: ['Yes', 'No'], correctIndex: 1 },
+        commands: ({ leader, followers: [other = leader] }) => ['speed 1/2', `@${other} set /app/db pg`],
         until: (scene, since) =>
-          replies(scene, since, /set \/app\/db: (?!done)/) > 0 && scene.leaders.length === 0,
-        atNext: (scene, since) => replies(scene, since, /set \/app\/db/) > 0,
-        seen: 'No node can accept the change. Four healthy nodes wait for a dead one.',
+          countReplies(scene, since, /set \/app\/db: (?!done)/) > 0 && scene.leaders.length === 0,
+        untilAtNextStage: (scene, since) => countReplies(scene, since, /set \/app\/db/) > 0,
+        outcome: 'No node can accept the change. Four healthy nodes wait for a dead one.',
       },
     ],
     why: 'The leader is fixed, and no other node may replace it. At stage 6, the nodes elect a new leader.',
     next: {
       stage: 6,
       until: hasNewLeader,
-      seen: 'The same at stage 6: after a timeout one of the others asked for votes, and a majority made it the leader of a new term.',
+      outcome:
+        'The same at stage 6: after a timeout one of the others asked for votes, and a majority made it the leader of a new term.',
     },
   },
   {
@@ -176,57 +200,64 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         text: 'Kill the leader, and watch the arcs run out.',
-        ask: {
+        question: {
           text: 'Which node asks for votes first?',
           answers: ['The one whose arc runs out first', 'The one with the lowest number'],
-          right: 0,
+          correctIndex: 0,
         },
-        does: ({ leader }) => [`kill ${leader}`],
+        commands: ({ leader }) => [`kill ${leader}`],
         until: hasNewLeader,
-        seen: 'A node whose time ran out asked for votes, and leads a new term now. Each node has one vote in a term, and it takes three votes of five to lead.',
+        outcome:
+          'A node whose time ran out asked for votes, and leads a new term now. Each node has one vote in a term, and it takes three votes of five to lead.',
       },
       {
         text: 'Restart the dead node. Then cut the leader and one other node off from the remaining three.',
-        ask: {
+        question: {
           text: 'Which side elects a leader?',
           answers: ['The two', 'The three', 'Each side'],
-          right: 1,
+          correctIndex: 1,
         },
-        does: ({ leader, followers: [other, ...others], dead }) => [
+        commands: ({ leader, followers: [other, ...others], dead }) => [
           ...dead.map(id => `restart ${id}`),
           `partition ${leader},${other} | ${[...others, ...dead].join(',')}`,
         ],
         until: (scene, since) =>
           hasNewLeader(scene, since) &&
           ![since.leader, since.followers[0]].includes(leaderOf(scene)?.id ?? ''),
-        seen: 'Three nodes are a majority, and have elected a leader in a new term. The two on the other side cannot elect a leader. Two nodes may believe that they lead, but never in the same term: each would need three votes of five, and no node votes twice.',
+        outcome:
+          'Three nodes are a majority, and have elected a leader in a new term. The two on the other side cannot elect a leader. Two nodes may believe that they lead, but never in the same term: each would need three votes of five, and no node votes twice.',
       },
       {
         text: 'Repair the links, and write for a while. Meanwhile one node is down.',
-        ask: { text: 'What happens to the logs?', answers: ['They grow', 'Old entries go'], right: 0 },
-        does: ({ followers }) => ['heal', `kill ${followers.at(-1)}`, 'speed 1/2', 'load on'],
+        question: {
+          text: 'What happens to the logs?',
+          answers: ['They grow', 'Old entries go'],
+          correctIndex: 0,
+        },
+        commands: ({ followers }) => ['heal', `kill ${followers.at(-1)}`, 'speed 1/2', 'load on'],
         until: (scene, { last }) => (logAt(scene, leaderOf(scene)?.id ?? '')?.last ?? 0) > last + 60,
-        seen: 'The logs grow all the time. They still begin with the first entry.',
+        outcome: 'The logs grow all the time. They still begin with the first entry.',
       },
       {
         text: 'Restart the node that is down.',
-        ask: {
+        question: {
           text: 'What is it sent?',
           answers: ['Only the present keys', 'Every entry that it missed'],
-          right: 1,
+          correctIndex: 1,
         },
-        does: ({ dead }) => ['load off', ...dead.map(id => `restart ${id}`)],
+        commands: ({ dead }) => ['load off', ...dead.map(id => `restart ${id}`)],
         until: (scene, { dead }) => scene.load === 0 && dead.every(id => isCaughtUp(scene, id)),
-        seen: 'It got every entry that it had missed. After a year, that would be all changes of a year.',
+        outcome: 'It got every entry that it had missed. After a year, that would be all changes of a year.',
       },
     ],
     why: 'The log grows for ever. So a restart takes longer and longer, and so does the start of a new node. Stage 7 replaces old entries with a snapshot.',
     next: {
       stage: 7,
       until: scene =>
-        running(scene).length === 5 &&
-        running(scene).every(({ id }) => isCaughtUp(scene, id) && (logAt(scene, id)?.base ?? 0) > 0),
-      seen: 'The same at stage 7: a snapshot has replaced the hatched part of each log. The node that was down got a snapshot, and the few entries after it.',
+        runningNodes(scene).length === 5 &&
+        runningNodes(scene).every(({ id }) => isCaughtUp(scene, id) && (logAt(scene, id)?.base ?? 0) > 0),
+      outcome:
+        'The same at stage 7: a snapshot has replaced the hatched part of each log. The node that was down got a snapshot, and the few entries after it.',
     },
   },
   {
@@ -236,37 +267,40 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         text: 'Two machines are destroyed.',
-        ask: { text: 'Does the cluster still work?', answers: ['Yes', 'No'], right: 0 },
-        does: ({ followers }) => followers.slice(-2).map(id => `kill ${id}`),
-        until: scene => running(scene).length === 3 && leaderOf(scene) !== undefined,
-        seen: 'Three of five nodes are left. That is a majority, so the cluster still works. But it must not lose another one.',
+        question: { text: 'Does the cluster still work?', answers: ['Yes', 'No'], correctIndex: 0 },
+        commands: ({ followers }) => followers.slice(-2).map(id => `kill ${id}`),
+        until: scene => runningNodes(scene).length === 3 && leaderOf(scene) !== undefined,
+        outcome:
+          'Three of five nodes are left. That is a majority, so the cluster still works. But it must not lose another one.',
       },
       {
         text: 'Try to replace them: remove each from the cluster, and add a new machine for it.',
-        ask: { text: 'Can new machines take their places?', answers: ['Yes', 'No'], right: 1 },
-        does: ({ dead }) => [...dead.map(id => `remove ${id}`), ...dead.map(() => 'add')],
+        question: { text: 'Can new machines take their places?', answers: ['Yes', 'No'], correctIndex: 1 },
+        commands: ({ dead }) => [...dead.map(id => `remove ${id}`), ...dead.map(() => 'add')],
         until: (scene, { at: since }) =>
-          scene.happenings.some(
+          scene.events.some(
             ({ news, at, text }) => news === 'members' && at >= since && /refused/.test(text),
           ),
-        atNext: scene => hasVoters(scene, 5),
-        seen: 'It is refused: the members cannot change. Three of five are needed, and there are just three.',
+        untilAtNextStage: scene => hasVoters(scene, 5),
+        outcome:
+          'It is refused: the members cannot change. Three of five are needed, and there are just three.',
       },
       {
         text: 'One more machine fails. Write a key.',
-        ask: { text: 'Is the change done?', answers: ['Yes, two nodes have it', 'No'], right: 1 },
-        does: ({ leader, followers }) => [`kill ${followers.at(-1)}`, `@${leader} set /app/db pg`],
-        until: (scene, since) => replies(scene, since, /set \/app\/db: (?!done)/) > 0,
-        atNext: (scene, since) => replies(scene, since, /set \/app\/db/) > 0,
-        seen: 'The cluster stands still. Two nodes work, and cannot decide anything.',
+        question: { text: 'Is the change done?', answers: ['Yes, two nodes have it', 'No'], correctIndex: 1 },
+        commands: ({ leader, followers }) => [`kill ${followers.at(-1)}`, `@${leader} set /app/db pg`],
+        until: (scene, since) => countReplies(scene, since, /set \/app\/db: (?!done)/) > 0,
+        untilAtNextStage: (scene, since) => countReplies(scene, since, /set \/app\/db/) > 0,
+        outcome: 'The cluster stands still. Two nodes work, and cannot decide anything.',
       },
     ],
     why: 'Suppose that each node got a new list of members by hand. For a while, some nodes would use the old list and some the new one, and each group could elect a leader. Stage 8 changes the members through the log.',
     next: {
       stage: 8,
       until: (scene, since) =>
-        running(scene).length === 4 && replies(scene, since, /set \/app\/db: done/) > 0,
-      seen: 'The same at stage 8: two new machines took the places of the destroyed ones. Each got all data, and then a vote. So when one more failed, four of five were left, and the change was done.',
+        runningNodes(scene).length === 4 && countReplies(scene, since, /set \/app\/db: done/) > 0,
+      outcome:
+        'The same at stage 8: two new machines took the places of the destroyed ones. Each got all data, and then a vote. So when one more failed, four of five were left, and the change was done.',
     },
   },
   {
@@ -276,26 +310,36 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         text: 'Add a node, while clients write.',
-        ask: { text: 'When may the new node vote?', answers: ['At once', 'When it has caught up'], right: 1 },
-        does: () => ['load on', 'add'],
+        question: {
+          text: 'When may the new node vote?',
+          answers: ['At once', 'When it has caught up'],
+          correctIndex: 1,
+        },
+        commands: () => ['load on', 'add'],
         until: scene => hasVoters(scene, 6),
-        seen: 'The node got the log first, and could vote only when it had caught up. So no change had to wait for it.',
+        outcome:
+          'The node got the log first, and could vote only when it had caught up. So no change had to wait for it.',
       },
       {
         text: 'Now remove the leader from the cluster.',
-        ask: { text: 'Who leads until it is removed?', answers: ['Nobody', 'The leader itself'], right: 1 },
-        does: ({ leader }) => [`remove ${leader}`],
+        question: {
+          text: 'Who leads until it is removed?',
+          answers: ['Nobody', 'The leader itself'],
+          correctIndex: 1,
+        },
+        commands: ({ leader }) => [`remove ${leader}`],
         until: (scene, { leader }) => hasVoters(scene, 5) && !scene.nodes.has(leader),
-        seen: 'It led until the others had agreed, without counting itself. Then it transferred leadership, and left.',
+        outcome:
+          'It led until the others had agreed, without counting itself. Then it transferred leadership, and left.',
       },
       {
         text: 'Stop the writes, and look at the logs and the keys.',
-        ask: { text: 'Do all nodes have the same data?', answers: ['Yes', 'No'], right: 0 },
-        does: () => ['load off'],
+        question: { text: 'Do all nodes have the same data?', answers: ['Yes', 'No'], correctIndex: 0 },
+        commands: () => ['load off'],
         until: scene =>
           scene.load === 0 &&
-          new Set(running(scene).map(({ view }) => JSON.stringify([view?.rev, view?.keys]))).size === 1,
-        seen: 'They are equal. Nothing was lost.',
+          new Set(runningNodes(scene).map(({ view }) => JSON.stringify([view?.rev, view?.keys]))).size === 1,
+        outcome: 'They are equal. Nothing was lost.',
       },
     ],
     why: 'Now break it in your own way. The commands of this page are those of npm start, which runs real processes on your machine.',

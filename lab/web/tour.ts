@@ -1,7 +1,7 @@
 import type { Scene, SceneNode } from '../../sim/core/scene.ts';
 
 /** The nodes as they are when a step begins, for its commands. */
-export interface Cast {
+export interface NodeRoles {
   readonly leader: string;
   /** The nodes that run and do not lead. */
   readonly followers: readonly string[];
@@ -12,14 +12,14 @@ export interface Cast {
 }
 
 /** The cluster at the beginning of a step or of the whole tour. Conditions are about what has changed since. */
-export interface Since extends Cast {
+export interface Baseline extends NodeRoles {
   readonly at: number;
   readonly term: number;
   /** The last entry of the leader's log. */
   readonly last: number;
 }
 
-type Condition = (scene: Scene, since: Since) => boolean;
+type Condition = (scene: Scene, since: Baseline) => boolean;
 
 /** What a text can speak of. `changes`: the logs for beginners. `terms`: terms and votes in the ring. `truth`: also who leads. */
 export type Table = 'keys' | 'logs' | 'changes' | 'terms' | 'truth';
@@ -29,24 +29,24 @@ export interface Question {
   readonly text: string;
   readonly answers: readonly string[];
   /** The index of the right answer. */
-  readonly right: number;
+  readonly correctIndex: number;
 }
 
 /** One thing to do, and what to see. */
 export interface TourStep {
   readonly text: string;
-  readonly ask: Question;
+  readonly question: Question;
   /** What the text speaks of. By default these are the logs and who leads, or before stage 4 the keys. */
-  readonly look?: readonly Table[];
+  readonly tables?: readonly Table[];
   /** The speed at which the step can be followed. */
   readonly pace?: number;
   /** The commands of the button. */
-  readonly does: (cast: Cast) => readonly string[];
+  readonly commands: (roles: NodeRoles) => readonly string[];
   /** Whether everything that `seen` says has happened. */
   readonly until: Condition;
   /** The same at the next stage, if the step ends differently there. */
-  readonly atNext?: Condition;
-  readonly seen: string;
+  readonly untilAtNextStage?: Condition;
+  readonly outcome: string;
 }
 
 /** Some steps with one cluster. The tour of a stage shows what it can do, and the problem that the next stage solves. */
@@ -56,7 +56,7 @@ export interface Tour {
   readonly size?: number;
   readonly title: string;
   /** The commands before the first step. */
-  readonly before?: readonly string[];
+  readonly setup?: readonly string[];
   readonly intro: string;
   readonly steps: readonly TourStep[];
   readonly why?: string;
@@ -64,49 +64,49 @@ export interface Tour {
   readonly next?: {
     readonly stage: number;
     readonly until: Condition;
-    readonly seen: string;
+    readonly outcome: string;
   };
 }
 
-export const running = (scene: Scene) =>
+export const runningNodes = (scene: Scene) =>
   [...scene.nodes.values()].filter(({ process }) => process === 'running' || process === 'paused');
 
 export const leaderOf = (scene: Scene) => [...scene.leaders].sort((a, b) => b.term - a.term)[0];
 
-export function castOf(scene: Scene): Cast {
+export function rolesOf(scene: Scene): NodeRoles {
   const nodes = [...scene.nodes.values()];
-  const leader = leaderOf(scene)?.id ?? running(scene)[0]?.id ?? '';
-  const followers = running(scene).flatMap(({ id }) => (id === leader ? [] : [id]));
-  const idsOf = (some: readonly SceneNode[]) => some.map(({ id }) => id);
+  const leader = leaderOf(scene)?.id ?? runningNodes(scene)[0]?.id ?? '';
+  const followers = runningNodes(scene).flatMap(({ id }) => (id === leader ? [] : [id]));
+  const idsOf = (subset: readonly SceneNode[]) => subset.map(({ id }) => id);
   return {
     leader,
     followers,
-    dead: idsOf(nodes.filter(node => !running(scene).includes(node))),
+    dead: idsOf(nodes.filter(node => !runningNodes(scene).includes(node))),
     paused: idsOf(nodes.filter(({ process }) => process === 'paused')),
     majority: idsOf(
-      running(scene).filter(
+      runningNodes(scene).filter(
         ({ id }) => nodes.filter(to => !scene.cuts.has(`${id} ${to.id}`)).length > nodes.length / 2,
       ),
     ),
   };
 }
 
-export function sinceNow(scene: Scene): Since {
-  const cast = castOf(scene);
-  const { view } = scene.nodes.get(cast.leader) ?? {};
-  return { ...cast, at: scene.now, term: leaderOf(scene)?.term ?? 0, last: view?.log?.last ?? 0 };
+export function captureBaseline(scene: Scene): Baseline {
+  const roles = rolesOf(scene);
+  const { view } = scene.nodes.get(roles.leader) ?? {};
+  return { ...roles, at: scene.now, term: leaderOf(scene)?.term ?? 0, last: view?.log?.last ?? 0 };
 }
 
 export const valueAt = ({ view }: SceneNode, key: string) => new Map(view?.keys).get(key);
 
 /** Whether every node runs and has this value. */
 export const allHave = (scene: Scene, key: string, value: string) =>
-  running(scene).length === scene.nodes.size && running(scene).every(node => valueAt(node, key) === value);
+  runningNodes(scene).length === scene.nodes.size &&
+  runningNodes(scene).every(node => valueAt(node, key) === value);
 
 /** The replies to clients since then that have this text. */
-export const replies = (scene: Scene, { at: since }: Since, pattern: RegExp) =>
-  scene.happenings.filter(({ news, text, at }) => news === 'request' && at >= since && pattern.test(text))
-    .length;
+export const countReplies = (scene: Scene, { at: since }: Baseline, pattern: RegExp) =>
+  scene.events.filter(({ news, text, at }) => news === 'request' && at >= since && pattern.test(text)).length;
 
 export const hasNewLeader: Condition = (scene, { term }) => (leaderOf(scene)?.term ?? 0) > term;
 

@@ -1,29 +1,29 @@
-import { Scene, type Source } from '../../sim/core/scene.ts';
+import { Scene, type SceneSource } from '../../sim/core/scene.ts';
 import type { NodeView } from '../../src/replica/view.ts';
 
 const VOTERS = ['n1', 'n2', 'n3', 'n4', 'n5'];
 const CANDIDATES = ['n1', 'n2'] as const;
-const NEEDED = 3;
+const QUORUM = 3;
 const TERM = 2;
 
 /**
  * A game: the player hands out the votes of one term, and tries to make both candidates lead. A vote may be given twice, so that
  * people see which node Raft forbids it.
  */
-export class VoteGame implements Source {
+export class VoteGame implements SceneSource {
   readonly voters = VOTERS;
   readonly candidates = CANDIDATES;
-  readonly needed = NEEDED;
+  readonly quorum = QUORUM;
   readonly scene = new Scene(6, 50);
   pace = 1;
   readonly #votes = new Set<string>();
 
   constructor() {
-    this.#look();
+    this.#updateScene();
   }
 
   /** A game has no time. */
-  pass(): void {}
+  advance(): void {}
 
   has(voter: string, candidate: string): boolean {
     return this.#votes.has(`${voter} ${candidate}`);
@@ -33,7 +33,7 @@ export class VoteGame implements Source {
   toggle(voter: string, candidate: string): void {
     const vote = `${voter} ${candidate}`;
     if (!this.#votes.delete(vote)) this.#votes.add(vote);
-    this.#look();
+    this.#updateScene();
   }
 
   votesOf(candidate: string): number {
@@ -41,22 +41,22 @@ export class VoteGame implements Source {
   }
 
   /** The nodes that would have to vote twice. */
-  get twice(): readonly string[] {
+  get doubleVoters(): readonly string[] {
     return VOTERS.filter(voter => CANDIDATES.every(candidate => this.has(voter, candidate)));
   }
 
   /** What the votes mean. */
   get outcome(): string {
-    const [{ id: first, votes: most }, { id: second, votes: fewest }] = this.#ranking;
+    const [{ id: first, votes: leadingVotes }, { id: second, votes: trailingVotes }] = this.#ranking;
     const unused = VOTERS.filter(voter => CANDIDATES.every(candidate => !this.has(voter, candidate)));
-    if (this.twice.length > 0) {
-      const who = `${this.twice.join(' and ')} would have to vote twice`;
-      return fewest >= NEEDED
+    if (this.doubleVoters.length > 0) {
+      const who = `${this.doubleVoters.join(' and ')} would have to vote twice`;
+      return trailingVotes >= QUORUM
         ? `Both would lead, but ${who}. So it cannot be: two leaders need six votes, and there are five.`
         : `${who}. Raft forbids it: each node writes its vote of a term to its disk, and keeps to it.`;
     }
-    if (most >= NEEDED) {
-      const rest = `${second} has ${fewest}, and ${unused.length === 0 ? 'no vote is left' : `${unused.length} ${unused.length === 1 ? 'vote is' : 'votes are'} left`}`;
+    if (leadingVotes >= QUORUM) {
+      const rest = `${second} has ${trailingVotes}, and ${unused.length === 0 ? 'no vote is left' : `${unused.length} ${unused.length === 1 ? 'vote is' : 'votes are'} left`}`;
       return `${first} leads. ${rest}. Can ${second} get three?`;
     }
     if (unused.length > 0) return `${unused.length} of 5 votes are left.`;
@@ -69,14 +69,14 @@ export class VoteGame implements Source {
     return a.votes >= b.votes ? ([a, b] as const) : ([b, a] as const);
   }
 
-  #look(): void {
-    for (const id of VOTERS) this.scene.see(id, 'running', this.#viewOf(id));
-    this.scene.remarks = new Map(this.twice.map(id => [id, 'votes twice!']));
+  #updateScene(): void {
+    for (const id of VOTERS) this.scene.updateNode(id, 'running', this.#viewOf(id));
+    this.scene.remarks = new Map(this.doubleVoters.map(id => [id, 'votes twice!']));
   }
 
   #viewOf(id: string): NodeView {
     const isCandidate = CANDIDATES.some(candidate => candidate === id);
-    const role = !isCandidate ? 'follower' : this.votesOf(id) >= NEEDED ? 'leader' : 'candidate';
+    const role = !isCandidate ? 'follower' : this.votesOf(id) >= QUORUM ? 'leader' : 'candidate';
     const votedFor = CANDIDATES.find(candidate => this.has(id, candidate)) ?? null;
     return { role, term: TERM, votedFor, leader: null, rev: 0, size: 0, keys: [] };
   }

@@ -1,71 +1,71 @@
-import type { Scene, Source } from '../../sim/core/scene.ts';
+import type { Scene, SceneSource } from '../../sim/core/scene.ts';
 import { Sandbox } from './sandbox.ts';
-import { castOf, type Since, sinceNow, type Tour } from './tour.ts';
+import { type Baseline, captureBaseline, rolesOf, type Tour } from './tour.ts';
 
-const SIZE = 5;
+const CLUSTER_SIZE = 5;
 /** A cluster runs for this many milliseconds before it is shown, so that it has elected its first leader. */
-export const HEAD_START = 1_000;
+export const HEAD_START_MS = 1_000;
 /** The most milliseconds that this may take. */
-const PATIENCE = 10_000;
+const ELECTION_TIMEOUT_MS = 10_000;
 
 /** Creates the cluster of a tour, with everything that is done before the first step. The same seed gives the same cluster. */
 export function clusterFor(
-  { stage, size = SIZE, before = [] }: Tour,
-  at = stage,
+  { stage, size = CLUSTER_SIZE, setup = [] }: Tour,
+  runAtStage = stage,
   seed = 1 + Math.floor(Math.random() * 1e6),
 ): Sandbox {
-  const cluster = new Sandbox({ stage: at, size, seed });
-  cluster.goTo(HEAD_START);
-  while (cluster.scene.leaders.length === 0 && cluster.scene.now < PATIENCE)
-    cluster.goTo(cluster.scene.now + HEAD_START);
-  for (const line of before) void cluster.execute(line);
-  if (before.length > 0) cluster.goTo(cluster.scene.now + HEAD_START);
+  const cluster = new Sandbox({ stage: runAtStage, size, seed });
+  cluster.goTo(HEAD_START_MS);
+  while (cluster.scene.leaders.length === 0 && cluster.scene.now < ELECTION_TIMEOUT_MS)
+    cluster.goTo(cluster.scene.now + HEAD_START_MS);
+  for (const line of setup) void cluster.execute(line);
+  if (setup.length > 0) cluster.goTo(cluster.scene.now + HEAD_START_MS);
   return cluster;
 }
 
 /** The progress of a person in a tour. */
-export class Walk {
+export class TourProgress {
   readonly tour: Tour;
   /** Whether the steps run by themselves at the next stage, to show that nothing breaks there. */
-  readonly isNext: boolean;
+  readonly isNextStage: boolean;
   /** The index of the current step. After the last step, the tour explains the reason. */
-  at = 0;
+  stepIndex = 0;
   phase: 'to do' | 'waiting' | 'seen' = 'to do';
   /** The index of the answer that the reader has chosen for this step. */
   guess: number | undefined;
-  readonly #source: Source;
+  readonly #source: SceneSource;
   readonly #run: (line: string) => unknown;
   /** The cluster when the tour began, and when the step began. */
-  readonly #began: Since;
-  #since: Since;
+  readonly #tourBaseline: Baseline;
+  #stepBaseline: Baseline;
 
   /** `run` carries out a command. */
-  constructor(tour: Tour, source: Source, run: (line: string) => unknown, isNext = false) {
+  constructor(tour: Tour, source: SceneSource, run: (line: string) => unknown, isNextStage = false) {
     this.tour = tour;
     this.#source = source;
     this.#run = run;
-    this.isNext = isNext;
-    this.#began = sinceNow(source.scene);
-    this.#since = this.#began;
-    if (isNext) this.do();
+    this.isNextStage = isNextStage;
+    this.#tourBaseline = captureBaseline(source.scene);
+    this.#stepBaseline = this.#tourBaseline;
+    if (isNextStage) this.runStep();
   }
 
   /** The commands of the current step, for the cluster as it is now. */
   commands(scene: Scene): readonly string[] {
-    return this.tour.steps[this.at]?.does(castOf(scene)) ?? [];
+    return this.tour.steps[this.stepIndex]?.commands(rolesOf(scene)) ?? [];
   }
 
   /** Whether the reader has predicted what the current step will show. */
-  get mayDo(): boolean {
+  get canRunStep(): boolean {
     return this.guess !== undefined;
   }
 
   /** Runs the commands of the step. It can be repeated, if something else has happened to the cluster meanwhile. */
-  do(): void {
+  runStep(): void {
     const { scene } = this.#source;
     const commands = this.commands(scene);
-    const pace = this.tour.steps[this.at]?.pace;
-    if (this.phase === 'to do') this.#since = sinceNow(scene);
+    const pace = this.tour.steps[this.stepIndex]?.pace;
+    if (this.phase === 'to do') this.#stepBaseline = captureBaseline(scene);
     if (pace !== undefined) this.#source.pace = pace;
     this.phase = 'waiting';
     // The commands do not wait for each other, since two clients may write at the same time.
@@ -73,25 +73,25 @@ export class Walk {
   }
 
   /** Begins the next step. */
-  next(): void {
-    this.at += 1;
+  nextStep(): void {
+    this.stepIndex += 1;
     this.phase = 'to do';
     this.guess = undefined;
-    if (this.isNext && this.at < this.tour.steps.length) this.do();
+    if (this.isNextStage && this.stepIndex < this.tour.steps.length) this.runStep();
   }
 
   /** Checks whether the awaited result has appeared. Returns true if something has changed. */
-  look(): boolean {
+  checkOutcome(): boolean {
     const { scene } = this.#source;
     const { steps, next } = this.tour;
-    const step = steps[this.at];
+    const step = steps[this.stepIndex];
     if (this.phase === 'seen') return false;
-    if (!this.isNext) {
-      if (this.phase !== 'waiting' || step?.until(scene, this.#since) !== true) return false;
+    if (!this.isNextStage) {
+      if (this.phase !== 'waiting' || step?.until(scene, this.#stepBaseline) !== true) return false;
     } else if (step !== undefined) {
-      if ((step.atNext ?? step.until)(scene, this.#since)) this.next();
+      if ((step.untilAtNextStage ?? step.until)(scene, this.#stepBaseline)) this.nextStep();
       return false;
-    } else if (next?.until(scene, this.#began) !== true) return false;
+    } else if (next?.until(scene, this.#tourBaseline) !== true) return false;
     this.phase = 'seen';
     return true;
   }

@@ -1,16 +1,22 @@
 import { configurationOf, NO_CONFIGURATION } from '../../src/raft/configuration.ts';
 import { type Chapters, DEFAULT_TIMING, type LogCore, type Timing } from '../../src/raft/core.ts';
 import type { Entry } from '../../src/raft/log.ts';
-import type { Envelope, Install, Message, ReadGrant } from '../../src/raft/messages.ts';
-import type { Beginning } from '../../src/raft/state.ts';
+import type { Envelope, InstallSnapshot, Message, ReadGrant } from '../../src/raft/messages.ts';
+import type { InitialState } from '../../src/raft/state.ts';
 import { CoreInvariants, entriesOf } from './core-invariants.ts';
-import { BLANK, type Durable, ModelDisk, type ModelSnapshot, membersOf } from './model-disk.ts';
+import {
+  configurationWithVoters,
+  type DurableState,
+  EMPTY_DISK,
+  ModelDisk,
+  type ModelSnapshot,
+} from './model-disk.ts';
 
 /** The core of one node, with the chapters that its stage has. */
 type Core = LogCore & Partial<Chapters>;
 
 /** Makes the core of one node, as the wiring of a stage does. */
-export type MakeCore = (beginning: Beginning, timing: Timing, random: () => number) => Core;
+export type MakeCore = (initialState: InitialState, timing: Timing, random: () => number) => Core;
 
 export interface CoreClusterOptions {
   readonly nodes: readonly string[];
@@ -18,7 +24,7 @@ export interface CoreClusterOptions {
   readonly members?: readonly string[];
   readonly make: MakeCore;
   /** The disk of each node before its first start. */
-  readonly disks?: Readonly<Record<string, Durable>>;
+  readonly disks?: Readonly<Record<string, DurableState>>;
   readonly timing?: Timing;
 }
 
@@ -31,14 +37,14 @@ interface Node {
   applied: Entry[];
   /** The snapshot that the node is receiving, and the number of pieces that have arrived. */
   incoming: { readonly index: number; readonly term: number; pieces: number } | undefined;
-  granted: ReadGrant[];
+  grantedReads: ReadGrant[];
 }
 
 /** The number of pieces of each snapshot. */
-const PIECES = 3;
+const CHUNKS_PER_SNAPSHOT = 3;
 
 /** If more messages are delivered than this, the nodes answer each other without end, which is a bug. */
-const MOST_DELIVERIES = 20_000;
+const MAX_DELIVERIES = 20_000;
 
 /**
  * A cluster of cores without time, threads or randomness. Messages wait on their links until a test delivers them. A crash
@@ -51,11 +57,11 @@ export class CoreCluster {
   readonly #ids: readonly string[];
   readonly #nodes = new Map<string, Node>();
   readonly #queues = new Map<string, Message[]>();
-  readonly #cut = new Set<string>();
+  readonly #cutLinks = new Set<string>();
   /** All snapshots that were ever made, by their index, and all entries that were ever applied. */
   readonly #snapshots = new Map<number, ModelSnapshot>();
   readonly #history: Entry[] = [];
-  readonly #readsFrom = new Map<string, number>();
+  readonly #minReadIndexes = new Map<string, number>();
   #campaigns = 0;
   /** Whether a complete snapshot becomes durable only at the node's next turn, after other messages. */
   installsLate = false;
@@ -68,11 +74,11 @@ export class CoreCluster {
     this.#options = options;
     this.timing = options.timing ?? DEFAULT_TIMING;
     this.#ids = options.nodes;
-    for (const id of options.nodes) this.#place(id, options.disks?.[id] ?? BLANK);
+    for (const id of options.nodes) this.#addNode(id, options.disks?.[id] ?? EMPTY_DISK);
     for (const id of options.nodes) this.restart(id);
   }
 
-  #place(id: string, disk: Durable): void {
+  #addNode(id: string, disk: DurableState): void {
     this.#nodes.set(id, {
       id,
       disk: new ModelDisk(disk),
@@ -80,7 +86,7 @@ export class CoreCluster {
       isSyncing: true,
       applied: [],
       incoming: undefined,
-      granted: [],
+      grantedReads: [],
     });
   }
 
@@ -119,11 +125,11 @@ export class CoreCluster {
   }
 
   /** The reads that a node may answer. */
-  granted(id: string): readonly ReadGrant[] {
-    return this.#node(id).granted;
+  grantedReads(id: string): readonly ReadGrant[] {
+    return this.#node(id).grantedReads;
   }
 
-  durable(id: string): Durable {
+  durable(id: string): DurableState {
     return this.#node(id).disk.durable;
   }
 
@@ -144,14 +150,14 @@ export class CoreCluster {
   // What happens to a node.
 
   tick(id: string, count = 1): void {
-    for (let done = 0; done < count; done += 1) {
+    for (let ticks = 0; ticks < count; ticks += 1) {
       this.core(id).tick();
-      this.#turn(id);
+      this.#processReady(id);
     }
   }
 
   tickAll(count = 1): void {
-    for (let done = 0; done < count; done += 1)
+    for (let ticks = 0; ticks < count; ticks += 1)
       for (const id of this.ids) if (this.isRunning(id)) this.tick(id);
   }
 
@@ -171,54 +177,57 @@ export class CoreCluster {
   propose(id: string, ...commands: unknown[]): number {
     const sizeOf = (command: unknown) => (String(command).startsWith('large') ? 5_000 : 64);
     const index = this.core(id).propose(commands.map(command => ({ command, size: sizeOf(command) })));
-    this.#turn(id);
+    this.#processReady(id);
     return index;
   }
 
   read(id: string, number: number): void {
-    this.#readsFrom.set(`${id} ${number}`, this.invariants.highestCommit);
-    this.core(id).heartbeats?.read(number);
-    this.#turn(id);
+    this.#minReadIndexes.set(`${id} ${number}`, this.invariants.highestCommit);
+    this.core(id).heartbeats?.requestReadIndex(number);
+    this.#processReady(id);
   }
 
   transfer(id: string, to: string): void {
-    this.core(id).election?.transfer(to);
-    this.#turn(id);
+    this.core(id).election?.transferLeadership(to);
+    this.#processReady(id);
   }
 
   /** Requests a change of the voters, or of the nodes. Known nodes keep their addresses. */
-  change(id: string, voters: readonly string[], nodes: readonly string[], force = false): void {
-    const listed = nodes.map(node => [node, `${node}:7001`]);
-    const to = configurationOf({ nodes: Object.fromEntries(listed), voters });
-    this.core(id).membership?.change(to, force);
-    this.#turn(id);
+  changeMembership(id: string, voters: readonly string[], nodes: readonly string[], force = false): void {
+    const addresses = nodes.map(node => [node, `${node}:7001`]);
+    const to = configurationOf({ nodes: Object.fromEntries(addresses), voters });
+    this.core(id).membership?.proposeChange(to, force);
+    this.#processReady(id);
   }
 
   /** Makes a node compact its log. The snapshot has all applied entries, and the last `kept` of them also stay in the log. */
   compact(id: string, keep = 0): void {
     const { state, snapshots } = this.core(id);
-    const { handed: index, log } = state;
+    const { applyingIndex: index, log } = state;
     const term = log.termAt(index) ?? 0;
     if (snapshots === undefined || index <= state.snapshot.index || !state.isVoteDurable) return;
     const from = Math.max(log.base.index, index - keep);
     const base = { index: from, term: log.termAt(from) ?? 0 };
     const snapshot = { index, term, configuration: state.configurationAt(index), base };
     this.#snapshots.set(index, snapshot);
-    this.#node(id).disk.keep(snapshot);
+    this.#node(id).disk.saveSnapshot(snapshot);
     snapshots.compact(snapshot);
-    snapshots.cut(from, { least: 0, isHeldFor: other => this.holdsLogs && !this.#cut.has(`${id} ${other}`) });
-    this.#turn(id);
+    snapshots.compactLog(from, {
+      least: 0,
+      isHeldFor: other => this.holdsLogs && !this.#cutLinks.has(`${id} ${other}`),
+    });
+    this.#processReady(id);
   }
 
   linkUp(id: string, peer: string): void {
-    this.core(id).linkUp(peer);
-    this.#turn(id);
+    this.core(id).onLinkUp(peer);
+    this.#processReady(id);
   }
 
   /** Passes a message to a node. */
   step(from: string, to: string, message: Message): void {
     this.core(to).step(from, message);
-    this.#turn(to);
+    this.#processReady(to);
   }
 
   /** From now on, the node's disk syncs only when `sync` is called. */
@@ -229,13 +238,13 @@ export class CoreCluster {
   /** Syncs the oldest batches, or all of them. */
   sync(id: string, batches?: number): void {
     this.#sync(this.#node(id), batches);
-    this.#turn(id);
+    this.#processReady(id);
   }
 
   /** From now on, the node's disk syncs at once. */
   releaseDisk(id: string): void {
     this.#node(id).isSyncing = true;
-    this.#turn(id);
+    this.#processReady(id);
   }
 
   crash(id: string): void {
@@ -245,17 +254,18 @@ export class CoreCluster {
     node.disk.recover();
     node.applied = [];
     node.incoming = undefined;
-    node.granted = [];
-    this.invariants.forget(id, this.#disks());
-    for (const key of this.#readsFrom.keys()) if (key.startsWith(`${id} `)) this.#readsFrom.delete(key);
+    node.grantedReads = [];
+    this.invariants.onCrash(id, this.#disks());
+    for (const key of this.#minReadIndexes.keys())
+      if (key.startsWith(`${id} `)) this.#minReadIndexes.delete(key);
     for (const other of this.ids) this.#queues.delete(`${other} ${id}`);
   }
 
   /** Ends a node and removes its data. It will start again with an empty disk. */
   wipe(id: string): void {
     this.crash(id);
-    this.#node(id).disk = new ModelDisk(BLANK);
-    this.invariants.forget(id, this.#disks());
+    this.#node(id).disk = new ModelDisk(EMPTY_DISK);
+    this.invariants.onCrash(id, this.#disks());
   }
 
   /** Starts a node from its disk, and connects it. */
@@ -263,22 +273,22 @@ export class CoreCluster {
     const node = this.#node(id);
     const { nodes, members = nodes, make } = this.#options;
     const base = { index: 0, term: 0 };
-    const configuration = members.includes(id) ? membersOf(members) : NO_CONFIGURATION;
+    const configuration = members.includes(id) ? configurationWithVoters(members) : NO_CONFIGURATION;
     const { snapshot, ...durable } = node.disk.durable;
-    const beginning = {
+    const initialState = {
       id,
       configuration,
       base,
       ...durable,
-      ...(snapshot && { ...partsOf(snapshot), snapshot }),
+      ...(snapshot && { ...snapshotFields(snapshot), snapshot }),
     };
     node.applied = this.#history.slice(0, snapshot?.index ?? 0);
     // Each node has a fixed election timeout, which grows with its position. So nothing is random.
     const fraction = (nodes.indexOf(id) + 1) / (nodes.length + 1);
-    node.core = make(beginning, this.timing, () => fraction);
-    this.#turn(id);
+    node.core = make(initialState, this.timing, () => fraction);
+    this.#processReady(id);
     for (const other of nodes) {
-      if (other === id || this.#cut.has(`${other} ${id}`)) continue;
+      if (other === id || this.#cutLinks.has(`${other} ${id}`)) continue;
       if (this.isRunning(other)) this.linkUp(other, id);
     }
   }
@@ -313,7 +323,7 @@ export class CoreCluster {
       const count = this.deliverRound();
       if (count === 0) return rounds;
       delivered += count;
-      if (delivered > MOST_DELIVERIES) throw new Error('the nodes answer each other without end');
+      if (delivered > MAX_DELIVERIES) throw new Error('the nodes answer each other without end');
     }
   }
 
@@ -336,7 +346,7 @@ export class CoreCluster {
 
   /** Cuts one direction of a link. Its messages are lost, and the nodes do not notice. */
   cutOneWay(from: string, to: string): void {
-    this.#cut.add(`${from} ${to}`);
+    this.#cutLinks.add(`${from} ${to}`);
     this.#queues.delete(`${from} ${to}`);
   }
 
@@ -359,14 +369,14 @@ export class CoreCluster {
 
   /** Repairs all links. The nodes notice that they are connected again. */
   heal(): void {
-    const healed = [...this.#cut].map(key => key.split(' ') as [string, string]);
-    this.#cut.clear();
+    const healed = [...this.#cutLinks].map(key => key.split(' ') as [string, string]);
+    this.#cutLinks.clear();
     for (const [from, to] of healed) if (this.isRunning(from) && this.isRunning(to)) this.linkUp(from, to);
   }
 
   /** The directed links that are cut, as `from to`. */
   get cuts(): Iterable<string> {
-    return this.#cut;
+    return this.#cutLinks;
   }
 
   #links(): [string, string][] {
@@ -377,10 +387,10 @@ export class CoreCluster {
 
   // What a host does.
 
-  #turn(id: string): void {
+  #processReady(id: string): void {
     const node = this.#node(id);
     const core = this.core(id);
-    this.#install(node);
+    this.#installSnapshot(node);
     for (let isDone = false; !isDone; ) {
       const ready = core.ready();
       for (const envelope of ready.messages) {
@@ -393,16 +403,16 @@ export class CoreCluster {
         ready.entries.length > 0 ||
         ready.commit !== undefined;
       if (isSaving || ready.answers.length > 0) node.disk.write(ready);
-      this.#check(core);
+      this.#checkInvariants(core);
       for (const entry of ready.committed) {
         this.invariants.checkApplied(id, entry);
         node.applied.push(entry);
-        core.state.applied = entry.index;
+        core.state.lastApplied = entry.index;
         this.#history[entry.index - 1] = entry;
       }
-      for (const piece of ready.pieces) this.#take(node, piece);
-      if (!this.installsLate) this.#install(node);
-      for (const grant of ready.reads) this.#grant(node, grant);
+      for (const piece of ready.pieces) this.#receiveChunk(node, piece);
+      if (!this.installsLate) this.#installSnapshot(node);
+      for (const grant of ready.reads) this.#grantRead(node, grant);
       const isSynced = !node.isSyncing || node.disk.pending === 0;
       const isSending = ready.messages.some(({ message }) => message.type === 'install');
       isDone = isSynced && ready.pieces.length === 0 && !isSending;
@@ -410,64 +420,70 @@ export class CoreCluster {
     }
   }
 
-  #take(node: Node, { lastIndex: index, lastTerm: term, offset }: Install): void {
+  #receiveChunk(node: Node, { lastIndex: index, lastTerm: term, offset }: InstallSnapshot): void {
     const current = node.incoming?.index === index ? node.incoming : { index, term, pieces: 0 };
-    if (offset === current.pieces && offset < PIECES) current.pieces += 1;
+    if (offset === current.pieces && offset < CHUNKS_PER_SNAPSHOT) current.pieces += 1;
     node.incoming = current;
-    this.core(node.id).snapshots?.received(current, current.pieces);
+    this.core(node.id).snapshots?.acknowledgeChunks(current, current.pieces);
   }
 
   /** Installs a complete snapshot, unless the node has committed more by now. */
-  #install(node: Node): void {
+  #installSnapshot(node: Node): void {
     const { incoming } = node;
     const { state, snapshots } = this.core(node.id);
-    if (incoming?.pieces !== PIECES || !state.isVoteDurable) return;
+    if (incoming?.pieces !== CHUNKS_PER_SNAPSHOT || !state.isVoteDurable) return;
     node.incoming = undefined;
     const snapshot = this.#snapshots.get(incoming.index);
-    if (snapshot === undefined || snapshots?.wants(incoming) !== true) return;
-    node.disk.keep(snapshot);
-    if (snapshots.restore(snapshot, snapshot.configuration)) node.disk.committed(snapshot.index);
+    if (snapshot === undefined || snapshots?.needsSnapshot(incoming) !== true) return;
+    node.disk.saveSnapshot(snapshot);
+    if (snapshots.restore(snapshot, snapshot.configuration)) node.disk.markCommitted(snapshot.index);
     node.applied = this.#history.slice(0, snapshot.index);
   }
 
   #sync(node: Node, batches?: number): void {
-    const { mark, answers } = node.disk.sync(batches);
-    for (const envelope of answers) {
-      this.invariants.checkAnswered(node.id, envelope, node.disk.durable);
+    const { mark, answers: replies } = node.disk.sync(batches);
+    for (const envelope of replies) {
+      this.invariants.checkDurableSend(node.id, envelope, node.disk.durable);
       this.#send(node.id, envelope);
     }
-    this.core(node.id).stored(mark);
+    this.core(node.id).onDurable(mark);
   }
 
-  #check({ state }: Core): void {
-    if (this.invariants.isSame(state)) return;
+  #checkInvariants({ state }: Core): void {
+    if (this.invariants.isUnchanged(state)) return;
     const running = this.#running().map(core => core.state);
     this.invariants.check(state, running, this.#disks());
   }
 
-  #disks(): ReadonlyMap<string, Durable> {
+  #disks(): ReadonlyMap<string, DurableState> {
     return new Map([...this.#nodes.values()].map(({ id, disk }) => [id, disk.durable]));
   }
 
-  #grant(node: Node, grant: ReadGrant): void {
-    const asked = this.#readsFrom.get(`${node.id} ${grant.number}`);
+  #grantRead(node: Node, grant: ReadGrant): void {
+    const minIndex = this.#minReadIndexes.get(`${node.id} ${grant.number}`);
     // A grant may arrive twice. After a retry, the grant for the first request belongs to no read.
-    if (asked === undefined) return;
-    if (grant.index < asked)
-      throw new Error(`linearizable reads are broken: ${node.id} may answer at ${grant.index}, not ${asked}`);
-    node.granted.push(grant);
+    if (minIndex === undefined) return;
+    if (grant.index < minIndex)
+      throw new Error(
+        `linearizable reads are broken: ${node.id} may answer at ${grant.index}, not ${minIndex}`,
+      );
+    node.grantedReads.push(grant);
   }
 
   #send(from: string, envelope: Envelope): void {
     this.onSent(from, envelope);
     if (envelope.message.type === 'request-vote') this.#campaigns += 1;
     const key = `${from} ${envelope.to}`;
-    const message = filled(envelope.message);
+    const message = withChunkData(envelope.message);
     if (message.type === 'install') {
       const end = message.offset + message.piece.length;
-      this.core(from).snapshots?.sent(envelope.to, message.lastIndex, end < PIECES ? end : undefined);
+      this.core(from).snapshots?.onChunksSent(
+        envelope.to,
+        message.lastIndex,
+        end < CHUNKS_PER_SNAPSHOT ? end : undefined,
+      );
     }
-    if (this.#cut.has(key)) return;
+    if (this.#cutLinks.has(key)) return;
     const queue = this.#queues.get(key);
     if (queue === undefined) this.#queues.set(key, [message]);
     else queue.push(message);
@@ -475,12 +491,16 @@ export class CoreCluster {
 }
 
 /** Adds the content to a piece of a snapshot, as a host does before it sends the piece. */
-function filled(message: Message): Message {
+function withChunkData(message: Message): Message {
   if (message.type !== 'install') return message;
-  const piece = message.offset < PIECES ? [`piece ${message.offset + 1} of ${PIECES}`] : [];
-  return { ...message, piece, bytes: PIECES, hash: `${message.lastIndex}` };
+  const piece =
+    message.offset < CHUNKS_PER_SNAPSHOT ? [`piece ${message.offset + 1} of ${CHUNKS_PER_SNAPSHOT}`] : [];
+  return { ...message, piece, bytes: CHUNKS_PER_SNAPSHOT, hash: `${message.lastIndex}` };
 }
 
-function partsOf({ configuration, base }: ModelSnapshot): Pick<ModelSnapshot, 'configuration' | 'base'> {
+function snapshotFields({
+  configuration,
+  base,
+}: ModelSnapshot): Pick<ModelSnapshot, 'configuration' | 'base'> {
   return { configuration, base };
 }

@@ -1,10 +1,10 @@
 import type { Entry, Position } from '../../src/raft/log.ts';
 import type { Envelope, Message } from '../../src/raft/messages.ts';
 import type { State } from '../../src/raft/state.ts';
-import { type Durable, holdsAt, lastOf } from './model-disk.ts';
+import { type DurableState, hasEntry, lastIndexOf } from './model-disk.ts';
 
 /** The state of a node at the last check. */
-interface Seen {
+interface LastChecked {
   readonly term: number;
   readonly role: string;
   readonly commit: number;
@@ -19,8 +19,8 @@ export function entriesOf({ log }: State): readonly Entry[] {
   return log.range(log.base.index + 1, log.last.index);
 }
 
-function claim(isTrue: boolean, property: string, what: string): asserts isTrue {
-  if (!isTrue) throw new Error(`${property} is broken: ${what}`);
+function assertProperty(isTrue: boolean, property: string, details: string): asserts isTrue {
+  if (!isTrue) throw new Error(`${property} is broken: ${details}`);
 }
 
 /**
@@ -34,9 +34,9 @@ export class CoreInvariants {
   /** All entries that were ever in any log, by index and term. */
   readonly #entries = new Map<string, { readonly text: string; readonly prevTerm: number }>();
   /** By index: the term of the committed entry, and the term in which the commit was first known. */
-  readonly #committed = new Map<number, { readonly term: number; readonly since: number }>();
+  readonly #committed = new Map<number, { readonly term: number; readonly committedInTerm: number }>();
   readonly #applied = new Map<number, string>();
-  readonly #seen = new Map<string, Seen>();
+  readonly #lastChecked = new Map<string, LastChecked>();
 
   /** The highest commit index of any node. */
   get highestCommit(): number {
@@ -44,97 +44,117 @@ export class CoreInvariants {
   }
 
   /** Called when a node has crashed. Entries that were only in its memory are forgotten, as if they had never existed. */
-  forget(id: string, disks: ReadonlyMap<string, Durable>): void {
-    const lost = this.#seen.get(id)?.entries ?? [];
-    this.#seen.delete(id);
-    const logs = [...this.#seen.values(), ...disks.values()].map(({ entries }) => entries);
+  onCrash(id: string, disks: ReadonlyMap<string, DurableState>): void {
+    const lost = this.#lastChecked.get(id)?.entries ?? [];
+    this.#lastChecked.delete(id);
+    const logs = [...this.#lastChecked.values(), ...disks.values()].map(({ entries }) => entries);
     for (const { index, term } of lost) {
-      const isHeld = logs.some(entries => entryAt(entries, index)?.term === term);
-      if (!isHeld && !this.#committed.has(index)) this.#entries.delete(`${index}:${term}`);
+      const isStored = logs.some(entries => entryAt(entries, index)?.term === term);
+      if (!isStored && !this.#committed.has(index)) this.#entries.delete(`${index}:${term}`);
     }
   }
 
   /** Whether a node has not changed since the last check. */
-  isSame({ id, term, role, commit, log }: State): boolean {
-    const seen = this.#seen.get(id);
-    const isSameLog = seen?.last === log.last && seen.base === log.base;
-    return isSameLog && seen.term === term && seen.role === role && seen.commit === commit;
+  isUnchanged({ id, term, role, commitIndex: commit, log }: State): boolean {
+    const checked = this.#lastChecked.get(id);
+    const isSameLog = checked?.last === log.last && checked.base === log.base;
+    return isSameLog && checked.term === term && checked.role === role && checked.commit === commit;
   }
 
   /** Checks a node after it has changed. */
-  check(state: State, running: Iterable<State>, disks: ReadonlyMap<string, Durable>): void {
-    const { id, term, role, commit } = state;
-    const before = this.#seen.get(id);
+  check(state: State, running: Iterable<State>, disks: ReadonlyMap<string, DurableState>): void {
+    const { id, term, role, commitIndex: commit } = state;
+    const before = this.#lastChecked.get(id);
     const entries = entriesOf(state);
     if (before !== undefined) {
-      claim(term >= before.term, 'monotonic term', `${id} went from ${before.term} to ${term}`);
-      claim(commit >= before.commit, 'monotonic commit', `${id} went from ${before.commit} to ${commit}`);
-      const isSameReign = role === 'leader' && before.role === 'leader' && before.term === term;
+      assertProperty(term >= before.term, 'monotonic term', `${id} went from ${before.term} to ${term}`);
+      assertProperty(
+        commit >= before.commit,
+        'monotonic commit',
+        `${id} went from ${before.commit} to ${commit}`,
+      );
+      const isSameLeadership = role === 'leader' && before.role === 'leader' && before.term === term;
       const isAppendOnly = before.entries.every(
         entry => entry.index <= state.log.base.index || entryAt(entries, entry.index) === entry,
       );
-      claim(!isSameReign || isAppendOnly, 'Leader Append-Only', `${id} replaced its own entries`);
+      assertProperty(
+        !isSameLeadership || isAppendOnly,
+        'Leader Append-Only',
+        `${id} replaced its own entries`,
+      );
     }
     this.#checkLog(state, entries, before?.entries ?? []);
     this.#checkLeader(state);
     this.#checkCommit(state, running, disks);
     const { last, base } = state.log;
-    this.#seen.set(id, { term, role, commit, entries, last, base });
+    this.#lastChecked.set(id, { term, role, commit, entries, last, base });
   }
 
   /** If two logs have an entry with the same index and term, it is the same entry, and the entries before it have equal terms. */
   #checkLog({ id, log }: State, entries: readonly Entry[], before: readonly Entry[]): void {
-    for (const [at, entry] of entries.entries()) {
+    for (const [offset, entry] of entries.entries()) {
       if (entryAt(before, entry.index) === entry) continue;
       const name = `${entry.index}:${entry.term}`;
       const text = JSON.stringify(entry.command);
-      const prevTerm = entries[at - 1]?.term ?? log.base.term;
-      const known = this.#entries.get(name) ?? { text, prevTerm };
-      const place = `entry ${entry.index} of term ${entry.term} at ${id}`;
-      claim(known.text === text, 'Log Matching', `${place} is ${text}, and in another log ${known.text}`);
-      const others = `an entry of term ${prevTerm}, and in another log one of term ${known.prevTerm}`;
-      claim(known.prevTerm === prevTerm, 'Log Matching', `${place} follows ${others}`);
-      this.#entries.set(name, known);
+      const prevTerm = entries[offset - 1]?.term ?? log.base.term;
+      const recorded = this.#entries.get(name) ?? { text, prevTerm };
+      const description = `entry ${entry.index} of term ${entry.term} at ${id}`;
+      assertProperty(
+        recorded.text === text,
+        'Log Matching',
+        `${description} is ${text}, and in another log ${recorded.text}`,
+      );
+      const others = `an entry of term ${prevTerm}, and in another log one of term ${recorded.prevTerm}`;
+      assertProperty(recorded.prevTerm === prevTerm, 'Log Matching', `${description} follows ${others}`);
+      this.#entries.set(name, recorded);
     }
   }
 
   #checkLeader({ id, term, role, log }: State): void {
     if (role !== 'leader') return;
-    const known = this.#leaders.get(term) ?? id;
-    claim(known === id, 'Election Safety', `${known} and ${id} both lead term ${term}`);
+    const recorded = this.#leaders.get(term) ?? id;
+    assertProperty(recorded === id, 'Election Safety', `${recorded} and ${id} both lead term ${term}`);
     this.#leaders.set(term, id);
     for (const [index, committed] of this.#committed) {
-      if (committed.since > term || index < log.base.index) continue;
-      const isHeld = log.termAt(index) === committed.term;
-      claim(isHeld, 'Leader Completeness', `${id} leads term ${term} without committed entry ${index}`);
+      if (committed.committedInTerm > term || index < log.base.index) continue;
+      const isStored = log.termAt(index) === committed.term;
+      assertProperty(
+        isStored,
+        'Leader Completeness',
+        `${id} leads term ${term} without committed entry ${index}`,
+      );
     }
   }
 
-  #checkCommit(state: State, running: Iterable<State>, disks: ReadonlyMap<string, Durable>): void {
-    for (let index = this.#committed.size + 1; index <= state.commit; index += 1) {
+  #checkCommit(state: State, running: Iterable<State>, disks: ReadonlyMap<string, DurableState>): void {
+    for (let index = this.#committed.size + 1; index <= state.commitIndex; index += 1) {
       const term = state.log.termAt(index) ?? 0;
-      this.#committed.set(index, { term, since: state.term });
-      const holds = (id: string) => {
+      this.#committed.set(index, { term, committedInTerm: state.term });
+      const isStoredAt = (id: string) => {
         const disk = disks.get(id);
-        return disk !== undefined && holdsAt(disk, index, term);
+        return disk !== undefined && hasEntry(disk, index, term);
       };
-      claim(
-        state.quorum.agrees(holds),
+      assertProperty(
+        state.quorum.hasMajority(isStoredAt),
         'durability',
         `${state.id} committed ${index} without a majority's disks`,
       );
       for (const other of running) if (other.term >= state.term) this.#checkLeader(other);
     }
-    for (let index = Math.max(1, state.log.base.index); index <= state.commit; index += 1) {
+    for (let index = Math.max(1, state.log.base.index); index <= state.commitIndex; index += 1) {
       const isSame = this.#committed.get(index)?.term === state.log.termAt(index);
-      claim(isSame, 'State Machine Safety', `${state.id} committed another entry ${index}`);
+      assertProperty(isSame, 'State Machine Safety', `${state.id} committed another entry ${index}`);
     }
   }
 
   checkApplied(id: string, { index, term, command }: Entry): void {
     const text = `${term} ${JSON.stringify(command)}`;
-    const known = this.#applied.get(index) ?? text;
-    claim(known === text, 'State Machine Safety', `${id} applied ${text} at ${index}, where it was ${known}`);
+    const recorded = this.#applied.get(index) ?? text;
+    assertProperty(
+      recorded === text,
+      'State Machine Safety',
+      `${id} applied ${text} at ${index}, where it was ${recorded}`,
+    );
     this.#applied.set(index, text);
   }
 
@@ -142,30 +162,46 @@ export class CoreInvariants {
   checkSent(id: string, { message }: Envelope): void {
     const isVote = message.type === 'vote' && message.granted && !message.pre;
     const isDurable = !isVote && message.type !== 'appended' && !isCandidacy(message);
-    claim(isDurable, 'durable answers', `${id} sent ${JSON.stringify(message)} without waiting for its disk`);
+    assertProperty(
+      isDurable,
+      'durable answers',
+      `${id} sent ${JSON.stringify(message)} without waiting for its disk`,
+    );
   }
 
   /** When a message that waited for the disk is sent, its data must be durable. */
-  checkAnswered(id: string, { to, message }: Envelope, disk: Durable): void {
+  checkDurableSend(id: string, { to, message }: Envelope, disk: DurableState): void {
     const { type, term } = message;
     const { vote } = disk;
     const isOnDisk = (id: string) => vote.term > term || (vote.term === term && vote.votedFor === id);
     if (type === 'vote' && message.granted && !message.pre) {
-      claim(isOnDisk(to), 'durable votes', `${id} told ${to} of a vote that its disk does not hold`);
-      this.#vote(id, term, to);
+      assertProperty(isOnDisk(to), 'durable votes', `${id} told ${to} of a vote that its disk does not hold`);
+      this.#recordVote(id, term, to);
     } else if (isCandidacy(message)) {
-      claim(isOnDisk(id), 'durable votes', `${id} stands in term ${term}, and its disk does not know`);
-      this.#vote(id, term, id);
+      assertProperty(
+        isOnDisk(id),
+        'durable votes',
+        `${id} stands in term ${term}, and its disk does not know`,
+      );
+      this.#recordVote(id, term, id);
     } else if (type === 'appended' && vote.term === term) {
-      const isHeld = message.match <= lastOf(disk);
-      claim(isHeld, 'durable entries', `${id} acknowledged ${message.match}, and its disk does not hold it`);
+      const isStored = message.match <= lastIndexOf(disk);
+      assertProperty(
+        isStored,
+        'durable entries',
+        `${id} acknowledged ${message.match}, and its disk does not hold it`,
+      );
     }
   }
 
-  #vote(id: string, term: number, candidate: string): void {
+  #recordVote(id: string, term: number, candidate: string): void {
     const key = `${id} ${term}`;
-    const known = this.#votes.get(key) ?? candidate;
-    claim(known === candidate, 'one vote a term', `${id} voted in ${term} for ${known} and ${candidate}`);
+    const recorded = this.#votes.get(key) ?? candidate;
+    assertProperty(
+      recorded === candidate,
+      'one vote a term',
+      `${id} voted in ${term} for ${recorded} and ${candidate}`,
+    );
     this.#votes.set(key, candidate);
   }
 }

@@ -1,28 +1,28 @@
-import { ImageReader } from '../../src/state/image.ts';
-import type { Store } from '../../src/state/store.ts';
 import type {
   Batch,
-  Incoming,
   LogExtent,
-  Recovered,
-  SnapshotExtent,
-  SnapshotHead,
-  SnapshotPiece,
-  Snapshots,
-  SnapshotText,
+  RecoveredState,
+  SnapshotChunk,
+  SnapshotHeader,
+  SnapshotInfo,
+  SnapshotReceiver,
+  SnapshotStorage,
+  SnapshotStream,
   Storage,
   StorageListener,
 } from '../../src/ports/storage.ts';
 import type { Entry, Position, Proposal, Vote } from '../../src/raft/log.ts';
+import { ImageReader } from '../../src/state/image.ts';
+import type { Store } from '../../src/state/store.ts';
 
 /** Milliseconds that a sync takes. */
-const SYNC = 4;
+const SYNC_LATENCY_MS = 4;
 
 /** Runs a callback after some milliseconds, unless the node has ended by then. */
-type Later = (milliseconds: number, run: () => void) => void;
+type Schedule = (delayMs: number, run: () => void) => void;
 
 /** The vote and the log, as a disk has them. */
-interface Contents {
+interface LogContents {
   vote: Vote;
   base: Position;
   entries: Entry[];
@@ -37,21 +37,21 @@ export class MemoryStorage implements Storage<Store> {
   listener: StorageListener | undefined;
   readonly isFull = false;
   readonly snapshots: MemorySnapshots;
-  readonly #later: Later;
-  #durable: Contents = {
+  readonly #schedule: Schedule;
+  #durable: LogContents = {
     vote: { term: 0, votedFor: null },
     base: { index: 0, term: 0 },
     entries: [],
     commit: 0,
   };
   /** With everything that was written. */
-  #written: Contents = copyOf(this.#durable);
-  #waiting: Batch[] = [];
+  #written: LogContents = copyOf(this.#durable);
+  #unsyncedBatches: Batch[] = [];
   #isSyncing = false;
 
-  constructor(later: Later) {
-    this.#later = later;
-    this.snapshots = new MemorySnapshots(later);
+  constructor(schedule: Schedule) {
+    this.#schedule = schedule;
+    this.snapshots = new MemorySnapshots(schedule);
   }
 
   encode(index: number, term: number, command: object): Proposal {
@@ -59,20 +59,20 @@ export class MemoryStorage implements Storage<Store> {
   }
 
   write(batch: Batch): void {
-    put(this.#written, batch);
-    this.#waiting.push(batch);
+    applyBatch(this.#written, batch);
+    this.#unsyncedBatches.push(batch);
     this.#sync();
   }
 
   #sync(): void {
-    if (this.#isSyncing || this.#waiting.length === 0) return;
+    if (this.#isSyncing || this.#unsyncedBatches.length === 0) return;
     this.#isSyncing = true;
     // What is written during the sync is the next batch.
-    const batches = this.#waiting;
-    this.#waiting = [];
-    this.#later(SYNC, () => {
+    const batches = this.#unsyncedBatches;
+    this.#unsyncedBatches = [];
+    this.#schedule(SYNC_LATENCY_MS, () => {
       this.#isSyncing = false;
-      for (const batch of batches) put(this.#durable, batch);
+      for (const batch of batches) applyBatch(this.#durable, batch);
       this.listener?.onDurable(batches.at(-1)?.mark ?? 0);
       this.#sync();
     });
@@ -104,14 +104,14 @@ export class MemoryStorage implements Storage<Store> {
     }
   }
 
-  reach(bytes: number): number {
+  indexWithinBytes(bytes: number): number {
     const { base, entries } = this.#written;
-    let left = bytes;
-    const at = entries.findLastIndex(({ size }) => {
-      left -= size;
-      return left < 0;
+    let remainingBytes = bytes;
+    const offset = entries.findLastIndex(({ size }) => {
+      remainingBytes -= size;
+      return remainingBytes < 0;
     });
-    return base.index + at + 1;
+    return base.index + offset + 1;
   }
 
   async close(): Promise<void> {}
@@ -119,40 +119,40 @@ export class MemoryStorage implements Storage<Store> {
   /** Loses what is not durable. */
   crash(): void {
     this.listener = undefined;
-    this.#waiting = [];
+    this.#unsyncedBatches = [];
     this.#isSyncing = false;
     this.snapshots.discard();
   }
 
   /** What a node finds when it starts. `store` is the state of its newest snapshot. */
-  recover(): { readonly recovered: Recovered; readonly store: Store | undefined } {
+  recover(): { readonly recovered: RecoveredState; readonly store: Store | undefined } {
     const snapshot = this.snapshots.newest;
     const durable = this.#durable;
     if (snapshot !== undefined) {
       const { index, term } = snapshot.head;
       const { base, entries } = durable;
-      const known = index === base.index ? base.term : entries[index - base.index - 1]?.term;
+      const logTerm = index === base.index ? base.term : entries[index - base.index - 1]?.term;
       // A snapshot from the leader may be durable before the log begins after it.
-      if (known !== term) Object.assign(durable, { base: { index, term }, entries: [] });
+      if (logTerm !== term) Object.assign(durable, { base: { index, term }, entries: [] });
       durable.commit = Math.max(durable.commit, index);
     }
     this.#written = copyOf(durable);
     const { vote, base, commit } = durable;
-    const log = { vote, base, entries: [...durable.entries], commit };
-    if (snapshot === undefined) return { recovered: log, store: undefined };
+    const recoveredLog = { vote, base, entries: [...durable.entries], commit };
+    if (snapshot === undefined) return { recovered: recoveredLog, store: undefined };
     const { index, term, configuration } = snapshot.head;
     return {
-      recovered: { ...log, snapshot: { index, term }, configuration },
+      recovered: { ...recoveredLog, snapshot: { index, term }, configuration },
       store: read(snapshot.lines)?.state,
     };
   }
 }
 
-function copyOf(contents: Contents): Contents {
+function copyOf(contents: LogContents): LogContents {
   return { ...contents, entries: [...contents.entries] };
 }
 
-function put(contents: Contents, { vote, begins, entries, commit }: Batch): void {
+function applyBatch(contents: LogContents, { vote, begins, entries, commit }: Batch): void {
   if (vote !== undefined) contents.vote = vote;
   if (begins !== undefined) {
     contents.base = begins;
@@ -167,41 +167,41 @@ function put(contents: Contents, { vote, begins, entries, commit }: Batch): void
   contents.commit = Math.max(contents.commit, commit ?? 0);
 }
 
-interface File {
-  readonly head: SnapshotHead;
+interface SnapshotFile {
+  readonly head: SnapshotHeader;
   readonly lines: readonly string[];
-  readonly extent: SnapshotExtent;
+  readonly extent: SnapshotInfo;
 }
 
 /** The snapshots of a simulated node. The lines are JSON, without the checksums of a real file. */
-class MemorySnapshots implements Snapshots<Store> {
-  latest: SnapshotExtent | undefined;
-  readonly #later: Later;
-  readonly #files = new Map<string, File>();
+class MemorySnapshots implements SnapshotStorage<Store> {
+  latest: SnapshotInfo | undefined;
+  readonly #schedule: Schedule;
+  readonly #files = new Map<string, SnapshotFile>();
   #incoming: MemoryIncoming | undefined;
-  #writes = 0;
+  #writeGeneration = 0;
 
-  constructor(later: Later) {
-    this.#later = later;
+  constructor(schedule: Schedule) {
+    this.#schedule = schedule;
   }
 
-  get newest(): File | undefined {
+  get newest(): SnapshotFile | undefined {
     return [...this.#files.values()].sort((a, b) => b.extent.index - a.extent.index)[0];
   }
 
   /** Nothing damages the newest snapshot, so the log need not reach back to the one before. */
-  get keepsLogFrom(): number {
+  get logRetentionIndex(): number {
     return this.latest?.index ?? 0;
   }
 
-  textOf(head: SnapshotHead, records: Iterator<unknown>): SnapshotText {
-    const lines = linesOf(head, records);
+  openStream(head: SnapshotHeader, records: Iterator<unknown>): SnapshotStream {
+    const lines = encodeSnapshot(head, records);
     const text = {
       hash: undefined as string | undefined,
       read: (isEnough: (characters: number) => boolean) => {
         let read = '';
         while (lines.length > 0 && (read === '' || !isEnough(read.length))) read += `${lines.shift()}\n`;
-        if (lines.length === 0) text.hash = nameOf(head);
+        if (lines.length === 0) text.hash = snapshotName(head);
         return read;
       },
     };
@@ -209,52 +209,52 @@ class MemorySnapshots implements Snapshots<Store> {
   }
 
   write(
-    head: SnapshotHead,
+    head: SnapshotHeader,
     records: Iterator<unknown>,
-    done: (written: SnapshotExtent | undefined) => void,
+    done: (written: SnapshotInfo | undefined) => void,
   ): void {
-    const lines = linesOf(head, records);
-    this.#writes += 1;
-    const write = this.#writes;
-    this.#later(SYNC, () => {
+    const lines = encodeSnapshot(head, records);
+    this.#writeGeneration += 1;
+    const generation = this.#writeGeneration;
+    this.#schedule(SYNC_LATENCY_MS, () => {
       // Cancelled, since the leader has sent a newer one.
-      if (write !== this.#writes) done(undefined);
-      else done(this.#put(head, lines));
+      if (generation !== this.#writeGeneration) done(undefined);
+      else done(this.#storeFile(head, lines));
     });
   }
 
-  #put(head: SnapshotHead, lines: readonly string[]): SnapshotExtent {
-    const extent = { index: head.index, term: head.term, bytes: sizeOf(lines), hash: nameOf(head) };
-    this.#files.set(nameOf(head), { head, lines, extent });
+  #storeFile(head: SnapshotHeader, lines: readonly string[]): SnapshotInfo {
+    const extent = { index: head.index, term: head.term, bytes: totalChars(lines), hash: snapshotName(head) };
+    this.#files.set(snapshotName(head), { head, lines, extent });
     return extent;
   }
 
   cancelWrite(): void {
-    this.#writes += 1;
+    this.#writeGeneration += 1;
   }
 
-  promote(extent: SnapshotExtent): void {
+  promote(extent: SnapshotInfo): void {
     this.latest = extent;
   }
 
   prune(needed: readonly Position[]): void {
-    const kept = [this.latest, ...needed].map(position => position && nameOf(position));
+    const kept = [this.latest, ...needed].map(position => position && snapshotName(position));
     for (const [name, { extent }] of this.#files)
       if (!kept.includes(name) && extent.index <= (this.latest?.index ?? 0)) this.#files.delete(name);
   }
 
-  piece(position: Position, offset: number, most: number): SnapshotPiece | undefined {
-    const file = this.#files.get(nameOf(position));
+  readChunk(position: Position, offset: number, maxBytes: number): SnapshotChunk | undefined {
+    const file = this.#files.get(snapshotName(position));
     if (file === undefined) return undefined;
     const { lines, extent } = file;
-    const piece: string[] = [];
+    const chunk: string[] = [];
     let end = 0;
     for (const line of lines) {
-      if (end >= offset + most) break;
-      if (end >= offset) piece.push(line);
+      if (end >= offset + maxBytes) break;
+      if (end >= offset) chunk.push(line);
       end += line.length + 1;
     }
-    return { lines: piece, end, bytes: extent.bytes, hash: extent.hash };
+    return { lines: chunk, end, bytes: extent.bytes, hash: extent.hash };
   }
 
   receive(position: Position, hash: string): MemoryIncoming {
@@ -262,13 +262,13 @@ class MemorySnapshots implements Snapshots<Store> {
     return this.#incoming;
   }
 
-  save(incoming: MemoryIncoming, done: (extent: SnapshotExtent) => void): void {
+  save(incoming: MemoryIncoming, done: (extent: SnapshotInfo) => void): void {
     const { loaded, lines } = incoming;
     if (loaded === undefined) throw new Error('broken invariant: an incomplete snapshot is saved');
     incoming.isSaving = true;
-    this.#later(SYNC, () => {
+    this.#schedule(SYNC_LATENCY_MS, () => {
       this.#incoming = undefined;
-      done(this.#put(loaded.head, lines));
+      done(this.#storeFile(loaded.head, lines));
     });
   }
 
@@ -278,11 +278,11 @@ class MemorySnapshots implements Snapshots<Store> {
 }
 
 /** A snapshot that is being received. */
-class MemoryIncoming implements Incoming<Store> {
+class MemoryIncoming implements SnapshotReceiver<Store> {
   readonly position: Position;
   readonly hash: string;
   isSaving = false;
-  loaded: Incoming<Store>['loaded'];
+  loaded: SnapshotReceiver<Store>['loaded'];
   readonly lines: string[] = [];
 
   constructor(position: Position, hash: string) {
@@ -291,7 +291,7 @@ class MemoryIncoming implements Incoming<Store> {
   }
 
   get size(): number {
-    return sizeOf(this.lines);
+    return totalChars(this.lines);
   }
 
   append(lines: readonly string[]): boolean {
@@ -302,7 +302,7 @@ class MemoryIncoming implements Incoming<Store> {
 }
 
 /** The first line is the head, the last has the number of the lines before it, and between them is the state. */
-function linesOf(head: SnapshotHead, records: Iterator<unknown>): string[] {
+function encodeSnapshot(head: SnapshotHeader, records: Iterator<unknown>): string[] {
   const lines = [JSON.stringify(head)];
   for (let next = records.next(); next.done !== true; next = records.next())
     lines.push(JSON.stringify(next.value));
@@ -310,19 +310,19 @@ function linesOf(head: SnapshotHead, records: Iterator<unknown>): string[] {
 }
 
 /** The state of a snapshot; undefined while lines are missing. */
-function read(lines: readonly string[]): Incoming<Store>['loaded'] {
+function read(lines: readonly string[]): SnapshotReceiver<Store>['loaded'] {
   const [head, ...records] = lines.map(line => JSON.parse(line));
   const { lines: count } = records.pop() ?? {};
   if (count !== lines.length - 1) return undefined;
   const image = new ImageReader();
-  for (const record of records) image.take(record);
+  for (const record of records) image.addRecord(record);
   return { head, state: image.finish() };
 }
 
-function sizeOf(lines: readonly string[]): number {
+function totalChars(lines: readonly string[]): number {
   return lines.reduce((sum, { length }) => sum + length + 1, 0);
 }
 
-function nameOf({ index, term }: Position): string {
+function snapshotName({ index, term }: Position): string {
   return `${index}-${term}`;
 }

@@ -3,7 +3,7 @@ import type { Entry, Position, Vote } from '../../src/raft/log.ts';
 import type { Envelope, Ready } from '../../src/raft/messages.ts';
 
 /** The data that survives a crash. */
-export interface Durable {
+export interface DurableState {
   readonly vote: Vote;
   /** Consecutive entries. If the log begins after a snapshot, they are the entries after it. */
   readonly entries: readonly Entry[];
@@ -18,34 +18,39 @@ export interface ModelSnapshot extends Position {
 }
 
 /** Whether a disk has the entry with this index and term, in the log or in its snapshot. */
-export function holdsAt({ entries, snapshot }: Durable, index: number, term: number): boolean {
+export function hasEntry({ entries, snapshot }: DurableState, index: number, term: number): boolean {
   // Only committed entries are compacted, so the entries in a snapshot are the same on every node.
   if (snapshot !== undefined && index <= snapshot.index) return true;
   return entries[index - (entries[0]?.index ?? 0)]?.term === term;
 }
 
 /** The last index on a disk. */
-export function lastOf({ entries, snapshot }: Durable): number {
+export function lastIndexOf({ entries, snapshot }: DurableState): number {
   return Math.max(entries.at(-1)?.index ?? 0, snapshot?.index ?? 0);
 }
 
-export const BLANK: Durable = { vote: { term: 0, votedFor: null }, entries: [], commit: 0 };
+export const EMPTY_DISK: DurableState = { vote: { term: 0, votedFor: null }, entries: [], commit: 0 };
 
 /** The configuration in which these nodes, and no others, are the voters. */
-export function membersOf(ids: readonly string[]): Configuration {
+export function configurationWithVoters(ids: readonly string[]): Configuration {
   return initialConfiguration(ids.map(id => ({ id, address: `${id}:7001` })));
 }
 
 /** A disk whose log has entries with these terms. Entries with the same index and term are equal on every disk. */
 export function diskWith(
   terms: readonly number[],
-  { term, vote = null, commit = 0, size = 64 }: DiskDetails = {},
-): Durable {
-  const entries = terms.map((of, at) => ({ index: at + 1, term: of, command: `${at + 1}:${of}`, size }));
+  { term, vote = null, commit = 0, size = 64 }: DiskOptions = {},
+): DurableState {
+  const entries = terms.map((entryTerm, offset) => ({
+    index: offset + 1,
+    term: entryTerm,
+    command: `${offset + 1}:${entryTerm}`,
+    size,
+  }));
   return { vote: { term: term ?? terms.at(-1) ?? 0, votedFor: vote }, entries, commit };
 }
 
-export interface DiskDetails {
+export interface DiskOptions {
   /** By default that of the last entry. */
   readonly term?: number;
   readonly vote?: string | null;
@@ -56,18 +61,18 @@ export interface DiskDetails {
 
 /** A simulated disk. A crash loses everything that was not synced. */
 export class ModelDisk {
-  #durable: Durable;
+  #durable: DurableState;
   #mark = 0;
   #pending: Ready[] = [];
   /** The commit index, durable or not. No entry up to there may be replaced. */
   #committed: number;
 
-  constructor(durable: Durable) {
+  constructor(durable: DurableState) {
     this.#durable = durable;
     this.#committed = durable.commit;
   }
 
-  get durable(): Durable {
+  get durable(): DurableState {
     return this.#durable;
   }
 
@@ -79,15 +84,15 @@ export class ModelDisk {
   /** Writes the batch of a turn, and keeps the answers that wait for it. */
   write(ready: Ready): void {
     const { begins, entries, commit = 0 } = ready;
-    this.committed(begins?.index ?? 0);
+    this.markCommitted(begins?.index ?? 0);
     const first = entries[0]?.index ?? Number.POSITIVE_INFINITY;
     if (first <= this.#committed) throw new Error(`entry ${first} would replace a committed one on the disk`);
-    this.committed(commit);
+    this.markCommitted(commit);
     this.#pending.push(ready);
   }
 
   /** Everything up to an index is committed. */
-  committed(index: number): void {
+  markCommitted(index: number): void {
     this.#committed = Math.max(this.#committed, index);
   }
 
@@ -95,12 +100,12 @@ export class ModelDisk {
   sync(batches = this.#pending.length): { readonly mark: number; readonly answers: readonly Envelope[] } {
     const synced = this.#pending.splice(0, batches);
     for (const { mark, vote, begins, entries, commit } of synced) {
-      const kept = entries[0] === undefined ? Number.POSITIVE_INFINITY : entries[0].index;
+      const truncateFrom = entries[0] === undefined ? Number.POSITIVE_INFINITY : entries[0].index;
       const before = begins === undefined ? this.#durable.entries : [];
       this.#durable = {
         ...this.#durable,
         vote: vote ?? this.#durable.vote,
-        entries: [...before.filter(({ index }) => index < kept), ...entries],
+        entries: [...before.filter(({ index }) => index < truncateFrom), ...entries],
         commit: commit ?? this.#durable.commit,
       };
       this.#mark = mark;
@@ -109,7 +114,7 @@ export class ModelDisk {
   }
 
   /** Writes a snapshot. It is durable at once, since a node tells nobody of a snapshot before that. */
-  keep(snapshot: ModelSnapshot): void {
+  saveSnapshot(snapshot: ModelSnapshot): void {
     this.#durable = { ...this.#durable, snapshot };
   }
 
@@ -118,14 +123,15 @@ export class ModelDisk {
     const { snapshot, entries, commit } = this.#durable;
     if (snapshot === undefined) return;
     const { index, term, base } = snapshot;
-    const there = entries.find(entry => entry.index === index);
+    const snapshotEntry = entries.find(entry => entry.index === index);
     const first = entries[0]?.index ?? Number.POSITIVE_INFINITY;
-    const isContinued = there === undefined ? first === index + 1 : there.term === term;
-    const from = isContinued && first <= base.index + 1 ? base : { index, term };
+    const logMatchesSnapshot =
+      snapshotEntry === undefined ? first === index + 1 : snapshotEntry.term === term;
+    const from = logMatchesSnapshot && first <= base.index + 1 ? base : { index, term };
     this.#durable = {
       ...this.#durable,
       snapshot: { ...snapshot, base: from },
-      entries: isContinued ? entries.filter(entry => entry.index > from.index) : [],
+      entries: logMatchesSnapshot ? entries.filter(entry => entry.index > from.index) : [],
       commit: Math.max(commit, index),
     };
   }

@@ -1,37 +1,37 @@
+import { handleNodeRequest, STATUS_WITHOUT_LOG } from '../../src/api/lines/status.ts';
+import { keysView, type NodeView } from '../../src/replica/view.ts';
 import { readLocally } from '../../src/state/queries.ts';
 import { Store } from '../../src/state/store.ts';
-import { keysView, type NodeView } from '../../src/replica/view.ts';
-import { answerAboutNode, WITHOUT_LOG } from '../../src/api/lines/status.ts';
 import { failure } from '../../src/wire/errors.ts';
-import { isKeyChange, isOfKind, type KeyChange, type Request } from '../../src/wire/ops.ts';
+import { isKeyWrite, isOfKind, type KeyWrite, type Request } from '../../src/wire/ops.ts';
 import { failed, type Outcome } from '../../src/wire/reply.ts';
 import { type NaiveMessage, NaiveReplication } from '../../stages/2-naive-replication/naive-replication.ts';
-import type { Answer, AnyMessage, Nodes, World } from './nodes.ts';
+import type { AnyMessage, NodeEnvironment, Nodes, ReplyCallback } from './nodes.ts';
 
 /** Milliseconds that the leader waits for a majority. */
-const PATIENCE = 2_000;
+const REPLICATION_TIMEOUT_MS = 2_000;
 
 /** A change that is forwarded to the leader, and its outcome. */
 type Message =
   | NaiveMessage
-  | { readonly type: 'forward'; readonly number: number; readonly request: KeyChange }
+  | { readonly type: 'forward'; readonly number: number; readonly request: KeyWrite }
   | { readonly type: 'forwarded'; readonly number: number; readonly outcome: Outcome };
 
 interface Node {
   readonly store: Store;
   readonly replication: NaiveReplication;
   /** Changes that wait for an answer of the leader. */
-  readonly forwarded: Map<number, Answer>;
+  readonly forwarded: Map<number, ReplyCallback>;
 }
 
 /** The simulated nodes of stage 2, where the first node always leads. Stage 3 only replaces the transport with gRPC. */
 export class NaiveNodes implements Nodes {
   readonly ids: readonly string[];
-  readonly #world: World;
+  readonly #world: NodeEnvironment;
   readonly #nodes = new Map<string, Node>();
-  #number = 0;
+  #lastNumber = 0;
 
-  constructor(ids: readonly string[], world: World) {
+  constructor(ids: readonly string[], world: NodeEnvironment) {
     this.ids = ids;
     this.#world = world;
   }
@@ -52,13 +52,13 @@ export class NaiveNodes implements Nodes {
     const send = (to: string, message: NaiveMessage) => this.#world.send(id, to, message);
     const replication = new NaiveReplication({ store, followers, send });
     this.#nodes.set(id, { store, replication, forwarded: new Map() });
-    this.#world.turned(id);
+    this.#world.onNodeChanged(id);
   }
 
   crash(id: string): void {
     const node = this.#nodes.get(id);
     this.#nodes.delete(id);
-    for (const answer of node?.forwarded.values() ?? []) answer(undefined);
+    for (const reply of node?.forwarded.values() ?? []) reply(undefined);
   }
 
   isRunning(id: string): boolean {
@@ -67,17 +67,17 @@ export class NaiveNodes implements Nodes {
 
   receive(from: string, to: string, message: AnyMessage): void {
     const node = this.#node(to);
-    const known = message as Message;
-    if (known.type === 'forward') {
-      this.ask(to, known.request, outcome => {
+    const typedMessage = message as Message;
+    if (typedMessage.type === 'forward') {
+      this.sendRequest(to, typedMessage.request, outcome => {
         if (outcome !== undefined)
-          this.#world.send(to, from, { ...known, type: 'forwarded', outcome } as Message);
+          this.#world.send(to, from, { ...typedMessage, type: 'forwarded', outcome } as Message);
       });
-    } else if (known.type === 'forwarded') {
-      node.forwarded.get(known.number)?.(known.outcome);
-      node.forwarded.delete(known.number);
-    } else node.replication.step(from, known);
-    this.#world.turned(to);
+    } else if (typedMessage.type === 'forwarded') {
+      node.forwarded.get(typedMessage.number)?.(typedMessage.outcome);
+      node.forwarded.delete(typedMessage.number);
+    } else node.replication.step(from, typedMessage);
+    this.#world.onNodeChanged(to);
   }
 
   /** A node never gets the changes that it missed while it was down. */
@@ -85,10 +85,10 @@ export class NaiveNodes implements Nodes {
 
   linkDown(id: string, peer: string): void {
     const { replication, forwarded } = this.#node(id);
-    replication.lose(peer);
+    replication.onFollowerDown(peer);
     if (peer !== this.#leader) return;
-    const words = `${peer} stopped before it answered; the change may or may not have happened`;
-    for (const answer of forwarded.values()) answer(failed(failure('LEADER_LOST', words)));
+    const reason = `${peer} stopped before it answered; the change may or may not have happened`;
+    for (const reply of forwarded.values()) reply(failed(failure('LEADER_LOST', reason)));
     forwarded.clear();
   }
 
@@ -97,7 +97,7 @@ export class NaiveNodes implements Nodes {
     return { role, term: 0, votedFor: null, leader: this.#leader, ...keysView(this.#node(id).store) };
   }
 
-  about(id: string, request: Request): Outcome {
+  handleNodeRequest(id: string, request: Request): Outcome {
     const { store } = this.#node(id);
     const isLeader = id === this.#leader;
     const members = this.ids.map(member => ({
@@ -113,34 +113,35 @@ export class NaiveNodes implements Nodes {
       stage: 2,
       role: isLeader ? ('leader' as const) : ('follower' as const),
       leader: { id: this.#leader, address: `${this.#leader}:7001` },
-      ...WITHOUT_LOG,
+      ...STATUS_WITHOUT_LOG,
       keys: store.size,
       bytes: store.bytes,
       members,
     };
-    return answerAboutNode(request, status, { connections: 1, uptime: 0 });
+    return handleNodeRequest(request, status, { connections: 1, uptime: 0 });
   }
 
-  ask(id: string, request: Request, answer: Answer): void {
+  sendRequest(id: string, request: Request, reply: ReplyCallback): void {
     const { store, replication, forwarded } = this.#node(id);
-    if (isOfKind(request, 'read')) answer(readLocally(store, request));
-    else if (!isKeyChange(request)) {
-      answer(failed(failure('WRONG_STAGE', `${request.op} comes with a later stage`)));
+    if (isOfKind(request, 'read')) reply(readLocally(store, request));
+    else if (!isKeyWrite(request)) {
+      reply(failed(failure('WRONG_STAGE', `${request.op} comes with a later stage`)));
     } else if (id === this.#leader) {
       const { id: _, timeout, forward, ...command } = request;
       const number = replication.propose(command, outcome => {
-        answer(outcome);
-        this.#world.turned(id);
+        reply(outcome);
+        this.#world.onNodeChanged(id);
       });
-      if (number !== undefined) this.#world.after(id, PATIENCE, () => replication.giveUp(number));
+      if (number !== undefined)
+        this.#world.after(id, REPLICATION_TIMEOUT_MS, () => replication.onTimeout(number));
     } else {
-      this.#number += 1;
-      const number = this.#number;
-      forwarded.set(number, answer);
+      this.#lastNumber += 1;
+      const number = this.#lastNumber;
+      forwarded.set(number, reply);
       if (this.#world.send(id, this.#leader, { type: 'forward', number, request } as Message)) return;
       forwarded.delete(number);
-      const words = `${this.#leader} cannot be reached, and no other node can lead at this stage; restart it`;
-      answer(failed(failure('NO_LEADER', words)));
+      const reason = `${this.#leader} cannot be reached, and no other node can lead at this stage; restart it`;
+      reply(failed(failure('NO_LEADER', reason)));
     }
   }
 }

@@ -3,7 +3,7 @@ import type { Request } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 
 /** Receives the outcome of a request; undefined if the node stopped before it answered. */
-export type Answer = (outcome: Outcome | undefined) => void;
+export type ReplyCallback = (outcome: Outcome | undefined) => void;
 
 /** Any message between nodes. */
 export interface AnyMessage {
@@ -11,7 +11,7 @@ export interface AnyMessage {
 }
 
 /** What nodes need from the simulated world around them. */
-export interface World {
+export interface NodeEnvironment {
   /** Milliseconds since the beginning. */
   readonly now: number;
   /** Evenly distributed in [0, 1). */
@@ -19,13 +19,13 @@ export interface World {
   /** Sends a message. Returns false if the node is not connected, so the message cannot arrive. */
   send(from: string, to: string, message: AnyMessage): boolean;
   /** Called when a node has changed. */
-  turned(id: string): void;
+  onNodeChanged(id: string): void;
   /** Runs a callback after a delay, unless the node has ended by then. */
-  after(id: string, milliseconds: number, run: () => void): void;
+  after(id: string, delayMs: number, run: () => void): void;
   /** Called when a watch of a node has something to tell. */
-  pushed(id: string, line: string): void;
+  onWatchEvent(id: string, line: string): void;
   /** Called when a node is no longer a member. */
-  left(id: string): void;
+  onNodeRemoved(id: string): void;
 }
 
 /** The simulated nodes of one stage. The world provides time, network and processes. */
@@ -39,9 +39,9 @@ export interface Nodes {
   linkUp(id: string, peer: string): void;
   linkDown(id: string, peer: string): void;
   viewOf(id: string): NodeView;
-  ask(id: string, request: Request, answer: Answer): void;
+  sendRequest(id: string, request: Request, reply: ReplyCallback): void;
   /** Answers a request about the node itself, such as `status`. */
-  about(id: string, request: Request): Outcome;
+  handleNodeRequest(id: string, request: Request): Outcome;
   /** From stage 8: adds a node, which becomes a voter. */
   add?(id: string): void;
   /** From stage 8: removes a node from the cluster. `left` is called when this is done. */

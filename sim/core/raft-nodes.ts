@@ -1,33 +1,33 @@
-import { OWNER } from '../../src/state/access.ts';
+import { handleNodeRequest, type NodeStatus } from '../../src/api/lines/status.ts';
 import type { NodeMessage } from '../../src/peers/codec.ts';
 import type { Clock, Timer } from '../../src/ports/clock.ts';
 import {
   type Client,
   type Notification,
   type Responder,
-  timedOut,
   timeoutOf,
+  timeoutOutcome,
 } from '../../src/ports/requests.ts';
 import type { Transport } from '../../src/ports/transport.ts';
 import { NO_CONFIGURATION } from '../../src/raft/configuration.ts';
 import { type CompactionLimits, NO_COMPACTION } from '../../src/replica/compaction.ts';
 import { roleOf } from '../../src/replica/leadership.ts';
-import type { AskStatus } from '../../src/replica/membership.ts';
+import type { StatusQuery } from '../../src/replica/membership.ts';
 import { type RaftStage, Replica } from '../../src/replica/replica.ts';
 import { type NodeView, viewOf } from '../../src/replica/view.ts';
-import { answerAboutNode, type NodeStatus } from '../../src/api/lines/status.ts';
+import { OWNER_LOGIN } from '../../src/state/access.ts';
 import { failure } from '../../src/wire/errors.ts';
 import { OPS, type Request } from '../../src/wire/ops.ts';
-import { failed, type Outcome, outcomeOf } from '../../src/wire/reply.ts';
+import { failed, type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
 import { MemoryStorage } from './memory-storage.ts';
-import { membersOf } from './model-disk.ts';
-import type { Answer, AnyMessage, Nodes, World } from './nodes.ts';
+import { configurationWithVoters } from './model-disk.ts';
+import type { AnyMessage, NodeEnvironment, Nodes, ReplyCallback } from './nodes.ts';
 
 /** The log is compacted early, so that people see it. */
-const LIMITS: CompactionLimits = { entries: 30, tail: 8, piece: 1_000 };
+const COMPACTION_LIMITS: CompactionLimits = { entries: 30, tail: 8, piece: 1_000 };
 /** Milliseconds between two attempts to change the members. */
-const RETRY = 250;
-const CLUSTER = 'sandbox';
+const MEMBERSHIP_RETRY_MS = 250;
+const CLUSTER_ID = 'sandbox';
 
 interface Node {
   readonly storage: MemoryStorage;
@@ -37,11 +37,11 @@ interface Node {
 
 interface Process {
   readonly replica: Replica;
-  readonly began: number;
+  readonly startedAt: number;
   /** The nodes that this one is connected to. */
   readonly links: Set<string>;
   /** The requests without an answer. */
-  readonly asked: Set<Answer>;
+  readonly pending: Set<ReplyCallback>;
   readonly client: Client;
 }
 
@@ -51,23 +51,23 @@ interface Process {
  */
 export class RaftNodes implements Nodes {
   readonly #stage: RaftStage;
-  readonly #world: World;
-  readonly #founders: readonly string[];
+  readonly #world: NodeEnvironment;
+  readonly #initialMembers: readonly string[];
   readonly #nodes = new Map<string, Node>();
   /** Nodes that will become voters, and nodes that will be removed. */
   readonly #joining = new Set<string>();
   readonly #leaving = new Set<string>();
   /** The next attempt to change the members, which the leader makes. */
-  #nextChange = 0;
+  #nextChangeAt = 0;
 
-  constructor(ids: readonly string[], stage: RaftStage, world: World) {
+  constructor(ids: readonly string[], stage: RaftStage, world: NodeEnvironment) {
     this.#stage = stage;
     this.#world = world;
-    this.#founders = ids;
-    for (const id of ids) this.#place(id);
+    this.#initialMembers = ids;
+    for (const id of ids) this.#addNode(id);
   }
 
-  #place(id: string): void {
+  #addNode(id: string): void {
     const storage = new MemoryStorage((milliseconds, run) => this.#world.after(id, milliseconds, run));
     this.#nodes.set(id, { storage, process: undefined });
   }
@@ -93,7 +93,9 @@ export class RaftNodes implements Nodes {
       send: (to, message) => world.send(id, to, message),
       isUp: to => links.has(to),
     };
-    const configuration = this.#founders.includes(id) ? membersOf(this.#founders) : NO_CONFIGURATION;
+    const configuration = this.#initialMembers.includes(id)
+      ? configurationWithVoters(this.#initialMembers)
+      : NO_CONFIGURATION;
     const replica = new Replica({
       id,
       stage: this.#stage,
@@ -101,24 +103,24 @@ export class RaftNodes implements Nodes {
       ...(store && { store }),
       storage,
       transport,
-      clock: new WorldClock(id, world, () => this.#turned(id)),
+      clock: new WorldClock(id, world, () => this.#onNodeChanged(id)),
       random: () => world.random(),
-      limits: this.#stage.number < OPS.snapshot.stage ? NO_COMPACTION : LIMITS,
-      cluster: CLUSTER,
-      ask: this.#askStatus(id),
+      limits: this.#stage.number < OPS.snapshot.stage ? NO_COMPACTION : COMPACTION_LIMITS,
+      cluster: CLUSTER_ID,
+      ask: this.#statusQueryFrom(id),
     });
-    const client = new Onlooker(push => world.pushed(id, push));
-    node.process = { replica, began: world.now, links, asked: new Set(), client };
-    replica.replay();
+    const client = new PageClient(push => world.onWatchEvent(id, push));
+    node.process = { replica, startedAt: world.now, links, pending: new Set(), client };
+    replica.applyRecoveredEntries();
   }
 
   crash(id: string): void {
     const node = this.#nodes.get(id);
-    const asked = node?.process?.asked ?? [];
+    const pending = node?.process?.pending ?? [];
     if (node === undefined) return;
     node.process = undefined;
     node.storage.crash();
-    for (const answer of asked) answer(undefined);
+    for (const reply of pending) reply(undefined);
   }
 
   isRunning(id: string): boolean {
@@ -146,15 +148,15 @@ export class RaftNodes implements Nodes {
     return viewOf(replica.core, replica.store);
   }
 
-  about(id: string, request: Request): Outcome {
-    const { replica, began } = this.#process(id);
+  handleNodeRequest(id: string, request: Request): Outcome {
+    const { replica, startedAt } = this.#process(id);
     const { store } = replica;
-    if (request.op === 'whoami') return { ok: true, rev: store.rev, ...store.access.describe(OWNER) };
+    if (request.op === 'whoami') return { ok: true, rev: store.rev, ...store.access.describe(OWNER_LOGIN) };
     if (request.op === 'auth') return failed(NO_PASSWORDS);
     // Simulated clients have no connections.
     if (request.op === 'clients') return { ok: true, rev: store.rev, node: id, clients: [], next: null };
-    const uptime = Math.floor((this.#world.now - began) / 1_000);
-    return answerAboutNode(request, this.#statusOf(id), { connections: 1, uptime });
+    const uptime = Math.floor((this.#world.now - startedAt) / 1_000);
+    return handleNodeRequest(request, this.#statusOf(id), { connections: 1, uptime });
   }
 
   #statusOf(id: string): NodeStatus {
@@ -164,7 +166,7 @@ export class RaftNodes implements Nodes {
     return {
       node: id,
       address: addressOf(id),
-      cluster: CLUSTER,
+      cluster: CLUSTER_ID,
       instance: id,
       origin: committedConfiguration.origin,
       level: replica.store.level,
@@ -179,43 +181,44 @@ export class RaftNodes implements Nodes {
     };
   }
 
-  ask(id: string, request: Request, answer: Answer): void {
+  sendRequest(id: string, request: Request, reply: ReplyCallback): void {
     const process = this.#process(id);
-    const { replica, asked, client } = process;
-    const once: Answer = outcome => {
-      if (asked.delete(once)) answer(outcome);
+    const { replica, pending, client } = process;
+    const replyOnce: ReplyCallback = outcome => {
+      if (pending.delete(replyOnce)) reply(outcome);
     };
-    asked.add(once);
+    pending.add(replyOnce);
     const timeout = timeoutOf(request);
-    this.#world.after(id, timeout, () => once(timedOut(request, true)));
+    this.#world.after(id, timeout, () => replyOnce(timeoutOutcome(request, true)));
     const responder: Responder = {
       deadline: this.#world.now + timeout,
-      login: OWNER,
+      login: OWNER_LOGIN,
       client,
-      answer: (outcome, onSent) => {
-        once(outcome);
+      reply: (outcome, onSent) => {
+        replyOnce(outcome);
         onSent?.();
       },
     };
     try {
-      if (request.op === 'set-user' && request.password !== undefined) once(failed(NO_PASSWORDS));
-      else if (request.op === 'backup' || request.op === 'init') once(failed(needsRealNodes(request.op)));
+      if (request.op === 'set-user' && request.password !== undefined) replyOnce(failed(NO_PASSWORDS));
+      else if (request.op === 'backup' || request.op === 'init')
+        replyOnce(failed(needsRealNodes(request.op)));
       else replica.requests.route(request, responder);
     } catch (error) {
-      once(outcomeOf(error));
+      replyOnce(outcomeOfError(error));
     }
   }
 
   /** Called after each turn of a node. */
-  #turned(id: string): void {
+  #onNodeChanged(id: string): void {
     this.#changeMembers(id);
-    this.#world.turned(id);
+    this.#world.onNodeChanged(id);
   }
 
   // Members.
 
   add(id: string): void {
-    this.#place(id);
+    this.#addNode(id);
     this.#joining.add(id);
   }
 
@@ -224,53 +227,58 @@ export class RaftNodes implements Nodes {
     this.#leaving.add(id);
   }
 
-  #askStatus(from: string): AskStatus {
+  #statusQueryFrom(from: string): StatusQuery {
     return ({ id, address }, timeout, done) => {
       if (this.isRunning(id)) {
-        this.#world.after(from, 0, () => done(this.about(id, { op: 'status' })));
+        this.#world.after(from, 0, () => done(this.handleNodeRequest(id, { op: 'status' })));
         return;
       }
-      const words = `${id} at ${address} does not answer; start it`;
-      this.#world.after(from, timeout, () => done(failed(failure('NODE_UNREACHABLE', words, { node: id }))));
+      const reason = `${id} at ${address} does not answer; start it`;
+      this.#world.after(from, timeout, () => done(failed(failure('NODE_UNREACHABLE', reason, { node: id }))));
     };
   }
 
   /** Asks the leader for the next change of the members, if somebody wants one. */
   #changeMembers(id: string): void {
     const { now } = this.#world;
-    if (this.#joining.size + this.#leaving.size === 0 || now < this.#nextChange) return;
+    if (this.#joining.size + this.#leaving.size === 0 || now < this.#nextChangeAt) return;
     const { state } = this.#process(id).replica.core;
     if (state.role !== 'leader') return;
     const { nodes, voters } = state.configuration;
-    for (const gone of this.#leaving) {
-      this.#attempt(id, { op: 'remove-node', node: gone }, () => this.#left(gone));
+    for (const leavingId of this.#leaving) {
+      this.#sendMembershipChange(id, { op: 'remove-node', node: leavingId }, () =>
+        this.#onRemoved(leavingId),
+      );
       return;
     }
-    for (const comes of this.#joining) {
-      if (!Object.hasOwn(nodes, comes))
-        this.#attempt(id, { op: 'add-learner', node: { id: comes, address: addressOf(comes) } });
+    for (const joiningId of this.#joining) {
+      if (!Object.hasOwn(nodes, joiningId))
+        this.#sendMembershipChange(id, {
+          op: 'add-learner',
+          node: { id: joiningId, address: addressOf(joiningId) },
+        });
       else
-        this.#attempt(id, { op: 'change-membership', members: [...voters, comes] }, () =>
-          this.#joining.delete(comes),
+        this.#sendMembershipChange(id, { op: 'change-membership', members: [...voters, joiningId] }, () =>
+          this.#joining.delete(joiningId),
         );
       return;
     }
   }
 
   /** Sends a change of the members to the leader. If it fails, it is sent again later. */
-  #attempt(leader: string, request: Request, done: () => void = () => {}): void {
-    this.#nextChange = this.#world.now + timeoutOf(request);
-    this.ask(leader, request, outcome => {
-      this.#nextChange = this.#world.now + (outcome?.ok === true ? 0 : RETRY);
+  #sendMembershipChange(leader: string, request: Request, done: () => void = () => {}): void {
+    this.#nextChangeAt = this.#world.now + timeoutOf(request);
+    this.sendRequest(leader, request, outcome => {
+      this.#nextChangeAt = this.#world.now + (outcome?.ok === true ? 0 : MEMBERSHIP_RETRY_MS);
       if (outcome?.ok === true) done();
     });
   }
 
-  #left(id: string): void {
+  #onRemoved(id: string): void {
     if (!this.#leaving.delete(id)) return;
     this.crash(id);
     this.#nodes.delete(id);
-    this.#world.left(id);
+    this.#world.onNodeRemoved(id);
   }
 }
 
@@ -288,9 +296,9 @@ function needsRealNodes(op: string): ReturnType<typeof failure> {
 }
 
 /** The connection of the person at the page. What a watch tells is shown in the list of events. */
-class Onlooker implements Client {
+class PageClient implements Client {
   readonly isFull = false;
-  readonly isGone = false;
+  readonly isClosed = false;
   readonly push: Client['push'];
 
   constructor(push: (text: string) => void) {
@@ -304,13 +312,13 @@ class Onlooker implements Client {
 /** The clock of a node in simulated time. `turned` is called after each turn of the node. */
 class WorldClock implements Clock {
   readonly #id: string;
-  readonly #world: World;
-  readonly #turned: () => void;
+  readonly #world: NodeEnvironment;
+  readonly #onNodeChanged: () => void;
 
-  constructor(id: string, world: World, turned: () => void) {
+  constructor(id: string, world: NodeEnvironment, onNodeChanged: () => void) {
     this.#id = id;
     this.#world = world;
-    this.#turned = turned;
+    this.#onNodeChanged = onNodeChanged;
   }
 
   date(): number {
@@ -324,7 +332,7 @@ class WorldClock implements Clock {
   soon(run: () => void): void {
     this.#world.after(this.#id, 0, () => {
       run();
-      this.#turned();
+      this.#onNodeChanged();
     });
   }
 
@@ -342,14 +350,14 @@ class WorldClock implements Clock {
 
   every(milliseconds: number, run: () => void): Timer {
     let isStopped = false;
-    const beat = (wait: number) =>
-      this.#world.after(this.#id, wait, () => {
+    const scheduleTick = (delayMs: number) =>
+      this.#world.after(this.#id, delayMs, () => {
         if (isStopped) return;
-        beat(milliseconds);
+        scheduleTick(milliseconds);
         run();
       });
     // No two clocks tick at the same moment.
-    beat(this.#world.random() * milliseconds);
+    scheduleTick(this.#world.random() * milliseconds);
     return {
       stop: () => {
         isStopped = true;

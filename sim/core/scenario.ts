@@ -1,10 +1,10 @@
 import type { Configuration } from '../../src/raft/configuration.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { CoreCluster, type MakeCore } from './core-cluster.ts';
-import { type Durable, diskWith } from './model-disk.ts';
+import { type DurableState, diskWith } from './model-disk.ts';
 
 /** The facts about a node in a trace. */
-interface Facts {
+interface NodeSummary {
   readonly role: string;
   readonly term: number;
   readonly leader: string | null;
@@ -38,13 +38,13 @@ type Arguments = readonly string[];
  */
 export class Scenario {
   readonly #make: MakeCore;
-  readonly #disks: Record<string, Durable> = {};
-  #made: CoreCluster | undefined;
-  readonly #kept = new Map<string, readonly Message[]>();
+  readonly #disks: Record<string, DurableState> = {};
+  #startedCluster: CoreCluster | undefined;
+  readonly #savedMessages = new Map<string, readonly Message[]>();
   readonly #counts = new Map<string, number>();
-  #facts = new Map<string, Facts>();
-  #applied = new Map<string, number>();
-  #granted = new Map<string, number>();
+  #summaries = new Map<string, NodeSummary>();
+  #appliedCounts = new Map<string, number>();
+  #grantedCounts = new Map<string, number>();
 
   constructor(make: MakeCore) {
     this.#make = make;
@@ -52,32 +52,33 @@ export class Scenario {
 
   /** Runs one line, and returns its part of the trace. */
   run(line: string): string[] {
-    const [command = '', ...words] = line.trim().split(/\s+/);
+    const [command = '', ...args] = line.trim().split(/\s+/);
     if (command === '' || command.startsWith('#')) return [];
-    const told = this.#do(command, words);
+    const output = this.#runCommand(command, args);
     if (command === 'disk') return [];
-    return [`> ${line.trim()}`, ...[...told, ...this.#news()].map(text => `  ${text}`)];
+    return [`> ${line.trim()}`, ...[...output, ...this.#describeChanges()].map(text => `  ${text}`)];
   }
 
   /** The cluster, once its line has run. */
   get cluster(): CoreCluster | undefined {
-    return this.#made;
+    return this.#startedCluster;
   }
 
   get #cluster(): CoreCluster {
-    if (this.#made === undefined) throw new Error('the first command of a scenario must be cluster');
-    return this.#made;
+    if (this.#startedCluster === undefined)
+      throw new Error('the first command of a scenario must be cluster');
+    return this.#startedCluster;
   }
 
-  #do(command: string, words: Arguments): readonly string[] {
-    const [a = '', b = '', c] = words;
+  #runCommand(command: string, args: Arguments): readonly string[] {
+    const [a = '', b = '', c] = args;
     const count = c === undefined ? undefined : Number(c);
     switch (command) {
       case 'disk':
-        this.#disks[a] = diskOf(words.slice(1));
+        this.#disks[a] = parseDisk(args.slice(1));
         return [];
       case 'cluster':
-        return this.#start(words);
+        return this.#start(args);
       case 'tick':
         if (a === 'all') this.#cluster.tickAll(Number(b || 1));
         else this.#cluster.tick(a, Number(b || 1));
@@ -86,10 +87,10 @@ export class Scenario {
         this.#cluster.timeOut(a);
         return [];
       case 'elect':
-        this.#elect(a, words.slice(2));
+        this.#elect(a, args.slice(2));
         return [];
       case 'propose':
-        this.#cluster.propose(a, ...words.slice(1));
+        this.#cluster.propose(a, ...args.slice(1));
         return [];
       case 'compact':
         this.#cluster.compact(a, Number(b || 0));
@@ -103,23 +104,23 @@ export class Scenario {
       case 'learn':
       case 'vote':
       case 'force':
-        return this.#change(command, a, words.slice(1));
+        return this.#changeMembership(command, a, args.slice(1));
       case 'deliver':
         return this.#deliver(a, b, count);
       case 'round':
         this.#cluster.deliverRound();
         return [];
       default:
-        return this.#doToLinks(command, words);
+        return this.#runLinkCommand(command, args);
     }
   }
 
-  #doToLinks(command: string, words: Arguments): readonly string[] {
-    const [a = '', b = ''] = words;
+  #runLinkCommand(command: string, args: Arguments): readonly string[] {
+    const [a = '', b = ''] = args;
     const cluster = this.#cluster;
     switch (command) {
       case 'drop':
-        return cluster.drop(a, b).map(message => `lost: ${this.#told(a, b, message)}`);
+        return cluster.drop(a, b).map(message => `lost: ${this.#formatMessage(a, b, message)}`);
       case 'duplicate':
         cluster.duplicate(a, b);
         return [];
@@ -127,12 +128,12 @@ export class Scenario {
         cluster.reverse(a, b);
         return [];
       case 'keep':
-        this.#kept.set(`${a} ${b}`, cluster.queue(a, b));
-        return cluster.queue(a, b).map(message => `kept: ${this.#told(a, b, message)}`);
+        this.#savedMessages.set(`${a} ${b}`, cluster.queue(a, b));
+        return cluster.queue(a, b).map(message => `kept: ${this.#formatMessage(a, b, message)}`);
       case 'replay': {
-        const kept = this.#kept.get(`${a} ${b}`) ?? [];
+        const kept = this.#savedMessages.get(`${a} ${b}`) ?? [];
         for (const message of kept) cluster.step(a, b, message);
-        return kept.map(message => `again: ${this.#told(a, b, message)}`);
+        return kept.map(message => `again: ${this.#formatMessage(a, b, message)}`);
       }
       case 'cut':
         cluster.cut(a, b);
@@ -144,18 +145,18 @@ export class Scenario {
         cluster.isolate(a);
         return [];
       case 'partition':
-        cluster.partition(...words.map(group => group.split(',')));
+        cluster.partition(...args.map(group => group.split(',')));
         return [];
       case 'heal':
         cluster.heal();
         return [];
       default:
-        return this.#doToDisks(command, words);
+        return this.#runDiskCommand(command, args);
     }
   }
 
-  #doToDisks(command: string, words: Arguments): readonly string[] {
-    const [a = '', b] = words;
+  #runDiskCommand(command: string, args: Arguments): readonly string[] {
+    const [a = '', b] = args;
     const cluster = this.#cluster;
     switch (command) {
       case 'hold-disk':
@@ -169,50 +170,52 @@ export class Scenario {
         return [];
       case 'crash':
         cluster.crash(a);
-        for (const facts of [this.#facts, this.#applied, this.#granted]) facts.delete(a);
+        for (const byNode of [this.#summaries, this.#appliedCounts, this.#grantedCounts]) byNode.delete(a);
         return [];
       case 'restart':
         cluster.restart(a);
         return [];
       case 'state':
         return cluster.ids.map(id =>
-          cluster.isRunning(id) ? stateOf(id, this.#factsOf(id)) : `${id} is down`,
+          cluster.isRunning(id) ? formatState(id, this.#summarize(id)) : `${id} is down`,
         );
       case 'travelling':
         return cluster.ids.flatMap(from =>
-          cluster.ids.flatMap(to => cluster.queue(from, to).map(message => this.#told(from, to, message))),
+          cluster.ids.flatMap(to =>
+            cluster.queue(from, to).map(message => this.#formatMessage(from, to, message)),
+          ),
         );
       case 'count': {
-        const told = words.map(type => `${this.#counts.get(type) ?? 0} ${type}`).join(', ');
+        const counts = args.map(type => `${this.#counts.get(type) ?? 0} ${type}`).join(', ');
         this.#counts.clear();
-        return [told];
+        return [counts];
       }
       default:
         throw new Error(`a scenario has no command ${command}`);
     }
   }
 
-  #start(words: readonly string[]): readonly string[] {
-    const nodes = words.filter(word => word !== '+');
-    const members = words.slice(0, words.includes('+') ? words.indexOf('+') : undefined);
-    this.#made = new CoreCluster({ nodes, members, make: this.#make, disks: this.#disks });
-    this.#made.onSent = (_from, { message }) =>
+  #start(args: readonly string[]): readonly string[] {
+    const nodes = args.filter(word => word !== '+');
+    const members = args.slice(0, args.includes('+') ? args.indexOf('+') : undefined);
+    this.#startedCluster = new CoreCluster({ nodes, members, make: this.#make, disks: this.#disks });
+    this.#startedCluster.onSent = (_from, { message }) =>
       this.#counts.set(message.type, (this.#counts.get(message.type) ?? 0) + 1);
     return [];
   }
 
-  #change(kind: string, leader: string, named: Arguments): readonly string[] {
+  #changeMembership(kind: string, leader: string, ids: Arguments): readonly string[] {
     const core = this.#cluster.core(leader);
-    const { obstacle } = core.membership ?? {};
+    const { changeBlocker: obstacle } = core.membership ?? {};
     if (obstacle !== undefined) return [`refused: ${obstacle}`];
     const { nodes, voters } = core.state.configuration;
     const members = Object.keys(nodes);
-    if (kind === 'learn') this.#cluster.change(leader, voters, [...members, ...named]);
+    if (kind === 'learn') this.#cluster.changeMembership(leader, voters, [...members, ...ids]);
     else {
-      const left = members.filter(id => named.includes(id) || !voters.includes(id));
-      this.#cluster.change(leader, named, left, kind === 'force');
+      const remaining = members.filter(id => ids.includes(id) || !voters.includes(id));
+      this.#cluster.changeMembership(leader, ids, remaining, kind === 'force');
     }
-    const { notCaughtUp } = core.membership ?? {};
+    const { laggingVoters: notCaughtUp } = core.membership ?? {};
     return notCaughtUp === undefined || notCaughtUp.length === 0
       ? []
       : [`waits for ${notCaughtUp.join(', ')}`];
@@ -232,54 +235,58 @@ export class Scenario {
     }
     const messages = this.#cluster.queue(from, to).slice(0, count);
     this.#cluster.deliver(from, to, count ?? messages.length);
-    return messages.map(message => this.#told(from, to, message));
+    return messages.map(message => this.#formatMessage(from, to, message));
   }
 
-  #told(from: string, to: string, { type, ...fields }: Message): string {
-    const told = Object.entries(fields).map(([name, value]) =>
-      name === 'entries' ? `entries ${logOf(value) || 'none'}` : `${name} ${value}`,
+  #formatMessage(from: string, to: string, { type, ...fields }: Message): string {
+    const parts = Object.entries(fields).map(([name, value]) =>
+      name === 'entries' ? `entries ${formatLog(value) || 'none'}` : `${name} ${value}`,
     );
-    return `${from} -> ${to}: ${type} ${told.join(', ')}`;
+    return `${from} -> ${to}: ${type} ${parts.join(', ')}`;
   }
 
   /** What has changed since the last line. */
-  #news(): string[] {
-    if (this.#made === undefined) return [];
-    return this.#made.ids.flatMap(id => (this.#cluster.isRunning(id) ? this.#newsOf(id) : []));
+  #describeChanges(): string[] {
+    if (this.#startedCluster === undefined) return [];
+    return this.#startedCluster.ids.flatMap(id =>
+      this.#cluster.isRunning(id) ? this.#describeNodeChanges(id) : [],
+    );
   }
 
-  #newsOf(id: string): string[] {
-    const before = this.#facts.get(id);
-    const now = this.#factsOf(id);
-    this.#facts.set(id, now);
-    if (before === undefined) return [[stateOf(id, now), ...this.#newlyDone(id)].join(', ')];
-    const news: string[] = [];
-    const { role, term, leader } = now;
-    if (role !== before.role || term !== before.term) news.push(`${role} in term ${term}`);
+  #describeNodeChanges(id: string): string[] {
+    const before = this.#summaries.get(id);
+    const current = this.#summarize(id);
+    this.#summaries.set(id, current);
+    if (before === undefined) return [[formatState(id, current), ...this.#describeProgress(id)].join(', ')];
+    const changes: string[] = [];
+    const { role, term, leader } = current;
+    if (role !== before.role || term !== before.term) changes.push(`${role} in term ${term}`);
     if (leader !== before.leader && leader !== id)
-      news.push(leader === null ? 'knows no leader' : `follows ${leader}`);
-    if (now.log !== before.log) news.push(`log ${now.log || 'empty'}`);
-    if (now.members !== before.members) news.push(now.members);
-    if (now.commit !== before.commit) news.push(`commit ${now.commit}`);
-    news.push(...this.#newlyDone(id));
-    return news.length > 0 ? [`${id}: ${news.join(', ')}`] : [];
+      changes.push(leader === null ? 'knows no leader' : `follows ${leader}`);
+    if (current.log !== before.log) changes.push(`log ${current.log || 'empty'}`);
+    if (current.members !== before.members) changes.push(current.members);
+    if (current.commit !== before.commit) changes.push(`commit ${current.commit}`);
+    changes.push(...this.#describeProgress(id));
+    return changes.length > 0 ? [`${id}: ${changes.join(', ')}`] : [];
   }
 
-  #newlyDone(id: string): string[] {
+  #describeProgress(id: string): string[] {
     const applied = this.#cluster.applied(id);
-    const granted = this.#cluster.granted(id);
-    const commands = applied.slice(this.#applied.get(id) ?? 0).filter(command => typeof command === 'string');
-    const news = commands.length > 0 ? [`applies ${shortened(commands)}`] : [];
-    for (const { number, index } of granted.slice(this.#granted.get(id) ?? 0))
-      news.push(`may answer read ${number} at ${index}`);
-    this.#applied.set(id, applied.length);
-    this.#granted.set(id, granted.length);
-    return news;
+    const granted = this.#cluster.grantedReads(id);
+    const commands = applied
+      .slice(this.#appliedCounts.get(id) ?? 0)
+      .filter(command => typeof command === 'string');
+    const changes = commands.length > 0 ? [`applies ${abbreviateCommands(commands)}`] : [];
+    for (const { number, index } of granted.slice(this.#grantedCounts.get(id) ?? 0))
+      changes.push(`may answer read ${number} at ${index}`);
+    this.#appliedCounts.set(id, applied.length);
+    this.#grantedCounts.set(id, granted.length);
+    return changes;
   }
 
-  #factsOf(id: string): Facts {
-    const { role, term, leader, commit, log, configuration } = this.#cluster.core(id).state;
-    const entries = logOf(this.#cluster.entries(id));
+  #summarize(id: string): NodeSummary {
+    const { role, term, leader, commitIndex: commit, log, configuration } = this.#cluster.core(id).state;
+    const entries = formatLog(this.#cluster.entries(id));
     const { index } = log.base;
     return {
       role,
@@ -287,23 +294,25 @@ export class Scenario {
       leader,
       log: index === 0 ? entries : `${entries || 'empty'} behind ${index}`,
       commit,
-      members: membersTold(configuration),
+      members: formatMembers(configuration),
     };
   }
 }
 
-function stateOf(id: string, { role, term, log, commit }: Facts): string {
+function formatState(id: string, { role, term, log, commit }: NodeSummary): string {
   return `${id}: ${role} in term ${term}, log ${log || 'empty'}, commit ${commit}`;
 }
 
-function membersTold({ nodes, voters, old }: Configuration): string {
+function formatMembers({ nodes, voters, old }: Configuration): string {
   const learners = Object.keys(nodes).filter(id => !voters.includes(id) && old?.includes(id) !== true);
-  const told = old === undefined ? voters.join(',') : `${old.join(',')} and ${voters.join(',')}`;
-  return learners.length === 0 ? `voters ${told}` : `voters ${told}, learners ${learners.join(',')}`;
+  const voterList = old === undefined ? voters.join(',') : `${old.join(',')} and ${voters.join(',')}`;
+  return learners.length === 0
+    ? `voters ${voterList}`
+    : `voters ${voterList}, learners ${learners.join(',')}`;
 }
 
 /** A log as the terms of its entries: `1x3,4x2` for three of term 1 and two of term 4. */
-function logOf(entries: readonly { readonly term: number }[]): string {
+function formatLog(entries: readonly { readonly term: number }[]): string {
   const runs: { term: number; count: number }[] = [];
   for (const { term } of entries) {
     const last = runs.at(-1);
@@ -313,16 +322,16 @@ function logOf(entries: readonly { readonly term: number }[]): string {
   return runs.map(({ term, count }) => (count === 1 ? `${term}` : `${term}x${count}`)).join(',');
 }
 
-function shortened(commands: readonly unknown[]): string {
+function abbreviateCommands(commands: readonly unknown[]): string {
   if (commands.length <= 4) return commands.join(' ');
   return `${commands[0]} … ${commands.at(-1)}, ${commands.length} in all`;
 }
 
 /** A disk from the words of its line. */
-function diskOf(words: Arguments): Durable {
+function parseDisk(args: Arguments): DurableState {
   const value = (name: string) => {
-    const at = words.indexOf(name);
-    return at === -1 ? undefined : words[at + 1];
+    const position = args.indexOf(name);
+    return position === -1 ? undefined : args[position + 1];
   };
   const terms = (value('log') ?? '').split(',').flatMap(run => {
     const [term = '', count = '1'] = run.split('x');

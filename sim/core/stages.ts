@@ -13,7 +13,7 @@ export const WEB_STAGES: readonly WebStage[] = [{ number: 2, title: 'naive repli
 
 export function webStage(number: number): WebStage {
   // Stage 3 replaces the transport of stage 2, and no transport is simulated here.
-  const stage = WEB_STAGES.find(each => each.number === (number === 3 ? 2 : number));
+  const stage = WEB_STAGES.find(candidate => candidate.number === (number === 3 ? 2 : number));
   if (stage === undefined) throw new Error(`stage ${number} does not run in a browser`);
   return stage;
 }

@@ -3,30 +3,30 @@ import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import { messageViewOf } from '../../src/replica/view.ts';
 import { isOfKind } from '../../src/wire/ops.ts';
 import { encodeReply, type Outcome } from '../../src/wire/reply.ts';
-import { readLine } from '../../src/wire/request.ts';
-import { shortened } from '../../src/wire/text.ts';
-import { Dice } from './dice.ts';
+import { parseRequestLine } from '../../src/wire/request.ts';
+import { truncateText } from '../../src/wire/text.ts';
+import { DecisionTracer } from './decision-tracer.ts';
 import { NaiveNodes } from './naive-nodes.ts';
-import type { Answer, AnyMessage, Nodes } from './nodes.ts';
+import type { AnyMessage, Nodes, ReplyCallback } from './nodes.ts';
 import { RaftNodes } from './raft-nodes.ts';
-import { Rules } from './rules.ts';
-import { type Process, Scene } from './scene.ts';
+import { Rng } from './rng.ts';
+import { type ProcessState, Scene } from './scene.ts';
 import { webStage } from './stages.ts';
 import { Timeline } from './timeline.ts';
 
-const { tick: TICK } = DEFAULT_TIMING;
+const { tick: TICK_MS } = DEFAULT_TIMING;
 /** Microseconds of a millisecond. */
 const MS = 1_000;
 /** Milliseconds that a message takes, and the random part of it. The delay is long, so that people can see the messages. */
-const DELAY = 36;
-const JITTER = 14;
+const MESSAGE_DELAY_MS = 36;
+const MESSAGE_JITTER_MS = 14;
 /** Milliseconds that a client waits after the timeout of its request. */
-const MARGIN = 1_000;
+const CLIENT_TIMEOUT_MARGIN_MS = 1_000;
 /** Keys that the load writes to. */
-const LOAD_KEYS = 4;
+const LOAD_KEY_COUNT = 4;
 
 /** An action of a person. The seed and all actions determine the whole history. */
-export type Deed =
+export type ClusterAction =
   | { readonly do: 'kill' | 'stop' | 'start' | 'pause' | 'resume' | 'add' | 'remove'; readonly node: string }
   | { readonly do: 'cut' | 'mend' | 'reset'; readonly from: string; readonly to: string }
   | { readonly do: 'partition'; readonly groups: readonly (readonly string[])[] }
@@ -36,9 +36,9 @@ export type Deed =
   | { readonly do: 'ask'; readonly node: string; readonly line: string };
 
 /** An action with its time, and who waits for the reply. */
-export interface Done {
+export interface RecordedAction {
   readonly at: number;
-  readonly deed: Deed;
+  readonly action: ClusterAction;
   readonly reply?: ((line: string | undefined) => void) | undefined;
 }
 
@@ -48,12 +48,12 @@ export interface TimedOptions {
   readonly seed: number;
 }
 
-interface Place {
-  process: Process;
+interface NodeSlot {
+  process: ProcessState;
   /** The number of processes that have run here. */
-  life: number;
+  incarnation: number;
   /** The events that wait while the node is paused. */
-  late: (() => void)[];
+  deferred: (() => void)[];
 }
 
 /**
@@ -63,37 +63,37 @@ interface Place {
 export class TimedCluster {
   readonly scene: Scene;
   readonly #timeline = new Timeline();
-  readonly #dice: Dice;
+  readonly #rng: Rng;
   readonly #nodes: Nodes;
-  readonly #places = new Map<string, Place>();
+  readonly #slots = new Map<string, NodeSlot>();
   readonly #cuts = new Set<string>();
   readonly #delays = new Map<string, number>();
   /** The arrival time of the last message of each link. No message overtakes another. */
   readonly #arrivals = new Map<string, number>();
   /** How often each link was cut. A cut loses the messages in flight. */
-  readonly #breaks = new Map<string, number>();
-  readonly #rules = new Rules();
+  readonly #cutCounts = new Map<string, number>();
+  readonly #tracer = new DecisionTracer();
   /** Whether earlier time is only replayed, so nothing has to be shown. */
-  #isBlind = false;
+  #isReplaying = false;
   #load = 0;
-  #loads = 0;
-  #written = 0;
+  #loadGeneration = 0;
+  #writeCount = 0;
 
   constructor({ stage, size, seed }: TimedOptions) {
-    this.scene = new Scene(stage, TICK);
-    this.#dice = new Dice(seed);
+    this.scene = new Scene(stage, TICK_MS);
+    this.#rng = new Rng(seed);
     const ids = Array.from({ length: size }, (_, at) => `n${at + 1}`);
-    for (const id of ids) this.#places.set(id, { process: 'starting', life: 1, late: [] });
+    for (const id of ids) this.#slots.set(id, { process: 'starting', incarnation: 1, deferred: [] });
     const { make } = webStage(stage);
-    const world = this.#world();
+    const world = this.#createEnvironment();
     if (make === undefined) this.#nodes = new NaiveNodes(ids, world);
     else {
       const leader = ids[0] ?? '';
       const makeCore = make(leader);
-      const watched: typeof makeCore = (...given) => this.#rules.watch(makeCore(...given));
-      this.#nodes = new RaftNodes(ids, { number: stage, leader, makeCore: watched }, world);
+      const instrumented: typeof makeCore = (...args) => this.#tracer.instrument(makeCore(...args));
+      this.#nodes = new RaftNodes(ids, { number: stage, leader, makeCore: instrumented }, world);
     }
-    for (const id of ids) this.#begin(id);
+    for (const id of ids) this.#startNode(id);
   }
 
   get now(): number {
@@ -101,7 +101,7 @@ export class TimedCluster {
   }
 
   get ids(): readonly string[] {
-    return [...this.#places.keys()];
+    return [...this.#slots.keys()];
   }
 
   get cuts(): readonly (readonly [from: string, to: string])[] {
@@ -116,86 +116,87 @@ export class TimedCluster {
     return this.#load;
   }
 
-  processOf(id: string): Process | undefined {
-    return this.#places.get(id)?.process;
+  processOf(id: string): ProcessState | undefined {
+    return this.#slots.get(id)?.process;
   }
 
   /** Lets time pass up to a moment. */
   advance(to: number): void {
     while (this.#timeline.step(to * MS)) this.scene.now = this.now;
     this.scene.now = this.now;
-    this.scene.land();
+    this.scene.removeArrived();
   }
 
   /**
    * Replays time up to a moment, with the same actions. This is much faster than the first time, because nothing has to be
    * recorded for the scene.
    */
-  repeat(to: number, deeds: readonly Done[], known: Scene): void {
-    this.#isBlind = true;
-    this.#rules.isIdle = true;
-    for (const { at, deed, reply } of deeds) {
+  replay(to: number, actions: readonly RecordedAction[], previousScene: Scene): void {
+    this.#isReplaying = true;
+    this.#tracer.isDisabled = true;
+    for (const { at, action, reply } of actions) {
       this.advance(at);
-      this.do(deed, reply);
+      this.perform(action, reply);
     }
     this.advance(to);
-    this.#isBlind = false;
-    this.#rules.isIdle = false;
-    this.scene.happenings.length = 0;
-    for (const id of this.ids) this.#see(id);
-    this.scene.happenings.splice(
+    this.#isReplaying = false;
+    this.#tracer.isDisabled = false;
+    this.scene.events.length = 0;
+    for (const id of this.ids) this.#updateScene(id);
+    this.scene.events.splice(
       0,
       Number.POSITIVE_INFINITY,
-      ...known.happenings.filter(({ at }) => at <= to),
+      ...previousScene.events.filter(({ at }) => at <= to),
     );
   }
 
   /** Lets time pass until the picture changes, but at most this many milliseconds. */
-  step(most: number): void {
+  step(maxMs: number): void {
     const { version } = this.scene;
-    const end = (this.now + most) * MS;
+    const end = (this.now + maxMs) * MS;
     while (this.scene.version === version && this.#timeline.step(end)) this.scene.now = this.now;
     this.scene.now = this.now;
-    this.scene.land();
+    this.scene.removeArrived();
   }
 
   // What the nodes need.
 
-  #world() {
+  #createEnvironment() {
     const cluster = this;
     return {
       get now(): number {
         return cluster.now;
       },
-      random: () => this.#dice.next(),
+      random: () => this.#rng.next(),
       send: (from: string, to: string, message: AnyMessage) => this.#send(from, to, message),
-      turned: (id: string) => this.#see(id),
+      onNodeChanged: (id: string) => this.#updateScene(id),
       after: (id: string, milliseconds: number, run: () => void) => this.#after(id, milliseconds, run),
-      pushed: (id: string, line: string) => {
-        if (!this.#isBlind) this.scene.tell('told', `${id} tells ${shortened(line, 120)}`, id);
+      onWatchEvent: (id: string, line: string) => {
+        if (!this.#isReplaying) this.scene.addEvent('told', `${id} tells ${truncateText(line, 120)}`, id);
       },
-      left: (id: string) => {
-        this.#places.delete(id);
-        this.scene.leave(id);
-        this.scene.tell('members', `${id} is no longer a member, and ends`);
+      onNodeRemoved: (id: string) => {
+        this.#slots.delete(id);
+        this.scene.removeNode(id);
+        this.scene.addEvent('members', `${id} is no longer a member, and ends`);
       },
     };
   }
 
-  #see(id: string): void {
-    const place = this.#places.get(id);
-    if (place === undefined || this.#isBlind) return;
+  #updateScene(id: string): void {
+    const slot = this.#slots.get(id);
+    if (slot === undefined || this.#isReplaying) return;
     const view = this.#nodes.isRunning(id) ? this.#nodes.viewOf(id) : undefined;
-    this.scene.see(id, place.process, view, this.#rules.ofNode(id));
+    this.scene.updateNode(id, slot.process, view, this.#tracer.stackOfNode(id));
   }
 
   /** Runs a callback at a node, unless the node has ended. If the node is paused, the callback waits. */
   #after(id: string, milliseconds: number, run: () => void): void {
-    const place = this.#places.get(id);
-    const life = place?.life;
+    const slot = this.#slots.get(id);
+    const incarnation = slot?.incarnation;
     const act = () => {
-      if (place?.life !== life || this.#places.get(id) !== place || !this.#nodes.isRunning(id)) return;
-      if (place?.process === 'paused') place.late.push(act);
+      if (slot?.incarnation !== incarnation || this.#slots.get(id) !== slot || !this.#nodes.isRunning(id))
+        return;
+      if (slot?.process === 'paused') slot.deferred.push(act);
       else this.#guard(id, run);
     };
     this.#timeline.after(milliseconds * MS, act);
@@ -207,29 +208,29 @@ export class TimedCluster {
       run();
     } catch (error) {
       if (!this.#nodes.isRunning(id)) throw error;
-      this.#end(id, 'ended');
-      this.scene.tell('alarm', error instanceof Error ? error.message : String(error), id);
+      this.#stopNode(id, 'ended');
+      this.scene.addEvent('alarm', error instanceof Error ? error.message : String(error), id);
     }
   }
 
-  #begin(id: string): void {
-    const place = this.#places.get(id);
-    if (place === undefined) return;
-    place.process = 'running';
+  #startNode(id: string): void {
+    const slot = this.#slots.get(id);
+    if (slot === undefined) return;
+    slot.process = 'running';
     this.#guard(id, () => this.#nodes.start(id));
-    this.#see(id);
+    this.#updateScene(id);
     for (const other of this.ids) if (other !== id) this.#connect(id, other);
   }
 
-  #end(id: string, process: Process): void {
-    const place = this.#places.get(id);
-    if (place === undefined || !this.#nodes.isRunning(id)) return;
+  #stopNode(id: string, process: ProcessState): void {
+    const slot = this.#slots.get(id);
+    if (slot === undefined || !this.#nodes.isRunning(id)) return;
     this.#nodes.crash(id);
-    place.process = process;
-    place.life += 1;
-    place.late = [];
-    this.scene.lose(flight => flight.to === id);
-    this.#see(id);
+    slot.process = process;
+    slot.incarnation += 1;
+    slot.deferred = [];
+    this.scene.dropMessages(flight => flight.to === id);
+    this.#updateScene(id);
     // The system closes its sockets, so the other nodes notice.
     for (const other of this.ids) {
       if (other === id || this.#isCut(id, other)) continue;
@@ -244,8 +245,8 @@ export class TimedCluster {
   }
 
   #delay(from: string, to: string): number {
-    const slow = (this.#delays.get(from) ?? 0) + (this.#delays.get(to) ?? 0);
-    return slow + DELAY + this.#dice.next() * JITTER;
+    const extraDelayMs = (this.#delays.get(from) ?? 0) + (this.#delays.get(to) ?? 0);
+    return extraDelayMs + MESSAGE_DELAY_MS + this.#rng.next() * MESSAGE_JITTER_MS;
   }
 
   /** Connects two nodes again. Both notice it. */
@@ -267,14 +268,14 @@ export class TimedCluster {
     const { now } = this;
     const arrives = Math.max(this.#arrivals.get(link) ?? 0, now + this.#delay(from, to));
     const isLost = this.#cuts.has(link);
-    const rule = this.#rules.ofMessage(message);
-    this.scene.count(from, to, 1);
-    this.scene.send({ ...messageViewOf(message), from, to, sent: now, arrives, isLost, rule });
+    const rule = this.#tracer.stackOfMessage(message);
+    this.scene.countMessages(from, to, 1);
+    this.scene.addMessage({ ...messageViewOf(message), from, to, sent: now, arrives, isLost, rule });
     if (isLost) return true;
     this.#arrivals.set(link, arrives);
-    const breaks = this.#breaks.get(link);
+    const cutCount = this.#cutCounts.get(link);
     this.#after(to, arrives - now, () => {
-      if (this.#breaks.get(link) !== breaks) return;
+      if (this.#cutCounts.get(link) !== cutCount) return;
       this.scene.version += 1;
       this.#nodes.receive(from, to, message);
     });
@@ -284,89 +285,92 @@ export class TimedCluster {
   // What somebody does.
 
   /** Carries out an action now. For a request, calls back with the reply line. */
-  do(deed: Deed, reply: (line: string | undefined) => void = () => {}): void {
-    switch (deed.do) {
+  perform(action: ClusterAction, reply: (line: string | undefined) => void = () => {}): void {
+    switch (action.do) {
       case 'kill':
       case 'stop':
-        this.scene.tell('fault', deed.do === 'kill' ? `${deed.node} is killed` : `${deed.node} is stopped`);
-        this.#end(deed.node, deed.do === 'kill' ? 'killed' : 'stopped');
+        this.scene.addEvent(
+          'fault',
+          action.do === 'kill' ? `${action.node} is killed` : `${action.node} is stopped`,
+        );
+        this.#stopNode(action.node, action.do === 'kill' ? 'killed' : 'stopped');
         return;
       case 'start':
-        this.#end(deed.node, 'stopped');
-        this.scene.tell('repair', `${deed.node} starts again`);
-        this.#begin(deed.node);
+        this.#stopNode(action.node, 'stopped');
+        this.scene.addEvent('repair', `${action.node} starts again`);
+        this.#startNode(action.node);
         return;
       case 'pause':
       case 'resume':
-        this.#pause(deed.node, deed.do === 'pause');
+        this.#pause(action.node, action.do === 'pause');
         return;
       case 'add':
-        this.scene.tell('members', `${deed.node} joins the cluster`);
-        this.#places.set(deed.node, { process: 'starting', life: 1, late: [] });
-        this.#nodes.add?.(deed.node);
-        this.#begin(deed.node);
+        this.scene.addEvent('members', `${action.node} joins the cluster`);
+        this.#slots.set(action.node, { process: 'starting', incarnation: 1, deferred: [] });
+        this.#nodes.add?.(action.node);
+        this.#startNode(action.node);
         return;
       case 'remove':
-        this.scene.tell('members', `${deed.node} leaves the cluster`);
-        this.#nodes.remove?.(deed.node);
+        this.scene.addEvent('members', `${action.node} leaves the cluster`);
+        this.#nodes.remove?.(action.node);
         return;
       case 'load':
-        this.#setLoad(deed.rate);
+        this.#setLoad(action.rate);
         return;
       case 'ask':
-        this.#ask(deed.node, deed.line, reply);
+        this.#sendRequest(action.node, action.line, reply);
         return;
       default:
-        this.#changeNetwork(deed);
+        this.#changeNetwork(action);
     }
   }
 
   #pause(id: string, isPaused: boolean): void {
-    const place = this.#places.get(id);
-    if (place === undefined) return;
-    place.process = isPaused ? 'paused' : 'running';
-    if (isPaused) this.scene.tell('fault', `${id} is paused`);
-    else this.scene.tell('repair', `${id} goes on`);
-    const { late } = place;
-    place.late = [];
-    if (!isPaused) for (const run of late) run();
-    this.#see(id);
+    const slot = this.#slots.get(id);
+    if (slot === undefined) return;
+    slot.process = isPaused ? 'paused' : 'running';
+    if (isPaused) this.scene.addEvent('fault', `${id} is paused`);
+    else this.scene.addEvent('repair', `${id} goes on`);
+    const { deferred } = slot;
+    slot.deferred = [];
+    if (!isPaused) for (const run of deferred) run();
+    this.#updateScene(id);
   }
 
   #changeNetwork(
-    deed: Extract<Deed, { do: 'cut' | 'mend' | 'reset' | 'partition' | 'heal' | 'delay' }>,
+    action: Extract<ClusterAction, { do: 'cut' | 'mend' | 'reset' | 'partition' | 'heal' | 'delay' }>,
   ): void {
     const before = new Set(this.#cuts);
-    switch (deed.do) {
+    switch (action.do) {
       case 'cut':
-        this.#cuts.add(`${deed.from} ${deed.to}`);
-        this.scene.tell('fault', `nothing from ${deed.from} reaches ${deed.to}`);
+        this.#cuts.add(`${action.from} ${action.to}`);
+        this.scene.addEvent('fault', `nothing from ${action.from} reaches ${action.to}`);
         break;
       case 'mend':
-        this.#cuts.delete(`${deed.from} ${deed.to}`);
-        this.scene.tell('repair', `${deed.from} reaches ${deed.to} again`);
+        this.#cuts.delete(`${action.from} ${action.to}`);
+        this.scene.addEvent('repair', `${action.from} reaches ${action.to} again`);
         break;
       case 'reset':
-        this.#connect(deed.from, deed.to);
+        this.#connect(action.from, action.to);
         return;
       case 'partition':
-        this.#partition(deed.groups);
+        this.#partition(action.groups);
         break;
       case 'heal':
         this.#cuts.clear();
-        this.scene.tell('repair', 'all links work again');
+        this.scene.addEvent('repair', 'all links work again');
         break;
       case 'delay':
-        if (deed.milliseconds > 0) this.#delays.set(deed.node, deed.milliseconds);
-        else this.#delays.delete(deed.node);
+        if (action.milliseconds > 0) this.#delays.set(action.node, action.milliseconds);
+        else this.#delays.delete(action.node);
         this.scene.delays = new Map(this.#delays);
-        this.scene.tell('fault', `${deed.node} is ${deed.milliseconds} ms away`);
+        this.scene.addEvent('fault', `${action.node} is ${action.milliseconds} ms away`);
         return;
     }
     this.scene.cuts = new Set(this.#cuts);
     for (const link of this.#cuts)
-      if (!before.has(link)) this.#breaks.set(link, (this.#breaks.get(link) ?? 0) + 1);
-    this.scene.lose(({ from, to }) => this.#isCut(from, to));
+      if (!before.has(link)) this.#cutCounts.set(link, (this.#cutCounts.get(link) ?? 0) + 1);
+    this.scene.dropMessages(({ from, to }) => this.#isCut(from, to));
     for (const name of before) {
       const [from = '', to = ''] = name.split(' ');
       if (!this.#cuts.has(name) && this.#nodes.isRunning(from)) this.#connect(from, to);
@@ -381,69 +385,74 @@ export class TimedCluster {
     }
     const others = this.ids.filter(id => groupOf(id) === -1);
     const sides = (others.length > 0 ? [...groups, others] : groups).map(group => group.join(', '));
-    this.scene.tell('fault', `cut: ${sides.join(' | ')}`);
+    this.scene.addEvent('fault', `cut: ${sides.join(' | ')}`);
   }
 
   // Clients.
 
-  #ask(id: string, line: string, reply: (line: string | undefined) => void): void {
-    const read = readLine(line, this.scene.stage);
-    if ('failure' in read) {
-      reply(encodeReply(read.id, { ok: false, error: read.failure }));
+  #sendRequest(id: string, line: string, reply: (line: string | undefined) => void): void {
+    const parsed = parseRequestLine(line, this.scene.stage);
+    if ('failure' in parsed) {
+      reply(encodeReply(parsed.id, { ok: false, error: parsed.failure }));
       return;
     }
-    const { request } = read;
-    const began = this.now;
-    let isOpen = true;
-    const answer = (outcome: Outcome | undefined) => {
-      if (!isOpen) return;
-      isOpen = false;
+    const { request } = parsed;
+    const startedAt = this.now;
+    let isPending = true;
+    const onOutcome = (outcome: Outcome | undefined) => {
+      if (!isPending) return;
+      isPending = false;
       if (request.op === 'set' || request.op === 'remove' || request.op === 'get') {
-        const what = `${request.op} ${'prefix' in request ? request.prefix : request.key}`;
-        const after = `after ${Math.round(this.now - began)} ms`;
-        this.scene.tell('request', `${id} answers ${what}: ${resultOf(request.op, outcome)}, ${after}`, id);
+        const operation = `${request.op} ${'prefix' in request ? request.prefix : request.key}`;
+        const after = `after ${Math.round(this.now - startedAt)} ms`;
+        this.scene.addEvent(
+          'request',
+          `${id} answers ${operation}: ${describeResult(request.op, outcome)}, ${after}`,
+          id,
+        );
       }
-      reply(outcome && encodeReply(read.id, outcome));
+      reply(outcome && encodeReply(parsed.id, outcome));
     };
     // `status` and the like take no simulated time, so they work while time is stopped.
-    const isAbout = isOfKind(request, 'node') && this.processOf(id) === 'running';
-    if (isAbout) answer(this.#nodes.about(id, request));
-    else this.#after(id, 0, () => this.#nodes.ask(id, request, answer));
+    const isNodeRequest = isOfKind(request, 'node') && this.processOf(id) === 'running';
+    if (isNodeRequest) onOutcome(this.#nodes.handleNodeRequest(id, request));
+    else this.#after(id, 0, () => this.#nodes.sendRequest(id, request, onOutcome));
     // A paused node cannot answer that the request has timed out.
-    this.#timeline.after((timeoutOf(request) + MARGIN) * MS, () => answer(undefined));
+    this.#timeline.after((timeoutOf(request) + CLIENT_TIMEOUT_MARGIN_MS) * MS, () => onOutcome(undefined));
   }
 
   /** Changes keys at random nodes all the time. */
   #setLoad(rate: number): void {
     this.#load = rate;
     this.scene.load = rate;
-    this.#loads += 1;
-    const load = this.#loads;
-    this.scene.tell(
+    this.#loadGeneration += 1;
+    const generation = this.#loadGeneration;
+    this.scene.addEvent(
       'request',
       rate > 0 ? `the load begins: ${rate} changes per second` : 'the load has stopped',
     );
     const write = () => {
-      if (load !== this.#loads || rate === 0) return;
+      if (generation !== this.#loadGeneration || rate === 0) return;
       this.#timeline.after((1_000 / rate) * MS, write);
       const running = this.ids.filter(id => this.processOf(id) === 'running');
-      const id = running[Math.floor(this.#dice.next() * running.length)];
+      const id = running[Math.floor(this.#rng.next() * running.length)];
       if (id === undefined) return;
-      this.#written += 1;
-      const key = `/load/${1 + (this.#written % LOAD_KEYS)}`;
-      const answer: Answer = () => {};
-      const read = readLine(
-        JSON.stringify({ op: 'set', key, value: String(this.#written) }),
+      this.#writeCount += 1;
+      const key = `/load/${1 + (this.#writeCount % LOAD_KEY_COUNT)}`;
+      const onOutcome: ReplyCallback = () => {};
+      const parsed = parseRequestLine(
+        JSON.stringify({ op: 'set', key, value: String(this.#writeCount) }),
         this.scene.stage,
       );
-      if ('request' in read) this.#after(id, 0, () => this.#nodes.ask(id, read.request, answer));
+      if ('request' in parsed)
+        this.#after(id, 0, () => this.#nodes.sendRequest(id, parsed.request, onOutcome));
     };
     write();
   }
 }
 
-function resultOf(op: string, outcome: Outcome | undefined): string {
+function describeResult(op: string, outcome: Outcome | undefined): string {
   if (outcome === undefined) return 'nothing';
   if (!outcome.ok) return outcome.error.code;
-  return op === 'get' ? shortened(String(outcome.value ?? 'no such key')) : 'done';
+  return op === 'get' ? truncateText(String(outcome.value ?? 'no such key')) : 'done';
 }

@@ -1,5 +1,5 @@
 /** An event at a simulated time. Without `run`, it was cancelled. */
-export interface Happening {
+export interface ScheduledEvent {
   readonly at: number;
   readonly order: number;
   run: (() => void) | undefined;
@@ -13,19 +13,19 @@ export class Timeline {
   #now = 0;
   #order = 0;
   /** A binary heap: the parent of the item at n is at (n - 1) / 2, and never later than it. */
-  readonly #heap: Happening[] = [];
+  readonly #heap: ScheduledEvent[] = [];
 
   get now(): number {
     return this.#now;
   }
 
   /** Schedules an event after a delay. */
-  after(delay: number, run: () => void): Happening {
-    const happening = { at: this.#now + Math.max(0, Math.round(delay)), order: this.#order, run };
+  after(delayUs: number, run: () => void): ScheduledEvent {
+    const event = { at: this.#now + Math.max(0, Math.round(delayUs)), order: this.#order, run };
     this.#order += 1;
-    this.#heap.push(happening);
-    this.#rise(happening);
-    return happening;
+    this.#heap.push(event);
+    this.#siftUp(event);
+    return event;
   }
 
   /** Runs the next event. If there is none before `until`, sets the time to `until` and returns false. */
@@ -36,49 +36,49 @@ export class Timeline {
       return false;
     }
     const last = this.#heap.pop();
-    if (last !== undefined && last !== first) this.#sink(last);
+    if (last !== undefined && last !== first) this.#siftDown(last);
     if (first.run === undefined) return true;
     this.#now = first.at;
     first.run();
     return true;
   }
 
-  #rise(happening: Happening): void {
+  #siftUp(event: ScheduledEvent): void {
     const heap = this.#heap;
-    let at = heap.length - 1;
-    while (at > 0) {
-      const up = (at - 1) >> 1;
-      const parent = heap[up];
-      if (parent === undefined || !isBefore(happening, parent)) break;
-      heap[at] = parent;
-      at = up;
+    let index = heap.length - 1;
+    while (index > 0) {
+      const parentIndex = (index - 1) >> 1;
+      const parent = heap[parentIndex];
+      if (parent === undefined || !isBefore(event, parent)) break;
+      heap[index] = parent;
+      index = parentIndex;
     }
-    heap[at] = happening;
+    heap[index] = event;
   }
 
   /** Replaces the first item, and moves the new one to its place in the heap. */
-  #sink(happening: Happening): void {
+  #siftDown(event: ScheduledEvent): void {
     const heap = this.#heap;
-    let at = 0;
+    let index = 0;
     for (;;) {
-      const left = 2 * at + 1;
+      const left = 2 * index + 1;
       const right = left + 1;
-      let down = left;
+      let childIndex = left;
       let child = heap[left];
-      const other = heap[right];
+      const rightChild = heap[right];
       if (child === undefined) break;
-      if (other !== undefined && isBefore(other, child)) {
-        child = other;
-        down = right;
+      if (rightChild !== undefined && isBefore(rightChild, child)) {
+        child = rightChild;
+        childIndex = right;
       }
-      if (!isBefore(child, happening)) break;
-      heap[at] = child;
-      at = down;
+      if (!isBefore(child, event)) break;
+      heap[index] = child;
+      index = childIndex;
     }
-    heap[at] = happening;
+    heap[index] = event;
   }
 }
 
-function isBefore(a: Happening, b: Happening): boolean {
+function isBefore(a: ScheduledEvent, b: ScheduledEvent): boolean {
   return a.at < b.at || (a.at === b.at && a.order < b.order);
 }

@@ -1,16 +1,16 @@
-import { levelOf } from '../../src/state/command-levels.ts';
+import { requiredFeatureLevel } from '../../src/state/command-levels.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
 import type { Condition, KeyOp } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
-import type { Dice } from '../core/dice.ts';
+import type { Rng } from '../core/rng.ts';
 import type { Model } from '../model.ts';
 
 type OpOf<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
 
 /** Few enough that operations collide. The last ones sort differently by code point and by UTF-16 unit. */
-const NAMES = ['a', 'a/', 'a/1', 'a/2', 'a/2/x', 'a0', 'b/1', 'b/2', 'b/"\\\n', 'n', 'é', '\ufffd', '😀'];
+const KEY_NAMES = ['a', 'a/', 'a/1', 'a/2', 'a/2/x', 'a0', 'b/1', 'b/2', 'b/"\\\n', 'n', 'é', '\ufffd', '😀'];
 const PREFIXES = ['', 'a', 'a/', 'a/', 'a/2', 'b/', 'b/', 'bulk/', '😀'];
-const BOUNDS = ['a', 'a/', 'a/1\0', 'a0', 'b/', 'b0', 'bulk/', 'bulk0', 'z', '\ufffd', '😁'];
+const RANGE_BOUNDS = ['a', 'a/', 'a/1\0', 'a0', 'b/', 'b0', 'bulk/', 'bulk0', 'z', '\ufffd', '😁'];
 const SHORT_VALUES = ['', 'x', 'y', 'é', '\ufffd', '😀', '"\\\n\0\u2028', '-0', '07', '1.5', ' 1', '1e3'];
 const EXTREME_INTEGERS = [LIMITS.integer, -LIMITS.integer, LIMITS.integer - 1];
 const DATA_URL_HEADER = 'data:application/octet-stream;base64,';
@@ -20,7 +20,7 @@ const MAX_TXN_DEPTH = Math.floor((LIMITS.nesting - 3) / 2);
 
 /** Spreads into an object: the fields with a probability, and otherwise nothing. */
 export function sometimes<const T extends object>(
-  rng: Dice,
+  rng: Rng,
   probability: number,
   fields: () => T,
 ): T | undefined {
@@ -28,7 +28,7 @@ export function sometimes<const T extends object>(
 }
 
 /** Calls one of the functions, each in proportion to its weight. */
-export function weighted<T>(rng: Dice, choices: readonly (readonly [weight: number, make: () => T])[]): T {
+export function weighted<T>(rng: Rng, choices: readonly (readonly [weight: number, make: () => T])[]): T {
   let remaining = rng.next() * choices.reduce((sum, [weight]) => sum + weight, 0);
   for (const [weight, make] of choices) {
     remaining -= weight;
@@ -48,11 +48,11 @@ export function listOf<T>(length: number, make: () => T): T[] {
 export class KeyOperations {
   /** The number of values that may still be large. A request has room for one. */
   largeValues = 0;
-  readonly #rng: Dice;
+  readonly #rng: Rng;
   readonly #model: Model;
   readonly #root: string;
 
-  constructor(rng: Dice, model: Model, root: string) {
+  constructor(rng: Rng, model: Model, root: string) {
     this.#rng = rng;
     this.#model = model;
     this.#root = root;
@@ -60,7 +60,7 @@ export class KeyOperations {
 
   key(): string {
     if (this.#rng.chance(0.01)) return `${this.#root}a/`.padEnd(LIMITS.key, 'k');
-    return this.#root + this.#rng.pick(NAMES);
+    return this.#root + this.#rng.pick(KEY_NAMES);
   }
 
   prefix(): string {
@@ -70,7 +70,7 @@ export class KeyOperations {
   /** Mostly a recent revision. It may lie in the future. */
   revision(): number {
     const rng = this.#rng;
-    return rng.chance(0.05) ? 0 : Math.max(0, this.#model.rev + 1 - rng.around(rng.pick([2, 30])));
+    return rng.chance(0.05) ? 0 : Math.max(0, this.#model.rev + 1 - rng.exponential(rng.pick([2, 30])));
   }
 
   /** Mostly a lease that exists. */
@@ -179,8 +179,13 @@ export class KeyOperations {
     const rng = this.#rng;
     const lease = sometimes(rng, 0.5, () => ({ lease: this.lease() }));
     const first = rng.below(BULK_KEYS);
-    const sets = Array.from({ length: LIMITS.operations }, (_, at): KeyOp => {
-      return { op: 'set', key: `${this.#root}bulk/${(first + at) % BULK_KEYS}`, value: `${at}`, ...lease };
+    const sets = Array.from({ length: LIMITS.operations }, (_, index): KeyOp => {
+      return {
+        op: 'set',
+        key: `${this.#root}bulk/${(first + index) % BULK_KEYS}`,
+        value: `${index}`,
+        ...lease,
+      };
     });
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     return { op: 'txn', if: listOf(LIMITS.conditions, () => this.#txnCondition()), then: sets, else: sets };
@@ -192,7 +197,7 @@ export class KeyOperations {
     const key = `${this.#root}heavy/`;
     const bounds = { key, to: `${this.#root}heavy0` };
     const sets = (count: number, value: string): KeyOp[] =>
-      Array.from({ length: count }, (_, at) => ({ op: 'set', key: `${key}${at}`, value }));
+      Array.from({ length: count }, (_, index) => ({ op: 'set', key: `${key}${index}`, value }));
     const repeat = (limit: number, op: KeyOp): KeyOp[] => listOf(limit + rng.below(2), () => op);
     const large = 'x'.repeat(800_000);
     const ops = weighted<KeyOp[]>(rng, [
@@ -215,11 +220,11 @@ export class KeyOperations {
   }
 
   /** Repeats `make` until the feature level allows its result. `asCommand` embeds the result in a command. */
-  allowed<T>(make: () => T, asCommand: (part: T) => unknown = part => part): T {
+  retryUntilSupported<T>(make: () => T, asCommand: (part: T) => unknown = part => part): T {
     const { largeValues } = this;
     for (;;) {
       const part = make();
-      if (levelOf(asCommand(part)) <= this.#model.level) return part;
+      if (requiredFeatureLevel(asCommand(part)) <= this.#model.level) return part;
       this.largeValues = largeValues;
     }
   }
@@ -235,15 +240,15 @@ export class KeyOperations {
         [3, () => this.range()],
         [depth < 3 ? 2 : 0, () => this.txn(depth + 1)],
       ]);
-    return this.allowed(make, op => ({ op: 'txn', else: [op] }));
+    return this.retryUntilSupported(make, op => ({ op: 'txn', else: [op] }));
   }
 
   #bounds(): { readonly key: string; readonly to: string } {
     const rng = this.#rng;
     // A few ranges end before they start.
-    const start = rng.below(BOUNDS.length - 2);
-    const end = rng.chance(0.1) ? rng.pick(BOUNDS) : rng.pick(BOUNDS.slice(start + 1));
-    return { key: this.#root + BOUNDS[start], to: rng.chance(0.15) ? '' : this.#root + end };
+    const start = rng.below(RANGE_BOUNDS.length - 2);
+    const end = rng.chance(0.1) ? rng.pick(RANGE_BOUNDS) : rng.pick(RANGE_BOUNDS.slice(start + 1));
+    return { key: this.#root + RANGE_BOUNDS[start], to: rng.chance(0.15) ? '' : this.#root + end };
   }
 
   #writeOptions(ownKey: string | undefined): { readonly if?: readonly Condition[]; readonly prev?: boolean } {
@@ -264,7 +269,7 @@ export class KeyOperations {
       const keys = this.#rng.chance(0.3) ? this.#bounds() : { key: this.key() };
       return { ...keys, ...this.#tests(this.#model.keys.select(keys)[0]?.key ?? keys.key) };
     };
-    return this.allowed(make, condition => ({ op: 'txn', if: [condition] }));
+    return this.retryUntilSupported(make, condition => ({ op: 'txn', if: [condition] }));
   }
 
   /** The tests of a condition, with operands at or next to those of the key. */

@@ -1,7 +1,12 @@
-import { type Command, LEVEL, levelOf, loginField } from '../../src/state/command-levels.ts';
+import {
+  type Command,
+  loginField,
+  MAX_FEATURE_LEVEL,
+  requiredFeatureLevel,
+} from '../../src/state/command-levels.ts';
 import { needsTime } from '../../src/state/commands.ts';
-import type { ChangeRequest } from '../../src/wire/ops.ts';
-import type { Dice } from '../core/dice.ts';
+import type { WriteRequest } from '../../src/wire/ops.ts';
+import type { Rng } from '../core/rng.ts';
 import type { Login } from '../model/accounts.ts';
 import type { Model } from '../model.ts';
 import { listOf, sometimes, weighted } from './key-operations.ts';
@@ -21,17 +26,17 @@ const MAX_RETRYABLE_WRITES = 16;
  */
 export class LogGenerator {
   readonly requests: RequestGenerator;
-  readonly #rng: Dice;
+  readonly #rng: Rng;
   readonly #model: Model;
   readonly #level: number;
-  readonly #retryable: { readonly write: ChangeRequest; readonly login: Login }[] = [];
+  readonly #retryable: { readonly write: WriteRequest; readonly login: Login }[] = [];
   readonly #lastSeq = new Map<number, number>();
 
-  constructor(rng: Dice, model: Model, options: LogOptions) {
+  constructor(rng: Rng, model: Model, options: LogOptions) {
     this.requests = new RequestGenerator(rng, model, options);
     this.#rng = rng;
     this.#model = model;
-    this.#level = Math.min(options.level, LEVEL);
+    this.#level = Math.min(options.level, MAX_FEATURE_LEVEL);
   }
 
   next(): Command {
@@ -45,7 +50,7 @@ export class LogGenerator {
       [8, () => this.#timeEntry()],
       [0.5, () => this.#rejectedLogins()],
     ]);
-    return levelOf(command) <= level ? command : this.next();
+    return requiredFeatureLevel(command) <= level ? command : this.next();
   }
 
   #write(): Command {
@@ -54,9 +59,12 @@ export class LogGenerator {
     const login = this.requests.login(write);
     if (rng.chance(0.6)) return this.#asCommand(write, login);
     const user = this.#model.accounts.userOf(login)?.id;
-    const own = [...this.#model.sessions].filter(([, { owner }]) => owner === user || rng.chance(0.1));
-    if (own.length === 0 && rng.chance(0.9)) return this.#asCommand({ op: 'session', ttl: 10 }, login);
-    const session = own.length === 0 ? rng.between(1, 20) : rng.pick(own)[0];
+    const usableSessions = [...this.#model.sessions].filter(
+      ([, { owner }]) => owner === user || rng.chance(0.1),
+    );
+    if (usableSessions.length === 0 && rng.chance(0.9))
+      return this.#asCommand({ op: 'session', ttl: 10 }, login);
+    const session = usableSessions.length === 0 ? rng.between(1, 20) : rng.pick(usableSessions)[0];
     // Some numbers are skipped and arrive late, and some are used twice.
     const last = this.#lastSeq.get(session) ?? 0;
     const seq = Math.max(1, last + rng.pick([1, 1, 1, 1, 1, 1, 3, 0, -1]));
@@ -64,10 +72,10 @@ export class LogGenerator {
     const answered = sometimes(rng, seq > 1 ? 0.2 : 0, () => ({
       answered: Math.max(1, seq - rng.between(1, 4)),
     }));
-    const once = { ...write, session, seq, ...answered };
-    this.#retryable.push({ write: once, login });
+    const sessionWrite = { ...write, session, seq, ...answered };
+    this.#retryable.push({ write: sessionWrite, login });
     if (this.#retryable.length > MAX_RETRYABLE_WRITES) this.#retryable.shift();
-    return this.#asCommand(once, login);
+    return this.#asCommand(sessionWrite, login);
   }
 
   #retry(): Command {
@@ -75,7 +83,7 @@ export class LogGenerator {
     return this.#asCommand(write, this.#rng.chance(0.8) ? login : this.requests.login(write));
   }
 
-  #asCommand(write: ChangeRequest, login: Login): Command {
+  #asCommand(write: WriteRequest, login: Login): Command {
     const rng = this.#rng;
     const { accounts } = this.#model;
     return {
@@ -97,7 +105,7 @@ export class LogGenerator {
     return {
       op: 'time',
       ...this.#timestamp(),
-      at: isAtDeadline ? rng.pick(deadlines) - rng.below(2) : time + rng.around(400),
+      at: isAtDeadline ? rng.pick(deadlines) - rng.below(2) : time + rng.exponential(400),
       ...sometimes(rng, 0.4, () => ({ most: rng.pick([1, 2, 3, 512]) })),
     };
   }

@@ -1,7 +1,7 @@
 import type { RoleLimits } from '../../src/wire/fields.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
-import type { ChangeRequest, RequestOf } from '../../src/wire/ops.ts';
-import type { Dice } from '../core/dice.ts';
+import type { RequestOf, WriteRequest } from '../../src/wire/ops.ts';
+import type { Rng } from '../core/rng.ts';
 import type { Login } from '../model/accounts.ts';
 import type { KeyRead } from '../model/reads.ts';
 import type { Model, ModelRead } from '../model.ts';
@@ -28,12 +28,12 @@ const MAX_BATCHED_RENEWALS = 1_000;
 
 /** Generates valid requests of every kind that the feature level of the model allows. */
 export class RequestGenerator {
-  readonly #rng: Dice;
+  readonly #rng: Rng;
   readonly #model: Model;
   readonly #options: GeneratorOptions;
   readonly #keys: KeyOperations;
 
-  constructor(rng: Dice, model: Model, options: GeneratorOptions) {
+  constructor(rng: Rng, model: Model, options: GeneratorOptions) {
     this.#rng = rng;
     this.#model = model;
     this.#options = options;
@@ -41,16 +41,16 @@ export class RequestGenerator {
   }
 
   /** Any write, without the fields of a session. */
-  write(): ChangeRequest {
+  write(): WriteRequest {
     const rng = this.#rng;
     const keys = this.#keys;
     const { largeShare = 0, bulkShare = 0, heavyShare = 0 } = this.#options;
     if (rng.chance(largeShare)) return this.largeWrite(0.2);
     if (heavyShare > 0 && rng.chance(heavyShare))
-      return keys.allowed(() => (rng.chance(0.9) ? keys.heaviestTxn() : keys.set()));
-    if (rng.chance(bulkShare)) return keys.allowed(() => keys.widestTxn());
-    return keys.allowed(() =>
-      weighted<ChangeRequest>(rng, [
+      return keys.retryUntilSupported(() => (rng.chance(0.9) ? keys.heaviestTxn() : keys.set()));
+    if (rng.chance(bulkShare)) return keys.retryUntilSupported(() => keys.widestTxn());
+    return keys.retryUntilSupported(() =>
+      weighted<WriteRequest>(rng, [
         [24, () => keys.set()],
         [6, () => keys.add()],
         [6, () => keys.remove()],
@@ -69,16 +69,17 @@ export class RequestGenerator {
   }
 
   /** A write with a string of up to 1 MB. With probability `conditionShare` the string is in a condition of a `set`. */
-  largeWrite(conditionShare: number): ChangeRequest {
+  largeWrite(conditionShare: number): WriteRequest {
     const rng = this.#rng;
     const keys = this.#keys;
-    const make = (): ChangeRequest => {
+    const make = (): WriteRequest => {
       keys.largeValues = 1;
       if (rng.chance(conditionShare)) return keys.compareAndSet();
       return rng.chance(0.7) ? keys.set() : keys.txn();
     };
-    let write = keys.allowed(make);
-    while (Buffer.byteLength(JSON.stringify(write)) > LIMITS.line - 1_000) write = keys.allowed(make);
+    let write = keys.retryUntilSupported(make);
+    while (Buffer.byteLength(JSON.stringify(write)) > LIMITS.line - 1_000)
+      write = keys.retryUntilSupported(make);
     keys.largeValues = 0;
     return write;
   }
@@ -114,7 +115,7 @@ export class RequestGenerator {
   }
 
   /** The login for a request: mostly that of a user with fewer rights than the owner, and sometimes one that has ended. */
-  login(request: ChangeRequest | ModelRead): Login {
+  login(request: WriteRequest | ModelRead): Login {
     const rng = this.#rng;
     const users = [...this.#model.accounts.users.values()];
     const needsAdmin = /user|role|access|compact/.test(request.op);
@@ -128,16 +129,16 @@ export class RequestGenerator {
     return { lease: this.#rng.chance(0.2) ? this.#keys.lease() : this.#keys.newLease() };
   }
 
-  #batchedRenewal(): ChangeRequest {
+  #batchedRenewal(): WriteRequest {
     const count = this.#rng.chance(0.02) ? MAX_BATCHED_RENEWALS : this.#rng.between(0, 4);
     return { op: 'renew', leases: listOf(count, () => this.#keys.lease()) };
   }
 
-  #accountChange(): ChangeRequest {
+  #accountChange(): WriteRequest {
     const rng = this.#rng;
     const { isOn, users, roles } = this.#model.accounts;
     const hasAdmin = users.get(ADMIN)?.all === true;
-    return weighted<ChangeRequest>(rng, [
+    return weighted<WriteRequest>(rng, [
       [
         hasAdmin ? 0 : 8,
         () => ({ op: 'set-user', user: ADMIN, all: true, ...sometimes(rng, 0.8, () => this.#hash()) }),
@@ -153,10 +154,11 @@ export class RequestGenerator {
     ]);
   }
 
-  #setUser(): ChangeRequest {
+  #setUser(): WriteRequest {
     const rng = this.#rng;
-    const known = [...this.#model.accounts.roles.keys()];
-    const roles = (): string[] => rng.shuffled(rng.chance(0.9) ? known : ROLES).slice(0, rng.between(1, 3));
+    const existingRoles = [...this.#model.accounts.roles.keys()];
+    const roles = (): string[] =>
+      rng.shuffled(rng.chance(0.9) ? existingRoles : ROLES).slice(0, rng.between(1, 3));
     return {
       op: 'set-user',
       user: rng.chance(0.05) ? ADMIN : rng.pick(USERS),
@@ -167,11 +169,11 @@ export class RequestGenerator {
     };
   }
 
-  #setRole(): ChangeRequest {
+  #setRole(): WriteRequest {
     const rng = this.#rng;
     const prefix = (): string => (rng.chance(0.5) ? rng.pick(['', this.#options.root]) : this.#keys.prefix());
     const prefixes = (): string[] => listOf(rng.chance(0.02) ? LIMITS.conditions : rng.between(0, 3), prefix);
-    const rights = () => ({
+    const permissions = () => ({
       ...sometimes(rng, 0.6, () => ({ read: prefixes() })),
       ...sometimes(rng, 0.9, () => ({ write: prefixes() })),
       ...sometimes(rng, 0.15, () => ({ cluster: rng.chance(0.7) })),
@@ -181,7 +183,7 @@ export class RequestGenerator {
     return {
       op: 'set-role',
       role: rng.pick(ROLES),
-      ...sometimes(rng, 0.75, rights),
+      ...sometimes(rng, 0.75, permissions),
       ...sometimes(rng, 0.6, () => ({ limits: this.#limits() })),
       ...sometimes(rng, 0.2, () => ({ seen: this.#keys.revision() })),
     };

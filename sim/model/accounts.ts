@@ -1,11 +1,11 @@
 import type { RoleLimits } from '../../src/wire/fields.ts';
 import type { KeyOp } from '../../src/wire/key-ops.ts';
-import type { ChangeRequest, ReadRequest, RequestOf } from '../../src/wire/ops.ts';
+import type { ReadRequest, RequestOf, WriteRequest } from '../../src/wire/ops.ts';
 import { compareStrings, type Selector } from './keys.ts';
 import { Rejection } from './replies.ts';
 
 export type AccountChange = Extract<
-  ChangeRequest,
+  WriteRequest,
   { op: 'set-user' | 'remove-user' | 'set-role' | 'remove-role' | 'access' }
 >;
 
@@ -32,7 +32,7 @@ interface ModelRole {
 
 /** The login of the owner of the data directory, who has all rights and is no user. */
 const OWNER_LOGIN = 0;
-const NO_RIGHTS: ModelRole = { read: [], write: [], cluster: false, all: false };
+const NO_PERMISSIONS: ModelRole = { read: [], write: [], cluster: false, all: false };
 
 /** Users, roles, and what they allow. */
 export class Accounts {
@@ -78,11 +78,11 @@ export class Accounts {
   }
 
   /** Rejects a request with UNAUTHENTICATED or DENIED, unless its login has every right that it needs. */
-  authorize(login: Login, request: ChangeRequest | ReadRequest | KeyOp): void {
+  authorize(login: Login, request: WriteRequest | ReadRequest | KeyOp): void {
     if (this.#isUnrestricted(login)) return;
     const user = this.userOf(login);
     if (user === undefined) throw new Rejection('UNAUTHENTICATED');
-    const roles = user.roles.map(name => this.roles.get(name) ?? NO_RIGHTS);
+    const roles = user.roles.map(name => this.roles.get(name) ?? NO_PERMISSIONS);
     const demand = (right: string, isGranted: boolean): void => {
       if (!isGranted) throw new Rejection('DENIED', { user: user.name, right });
     };
@@ -170,15 +170,15 @@ export class Accounts {
   }
 
   #setRole({ role, read = [], write = [], cluster, backup, all, limits }: RequestOf<'set-role'>): void {
-    const { limits: oldLimits, ...oldRights } = this.roles.get(role) ?? NO_RIGHTS;
-    const namesRights = read.length > 0 || write.length > 0 || (cluster ?? backup ?? all) !== undefined;
-    const rights =
-      limits !== undefined && !namesRights
-        ? oldRights
+    const { limits: oldLimits, ...oldPermissions } = this.roles.get(role) ?? NO_PERMISSIONS;
+    const setsPermissions = read.length > 0 || write.length > 0 || (cluster ?? backup ?? all) !== undefined;
+    const permissions =
+      limits !== undefined && !setsPermissions
+        ? oldPermissions
         : { read, write, cluster: cluster === true, all: all === true, ...(backup && { backup }) };
     const remaining = Object.entries({ ...oldLimits, ...limits }).filter(([, limit]) => limit !== 0);
     this.roles.set(role, {
-      ...rights,
+      ...permissions,
       ...(remaining.length > 0 && { limits: Object.fromEntries(remaining) }),
     });
   }

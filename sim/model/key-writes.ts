@@ -1,5 +1,5 @@
 import type { LeaseId } from '../../src/wire/fields.ts';
-import type { Branches, KeyOp, SingleOp } from '../../src/wire/key-ops.ts';
+import type { KeyOp, SingleOp, TxnBranches } from '../../src/wire/key-ops.ts';
 import { checkConditions, holdsForAll } from './conditions.ts';
 import type { KeyState, VersionedKeys } from './keys.ts';
 import { filtered, firstPage, itemBytes, MAX_PAYLOAD_BYTES, readKeys } from './reads.ts';
@@ -115,7 +115,7 @@ function remove({ keys }: WriteContext, op: OpOf<'remove'>, maxBytes: number): F
   return { removed: entries.length, ...(op.prev && entries.length > 0 && { entries }) };
 }
 
-function plan(context: WriteContext, txn: Branches): Plan {
+function plan(context: WriteContext, txn: TxnBranches): Plan {
   const succeeded = (txn.if ?? []).every(condition => holdsForAll(context.keys, condition, context.work));
   const ops = succeeded ? txn.then : (txn.else ?? []);
   return { op: 'plan', succeeded, steps: ops.map(op => (op.op === 'txn' ? plan(context, op) : op)) };

@@ -42,10 +42,11 @@ const CHUNK = 4_096;
 /** Compares by code point. JavaScript's `<` compares UTF-16 units, which puts emoji before U+FFFD. */
 export function compareStrings(a: string, b: string): number {
   if (a === b) return 0;
-  let at = 0;
-  while (at + CHUNK < a.length && a.slice(at, at + CHUNK) === b.slice(at, at + CHUNK)) at += CHUNK;
-  while (a.charCodeAt(at) === b.charCodeAt(at)) at += 1;
-  return (a.codePointAt(at) ?? -1) - (b.codePointAt(at) ?? -1);
+  let index = 0;
+  while (index + CHUNK < a.length && a.slice(index, index + CHUNK) === b.slice(index, index + CHUNK))
+    index += CHUNK;
+  while (a.charCodeAt(index) === b.charCodeAt(index)) index += 1;
+  return (a.codePointAt(index) ?? -1) - (b.codePointAt(index) ?? -1);
 }
 
 /** Every version of every key. Writes belong to the next revision until they are committed or rolled back. */
@@ -82,8 +83,8 @@ export class VersionedKeys {
       return to === undefined ? name === key : to === '' || compareStrings(name, to) < 0;
     };
     const entries: KeyEntry[] = [];
-    for (let at = this.#indexOf(key ?? prefix); ; at += 1) {
-      const name = this.#names[at];
+    for (let index = this.#indexOf(key ?? prefix); ; index += 1) {
+      const name = this.#names[index];
       if (name === undefined || !isSelected(name)) return entries;
       const state = this.get(name, rev);
       if (state.value !== null) entries.push({ key: name, ...state });

@@ -18,9 +18,9 @@ export function itemBytes(item: unknown): number {
 /** The first items that fit into `maxBytes`, and at least one. */
 export function firstPage<T>(items: readonly T[], maxBytes: number, bytesOf: (item: T) => number): T[] {
   let total = 0;
-  const end = items.findIndex((item, at) => {
+  const end = items.findIndex((item, index) => {
     total += bytesOf(item);
-    return at > 0 && total > maxBytes;
+    return index > 0 && total > maxBytes;
   });
   return items.slice(0, end === -1 ? items.length : end);
 }

@@ -1,4 +1,4 @@
-import type { Branches, KeyOp } from '../../src/wire/key-ops.ts';
+import type { KeyOp, TxnBranches } from '../../src/wire/key-ops.ts';
 import type { Selector, VersionedKeys } from './keys.ts';
 import { Rejection } from './replies.ts';
 
@@ -22,7 +22,7 @@ export class WorkBudget {
 }
 
 /** Rejects a transaction whose ranges, in all branches together, hold too many keys before it starts. */
-export function checkRangeSizes(keys: VersionedKeys, txn: Branches): void {
+export function checkRangeSizes(keys: VersionedKeys, txn: TxnBranches): void {
   const ranges = rangesOf({ op: 'txn', ...txn }).filter(({ to }) => to !== undefined);
   if (ranges.length * keys.everWritten <= MAX_KEYS_IN_RANGES) return;
   const count = ranges.reduce((sum, range) => sum + keys.select(range).length, 0);

@@ -1,61 +1,61 @@
-import type { Plant } from './plant.ts';
+import type { Mutant } from './mutant.ts';
 
-const TIME = 'src/replica/cluster-time.js';
+const CLUSTER_TIME_FILE = 'src/replica/cluster-time.js';
 
 /** Bugs in replies, sessions, leases, watches and access control. */
-export const APPLICATION_PLANTS: readonly Plant[] = [
+export const APPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'the answer to one ReadIndex request confirms a later read',
     file: 'src/replica/reads.js',
-    find: 'this.#number += 1;',
+    find: 'this.#lastReadId += 1;',
     replace: '',
     caughtBy: 'a duplicated answer confirms only one read',
   },
   {
     name: 'a repeated ReadIndex request makes the answer to the first one useless',
     file: 'src/replica/reads.js',
-    find: 'if (batch.first === 0)',
+    find: 'if (batch.firstReadId === 0)',
     replace: 'if (batch.index === undefined)',
     caughtBy: 'everything works between nodes that are far apart',
   },
   {
     name: 'a change is allowed by the rights that the user had when it was requested',
     file: 'src/state/commands.js',
-    find: 'access.isOn ? refusalOf(store, command) : undefined',
+    find: 'access.isOn ? authorizeWrite(store, command) : undefined',
     replace: 'undefined',
     caughtBy: 'a removed user changes nothing after the removal',
   },
   {
     name: 'a new leader allows a transfer of leadership before it has applied all rights',
     file: 'src/replica/request-router.js',
-    find: 'store.access.isOn || isOutdated',
+    find: 'store.access.isOn || hasStalePermissions',
     replace: 'store.access.isOn',
     caughtBy: 'a new leader does not use outdated rights',
   },
   {
     name: 'a restarted node answers before it has applied its committed entries',
     file: 'src/node/raft-node.js',
-    find: 'replica.replay();',
+    find: 'replica.applyRecoveredEntries();',
     replace: '',
     caughtBy: 'a restarted node knows all rights that it knew before',
   },
   {
     name: 'a change goes to the new leader while earlier ones are still at the old one',
-    file: 'src/replica/changes.js',
-    find: 'return unanswered === 0 || (held.length === 0',
+    file: 'src/replica/writes.js',
+    find: 'return inFlight === 0 || (held.length === 0',
     replace: 'return true || (held.length === 0',
     caughtBy: 'changes of one connection keep their order when the leader changes',
   },
   {
     name: 'refused changes are sent again in the order in which they were refused',
-    file: 'src/replica/changes.js',
-    find: '.sort((a, b) => a.place - b.place)',
+    file: 'src/replica/writes.js',
+    find: '.sort((a, b) => a.sequence - b.sequence)',
     replace: '',
     caughtBy: 'changes of one connection keep their order when the leader changes',
   },
   {
     name: 'a leader accepts a change that was forwarded to it in an earlier term',
-    file: 'src/replica/changes.js',
+    file: 'src/replica/writes.js',
     find: '(responder.term ?? state.term) === state.term',
     replace: 'true',
     caughtBy: 'a leader accepts no change that was forwarded to it in an earlier term',
@@ -76,14 +76,14 @@ export const APPLICATION_PLANTS: readonly Plant[] = [
   },
   {
     name: 'an unknown outcome is called definite',
-    file: 'src/replica/changes.js',
-    find: 'failed(failure(code, words, { definite: false, leader }))',
-    replace: 'failed(failure(code, words, { definite: true, leader }))',
+    file: 'src/replica/writes.js',
+    find: 'failed(failure(code, message, { definite: false, leader }))',
+    replace: 'failed(failure(code, message, { definite: true, leader }))',
     caughtBy: 'a change that timed out and is committed later did not get a definite error',
   },
   {
     name: 'a change gets the result of the entry that replaced it',
-    file: 'src/replica/changes.js',
+    file: 'src/replica/writes.js',
     find: 'if (proposed.term === term && outcome !== undefined)',
     replace: 'if (outcome !== undefined)',
     caughtBy: 'a change whose entry was replaced is not acknowledged',
@@ -91,21 +91,22 @@ export const APPLICATION_PLANTS: readonly Plant[] = [
   {
     name: 'a repeated change is applied again',
     file: 'src/state/commands.js',
-    find: 'if (known !== undefined) {',
+    find: 'if (retainedResult !== undefined) {',
     replace: 'if (false) {',
     caughtBy: 'a change in a session is applied once, however often it is sent',
   },
   {
     name: 'a session forgets a result that its client has not received',
     file: 'src/state/commands.js',
-    find: 'sessions.forgetThrough(found, answered)',
-    replace: 'sessions.forgetThrough(found, answered && seq - 1)',
+    find: 'sessions.dropResultsThrough(existing, answered)',
+    replace: 'sessions.dropResultsThrough(existing, answered && seq - 1)',
     caughtBy: 'a session forgets only the results that its client has received',
   },
   {
     name: 'a failed transaction is applied in part',
     file: 'src/state/transaction.js',
-    find: 'yield* takeBack(store, last);\n        return rejected;',
+    find: `yield* rollBack(store, lastId);
+        return rejected;`,
     replace: 'if (store.hasChanged)\n            store.commit();\n        return rejected;',
     caughtBy: 'a transaction is applied completely or not at all',
   },
@@ -133,8 +134,8 @@ export const APPLICATION_PLANTS: readonly Plant[] = [
   {
     name: 'a node accepts entries for which it has no memory',
     file: 'src/replica/replica.js',
-    find: '!(hasData(message) && this.#memory.isUsedUp)',
-    replace: 'hasData',
+    find: '!(carriesData(message) && this.#memory.isExhausted)',
+    replace: 'carriesData',
     caughtBy: 'a node without free memory accepts no entries, and keeps running',
   },
   {
@@ -146,15 +147,15 @@ export const APPLICATION_PLANTS: readonly Plant[] = [
   },
   {
     name: "a new leader's time is ahead of the last one's, and leases end early",
-    file: TIME,
-    find: 'this.#offset = at - clock.now();',
-    replace: 'this.#offset = at - clock.now() + 3_000;',
+    file: CLUSTER_TIME_FILE,
+    find: 'this.#offsetMs = clusterTime - clock.now();',
+    replace: 'this.#offsetMs = clusterTime - clock.now() + 3_000;',
     caughtBy: 'a lease ends on time under a new leader',
   },
   {
     name: 'a lease ends by the clock of the new leader',
-    file: TIME,
-    find: 'Math.floor(clock.now() + this.#offset)',
+    file: CLUSTER_TIME_FILE,
+    find: 'Math.floor(clock.now() + this.#offsetMs)',
     replace: 'Math.floor(clock.now())',
     caughtBy: 'a lease ends on time under a new leader',
   },
@@ -168,11 +169,12 @@ export const APPLICATION_PLANTS: readonly Plant[] = [
   {
     name: 'a follower applies entries before they are committed',
     file: 'src/replica/replica.js',
-    find: 'if (ready.committed.length > 0)\n            this.#committed = ready.committed;',
+    find: `if (ready.committed.length > 0)
+            this.#entriesToApply = ready.committed;`,
     replace: `const early = this.#state.role === 'leader' ? [] : ready.entries;
-        const due = [...new Set([...ready.committed, ...early])].filter(({ index }) => index > this.#state.applied);
+        const due = [...new Set([...ready.committed, ...early])].filter(({ index }) => index > this.#state.onApplied);
         if (due.length > 0)
-            this.#committed = due;`,
+            this.#entriesToApply = due;`,
     caughtBy: 'a watch at a follower receives only committed changes',
   },
 ];

@@ -1,9 +1,9 @@
-import type { Plant } from './plant.ts';
+import type { Mutant } from './mutant.ts';
 
-const STATE = 'src/raft/state.js';
+const STATE_FILE = 'src/raft/state.js';
 
 /** Bugs in what is written to the disk, and in what waits for a sync. */
-export const DISK_PLANTS: readonly Plant[] = [
+export const DISK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a vote is forgotten at a restart',
     file: 'src/disk/journal-open.js',
@@ -13,30 +13,30 @@ export const DISK_PLANTS: readonly Plant[] = [
   },
   {
     name: 'replaced entries still count as durable',
-    file: STATE,
-    find: 'this.#durable = Math.min(this.#durable, from - 1);',
+    file: STATE_FILE,
+    find: 'this.#durableIndex = Math.min(this.#durableIndex, from - 1);',
     replace: '',
     caughtBy: 'a new entry in the place of a replaced one is not durable before it is written',
   },
   {
     name: 'a late write of replaced entries covers those that replaced them',
-    file: STATE,
-    find: 'saving.last = Math.min(saving.last, from - 1);',
+    file: STATE_FILE,
+    find: 'batch.last = Math.min(batch.last, from - 1);',
     replace: ';',
     caughtBy: 'a new entry in the place of a replaced one is not durable before it is written',
   },
   {
     name: 'a candidate counts its own vote when an earlier write ends',
-    file: STATE,
-    find: 'this.#voteMark <= this.#storedMark',
+    file: STATE_FILE,
+    find: 'this.#voteMark <= this.#durableMark',
     replace: 'this.#voteMark <= this.#mark',
     caughtBy: "a candidate's own vote counts when it is durable, not when an earlier write is",
   },
   {
     name: 'a candidate counts its own vote before it is written',
-    file: STATE,
-    find: 'this.#voteMark <= this.#storedMark',
-    replace: 'this.#voteMark <= this.#storedMark + 1',
+    file: STATE_FILE,
+    find: 'this.#voteMark <= this.#durableMark',
+    replace: 'this.#voteMark <= this.#durableMark + 1',
     // The vote is written in the same turn, and a scenario cannot let an older write end within it.
     caughtBy: {
       file: 'test/stages/6-election/paper.test.js',
@@ -46,15 +46,17 @@ export const DISK_PLANTS: readonly Plant[] = [
   {
     name: 'answers leave before their mark is durable',
     file: 'src/replica/replica.js',
-    find: 'this.#held[0] !== undefined && this.#held[0].mark <= this.#durable',
-    replace: 'this.#held[0] !== undefined',
+    find: `this.#messagesAwaitingSync[0] !== undefined &&
+            this.#messagesAwaitingSync[0].mark <= this.#durableMark`,
+    replace: 'this.#messagesAwaitingSync[0] !== undefined',
     caughtBy: 'no node votes twice in a term, even after a restart',
   },
   {
     name: 'a sync covers what was written while it ran',
     file: 'src/disk/file-system.js',
-    find: 'this.#durable = size;\n            done',
-    replace: 'this.#durable = this.#size;\n            done',
+    find: `this.#durableBytes = size;
+            done`,
+    replace: 'this.#durableBytes = this.#size;\n            done',
     caughtBy: 'nothing is lost when all nodes lose power, again and again',
   },
   {
@@ -81,14 +83,14 @@ export const DISK_PLANTS: readonly Plant[] = [
   {
     name: 'a vote counts before the name of its file is durable',
     file: 'src/disk/journal.js',
-    find: 'this.#files.fsync(this.#directory, done);',
+    find: 'this.#files.fsync(this.#directoryFd, done);',
     replace: 'done(null);',
     caughtBy: 'no vote is lost in a file that a killed process began',
   },
   {
     name: 'a new segment begins before the last one is durable',
     file: 'src/disk/journal.js',
-    find: 'if (this.#isSyncing || !this.#log.isWhollyDurable)',
+    find: 'if (this.#isSyncing || !this.#log.isFullyDurable)',
     replace: 'if (false)',
     caughtBy: 'nothing is lost when all nodes lose power, again and again',
   },
@@ -102,15 +104,15 @@ export const DISK_PLANTS: readonly Plant[] = [
   {
     name: 'replaced entries come back after a restart',
     file: 'src/disk/recovery.js',
-    find: 'if (at < this.entries.length)',
-    replace: 'if (at < this.entries.length) return undefined; if (false)',
+    find: 'if (position < this.entries.length)',
+    replace: 'if (position < this.entries.length) return undefined; if (false)',
     caughtBy: 'replaced entries do not come back after a restart',
   },
   {
     name: 'a change at a node with a full disk gets no answer until its timeout',
-    file: 'src/replica/changes.js',
-    find: 'if (leads && !this.#context.storage.isFull)',
-    replace: 'if (leads)',
+    file: 'src/replica/writes.js',
+    find: 'if (isLeader && !this.#context.storage.isFull)',
+    replace: 'if (isLeader)',
     caughtBy: 'a node with a full disk loses nothing, acknowledges nothing, and continues when there is room',
   },
 ];

@@ -1,18 +1,18 @@
-import type { Plant } from './plant.ts';
+import type { Mutant } from './mutant.ts';
 
 /** Bugs in the state machine, and in the size of its commands. */
-export const STORE_PLANTS: readonly Plant[] = [
+export const STORE_PLANTS: readonly Mutant[] = [
   {
     name: 'a batched renewal answers OK and renews nothing',
-    file: 'src/state/lease-changes.js',
-    find: 'store.leases.renew(each, time)',
-    replace: 'store.leases.get(each)',
+    file: 'src/state/lease-writes.js',
+    find: 'store.leases.renew(leaseId, time)',
+    replace: 'store.leases.get(leaseId)',
     caughtBy: 'a batched renewal extends each of its leases',
   },
   {
     name: 'an installed snapshot drops quota usage',
     file: 'src/state/store.js',
-    find: 'this.holdings = other.holdings;',
+    find: 'this.quotaUsage = other.quotaUsage;',
     replace: '',
     caughtBy: 'a follower enforces quotas after it installs a snapshot',
   },
@@ -28,7 +28,7 @@ export const STORE_PLANTS: readonly Plant[] = [
   },
   {
     name: 'the size of an entry does not count its conditions',
-    file: 'src/replica/changes.js',
+    file: 'src/replica/writes.js',
     find: 'proposals.push(proposal);',
     replace: 'proposals.push({ ...proposal, size: JSON.stringify({ ...command, if: [] }).length });',
     caughtBy: 'a follower catches up on entries with large conditions',

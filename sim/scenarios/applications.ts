@@ -1,190 +1,211 @@
-import { LEVEL } from '../../src/state/command-levels.ts';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import type { KeyOp } from '../../src/wire/key-ops.ts';
-import type { Asked, Director, Scenario } from '../director.ts';
-import { HASH } from '../leaving-user.ts';
+import { PASSWORD_HASH } from '../revoked-user-client.ts';
+import type { RequestHandle, Scenario, ScenarioDriver } from '../scenario-driver.ts';
 import type { SimNode } from '../sim-node.ts';
-import { goesBeyond, isAppend, lastOf } from './entries.ts';
+import { hasEntriesAfter, isAppend, lastIndexOf } from './entries.ts';
 
 /** Seconds that a lease lives here, and milliseconds that it may outlive them. */
-const TTL = 5;
-const SLACK = 2_000;
+const LEASE_TTL_SECONDS = 5;
+const EXPIRY_SLACK_MS = 2_000;
 
 /** Two changes and a failure in the midst of a transaction: none of it has happened. */
-function wholeTransactions(director: Director): void {
-  const leader = director.node(1);
-  director.start();
-  director.establish(leader);
-  director.done(director.set(leader, '/b', 'there'), 'a change');
-  const asked = director.transact(leader, [
+function atomicTransaction(driver: ScenarioDriver): void {
+  const leader = driver.node(1);
+  driver.start();
+  driver.establishLeader(leader);
+  driver.expectOk(driver.set(leader, '/b', 'there'), 'a change');
+  const handle = driver.transact(leader, [
     { op: 'set', key: '/a', value: 'half' },
     { op: 'set', key: '/b', value: 'never', if: [{ absent: true }] },
   ]);
-  director.refused(asked, 'CONFLICT', 'a transaction that fails in its midst');
-  for (const node of director.nodes) director.done(director.ask(node, { op: 'get', key: '/a' }), 'a read');
-  director.recover();
+  driver.expectRejected(handle, 'CONFLICT', 'a transaction that fails in its midst');
+  for (const node of driver.nodes) driver.expectOk(driver.request(node, { op: 'get', key: '/a' }), 'a read');
+  driver.recover();
 }
 
 /** A change under a session comes three times: its answer was lost, then its leader. */
-function onceUnderSession(director: Director): void {
-  const [leader, other] = [director.node(1), director.node(2)];
-  director.start();
-  director.establish(leader);
-  const session = director.open(leader, 3_600);
+function sessionDeduplicatesRetries(driver: ScenarioDriver): void {
+  const [leader, other] = [driver.node(1), driver.node(2)];
+  driver.start();
+  driver.establishLeader(leader);
+  const session = driver.openSession(leader, 3_600);
   const request = { op: 'set', key: '/a', value: 'once', session, seq: 1 } as const;
-  director.done(director.ask(leader, request), 'a change');
-  director.done(director.set(leader, '/a', 'later'), 'a change of another');
-  director.done(director.ask(other, request), 'the first one again');
-  director.establish(other);
-  director.done(director.ask(other, request), 'and again at the next leader');
-  director.recover();
+  driver.expectOk(driver.request(leader, request), 'a change');
+  driver.expectOk(driver.set(leader, '/a', 'later'), 'a change of another');
+  driver.expectOk(driver.request(other, request), 'the first one again');
+  driver.establishLeader(other);
+  driver.expectOk(driver.request(other, request), 'and again at the next leader');
+  driver.recover();
 }
 
 /** A client says which answers it has. The session forgets those, and still has the one that got lost. */
-function unansweredUnderSession(director: Director): void {
-  const [leader, other] = [director.node(1), director.node(2)];
-  director.start();
-  director.establish(leader);
-  const session = director.open(leader, 3_600);
-  director.until(
-    () => leader.replica?.store.level === LEVEL,
+function sessionKeepsUnackedReplies(driver: ScenarioDriver): void {
+  const [leader, other] = [driver.node(1), driver.node(2)];
+  driver.start();
+  driver.establishLeader(leader);
+  const session = driver.openSession(leader, 3_600);
+  driver.waitUntil(
+    () => leader.replica?.store.level === MAX_FEATURE_LEVEL,
     'the cluster reaches the level that this needs',
   );
-  const change = (seq: number, answered = {}) =>
+  const writeRequest = (seq: number, answered = {}) =>
     ({ op: 'set', key: '/a', value: `${seq}`, session, seq, ...answered }) as const;
-  director.done(director.ask(leader, change(1)), 'a change');
-  director.done(director.ask(leader, change(2)), 'a change whose answer is lost');
-  director.done(director.ask(other, change(3, { answered: 1 })), 'a change with the first answer');
-  director.done(director.ask(other, change(2)), 'the change without an answer again');
-  director.establish(other);
-  director.done(director.ask(leader, change(2)), 'and again under the next leader');
-  director.done(director.ask(other, change(4, { answered: 3 })), 'a change with all answers');
-  director.refused(director.ask(leader, change(2)), 'SESSION_EXPIRED', 'a late copy of an answered change');
-  director.recover();
+  driver.expectOk(driver.request(leader, writeRequest(1)), 'a change');
+  driver.expectOk(driver.request(leader, writeRequest(2)), 'a change whose answer is lost');
+  driver.expectOk(driver.request(other, writeRequest(3, { answered: 1 })), 'a change with the first answer');
+  driver.expectOk(driver.request(other, writeRequest(2)), 'the change without an answer again');
+  driver.establishLeader(other);
+  driver.expectOk(driver.request(leader, writeRequest(2)), 'and again under the next leader');
+  driver.expectOk(driver.request(other, writeRequest(4, { answered: 3 })), 'a change with all answers');
+  driver.expectRejected(
+    driver.request(leader, writeRequest(2)),
+    'SESSION_EXPIRED',
+    'a late copy of an answered change',
+  );
+  driver.recover();
 }
 
 /** A session is used again and again before it is due, and not looked at as often: it lives on, at all nodes. */
-function sessionInUse(director: Director): void {
-  const leader = director.node(1);
-  director.start();
-  director.establish(leader);
-  const session = director.open(leader, 2);
+function sessionInUse(driver: ScenarioDriver): void {
+  const leader = driver.node(1);
+  driver.start();
+  driver.establishLeader(leader);
+  const session = driver.openSession(leader, 2);
   for (let seq = 1; seq <= 12; seq += 1) {
-    director.elapse(1_500);
-    director.done(director.ask(leader, { op: 'set', key: '/a', value: `${seq}`, session, seq }), 'a change');
+    driver.elapse(1_500);
+    driver.expectOk(
+      driver.request(leader, { op: 'set', key: '/a', value: `${seq}`, session, seq }),
+      'a change',
+    );
   }
-  director.elapse(4_000);
-  const late = director.ask(leader, { op: 'set', key: '/a', value: 'late', session, seq: 13 });
-  director.refused(late, 'SESSION_EXPIRED', 'a change under a session that nobody used for long');
-  director.recover();
+  driver.elapse(4_000);
+  const late = driver.request(leader, { op: 'set', key: '/a', value: 'late', session, seq: 13 });
+  driver.expectRejected(late, 'SESSION_EXPIRED', 'a change under a session that nobody used for long');
+  driver.recover();
 }
 
 /** A lease is renewed at a leader, and goes on at the next, whose process has run for much longer. */
-function leaseAcrossLeaders(director: Director): void {
-  const [leader, other] = [director.node(1), director.node(2)];
-  const { world } = director;
-  director.start();
-  director.elapse(20_000);
+function leaseAcrossLeaders(driver: ScenarioDriver): void {
+  const [leader, other] = [driver.node(1), driver.node(2)];
+  const { world } = driver;
+  driver.start();
+  driver.elapse(20_000);
   world.kill(leader);
   world.start(leader);
-  director.establish(leader);
-  const lease = director.grant(leader, TTL);
-  director.done(director.ask(leader, { op: 'set', key: '/l', value: 'held', lease }), 'a key of the lease');
-  director.elapse(1_000);
-  director.done(director.ask(leader, { op: 'renew', lease }), 'its renewal');
-  const renewed = world.seconds;
-  director.establish(other);
-  director.until(() => !hasKey(other, '/l'), 'the lease ends', TTL * 1_000 + SLACK);
-  director.expect(world.seconds - renewed >= TTL, 'no earlier than it may');
-  director.expect(world.seconds - renewed <= TTL + SLACK / 1_000, 'and no later than it must');
-  director.recover();
+  driver.establishLeader(leader);
+  const lease = driver.grantLease(leader, LEASE_TTL_SECONDS);
+  driver.expectOk(
+    driver.request(leader, { op: 'set', key: '/l', value: 'held', lease }),
+    'a key of the lease',
+  );
+  driver.elapse(1_000);
+  driver.expectOk(driver.request(leader, { op: 'renew', lease }), 'its renewal');
+  const renewedAt = world.seconds;
+  driver.establishLeader(other);
+  driver.waitUntil(() => !hasKey(other, '/l'), 'the lease ends', LEASE_TTL_SECONDS * 1_000 + EXPIRY_SLACK_MS);
+  driver.expect(world.seconds - renewedAt >= LEASE_TTL_SECONDS, 'no earlier than it may');
+  driver.expect(
+    world.seconds - renewedAt <= LEASE_TTL_SECONDS + EXPIRY_SLACK_MS / 1_000,
+    'and no later than it must',
+  );
+  driver.recover();
 }
 
 /** A user is removed, and a change of theirs comes into the log behind the removal, before anybody has applied that. */
-function removedUser(director: Director): void {
-  const [leader, follower] = [director.node(1), director.node(2)];
-  director.start();
-  director.establish(leader);
-  director.until(() => leader.replica?.store.level === LEVEL, 'every member knows users');
+function removedUser(driver: ScenarioDriver): void {
+  const [leader, follower] = [driver.node(1), driver.node(2)];
+  driver.start();
+  driver.establishLeader(leader);
+  driver.waitUntil(() => leader.replica?.store.level === MAX_FEATURE_LEVEL, 'every member knows users');
   for (const user of ['root', 'leaver'])
-    director.done(director.ask(leader, { op: 'set-user', user, hash: HASH, all: true }), 'a user');
-  director.done(director.ask(leader, { op: 'access', on: true }), 'access control');
+    driver.expectOk(
+      driver.request(leader, { op: 'set-user', user, hash: PASSWORD_HASH, all: true }),
+      'a user',
+    );
+  driver.expectOk(driver.request(leader, { op: 'access', on: true }), 'access control');
   const { login } = leader.replica?.store.access.user('leaver') ?? {};
-  const write = (node: SimNode, value: string) =>
-    director.change(node, { op: 'set', key: '/a', value }, login);
-  director.done(write(follower, 'before'), 'a change of the user');
-  const answers = director.hold((_from, to, message) => to === leader.id && message.type === 'appended');
-  const removal = director.ask(leader, { op: 'remove-user', user: 'leaver' });
-  director.elapse(10);
-  const late = [write(leader, 'late'), write(follower, 'late')];
-  director.elapse(10);
-  answers.release();
-  director.done(removal, 'the removal');
-  for (const asked of late) director.refused(asked, 'UNAUTHENTICATED', 'a change behind it');
-  director.establish(follower);
-  for (const node of director.nodes)
-    director.refused(write(node, 'later'), 'UNAUTHENTICATED', `a change through ${node.id}`);
-  director.recover();
+  const write = (node: SimNode, value: string) => driver.write(node, { op: 'set', key: '/a', value }, login);
+  driver.expectOk(write(follower, 'before'), 'a change of the user');
+  const heldAcks = driver.holdMessages(
+    (_from, to, message) => to === leader.id && message.type === 'appended',
+  );
+  const removal = driver.request(leader, { op: 'remove-user', user: 'leaver' });
+  driver.elapse(10);
+  const lateWrites = [write(leader, 'late'), write(follower, 'late')];
+  driver.elapse(10);
+  heldAcks.release();
+  driver.expectOk(removal, 'the removal');
+  for (const handle of lateWrites) driver.expectRejected(handle, 'UNAUTHENTICATED', 'a change behind it');
+  driver.establishLeader(follower);
+  for (const node of driver.nodes)
+    driver.expectRejected(write(node, 'later'), 'UNAUTHENTICATED', `a change through ${node.id}`);
+  driver.recover();
 }
 
 /**
  * Users are made and access control is turned on, and the next leader has that in its log, but has not applied it. What it
  * is asked then must not be judged by its old rights.
  */
-function rightsAtNewLeader(director: Director): void {
-  const [leader, next, other] = [director.node(1), director.node(2), director.node(3)];
-  director.start();
-  director.establish(leader);
-  director.until(() => leader.replica?.store.level === LEVEL, 'every member knows users');
-  director.level();
-  const last = lastOf(leader);
-  const answers = director.hold((_from, to, message) => to === leader.id && message.type === 'appended');
-  const changes = [
-    director.ask(leader, { op: 'set-user', user: 'root', hash: HASH, all: true }),
-    director.ask(leader, { op: 'set-user', user: 'guest', hash: HASH }),
-    director.ask(leader, { op: 'access', on: true }),
-  ];
-  director.until(() => lastOf(next) === last + changes.length, 'the next leader has them');
-  director.lose((from, to) => from === leader.id && to === next.id);
-  answers.release();
-  for (const change of changes) director.done(change, 'a user, or access control');
-  const logins = ['root', 'guest'].map(user => leader.replica?.store.access.user(user)?.login);
-  const late = director.hold((_from, to, message) => to === next.id && message.type === 'appended');
-  director.elect(next);
-  director.expect(
-    next.replica?.store.access.isOn === false,
-    'the new leader does not know of access control',
+function permissionsAtNewLeader(driver: ScenarioDriver): void {
+  const [leader, next, other] = [driver.node(1), driver.node(2), driver.node(3)];
+  driver.start();
+  driver.establishLeader(leader);
+  driver.waitUntil(() => leader.replica?.store.level === MAX_FEATURE_LEVEL, 'every member knows users');
+  driver.waitForConvergence();
+  const last = lastIndexOf(leader);
+  const heldAcks = driver.holdMessages(
+    (_from, to, message) => to === leader.id && message.type === 'appended',
   );
+  const writes = [
+    driver.request(leader, { op: 'set-user', user: 'root', hash: PASSWORD_HASH, all: true }),
+    driver.request(leader, { op: 'set-user', user: 'guest', hash: PASSWORD_HASH }),
+    driver.request(leader, { op: 'access', on: true }),
+  ];
+  driver.waitUntil(() => lastIndexOf(next) === last + writes.length, 'the next leader has them');
+  driver.dropMessages((from, to) => from === leader.id && to === next.id);
+  heldAcks.release();
+  for (const writeRequest of writes) driver.expectOk(writeRequest, 'a user, or access control');
+  const logins = ['root', 'guest'].map(user => leader.replica?.store.access.user(user)?.login);
+  const heldNoOpAcks = driver.holdMessages(
+    (_from, to, message) => to === next.id && message.type === 'appended',
+  );
+  driver.elect(next);
+  driver.expect(next.replica?.store.access.isOn === false, 'the new leader does not know of access control');
   const [root, guest] = logins;
-  const transfer = director.ask(next, { op: 'transfer-leader', to: other.id }, guest);
+  const transfer = driver.request(next, { op: 'transfer-leader', to: other.id }, guest);
   const learner = { id: 'n9', address: 'n9:1' };
-  const addition = director.ask(next, { op: 'add-learner', node: learner }, guest);
-  const change = director.change(next, { op: 'set', key: '/a', value: 'mine' }, root);
-  director.elapse(10);
-  late.release();
-  director.refused(transfer, 'DENIED', 'a transfer of leadership');
-  director.refused(addition, 'CHANGE_IN_PROGRESS', 'a new member');
-  director.done(change, 'a change of a user whom the new leader did not know');
-  director.recover();
+  const addition = driver.request(next, { op: 'add-learner', node: learner }, guest);
+  const writeRequest = driver.write(next, { op: 'set', key: '/a', value: 'mine' }, root);
+  driver.elapse(10);
+  heldNoOpAcks.release();
+  driver.expectRejected(transfer, 'DENIED', 'a transfer of leadership');
+  driver.expectRejected(addition, 'CHANGE_IN_PROGRESS', 'a new member');
+  driver.expectOk(writeRequest, 'a change of a user whom the new leader did not know');
+  driver.recover();
 }
 
 /** A node is started again, and asked before anything else happens there. It knows the rights that it knew before. */
-function rightsAfterRestart(director: Director): void {
-  const [leader, follower] = [director.node(1), director.node(2)];
-  director.start();
-  director.establish(leader);
-  director.until(() => leader.replica?.store.level === LEVEL, 'every member knows users');
-  director.done(director.set(leader, '/secret', 'x'), 'a change');
+function permissionsAfterRestart(driver: ScenarioDriver): void {
+  const [leader, follower] = [driver.node(1), driver.node(2)];
+  driver.start();
+  driver.establishLeader(leader);
+  driver.waitUntil(() => leader.replica?.store.level === MAX_FEATURE_LEVEL, 'every member knows users');
+  driver.expectOk(driver.set(leader, '/secret', 'x'), 'a change');
   for (const user of ['root', 'guest'])
-    director.done(director.ask(leader, { op: 'set-user', user, hash: HASH, all: user === 'root' }), 'a user');
-  director.done(director.ask(leader, { op: 'access', on: true }), 'access control');
+    driver.expectOk(
+      driver.request(leader, { op: 'set-user', user, hash: PASSWORD_HASH, all: user === 'root' }),
+      'a user',
+    );
+  driver.expectOk(driver.request(leader, { op: 'access', on: true }), 'access control');
   const { login } = leader.replica?.store.access.user('guest') ?? {};
-  director.level();
-  director.elapse(1_000);
-  director.world.kill(follower);
-  director.world.start(follower);
-  const read = director.ask(follower, { op: 'get', key: '/secret', read: 'stale' }, login);
-  director.refused(read, 'DENIED', 'a read');
-  director.recover();
+  driver.waitForConvergence();
+  driver.elapse(1_000);
+  driver.world.kill(follower);
+  driver.world.start(follower);
+  const read = driver.request(follower, { op: 'get', key: '/secret', read: 'stale' }, login);
+  driver.expectRejected(read, 'DENIED', 'a read');
+  driver.recover();
 }
 
 function hasKey({ replica }: SimNode, key: string): boolean {
@@ -192,82 +213,85 @@ function hasKey({ replica }: SimNode, key: string): boolean {
 }
 
 /** Somebody watches at a leader that dies, and goes on at another when much has happened: nothing is left out. */
-function watchAcrossFailover(director: Director): void {
-  const [leader, other] = [director.node(1), director.node(2)];
-  director.start();
-  director.establish(leader);
-  let at = leader;
-  const watcher = director.watch('/', () => [at]);
+function watchAcrossFailover(driver: ScenarioDriver): void {
+  const [leader, other] = [driver.node(1), driver.node(2)];
+  driver.start();
+  driver.establishLeader(leader);
+  let watchedNode = leader;
+  const watcher = driver.watch('/', () => [watchedNode]);
   for (let count = 1; count <= 3; count += 1) {
-    director.done(director.set(leader, '/a', `${count}`), 'a change');
-    director.elapse(300);
+    driver.expectOk(driver.set(leader, '/a', `${count}`), 'a change');
+    driver.elapse(300);
   }
-  director.until(() => watcher.isLevel, 'the watcher is told of all');
-  director.world.kill(leader);
-  director.establish(other);
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher is told of all');
+  driver.world.kill(leader);
+  driver.establishLeader(other);
   for (let count = 4; count <= 6; count += 1)
-    director.done(director.set(other, '/a', `${count}`), 'a change that nobody watches');
-  at = other;
-  director.elapse(1_500);
-  director.done(director.set(other, '/a', '7'), 'a change that is watched again');
-  director.until(() => watcher.isLevel, 'the watcher is told of all that it missed');
-  director.recover();
+    driver.expectOk(driver.set(other, '/a', `${count}`), 'a change that nobody watches');
+  watchedNode = other;
+  driver.elapse(1_500);
+  driver.expectOk(driver.set(other, '/a', '7'), 'a change that is watched again');
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher is told of all that it missed');
+  driver.recover();
 }
 
 /** A follower has a change that nobody has committed: whoever watches there is not told. */
-function watchAtFollower(director: Director): void {
-  const [leader, follower] = [director.node(1), director.node(2)];
-  director.start();
-  director.establish(leader);
-  director.elapse(300);
-  const watcher = director.watch('/', () => [follower]);
-  director.done(director.set(leader, '/a', 'before'), 'a change');
-  director.until(() => watcher.isLevel, 'the watcher is told of it');
-  const index = lastOf(leader);
-  director.lose((_from, to, message) => to !== follower.id && goesBeyond(message, index));
-  director.lose((from, _to, message) => from === follower.id && message.type === 'appended');
-  const waiting = director.set(leader, '/a', 'not committed');
-  director.until(() => follower.durable.last > index, 'the follower has the change');
-  director.elapse(300);
-  director.expect(waiting.outcome === undefined, 'nobody is told that it is done');
-  director.loseNothing();
-  director.done(waiting, 'the change');
-  director.until(() => watcher.isLevel, 'the watcher is told of it now');
-  director.recover();
+function watchAtFollower(driver: ScenarioDriver): void {
+  const [leader, follower] = [driver.node(1), driver.node(2)];
+  driver.start();
+  driver.establishLeader(leader);
+  driver.elapse(300);
+  const watcher = driver.watch('/', () => [follower]);
+  driver.expectOk(driver.set(leader, '/a', 'before'), 'a change');
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher is told of it');
+  const index = lastIndexOf(leader);
+  driver.dropMessages((_from, to, message) => to !== follower.id && hasEntriesAfter(message, index));
+  driver.dropMessages((from, _to, message) => from === follower.id && message.type === 'appended');
+  const waiting = driver.set(leader, '/a', 'not committed');
+  driver.waitUntil(() => follower.durable.last > index, 'the follower has the change');
+  driver.elapse(300);
+  driver.expect(waiting.outcome === undefined, 'nobody is told that it is done');
+  driver.clearFilters();
+  driver.expectOk(waiting, 'the change');
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher is told of it now');
+  driver.recover();
 }
 
 /** A leader answers for a change, and dies before another hears that it is committed: nobody reads what was before. */
-function readAtNewLeader(director: Director): void {
-  const [old, fresh] = [director.node(1), director.node(2)];
-  director.start();
-  director.establish(old);
-  director.done(director.set(old, '/a', 'old'), 'a change');
-  director.elapse(300);
-  const index = lastOf(old) + 1;
-  director.lose(
+function readAtNewLeader(driver: ScenarioDriver): void {
+  const [oldLeader, newLeader] = [driver.node(1), driver.node(2)];
+  driver.start();
+  driver.establishLeader(oldLeader);
+  driver.expectOk(driver.set(oldLeader, '/a', 'old'), 'a change');
+  driver.elapse(300);
+  const index = lastIndexOf(oldLeader) + 1;
+  driver.dropMessages(
     (_from, to, message) =>
-      to === fresh.id && (isAppend(message) || message.type === 'heartbeat') && message.commit >= index,
+      to === newLeader.id && (isAppend(message) || message.type === 'heartbeat') && message.commit >= index,
   );
-  director.done(director.set(old, '/a', 'new'), 'a change that a follower does not know to be committed');
-  director.until(() => fresh.durable.last >= index, 'the follower has it');
-  director.world.kill(old);
-  director.elapse(20);
-  director.loseNothing();
-  director.lose((from, _to, message) => from === fresh.id && isAppend(message));
-  director.elect(fresh);
-  const read = director.ask(fresh, { op: 'get', key: '/a' });
-  director.elapse(300);
-  director.expect(read.outcome === undefined, 'a read waits for the no-op');
-  director.loseNothing();
-  director.done(read, 'the read');
-  director.recover();
+  driver.expectOk(
+    driver.set(oldLeader, '/a', 'new'),
+    'a change that a follower does not know to be committed',
+  );
+  driver.waitUntil(() => newLeader.durable.last >= index, 'the follower has it');
+  driver.world.kill(oldLeader);
+  driver.elapse(20);
+  driver.clearFilters();
+  driver.dropMessages((from, _to, message) => from === newLeader.id && isAppend(message));
+  driver.elect(newLeader);
+  const read = driver.request(newLeader, { op: 'get', key: '/a' });
+  driver.elapse(300);
+  driver.expect(read.outcome === undefined, 'a read waits for the no-op');
+  driver.clearFilters();
+  driver.expectOk(read, 'the read');
+  driver.recover();
 }
 
 /** Creates 8,960 keys below `/big/`. A node needs several turns to remove them. */
-function createMany(director: Director, leader: SimNode): void {
-  const lease = director.grant(leader, 3_600);
+function createManyKeys(driver: ScenarioDriver, leader: SimNode): void {
+  const lease = driver.grantLease(leader, 3_600);
   const txns = Array.from({ length: 70 }, (_, txn) =>
-    director.transact(
+    driver.transact(
       leader,
       Array.from(
         { length: 128 },
@@ -275,126 +299,126 @@ function createMany(director: Director, leader: SimNode): void {
       ),
     ),
   );
-  for (const txn of txns) director.done(txn, 'a transaction');
+  for (const txn of txns) driver.expectOk(txn, 'a transaction');
 }
 
 /** Nine thousand keys go in one step, while somebody watches and somebody reads: the nodes need several turns for it. */
-function massRemoval(director: Director): void {
-  const [leader, follower, third] = [director.node(1), director.node(2), director.node(3)];
-  director.start();
-  director.establish(leader);
-  createMany(director, leader);
-  const watcher = director.watch('/', () => [follower]);
-  director.elapse(300);
+function massRemoval(driver: ScenarioDriver): void {
+  const [leader, follower, third] = [driver.node(1), driver.node(2), driver.node(3)];
+  driver.start();
+  driver.establishLeader(leader);
+  createManyKeys(driver, leader);
+  const watcher = driver.watch('/', () => [follower]);
+  driver.elapse(300);
   const { term } = leader.raft?.state ?? {};
-  const removal = director.change(leader, { op: 'remove', prefix: '/big/' });
-  const later = director.set(leader, '/after', 'x');
+  const removal = driver.write(leader, { op: 'remove', prefix: '/big/' });
+  const later = driver.set(leader, '/after', 'x');
   const sizes = new Set<number>();
-  let snapshot: Asked | undefined;
-  director.until(() => {
-    for (const { replica } of director.nodes) sizes.add(replica?.store.size ?? 0);
-    director.ask(follower, { op: 'get', key: '/big/0/0', read: 'stale' });
-    if (third.raft?.state.isApplying) snapshot ??= director.ask(third, { op: 'snapshot' });
+  let snapshot: RequestHandle | undefined;
+  driver.waitUntil(() => {
+    for (const { replica } of driver.nodes) sizes.add(replica?.store.size ?? 0);
+    driver.request(follower, { op: 'get', key: '/big/0/0', read: 'stale' });
+    if (third.raft?.state.isApplying) snapshot ??= driver.request(third, { op: 'snapshot' });
     return removal.outcome !== undefined && snapshot !== undefined;
   }, 'the removal is answered, and takes a follower several turns');
-  director.expect(
+  driver.expect(
     [...sizes].every(size => size === 8_960 || size <= 1),
     'nobody sees a part of it',
   );
-  director.done(later, 'a change behind it');
-  director.until(() => watcher.isLevel, 'the watcher is told of both');
-  director.expect(leader.raft?.state.term === term, 'the leader still leads');
+  driver.expectOk(later, 'a change behind it');
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher is told of both');
+  driver.expect(leader.raft?.state.term === term, 'the leader still leads');
   // A node begins again with the snapshot that it was asked for while it removed them.
-  if (snapshot !== undefined) director.done(snapshot, 'a snapshot');
-  director.world.kill(third);
-  director.recover();
+  if (snapshot !== undefined) driver.expectOk(snapshot, 'a snapshot');
+  driver.world.kill(third);
+  driver.recover();
 }
 
 /** A node is busy with the removal of many keys when it has received a newer snapshot. The rest of that work is dropped. */
-function snapshotDuringRemoval(director: Director): void {
-  const [leader, node] = [director.node(1), director.node(3)];
-  director.start();
-  director.establish(leader);
-  createMany(director, leader);
-  director.level();
-  const appends = director.hold((_from, to, message) => to === node.id && isAppend(message));
-  const answers = director.hold(from => from === node.id);
+function snapshotDuringRemoval(driver: ScenarioDriver): void {
+  const [leader, node] = [driver.node(1), driver.node(3)];
+  driver.start();
+  driver.establishLeader(leader);
+  createManyKeys(driver, leader);
+  driver.waitForConvergence();
+  const appends = driver.holdMessages((_from, to, message) => to === node.id && isAppend(message));
+  const heldAcks = driver.holdMessages(from => from === node.id);
   node.disk.stalls = path => path.includes('/snapshots');
-  director.done(director.change(leader, { op: 'remove', prefix: '/big/' }), 'the removal');
-  const removal = lastOf(leader);
-  for (const value of ['1', '2', '3']) director.done(director.set(leader, '/after', value), 'a change');
-  director.elapse(3_000);
-  director.done(director.ask(leader, { op: 'snapshot' }), 'a snapshot');
-  answers.release();
-  director.elapse(1_000); // the node gets all of the snapshot, and its disk is slow to store it
+  driver.expectOk(driver.write(leader, { op: 'remove', prefix: '/big/' }), 'the removal');
+  const removal = lastIndexOf(leader);
+  for (const value of ['1', '2', '3']) driver.expectOk(driver.set(leader, '/after', value), 'a change');
+  driver.elapse(3_000);
+  driver.expectOk(driver.request(leader, { op: 'snapshot' }), 'a snapshot');
+  heldAcks.release();
+  driver.elapse(1_000); // the node gets all of the snapshot, and its disk is slow to store it
   const { state } = node.raft ?? {};
-  for (let count = 1; count <= appends.count() && state?.commit !== removal; count += 1)
-    appends.repeat(count);
-  director.until(() => state?.isApplying === true, 'the node begins with the removal');
-  node.disk.latency = 1;
+  for (let count = 1; count <= appends.count() && state?.commitIndex !== removal; count += 1)
+    appends.deliverCopies(count);
+  driver.waitUntil(() => state?.isApplying === true, 'the node begins with the removal');
+  node.disk.syncLatencyUs = 1;
   node.disk.unstall();
-  director.until(() => (state?.snapshot.index ?? 0) > removal, 'the snapshot is installed');
-  director.recover();
+  driver.waitUntil(() => (state?.snapshot.index ?? 0) > removal, 'the snapshot is installed');
+  driver.recover();
 }
 
 /** The memory of nodes is full: as long as too few others could go on, only what removes keys is done. */
-function fullMemory(director: Director): void {
-  const [leader, one, two] = [director.node(1), director.node(2), director.node(3)];
-  director.start();
-  director.establish(leader);
-  director.done(director.set(leader, '/a', 'there'), 'a change');
+function fullMemory(driver: ScenarioDriver): void {
+  const [leader, one, two] = [driver.node(1), driver.node(2), driver.node(3)];
+  driver.start();
+  driver.establishLeader(leader);
+  driver.expectOk(driver.set(leader, '/a', 'there'), 'a change');
   one.memory.isFull = true;
-  director.elapse(500);
-  director.done(director.set(one, '/b', 'there'), 'a change while one of three is full');
+  driver.elapse(500);
+  driver.expectOk(driver.set(one, '/b', 'there'), 'a change while one of three is full');
   two.memory.isFull = true;
-  director.elapse(500);
-  const refused = [
-    director.set(one, '/c', 'never'),
-    director.transact(leader, [{ op: 'set', key: '/c', value: 'never' }]),
-    director.ask(leader, { op: 'grant', ttl: 10 }),
+  driver.elapse(500);
+  const rejected = [
+    driver.set(one, '/c', 'never'),
+    driver.transact(leader, [{ op: 'set', key: '/c', value: 'never' }]),
+    driver.request(leader, { op: 'grant', ttl: 10 }),
   ];
-  for (const asked of refused) director.refused(asked, 'NO_SPACE', 'what adds');
-  director.done(director.ask(leader, { op: 'get', key: '/a' }), 'a read');
-  director.done(director.change(two, { op: 'remove', key: '/a' }), 'a removal');
+  for (const handle of rejected) driver.expectRejected(handle, 'NO_SPACE', 'what adds');
+  driver.expectOk(driver.request(leader, { op: 'get', key: '/a' }), 'a read');
+  driver.expectOk(driver.write(two, { op: 'remove', key: '/a' }), 'a removal');
   // The client library opens a session before its first change, whatever that is.
-  const session = director.open(two, 60);
+  const session = driver.openSession(two, 60);
   const removal = { op: 'remove', key: '/b', session, seq: 1 } as const;
-  director.done(director.ask(two, removal), 'a removal under a new session');
+  driver.expectOk(driver.request(two, removal), 'a removal under a new session');
   two.memory.isFull = false;
-  director.elapse(500);
-  director.done(director.set(two, '/c', 'there'), 'a change when there is room again');
-  director.recover();
+  driver.elapse(500);
+  driver.expectOk(driver.set(two, '/c', 'there'), 'a change when there is room again');
+  driver.recover();
 }
 
 /** One node has less memory than the others: it falls behind and stays, and catches up when it has more. */
-function usedUpMemory(director: Director): void {
-  const [leader, , small] = [director.node(1), director.node(2), director.node(3)];
-  director.start();
-  director.establish(leader);
-  director.done(director.set(leader, '/a', 'there'), 'a change');
-  director.elapse(500);
+function exhaustedMemory(driver: ScenarioDriver): void {
+  const [leader, , small] = [driver.node(1), driver.node(2), driver.node(3)];
+  driver.start();
+  driver.establishLeader(leader);
+  driver.expectOk(driver.set(leader, '/a', 'there'), 'a change');
+  driver.elapse(500);
   const before = small.replica?.store.rev;
   Object.assign(small.memory, { isFull: true, isUsedUp: true });
   for (let count = 0; count < 20; count += 1)
-    director.done(director.set(leader, '/b', `${count}`), 'a change');
-  director.elapse(3_000);
-  director.expect(small.replica?.store.rev === before, 'the node takes on nothing more');
-  director.expect(small.replica?.core.state.leader === leader.id, 'the node still follows its leader');
+    driver.expectOk(driver.set(leader, '/b', `${count}`), 'a change');
+  driver.elapse(3_000);
+  driver.expect(small.replica?.store.rev === before, 'the node takes on nothing more');
+  driver.expect(small.replica?.core.state.leader === leader.id, 'the node still follows its leader');
   Object.assign(small.memory, { isFull: false, isUsedUp: false });
-  director.recover();
+  driver.recover();
 }
 
 export const APPLICATION_SCENARIOS: readonly Scenario[] = [
-  { name: 'a transaction is applied completely or not at all', size: 3, play: wholeTransactions },
+  { name: 'a transaction is applied completely or not at all', size: 3, play: atomicTransaction },
   {
     name: 'a change in a session is applied once, however often it is sent',
     size: 3,
-    play: onceUnderSession,
+    play: sessionDeduplicatesRetries,
   },
   {
     name: 'a session forgets only the results that its client has received',
     size: 3,
-    play: unansweredUnderSession,
+    play: sessionKeepsUnackedReplies,
   },
   { name: 'a session that is in use ends at no node', size: 3, play: sessionInUse },
   {
@@ -406,8 +430,8 @@ export const APPLICATION_SCENARIOS: readonly Scenario[] = [
   },
   { name: 'a lease ends on time under a new leader', size: 3, play: leaseAcrossLeaders },
   { name: 'a removed user changes nothing after the removal', size: 3, play: removedUser },
-  { name: 'a new leader does not use outdated rights', size: 3, play: rightsAtNewLeader },
-  { name: 'a restarted node knows all rights that it knew before', size: 3, play: rightsAfterRestart },
+  { name: 'a new leader does not use outdated rights', size: 3, play: permissionsAtNewLeader },
+  { name: 'a restarted node knows all rights that it knew before', size: 3, play: permissionsAfterRestart },
   { name: 'a watch resumes at another node without a gap', size: 3, play: watchAcrossFailover },
   { name: 'a watch at a follower receives only committed changes', size: 3, play: watchAtFollower },
   { name: 'a read at a new leader waits for its no-op', size: 3, play: readAtNewLeader },
@@ -416,6 +440,10 @@ export const APPLICATION_SCENARIOS: readonly Scenario[] = [
     size: 3,
     play: fullMemory,
   },
-  { name: 'a node without free memory accepts no entries, and keeps running', size: 3, play: usedUpMemory },
+  {
+    name: 'a node without free memory accepts no entries, and keeps running',
+    size: 3,
+    play: exhaustedMemory,
+  },
   { name: 'reads and watches see the removal of many keys as one step', size: 3, play: massRemoval },
 ];

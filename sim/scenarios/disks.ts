@@ -1,344 +1,347 @@
 import type { Failure } from '../../src/wire/errors.ts';
-import { type Director, isEstablished, type Scenario } from '../director.ts';
-import { goesBeyond, isLogFile, lastOf } from './entries.ts';
+import { isEstablished, type Scenario, type ScenarioDriver } from '../scenario-driver.ts';
+import { hasEntriesAfter, isLogFile, lastIndexOf } from './entries.ts';
 
 /** The leader's disk hangs: the others are a majority, and work goes on. */
-function hangingDisk(director: Director): void {
-  const leader = director.node(1);
-  director.start();
-  director.establish(leader);
-  director.elapse(300);
+function hangingDisk(driver: ScenarioDriver): void {
+  const leader = driver.node(1);
+  driver.start();
+  driver.establishLeader(leader);
+  driver.elapse(300);
   leader.disk.stalls = () => true;
-  director.done(director.set(director.node(2), '/a', 'on two disks'), 'a change while the disk hangs');
-  director.done(director.ask(director.node(3), { op: 'get', key: '/a' }), 'a read while the disk hangs');
-  director.world.losePower(leader);
-  director.until(
-    () => director.world.leader !== undefined && director.world.leader !== leader,
+  driver.expectOk(driver.set(driver.node(2), '/a', 'on two disks'), 'a change while the disk hangs');
+  driver.expectOk(driver.request(driver.node(3), { op: 'get', key: '/a' }), 'a read while the disk hangs');
+  driver.world.losePower(leader);
+  driver.waitUntil(
+    () => driver.world.leader !== undefined && driver.world.leader !== leader,
     'another leads',
   );
-  director.recover();
+  driver.recover();
 }
 
 /** A full disk: nothing is acknowledged that is not kept, and it goes on when there is room. */
-function fullDisk(director: Director): void {
-  const { world } = director;
-  director.start();
-  director.establish(director.node(1));
-  director.done(director.set(director.node(1), '/a', 'before'), 'a change before the disk is full');
-  for (const node of director.nodes) node.disk.room = 30; // a part of a record: the write is short
-  const stuck = director.set(director.node(1), '/a', 'does not fit');
-  director.until(() => stuck.outcome !== undefined, 'the change that meets it is answered', 3_000);
+function fullDisk(driver: ScenarioDriver): void {
+  const { world } = driver;
+  driver.start();
+  driver.establishLeader(driver.node(1));
+  driver.expectOk(driver.set(driver.node(1), '/a', 'before'), 'a change before the disk is full');
+  for (const node of driver.nodes) node.disk.freeBytes = 30; // a part of a record: the write is short
+  const stuck = driver.set(driver.node(1), '/a', 'does not fit');
+  driver.waitUntil(() => stuck.outcome !== undefined, 'the change that meets it is answered', 3_000);
   const { error } = (stuck.outcome ?? {}) as { error?: Failure };
-  director.expect(error?.code === 'NO_SPACE', `with the cause, not ${error?.code}`);
-  director.expect(error?.definite === false, 'and it may still happen');
-  const refused = director.set(director.node(1), '/a', 'refused');
-  director.until(() => refused.outcome !== undefined, 'a change is refused while the disk is full');
-  const code = refused.outcome?.ok === false ? refused.outcome.error.code : 'no error';
-  director.expect(code === 'NO_SPACE', `a change is refused for want of space, not with ${code}`);
-  const read = director.ask(director.node(1), { op: 'get', key: '/a', read: 'stale' });
-  director.done(read, 'a read while the disk is full');
-  for (const node of director.nodes) node.disk.room = Number.POSITIVE_INFINITY;
-  director.until(() => world.leader?.replica !== undefined, 'somebody leads', 10_000);
-  director.elapse(3_000);
-  const again = director.set(director.node(2), '/a', 'after');
-  director.done(again, 'a change when there is room again');
-  director.recover();
+  driver.expect(error?.code === 'NO_SPACE', `with the cause, not ${error?.code}`);
+  driver.expect(error?.definite === false, 'and it may still happen');
+  const rejected = driver.set(driver.node(1), '/a', 'refused');
+  driver.waitUntil(() => rejected.outcome !== undefined, 'a change is refused while the disk is full');
+  const code = rejected.outcome?.ok === false ? rejected.outcome.error.code : 'no error';
+  driver.expect(code === 'NO_SPACE', `a change is refused for want of space, not with ${code}`);
+  const read = driver.request(driver.node(1), { op: 'get', key: '/a', read: 'stale' });
+  driver.expectOk(read, 'a read while the disk is full');
+  for (const node of driver.nodes) node.disk.freeBytes = Number.POSITIVE_INFINITY;
+  driver.waitUntil(() => world.leader?.replica !== undefined, 'somebody leads', 10_000);
+  driver.elapse(3_000);
+  const again = driver.set(driver.node(2), '/a', 'after');
+  driver.expectOk(again, 'a change when there is room again');
+  driver.recover();
 }
 
 /** The leader's disk is full, and no other: somebody else leads, and work goes on. */
-function fullDiskOfTheLeader(director: Director): void {
-  const { world } = director;
-  const leader = director.node(1);
-  director.start();
-  director.establish(leader);
-  leader.disk.room = 30;
-  const last = director.set(leader, '/a', 'on two disks');
-  director.done(last, 'a change that only the others have room for');
-  director.until(() => world.leader !== undefined && world.leader !== leader, 'another leads', 3_000);
-  director.done(director.set(leader, '/a', 'after'), 'a change sent to the node whose disk is full');
-  director.expect(leader.isRunning, 'the node whose disk is full runs on');
-  leader.disk.room = Number.POSITIVE_INFINITY;
-  director.recover();
+function fullDiskOfTheLeader(driver: ScenarioDriver): void {
+  const { world } = driver;
+  const leader = driver.node(1);
+  driver.start();
+  driver.establishLeader(leader);
+  leader.disk.freeBytes = 30;
+  const last = driver.set(leader, '/a', 'on two disks');
+  driver.expectOk(last, 'a change that only the others have room for');
+  driver.waitUntil(() => world.leader !== undefined && world.leader !== leader, 'another leads', 3_000);
+  driver.expectOk(driver.set(leader, '/a', 'after'), 'a change sent to the node whose disk is full');
+  driver.expect(leader.isRunning, 'the node whose disk is full runs on');
+  leader.disk.freeBytes = Number.POSITIVE_INFINITY;
+  driver.recover();
 }
 
 /** The disk is full when a node is called by those that it has yet to remember: they wait, and it lives on. */
-function fullAtFirstContact(director: Director): void {
-  director.start();
-  for (const node of director.nodes) node.disk.room = 20;
-  director.elapse(2_000);
-  director.expect(
-    director.nodes.every(node => node.isRunning),
+function fullAtFirstContact(driver: ScenarioDriver): void {
+  driver.start();
+  for (const node of driver.nodes) node.disk.freeBytes = 20;
+  driver.elapse(2_000);
+  driver.expect(
+    driver.nodes.every(node => node.isRunning),
     'every node runs on',
   );
-  for (const node of director.nodes) node.disk.room = Number.POSITIVE_INFINITY;
-  director.recover();
+  for (const node of driver.nodes) node.disk.freeBytes = Number.POSITIVE_INFINITY;
+  driver.recover();
 }
 
 /** A sync fails: the process ends, and does not try a second time. */
-function failingSync(director: Director): void {
-  const { world } = director;
-  const [leader, follower] = [director.node(1), director.node(2)];
-  director.start();
-  director.establish(leader);
-  director.elapse(300);
-  let ended = 0;
+function failingSync(driver: ScenarioDriver): void {
+  const { world } = driver;
+  const [leader, follower] = [driver.node(1), driver.node(2)];
+  driver.start();
+  driver.establishLeader(leader);
+  driver.elapse(300);
+  let fatalCount = 0;
   world.onFatal = node => {
-    ended += 1;
+    fatalCount += 1;
     world.losePower(node);
   };
   follower.disk.failsNextSync = true;
-  director.done(director.set(leader, '/a', 'on two disks'), 'a change that one disk fails to keep');
-  director.until(() => ended === 1, 'the process with the failing disk ends');
-  director.elapse(1_000);
-  director.recover();
+  driver.expectOk(driver.set(leader, '/a', 'on two disks'), 'a change that one disk fails to keep');
+  driver.waitUntil(() => fatalCount === 1, 'the process with the failing disk ends');
+  driver.elapse(1_000);
+  driver.recover();
 }
 
 /** The power goes in the first moments of a cluster, again and again, at every moment there is. */
-function firstMoments(director: Director): void {
-  const { world } = director;
+function powerLossAtBootstrap(driver: ScenarioDriver): void {
+  const { world } = driver;
   for (let moment = 0; moment < 120; moment += 1) {
-    director.start();
-    director.elapse(moment % 40 === 0 ? 1_500 : (moment % 40) / 4);
-    for (const node of director.nodes) world.losePower(node);
+    driver.start();
+    driver.elapse(moment % 40 === 0 ? 1_500 : (moment % 40) / 4);
+    for (const node of driver.nodes) world.losePower(node);
   }
-  director.recover();
+  driver.recover();
 }
 
 /** Where the log's file hangs and that of the votes does not, a vote outlives the entry that all begin with. */
-function voteBeforeTheFirstEntry(director: Director): void {
-  const { world } = director;
-  const [candidate, ...voters] = director.nodes;
+function voteBeforeTheFirstEntry(driver: ScenarioDriver): void {
+  const { world } = driver;
+  const [candidate, ...voters] = driver.nodes;
   if (candidate === undefined) return;
   world.start(candidate);
   for (const voter of voters) {
     voter.disk.stalls = path => path.includes('/log/');
-    director.lose((from, _to, message) => from === voter.id && message.type === 'request-vote');
+    driver.dropMessages((from, _to, message) => from === voter.id && message.type === 'request-vote');
     world.start(voter);
   }
-  director.until(
+  driver.waitUntil(
     () => voters.every(voter => voter.durable.voteIn(2) === candidate.id),
     'all have voted',
     20_000,
   );
   for (const voter of voters) world.losePower(voter);
-  director.expect(
+  driver.expect(
     voters.some(voter => voter.durable.last === 0),
     'an entry was lost',
   );
   for (let time = 0; time < 2; time += 1) {
-    director.elapse(100);
+    driver.elapse(100);
     for (const voter of voters) {
       voter.disk.unstall();
       world.kill(voter);
       world.start(voter);
     }
   }
-  director.recover();
+  driver.recover();
 }
 
 /** All power goes at once, in the midst of changes, and comes back: again and again. */
-function blackouts(director: Director): void {
-  const { world } = director;
+function repeatedPowerLoss(driver: ScenarioDriver): void {
+  const { world } = driver;
   for (let round = 0; round < 100; round += 1) {
-    director.start();
+    driver.start();
     // Until the leader has committed its no-op, some changes wait, and are not written yet. That is tried as well.
     const isReady = () => world.leader !== undefined && (round % 2 === 0 || isEstablished(world.leader));
-    director.until(isReady, 'a node leads');
+    driver.waitUntil(isReady, 'a node leads');
     for (let count = 0; count < 5; count += 1) {
-      const node = director.nodes[count % director.nodes.length];
-      if (node !== undefined) director.set(node, `/${count}`, 'x'.repeat(100 * count));
+      const node = driver.nodes[count % driver.nodes.length];
+      if (node !== undefined) driver.set(node, `/${count}`, 'x'.repeat(100 * count));
     }
-    director.elapse(round % 10);
-    for (const node of director.nodes) world.losePower(node);
+    driver.elapse(round % 10);
+    for (const node of driver.nodes) world.losePower(node);
   }
-  director.recover();
+  driver.recover();
 }
 
 /** A leader's entries that nobody got are replaced by those of another, on its disk as well: no restart brings them back. */
-function replacedEntries(director: Director): void {
-  const [old, fresh] = [director.node(1), director.node(2)];
-  director.start();
-  director.establish(old);
-  director.elapse(300);
-  const last = lastOf(old);
-  director.isolate(old);
-  for (let count = 1; count <= 5; count += 1) director.set(old, '/a', `lost ${count}`);
-  director.until(() => old.durable.last === last + 5, 'the old leader writes what nobody gets');
-  director.establish(fresh);
-  director.done(director.set(fresh, '/a', 'kept'), 'a change at the new leader');
-  director.mend();
-  director.level();
-  director.world.kill(old);
-  director.world.start(old);
-  director.recover();
+function replacedEntries(driver: ScenarioDriver): void {
+  const [oldLeader, newLeader] = [driver.node(1), driver.node(2)];
+  driver.start();
+  driver.establishLeader(oldLeader);
+  driver.elapse(300);
+  const last = lastIndexOf(oldLeader);
+  driver.isolate(oldLeader);
+  for (let count = 1; count <= 5; count += 1) driver.set(oldLeader, '/a', `lost ${count}`);
+  driver.waitUntil(() => oldLeader.durable.last === last + 5, 'the old leader writes what nobody gets');
+  driver.establishLeader(newLeader);
+  driver.expectOk(driver.set(newLeader, '/a', 'kept'), 'a change at the new leader');
+  driver.healNetwork();
+  driver.waitForConvergence();
+  driver.world.kill(oldLeader);
+  driver.world.start(oldLeader);
+  driver.recover();
 }
 
 /** Another leader replaces entries of a leader, which then leads again. Its next entry has an old index, and is not durable. */
-function newEntryInAnOldPlace(director: Director): void {
-  const [leader, other, follower] = [director.node(1), director.node(2), director.node(3)];
+function newEntryAtReplacedIndex(driver: ScenarioDriver): void {
+  const [leader, other, follower] = [driver.node(1), driver.node(2), driver.node(3)];
   for (const isWritten of [true, false]) {
-    director.start();
-    director.establish(leader);
-    director.level();
-    const lost = lastOf(leader) + 10;
+    driver.start();
+    driver.establishLeader(leader);
+    driver.waitForConvergence();
+    const lost = lastIndexOf(leader) + 10;
     if (!isWritten) leader.disk.stalls = isLogFile;
-    director.isolate(leader);
-    for (let count = 1; count <= 10; count += 1) director.set(leader, '/a', `lost ${count}`);
-    director.until(() => lastOf(leader) === lost, 'the leader appends what nobody gets');
-    if (isWritten) director.until(() => leader.durable.last === lost, 'its disk has all of it');
-    director.establish(other);
-    director.mend();
-    director.until(() => lastOf(leader) < lost, 'the other leader replaces it');
+    driver.isolate(leader);
+    for (let count = 1; count <= 10; count += 1) driver.set(leader, '/a', `lost ${count}`);
+    driver.waitUntil(() => lastIndexOf(leader) === lost, 'the leader appends what nobody gets');
+    if (isWritten) driver.waitUntil(() => leader.durable.last === lost, 'its disk has all of it');
+    driver.establishLeader(other);
+    driver.healNetwork();
+    driver.waitUntil(() => lastIndexOf(leader) < lost, 'the other leader replaces it');
     leader.disk.unstall();
-    director.level();
-    director.world.kill(other);
-    director.elect(leader);
+    driver.waitForConvergence();
+    driver.world.kill(other);
+    driver.elect(leader);
     leader.disk.stalls = isLogFile;
-    director.until(() => follower.durable.last === lastOf(leader), 'the follower has the next entry');
-    director.elapse(100);
-    director.expect((leader.raft?.state.commit ?? 0) < lastOf(leader), 'one disk of three is no majority');
-    director.recover();
+    driver.waitUntil(() => follower.durable.last === lastIndexOf(leader), 'the follower has the next entry');
+    driver.elapse(100);
+    driver.expect(
+      (leader.raft?.state.commitIndex ?? 0) < lastIndexOf(leader),
+      'one disk of three is no majority',
+    );
+    driver.recover();
   }
 }
 
 /** The last voter asks to be elected while its disk is busy. An older write ends first, and its vote is not durable yet. */
-function voteBehindAnotherWrite(director: Director): void {
-  const [leader, last] = [director.node(1), director.node(2)];
-  director.start();
-  director.establish(leader);
-  director.level();
-  const joint = lastOf(leader) + 1;
-  const appends = director.hold((_from, _to, message) => goesBeyond(message, joint));
-  director.vote(leader, [last]);
-  director.until(() => appends.count() > 0, 'the leader removes itself');
+function voteBehindAnotherWrite(driver: ScenarioDriver): void {
+  const [leader, last] = [driver.node(1), driver.node(2)];
+  driver.start();
+  driver.establishLeader(leader);
+  driver.waitForConvergence();
+  const joint = lastIndexOf(leader) + 1;
+  const appends = driver.holdMessages((_from, _to, message) => hasEntriesAfter(message, joint));
+  driver.changeVoters(leader, [last]);
+  driver.waitUntil(() => appends.count() > 0, 'the leader removes itself');
   last.disk.stalls = () => true;
   appends.release();
-  director.until(() => lastOf(last) > joint, 'the other is the only voter now');
-  director.world.kill(leader);
-  director.until(() => last.raft?.state.role === 'candidate', 'it votes for itself');
+  driver.waitUntil(() => lastIndexOf(last) > joint, 'the other is the only voter now');
+  driver.world.kill(leader);
+  driver.waitUntil(() => last.raft?.state.role === 'candidate', 'it votes for itself');
   last.disk.unstall(isLogFile);
-  director.until(() => last.durable.last > joint, 'the older write ends');
-  director.elapse(100);
-  director.expect(last.raft?.state.role === 'candidate', 'it waits for its vote');
-  director.recover();
+  driver.waitUntil(() => last.durable.last > joint, 'the older write ends');
+  driver.elapse(100);
+  driver.expect(last.raft?.state.role === 'candidate', 'it waits for its vote');
+  driver.recover();
 }
 
 /**
  * A process is killed while it begins a segment of its log, and the next process writes to that segment. The power fails
  * before anything else has made the name of the segment durable.
  */
-function segmentOfAKilledProcess(director: Director): void {
-  const { world } = director;
-  const [leader, node] = [director.node(1), director.node(3)];
-  director.start();
-  director.establish(leader);
+function segmentOfAKilledProcess(driver: ScenarioDriver): void {
+  const { world } = driver;
+  const [leader, node] = [driver.node(1), driver.node(3)];
+  driver.start();
+  driver.establishLeader(leader);
   for (let round = 0; round < 5; round += 1) {
-    director.level();
+    driver.waitForConvergence();
     node.disk.stalls = path => path.endsWith('/log');
-    while (node.durable.last === lastOf(leader)) {
-      director.done(director.set(leader, '/a', 'x'.repeat(50)), 'a change');
-      director.elapse(10);
+    while (node.durable.last === lastIndexOf(leader)) {
+      driver.expectOk(driver.set(leader, '/a', 'x'.repeat(50)), 'a change');
+      driver.elapse(10);
     }
     world.kill(node);
     world.start(node);
-    const isAcknowledged = () => leader.raft?.state.progress.get(node.id)?.match === lastOf(leader);
-    director.until(isAcknowledged, 'the node acknowledges what it writes to the segment');
+    const isAcknowledged = () => leader.raft?.state.progress.get(node.id)?.matchIndex === lastIndexOf(leader);
+    driver.waitUntil(isAcknowledged, 'the node acknowledges what it writes to the segment');
     world.losePower(node);
     node.disk.unstall();
     world.start(node);
   }
-  director.recover();
+  driver.recover();
 }
 
 /**
  * A process is killed while it replaces its file of votes, and the next process votes in the new file. The power fails before
  * anything else has made the name of that file durable.
  */
-function voteFileOfAKilledProcess(director: Director): void {
-  const { world } = director;
-  const node = director.node(3);
-  let [leader, next] = [director.node(1), director.node(2)];
-  const handOver = () => {
-    director.done(director.ask(leader, { op: 'transfer-leader', to: next.id }), 'a new term');
+function voteFileOfAKilledProcess(driver: ScenarioDriver): void {
+  const { world } = driver;
+  const node = driver.node(3);
+  let [leader, next] = [driver.node(1), driver.node(2)];
+  const transferLeadership = () => {
+    driver.expectOk(driver.request(leader, { op: 'transfer-leader', to: next.id }), 'a new term');
     [leader, next] = [next, leader];
-    director.elapse(10);
+    driver.elapse(10);
   };
-  director.start();
-  director.establish(leader);
+  driver.start();
+  driver.establishLeader(leader);
   for (let round = 0; round < 5; round += 1) {
-    director.level();
+    driver.waitForConvergence();
     node.disk.stalls = path => path === '/data';
-    while (node.durable.term === leader.raft?.state.term) handOver();
+    while (node.durable.term === leader.raft?.state.term) transferLeadership();
     world.kill(node);
     world.start(node);
-    director.level();
-    handOver();
+    driver.waitForConvergence();
+    transferLeadership();
     world.losePower(node);
     node.disk.unstall();
     world.start(node);
   }
-  director.recover();
+  driver.recover();
 }
 
 /** A large record is cut off by a loss of power, and smaller ones take its place: nothing of it may stay behind them. */
-function tornTail(director: Director): void {
-  const { world } = director;
-  const [leader, torn] = [director.node(1), director.node(3)];
-  director.start();
+function tornTail(driver: ScenarioDriver): void {
+  const { world } = driver;
+  const [leader, torn] = [driver.node(1), driver.node(3)];
+  driver.start();
   for (let round = 0; round < 8; round += 1) {
-    director.establish(torn);
-    director.elapse(200);
+    driver.establishLeader(torn);
+    driver.elapse(200);
     torn.disk.stalls = path => path.endsWith('.ndjson');
-    director.isolate(torn);
-    director.set(torn, '/large', 'x'.repeat(4_000));
-    director.elapse(20);
+    driver.isolate(torn);
+    driver.set(torn, '/large', 'x'.repeat(4_000));
+    driver.elapse(20);
     world.losePower(torn);
-    director.establish(leader);
+    driver.establishLeader(leader);
     torn.disk.unstall();
-    director.mend();
+    driver.healNetwork();
     world.start(torn);
     for (let count = 0; count < 4; count += 1)
-      director.done(director.set(leader, `/${count}`, 'x'.repeat(100)), 'a small change');
-    director.level();
+      driver.expectOk(driver.set(leader, `/${count}`, 'x'.repeat(100)), 'a small change');
+    driver.waitForConvergence();
     world.kill(torn);
     world.start(torn);
-    director.level();
+    driver.waitForConvergence();
   }
-  director.recover();
+  driver.recover();
 }
 
 /** More than anyone keeps in memory is missing at a follower: it comes from the leader's disk. */
-function fromDisk(director: Director): void {
-  const [leader, follower] = [director.node(1), director.node(3)];
-  director.start();
-  director.establish(leader);
-  director.world.kill(follower);
+function catchUpFromDisk(driver: ScenarioDriver): void {
+  const [leader, follower] = [driver.node(1), driver.node(3)];
+  driver.start();
+  driver.establishLeader(leader);
+  driver.world.kill(follower);
   for (let count = 0; count < 30; count += 1) {
-    director.done(director.set(leader, '/large', `${count} ${'x'.repeat(400_000)}`), 'a large change');
+    driver.expectOk(driver.set(leader, '/large', `${count} ${'x'.repeat(400_000)}`), 'a large change');
   }
-  const first = leader.raft?.state.log.firstCached ?? 0;
-  director.expect(first > 3, 'the leader no longer has the first changes in memory');
-  director.world.start(follower);
-  director.recover();
+  const first = leader.raft?.state.log.firstCachedIndex ?? 0;
+  driver.expect(first > 3, 'the leader no longer has the first changes in memory');
+  driver.world.start(follower);
+  driver.recover();
 }
 
 /** Two of three nodes lose their disks while the third, which has the data, is away. */
-function lastCopy(director: Director): void {
-  const [kept, ...emptied] = [director.node(1), director.node(2), director.node(3)];
-  director.start();
-  director.establish(kept);
-  director.done(director.set(kept, '/a', 'in the last copy'), 'a change');
-  director.level();
-  const last = lastOf(kept);
-  director.world.kill(kept);
-  for (const node of emptied) director.world.wipe(node);
-  director.elapse(5_000);
-  const haveNoVote = () => emptied.every(({ raft }) => raft === undefined);
-  director.expect(haveNoVote(), 'the empty nodes wait for the node with the data');
-  director.world.start(kept);
-  director.elapse(5_000);
-  director.expect(haveNoVote(), 'the empty nodes have no vote when it is back');
-  director.expect(kept.durable.last === last, 'the last copy is whole');
+function lastCopy(driver: ScenarioDriver): void {
+  const [survivor, ...wiped] = [driver.node(1), driver.node(2), driver.node(3)];
+  driver.start();
+  driver.establishLeader(survivor);
+  driver.expectOk(driver.set(survivor, '/a', 'in the last copy'), 'a change');
+  driver.waitForConvergence();
+  const last = lastIndexOf(survivor);
+  driver.world.kill(survivor);
+  for (const node of wiped) driver.world.wipe(node);
+  driver.elapse(5_000);
+  const haveNoVote = () => wiped.every(({ raft }) => raft === undefined);
+  driver.expect(haveNoVote(), 'the empty nodes wait for the node with the data');
+  driver.world.start(survivor);
+  driver.elapse(5_000);
+  driver.expect(haveNoVote(), 'the empty nodes have no vote when it is back');
+  driver.expect(survivor.durable.last === last, 'the last copy is whole');
 }
 
 export const DISK_SCENARIOS: readonly Scenario[] = [
@@ -355,19 +358,19 @@ export const DISK_SCENARIOS: readonly Scenario[] = [
     play: fullAtFirstContact,
   },
   { name: 'a node stops when a sync fails', size: 3, play: failingSync },
-  { name: 'a new cluster survives a loss of power at any moment', size: 3, play: firstMoments },
+  { name: 'a new cluster survives a loss of power at any moment', size: 3, play: powerLossAtBootstrap },
   { name: 'a vote may reach the disk before the first entry does', size: 5, play: voteBeforeTheFirstEntry },
   {
     name: 'nothing is lost when all nodes lose power, again and again',
     size: 3,
     segmentBytes: 500,
-    play: blackouts,
+    play: repeatedPowerLoss,
   },
   { name: 'replaced entries do not come back after a restart', size: 3, play: replacedEntries },
   {
     name: 'a new entry in the place of a replaced one is not durable before it is written',
     size: 3,
-    play: newEntryInAnOldPlace,
+    play: newEntryAtReplacedIndex,
   },
   {
     name: "a candidate's own vote counts when it is durable, not when an earlier write is",
@@ -395,7 +398,7 @@ export const DISK_SCENARIOS: readonly Scenario[] = [
     name: 'entries that are no longer in memory are sent from the disk',
     size: 3,
     segmentBytes: 1_000_000,
-    play: fromDisk,
+    play: catchUpFromDisk,
   },
   { name: 'nodes that have lost their data do not outvote the last copy', size: 3, play: lastCopy },
 ];

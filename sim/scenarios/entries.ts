@@ -2,7 +2,7 @@ import type { NodeMessage } from '../../src/peers/codec.ts';
 import type { SimNode } from '../sim-node.ts';
 
 /** The last entry of a node's log. */
-export function lastOf({ raft }: SimNode): number {
+export function lastIndexOf({ raft }: SimNode): number {
   return raft?.state.log.last.index ?? 0;
 }
 
@@ -11,7 +11,7 @@ export function isAppend(message: NodeMessage): message is NodeMessage & { type:
 }
 
 /** Whether a message brings an entry beyond an index. */
-export function goesBeyond(message: NodeMessage, index: number): boolean {
+export function hasEntriesAfter(message: NodeMessage, index: number): boolean {
   return isAppend(message) && message.entries.some(entry => entry.index > index);
 }
 

@@ -1,61 +1,76 @@
-import { LEVEL } from '../../src/state/command-levels.ts';
-import type { Director, Scenario } from '../director.ts';
-import { HASH } from '../leaving-user.ts';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import { PASSWORD_HASH } from '../revoked-user-client.ts';
+import type { Scenario, ScenarioDriver } from '../scenario-driver.ts';
 import type { SimNode } from '../sim-node.ts';
 
 /** Starts a cluster that accepts every operation, and returns its leader. */
-function startAtLatestLevel(director: Director): SimNode {
+function startAtLatestLevel(director: ScenarioDriver): SimNode {
   const leader = director.node(1);
   director.start();
-  director.establish(leader);
-  director.until(() => leader.replica?.store.level === LEVEL, 'the cluster reaches the latest feature level');
+  director.establishLeader(leader);
+  director.waitUntil(
+    () => leader.replica?.store.level === MAX_FEATURE_LEVEL,
+    'the cluster reaches the latest feature level',
+  );
   return leader;
 }
 
-function batchedRenewal(director: Director): void {
+function batchedRenewal(director: ScenarioDriver): void {
   const leader = startAtLatestLevel(director);
-  const leases = [director.grant(leader, 2), director.grant(leader, 3)];
+  const leases = [director.grantLease(leader, 2), director.grantLease(leader, 3)];
   for (const lease of leases)
-    director.done(director.ask(leader, { op: 'set', key: `/${lease}`, value: '', lease }), 'a leased key');
+    director.expectOk(
+      director.request(leader, { op: 'set', key: `/${lease}`, value: '', lease }),
+      'a leased key',
+    );
   for (let round = 0; round < 5; round += 1) {
     director.elapse(1_000);
-    director.done(director.ask(director.node(2), { op: 'renew', leases: [...leases, 99] }), 'a renewal');
+    director.expectOk(
+      director.request(director.node(2), { op: 'renew', leases: [...leases, 99] }),
+      'a renewal',
+    );
   }
-  director.done(director.ask(leader, { op: 'list' }), 'a read');
+  director.expectOk(director.request(leader, { op: 'list' }), 'a read');
   director.recover();
 }
 
 /** A user fills a quota while a follower is down. The follower learns of it only from a snapshot. */
-function quotaInSnapshot(director: Director): void {
+function quotaInSnapshot(director: ScenarioDriver): void {
   const leader = startAtLatestLevel(director);
   const follower = director.node(3);
   director.world.kill(follower);
   for (const request of [
-    { op: 'set-user', user: 'root', hash: HASH, all: true },
+    { op: 'set-user', user: 'root', hash: PASSWORD_HASH, all: true },
     { op: 'set-role', role: 'app', write: ['/'], limits: { keys: 1 } },
-    { op: 'set-user', user: 'ann', hash: HASH, roles: ['app'] },
+    { op: 'set-user', user: 'ann', hash: PASSWORD_HASH, roles: ['app'] },
     { op: 'access', on: true },
   ] as const)
-    director.done(director.ask(leader, request), request.op);
+    director.expectOk(director.request(leader, request), request.op);
   const login = leader.replica?.store.access.user('ann')?.login;
-  director.done(director.ask(leader, { op: 'set', key: '/a', value: '1' }, login), 'a key within the quota');
+  director.expectOk(
+    director.request(leader, { op: 'set', key: '/a', value: '1' }, login),
+    'a key within the quota',
+  );
   director.elapse(3_000);
-  director.done(director.ask(leader, { op: 'snapshot' }), 'a snapshot');
+  director.expectOk(director.request(leader, { op: 'snapshot' }), 'a snapshot');
   director.world.start(follower);
-  director.until(() => (follower.raft?.state.snapshot.index ?? 0) > 0, 'the follower installs the snapshot');
-  const excess = director.ask(follower, { op: 'set', key: '/b', value: '2' }, login);
-  director.refused(excess, 'LIMIT_REACHED', 'a key beyond the quota');
+  director.waitUntil(
+    () => (follower.raft?.state.snapshot.index ?? 0) > 0,
+    'the follower installs the snapshot',
+  );
+  const excess = director.request(follower, { op: 'set', key: '/b', value: '2' }, login);
+  director.expectRejected(excess, 'LIMIT_REACHED', 'a key beyond the quota');
   director.recover();
 }
 
 /** The writes are small, but their conditions exceed a frame together. */
-function largeConditions(director: Director): void {
+function largeConditions(director: ScenarioDriver): void {
   const leader = startAtLatestLevel(director);
   director.world.kill(director.node(3));
   const condition = { key: '/config', value: 'x'.repeat(900_000) };
   for (let count = 0; count < 12; count += 1) {
-    const write = director.change(leader, { op: 'set', key: '/a', value: `${count}`, if: [condition] });
-    director.refused(write, 'CONFLICT', 'a write with a large condition');
+    const write = director.write(leader, { op: 'set', key: '/a', value: `${count}`, if: [condition] });
+    director.expectRejected(write, 'CONFLICT', 'a write with a large condition');
   }
   director.recover();
 }

@@ -19,7 +19,10 @@ export function localStatus(service: Service): Status {
   const answer = (outcome: Outcome) => {
     status = outcome;
   };
-  service.execute({ op: 'status' }, { deadline: Number.POSITIVE_INFINITY, identity: { node: '' }, answer });
+  service.execute(
+    { op: 'status' },
+    { deadline: Number.POSITIVE_INFINITY, identity: { node: '' }, reply: answer },
+  );
   return status as unknown as Status;
 }
 

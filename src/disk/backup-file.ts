@@ -3,16 +3,16 @@ import { pipeline, Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
 import { RaftlineError } from '../wire/errors.ts';
 import { decodeText } from '../wire/text-file.ts';
-import { DataError } from './disk-errors.ts';
-import { beginningOf } from './file-system.ts';
+import { DataDirectoryError } from './disk-errors.ts';
+import { peekStream } from './file-system.ts';
 import { type LoadedSnapshot, readSnapshot } from './snapshot-format.ts';
 
 /** The beginning of each line of an export. No record of a backup begins like this. */
-const EXPORTED = '{"key":"';
+const EXPORT_LINE_PREFIX = '{"key":"';
 /** The checksum at the beginning of a backup. */
-const CHECKSUM = /^[0-9a-f]{8}/;
+const CHECKSUM_PATTERN = /^[0-9a-f]{8}/;
 /** The first bytes of a gzip file. */
-const GZIP = Buffer.from([0x1f, 0x8b]);
+const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);
 
 /** A backup that was read to its end, and is valid. */
 export interface LoadedBackup extends LoadedSnapshot {
@@ -24,49 +24,53 @@ export interface LoadedBackup extends LoadedSnapshot {
  * Reads and checks a whole backup: a file, or standard input (`-`). It may be compressed with gzip. If something is
  * wrong with it, throws a DataError that names the place, and ends with `remedy`.
  */
-export async function loadBackup(backup: string, remedy: string): Promise<LoadedBackup> {
+export async function loadBackup(backup: string, hint: string): Promise<LoadedBackup> {
   const name = backup === '-' ? 'standard input' : backup;
   try {
     const input = backup === '-' ? process.stdin : createReadStream(backup);
-    const { first, all } = await beginningOf(utf8Of(unzipped(input), name), EXPORTED.length);
-    if (first.length === 0) throw new DataError('damaged', `${name} is empty. ${remedy}`, backup);
-    if (first.toString('latin1').startsWith(EXPORTED)) {
-      const words = `${name} is what raftline export prints: use raftline import, with a running cluster`;
-      throw new DataError('unusable', words, backup);
+    const { first: head, all: stream } = await peekStream(
+      transcodeToUtf8(gunzipIfNeeded(input), name),
+      EXPORT_LINE_PREFIX.length,
+    );
+    if (head.length === 0) throw new DataDirectoryError('damaged', `${name} is empty. ${hint}`, backup);
+    if (head.toString('latin1').startsWith(EXPORT_LINE_PREFIX)) {
+      const message = `${name} is what raftline export prints: use raftline import, with a running cluster`;
+      throw new DataDirectoryError('unusable', message, backup);
     }
-    const file = await readSnapshot(all, name);
+    const file = await readSnapshot(stream, name);
     if ('loaded' in file) return { ...file.loaded, bytes: file.bytes };
-    const { offset, what } = file.fault;
-    if (!CHECKSUM.test(first.toString('latin1'))) {
-      const words = `${name} does not begin like a backup: is it another file? ${remedy}`;
-      throw new DataError('damaged', words, backup, offset);
+    const { offset, what: reason } = file.fault;
+    if (!CHECKSUM_PATTERN.test(head.toString('latin1'))) {
+      const message = `${name} does not begin like a backup: is it another file? ${hint}`;
+      throw new DataDirectoryError('damaged', message, backup, offset);
     }
-    throw new DataError(
+    throw new DataDirectoryError(
       'damaged',
-      `${name} is damaged at byte ${offset}: ${what}. ${remedy}`,
+      `${name} is damaged at byte ${offset}: ${reason}. ${hint}`,
       backup,
       offset,
     );
   } catch (error) {
     const { code = '', message } = error as NodeJS.ErrnoException;
-    if (error instanceof RaftlineError) throw new DataError('damaged', `${message}. ${remedy}`, backup);
+    if (error instanceof RaftlineError)
+      throw new DataDirectoryError('damaged', `${message}. ${hint}`, backup);
     if (!code.startsWith('Z_')) throw error;
-    throw new DataError('damaged', `${name} is a damaged gzip file: ${message}. ${remedy}`, backup);
+    throw new DataDirectoryError('damaged', `${name} is a damaged gzip file: ${message}. ${hint}`, backup);
   }
 }
 
 /** The content of an input, which may be compressed with gzip. */
-export async function* unzipped(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  const { first, all } = await beginningOf(input, GZIP.length);
-  const isGzip = first.subarray(0, GZIP.length).equals(GZIP);
+export async function* gunzipIfNeeded(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  const { first: head, all: stream } = await peekStream(input, GZIP_MAGIC.length);
+  const isGzip = head.subarray(0, GZIP_MAGIC.length).equals(GZIP_MAGIC);
   // The callback is empty because the reader gets the errors of the input from the stream.
-  yield* isGzip ? pipeline(Readable.from(all), createGunzip(), () => {}) : all;
+  yield* isGzip ? pipeline(Readable.from(stream), createGunzip(), () => {}) : stream;
 }
 
 /** A backup is in UTF-8. PowerShell saves what a program prints in UTF-16, and some editors add a byte-order mark. */
-async function* utf8Of(input: AsyncIterable<Buffer>, name: string): AsyncGenerator<Buffer> {
-  const { first, all } = await beginningOf(input, 2);
-  const [one = 0, two = 1] = first;
-  if (one < 0x80 && two !== 0) yield* all;
-  else for await (const text of decodeText(all, name)) yield Buffer.from(text);
+async function* transcodeToUtf8(input: AsyncIterable<Buffer>, name: string): AsyncGenerator<Buffer> {
+  const { first: head, all: stream } = await peekStream(input, 2);
+  const [firstByte = 0, secondByte = 1] = head;
+  if (firstByte < 0x80 && secondByte !== 0) yield* stream;
+  else for await (const text of decodeText(stream, name)) yield Buffer.from(text);
 }

@@ -4,16 +4,23 @@ import { once } from 'node:events';
 import { type BigIntStats, closeSync, constants, existsSync, openSync, statSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { dirname, join } from 'node:path';
-import { LEVEL, type LevelHold, levelHoldIn } from '../state/command-levels.ts';
-import { outvoted } from '../raft/contradictions.ts';
-import { isCount } from '../raft/log.ts';
+import { isNonNegativeInteger } from '../raft/log.ts';
+import { outvotedMessage } from '../raft/safety-errors.ts';
+import { type LevelHold, MAX_FEATURE_LEVEL, parseLevelHold } from '../state/command-levels.ts';
 import type { NodeAddress } from '../wire/address.ts';
-import { codeOf, DataError, damaged } from './disk-errors.ts';
-import { FILE_MODE, type FileSystem, giveTo, type Owner, patiently, syncDirectory } from './file-system.ts';
+import { DataDirectoryError, errorCodeOf, throwCorruption } from './disk-errors.ts';
+import {
+  chownRecursive,
+  FILE_MODE,
+  type FileSystem,
+  type Owner,
+  retryBlocking,
+  syncDirectory,
+} from './file-system.ts';
 import { encodeRecord, parseJson, RecordReader } from './record.ts';
 
 /** The content of `node.json`: the node and the cluster that a data directory belongs to. */
-export interface Identity {
+export interface DirectoryIdentity {
   readonly node: string;
   /** The cluster's id; null until the node is part of a cluster. */
   readonly cluster: string | null;
@@ -50,10 +57,10 @@ export interface Identity {
 }
 
 /** What a founder records about the bootstrap of its cluster. */
-export type Founding = Pick<Identity, 'peers' | 'absent' | 'soleFounder'>;
+export type Founding = Pick<DirectoryIdentity, 'peers' | 'absent' | 'soleFounder'>;
 
 /** The folder in a data directory that a restore writes to. It is removed when the restore has ended. */
-export const RESTORING = 'restoring';
+export const RESTORE_STAGING_DIR = 'restoring';
 
 /**
  * The paths in a data directory, and the identity in its `node.json`.
@@ -82,12 +89,12 @@ export class DataDirectory {
   }
 
   /** Reads `node.json`; undefined when there is none. Throws when it is damaged or a later version wrote it. */
-  readIdentity(): Identity | undefined {
+  readIdentity(): DirectoryIdentity | undefined {
     let fd: number;
     try {
       fd = this.#files.open(this.node, 'r');
     } catch (error) {
-      if (codeOf(error) !== 'ENOENT') throw error;
+      if (errorCodeOf(error) !== 'ENOENT') throw error;
       return undefined;
     }
     try {
@@ -98,23 +105,24 @@ export class DataDirectory {
   }
 
   /** This file has no torn tail, since it is always replaced by a rename. */
-  #parseIdentity(reader: RecordReader): Identity {
-    if (!reader.next() || !reader.isSound) damaged(this.node, 0, 'it is not one valid record');
+  #parseIdentity(reader: RecordReader): DirectoryIdentity {
+    if (!reader.next() || !reader.isValid) throwCorruption(this.node, 0, 'it is not one valid record');
     const content = parseJson(reader.json);
     const end = reader.end;
     const { format, node, cluster, list, left, instance, peers, removed, outvoted, lost, hold } = (content ??
       {}) as Record<string, unknown>;
-    if (typeof format === 'number' && format > LEVEL) {
-      const words = `${this.node} says format ${format}, and this version reads format ${LEVEL}: use the version of raftline that wrote ${this.path}, or a later one. Nothing was changed.`;
-      throw new DataError('future', words, this.node, 0);
+    if (typeof format === 'number' && format > MAX_FEATURE_LEVEL) {
+      const message = `${this.node} says format ${format}, and this version reads format ${MAX_FEATURE_LEVEL}: use the version of raftline that wrote ${this.path}, or a later one. Nothing was changed.`;
+      throw new DataDirectoryError('future', message, this.node, 0);
     }
-    const isKnown = isCount(format) && format > 0 && typeof node === 'string';
-    const isList = list === undefined || typeof list === 'string';
-    if (!isKnown || !isList || (cluster !== null && typeof cluster !== 'string')) {
-      damaged(this.node, 0, 'it does not name a format, a node and a cluster');
+    const hasFormatAndNode = isNonNegativeInteger(format) && format > 0 && typeof node === 'string';
+    const isValidList = list === undefined || typeof list === 'string';
+    if (!hasFormatAndNode || !isValidList || (cluster !== null && typeof cluster !== 'string')) {
+      throwCorruption(this.node, 0, 'it does not name a format, a node and a cluster');
     }
-    if (reader.next() || reader.rest.length > 0) damaged(this.node, end, 'there is more than one record');
-    const held = levelHoldIn(hold);
+    if (reader.next() || reader.trailingBytes.length > 0)
+      throwCorruption(this.node, end, 'there is more than one record');
+    const levelHold = parseLevelHold(hold);
     const { soleFounder, fencedBy, absent } = content as Record<string, unknown>;
     return {
       node,
@@ -122,51 +130,57 @@ export class DataDirectory {
       ...(list !== undefined && { list }),
       ...(typeof left === 'string' && { left }),
       ...(typeof instance === 'string' && { instance }),
-      ...(isTable(peers) && { peers }),
+      ...(isStringRecord(peers) && { peers }),
       ...(removed === true && { removed }),
-      ...(isCount(outvoted) && { outvoted }),
+      ...(isNonNegativeInteger(outvoted) && { outvoted }),
       ...(lost === true && { lost }),
       ...(soleFounder === true && { soleFounder }),
-      ...(isTable(fencedBy) && { fencedBy: { id: String(fencedBy.id), address: String(fencedBy.address) } }),
+      ...(isStringRecord(fencedBy) && {
+        fencedBy: { id: String(fencedBy.id), address: String(fencedBy.address) },
+      }),
       ...(Array.isArray(absent) && { absent: absent.map(String) }),
       ...(format > 1 && { level: format }),
-      ...(held && { hold: held }),
+      ...(levelHold && { hold: levelHold }),
     };
   }
 
   /** Throws when the directory belongs to another node, or to another cluster than `cluster`. */
-  check(found: Identity, node: string, cluster: string | null): void {
-    this.checkState(found);
-    if (found.node !== node) {
-      const words = `${this.path} belongs to node ${found.node}, not to ${node}: give ${node} a directory of its own, or start it as ${found.node}.`;
-      throw new DataError('foreign', words, this.node);
+  checkIdentity(stored: DirectoryIdentity, node: string, cluster: string | null): void {
+    this.assertNotOutvoted(stored);
+    if (stored.node !== node) {
+      const message = `${this.path} belongs to node ${stored.node}, not to ${node}: give ${node} a directory of its own, or start it as ${stored.node}.`;
+      throw new DataDirectoryError('foreign', message, this.node);
     }
     // After `recover`, the flags may stay as they were.
-    const isOwn = [found.cluster, found.list, found.left].includes(cluster ?? undefined);
-    if (cluster !== null && found.cluster !== null && !isOwn) {
+    const isSameCluster = [stored.cluster, stored.list, stored.left].includes(cluster ?? undefined);
+    if (cluster !== null && stored.cluster !== null && !isSameCluster) {
       // The operator may only have changed --nodes. The advice must not make them delete the data.
-      const remedy = `start ${node} without --nodes, or with the same list as before; to add or move members, use add-learner`;
-      const words = `${this.path} belongs to cluster ${found.cluster}, which did not begin with these nodes (they would be cluster ${cluster}): ${remedy}. If ${node} should belong to another cluster, keep this directory and give it another one.`;
-      throw new DataError('foreign', words, this.node);
+      const hint = `start ${node} without --nodes, or with the same list as before; to add or move members, use add-learner`;
+      const message = `${this.path} belongs to cluster ${stored.cluster}, which did not begin with these nodes (they would be cluster ${cluster}): ${hint}. If ${node} should belong to another cluster, keep this directory and give it another one.`;
+      throw new DataDirectoryError('foreign', message, this.node);
     }
   }
 
   /** Throws when most voters have another state. */
-  checkState({ node, outvoted: index }: Identity): void {
+  assertNotOutvoted({ node, outvoted: index }: DirectoryIdentity): void {
     if (index === undefined) return;
-    throw new DataError('foreign', `${this.path} cannot be used: ${node} ${outvoted(index)}`, this.node);
+    throw new DataDirectoryError(
+      'foreign',
+      `${this.path} cannot be used: ${node} ${outvotedMessage(index)}`,
+      this.node,
+    );
   }
 
   /** Writes `node.json`. Until it is durable, the directory counts as new. */
-  writeIdentity({ level: format = 1, ...identity }: Identity): void {
+  writeIdentity({ level: format = 1, ...identity }: DirectoryIdentity): void {
     const temporary = `${this.node}.tmp`;
     const fd = this.#files.open(temporary, 'w', FILE_MODE);
     try {
       const bytes = Buffer.from(`${encodeRecord({ format, ...identity })}\n`);
       const written = this.#files.write(fd, bytes, 0, bytes.length, 0);
       if (written < bytes.length) {
-        const words = `${temporary}: only ${written} bytes could be written`;
-        throw Object.assign(new Error(words), { code: 'ENOSPC' });
+        const message = `${temporary}: only ${written} bytes could be written`;
+        throw Object.assign(new Error(message), { code: 'ENOSPC' });
       }
       this.#files.fsyncNow(fd);
     } finally {
@@ -177,16 +191,16 @@ export class DataDirectory {
   }
 
   /** Reads `node.json`, which must exist. */
-  #currentIdentity(): Identity {
-    const found = this.readIdentity();
-    if (found === undefined) throw new Error(`${this.node} is missing`);
-    return found;
+  #currentIdentity(): DirectoryIdentity {
+    const stored = this.readIdentity();
+    if (stored === undefined) throw new Error(`${this.node} is missing`);
+    return stored;
   }
 
   /** Writes the data-directory id of another node. */
-  remember(peer: string, instance: string): void {
-    const found = this.#currentIdentity();
-    this.writeIdentity({ ...found, peers: { ...found.peers, [peer]: instance } });
+  savePeerInstance(peer: string, instance: string): void {
+    const stored = this.#currentIdentity();
+    this.writeIdentity({ ...stored, peers: { ...stored.peers, [peer]: instance } });
   }
 
   /** Writes that the node was removed from its cluster. */
@@ -201,8 +215,8 @@ export class DataDirectory {
 
   /** Writes the new level of the cluster. This ends the hold of the level before. */
   setLevel(level: number): void {
-    const { hold, ...found } = this.#currentIdentity();
-    this.writeIdentity({ ...found, level, ...(hold && hold.level >= level && { hold }) });
+    const { hold, ...stored } = this.#currentIdentity();
+    this.writeIdentity({ ...stored, level, ...(hold && hold.level >= level && { hold }) });
   }
 
   /** Writes that the level of the cluster is held. */
@@ -224,7 +238,7 @@ export class DataDirectory {
    * Writes the cluster that the node is now part of. `peers`: the data-directory ids of the other nodes, if they are
    * known. `list`: the id that a cluster of the node's `--nodes` would have. Repeating it adds what is new.
    */
-  join(
+  joinCluster(
     cluster: string,
     {
       peers = {},
@@ -233,24 +247,24 @@ export class DataDirectory {
       soleFounder,
     }: Founding & { readonly list?: string | undefined } = {},
   ): void {
-    const { lost, ...found } = this.#currentIdentity();
-    this.check(found, found.node, cluster);
-    const isNew = Object.keys(peers).some(id => found.peers?.[id] !== peers[id]) || absent.length > 0;
-    if (found.cluster === cluster && lost === undefined && !isNew) return;
+    const { lost, ...stored } = this.#currentIdentity();
+    this.checkIdentity(stored, stored.node, cluster);
+    const isNew = Object.keys(peers).some(id => stored.peers?.[id] !== peers[id]) || absent.length > 0;
+    if (stored.cluster === cluster && lost === undefined && !isNew) return;
     this.writeIdentity({
-      ...found,
+      ...stored,
       cluster,
       ...(list !== cluster && { list }),
-      peers: { ...found.peers, ...peers },
+      peers: { ...stored.peers, ...peers },
       ...(absent.length > 0 && { absent }),
       ...(soleFounder === true && { soleFounder }),
     });
   }
 
   /** Gives the files of the node to an owner. Other files in the directory stay as they are. */
-  giveTo(owner: Owner): void {
+  changeOwner(owner: Owner): void {
     for (const path of [this.node, this.vote, lockFile(this.path), this.log, this.snapshots])
-      if (existsSync(path)) giveTo(owner, path);
+      if (existsSync(path)) chownRecursive(owner, path);
   }
 
   /** Makes the names of the files in a directory durable. */
@@ -274,13 +288,13 @@ export class DataDirectory {
   }
 }
 
-function isTable(value: unknown): value is Readonly<Record<string, string>> {
+function isStringRecord(value: unknown): value is Readonly<Record<string, string>> {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return false;
   return Object.values(value).every(id => typeof id === 'string');
 }
 
 /** The id of the cluster that begins with these nodes: the same at every node, whatever the order of the list. */
-export function clusterOf(nodes: readonly NodeAddress[]): string {
+export function deriveClusterId(nodes: readonly NodeAddress[]): string {
   const text = nodes
     .map(({ id, address }) => `${id}=${address}`)
     .sort()
@@ -297,12 +311,12 @@ export interface DirectoryLock {
  * The flag with which `open` fails if another process has locked the file, and locks it otherwise. Node has no constant for it.
  * On Windows it is libuv's `UV_FS_O_EXLOCK`, and on macOS and the BSDs `O_EXLOCK | O_NONBLOCK`.
  */
-const LOCKED = process.platform === 'win32' ? 0x10000000 : 0x20 | 0x4;
+const EXCLUSIVE_LOCK_FLAGS = process.platform === 'win32' ? 0x10000000 : 0x20 | 0x4;
 /** The errors with which it fails. */
-const IS_LOCKED = ['EBUSY', 'EAGAIN', 'EWOULDBLOCK'];
+const LOCK_CONFLICT_CODES = ['EBUSY', 'EAGAIN', 'EWOULDBLOCK'];
 
 /** The exit status of the program `flock` when another process has the lock. */
-const HELD = 1;
+const FLOCK_CONFLICT_STATUS = 1;
 
 /**
  * Locks a directory, or throws when another process has locked it.
@@ -319,28 +333,30 @@ export async function lockDirectory(
   directory: string,
   warn: (message: string) => void,
 ): Promise<DirectoryLock> {
-  if (process.platform !== 'linux') return lockByOpening(directory);
-  const name = await lockByName(directory);
+  if (process.platform !== 'linux') return lockWithOpenFlags(directory);
+  const lockSocket = await lockWithAbstractSocket(directory);
   try {
-    const fd = await lockByProgram(directory, warn);
+    const fd = await lockWithFlock(directory, warn);
     return {
       release: () => {
         closeSync(fd);
-        name.close();
+        lockSocket.close();
       },
     };
   } catch (error) {
-    name.close();
+    lockSocket.close();
     throw error;
   }
 }
 
-function lockByName(directory: string): Promise<Server> {
+function lockWithAbstractSocket(directory: string): Promise<Server> {
   const { dev, ino }: BigIntStats = statSync(directory, { bigint: true });
   return new Promise((resolve, reject) => {
-    const owner = createServer(stranger => stranger.destroy());
-    owner.once('error', error => reject(codeOf(error) === 'EADDRINUSE' ? inUse(directory) : error));
-    owner.listen({ path: `\0raftline/${dev}/${ino}` }, () => resolve(owner.unref()));
+    const server = createServer(socket => socket.destroy());
+    server.once('error', error =>
+      reject(errorCodeOf(error) === 'EADDRINUSE' ? inUseError(directory) : error),
+    );
+    server.listen({ path: `\0raftline/${dev}/${ino}` }, () => resolve(server.unref()));
   });
 }
 
@@ -348,42 +364,44 @@ function lockByName(directory: string): Promise<Server> {
  * Runs the program `flock` to lock a file that this process has open. Both processes share the open file, and the lock
  * belongs to it. So the lock stays when the program ends, and is released when this process closes the file or ends.
  */
-async function lockByProgram(directory: string, warn: (message: string) => void): Promise<number> {
+async function lockWithFlock(directory: string, warn: (message: string) => void): Promise<number> {
   const fd = openSync(lockFile(directory), 'a+', FILE_MODE);
   const failure = await flock(fd);
-  if (failure === HELD) {
+  if (failure === FLOCK_CONFLICT_STATUS) {
     closeSync(fd);
-    throw inUse(directory);
+    throw inUseError(directory);
   }
   if (failure !== undefined) {
-    const danger = 'a second node in another container could use it at the same time';
-    warn(`${directory} is not locked for other containers: ${failure}; ${danger}`);
+    const risk = 'a second node in another container could use it at the same time';
+    warn(`${directory} is not locked for other containers: ${failure}; ${risk}`);
   }
   return fd;
 }
 
 /** Resolves with undefined once the file is locked, or with the reason why it could not be locked. */
-async function flock(fd: number): Promise<string | typeof HELD | undefined> {
-  let program: ChildProcess;
+async function flock(fd: number): Promise<string | typeof FLOCK_CONFLICT_STATUS | undefined> {
+  let child: ChildProcess;
   try {
-    program = spawn('flock', ['-n', '3'], { stdio: ['ignore', 'ignore', 'ignore', fd] });
-    const [status, signal] = (await once(program, 'exit')) as [number | null, string | null];
+    child = spawn('flock', ['-n', '3'], { stdio: ['ignore', 'ignore', 'ignore', fd] });
+    const [status, signal] = (await once(child, 'exit')) as [number | null, string | null];
     if (status === 0) return undefined;
-    return status === HELD ? HELD : `the program flock failed with ${status ?? signal}`;
+    return status === FLOCK_CONFLICT_STATUS
+      ? FLOCK_CONFLICT_STATUS
+      : `the program flock failed with ${status ?? signal}`;
   } catch (error) {
-    if (codeOf(error) === 'ENOENT') return 'this system lacks the program flock (install util-linux)';
+    if (errorCodeOf(error) === 'ENOENT') return 'this system lacks the program flock (install util-linux)';
     return (error as Error).message;
   }
 }
 
-function lockByOpening(directory: string): DirectoryLock {
-  const flags = constants.O_RDWR | constants.O_CREAT | LOCKED;
+function lockWithOpenFlags(directory: string): DirectoryLock {
+  const flags = constants.O_RDWR | constants.O_CREAT | EXCLUSIVE_LOCK_FLAGS;
   try {
     // On Windows, a virus scanner may look into the file for a moment. A node that runs has it for longer.
-    const fd = patiently(() => openSync(lockFile(directory), flags, FILE_MODE), ['EBUSY'], 1_000);
+    const fd = retryBlocking(() => openSync(lockFile(directory), flags, FILE_MODE), ['EBUSY'], 1_000);
     return { release: () => closeSync(fd) };
   } catch (error) {
-    if (IS_LOCKED.includes(codeOf(error) ?? '')) throw inUse(directory);
+    if (LOCK_CONFLICT_CODES.includes(errorCodeOf(error) ?? '')) throw inUseError(directory);
     throw error;
   }
 }
@@ -392,7 +410,7 @@ function lockFile(directory: string): string {
   return join(directory, 'lock');
 }
 
-function inUse(directory: string): DataError {
-  const advice = 'stop that process first, or give this node a directory of its own';
-  return new DataError('in use', `${directory} is in use by another process: ${advice}.`, directory);
+function inUseError(directory: string): DataDirectoryError {
+  const hint = 'stop that process first, or give this node a directory of its own';
+  return new DataDirectoryError('in use', `${directory} is in use by another process: ${hint}.`, directory);
 }

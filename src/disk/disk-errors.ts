@@ -1,4 +1,4 @@
-import { REJOIN } from '../raft/contradictions.ts';
+import { REJOIN_HINT } from '../raft/safety-errors.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 
 /**
@@ -8,7 +8,7 @@ import { type Failure, failure } from '../wire/errors.ts';
 type DataProblem = 'damaged' | 'foreign' | 'future' | 'in use' | 'unusable';
 
 /** The error for a data directory that a node must not run on. Nothing in the directory was changed. */
-export class DataError extends Error {
+export class DataDirectoryError extends Error {
   readonly problem: DataProblem;
   readonly file: string;
   /** The byte of the file at which the damage begins, if it is damaged. */
@@ -16,8 +16,8 @@ export class DataError extends Error {
   /** What is wrong, without the advice at the end of the message. */
   readonly fault: string;
 
-  constructor(problem: DataProblem, fault: string, file: string, offset?: number, advice?: string) {
-    super(advice === undefined ? fault : `${fault}. ${advice}.`);
+  constructor(problem: DataProblem, fault: string, file: string, offset?: number, hint?: string) {
+    super(hint === undefined ? fault : `${fault}. ${hint}.`);
     this.name = 'DataError';
     this.fault = fault;
     this.problem = problem;
@@ -26,27 +26,33 @@ export class DataError extends Error {
   }
 }
 
-const ADVICE =
-  `Nothing was changed. Do not put back an older copy: it lacks what this node has acknowledged since. ${REJOIN}. If there ` +
+const CORRUPTION_HINT =
+  `Nothing was changed. Do not put back an older copy: it lacks what this node has acknowledged since. ${REJOIN_HINT}. If there ` +
   'are no other nodes, or if most of them are lost for good, raftline recover shows what is left here';
 
 /** The error for a damaged file. Damage is a state that no crash of a node can cause, if its disk keeps what it has synced. */
-export function damageOf(file: string, offset: number, what: string): DataError {
-  return new DataError('damaged', `${file} is damaged at byte ${offset}: ${what}`, file, offset, ADVICE);
+export function corruptionError(file: string, offset: number, reason: string): DataDirectoryError {
+  return new DataDirectoryError(
+    'damaged',
+    `${file} is damaged at byte ${offset}: ${reason}`,
+    file,
+    offset,
+    CORRUPTION_HINT,
+  );
 }
 
-export function damaged(file: string, offset: number, what: string): never {
-  throw damageOf(file, offset, what);
+export function throwCorruption(file: string, offset: number, reason: string): never {
+  throw corruptionError(file, offset, reason);
 }
 
 /** The code of a system error, such as `ENOENT`. */
-export function codeOf(error: unknown): string | undefined {
+export function errorCodeOf(error: unknown): string | undefined {
   return error instanceof Error ? (error as NodeJS.ErrnoException).code : undefined;
 }
 
 /** Whether a write failed because the disk is full. */
 export function isNoSpace(error: unknown): boolean {
-  const code = codeOf(error);
+  const code = errorCodeOf(error);
   return code === 'ENOSPC' || code === 'EDQUOT';
 }
 
@@ -62,6 +68,6 @@ export function diskFullNotice(node: string): string {
 
 /** Whether a file could not be opened because the process or the system has too many open files. */
 export function isOutOfDescriptors(error: unknown): boolean {
-  const code = codeOf(error);
+  const code = errorCodeOf(error);
   return code === 'EMFILE' || code === 'ENFILE';
 }

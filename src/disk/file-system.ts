@@ -1,9 +1,9 @@
 import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
-import { codeOf, isNoSpace, isOutOfDescriptors } from './disk-errors.ts';
+import { errorCodeOf, isNoSpace, isOutOfDescriptors } from './disk-errors.ts';
 
 /** Called when an asynchronous call has ended, with null or with the error. */
-export type Done = (error: Error | null) => void;
+export type DoneCallback = (error: Error | null) => void;
 
 /** The calls that a node makes to its disk. Tests replace them to delay, shorten or fail each call. */
 export interface FileSystem {
@@ -16,8 +16,8 @@ export interface FileSystem {
    */
   write(fd: number, buffer: Buffer, offset: number, length: number, position: number): number;
   truncate(fd: number, length: number): void;
-  fdatasync(fd: number, done: Done): void;
-  fsync(fd: number, done: Done): void;
+  fdatasync(fd: number, done: DoneCallback): void;
+  fsync(fd: number, done: DoneCallback): void;
   /** Blocks until the file is durable. Only for rare moments, such as opening and closing. */
   fsyncNow(fd: number): void;
   /** Renames a file, and replaces one of this name. On Windows, blocks while another program has one of them open. */
@@ -34,10 +34,10 @@ export interface FileSystem {
 /**
  * Opens a directory for a sync. Windows syncs only what is open for writing, and other systems do not open a directory for that.
  */
-export const DIRECTORY = process.platform === 'win32' ? 'r+' : 'r';
+export const DIRECTORY_OPEN_FLAGS = process.platform === 'win32' ? 'r+' : 'r';
 
 /** The real disk: Node's own functions. */
-export const DISK: FileSystem = {
+export const REAL_FILE_SYSTEM: FileSystem = {
   open: fs.openSync,
   close: fs.closeSync,
   read: fs.readSync,
@@ -53,65 +53,65 @@ export const DISK: FileSystem = {
   },
   remove,
   list: path => fs.readdirSync(path),
-  makeDirectory: path => makeDirectory(path, 0o700, parent => syncDirectory(DISK, parent)),
+  makeDirectory: path => makeDirectory(path, 0o700, parent => syncDirectory(REAL_FILE_SYSTEM, parent)),
   ...(process.platform === 'win32' &&
-    besideOthers({ open: fs.openSync, rename: fs.renameSync, remove: fs.unlinkSync })),
+    withSharingRetries({ open: fs.openSync, rename: fs.renameSync, remove: fs.unlinkSync })),
 };
 
 /** What calls fail with on Windows while another program has the file open. EPERM also means that this user lacks a right. */
-export const IN_USE: readonly string[] = ['EBUSY', 'EPERM', 'EACCES'];
+export const FILE_IN_USE_CODES: readonly string[] = ['EBUSY', 'EPERM', 'EACCES'];
 /** Milliseconds for which such a call is repeated. The tools of Go wait for 2 s, and PostgreSQL for up to 30 s. */
-const PATIENCE = 10_000;
+const RETRY_TIMEOUT_MS = 10_000;
 
-type Contested = Pick<FileSystem, 'open' | 'rename'>;
+type ContendedCalls = Pick<FileSystem, 'open' | 'rename'>;
 
 /**
  * Makes calls succeed although virus scanners, the indexer of Windows and backup programs open new files for a moment.
  * Windows then refuses to rename, replace or remove the file, and a removed file keeps its name until everybody has closed it.
  */
-export function besideOthers({
+export function withSharingRetries({
   open,
   rename,
   remove,
-}: Contested & { readonly remove: (path: string) => unknown }): Contested &
+}: ContendedCalls & { readonly remove: (path: string) => unknown }): ContendedCalls &
   Pick<FileSystem, 'tryRename' | 'remove'> {
   return {
     // Only a new file can have the name of a removed one. For others, EPERM is final.
     open: (path, flags, mode) =>
-      patiently(() => open(path, flags, mode), flags.startsWith('w') ? IN_USE : ['EBUSY']),
-    rename: (from, to) => patiently(() => rename(from, to), IN_USE),
-    tryRename: (from, to) => isDone(() => rename(from, to)),
-    remove: path => isDone(() => remove(path)),
+      retryBlocking(() => open(path, flags, mode), flags.startsWith('w') ? FILE_IN_USE_CODES : ['EBUSY']),
+    rename: (from, to) => retryBlocking(() => rename(from, to), FILE_IN_USE_CODES),
+    tryRename: (from, to) => tryUnlessInUse(() => rename(from, to)),
+    remove: path => tryUnlessInUse(() => remove(path)),
   };
 }
 
 /** Makes a call. Returns false if another program has the file open. */
-function isDone(call: () => unknown): boolean {
+function tryUnlessInUse(call: () => unknown): boolean {
   try {
     call();
     return true;
   } catch (error) {
-    if (IN_USE.includes(codeOf(error) ?? '')) return false;
+    if (FILE_IN_USE_CODES.includes(errorCodeOf(error) ?? '')) return false;
     throw error;
   }
 }
 
 /** Repeats a call while it fails with one of these codes, for at most so many milliseconds. The process does nothing else. */
-export function patiently<T>(call: () => T, codes: readonly string[], most = PATIENCE): T {
-  for (let waited = 0, pause = 1; ; waited += pause, pause = Math.min(2 * pause, 100)) {
+export function retryBlocking<T>(call: () => T, codes: readonly string[], timeoutMs = RETRY_TIMEOUT_MS): T {
+  for (let waitedMs = 0, delayMs = 1; ; waitedMs += delayMs, delayMs = Math.min(2 * delayMs, 100)) {
     try {
       return call();
     } catch (error) {
-      if (waited >= most || !codes.includes(codeOf(error) ?? '')) throw error;
+      if (waitedMs >= timeoutMs || !codes.includes(errorCodeOf(error) ?? '')) throw error;
     }
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, pause);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, delayMs);
   }
 }
 
 /** Milliseconds between two files that are freed, so that syncs of the log get their turn. */
-const FREE_PAUSE = 10;
+const FREE_INTERVAL_MS = 10;
 /** Descriptors of removed files. */
-const removed: number[] = [];
+const unlinkedFds: number[] = [];
 
 /**
  * Removes a file. The disk frees its blocks when no descriptor is left, and that can take a millisecond for each megabyte. So
@@ -128,29 +128,29 @@ function remove(path: string): boolean {
     fs.unlinkSync(path);
     return true;
   } finally {
-    if (fd !== undefined && removed.push(fd) === 1) freeNext();
+    if (fd !== undefined && unlinkedFds.push(fd) === 1) closeNextUnlinked();
   }
 }
 
 /** Removes a file, if it is still there. Returns false if another program has it open, as `remove` does. */
-export function removeIfThere(files: FileSystem, path: string): boolean {
+export function removeIfExists(files: FileSystem, path: string): boolean {
   try {
     return files.remove(path);
   } catch (error) {
-    if (codeOf(error) === 'ENOENT') return true;
+    if (errorCodeOf(error) === 'ENOENT') return true;
     throw error;
   }
 }
 
 /** Closes one removed file after another: the other threads are needed for syncs. */
-function freeNext(): void {
-  const [fd] = removed;
+function closeNextUnlinked(): void {
+  const [fd] = unlinkedFds;
   if (fd === undefined) return;
   const next = () => {
-    removed.shift();
-    freeNext();
+    unlinkedFds.shift();
+    closeNextUnlinked();
   };
-  fs.close(fd, () => setTimeout(next, FREE_PAUSE).unref());
+  fs.close(fd, () => setTimeout(next, FREE_INTERVAL_MS).unref());
 }
 
 /**
@@ -160,9 +160,9 @@ function freeNext(): void {
 export function syncDirectory(files: FileSystem, path: string): void {
   let fd: number;
   try {
-    fd = files.open(path, DIRECTORY);
+    fd = files.open(path, DIRECTORY_OPEN_FLAGS);
   } catch (error) {
-    if (codeOf(error) === 'EACCES' || codeOf(error) === 'EPERM') return; // EPERM is the code on Windows
+    if (errorCodeOf(error) === 'EACCES' || errorCodeOf(error) === 'EPERM') return; // EPERM is the code on Windows
     throw error;
   }
   try {
@@ -179,19 +179,19 @@ export function syncDirectory(files: FileSystem, path: string): void {
 export function makeDirectory(
   path: string,
   mode = 0o700,
-  made: (parent: string) => void = () => {},
+  onCreated: (parent: string) => void = () => {},
   isLastAttempt = false,
 ): void {
   try {
     fs.mkdirSync(path, mode);
-    made(dirname(path));
+    onCreated(dirname(path));
   } catch (error) {
-    if (codeOf(error) === 'EEXIST' && fs.statSync(path).isDirectory()) return;
-    const above = dirname(path);
-    if (codeOf(error) !== 'ENOENT' || above === path || isLastAttempt) throw error;
+    if (errorCodeOf(error) === 'EEXIST' && fs.statSync(path).isDirectory()) return;
+    const parentPath = dirname(path);
+    if (errorCodeOf(error) !== 'ENOENT' || parentPath === path || isLastAttempt) throw error;
     // If the parent exists by now, another node has created it a moment ago.
-    if (!fs.existsSync(above)) makeDirectory(above, mode, made);
-    makeDirectory(path, mode, made, true);
+    if (!fs.existsSync(parentPath)) makeDirectory(parentPath, mode, onCreated);
+    makeDirectory(path, mode, onCreated, true);
   }
 }
 
@@ -203,39 +203,39 @@ export type Owner = Readonly<Pick<fs.Stats, 'uid' | 'gid'>>;
  * since only the owner can read the files (see `FILE_MODE`), and the node runs as another user. Other users than root
  * cannot give files away, and need not.
  */
-export function giveTo({ uid, gid }: Owner, path: string): void {
+export function chownRecursive({ uid, gid }: Owner, path: string): void {
   if (process.getuid?.() !== 0) return;
   try {
     fs.lchownSync(path, uid, gid);
   } catch (error) {
-    if (codeOf(error) !== 'EPERM') throw error; // in a container, root may lack this right, too
+    if (errorCodeOf(error) !== 'EPERM') throw error; // in a container, root may lack this right, too
   }
   if (!fs.lstatSync(path).isDirectory()) return;
-  for (const name of fs.readdirSync(path)) giveTo({ uid, gid }, join(path, name));
+  for (const name of fs.readdirSync(path)) chownRecursive({ uid, gid }, join(path, name));
 }
 
 /** Only the node's own user may read its files. */
 export const FILE_MODE = 0o600;
 
 /** Bytes that stay allocated for writing. Larger batches are rare. */
-const MOST_KEPT = 4_194_304;
+const MAX_SCRATCH_BYTES = 4_194_304;
 
 /** Encodes what is to be written. All files share one buffer, since a new one for each batch would keep the collector busy. */
 class Encoder {
   #buffer = Buffer.alloc(0);
 
   /** The bytes are valid until the next call. */
-  encode(pieces: readonly (string | Uint8Array)[]): Buffer {
-    const sizes = pieces.map(piece => (typeof piece === 'string' ? Buffer.byteLength(piece) : piece.length));
+  encode(chunks: readonly (string | Uint8Array)[]): Buffer {
+    const sizes = chunks.map(chunk => (typeof chunk === 'string' ? Buffer.byteLength(chunk) : chunk.length));
     const length = sizes.reduce((sum, size) => sum + size, 0);
     const buffer = this.#buffer.length < length ? Buffer.allocUnsafeSlow(length) : this.#buffer;
-    if (length <= MOST_KEPT) this.#buffer = buffer;
-    let at = 0;
-    for (const [n, piece] of pieces.entries()) {
-      const size = sizes[n] ?? 0;
-      if (typeof piece !== 'string') buffer.set(piece, at);
-      else buffer.write(piece, at, size === piece.length ? 'latin1' : 'utf8'); // text of equal length is ASCII
-      at += size;
+    if (length <= MAX_SCRATCH_BYTES) this.#buffer = buffer;
+    let offset = 0;
+    for (const [index, chunk] of chunks.entries()) {
+      const size = sizes[index] ?? 0;
+      if (typeof chunk !== 'string') buffer.set(chunk, offset);
+      else buffer.write(chunk, offset, size === chunk.length ? 'latin1' : 'utf8'); // text of equal length is ASCII
+      offset += size;
     }
     return buffer.subarray(0, length);
   }
@@ -249,7 +249,7 @@ export class AppendFile {
   readonly fd: number;
   readonly #files: FileSystem;
   #size: number;
-  #durable: number;
+  #durableBytes: number;
 
   /** `size`: the offset at which the last whole line ends. Everything before it must be durable. */
   constructor(files: FileSystem, path: string, fd: number, size: number) {
@@ -257,7 +257,7 @@ export class AppendFile {
     this.path = path;
     this.fd = fd;
     this.#size = size;
-    this.#durable = size;
+    this.#durableBytes = size;
   }
 
   get size(): number {
@@ -265,8 +265,8 @@ export class AppendFile {
   }
 
   /** The number of bytes from the beginning that are durable. */
-  get durable(): number {
-    return this.#durable;
+  get durableBytes(): number {
+    return this.#durableBytes;
   }
 
   /** Appends lines. If the disk is full, returns false and leaves the file unchanged. */
@@ -277,8 +277,8 @@ export class AppendFile {
     let written = 0;
     try {
       while (written < bytes.length) {
-        const left = bytes.length - written;
-        written += this.#files.write(this.fd, bytes, written, left, this.#size + written);
+        const bytesLeft = bytes.length - written;
+        written += this.#files.write(this.fd, bytes, written, bytesLeft, this.#size + written);
       }
     } catch (error) {
       if (!isNoSpace(error)) throw error;
@@ -293,10 +293,10 @@ export class AppendFile {
    * Makes all bytes durable that were written before this call. Bytes that are written during the sync need another
    * one.
    */
-  sync(done: Done): void {
+  sync(done: DoneCallback): void {
     const size = this.#size;
     this.#files.fdatasync(this.fd, error => {
-      if (!error) this.#durable = size;
+      if (!error) this.#durableBytes = size;
       done(error);
     });
   }
@@ -357,7 +357,7 @@ export class SpareDescriptor {
  * Reads the first bytes of an input: at least `length`, unless the input is shorter. `all` is the whole input, with
  * these bytes.
  */
-export async function beginningOf(
+export async function peekStream(
   input: AsyncIterable<Buffer>,
   length: number,
 ): Promise<{ readonly first: Buffer; readonly all: AsyncIterable<Buffer> }> {

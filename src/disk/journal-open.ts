@@ -1,20 +1,26 @@
 import { accessSync, constants, existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { type Clock, systemClock } from '../ports/clock.ts';
+import { emitEvent } from '../ports/events.ts';
+import type { RecoveredState } from '../ports/storage.ts';
+import type { Position } from '../raft/log.ts';
 import type { LevelHold } from '../state/command-levels.ts';
 import { Store } from '../state/store.ts';
-import { type Clock, systemClock } from '../ports/clock.ts';
-import { tell } from '../ports/events.ts';
-import type { Recovered } from '../ports/storage.ts';
-import type { Position } from '../raft/log.ts';
 import type { NodeAddress } from '../wire/address.ts';
-import { systemWords } from '../wire/errors.ts';
-import { DataDirectory, type DirectoryLock, lockDirectory, RESTORING } from './data-directory.ts';
-import { codeOf, DataError, damaged } from './disk-errors.ts';
-import { AppendFile, DIRECTORY, DISK, type FileSystem, SpareDescriptor } from './file-system.ts';
+import { describeSystemError } from '../wire/errors.ts';
+import { DataDirectory, type DirectoryLock, lockDirectory, RESTORE_STAGING_DIR } from './data-directory.ts';
+import { DataDirectoryError, errorCodeOf, throwCorruption } from './disk-errors.ts';
+import {
+  AppendFile,
+  DIRECTORY_OPEN_FLAGS,
+  type FileSystem,
+  REAL_FILE_SYSTEM,
+  SpareDescriptor,
+} from './file-system.ts';
 import { newInstanceId } from './instance-id.ts';
 import { Journal, VoteFile } from './journal.ts';
-import { beginLine } from './record.ts';
-import { findStart, type Start } from './recovery.ts';
+import { encodeResetRecord } from './record.ts';
+import { readStartupState, type StartupState } from './recovery.ts';
 import { listSegments, SegmentedLog, segmentPath } from './segmented-log.ts';
 import { SnapshotFiles } from './snapshot-files.ts';
 
@@ -44,7 +50,7 @@ export interface OpenedJournal {
    * The state for the core. The node drops its entries once the core has them, since they take as much memory as the
    * log.
    */
-  recovered: Recovered;
+  recovered: RecoveredState;
   /** The state in the newest snapshot; empty without a snapshot. */
   readonly state: Store;
   /** The directory itself, for later changes of `node.json`. */
@@ -75,23 +81,23 @@ interface NodeIdentity {
 
 /**
  * Opens the data directory of a node, and creates it if there is none. Everything is read and checked before anything is
- * changed. Throws a `DataError` when the node must not run on the directory.
+ * changed. Throws a `DataDirectoryError` when the node must not run on the directory.
  */
 export async function openJournal(
   path: string,
   identity: NodeIdentity,
   options: JournalOptions = {},
 ): Promise<OpenedJournal> {
-  makeDirectory(options.files ?? DISK, path);
+  makeDirectory(options.files ?? REAL_FILE_SYSTEM, path);
   let lock: DirectoryLock | undefined;
   try {
-    lock = await lockDirectory(path, options.warn ?? warnOf);
+    lock = await lockDirectory(path, options.warn ?? emitWarning);
     const { release } = lock;
-    checkAccess(path);
+    assertWritable(path);
     return openLocked(path, identity, { ...options, release });
   } catch (error) {
     lock?.release();
-    throw explain(path, error);
+    throw withHint(path, error);
   }
 }
 
@@ -99,21 +105,21 @@ export async function openJournal(
  * Checks that this process may create files in the directory. Otherwise the node would stop only at the next
  * compaction. All nodes compact at about the same entry, so all would stop at about the same time.
  */
-function checkAccess(path: string): void {
-  const { log, snapshots } = new DataDirectory(DISK, path);
+function assertWritable(path: string): void {
+  const { log, snapshots } = new DataDirectory(REAL_FILE_SYSTEM, path);
   for (const directory of [path, log, snapshots]) {
     if (existsSync(directory)) accessSync(directory, constants.W_OK | constants.X_OK);
   }
 }
 
 /** Adds advice to an error of the operating system. Other errors are returned unchanged. */
-function explain(path: string, error: unknown): unknown {
-  if (codeOf(error) === undefined) return error;
-  const words = `${path} cannot be opened: ${(error as Error).message}; ${remedyFor(codeOf(error))}, then start this node again`;
-  return new DataError('unusable', words, path);
+function withHint(path: string, error: unknown): unknown {
+  if (errorCodeOf(error) === undefined) return error;
+  const message = `${path} cannot be opened: ${(error as Error).message}; ${hintFor(errorCodeOf(error))}, then start this node again`;
+  return new DataDirectoryError('unusable', message, path);
 }
 
-function remedyFor(code: string | undefined): string {
+function hintFor(code: string | undefined): string {
   switch (code) {
     case 'EACCES':
     case 'EPERM':
@@ -131,13 +137,13 @@ export function openLocked(
   { node, cluster }: NodeIdentity,
   options: JournalOptions & { readonly release?: () => void },
 ): OpenedJournal {
-  const files = options.files ?? DISK;
+  const files = options.files ?? REAL_FILE_SYSTEM;
   makeDirectory(files, path);
-  return new Opening(files, path, options).open(node, cluster ?? null, options.release ?? (() => {}));
+  return new JournalOpener(files, path, options).open(node, cluster ?? null, options.release ?? (() => {}));
 }
 
 /** Opens one data directory: reads it, repairs the traces of a crash, and creates the journal. */
-class Opening {
+class JournalOpener {
   readonly #files: FileSystem;
   readonly #directory: DataDirectory;
   readonly #options: JournalOptions;
@@ -147,28 +153,29 @@ class Opening {
     this.#files = files;
     this.#directory = new DataDirectory(files, path);
     this.#options = options;
-    this.#warn = options.warn ?? warnOf;
+    this.#warn = options.warn ?? emitWarning;
   }
 
   open(node: string, cluster: string | null, release: () => void): OpenedJournal {
     const directory = this.#directory;
-    const found = directory.readIdentity();
-    const instance = found?.instance ?? (this.#options.newInstance ?? newInstanceId)();
-    if (found === undefined) {
-      this.#refuseLeftovers();
+    const storedIdentity = directory.readIdentity();
+    const instance = storedIdentity?.instance ?? (this.#options.newInstance ?? newInstanceId)();
+    if (storedIdentity === undefined) {
+      this.#assertNoOrphanedData();
       directory.create(segmentPath(directory.log, 1));
       // The node belongs to a cluster only when it has begun or joined one.
       directory.writeIdentity({ node, cluster: null, instance });
     } else {
-      directory.check(found, node, cluster);
+      directory.checkIdentity(storedIdentity, node, cluster);
     }
-    const start = findStart(this.#files, directory, {
+    const startupState = readStartupState(this.#files, directory, {
       maxHistoryCharacters: this.#options.maxHistoryCharacters,
       maxDecodedBytes: this.#options.maxDecodedBytes,
     });
-    const { replay, snapshot, vote } = start;
-    if (found !== undefined && found.instance === undefined) directory.writeIdentity({ ...found, instance });
-    const storage = this.#start(start, release);
+    const { replay, snapshot, vote } = startupState;
+    if (storedIdentity !== undefined && storedIdentity.instance === undefined)
+      directory.writeIdentity({ ...storedIdentity, instance });
+    const storage = this.#createJournal(startupState, release);
     const { base, entries, commit } = replay;
     const { head, state = new Store() } = snapshot ?? {};
     return {
@@ -178,20 +185,20 @@ class Opening {
         base,
         entries,
         commit,
-        ...(found?.removed === true && { wasMember: true }),
+        ...(storedIdentity?.removed === true && { wasMember: true }),
         ...(head && { snapshot: positionOf(head), configuration: head.configuration }),
       },
       state,
       directory,
-      cluster: found?.cluster ?? null,
+      cluster: storedIdentity?.cluster ?? null,
       instance,
-      peers: found?.peers ?? {},
-      level: found?.level ?? 1,
-      hold: found?.hold,
-      isLost: found?.lost === true,
-      isSoleFounder: found?.soleFounder === true,
-      fencedBy: found?.fencedBy,
-      absent: found?.absent ?? [],
+      peers: storedIdentity?.peers ?? {},
+      level: storedIdentity?.level ?? 1,
+      hold: storedIdentity?.hold,
+      isLost: storedIdentity?.lost === true,
+      isSoleFounder: storedIdentity?.soleFounder === true,
+      fencedBy: storedIdentity?.fencedBy,
+      absent: storedIdentity?.absent ?? [],
     };
   }
 
@@ -199,15 +206,15 @@ class Opening {
    * Throws when there is data but no `node.json`. A new directory, or one whose creation was interrupted, has no
    * data. Also throws after an interrupted restore: the operator expects the keys of the backup, not an empty store.
    */
-  #refuseLeftovers(): void {
+  #assertNoOrphanedData(): void {
     const { path: directory, node, vote, log } = this.#directory;
     const segments = listSegments(this.#files, log);
     for (const path of [vote, ...segments.map(segment => segment.path)]) {
-      if (!this.#isEmpty(path)) damaged(node, 0, `it is missing, but ${path} is there`);
+      if (!this.#isEmpty(path)) throwCorruption(node, 0, `it is missing, but ${path} is there`);
     }
-    if (!this.#files.list(directory).includes(RESTORING)) return;
-    const words = `${directory} has no data, since a restore was interrupted there: run raftline restore again, or remove ${join(directory, RESTORING)} to begin without the backup`;
-    throw new DataError('unusable', words, directory);
+    if (!this.#files.list(directory).includes(RESTORE_STAGING_DIR)) return;
+    const message = `${directory} has no data, since a restore was interrupted there: run raftline restore again, or remove ${join(directory, RESTORE_STAGING_DIR)} to begin without the backup`;
+    throw new DataDirectoryError('unusable', message, directory);
   }
 
   /** Whether a file is empty or does not exist. */
@@ -216,7 +223,7 @@ class Opening {
     try {
       fd = this.#files.open(path, 'r');
     } catch (error) {
-      if (codeOf(error) !== 'ENOENT') throw error;
+      if (errorCodeOf(error) !== 'ENOENT') throw error;
       return true;
     }
     try {
@@ -226,19 +233,19 @@ class Opening {
     }
   }
 
-  #start(start: Start, release: () => void): Journal {
+  #createJournal(startupState: StartupState, release: () => void): Journal {
     const files = this.#files;
     const directory = this.#directory;
-    const { replay, vote } = start;
+    const { replay, vote } = startupState;
     const segment = replay.segments.at(-1);
     if (segment === undefined) throw new Error('a log without segments was read');
     const spare = new SpareDescriptor(files, directory.path);
-    this.#tidySnapshots(start);
+    this.#cleanUpSnapshots(startupState);
     const current = this.#openForWriting(segment.path, segment.bytes, replay.isTorn);
-    if (replay.isObsolete) this.#restartLog(current, replay.base);
-    const directoryFd = files.open(directory.log, DIRECTORY);
-    const votes = this.#openForWriting(directory.vote, vote.end, vote.isTorn);
-    const pathFd = files.open(directory.path, DIRECTORY);
+    if (replay.isObsolete) this.#resetLog(current, replay.base);
+    const directoryFd = files.open(directory.log, DIRECTORY_OPEN_FLAGS);
+    const voteAppendFile = this.#openForWriting(directory.vote, vote.end, vote.isTorn);
+    const pathFd = files.open(directory.path, DIRECTORY_OPEN_FLAGS);
     files.fsyncNow(directoryFd);
     files.fsyncNow(pathFd);
     const log = new SegmentedLog({
@@ -254,8 +261,8 @@ class Opening {
       segmentBytes: this.#options.segmentBytes ?? 16_777_216,
     });
     const clock = this.#options.clock ?? systemClock;
-    const fatal = (error: Error) => (this.#options.fatal ?? endProcess)(this.#uncertain(error));
-    const { snapshot, previous } = start;
+    const fatal = (error: Error) => (this.#options.fatal ?? exitWithError)(this.#toFatalError(error));
+    const { snapshot, previous } = startupState;
     return new Journal({
       log,
       snapshots: new SnapshotFiles({
@@ -269,7 +276,7 @@ class Opening {
         fatal,
         warn: this.#warn,
       }),
-      voteFile: new VoteFile(files, spare, votes, pathFd, this.#options.voteFileBytes),
+      voteFile: new VoteFile(files, spare, voteAppendFile, pathFd, this.#options.voteFileBytes),
       clock,
       lastTerm: replay.lastTerm,
       voteTerm: vote.last.term,
@@ -299,17 +306,17 @@ class Opening {
   }
 
   /** Removes unfinished snapshots. Renames damaged ones, so that they are never loaded but can still be examined. */
-  #tidySnapshots({ faults, unfinished }: Start): void {
+  #cleanUpSnapshots({ faults, unfinished }: StartupState): void {
     const files = this.#files;
     const { path, snapshots } = this.#directory;
     files.makeDirectory(snapshots); // an earlier version did not create it
     this.#directory.syncDirectory(path);
     for (const file of unfinished) files.remove(file); // one that stays is removed at the next start
     for (const fault of faults) {
-      const aside = `${fault.path}.damaged`;
-      files.rename(fault.path, aside);
+      const quarantinePath = `${fault.path}.damaged`;
+      files.rename(fault.path, quarantinePath);
       this.#warn(
-        `${fault.path} is damaged at byte ${fault.offset}: ${fault.what}; it is not needed, and is now ${aside}`,
+        `${fault.path} is damaged at byte ${fault.offset}: ${fault.what}; it is not needed, and is now ${quarantinePath}`,
       );
     }
     if (faults.length > 0) this.#directory.syncDirectory(snapshots);
@@ -319,21 +326,21 @@ class Opening {
    * Restarts the log after the snapshot, if the node stopped before it could do so. It prints a warning, since a log
    * whose end a person has cut off looks the same.
    */
-  #restartLog(current: AppendFile, base: Position): void {
+  #resetLog(current: AppendFile, base: Position): void {
     this.#warn(
       `${current.path}: the log lacks entry ${base.index} of term ${base.term}, the last in the snapshot, and restarts after it; either the node crashed while it installed the snapshot, or the end of the log was cut off`,
     );
-    if (!current.append(`${beginLine(base)}\n`)) {
-      const words = `${current.path}: the disk is full; free some space, then start this node again`;
-      throw new DataError('unusable', words, current.path);
+    if (!current.append(`${encodeResetRecord(base)}\n`)) {
+      const message = `${current.path}: the disk is full; free some space, then start this node again`;
+      throw new DataDirectoryError('unusable', message, current.path);
     }
     this.#files.fsyncNow(current.fd);
   }
 
-  #uncertain(error: Error): Error {
-    const advice =
+  #toFatalError(error: Error): Error {
+    const hint =
       'this node stops, because it no longer knows what its disk has: check the disk, then start it again';
-    return new Error(`${this.#directory.path}: ${error.message}; ${advice}`, { cause: error });
+    return new Error(`${this.#directory.path}: ${error.message}; ${hint}`, { cause: error });
   }
 }
 
@@ -345,16 +352,16 @@ function makeDirectory(files: FileSystem, path: string): void {
   try {
     files.makeDirectory(path);
   } catch (error) {
-    const words = `${path} cannot be used as a data directory: ${systemWords(error as Error, path)}`;
-    throw new DataError('unusable', words, path);
+    const message = `${path} cannot be used as a data directory: ${describeSystemError(error as Error, path)}`;
+    throw new DataDirectoryError('unusable', message, path);
   }
 }
 
-function warnOf(message: string): void {
-  tell({ event: 'disk', level: 'warn', message });
+function emitWarning(message: string): void {
+  emitEvent({ event: 'disk', level: 'warn', message });
 }
 
-function endProcess(error: Error): void {
-  tell({ event: 'fatal', level: 'error', message: error.message });
+function exitWithError(error: Error): void {
+  emitEvent({ event: 'fatal', level: 'error', message: error.message });
   process.exit(1);
 }

@@ -1,23 +1,29 @@
-import type { Store } from '../state/store.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { Batch, LogExtent, Storage, StorageListener } from '../ports/storage.ts';
-import { type Entry, isCount, type Position, type Proposal, type Vote } from '../raft/log.ts';
-import { damaged, isNoSpace } from './disk-errors.ts';
-import { AppendFile, type Done, FILE_MODE, type FileSystem, type SpareDescriptor } from './file-system.ts';
+import { type Entry, isNonNegativeInteger, type Position, type Proposal, type Vote } from '../raft/log.ts';
+import type { Store } from '../state/store.ts';
+import { isNoSpace, throwCorruption } from './disk-errors.ts';
+import {
+  AppendFile,
+  type DoneCallback,
+  FILE_MODE,
+  type FileSystem,
+  type SpareDescriptor,
+} from './file-system.ts';
 import { encodeProposal, encodeRecord, parseJson, RecordReader, readRecords } from './record.ts';
 import type { SegmentedLog } from './segmented-log.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
 
 /** Milliseconds between two attempts to write to a full disk. */
-const RETRY_INTERVAL = 1_000;
+const DISK_FULL_RETRY_MS = 1_000;
 /**
  * Milliseconds after which a commit index is written by itself, if no entries have followed that it could be written
  * with.
  */
-const COMMIT_DELAY = 200;
+const COMMIT_WRITE_DELAY_MS = 200;
 
 /** The open files of a data directory, and what was read from them. */
-interface JournalParts {
+interface JournalComponents {
   readonly log: SegmentedLog;
   readonly voteFile: VoteFile;
   readonly snapshots: SnapshotFiles;
@@ -51,7 +57,7 @@ interface JournalParts {
  */
 export class Journal implements Storage<Store> {
   readonly #log: SegmentedLog;
-  readonly #parts: JournalParts;
+  readonly #components: JournalComponents;
   listener: StorageListener | undefined;
   /** Called after each sync of the log with the milliseconds that it took. */
   onSynced: ((milliseconds: number) => void) | undefined;
@@ -61,18 +67,18 @@ export class Journal implements Storage<Store> {
   /** The end of the log once the whole queue is written. */
   #accepted: { index: number; term: number; voteTerm: number; commit: number };
   /** The commit index as of the last written batch, and the highest commit index that the log file holds. */
-  #commit: number;
-  #recordedCommit: number;
+  #commitIndex: number;
+  #recordedCommitIndex: number;
   /** The first batch of the queue, once its vote is durable. */
   #batchWithVote: Batch | undefined;
   /** What the first batch of the queue waits for, until `#unblock` is called. */
   #blockedBy: 'vote' | 'segment' | 'space' | undefined;
 
   /** The marks of the last batch that is written, and of the last that is reported as durable. */
-  #written = 0;
-  #durable = 0;
+  #writtenMark = 0;
+  #durableMark = 0;
   /** The batch that restarted the log after a snapshot. Once it is durable, the old segments are removed. */
-  #restart: { readonly mark: number; readonly base: Position } | undefined;
+  #pendingReset: { readonly mark: number; readonly base: Position } | undefined;
   #isSyncing = false;
   /** The journal is closed, or was stopped by a failure. Nothing more is written. */
   #isStopped = false;
@@ -80,13 +86,13 @@ export class Journal implements Storage<Store> {
   #commitTimer: Timer | undefined;
   #onIdle: (() => void) | undefined;
 
-  constructor(parts: JournalParts) {
-    const { log, lastTerm, voteTerm, commit } = parts;
-    this.#parts = parts;
+  constructor(components: JournalComponents) {
+    const { log, lastTerm, voteTerm, commit } = components;
+    this.#components = components;
     this.#log = log;
     this.#accepted = { index: log.last, term: lastTerm, voteTerm, commit };
-    this.#commit = commit;
-    this.#recordedCommit = commit;
+    this.#commitIndex = commit;
+    this.#recordedCommitIndex = commit;
   }
 
   get isFull(): boolean {
@@ -98,7 +104,7 @@ export class Journal implements Storage<Store> {
   }
 
   get snapshots(): SnapshotFiles {
-    return this.#parts.snapshots;
+    return this.#components.snapshots;
   }
 
   encode(index: number, term: number, command: object): Proposal {
@@ -109,7 +115,7 @@ export class Journal implements Storage<Store> {
     if (this.#isStopped) return;
     this.#validate(batch);
     this.#queue.push(batch);
-    this.#advance();
+    this.#drainQueue();
   }
 
   /** Throws if a batch does not continue the log. That would be a bug in the core, and the node must stop. */
@@ -147,14 +153,14 @@ export class Journal implements Storage<Store> {
   }
 
   /** Writes the batches that need not wait, and starts a sync for them. */
-  #advance(): void {
+  #drainQueue(): void {
     if (this.#isStopped) return;
     try {
       while (this.#blockedBy === undefined) {
         const batch = this.#queue[0];
         if (batch === undefined || !this.#prepare(batch) || !this.#append(batch)) break;
         this.#queue.shift();
-        this.#written = batch.mark;
+        this.#writtenMark = batch.mark;
       }
       this.#sync();
     } catch (error) {
@@ -166,53 +172,53 @@ export class Journal implements Storage<Store> {
   #prepare(batch: Batch): boolean {
     if (batch.vote !== undefined && this.#batchWithVote !== batch) {
       this.#blockedBy = 'vote';
-      const isBegun = this.#parts.voteFile.store(batch.vote, error => {
+      const hasStarted = this.#components.voteFile.store(batch.vote, error => {
         this.#batchWithVote = batch;
         this.#unblock(error);
       });
-      if (!isBegun) this.#waitForSpace();
+      if (!hasStarted) this.#waitForSpace();
       return false;
     }
     if (batch.entries.length === 0 || !this.#log.isSegmentFull) return true;
     // The batch stays in the queue until `#sync` has made the full segment durable.
-    if (this.#isSyncing || !this.#log.isWhollyDurable) return false;
+    if (this.#isSyncing || !this.#log.isFullyDurable) return false;
     this.#blockedBy = 'segment';
-    if (!this.#log.beginSegment(error => this.#unblock(error))) this.#waitForSpace();
+    if (!this.#log.startSegment(error => this.#unblock(error))) this.#waitForSpace();
     return false;
   }
 
   /** Writes the entries and the commit index of a batch; false when the disk is full. */
   #append({ mark, begins, entries, commit = 0 }: Batch): boolean {
     if (begins !== undefined) {
-      if (!this.#log.restart(begins)) {
+      if (!this.#log.resetTo(begins)) {
         this.#waitForSpace();
         return false;
       }
-      this.#restart = { mark, base: begins };
-      this.#commit = begins.index;
-      this.#recordedCommit = begins.index;
+      this.#pendingReset = { mark, base: begins };
+      this.#commitIndex = begins.index;
+      this.#recordedCommitIndex = begins.index;
     }
-    const reached = Math.max(this.#commit, commit);
+    const commitIndex = Math.max(this.#commitIndex, commit);
     if (entries.length > 0) {
-      const isNewCommit = reached > this.#recordedCommit;
-      if (!this.#log.append(entries, isNewCommit ? reached : undefined)) {
+      const isNewCommit = commitIndex > this.#recordedCommitIndex;
+      if (!this.#log.append(entries, isNewCommit ? commitIndex : undefined)) {
         this.#waitForSpace();
         return false;
       }
-      this.#recordedCommit = reached;
-    } else if (reached > this.#recordedCommit) {
+      this.#recordedCommitIndex = commitIndex;
+    } else if (commitIndex > this.#recordedCommitIndex) {
       // A commit index alone is not worth a write. It is written with the next entries, or after a delay.
-      this.#commitTimer ??= this.#parts.clock.after(COMMIT_DELAY, () => this.#recordCommit());
+      this.#commitTimer ??= this.#components.clock.after(COMMIT_WRITE_DELAY_MS, () => this.#recordCommit());
     }
-    this.#commit = reached;
+    this.#commitIndex = commitIndex;
     return true;
   }
 
   #recordCommit(): void {
     this.#commitTimer = undefined;
-    if (this.#isStopped || this.#commit <= this.#recordedCommit) return;
+    if (this.#isStopped || this.#commitIndex <= this.#recordedCommitIndex) return;
     try {
-      if (this.#log.append([], this.#commit)) this.#recordedCommit = this.#commit;
+      if (this.#log.append([], this.#commitIndex)) this.#recordedCommitIndex = this.#commitIndex;
     } catch (error) {
       this.#fail(error as Error);
     }
@@ -220,32 +226,32 @@ export class Journal implements Storage<Store> {
 
   #sync(): void {
     if (this.#isSyncing) return;
-    const mark = this.#written;
+    const mark = this.#writtenMark;
     // If a batch waits although nothing blocks it, the segment is full, and must be durable to its end.
     const isFullSegment = this.#queue.length > 0 && this.#blockedBy === undefined;
-    if (isFullSegment ? !this.#log.isWhollyDurable : !this.#log.isDurable) {
+    if (isFullSegment ? !this.#log.isFullyDurable : !this.#log.isDurable) {
       this.#isSyncing = true;
-      const began = this.#parts.clock.now();
+      const startedAt = this.#components.clock.now();
       this.#log.sync(error => {
         this.#isSyncing = false;
-        this.onSynced?.(this.#parts.clock.now() - began);
+        this.onSynced?.(this.#components.clock.now() - startedAt);
         this.#onSynced(mark, error);
       });
-    } else if (mark > this.#durable) {
+    } else if (mark > this.#durableMark) {
       // The batch had only a vote, which is already durable. `onDurable` must not be called during `write`, so it is
       // called later.
-      this.#parts.clock.soon(() => this.#onSynced(mark, null));
+      this.#components.clock.soon(() => this.#onSynced(mark, null));
     }
   }
 
   #onSynced(mark: number, error: Error | null): void {
     if (error !== null) this.#fail(error);
-    if (mark > this.#durable && !this.#isStopped) {
-      this.#durable = mark;
+    if (mark > this.#durableMark && !this.#isStopped) {
+      this.#durableMark = mark;
       this.#removeOldSegments();
       this.listener?.onDurable(mark);
     }
-    this.#advance();
+    this.#drainQueue();
     this.#checkIdle();
   }
 
@@ -254,23 +260,23 @@ export class Journal implements Storage<Store> {
     if (error !== null) this.#fail(error);
     this.#retryTimer?.stop();
     this.#blockedBy = undefined;
-    this.#advance();
+    this.#drainQueue();
     this.#checkIdle();
   }
 
   #waitForSpace(): void {
     this.#blockedBy = 'space';
     this.#retryTimer?.stop();
-    this.#retryTimer = this.#parts.clock.after(RETRY_INTERVAL, () => this.#unblock(null));
+    this.#retryTimer = this.#components.clock.after(DISK_FULL_RETRY_MS, () => this.#unblock(null));
   }
 
   #fail(error: Error): void {
     if (this.#isStopped) return;
     this.#isStopped = true;
-    this.#parts.fatal(error);
+    this.#components.fatal(error);
   }
 
-  read(from: number, to: number, bytes: number): readonly Entry[] {
+  read(from: number, to: number, maxBytes: number): readonly Entry[] {
     const { base, last } = this.#log;
     if (from <= base.index || from > this.#accepted.index) {
       throw new RangeError(`journal: no entry ${from} in ${base.index + 1} to ${this.#accepted.index}`);
@@ -282,13 +288,13 @@ export class Journal implements Storage<Store> {
       if (first <= from) return entries.slice(from - first, from - first + 1);
       end = Math.min(end, first - 1);
     }
-    return this.#log.read(from, end, bytes);
+    return this.#log.read(from, end, maxBytes);
   }
 
   compact(base: Position): void {
     if (this.#isStopped) return;
     try {
-      this.#log.compact(base, this.#parts.snapshots.keepsLogFrom, error => {
+      this.#log.compact(base, this.#components.snapshots.logRetentionIndex, error => {
         if (error) this.#fail(error);
       });
     } catch (error) {
@@ -296,15 +302,15 @@ export class Journal implements Storage<Store> {
     }
   }
 
-  reach(bytes: number): number {
-    return this.#log.reach(bytes);
+  indexWithinBytes(maxBytes: number): number {
+    return this.#log.indexWithinBytes(maxBytes);
   }
 
   /** Removes the segments from before a restart of the log, once that restart is durable. */
   #removeOldSegments(): void {
-    if (this.#restart === undefined || this.#restart.mark > this.#durable) return;
-    const { base } = this.#restart;
-    this.#restart = undefined;
+    if (this.#pendingReset === undefined || this.#pendingReset.mark > this.#durableMark) return;
+    const { base } = this.#pendingReset;
+    this.#pendingReset = undefined;
     this.compact(base);
   }
 
@@ -327,22 +333,22 @@ export class Journal implements Storage<Store> {
       this.#fail(error as Error);
     }
     this.#isStopped = true;
-    await this.#parts.snapshots.close();
+    await this.#components.snapshots.close();
     this.#log.close();
-    this.#parts.voteFile.close();
-    this.#parts.release();
+    this.#components.voteFile.close();
+    this.#components.release();
   }
 
   /** Lets `close` continue once no write and no sync is left. */
   #checkIdle(): void {
-    const isDone = this.#queue.length === 0 && this.#durable >= this.#written;
-    const isOver = isDone || this.#isStopped || this.#blockedBy === 'space';
-    if (isOver && !this.#isSyncing) this.#onIdle?.();
+    const isDone = this.#queue.length === 0 && this.#durableMark >= this.#writtenMark;
+    const isFinished = isDone || this.#isStopped || this.#blockedBy === 'space';
+    if (isFinished && !this.#isSyncing) this.#onIdle?.();
   }
 }
 
 /** The most bytes of a vote file. When it would grow larger, it is replaced by a file with only the last vote. */
-const MOST_BYTES = 65_536;
+const MAX_VOTE_FILE_BYTES = 65_536;
 
 /** The last vote in `vote.ndjson`, and where its last whole record ends. */
 export interface SavedVote {
@@ -356,22 +362,23 @@ export function readVoteFile(files: FileSystem, path: string, fd: number): Saved
   const reader = new RecordReader(files, fd, 0, 8_192);
   let vote: Vote = { term: 0, votedFor: null };
   const end = readRecords(reader, path, () => {
-    const next = voteOf(parseJson(reader.json));
-    if (next === undefined) damaged(path, reader.offset, 'this record is not a term and a vote');
-    const isLater = next.term > vote.term || (next.term === vote.term && isSameOrFirst(vote, next));
-    if (!isLater) damaged(path, reader.offset, `term ${next.term} after term ${vote.term}, or a second vote`);
+    const next = voteFromRecord(parseJson(reader.json));
+    if (next === undefined) throwCorruption(path, reader.offset, 'this record is not a term and a vote');
+    const isLater = next.term > vote.term || (next.term === vote.term && isSameOrFirstVote(vote, next));
+    if (!isLater)
+      throwCorruption(path, reader.offset, `term ${next.term} after term ${vote.term}, or a second vote`);
     vote = next;
   });
-  return { last: vote, end, isTorn: reader.rest.length > 0 };
+  return { last: vote, end, isTorn: reader.trailingBytes.length > 0 };
 }
 
-function isSameOrFirst(before: Vote, next: Vote): boolean {
-  return before.votedFor === null || before.votedFor === next.votedFor;
+function isSameOrFirstVote(previous: Vote, next: Vote): boolean {
+  return previous.votedFor === null || previous.votedFor === next.votedFor;
 }
 
-function voteOf(content: unknown): Vote | undefined {
+function voteFromRecord(content: unknown): Vote | undefined {
   const { term, vote } = (content ?? {}) as Record<string, unknown>;
-  if (!isCount(term) || (vote !== null && typeof vote !== 'string')) return undefined;
+  if (!isNonNegativeInteger(term) || (vote !== null && typeof vote !== 'string')) return undefined;
   return { term, votedFor: vote };
 }
 
@@ -382,8 +389,8 @@ function voteOf(content: unknown): Vote | undefined {
 export class VoteFile {
   readonly #files: FileSystem;
   readonly #spare: SpareDescriptor;
-  readonly #directory: number;
-  readonly #mostBytes: number;
+  readonly #directoryFd: number;
+  readonly #maxBytes: number;
   #file: AppendFile;
 
   /** `directory`: a descriptor of the file's directory, which `close` closes too. */
@@ -391,27 +398,27 @@ export class VoteFile {
     files: FileSystem,
     spare: SpareDescriptor,
     file: AppendFile,
-    directory: number,
-    mostBytes = MOST_BYTES,
+    directoryFd: number,
+    maxBytes = MAX_VOTE_FILE_BYTES,
   ) {
     this.#files = files;
     this.#spare = spare;
     this.#file = file;
-    this.#directory = directory;
-    this.#mostBytes = mostBytes;
+    this.#directoryFd = directoryFd;
+    this.#maxBytes = maxBytes;
   }
 
   /** Writes a vote, and calls `done` when it is durable. If the disk is full, returns false and never calls `done`. */
-  store(vote: Vote, done: Done): boolean {
+  store(vote: Vote, done: DoneCallback): boolean {
     const line = `${encodeRecord({ term: vote.term, vote: vote.votedFor })}\n`;
-    if (this.#file.size + line.length > this.#mostBytes && this.#replace(line, done)) return true;
+    if (this.#file.size + line.length > this.#maxBytes && this.#replace(line, done)) return true;
     if (!this.#file.append(line)) return false;
     this.#file.sync(done);
     return true;
   }
 
   /** Writes the vote to a new file, which replaces the old one when it is durable. */
-  #replace(line: string, done: Done): boolean {
+  #replace(line: string, done: DoneCallback): boolean {
     const { path } = this.#file;
     const temporary = `${path}.tmp`;
     let fd: number;
@@ -421,28 +428,28 @@ export class VoteFile {
       if (isNoSpace(error)) return false;
       throw error;
     }
-    const fresh = new AppendFile(this.#files, path, fd, 0);
-    if (!fresh.append(line)) {
+    const newFile = new AppendFile(this.#files, path, fd, 0);
+    if (!newFile.append(line)) {
       this.#spare.close(fd);
       this.#files.remove(temporary);
       return false;
     }
-    fresh.sync(error => {
+    newFile.sync(error => {
       if (error) return done(error);
       this.#spare.close(this.#file.fd); // Windows does not replace an open file
-      this.#file = fresh;
+      this.#file = newFile;
       try {
         this.#files.rename(temporary, path);
-      } catch (failed) {
-        return done(failed as Error);
+      } catch (renameError) {
+        return done(renameError as Error);
       }
-      this.#files.fsync(this.#directory, done);
+      this.#files.fsync(this.#directoryFd, done);
     });
     return true;
   }
 
   close(): void {
     this.#spare.close(this.#file.fd);
-    this.#files.close(this.#directory);
+    this.#files.close(this.#directoryFd);
   }
 }

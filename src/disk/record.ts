@@ -1,8 +1,8 @@
 import { isAscii } from 'node:buffer';
 import { crc32 } from 'node:zlib';
-import { type Entry, isCount, type Position, type Proposal } from '../raft/log.ts';
-import { LONG_TEXT, longJson } from '../wire/text.ts';
-import { damaged } from './disk-errors.ts';
+import { type Entry, isNonNegativeInteger, type Position, type Proposal } from '../raft/log.ts';
+import { LONG_STRING_LENGTH, stringifyLong } from '../wire/text.ts';
+import { throwCorruption } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
 import { encodeLong, parseLong } from './long-record.ts';
 
@@ -19,52 +19,52 @@ import { encodeLong, parseLong } from './long-record.ts';
  * `vote.ndjson`, `node.json` and the snapshots consist of the same records with other JSON.
  */
 
-/** The line of a record, without its newline. `isLong`: the content has a text of at least `LONG_TEXT` characters. */
+/** The line of a record, without its newline. `isLong`: the content has a text of at least `LONG_STRING_LENGTH` characters. */
 export function encodeRecord(content: unknown, isLong = false): string {
-  const json = isLong ? (longJson(content) ?? '') : JSON.stringify(content);
-  return `${hexOf(crc32(json))} ${json}`;
+  const json = isLong ? (stringifyLong(content) ?? '') : JSON.stringify(content);
+  return `${formatChecksum(crc32(json))} ${json}`;
 }
 
 /** The value of a record; undefined if the line is damaged or is no record. */
 export function decodeRecord(line: string): unknown {
-  const expected = checksumIn(line);
+  const expected = parseChecksum(line);
   if (expected === undefined) return undefined;
   const json = line.slice(PREFIX_LENGTH);
   return crc32(json) === expected ? parseJson(json) : undefined;
 }
 
 /** Thrown for one line of several. */
-export class LineFault extends Error {
+export class CorruptLineError extends Error {
   /** The byte at which the line begins. */
   readonly offset: number;
 
-  constructor(what: string, offset: number) {
-    super(what);
+  constructor(reason: string, offset: number) {
+    super(reason);
     this.offset = offset;
   }
 }
 
 /**
  * The values of records, from their lines, each with its newline. One call parses the JSON of all of them, which takes half
- * the time of a call for each. Throws a `LineFault` for the first line that is damaged. `isCovered`: another checksum covers
+ * the time of a call for each. Throws a `CorruptLineError` for the first line that is damaged. `hasOuterChecksum`: another checksum covers
  * all lines but the first and the last, so only these two are compared with their own.
  */
-export function decodeRecords(lines: Buffer, isCovered = false): readonly unknown[] {
+export function decodeRecords(lines: Buffer, hasOuterChecksum = false): readonly unknown[] {
   const json = Buffer.from(lines);
   let count = 0;
   for (let start = 0, end = 0; start < lines.length; start = end + 1) {
     end = lines.indexOf(NEWLINE, start);
-    const isChecked = !isCovered || start === 0 || end === lines.length - 1;
-    if (isChecked && !isSound(lines, start, end)) throw new LineFault(WRONG_CHECKSUM, start);
+    const isChecked = !hasOuterChecksum || start === 0 || end === lines.length - 1;
+    if (isChecked && !isValidRecord(lines, start, end)) throw new CorruptLineError(WRONG_CHECKSUM, start);
     // The checksums give way to the commas of a list.
-    for (let at = start; at < start + PREFIX_LENGTH; at += 1) json[at] = SPACE;
-    json[start] = start === 0 ? BRACKET : COMMA;
+    for (let index = start; index < start + PREFIX_LENGTH; index += 1) json[index] = SPACE;
+    json[start] = start === 0 ? OPENING_BRACKET : COMMA;
     count += 1;
   }
   json[lines.length - 1] = CLOSING_BRACKET;
   const values = parseJson(json.toString(isAscii(json) ? 'latin1' : 'utf8'));
   if (Array.isArray(values) && values.length === count) return values;
-  throw new LineFault(`one of the ${count} records from here on is not JSON`, 0);
+  throw new CorruptLineError(`one of the ${count} records from here on is not JSON`, 0);
 }
 
 /** The value of a JSON text; undefined if the text is not JSON. A correct checksum does not rule that out. */
@@ -80,11 +80,11 @@ export function parseJson(json: string): unknown {
  * The record of an entry. It is encoded only once: the leader's log, the messages to followers and their logs all use
  * the same text.
  */
-export function entryLine(entry: Entry): string {
+export function encodeEntryLine(entry: Entry): string {
   const { index, term, bytes } = entry;
   entry.line ??=
     bytes === undefined
-      ? encodeRecord([index, term, entry.command], entry.size >= LONG_TEXT)
+      ? encodeRecord([index, term, entry.command], entry.size >= LONG_STRING_LENGTH)
       : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length - 1).toString();
   return entry.line;
 }
@@ -95,7 +95,7 @@ export function entryLine(entry: Entry): string {
  */
 export function encodeProposal(index: number, term: number, command: object): Proposal {
   if (hasLongValue(command)) {
-    const bytes = longRecord({ index, term, command });
+    const bytes = encodeLongRecord({ index, term, command });
     return { command, size: bytes.length - 1, line: undefined, bytes };
   }
   const line = encodeRecord([index, term, command]);
@@ -110,48 +110,48 @@ function hasLongValue({
   readonly value?: string;
   readonly then?: readonly object[];
 }): boolean {
-  return value === undefined ? then?.some(hasLongValue) === true : value.length >= LONG_TEXT;
+  return value === undefined ? then?.some(hasLongValue) === true : value.length >= LONG_STRING_LENGTH;
 }
 
 /** The records of consecutive entries. */
-export interface Records {
+export interface EncodedRecords {
   readonly lines: readonly string[];
   /** All lines in one string, without the last newline. */
   readonly text: string;
 }
 
-const NO_RECORDS: Records = { lines: [], text: '' };
-let latest: { first: Entry; last: Entry; records: Records } | undefined;
+const NO_RECORDS: EncodedRecords = { lines: [], text: '' };
+let lastEncoded: { first: Entry; last: Entry; records: EncodedRecords } | undefined;
 
 /**
  * The records of consecutive entries of one log. The latest result is cached, since a leader mostly writes the same
  * entries that it sends to its followers. The first and the last entry identify all entries between them.
  */
-export function recordsOf(entries: readonly Entry[]): Records {
+export function encodeEntries(entries: readonly Entry[]): EncodedRecords {
   const first = entries[0];
   const last = entries.at(-1);
   if (first === undefined || last === undefined) return NO_RECORDS;
-  if (latest?.first === first && latest.last === last) return latest.records;
-  const lines = entries.map(entryLine);
-  latest = { first, last, records: { lines, text: lines.join('\n') } };
-  return latest.records;
+  if (lastEncoded?.first === first && lastEncoded.last === last) return lastEncoded.records;
+  const lines = entries.map(encodeEntryLine);
+  lastEncoded = { first, last, records: { lines, text: lines.join('\n') } };
+  return lastEncoded.records;
 }
 
 /** Whether some entry is so long that its record should be encoded only once. */
-export function hasLong(entries: readonly Entry[]): boolean {
-  return entries.some(({ size }) => size >= LONG_TEXT);
+export function hasLongEntry(entries: readonly Entry[]): boolean {
+  return entries.some(({ size }) => size >= LONG_STRING_LENGTH);
 }
 
 /** The record of a long entry with its newline. A leader encodes it only once, for all followers and its own log. */
-export function entryBytes(entry: Entry): Uint8Array {
-  entry.bytes ??= entry.line === undefined ? longRecord(entry) : Buffer.from(`${entry.line}\n`);
+export function encodeEntryBytes(entry: Entry): Uint8Array {
+  entry.bytes ??= entry.line === undefined ? encodeLongRecord(entry) : Buffer.from(`${entry.line}\n`);
   entry.line = undefined; // seldom needed again, and the garbage collector would copy it
   return entry.bytes;
 }
 
-function longRecord({ index, term, command }: Omit<Entry, 'size'>): Buffer {
+function encodeLongRecord({ index, term, command }: Omit<Entry, 'size'>): Buffer {
   const bytes = encodeLong([index, term, command], PREFIX_LENGTH);
-  bytes.write(`${hexOf(crc32(bytes.subarray(PREFIX_LENGTH, -1)))} `, 'latin1');
+  bytes.write(`${formatChecksum(crc32(bytes.subarray(PREFIX_LENGTH, -1)))} `, 'latin1');
   return bytes;
 }
 
@@ -162,8 +162,8 @@ function longRecord({ index, term, command }: Omit<Entry, 'size'>): Buffer {
 export function parseEntry(line: string, bytes?: Buffer): Entry | undefined {
   const entry =
     bytes === undefined
-      ? entryOf(decodeRecord(line), Buffer.byteLength(line))
-      : entryOf(decodeLong(bytes), line.length);
+      ? entryFromRecord(decodeRecord(line), Buffer.byteLength(line))
+      : entryFromRecord(decodeLong(bytes), line.length);
   if (entry === undefined) return undefined;
   if (bytes === undefined) entry.line = line;
   // A small part would keep all that has arrived with it in memory.
@@ -173,7 +173,7 @@ export function parseEntry(line: string, bytes?: Buffer): Entry | undefined {
 
 function decodeLong(bytes: Buffer): unknown {
   const end = bytes.length - 1;
-  if (!isSound(bytes, 0, end)) return undefined;
+  if (!isValidRecord(bytes, 0, end)) return undefined;
   try {
     return parseLong(bytes.subarray(PREFIX_LENGTH, end));
   } catch {
@@ -182,36 +182,36 @@ function decodeLong(bytes: Buffer): unknown {
 }
 
 /** The entry in the value of a record of `size` bytes; undefined when it is no entry. */
-export function entryOf(content: unknown, size: number): Entry | undefined {
+export function entryFromRecord(content: unknown, size: number): Entry | undefined {
   if (!Array.isArray(content) || content.length !== 3) return undefined;
   const [index, term, command] = content as [unknown, unknown, unknown];
-  if (!isCount(index) || !isCount(term) || index === 0) return undefined;
+  if (!isNonNegativeInteger(index) || !isNonNegativeInteger(term) || index === 0) return undefined;
   return { index, term, command, size, line: undefined, bytes: undefined };
 }
 
 /** The commit index in the value of a record; undefined when it has none. */
-export function commitOf(content: unknown): number | undefined {
+export function commitFromRecord(content: unknown): number | undefined {
   if (typeof content !== 'object' || content === null || Array.isArray(content)) return undefined;
-  const { commit, ...others } = content as Record<string, unknown>;
-  return isCount(commit) && Object.keys(others).length === 0 ? commit : undefined;
+  const { commit, ...otherFields } = content as Record<string, unknown>;
+  return isNonNegativeInteger(commit) && Object.keys(otherFields).length === 0 ? commit : undefined;
 }
 
 /** The record that restarts a log after a snapshot that does not match its entries (§7). */
-export function beginLine({ index, term }: Position): string {
+export function encodeResetRecord({ index, term }: Position): string {
   return encodeRecord({ begin: [index, term] });
 }
 
 /** The position after which the log restarts, from the value of a record; undefined if it has none. */
-export function beginOf(content: unknown): Position | undefined {
-  const { begin, ...others } = (content ?? {}) as Record<string, unknown>;
-  if (!Array.isArray(begin) || begin.length !== 2 || Object.keys(others).length > 0) return undefined;
+export function resetFromRecord(content: unknown): Position | undefined {
+  const { begin, ...otherFields } = (content ?? {}) as Record<string, unknown>;
+  if (!Array.isArray(begin) || begin.length !== 2 || Object.keys(otherFields).length > 0) return undefined;
   const [index, term] = begin as [unknown, unknown];
-  return isCount(index) && isCount(term) ? { index, term } : undefined;
+  return isNonNegativeInteger(index) && isNonNegativeInteger(term) ? { index, term } : undefined;
 }
 
 const NEWLINE = 0x0a;
 const NUL = 0x00;
-const BRACKET = 0x5b;
+const OPENING_BRACKET = 0x5b;
 const CLOSING_BRACKET = 0x5d;
 const COMMA = 0x2c;
 
@@ -221,77 +221,77 @@ const WRONG_CHECKSUM = 'the checksum of this record does not match its text';
 export class RecordReader {
   readonly #files: FileSystem;
   readonly #fd: number;
-  readonly #until: number;
+  readonly #endOffset: number;
   #buffer: Buffer;
   /** Where the buffer begins in the file. */
   #position: number;
-  #filled = 0;
+  #filledBytes = 0;
   /** The encoding of the text in the buffer. Most text is ASCII, which decodes faster as `latin1`. */
   #encoding: 'latin1' | 'utf8' = 'utf8';
   /** The current line in the buffer, without its newline. */
-  #start = 0;
-  #stop = -1;
+  #lineStart = 0;
+  #lineEnd = -1;
 
   /** `from`, `until`: the part of the file to read, in bytes. */
   constructor(
     files: FileSystem,
     fd: number,
     from = 0,
-    piece = 1_048_576,
-    until: number = Number.POSITIVE_INFINITY,
+    bufferBytes = 1_048_576,
+    endOffset: number = Number.POSITIVE_INFINITY,
   ) {
     this.#files = files;
     this.#fd = fd;
-    this.#until = until;
+    this.#endOffset = endOffset;
     this.#position = from;
-    this.#buffer = Buffer.allocUnsafe(piece);
+    this.#buffer = Buffer.allocUnsafe(bufferBytes);
   }
 
   /** Moves to the next line; false when no whole line is left. */
   next(): boolean {
-    this.#start = this.#stop + 1;
-    let from = this.#start;
+    this.#lineStart = this.#lineEnd + 1;
+    let from = this.#lineStart;
     for (;;) {
       const newline = this.#buffer.indexOf(NEWLINE, from);
-      if (newline !== -1 && newline < this.#filled) {
-        this.#stop = newline;
+      if (newline !== -1 && newline < this.#filledBytes) {
+        this.#lineEnd = newline;
         return true;
       }
-      const unseen = this.#filled - this.#start;
-      if (!this.#fill()) {
-        this.#stop = this.#start - 1;
+      const scannedBytes = this.#filledBytes - this.#lineStart;
+      if (!this.#fillBuffer()) {
+        this.#lineEnd = this.#lineStart - 1;
         return false;
       }
-      from = this.#start + unseen;
+      from = this.#lineStart + scannedBytes;
     }
   }
 
   /** Moves past all lines that are in the buffer, and returns them; undefined when no whole line is left. */
   nextLines(): Buffer | undefined {
     if (!this.next()) return undefined;
-    const start = this.#start;
-    this.#stop = this.#buffer.lastIndexOf(NEWLINE, this.#filled - 1);
-    return this.#buffer.subarray(start, this.#stop + 1);
+    const start = this.#lineStart;
+    this.#lineEnd = this.#buffer.lastIndexOf(NEWLINE, this.#filledBytes - 1);
+    return this.#buffer.subarray(start, this.#lineEnd + 1);
   }
 
   /** Where the line begins in the file; after the last line, where the bytes without a newline begin. */
   get offset(): number {
-    return this.#position + this.#start;
+    return this.#position + this.#lineStart;
   }
 
   /** Where the next line begins in the file. */
   get end(): number {
-    return this.#position + this.#stop + 1;
+    return this.#position + this.#lineEnd + 1;
   }
 
   /** Bytes of the line without its newline. */
   get size(): number {
-    return this.#stop - this.#start;
+    return this.#lineEnd - this.#lineStart;
   }
 
   /** Whether the line is a record and its checksum fits. */
-  get isSound(): boolean {
-    return isSound(this.#buffer, this.#start, this.#stop);
+  get isValid(): boolean {
+    return isValidRecord(this.#buffer, this.#lineStart, this.#lineEnd);
   }
 
   /**
@@ -299,43 +299,43 @@ export class RecordReader {
    * objects.
    */
   get isArray(): boolean {
-    return this.#buffer[this.#start + PREFIX_LENGTH] === BRACKET;
+    return this.#buffer[this.#lineStart + PREFIX_LENGTH] === OPENING_BRACKET;
   }
 
   /** The text of the record, without its checksum. */
   get json(): string {
-    return this.#buffer.toString(this.#encoding, this.#start + PREFIX_LENGTH, this.#stop);
+    return this.#buffer.toString(this.#encoding, this.#lineStart + PREFIX_LENGTH, this.#lineEnd);
   }
 
   /** The record as it is in the file. */
   get line(): string {
-    return this.#buffer.toString(this.#encoding, this.#start, this.#stop);
+    return this.#buffer.toString(this.#encoding, this.#lineStart, this.#lineEnd);
   }
 
   /** The bytes after the last newline, once `next` has returned false. */
-  get rest(): Buffer {
-    return this.#buffer.subarray(this.#start, this.#filled);
+  get trailingBytes(): Buffer {
+    return this.#buffer.subarray(this.#lineStart, this.#filledBytes);
   }
 
   /** Reads more of the file into the buffer; false at the end of the file. */
-  #fill(): boolean {
-    if (this.#start > 0) {
-      this.#buffer.copyWithin(0, this.#start, this.#filled);
-      this.#position += this.#start;
-      this.#filled -= this.#start;
-      this.#start = 0;
+  #fillBuffer(): boolean {
+    if (this.#lineStart > 0) {
+      this.#buffer.copyWithin(0, this.#lineStart, this.#filledBytes);
+      this.#position += this.#lineStart;
+      this.#filledBytes -= this.#lineStart;
+      this.#lineStart = 0;
     }
-    if (this.#filled === this.#buffer.length) {
+    if (this.#filledBytes === this.#buffer.length) {
       const larger = Buffer.allocUnsafe(this.#buffer.length * 2);
-      this.#buffer.copy(larger, 0, 0, this.#filled);
+      this.#buffer.copy(larger, 0, 0, this.#filledBytes);
       this.#buffer = larger;
     }
-    const position = this.#position + this.#filled;
-    const room = Math.min(this.#buffer.length - this.#filled, this.#until - position);
-    const read = this.#files.read(this.#fd, this.#buffer, this.#filled, room, position);
-    this.#filled += read;
-    this.#encoding = isAscii(this.#buffer.subarray(0, this.#filled)) ? 'latin1' : 'utf8';
-    return read > 0;
+    const position = this.#position + this.#filledBytes;
+    const capacity = Math.min(this.#buffer.length - this.#filledBytes, this.#endOffset - position);
+    const bytesRead = this.#files.read(this.#fd, this.#buffer, this.#filledBytes, capacity, position);
+    this.#filledBytes += bytesRead;
+    this.#encoding = isAscii(this.#buffer.subarray(0, this.#filledBytes)) ? 'latin1' : 'utf8';
+    return bytesRead > 0;
   }
 }
 
@@ -349,7 +349,7 @@ export class RecordReader {
  *   just like that (Protocol-Aware Recovery, FAST'18, §3.3.3).
  * - An interrupted write never leaves a whole record that is followed by a byte other than a newline.
  */
-export function isTorn(rest: Buffer): boolean {
+export function isTornWrite(rest: Buffer): boolean {
   let length = rest.length;
   while (length > 0 && rest[length - 1] === NUL) length -= 1;
   const end = endOfRecord(rest.subarray(0, length));
@@ -366,44 +366,45 @@ export function readRecords(
   onRecord: (reader: RecordReader) => void,
 ): number {
   while (reader.next()) {
-    if (!reader.isSound) damaged(file, reader.offset, WRONG_CHECKSUM);
+    if (!reader.isValid) throwCorruption(file, reader.offset, WRONG_CHECKSUM);
     onRecord(reader);
   }
-  if (!isTorn(reader.rest)) damaged(file, reader.offset, 'only the newline of this record is missing');
+  if (!isTornWrite(reader.trailingBytes))
+    throwCorruption(file, reader.offset, 'only the newline of this record is missing');
   return reader.offset;
 }
 
 /** Length of the checksum and the space before the JSON text of a record. */
 const PREFIX_LENGTH = 9;
 const SPACE = 0x20;
-/** Below this length `crcOf` is faster than a call into zlib. */
-const SHORT = 192;
+/** Below this length `inlineCrc32` is faster than a call into zlib. */
+const MAX_INLINE_CRC_BYTES = 192;
 
 /** Four CRC-32 tables: for a single byte, and for a byte that one, two or three other bytes follow. */
-const TABLE = new Int32Array(1_024);
-for (let at = 0; at < TABLE.length; at += 1) {
-  let crc = at < 256 ? at : (TABLE[at - 256] ?? 0);
+const CRC_TABLE = new Int32Array(1_024);
+for (let index = 0; index < CRC_TABLE.length; index += 1) {
+  let crc = index < 256 ? index : (CRC_TABLE[index - 256] ?? 0);
   for (let bit = 0; bit < 8; bit += 1) crc = crc & 1 ? 0xedb88320 ^ (crc >>> 1) : crc >>> 1;
-  TABLE[at] = crc;
+  CRC_TABLE[index] = crc;
 }
 
 /** The value of each lower-case hex digit, -1 for every other byte. */
-const DIGIT = new Int8Array(256).fill(-1);
-for (let value = 0; value < 16; value += 1) DIGIT[value.toString(16).charCodeAt(0)] = value;
+const HEX_DIGIT_VALUES = new Int8Array(256).fill(-1);
+for (let value = 0; value < 16; value += 1) HEX_DIGIT_VALUES[value.toString(16).charCodeAt(0)] = value;
 
-const HEX = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'));
+const HEX_BY_BYTE = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'));
 
 /** Eight hex digits. `toString(16)` takes twenty times as long for numbers from 2^31 on. */
-export function hexOf(crc: number): string {
-  return `${HEX[crc >>> 24]}${HEX[(crc >>> 16) & 0xff]}${HEX[(crc >>> 8) & 0xff]}${HEX[crc & 0xff]}`;
+export function formatChecksum(crc: number): string {
+  return `${HEX_BY_BYTE[crc >>> 24]}${HEX_BY_BYTE[(crc >>> 16) & 0xff]}${HEX_BY_BYTE[(crc >>> 8) & 0xff]}${HEX_BY_BYTE[crc & 0xff]}`;
 }
 
 /** The checksum at the beginning of a line; undefined when the line is no record. */
-function checksumIn(line: string): number | undefined {
+function parseChecksum(line: string): number | undefined {
   if (line[PREFIX_LENGTH - 1] !== ' ') return undefined;
   let value = 0;
-  for (let at = 0; at < PREFIX_LENGTH - 1; at += 1) {
-    const digit = DIGIT[line.charCodeAt(at)] ?? -1;
+  for (let index = 0; index < PREFIX_LENGTH - 1; index += 1) {
+    const digit = HEX_DIGIT_VALUES[line.charCodeAt(index)] ?? -1;
     if (digit < 0) return undefined;
     value = value * 16 + digit;
   }
@@ -411,31 +412,31 @@ function checksumIn(line: string): number | undefined {
 }
 
 /** Whether the bytes from `start` to `end` are a record with the right checksum. */
-function isSound(bytes: Buffer, start: number, end: number): boolean {
+function isValidRecord(bytes: Buffer, start: number, end: number): boolean {
   const expected = checksumAt(bytes, start, end);
   if (expected === undefined) return false;
   const from = start + PREFIX_LENGTH;
-  if (end - from > SHORT) return crc32(bytes.subarray(from, end)) === expected;
-  return crcOf(bytes, from, end) === expected;
+  if (end - from > MAX_INLINE_CRC_BYTES) return crc32(bytes.subarray(from, end)) === expected;
+  return inlineCrc32(bytes, from, end) === expected;
 }
 
 /** The CRC-32 of the bytes from `from` to `end`, computed four bytes at a time. */
-function crcOf(bytes: Buffer, from: number, end: number): number {
+function inlineCrc32(bytes: Buffer, from: number, end: number): number {
   let crc = -1;
-  let at = from;
-  for (const last = end - 3; at < last; at += 4) {
+  let index = from;
+  for (const last = end - 3; index < last; index += 4) {
     crc ^=
-      (bytes[at] ?? 0) |
-      ((bytes[at + 1] ?? 0) << 8) |
-      ((bytes[at + 2] ?? 0) << 16) |
-      ((bytes[at + 3] ?? 0) << 24);
+      (bytes[index] ?? 0) |
+      ((bytes[index + 1] ?? 0) << 8) |
+      ((bytes[index + 2] ?? 0) << 16) |
+      ((bytes[index + 3] ?? 0) << 24);
     crc =
-      (TABLE[768 + (crc & 0xff)] ?? 0) ^
-      (TABLE[512 + ((crc >>> 8) & 0xff)] ?? 0) ^
-      (TABLE[256 + ((crc >>> 16) & 0xff)] ?? 0) ^
-      (TABLE[crc >>> 24] ?? 0);
+      (CRC_TABLE[768 + (crc & 0xff)] ?? 0) ^
+      (CRC_TABLE[512 + ((crc >>> 8) & 0xff)] ?? 0) ^
+      (CRC_TABLE[256 + ((crc >>> 16) & 0xff)] ?? 0) ^
+      (CRC_TABLE[crc >>> 24] ?? 0);
   }
-  for (; at < end; at += 1) crc = step(crc, bytes[at] ?? 0);
+  for (; index < end; index += 1) crc = updateCrc(crc, bytes[index] ?? 0);
   return (crc ^ -1) >>> 0;
 }
 
@@ -446,22 +447,22 @@ function endOfRecord(bytes: Buffer): number | undefined {
   const expected = checksumAt(bytes, 0, bytes.length);
   if (expected === undefined) return undefined;
   let crc = -1;
-  for (let at = PREFIX_LENGTH; at < bytes.length; at += 1) {
-    crc = step(crc, bytes[at] ?? 0);
-    if ((crc ^ -1) >>> 0 === expected) return at + 1;
+  for (let index = PREFIX_LENGTH; index < bytes.length; index += 1) {
+    crc = updateCrc(crc, bytes[index] ?? 0);
+    if ((crc ^ -1) >>> 0 === expected) return index + 1;
   }
   return undefined;
 }
 
-function step(crc: number, byte: number): number {
-  return (TABLE[(crc ^ byte) & 0xff] ?? 0) ^ (crc >>> 8);
+function updateCrc(crc: number, byte: number): number {
+  return (CRC_TABLE[(crc ^ byte) & 0xff] ?? 0) ^ (crc >>> 8);
 }
 
 function checksumAt(bytes: Buffer, start: number, end: number): number | undefined {
   if (end - start <= PREFIX_LENGTH || bytes[start + PREFIX_LENGTH - 1] !== SPACE) return undefined;
   let value = 0;
-  for (let at = start; at < start + PREFIX_LENGTH - 1; at += 1) {
-    const digit = DIGIT[bytes[at] ?? 0] ?? -1;
+  for (let index = start; index < start + PREFIX_LENGTH - 1; index += 1) {
+    const digit = HEX_DIGIT_VALUES[bytes[index] ?? 0] ?? -1;
     if (digit < 0) return undefined;
     value = value * 16 + digit;
   }

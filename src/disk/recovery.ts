@@ -1,29 +1,36 @@
-import { LEVEL, levelOf, unknownIn } from '../state/command-levels.ts';
 import type { Entry, Position } from '../raft/log.ts';
+import { describeUnknownCommand, MAX_FEATURE_LEVEL, requiredFeatureLevel } from '../state/command-levels.ts';
 import type { DataDirectory } from './data-directory.ts';
-import { codeOf, DataError, damaged } from './disk-errors.ts';
+import { DataDirectoryError, errorCodeOf, throwCorruption } from './disk-errors.ts';
 import { EncodedEntry } from './encoded-entry.ts';
 import type { FileSystem } from './file-system.ts';
 import { readVoteFile, type SavedVote } from './journal.ts';
-import { beginOf, commitOf, entryOf, parseJson, RecordReader, readRecords } from './record.ts';
+import {
+  commitFromRecord,
+  entryFromRecord,
+  parseJson,
+  RecordReader,
+  readRecords,
+  resetFromRecord,
+} from './record.ts';
 import { LogIndex, listSegments, type Segment, segmentPath } from './segmented-log.ts';
 import { listSnapshots, type NamedSnapshot } from './snapshot-files.ts';
 import {
   type LoadedSnapshot,
   loadSnapshot,
   type SnapshotFault,
-  type SnapshotFile,
+  type SnapshotLoadResult,
 } from './snapshot-format.ts';
 
 /** The state that a node starts from: the newest good snapshot, the log after it, and the vote. */
-export interface Start extends LogStart {
+export interface StartupState extends RecoveredLog {
   readonly vote: SavedVote;
 }
 
 /** The part of a `Start` that does not depend on the vote. */
-export interface LogStart {
+export interface RecoveredLog {
   readonly snapshot: (LoadedSnapshot & { readonly bytes: number }) | undefined;
-  readonly replay: Replay;
+  readonly replay: LogReplay;
   /** The snapshot before the newest. It is kept in case the newest gets damaged. */
   readonly previous: Position | undefined;
   /** Newer snapshots that are damaged. The node does not need them. */
@@ -38,11 +45,15 @@ const MIN_ENCODED_BYTES = 256;
 const LOG_START: Position = { index: 0, term: 0 };
 
 /**
- * Reads and checks everything that a node starts from, and changes nothing. Throws a `DataError` when the node must not
+ * Reads and checks everything that a node starts from, and changes nothing. Throws a `DataDirectoryError` when the node must not
  * start. The vote is read last: while another process runs the node, the vote is then never older than the entries.
  */
-export function findStart(files: FileSystem, directory: DataDirectory, options: ReplayOptions = {}): Start {
-  const start = findLog(files, directory, options);
+export function readStartupState(
+  files: FileSystem,
+  directory: DataDirectory,
+  options: ReplayOptions = {},
+): StartupState {
+  const start = recoverLog(files, directory, options);
   return { ...start, vote: readVote(files, directory, start.replay.lastTerm) };
 }
 
@@ -52,14 +63,14 @@ export function readVote(files: FileSystem, { vote: path }: DataDirectory, lastT
   try {
     fd = files.open(path, 'r');
   } catch (error) {
-    if (codeOf(error) !== 'ENOENT') throw error;
-    damaged(path, 0, 'the file is missing, and with it the vote of this node');
+    if (errorCodeOf(error) !== 'ENOENT') throw error;
+    throwCorruption(path, 0, 'the file is missing, and with it the vote of this node');
   }
   try {
     const vote = readVoteFile(files, path, fd);
     if (lastTerm <= vote.last.term) return vote;
-    const words = `the log has an entry of term ${lastTerm}, but the last vote is of term ${vote.last.term}`;
-    damaged(path, vote.end, words);
+    const message = `the log has an entry of term ${lastTerm}, but the last vote is of term ${vote.last.term}`;
+    throwCorruption(path, vote.end, message);
   } finally {
     files.close(fd);
   }
@@ -70,30 +81,34 @@ export function readVote(files: FileSystem, { vote: path }: DataDirectory, lastT
  * the log alone. Throws if the log does not reach back far enough for that, since entries that this node has
  * acknowledged would be missing.
  */
-export function findLog(files: FileSystem, directory: DataDirectory, options: ReplayOptions = {}): LogStart {
+export function recoverLog(
+  files: FileSystem,
+  directory: DataDirectory,
+  options: ReplayOptions = {},
+): RecoveredLog {
   const { snapshots, unfinished } = listSnapshots(files, directory.snapshots);
   const faults: (SnapshotFault & NamedSnapshot)[] = [];
-  for (const [at, named] of snapshots.entries()) {
-    const file = loadNamed(files, named, options);
+  for (const [position, namedSnapshot] of snapshots.entries()) {
+    const file = loadNamedSnapshot(files, namedSnapshot, options);
     if ('fault' in file) {
-      faults.push({ ...named, ...file.fault });
+      faults.push({ ...namedSnapshot, ...file.fault });
       continue;
     }
     const { loaded, bytes } = file;
     const { index, term, base } = loaded.head;
-    const replay = read(files, directory, { base, snapshot: { index, term } }, faults, options);
-    return { snapshot: { ...loaded, bytes }, replay, previous: snapshots[at + 1], faults, unfinished };
+    const replay = replayLog(files, directory, { base, snapshot: { index, term } }, faults, options);
+    return { snapshot: { ...loaded, bytes }, replay, previous: snapshots[position + 1], faults, unfinished };
   }
-  const replay = read(files, directory, { base: LOG_START, snapshot: LOG_START }, faults, options);
+  const replay = replayLog(files, directory, { base: LOG_START, snapshot: LOG_START }, faults, options);
   return { snapshot: undefined, replay, previous: undefined, faults, unfinished };
 }
 
 /** Loads a snapshot, and checks that its content matches its file name. */
-function loadNamed(
+function loadNamedSnapshot(
   files: FileSystem,
   { index, term, path }: NamedSnapshot,
   options: ReplayOptions,
-): SnapshotFile {
+): SnapshotLoadResult {
   const file = loadSnapshot(files, path, options.maxHistoryCharacters);
   if ('fault' in file) return file;
   const { head } = file.loaded;
@@ -101,23 +116,23 @@ function loadNamed(
   return { fault: { path, offset: 0, what: `it stands for entry ${head.index} of term ${head.term}` } };
 }
 
-function read(
+function replayLog(
   files: FileSystem,
   { log }: DataDirectory,
   start: ReplayStart,
   [fault]: readonly SnapshotFault[],
   options: ReplayOptions,
-): Replay {
+): LogReplay {
   try {
-    const replay = new Replay(files, start, options);
+    const replay = new LogReplay(files, start, options);
     replay.read(log);
     return replay;
   } catch (error) {
     // The log lacks entries only because the snapshot is damaged. So the snapshot is reported, not the log.
-    if (fault === undefined || !(error instanceof DataError)) throw error;
+    if (fault === undefined || !(error instanceof DataDirectoryError)) throw error;
     const { snapshot } = start;
-    const before = snapshot.index === 0 ? 'no older one' : `the one of entry ${snapshot.index}`;
-    damaged(fault.path, fault.offset, `${fault.what}, and the log does not go on from ${before}`);
+    const fallback = snapshot.index === 0 ? 'no older one' : `the one of entry ${snapshot.index}`;
+    throwCorruption(fault.path, fault.offset, `${fault.what}, and the log does not go on from ${fallback}`);
   }
 }
 
@@ -132,7 +147,7 @@ interface ReplayOptions {
   /** False for a caller that needs no commands. The entries are then checked, but take little memory. */
   readonly keepsCommands?: boolean;
   /** Only the log before this place is read. By default it is read to its end. */
-  readonly until?: LogPlace;
+  readonly until?: LogLocation;
   /** The most characters of history that are loaded from the snapshot; all by default. */
   readonly maxHistoryCharacters?: number | undefined;
   /** Bytes of entries whose commands are kept decoded; all by default. Later entries stay encoded until they are used. */
@@ -140,7 +155,7 @@ interface ReplayOptions {
 }
 
 /** A place in the log: a segment, and a byte in it. */
-export interface LogPlace {
+export interface LogLocation {
   readonly path: string;
   readonly offset: number;
 }
@@ -150,7 +165,7 @@ export interface LogPlace {
  * the same index and all after it. A restart after a snapshot drops all earlier entries. No file is changed. Throws for
  * any damage that a crash cannot have caused.
  */
-export class Replay {
+export class LogReplay {
   readonly entries: Entry[] = [];
   readonly index = new LogIndex();
   readonly segments: Segment[] = [];
@@ -161,14 +176,14 @@ export class Replay {
   readonly #files: FileSystem;
   readonly #snapshot: Position;
   readonly #keepsCommands: boolean;
-  readonly #until: LogPlace | undefined;
+  readonly #until: LogLocation | undefined;
   #decodedBytesLeft: number;
   #base: Position;
   /** The term of the entry at the base, if the log has it. */
   #termAtBase: number | undefined;
-  #commit: number;
+  #commitIndex: number;
   /** The index after the last entry. The next entry has this index, unless it replaces others. */
-  #next = 1;
+  #nextIndex = 1;
 
   constructor(
     files: FileSystem,
@@ -181,7 +196,7 @@ export class Replay {
     this.#keepsCommands = keepsCommands;
     this.#base = base;
     this.#snapshot = snapshot;
-    this.#commit = base.index;
+    this.#commitIndex = base.index;
   }
 
   get base(): Position {
@@ -189,7 +204,7 @@ export class Replay {
   }
 
   get commit(): number {
-    return this.#commit;
+    return this.#commitIndex;
   }
 
   /** The index of the last entry. In an empty log, it is the index of the base. */
@@ -202,59 +217,65 @@ export class Replay {
   }
 
   read(directory: string): void {
-    const listed = listSegments(this.#files, directory).filter(({ path }, at) => this.#isRead(path, at));
-    const least = this.#snapshot.index + 1;
+    const listed = listSegments(this.#files, directory).filter(({ path }, position) =>
+      this.#shouldRead(path, position),
+    );
+    const firstNeededIndex = this.#snapshot.index + 1;
     // The snapshot includes every entry of these segments. They are kept only in case the snapshot gets damaged.
     const skipped = listed.filter(
-      (_, at) => (listed[at + 1]?.first ?? Number.POSITIVE_INFINITY) <= this.#base.index + 1,
+      (_, position) => (listed[position + 1]?.first ?? Number.POSITIVE_INFINITY) <= this.#base.index + 1,
     );
     this.segments.push(...skipped.map(segment => ({ ...segment, bytes: 0 })));
-    const read = listed.slice(skipped.length);
-    const first = read[0]?.first;
-    if (first === undefined || first > least) {
-      const words = `the segment that begins at or before entry ${least} is missing`;
-      damaged(segmentPath(directory, least), 0, words);
+    const segmentsToRead = listed.slice(skipped.length);
+    const first = segmentsToRead[0]?.first;
+    if (first === undefined || first > firstNeededIndex) {
+      const message = `the segment that begins at or before entry ${firstNeededIndex} is missing`;
+      throwCorruption(segmentPath(directory, firstNeededIndex), 0, message);
     }
     if (first > this.#base.index + 1) this.#base = this.#snapshot;
-    this.#next = first;
-    for (const [at, segment] of read.entries()) {
-      if (segment.first !== this.#next) {
-        damaged(segment.path, 0, `the segment before it, from entry ${this.#next} on, is missing`);
+    this.#nextIndex = first;
+    for (const [position, segment] of segmentsToRead.entries()) {
+      if (segment.first !== this.#nextIndex) {
+        throwCorruption(
+          segment.path,
+          0,
+          `the segment before it, from entry ${this.#nextIndex} on, is missing`,
+        );
       }
-      this.#readSegment(segment.first, segment.path, at === read.length - 1);
+      this.#readSegment(segment.first, segment.path, position === segmentsToRead.length - 1);
     }
     this.#matchSnapshot(segmentPath(directory, first));
   }
 
   /** Whether a segment has a part before the place where reading ends. The first segment is always read. */
-  #isRead(path: string, at: number): boolean {
+  #shouldRead(path: string, position: number): boolean {
     if (this.#until === undefined || path < this.#until.path) return true;
-    return path === this.#until.path && (this.#until.offset > 0 || at === 0);
+    return path === this.#until.path && (this.#until.offset > 0 || position === 0);
   }
 
   /** Checks that the log continues the snapshot. If it does not, drops its entries. */
   #matchSnapshot(path: string): void {
     const { index, term } = this.#snapshot;
     if (this.#base.index > index) {
-      damaged(
+      throwCorruption(
         path,
         0,
         `the log begins after entry ${this.#base.index}, and no snapshot has the entries before it`,
       );
     }
-    this.#commit = Math.max(this.#commit, index);
-    const termThere =
+    this.#commitIndex = Math.max(this.#commitIndex, index);
+    const termAtSnapshot =
       index === this.#base.index
         ? (this.#termAtBase ?? term)
         : this.entries[index - this.#base.index - 1]?.term;
-    if (termThere === term && this.#next > index) return;
+    if (termAtSnapshot === term && this.#nextIndex > index) return;
     // Two kinds of crash cause this. The node received the snapshot from a leader, and stopped before it restarted its
     // log. Or the snapshot includes committed entries that were not yet durable here when the power failed.
     this.isObsolete = true;
     this.entries.length = 0;
     this.index.clear();
     this.#base = this.#snapshot;
-    this.#commit = index;
+    this.#commitIndex = index;
   }
 
   #readSegment(first: number, path: string, isLast: boolean): void {
@@ -263,11 +284,11 @@ export class Replay {
       const end = this.#until?.path === path ? this.#until.offset : undefined;
       const reader = new RecordReader(this.#files, fd, 0, undefined, end);
       const bytes = readRecords(reader, path, () => this.#readRecord(reader, first, path));
-      const rest = reader.rest.length;
+      const trailingBytes = reader.trailingBytes.length;
       // The next segment was begun only when everything in this one was durable.
-      if (rest > 0 && !isLast)
-        damaged(path, bytes, 'its last record is cut off, and another segment follows');
-      this.isTorn = rest > 0;
+      if (trailingBytes > 0 && !isLast)
+        throwCorruption(path, bytes, 'its last record is cut off, and another segment follows');
+      this.isTorn = trailingBytes > 0;
       this.segments.push({ first, path, bytes });
     } finally {
       this.#files.close(fd);
@@ -276,30 +297,31 @@ export class Replay {
 
   #readRecord(reader: RecordReader, segment: number, path: string): void {
     const content = parseJson(reader.json);
-    const entry = entryOf(content, reader.size);
+    const entry = entryFromRecord(content, reader.size);
     if (entry !== undefined) {
-      if (levelOf(entry.command) > LEVEL) this.#refuse(entry, path, reader.offset);
+      if (requiredFeatureLevel(entry.command) > MAX_FEATURE_LEVEL)
+        this.#throwUnknownCommand(entry, path, reader.offset);
       const fault = this.#append(this.#retained(entry, reader));
-      if (fault !== undefined) damaged(path, reader.offset, fault);
+      if (fault !== undefined) throwCorruption(path, reader.offset, fault);
       this.index.add(entry.index, segment, reader.offset);
       return;
     }
-    const begin = beginOf(content);
-    if (begin !== undefined) {
-      this.#restart(begin);
+    const resetPosition = resetFromRecord(content);
+    if (resetPosition !== undefined) {
+      this.#resetTo(resetPosition);
       return;
     }
-    const commit = commitOf(content);
+    const commit = commitFromRecord(content);
     if (commit === undefined)
-      damaged(path, reader.offset, 'this record is neither an entry nor a commit point');
-    if (commit >= this.#next) {
-      damaged(
+      throwCorruption(path, reader.offset, 'this record is neither an entry nor a commit point');
+    if (commit >= this.#nextIndex) {
+      throwCorruption(
         path,
         reader.offset,
-        `commit point ${commit} is beyond entry ${this.#next - 1}, the last entry`,
+        `commit point ${commit} is beyond entry ${this.#nextIndex - 1}, the last entry`,
       );
     }
-    this.#commit = Math.max(this.#commit, commit);
+    this.#commitIndex = Math.max(this.#commitIndex, commit);
   }
 
   /** The form in which an entry stays in memory. */
@@ -312,39 +334,39 @@ export class Replay {
   }
 
   /** Throws for a command that only a later version can apply. */
-  #refuse({ index, command }: Entry, path: string, offset: number): never {
-    const words = `${path}: entry ${index} holds ${unknownIn(command)}: use the version of raftline that wrote it, or a later one. Nothing was changed.`;
-    throw new DataError('future', words, path, offset);
+  #throwUnknownCommand({ index, command }: Entry, path: string, offset: number): never {
+    const message = `${path}: entry ${index} holds ${describeUnknownCommand(command)}: use the version of raftline that wrote it, or a later one. Nothing was changed.`;
+    throw new DataDirectoryError('future', message, path, offset);
   }
 
   /** Handles a restart of the log after a snapshot that did not match its entries. */
-  #restart(begin: Position): void {
+  #resetTo(resetPosition: Position): void {
     this.entries.length = 0;
     this.index.clear();
-    this.#next = begin.index + 1;
-    if (begin.index < this.#base.index) return;
-    this.#base = begin;
-    this.#termAtBase = begin.term;
-    this.#commit = Math.max(this.#commit, begin.index);
+    this.#nextIndex = resetPosition.index + 1;
+    if (resetPosition.index < this.#base.index) return;
+    this.#base = resetPosition;
+    this.#termAtBase = resetPosition.term;
+    this.#commitIndex = Math.max(this.#commitIndex, resetPosition.index);
   }
 
   /** Appends an entry, or returns why it cannot follow the others. */
   #append(entry: Entry): string | undefined {
     const { index, term } = entry;
-    if (index > this.#next) return `entry ${index} follows entry ${this.#next - 1}`;
-    this.#next = index + 1;
-    const at = index - this.#base.index - 1;
-    if (at < 0) {
+    if (index > this.#nextIndex) return `entry ${index} follows entry ${this.#nextIndex - 1}`;
+    this.#nextIndex = index + 1;
+    const position = index - this.#base.index - 1;
+    if (position < 0) {
       // An entry before the base. If it replaced another, the entries after that one were replaced as well.
       this.entries.length = 0;
-      if (at === -1) this.#termAtBase = term;
+      if (position === -1) this.#termAtBase = term;
       return undefined;
     }
-    if (index <= this.#commit)
-      return `entry ${index} replaces an entry although ${this.#commit} was committed`;
-    if (at < this.entries.length) this.entries.length = at;
-    const before = this.entries.at(-1)?.term ?? 0;
-    if (term < before) return `entry ${index} has term ${term}, the one before it ${before}`;
+    if (index <= this.#commitIndex)
+      return `entry ${index} replaces an entry although ${this.#commitIndex} was committed`;
+    if (position < this.entries.length) this.entries.length = position;
+    const previousTerm = this.entries.at(-1)?.term ?? 0;
+    if (term < previousTerm) return `entry ${index} has term ${term}, the one before it ${previousTerm}`;
     this.entries.push(entry);
     return undefined;
   }

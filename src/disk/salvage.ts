@@ -1,13 +1,13 @@
 import { type Configuration, isConfiguration, NO_CONFIGURATION } from '../raft/configuration.ts';
 import type { DataDirectory } from './data-directory.ts';
-import { DataError } from './disk-errors.ts';
+import { DataDirectoryError } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
-import { commitOf, entryOf, parseJson, RecordReader } from './record.ts';
-import { findLog, type LogPlace, type LogStart, readVote } from './recovery.ts';
+import { commitFromRecord, entryFromRecord, parseJson, RecordReader } from './record.ts';
+import { type LogLocation, type RecoveredLog, readVote, recoverLog } from './recovery.ts';
 import { listSegments } from './segmented-log.ts';
 
 /** What can be read of a data directory, damaged or not: the newest good snapshot, and the log up to its first damage. */
-export interface Salvage extends LogStart {
+export interface SalvageResult extends RecoveredLog {
   /** The latest members, committed or not. */
   readonly configuration: Configuration;
   /** At least as high as the term of every vote and entry that can be read. */
@@ -15,7 +15,7 @@ export interface Salvage extends LogStart {
   /** No entry that can be read has a higher index. Every segment begins at this index + 1 or before. */
   readonly end: number;
   /** What is wrong with the file of votes. */
-  readonly voteFault: DataError | undefined;
+  readonly voteFault: DataDirectoryError | undefined;
   readonly loss: LogLoss | undefined;
 }
 
@@ -26,23 +26,23 @@ export interface Salvage extends LogStart {
  * and a later one is there, the file looks like one with a damaged old record. Only a person can tell the two apart.
  */
 export interface LogLoss {
-  readonly fault: DataError;
-  readonly place: LogPlace;
+  readonly fault: DataDirectoryError;
+  readonly place: LogLocation;
   /** The last entry after the damage, and the highest commit index that is recorded there; 0 without one. */
   readonly last: number;
   readonly commit: number;
 }
 
-/** Reads what is left of a data directory, and changes nothing. Throws a `DataError` when it cannot even find a state. */
-export function salvage(files: FileSystem, directory: DataDirectory): Salvage {
+/** Reads what is left of a data directory, and changes nothing. Throws a `DataDirectoryError` when it cannot even find a state. */
+export function salvage(files: FileSystem, directory: DataDirectory): SalvageResult {
   const { log, loss, lostTerm = 0 } = readLog(files, directory);
   const { replay } = log;
-  const { vote, voteFault } = voteIn(files, directory, replay.lastTerm);
+  const { vote, voteFault } = salvageVote(files, directory, replay.lastTerm);
   const lastSegment = listSegments(files, directory.log).at(-1)?.first ?? 1;
-  const members = replay.entries.map(({ command }) => command).findLast(isConfiguration);
+  const latestConfiguration = replay.entries.map(({ command }) => command).findLast(isConfiguration);
   return {
     ...log,
-    configuration: members ?? log.snapshot?.head.configuration ?? NO_CONFIGURATION,
+    configuration: latestConfiguration ?? log.snapshot?.head.configuration ?? NO_CONFIGURATION,
     loss,
     voteFault,
     term: Math.max(vote, replay.lastTerm, lostTerm),
@@ -53,52 +53,53 @@ export function salvage(files: FileSystem, directory: DataDirectory): Salvage {
 function readLog(
   files: FileSystem,
   directory: DataDirectory,
-): { readonly log: LogStart; readonly loss?: LogLoss; readonly lostTerm?: number } {
+): { readonly log: RecoveredLog; readonly loss?: LogLoss; readonly lostTerm?: number } {
   try {
-    return { log: findLog(files, directory) };
+    return { log: recoverLog(files, directory) };
   } catch (error) {
-    const isDamage = error instanceof DataError && error.problem === 'damaged';
-    const isInLog = isDamage && listSegments(files, directory.log).some(({ path }) => path === error.file);
+    const isCorruption = error instanceof DataDirectoryError && error.problem === 'damaged';
+    const isInLog =
+      isCorruption && listSegments(files, directory.log).some(({ path }) => path === error.file);
     if (!isInLog) throw error;
-    const place = { path: error.file, offset: error.offset ?? 0 };
-    const log = findLog(files, directory, { until: place });
-    const { term, ...rest } = readAfter(files, directory, place);
-    return { log, loss: { fault: error, place, ...rest }, lostTerm: term };
+    const location = { path: error.file, offset: error.offset ?? 0 };
+    const log = recoverLog(files, directory, { until: location });
+    const { term, ...rest } = scanAfterCorruption(files, directory, location);
+    return { log, loss: { fault: error, place: location, ...rest }, lostTerm: term };
   }
 }
 
 /** The last entry, the highest term and the highest commit index after a place, from the records that are whole. */
-function readAfter(files: FileSystem, { log }: DataDirectory, { path, offset }: LogPlace) {
-  const found = { last: 0, term: 0, commit: 0 };
+function scanAfterCorruption(files: FileSystem, { log }: DataDirectory, { path, offset }: LogLocation) {
+  const highest = { last: 0, term: 0, commit: 0 };
   for (const segment of listSegments(files, log)) {
     if (segment.path < path) continue;
     const fd = files.open(segment.path, 'r');
     try {
       const reader = new RecordReader(files, fd, segment.path === path ? offset : 0);
       while (reader.next()) {
-        if (!reader.isSound) continue;
+        if (!reader.isValid) continue;
         const content = parseJson(reader.json);
-        const { index, term } = entryOf(content, reader.size) ?? { index: 0, term: 0 };
-        found.last = Math.max(found.last, index);
-        found.term = Math.max(found.term, term);
-        found.commit = Math.max(found.commit, commitOf(content) ?? 0);
+        const { index, term } = entryFromRecord(content, reader.size) ?? { index: 0, term: 0 };
+        highest.last = Math.max(highest.last, index);
+        highest.term = Math.max(highest.term, term);
+        highest.commit = Math.max(highest.commit, commitFromRecord(content) ?? 0);
       }
     } finally {
       files.close(fd);
     }
   }
-  return found;
+  return highest;
 }
 
-function voteIn(
+function salvageVote(
   files: FileSystem,
   directory: DataDirectory,
   lastTerm: number,
-): { readonly vote: number; readonly voteFault: DataError | undefined } {
+): { readonly vote: number; readonly voteFault: DataDirectoryError | undefined } {
   try {
     return { vote: readVote(files, directory, lastTerm).last.term, voteFault: undefined };
   } catch (error) {
-    if (!(error instanceof DataError)) throw error;
+    if (!(error instanceof DataDirectoryError)) throw error;
     return { vote: 0, voteFault: error };
   }
 }
@@ -107,15 +108,19 @@ function voteIn(
  * Removes the segments that no longer count, since a later one begins after a new snapshot. Damaged segments and those
  * after them are renamed instead, so that they can still be examined. Returns their new names.
  */
-export function clearLog(files: FileSystem, directory: DataDirectory, loss: LogLoss | undefined): string[] {
-  const kept: string[] = [];
+export function removeObsoleteSegments(
+  files: FileSystem,
+  directory: DataDirectory,
+  loss: LogLoss | undefined,
+): string[] {
+  const quarantined: string[] = [];
   for (const { path } of listSegments(files, directory.log).slice(0, -1)) {
     if (loss === undefined || path < loss.place.path) files.remove(path);
     else {
-      kept.push(`${path}.damaged`);
+      quarantined.push(`${path}.damaged`);
       files.rename(path, `${path}.damaged`);
     }
   }
   directory.syncDirectory(directory.log);
-  return kept;
+  return quarantined;
 }

@@ -1,17 +1,23 @@
 import { join } from 'node:path';
 import type { LogExtent } from '../ports/storage.ts';
 import type { Entry, Position } from '../raft/log.ts';
-import { codeOf, damaged, isNoSpace } from './disk-errors.ts';
-import { AppendFile, type Done, FILE_MODE, type FileSystem, type SpareDescriptor } from './file-system.ts';
+import { errorCodeOf, isNoSpace, throwCorruption } from './disk-errors.ts';
 import {
-  beginLine,
+  AppendFile,
+  type DoneCallback,
+  FILE_MODE,
+  type FileSystem,
+  type SpareDescriptor,
+} from './file-system.ts';
+import {
+  encodeEntries,
+  encodeEntryLine,
   encodeRecord,
-  entryLine,
-  entryOf,
-  hasLong,
+  encodeResetRecord,
+  entryFromRecord,
+  hasLongEntry,
   parseJson,
   RecordReader,
-  recordsOf,
 } from './record.ts';
 
 /**
@@ -24,35 +30,37 @@ export interface Segment {
   readonly bytes: number;
 }
 
-const DIGITS = String(Number.MAX_SAFE_INTEGER).length;
-const NAME = /^(\d+)\.ndjson$/;
+const SEGMENT_NAME_DIGITS = String(Number.MAX_SAFE_INTEGER).length;
+const SEGMENT_NAME_PATTERN = /^(\d+)\.ndjson$/;
 
 /** The path of the segment that begins at an index. */
 export function segmentPath(directory: string, first: number): string {
-  return join(directory, `${String(first).padStart(DIGITS, '0')}.ndjson`);
+  return join(directory, `${String(first).padStart(SEGMENT_NAME_DIGITS, '0')}.ndjson`);
 }
 
 /** The first index and the path of every segment in a directory, in order. Files with other names are ignored. */
 export function listSegments(files: FileSystem, directory: string): Omit<Segment, 'bytes'>[] {
-  return namesIn(files, directory)
+  return listIfExists(files, directory)
     .flatMap(name => {
-      const digits = NAME.exec(name)?.[1];
-      return digits?.length === DIGITS ? [{ first: Number(digits), path: join(directory, name) }] : [];
+      const digits = SEGMENT_NAME_PATTERN.exec(name)?.[1];
+      return digits?.length === SEGMENT_NAME_DIGITS
+        ? [{ first: Number(digits), path: join(directory, name) }]
+        : [];
     })
     .sort((a, b) => a.first - b.first);
 }
 
-function namesIn(files: FileSystem, directory: string): string[] {
+function listIfExists(files: FileSystem, directory: string): string[] {
   try {
     return files.list(directory);
   } catch (error) {
-    if (codeOf(error) !== 'ENOENT') throw error;
+    if (errorCodeOf(error) !== 'ENOENT') throw error;
     return [];
   }
 }
 
 /** The open files of a log, and what they hold. */
-interface LogParts {
+interface SegmentedLogOptions {
   readonly files: FileSystem;
   readonly spare: SpareDescriptor;
   /** The directory of the segments, and a descriptor of it. */
@@ -74,25 +82,25 @@ interface LogParts {
  * appended like any other. When the log is compacted, whole segments are removed.
  */
 export class SegmentedLog {
-  readonly #parts: LogParts;
+  readonly #options: SegmentedLogOptions;
   /** The segments before the current one, oldest first. */
-  #closed: Segment[];
+  #closedSegments: Segment[];
   /** The current segment: its first index, and its file. */
-  #first: number;
+  #currentFirstIndex: number;
   #file: AppendFile;
   #base: Position;
-  #last: number;
+  #lastIndex: number;
   /** The size that the current file had after the last entry was written. */
   #entriesEnd: number;
 
-  constructor(parts: LogParts) {
-    this.#parts = parts;
-    this.#closed = parts.segments.slice(0, -1);
-    this.#first = parts.segments.at(-1)?.first ?? parts.base.index + 1;
-    this.#file = parts.current;
-    this.#base = parts.base;
-    this.#last = parts.last;
-    this.#entriesEnd = parts.current.size;
+  constructor(options: SegmentedLogOptions) {
+    this.#options = options;
+    this.#closedSegments = options.segments.slice(0, -1);
+    this.#currentFirstIndex = options.segments.at(-1)?.first ?? options.base.index + 1;
+    this.#file = options.current;
+    this.#base = options.base;
+    this.#lastIndex = options.last;
+    this.#entriesEnd = options.current.size;
   }
 
   /** The position just before the first entry. */
@@ -102,46 +110,46 @@ export class SegmentedLog {
 
   /** The index of the last entry that is written. */
   get last(): number {
-    return this.#last;
+    return this.#lastIndex;
   }
 
   get extent(): LogExtent {
     const first = this.#base.index + 1;
-    return { first, last: this.#last, bytes: first > this.#last ? 0 : this.#bytesFrom(first) };
+    return { first, last: this.#lastIndex, bytes: first > this.#lastIndex ? 0 : this.#bytesFrom(first) };
   }
 
   /** About how many bytes the entries from an index on take. */
   #bytesFrom(index: number): number {
-    const run = this.#parts.index.find(index);
+    const run = this.#options.index.find(index);
     if (run === undefined) return 0;
-    const later = this.#closed.filter(segment => segment.first >= run.segment);
-    return later.reduce((sum, segment) => sum + segment.bytes, this.#file.size) - run.offset;
+    const laterSegments = this.#closedSegments.filter(segment => segment.first >= run.segment);
+    return laterSegments.reduce((sum, segment) => sum + segment.bytes, this.#file.size) - run.offset;
   }
 
   /** Whether every entry is durable. A commit index after the last entry need not be. */
   get isDurable(): boolean {
-    return this.#file.durable >= this.#entriesEnd;
+    return this.#file.durableBytes >= this.#entriesEnd;
   }
 
   /** Whether the whole file is durable, commit indexes included. */
-  get isWhollyDurable(): boolean {
-    return this.#file.durable === this.#file.size;
+  get isFullyDurable(): boolean {
+    return this.#file.durableBytes === this.#file.size;
   }
 
   /** Writes entries, and then a commit index if there is one; false, with nothing written, when the disk is full. */
   append(entries: readonly Entry[], commit: number | undefined): boolean {
     const commitLine = commit === undefined ? '' : `${encodeRecord({ commit })}\n`;
-    const isLong = hasLong(entries);
-    const text = isLong || entries.length === 0 ? '' : `${recordsOf(entries).text}\n`;
-    const pieces = isLong ? [...entries.flatMap(piecesOf), commitLine] : [`${text}${commitLine}`];
+    const isLong = hasLongEntry(entries);
+    const text = isLong || entries.length === 0 ? '' : `${encodeEntries(entries).text}\n`;
+    const chunks = isLong ? [...entries.flatMap(chunksOf), commitLine] : [`${text}${commitLine}`];
     let offset = this.#file.size;
-    if (!this.#file.append(pieces)) return false;
-    const isAscii = this.#file.size - offset === pieces.reduce((sum, { length }) => sum + length, 0);
+    if (!this.#file.append(chunks)) return false;
+    const isAscii = this.#file.size - offset === chunks.reduce((sum, { length }) => sum + length, 0);
     for (const entry of entries) {
-      this.#parts.index.add(entry.index, this.#first, offset);
-      offset += entry.bytes?.length ?? bytesOf(entryLine(entry), isAscii) + 1;
+      this.#options.index.add(entry.index, this.#currentFirstIndex, offset);
+      offset += entry.bytes?.length ?? bytesOf(encodeEntryLine(entry), isAscii) + 1;
       if (isLong) entry.line = undefined; // seldom needed again, and the garbage collector would copy it
-      this.#last = entry.index;
+      this.#lastIndex = entry.index;
     }
     if (entries.length > 0) this.#entriesEnd = this.#file.size;
     return true;
@@ -151,17 +159,17 @@ export class SegmentedLog {
    * Restarts the log after a snapshot that does not match its entries, and drops all of them. False if the disk is
    * full.
    */
-  restart(base: Position): boolean {
-    if (!this.#file.append(`${beginLine(base)}\n`)) return false;
+  resetTo(base: Position): boolean {
+    if (!this.#file.append(`${encodeResetRecord(base)}\n`)) return false;
     this.#entriesEnd = this.#file.size;
-    this.#parts.index.clear();
+    this.#options.index.clear();
     this.#base = base;
-    this.#last = base.index;
+    this.#lastIndex = base.index;
     return true;
   }
 
   /** Makes everything durable that was written before this call. */
-  sync(done: Done): void {
+  sync(done: DoneCallback): void {
     this.#file.sync(done);
   }
 
@@ -171,13 +179,13 @@ export class SegmentedLog {
    * increase, and each segment continues the one before it. A missing segment is noticed by this.
    */
   get isSegmentFull(): boolean {
-    return this.#file.size >= this.#parts.segmentBytes && this.#last >= this.#first;
+    return this.#file.size >= this.#options.segmentBytes && this.#lastIndex >= this.#currentFirstIndex;
   }
 
   /** Begins a new segment. Everything must be durable before; false when the disk is full. */
-  beginSegment(done: Done): boolean {
-    const { files, spare, directory, directoryFd } = this.#parts;
-    const first = this.#last + 1;
+  startSegment(done: DoneCallback): boolean {
+    const { files, spare, directory, directoryFd } = this.#options;
+    const first = this.#lastIndex + 1;
     const path = segmentPath(directory, first);
     let fd: number;
     try {
@@ -186,9 +194,9 @@ export class SegmentedLog {
       if (!isNoSpace(error)) throw error;
       return false;
     }
-    this.#closed.push(this.#current());
+    this.#closedSegments.push(this.#currentSegment());
     spare.close(this.#file.fd);
-    this.#first = first;
+    this.#currentFirstIndex = first;
     this.#file = new AppendFile(files, path, fd, 0);
     this.#entriesEnd = 0;
     files.fsync(directoryFd, done);
@@ -196,18 +204,23 @@ export class SegmentedLog {
   }
 
   /** Reads entries from `from` up to `to`, at most `bytes` bytes of them, but at least one. */
-  read(from: number, to: number, bytes: number): Entry[] {
-    const { files, spare, index } = this.#parts;
-    const batch: ReadBatch = { entries: [], room: bytes };
-    for (let next = from; next <= to && batch.room > 0; next = from + batch.entries.length) {
-      const run = index.find(next);
-      if (run === undefined) throw new RangeError(`journal: entry ${next} was never written`);
-      const { path } = this.#closed.find(({ first }) => first === run.segment) ?? this.#current();
+  read(from: number, to: number, maxBytes: number): Entry[] {
+    const { files, spare, index } = this.#options;
+    const batch: ReadBatch = { entries: [], bytesLeft: maxBytes };
+    for (
+      let nextIndex = from;
+      nextIndex <= to && batch.bytesLeft > 0;
+      nextIndex = from + batch.entries.length
+    ) {
+      const run = index.find(nextIndex);
+      if (run === undefined) throw new RangeError(`journal: entry ${nextIndex} was never written`);
+      const { path } =
+        this.#closedSegments.find(({ first }) => first === run.segment) ?? this.#currentSegment();
       const isCurrent = path === this.#file.path;
       const fd = isCurrent ? this.#file.fd : spare.open(path, 'r');
       try {
-        const reader = new RecordReader(files, fd, run.offset, READ_SIZE);
-        readRun(reader, path, run.index, next, Math.min(to, run.until - 1), batch);
+        const reader = new RecordReader(files, fd, run.offset, READ_BUFFER_BYTES);
+        readRun(reader, path, run.index, nextIndex, Math.min(to, run.until - 1), batch);
       } finally {
         if (!isCurrent) spare.close(fd);
       }
@@ -216,12 +229,12 @@ export class SegmentedLog {
   }
 
   /** The entry after which the log has at most `bytes` bytes, counted in whole segments. The current one always counts. */
-  reach(bytes: number): number {
-    let first = this.#first;
+  indexWithinBytes(maxBytes: number): number {
+    let first = this.#currentFirstIndex;
     let size = this.#file.size;
-    for (const segment of this.#closed.toReversed()) {
+    for (const segment of this.#closedSegments.toReversed()) {
       size += segment.bytes;
-      if (size > bytes) break;
+      if (size > maxBytes) break;
       first = segment.first;
     }
     return first - 1;
@@ -231,37 +244,39 @@ export class SegmentedLog {
    * Makes the log begin after `base`, which a snapshot now includes, and removes the segments that hold only earlier
    * entries. Entries after `reserve` stay on the disk in any case.
    */
-  compact(base: Position, reserve: number, done: Done): void {
-    const { files, index, directoryFd } = this.#parts;
+  compact(base: Position, retainAfterIndex: number, done: DoneCallback): void {
+    const { files, index, directoryFd } = this.#options;
     if (base.index > this.#base.index) this.#base = base;
-    const through = Math.min(base.index, reserve);
-    const firsts = [...this.#closed.map(segment => segment.first), this.#first];
-    const count = firsts.filter((first, at) => at > 0 && first <= through + 1).length;
+    const throughIndex = Math.min(base.index, retainAfterIndex);
+    const firstIndexes = [...this.#closedSegments.map(segment => segment.first), this.#currentFirstIndex];
+    const count = firstIndexes.filter((first, position) => position > 0 && first <= throughIndex + 1).length;
     if (count === 0) return;
-    const first = firsts[count] ?? this.#first;
+    const first = firstIndexes[count] ?? this.#currentFirstIndex;
     if (first > this.#base.index + 1)
       throw new Error(
         `broken invariant: the files would begin with entry ${first}, and the log after ${this.#base.index}`,
       );
     // The oldest goes first, so that a crash in between leaves no gap. If one stays, the next compaction removes the rest.
-    const stays = this.#closed.slice(0, count).findIndex(segment => !files.remove(segment.path));
-    this.#closed = this.#closed.slice(stays < 0 ? count : stays);
+    const firstUnremoved = this.#closedSegments
+      .slice(0, count)
+      .findIndex(segment => !files.remove(segment.path));
+    this.#closedSegments = this.#closedSegments.slice(firstUnremoved < 0 ? count : firstUnremoved);
     index.dropBefore(first);
     files.fsync(directoryFd, done);
   }
 
   /** Blocks until everything is durable. */
   syncNow(): void {
-    if (!this.isWhollyDurable) this.#parts.files.fsyncNow(this.#file.fd);
+    if (!this.isFullyDurable) this.#options.files.fsyncNow(this.#file.fd);
   }
 
   close(): void {
-    this.#parts.spare.close(this.#file.fd);
-    this.#parts.files.close(this.#parts.directoryFd);
+    this.#options.spare.close(this.#file.fd);
+    this.#options.files.close(this.#options.directoryFd);
   }
 
-  #current(): Segment {
-    return { first: this.#first, path: this.#file.path, bytes: this.#file.size };
+  #currentSegment(): Segment {
+    return { first: this.#currentFirstIndex, path: this.#file.path, bytes: this.#file.size };
   }
 }
 
@@ -270,19 +285,19 @@ function bytesOf(line: string, isAscii: boolean): number {
 }
 
 /** What is written for an entry: the bytes that the followers got, too, or else its line. */
-function piecesOf(entry: Entry): (string | Uint8Array)[] {
-  return entry.bytes === undefined ? [entryLine(entry), '\n'] : [entry.bytes];
+function chunksOf(entry: Entry): (string | Uint8Array)[] {
+  return entry.bytes === undefined ? [encodeEntryLine(entry), '\n'] : [entry.bytes];
 }
 
 /** Bytes of a segment between two points of the index. At most this much is read to find an entry. */
-const INDEX_INTERVAL = 65_536;
+const INDEX_INTERVAL_BYTES = 65_536;
 /** Bytes that are read at a time, so that the next point of the index is usually within one read. */
-const READ_SIZE = 131_072;
+const READ_BUFFER_BYTES = 131_072;
 
 /** Entries that are being read, and the bytes that may still be added. */
 interface ReadBatch {
   readonly entries: Entry[];
-  room: number;
+  bytesLeft: number;
 }
 
 /** Reads the entries `from` to `to` of a run that begins with entry `index`, until the batch has no room. */
@@ -294,18 +309,19 @@ function readRun(
   to: number,
   batch: ReadBatch,
 ): void {
-  for (let next = index; next <= to; ) {
-    if (!reader.next()) damaged(path, reader.offset, `the file ends, and entry ${next} was written to it`);
+  for (let nextIndex = index; nextIndex <= to; ) {
+    if (!reader.next())
+      throwCorruption(path, reader.offset, `the file ends, and entry ${nextIndex} was written to it`);
     if (!reader.isArray) continue;
-    const expected = next;
-    next += 1;
+    const expected = nextIndex;
+    nextIndex += 1;
     if (expected < from) continue;
-    const entry = reader.isSound ? entryOf(parseJson(reader.json), reader.size) : undefined;
+    const entry = reader.isValid ? entryFromRecord(parseJson(reader.json), reader.size) : undefined;
     if (entry?.index !== expected)
-      damaged(path, reader.offset, `this record was written as entry ${expected}`);
+      throwCorruption(path, reader.offset, `this record was written as entry ${expected}`);
     entry.line = reader.line;
-    batch.room -= reader.size + 1;
-    if (batch.room < 0 && batch.entries.length > 0) return;
+    batch.bytesLeft -= reader.size + 1;
+    if (batch.bytesLeft < 0 && batch.entries.length > 0) return;
     batch.entries.push(entry);
   }
 }
@@ -320,11 +336,11 @@ interface IndexPoint {
    * Whether the entry with the index before this one is elsewhere: in another segment, or before entries that were
    * replaced.
    */
-  readonly isJump: boolean;
+  readonly isDiscontinuity: boolean;
 }
 
 /** Consecutive entries in one segment: from `index`, at `offset`, to before `until`. */
-interface Run {
+interface EntryRun {
   readonly segment: number;
   readonly offset: number;
   readonly index: number;
@@ -332,25 +348,25 @@ interface Run {
 }
 
 /**
- * Finds entries on the disk. This is a sparse index, with one point for each `INDEX_INTERVAL` bytes. One point for each
+ * Finds entries on the disk. This is a sparse index, with one point for each `INDEX_INTERVAL_BYTES` bytes. One point for each
  * entry would take more memory than small entries themselves.
  */
 export class LogIndex {
   #points: IndexPoint[] = [];
-  #last = 0;
+  #lastIndex = 0;
 
   /** Adds an entry that was written. It replaces the entry of the same index and all after it. */
   add(index: number, segment: number, offset: number): void {
     const latest = this.#points.at(-1);
-    const isJump = latest === undefined || index <= this.#last || segment !== latest.segment;
-    this.#last = index;
-    if (!isJump && offset - latest.offset < INDEX_INTERVAL) return;
+    const isDiscontinuity = latest === undefined || index <= this.#lastIndex || segment !== latest.segment;
+    this.#lastIndex = index;
+    if (!isDiscontinuity && offset - latest.offset < INDEX_INTERVAL_BYTES) return;
     while ((this.#points.at(-1)?.index ?? 0) >= index) this.#points.pop();
-    this.#points.push({ index, segment, offset, isJump });
+    this.#points.push({ index, segment, offset, isDiscontinuity });
   }
 
   /** The run that holds an entry, from the last point before that entry; undefined for an entry that was never added. */
-  find(index: number): Run | undefined {
+  find(index: number): EntryRun | undefined {
     let low = 0;
     let high = this.#points.length;
     while (low < high) {
@@ -360,7 +376,7 @@ export class LogIndex {
     }
     const point = this.#points[low - 1];
     if (point === undefined) return undefined;
-    while (low < this.#points.length && this.#points[low]?.isJump === false) low += 1;
+    while (low < this.#points.length && this.#points[low]?.isDiscontinuity === false) low += 1;
     const until = this.#points[low]?.index ?? Number.POSITIVE_INFINITY;
     return { segment: point.segment, offset: point.offset, index: point.index, until };
   }
@@ -368,7 +384,7 @@ export class LogIndex {
   /** Removes every entry. */
   clear(): void {
     this.#points = [];
-    this.#last = 0;
+    this.#lastIndex = 0;
   }
 
   /** Removes the entries of the segments before one. */

@@ -1,31 +1,31 @@
 import { join } from 'node:path';
-import { ImageReader } from '../state/image.ts';
-import type { Store } from '../state/store.ts';
-import { type Clock, TIME_SLICE } from '../ports/clock.ts';
+import { type Clock, TIME_SLICE_MS } from '../ports/clock.ts';
 import type {
-  SnapshotExtent,
-  SnapshotHead,
-  SnapshotPiece,
-  Snapshots,
-  SnapshotText,
+  SnapshotChunk,
+  SnapshotHeader,
+  SnapshotInfo,
+  SnapshotStorage,
+  SnapshotStream,
 } from '../ports/storage.ts';
 import type { Position } from '../raft/log.ts';
-import { codeOf, isNoSpace } from './disk-errors.ts';
+import { ImageReader } from '../state/image.ts';
+import type { Store } from '../state/store.ts';
+import { errorCodeOf, isNoSpace } from './disk-errors.ts';
 import {
   AppendFile,
-  DIRECTORY,
+  DIRECTORY_OPEN_FLAGS,
   FILE_MODE,
   type FileSystem,
-  removeIfThere,
+  removeIfExists,
   type SpareDescriptor,
 } from './file-system.ts';
 import { RecordReader } from './record.ts';
 import { type LoadedSnapshot, SnapshotReader, SnapshotSource } from './snapshot-format.ts';
 
 /** Milliseconds until a file that another program has open is renamed again. */
-const RENAME_INTERVAL = 100;
+const RENAME_RETRY_MS = 100;
 
-interface SnapshotFilesParts {
+interface SnapshotFilesOptions {
   /** The most characters of history that are loaded from a leader's snapshot; all by default. */
   readonly maxHistoryCharacters?: number | undefined;
   readonly files: FileSystem;
@@ -33,7 +33,7 @@ interface SnapshotFilesParts {
   readonly clock: Clock;
   readonly directory: string;
   /** The newest snapshot, and the one before it, which is kept in case the newest gets damaged. */
-  readonly latest: SnapshotExtent | undefined;
+  readonly latest: SnapshotInfo | undefined;
   readonly previous: Position | undefined;
   readonly fatal: (error: Error) => void;
   readonly warn: (message: string) => void;
@@ -46,71 +46,73 @@ interface SnapshotFilesParts {
  * The newest two are kept, and the log back to the older one, so a node can start even if the newest is damaged. A
  * snapshot is written to a temporary file, which is renamed when all of it is durable.
  */
-export class SnapshotFiles implements Snapshots<Store> {
-  readonly #parts: SnapshotFilesParts;
+export class SnapshotFiles implements SnapshotStorage<Store> {
+  readonly #options: SnapshotFilesOptions;
   /** Size and hash of each snapshot that this process has written, received or read whole. */
-  readonly #known = new Map<string, SnapshotExtent>();
-  #latest: SnapshotExtent | undefined;
+  readonly #infoByPath = new Map<string, SnapshotInfo>();
+  #latest: SnapshotInfo | undefined;
   #previous: Position | undefined;
-  #keepsLogFrom: number;
+  #logRetentionIndex: number;
   #writer: SnapshotWriter | undefined;
   #incoming: IncomingSnapshot | undefined;
   #isClosed = false;
   /** The number of running writes and syncs. `#onIdle` is called when none is left. */
-  #running = 0;
+  #pendingOperations = 0;
   #onIdle: (() => void) | undefined;
 
-  constructor(parts: SnapshotFilesParts) {
-    this.#parts = parts;
-    this.#latest = parts.latest;
-    this.#previous = parts.previous;
-    this.#keepsLogFrom = parts.previous?.index ?? 0;
-    if (parts.latest !== undefined) this.#known.set(this.#path(parts.latest), parts.latest);
+  constructor(options: SnapshotFilesOptions) {
+    this.#options = options;
+    this.#latest = options.latest;
+    this.#previous = options.previous;
+    this.#logRetentionIndex = options.previous?.index ?? 0;
+    if (options.latest !== undefined) this.#infoByPath.set(this.#path(options.latest), options.latest);
   }
 
-  get latest(): SnapshotExtent | undefined {
+  get latest(): SnapshotInfo | undefined {
     return this.#latest;
   }
 
-  get keepsLogFrom(): number {
-    return this.#keepsLogFrom;
+  get logRetentionIndex(): number {
+    return this.#logRetentionIndex;
   }
 
   #path(position: Position): string {
-    return snapshotPath(this.#parts.directory, position);
+    return snapshotPath(this.#options.directory, position);
   }
 
-  textOf(head: SnapshotHead, records: Iterator<unknown>): SnapshotText {
-    return new SnapshotSource(head, records);
+  openStream(header: SnapshotHeader, records: Iterator<unknown>): SnapshotStream {
+    return new SnapshotSource(header, records);
   }
 
   write(
-    head: SnapshotHead,
+    header: SnapshotHeader,
     records: Iterator<unknown>,
-    done: (written: SnapshotExtent | undefined) => void,
+    done: (result: SnapshotInfo | undefined) => void,
     isServing: () => boolean = () => false,
   ): void {
-    const { files, clock, warn } = this.#parts;
-    const file = this.#create(`${this.#path(head)}.tmp`);
+    const { files, clock, warn } = this.#options;
+    const file = this.#createFile(`${this.#path(header)}.tmp`);
     if (file === undefined) {
-      warn(`there is no room on the disk for a snapshot of entry ${head.index}; the log goes on growing`);
+      warn(`there is no room on the disk for a snapshot of entry ${header.index}; the log goes on growing`);
       clock.soon(() => done(undefined));
       return;
     }
-    const source = new SnapshotSource(head, records);
-    this.#running += 1;
-    this.#writer = new SnapshotWriter(file, source, { clock, isServing }, (error, written) => {
+    const source = new SnapshotSource(header, records);
+    this.#pendingOperations += 1;
+    this.#writer = new SnapshotWriter(file, source, { clock, isServing }, (error, result) => {
       this.#writer = undefined;
-      this.#parts.spare.close(file.fd);
-      this.#ended();
-      if (error !== null) this.#parts.fatal(error);
-      else if (written === 'whole' && source.hash !== undefined && !this.#isClosed) {
-        const extent = { index: head.index, term: head.term, bytes: file.size, hash: source.hash };
-        this.#rename(file.path, extent, () => done(extent));
+      this.#options.spare.close(file.fd);
+      this.#onOperationDone();
+      if (error !== null) this.#options.fatal(error);
+      else if (result === 'whole' && source.hash !== undefined && !this.#isClosed) {
+        const snapshotInfo = { index: header.index, term: header.term, bytes: file.size, hash: source.hash };
+        this.#rename(file.path, snapshotInfo, () => done(snapshotInfo));
       } else {
-        removeIfThere(files, file.path);
-        if (written === 'no room')
-          warn(`there is no room on the disk for a snapshot of entry ${head.index}; the log goes on growing`);
+        removeIfExists(files, file.path);
+        if (result === 'no room')
+          warn(
+            `there is no room on the disk for a snapshot of entry ${header.index}; the log goes on growing`,
+          );
         done(undefined);
       }
     });
@@ -121,8 +123,8 @@ export class SnapshotFiles implements Snapshots<Store> {
   }
 
   /** Creates a file; undefined when the disk is full. */
-  #create(path: string): AppendFile | undefined {
-    const { files, spare } = this.#parts;
+  #createFile(path: string): AppendFile | undefined {
+    const { files, spare } = this.#options;
     try {
       return new AppendFile(files, path, spare.open(path, 'w', FILE_MODE), 0);
     } catch (error) {
@@ -132,113 +134,115 @@ export class SnapshotFiles implements Snapshots<Store> {
   }
 
   /** Renames a durable file to its final name. `done` is called when the name is durable, and not before. */
-  #rename(temporary: string, extent: SnapshotExtent, done: () => void): void {
-    const { files, spare, directory, clock, fatal } = this.#parts;
-    this.#running += 1;
+  #rename(temporary: string, snapshotInfo: SnapshotInfo, done: () => void): void {
+    const { files, spare, directory, clock, fatal } = this.#options;
+    this.#pendingOperations += 1;
     try {
-      if (!files.tryRename(temporary, this.#path(extent))) {
+      if (!files.tryRename(temporary, this.#path(snapshotInfo))) {
         // A virus scanner may need long for a large file. The node goes on meanwhile.
-        clock.after(RENAME_INTERVAL, () => {
-          if (!this.#isClosed) this.#rename(temporary, extent, done);
-          this.#ended();
+        clock.after(RENAME_RETRY_MS, () => {
+          if (!this.#isClosed) this.#rename(temporary, snapshotInfo, done);
+          this.#onOperationDone();
         });
         return;
       }
-      const fd = spare.open(directory, DIRECTORY);
+      const fd = spare.open(directory, DIRECTORY_OPEN_FLAGS);
       files.fsync(fd, error => {
         spare.close(fd);
-        this.#ended();
+        this.#onOperationDone();
         if (error !== null) {
           fatal(error);
           return;
         }
-        this.#known.set(this.#path(extent), extent);
+        this.#infoByPath.set(this.#path(snapshotInfo), snapshotInfo);
         if (!this.#isClosed) done();
       });
     } catch (error) {
-      this.#ended();
+      this.#onOperationDone();
       fatal(error as Error);
     }
   }
 
-  promote(extent: SnapshotExtent, isOwn: boolean): void {
-    const isAgain = extent.index === this.#latest?.index;
-    if (!isOwn) this.#previous = undefined;
-    else if (!isAgain) this.#previous = this.#latest;
-    this.#keepsLogFrom = isOwn ? (this.#previous?.index ?? 0) : extent.index;
-    this.#latest = extent;
+  promote(snapshotInfo: SnapshotInfo, isLocal: boolean): void {
+    const isSameIndex = snapshotInfo.index === this.#latest?.index;
+    if (!isLocal) this.#previous = undefined;
+    else if (!isSameIndex) this.#previous = this.#latest;
+    this.#logRetentionIndex = isLocal ? (this.#previous?.index ?? 0) : snapshotInfo.index;
+    this.#latest = snapshotInfo;
   }
 
   prune(needed: readonly Position[]): void {
-    const { files, directory } = this.#parts;
-    const keep = [this.#latest, this.#previous, ...needed].map(position => position && this.#path(position));
+    const { files, directory } = this.#options;
+    const keptPaths = [this.#latest, this.#previous, ...needed].map(
+      position => position && this.#path(position),
+    );
     for (const { path, index } of listSnapshots(files, directory).snapshots) {
-      if (keep.includes(path) || index > (this.#latest?.index ?? 0)) continue;
-      if (files.remove(path)) this.#known.delete(path);
+      if (keptPaths.includes(path) || index > (this.#latest?.index ?? 0)) continue;
+      if (files.remove(path)) this.#infoByPath.delete(path);
     }
   }
 
-  piece(position: Position, offset: number, most: number): SnapshotPiece | undefined {
-    const { files, spare } = this.#parts;
+  readChunk(position: Position, offset: number, maxBytes: number): SnapshotChunk | undefined {
+    const { files, spare } = this.#options;
     const path = this.#path(position);
-    const known = this.#known.get(path);
-    if (known === undefined) return undefined;
+    const info = this.#infoByPath.get(path);
+    if (info === undefined) return undefined;
     const lines: string[] = [];
     const fd = spare.open(path, 'r');
     try {
-      const reader = new RecordReader(files, fd, offset, most + 65_536);
-      let isSound = offset <= known.bytes;
+      const reader = new RecordReader(files, fd, offset, maxBytes + 65_536);
+      let isValid = offset <= info.bytes;
       let size = 0;
-      while (isSound && size < most && offset + size < known.bytes) {
-        isSound = reader.next() && reader.isSound;
-        if (!isSound) break;
+      while (isValid && size < maxBytes && offset + size < info.bytes) {
+        isValid = reader.next() && reader.isValid;
+        if (!isValid) break;
         lines.push(reader.line);
         size += reader.size + 1;
       }
-      if (isSound) return { lines, end: offset + size, bytes: known.bytes, hash: known.hash };
+      if (isValid) return { lines, end: offset + size, bytes: info.bytes, hash: info.hash };
     } finally {
       spare.close(fd);
     }
-    this.#parts.warn(
+    this.#options.warn(
       `${path} is damaged after byte ${offset}: it is not sent to other nodes, and a new one is made`,
     );
-    this.#known.delete(path);
+    this.#infoByPath.delete(path);
     return undefined;
   }
 
   receive(position: Position, hash: string): IncomingSnapshot | undefined {
     this.discard();
     const path = `${this.#path(position)}.incoming.tmp`;
-    const file = this.#create(path);
+    const file = this.#createFile(path);
     if (file === undefined) return undefined;
-    const image = new ImageReader(this.#parts.maxHistoryCharacters);
+    const image = new ImageReader(this.#options.maxHistoryCharacters);
     this.#incoming = new IncomingSnapshot(file, position, hash, image, done => this.#syncAhead(file, done));
     return this.#incoming;
   }
 
   /** Syncs the part of a snapshot that has arrived, so that little is left to do after its last piece. */
   #syncAhead(file: AppendFile, done: () => void): void {
-    this.#running += 1;
+    this.#pendingOperations += 1;
     file.sync(error => {
-      this.#ended();
+      this.#onOperationDone();
       // A snapshot that was discarded meanwhile has a closed file.
-      if (error !== null && this.#incoming?.file === file) this.#parts.fatal(error);
+      if (error !== null && this.#incoming?.file === file) this.#options.fatal(error);
       else done();
     });
   }
 
-  save(incoming: IncomingSnapshot, done: (extent: SnapshotExtent) => void): void {
-    const { spare, fatal } = this.#parts;
+  save(incoming: IncomingSnapshot, done: (snapshotInfo: SnapshotInfo) => void): void {
+    const { spare, fatal } = this.#options;
     const { file, position, hash } = incoming;
-    this.#running += 1;
+    this.#pendingOperations += 1;
     file.sync(error => {
       spare.close(file.fd);
-      this.#ended();
+      this.#onOperationDone();
       this.#incoming = undefined;
       if (error !== null) fatal(error);
       else if (!this.#isClosed) {
-        const extent = { ...position, bytes: file.size, hash };
-        this.#rename(file.path, extent, () => done(extent));
+        const snapshotInfo = { ...position, bytes: file.size, hash };
+        this.#rename(file.path, snapshotInfo, () => done(snapshotInfo));
       }
     });
     incoming.isSaving = true;
@@ -248,13 +252,13 @@ export class SnapshotFiles implements Snapshots<Store> {
     const incoming = this.#incoming;
     if (incoming === undefined || incoming.isSaving) return;
     this.#incoming = undefined;
-    this.#parts.spare.close(incoming.file.fd);
-    removeIfThere(this.#parts.files, incoming.file.path);
+    this.#options.spare.close(incoming.file.fd);
+    removeIfExists(this.#options.files, incoming.file.path);
   }
 
-  #ended(): void {
-    this.#running -= 1;
-    if (this.#running === 0) this.#onIdle?.();
+  #onOperationDone(): void {
+    this.#pendingOperations -= 1;
+    if (this.#pendingOperations === 0) this.#onIdle?.();
   }
 
   /** Cancels unfinished snapshots, and resolves when no write and no sync is left. */
@@ -262,7 +266,7 @@ export class SnapshotFiles implements Snapshots<Store> {
     this.#isClosed = true;
     this.cancelWrite();
     this.discard();
-    if (this.#running === 0) return;
+    if (this.#pendingOperations === 0) return;
     await new Promise<void>(resolve => {
       this.#onIdle = resolve;
     });
@@ -273,16 +277,16 @@ export class SnapshotFiles implements Snapshots<Store> {
  * While requests are served, a slice takes this many milliseconds, and the pause behind it this many times as long as the
  * slice. So requests take at most about half as long again.
  */
-const SHORT_SLICE = 1;
-const PAUSES = 2;
+const BUSY_SLICE_MS = 1;
+const BUSY_PAUSE_FACTOR = 2;
 /** Characters of one write, and the number of lines after which the clock is read again. */
-const BLOCK = 65_536;
-const CLOCK_LINES = 16;
+const WRITE_BLOCK_CHARACTERS = 65_536;
+const LINES_PER_DEADLINE_CHECK = 16;
 /** Bytes after which the file is synced, so that a sync of the log never waits for much of this file. */
-const SYNC_BYTES = 2_097_152;
+const SYNC_INTERVAL_BYTES = 2_097_152;
 
 /** How writing a snapshot ended: `whole` when all of it is durable. */
-type Written = 'whole' | 'no room' | 'cancelled';
+type WriteStatus = 'whole' | 'no room' | 'cancelled';
 
 /** Writes a snapshot to its file in short slices, and syncs it. */
 class SnapshotWriter {
@@ -290,21 +294,21 @@ class SnapshotWriter {
   readonly #source: SnapshotSource;
   readonly #clock: Clock;
   readonly #isServing: () => boolean;
-  readonly #done: (error: Error | null, written: Written) => void;
+  readonly #done: (error: Error | null, result: WriteStatus) => void;
   #isCancelled = false;
 
   constructor(
     file: AppendFile,
     source: SnapshotSource,
     { clock, isServing }: { readonly clock: Clock; readonly isServing: () => boolean },
-    done: (error: Error | null, written: Written) => void,
+    done: (error: Error | null, result: WriteStatus) => void,
   ) {
     this.#file = file;
     this.#source = source;
     this.#clock = clock;
     this.#isServing = isServing;
     this.#done = done;
-    clock.soon(() => this.#slice());
+    clock.soon(() => this.#runSlice());
   }
 
   /** Stops writing. `done` is still called, in a later turn of the event loop. */
@@ -312,46 +316,50 @@ class SnapshotWriter {
     this.#isCancelled = true;
   }
 
-  #slice(): void {
+  #runSlice(): void {
     if (this.#isCancelled) {
       this.#done(null, 'cancelled');
       return;
     }
-    const began = this.#clock.now();
+    const startedAt = this.#clock.now();
     const isServing = this.#isServing();
     try {
-      const isAllWritten = this.#write(began + (isServing ? SHORT_SLICE : TIME_SLICE));
+      const isAllWritten = this.#writeSlice(startedAt + (isServing ? BUSY_SLICE_MS : TIME_SLICE_MS));
       if (isAllWritten === undefined) this.#done(null, 'no room');
       else if (isAllWritten) this.#sync(() => this.#done(null, 'whole'));
-      else if (this.#file.size - this.#file.durable >= SYNC_BYTES) this.#sync(() => this.#slice());
+      else if (this.#file.size - this.#file.durableBytes >= SYNC_INTERVAL_BYTES)
+        this.#sync(() => this.#runSlice());
       // After a timer, all that has arrived comes first, and so do the replies of this turn.
-      else this.#clock.after(isServing ? PAUSES * (this.#clock.now() - began) : 0, () => this.#slice());
+      else
+        this.#clock.after(isServing ? BUSY_PAUSE_FACTOR * (this.#clock.now() - startedAt) : 0, () =>
+          this.#runSlice(),
+        );
     } catch (error) {
       this.#done(error as Error, 'cancelled');
     }
   }
 
   /** Writes one slice. True when the snapshot is complete, undefined when the disk is full. */
-  #write(end: number): boolean | undefined {
+  #writeSlice(deadline: number): boolean | undefined {
     for (;;) {
       let lines = 0;
       let isTimeUp = false;
       const text = this.#source.read(characters => {
         lines += 1;
-        if (lines % CLOCK_LINES === 0) isTimeUp = this.#clock.now() >= end;
-        return isTimeUp || characters >= BLOCK;
+        if (lines % LINES_PER_DEADLINE_CHECK === 0) isTimeUp = this.#clock.now() >= deadline;
+        return isTimeUp || characters >= WRITE_BLOCK_CHARACTERS;
       });
       if (text !== '' && !this.#file.append(text)) return undefined;
       if (this.#source.hash !== undefined) return true;
       // A block of large values has few lines, and takes long as well.
-      if (isTimeUp || this.#clock.now() >= end) return false;
+      if (isTimeUp || this.#clock.now() >= deadline) return false;
     }
   }
 
-  #sync(then: () => void): void {
+  #sync(onSynced: () => void): void {
     this.#file.sync(error => {
       if (error !== null) this.#done(error, 'cancelled');
-      else then();
+      else onSynced();
     });
   }
 }
@@ -402,15 +410,15 @@ class IncomingSnapshot {
     this.#reader.add(text);
     const { loaded } = this.#reader;
     if (loaded !== undefined) {
-      const { head, hash } = loaded;
+      const { head: header, hash } = loaded;
       const { index, term } = this.position;
-      if (head.index !== index || head.term !== term || hash !== this.hash)
+      if (header.index !== index || header.term !== term || hash !== this.hash)
         throw new Error(
-          `it is the snapshot of entry ${head.index} of term ${head.term}, not the one announced`,
+          `it is the snapshot of entry ${header.index} of term ${header.term}, not the one announced`,
         );
     }
     if (!this.file.append(text)) return false;
-    if (!this.#isSyncing && this.file.size - this.file.durable >= SYNC_BYTES) {
+    if (!this.#isSyncing && this.file.size - this.file.durableBytes >= SYNC_INTERVAL_BYTES) {
       this.#isSyncing = true;
       this.#syncAhead(() => {
         this.#isSyncing = false;
@@ -425,7 +433,7 @@ export interface NamedSnapshot extends Position {
   readonly path: string;
 }
 
-const NAME = /^(\d{1,16})-(\d{1,16})\.ndjson$/;
+const SNAPSHOT_NAME_PATTERN = /^(\d{1,16})-(\d{1,16})\.ndjson$/;
 
 export function snapshotPath(directory: string, { index, term }: Position): string {
   return join(directory, `${index}-${term}.ndjson`);
@@ -440,10 +448,10 @@ export function listSnapshots(
   try {
     names = files.list(directory);
   } catch (error) {
-    if (codeOf(error) !== 'ENOENT') throw error;
+    if (errorCodeOf(error) !== 'ENOENT') throw error;
   }
   const snapshots = names.flatMap(name => {
-    const [, index, term] = NAME.exec(name) ?? [];
+    const [, index, term] = SNAPSHOT_NAME_PATTERN.exec(name) ?? [];
     if (index === undefined || term === undefined) return [];
     return [{ index: Number(index), term: Number(term), path: join(directory, name) }];
   });

@@ -1,28 +1,28 @@
 import { createHash } from 'node:crypto';
-import { FutureFormat, LEVEL } from '../state/command-levels.ts';
-import { ImageReader, levelOfState } from '../state/image.ts';
-import type { Store } from '../state/store.ts';
-import type { SnapshotHead, SnapshotText } from '../ports/storage.ts';
+import type { SnapshotHeader, SnapshotStream } from '../ports/storage.ts';
 import { isConfiguration } from '../raft/configuration.ts';
-import { isCount, type Position } from '../raft/log.ts';
-import { LONG_TEXT } from '../wire/text.ts';
-import { DataError } from './disk-errors.ts';
+import { isNonNegativeInteger, type Position } from '../raft/log.ts';
+import { FutureFormatError, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
+import { featureLevelOfImage, ImageReader } from '../state/image.ts';
+import type { Store } from '../state/store.ts';
+import { LONG_STRING_LENGTH } from '../wire/text.ts';
+import { DataDirectoryError } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
-import { decodeRecords, encodeRecord, LineFault, parseJson, RecordReader } from './record.ts';
+import { CorruptLineError, decodeRecords, encodeRecord, parseJson, RecordReader } from './record.ts';
 
 /** Characters of lines that are collected before they are hashed in one call. */
-const HASH_BLOCK = 65_536;
+const HASH_BLOCK_CHARACTERS = 65_536;
 /** Bytes of a file that are read, and parsed, at a time. */
-const READ_SIZE = 262_144;
+const READ_BUFFER_BYTES = 262_144;
 
 /** A snapshot that was read completely, and is valid. */
-interface Loaded<State> {
-  readonly head: SnapshotHead;
+interface ParsedSnapshot<State> {
+  readonly head: SnapshotHeader;
   readonly state: State;
   readonly hash: string;
 }
 
-export type LoadedSnapshot = Loaded<Store>;
+export type LoadedSnapshot = ParsedSnapshot<Store>;
 
 /** The SHA-256 of all lines before the last. */
 class LinesHash {
@@ -32,7 +32,7 @@ class LinesHash {
   add(line: string): void {
     this.#pending += line;
     this.#pending += '\n';
-    if (this.#pending.length >= HASH_BLOCK) this.#flush();
+    if (this.#pending.length >= HASH_BLOCK_CHARACTERS) this.#flush();
   }
 
   get digest(): string {
@@ -49,162 +49,172 @@ class LinesHash {
 /**
  * Writes the text of a snapshot, a few lines at a time. The same text is a file on the disk, a message to a follower and
  * a backup. It is not compressed. Each line is a record, as in the log (see `record.ts`):
- * - The first has the format, the position and the members: a `SnapshotHead`.
+ * - The first has the format, the position and the members: a `SnapshotHeader`.
  * - Then come the records of the state (see `imageOf`).
  * - The last has the number of the lines before it, and their SHA-256.
  */
-export class SnapshotSource implements SnapshotText {
-  readonly #head: SnapshotHead;
+export class SnapshotSource implements SnapshotStream {
+  readonly #header: SnapshotHeader;
   readonly #records: Iterator<unknown>;
   /** The first record of the state. It is read early, since the head needs its level. */
-  #first: unknown;
+  #firstRecord: unknown;
   readonly #hash = new LinesHash();
-  #lines = 0;
-  #result: string | undefined;
+  #lineCount = 0;
+  #finalHash: string | undefined;
 
-  constructor(head: SnapshotHead, records: Iterator<unknown>) {
-    this.#head = head;
+  constructor(head: SnapshotHeader, records: Iterator<unknown>) {
+    this.#header = head;
     this.#records = records;
   }
 
   /** The SHA-256 in the last line. */
   get hash(): string | undefined {
-    return this.#result;
+    return this.#finalHash;
   }
 
   read(isEnough: (characters: number) => boolean): string {
     let text = '';
-    while (this.#result === undefined) {
-      text += this.#next();
+    while (this.#finalHash === undefined) {
+      text += this.#nextLine();
       text += '\n';
       if (isEnough(text.length)) break;
     }
     return text;
   }
 
-  #next(): string {
-    const content = this.#content();
+  #nextLine(): string {
+    const content = this.#nextRecord();
     if (content === undefined) {
-      this.#result = this.#hash.digest;
-      return encodeRecord({ lines: this.#lines, sha256: this.#result });
+      this.#finalHash = this.#hash.digest;
+      return encodeRecord({ lines: this.#lineCount, sha256: this.#finalHash });
     }
     const line = encodeRecord(content, isLongKey(content));
     this.#hash.add(line);
-    this.#lines += 1;
+    this.#lineCount += 1;
     return line;
   }
 
-  #content(): unknown {
-    if (this.#lines === 1) return this.#first;
+  #nextRecord(): unknown {
+    if (this.#lineCount === 1) return this.#firstRecord;
     const { done, value } = this.#records.next();
-    if (this.#lines > 0) return done === true ? undefined : value;
+    if (this.#lineCount > 0) return done === true ? undefined : value;
     // In the file the level is called `format`, so that every version that does not know this level refuses the file.
-    this.#first = value;
-    return { format: levelOfState(value), ...this.#head };
+    this.#firstRecord = value;
+    return { format: featureLevelOfImage(value), ...this.#header };
   }
 }
 
 /** Whether a record of the state is a key with a long value. */
 function isLongKey(content: unknown): boolean {
   const value = Array.isArray(content) ? content[1] : undefined;
-  return typeof value === 'string' && value.length >= LONG_TEXT;
+  return typeof value === 'string' && value.length >= LONG_STRING_LENGTH;
 }
 
 /** What the records of a snapshot are for: an `ImageReader` builds the state from them. */
-interface Image<State> {
-  take(record: unknown): void;
+interface StateBuilder<State> {
+  addRecord(record: unknown): void;
   finish(): State;
 }
 
 /** For a snapshot that is only checked. */
-export const NO_IMAGE: Image<undefined> = { take() {}, finish: () => undefined };
+export const NULL_STATE_BUILDER: StateBuilder<undefined> = { addRecord() {}, finish: () => undefined };
 
 /**
- * Reads the lines of a snapshot, and checks them. Throws a `LineFault` at the first line that is damaged or out of place, and
+ * Reads the lines of a snapshot, and checks them. Throws a `CorruptLineError` at the first line that is damaged or out of place, and
  * says what is wrong.
  *
  * The SHA-256 at the end shows whether all lines are as they were written. The checksum of each line shows which line is
  * damaged, and takes longer. A reader that is not exact leaves it out, and may find damage only at the end.
  */
 export class SnapshotReader<State> {
-  readonly #image: Image<State>;
-  readonly #isExact: boolean;
+  readonly #builder: StateBuilder<State>;
+  readonly #verifiesEachLine: boolean;
   readonly #hash = createHash('sha256');
-  #head: SnapshotHead | undefined;
-  #lines = 0;
-  #loaded: Loaded<State> | undefined;
+  #header: SnapshotHeader | undefined;
+  #lineCount = 0;
+  #loaded: ParsedSnapshot<State> | undefined;
 
-  constructor(image: Image<State>, { isExact = true }: { readonly isExact?: boolean } = {}) {
-    this.#image = image;
-    this.#isExact = isExact;
+  constructor(builder: StateBuilder<State>, { isExact = true }: { readonly isExact?: boolean } = {}) {
+    this.#builder = builder;
+    this.#verifiesEachLine = isExact;
   }
 
   /** The snapshot, once its last line was added. */
-  get loaded(): Loaded<State> | undefined {
+  get loaded(): ParsedSnapshot<State> | undefined {
     return this.#loaded;
   }
 
   /** Adds the next lines, each with its newline. It is fastest with a few hundred lines at a time. */
   add(lines: Buffer): void {
-    const records = decodeRecords(lines, !this.#isExact);
-    const isEnd = isFoot(records.at(-1));
-    this.#hash.update(isEnd ? lines.subarray(0, beginOfLine(lines, records.length - 1)) : lines);
-    let at = 0;
+    const records = decodeRecords(lines, !this.#verifiesEachLine);
+    const isEnd = isFooter(records.at(-1));
+    this.#hash.update(isEnd ? lines.subarray(0, offsetOfLine(lines, records.length - 1)) : lines);
+    let index = 0;
     try {
-      for (; at < records.length; at += 1) this.#take(records[at]);
+      for (; index < records.length; index += 1) this.#addRecord(records[index]);
     } catch (error) {
-      if (error instanceof FutureFormat) throw error;
-      throw new LineFault((error as Error).message, beginOfLine(lines, at));
+      if (error instanceof FutureFormatError) throw error;
+      throw new CorruptLineError((error as Error).message, offsetOfLine(lines, index));
     }
   }
 
-  #take(record: unknown): void {
+  #addRecord(record: unknown): void {
     if (this.#loaded !== undefined) throw new Error('there is a record after the last one');
-    if (isFoot(record)) this.#loaded = this.#end(record);
+    if (isFooter(record)) this.#loaded = this.#finish(record);
     else {
-      this.#lines += 1;
-      if (this.#head === undefined) this.#head = headOf(record);
-      else this.#image.take(record);
+      this.#lineCount += 1;
+      if (this.#header === undefined) this.#header = parseSnapshotHeader(record);
+      else this.#builder.addRecord(record);
     }
   }
 
-  #end({ lines, sha256 }: Foot): Loaded<State> {
-    if (this.#head === undefined) throw new Error('its first record is not that of a snapshot');
-    if (lines !== this.#lines) throw new Error(`it has ${this.#lines} lines instead of ${lines}`);
+  #finish({ lines, sha256 }: SnapshotFooter): ParsedSnapshot<State> {
+    if (this.#header === undefined) throw new Error('its first record is not that of a snapshot');
+    if (lines !== this.#lineCount) throw new Error(`it has ${this.#lineCount} lines instead of ${lines}`);
     const hash = this.#hash.copy().digest('hex');
     if (hash !== sha256) throw new Error('the SHA-256 in its last record does not match its lines');
-    return { head: this.#head, state: this.#image.finish(), hash };
+    return { head: this.#header, state: this.#builder.finish(), hash };
   }
 }
 
 /** The byte at which a line begins, by its place among the lines. */
-function beginOfLine(lines: Buffer, place: number): number {
-  let begin = 0;
-  for (let at = 0; at < place; at += 1) begin = lines.indexOf('\n', begin) + 1;
-  return begin;
+function offsetOfLine(lines: Buffer, lineIndex: number): number {
+  let offset = 0;
+  for (let index = 0; index < lineIndex; index += 1) offset = lines.indexOf('\n', offset) + 1;
+  return offset;
 }
 
 /** The last record of a snapshot. */
-interface Foot {
+interface SnapshotFooter {
   readonly lines: number;
   readonly sha256: string;
 }
 
-function isFoot(record: unknown): record is Foot {
+function isFooter(record: unknown): record is SnapshotFooter {
   if (typeof record !== 'object' || record === null || Array.isArray(record)) return false;
   return (
-    'lines' in record && isCount(record.lines) && 'sha256' in record && typeof record.sha256 === 'string'
+    'lines' in record &&
+    isNonNegativeInteger(record.lines) &&
+    'sha256' in record &&
+    typeof record.sha256 === 'string'
   );
 }
 
 /** The head of a snapshot, from the value of its first line. Throws when that is no head. */
-export function headOf(content: unknown): SnapshotHead {
+export function parseSnapshotHeader(content: unknown): SnapshotHeader {
   const { format, index, term, configuration, base } = (content ?? {}) as Record<string, unknown>;
-  if (typeof format === 'number' && format > LEVEL) {
-    throw new FutureFormat(`it has format ${format}, and this version reads format ${LEVEL}`);
+  if (typeof format === 'number' && format > MAX_FEATURE_LEVEL) {
+    throw new FutureFormatError(
+      `it has format ${format}, and this version reads format ${MAX_FEATURE_LEVEL}`,
+    );
   }
-  const isHead = isCount(format) && format > 0 && isCount(index) && index > 0 && isCount(term);
-  if (!isHead || !isConfiguration(configuration) || !isPosition(base) || base.index > index) {
+  const isHeader =
+    isNonNegativeInteger(format) &&
+    format > 0 &&
+    isNonNegativeInteger(index) &&
+    index > 0 &&
+    isNonNegativeInteger(term);
+  if (!isHeader || !isConfiguration(configuration) || !isPosition(base) || base.index > index) {
     throw new Error('its first record does not name the last entry of the snapshot');
   }
   return { index, term, configuration, base };
@@ -212,7 +222,7 @@ export function headOf(content: unknown): SnapshotHead {
 
 function isPosition(value: unknown): value is Position {
   const { index, term } = (value ?? {}) as Record<string, unknown>;
-  return isCount(index) && isCount(term);
+  return isNonNegativeInteger(index) && isNonNegativeInteger(term);
 }
 
 /** What is wrong with a snapshot file, and at which byte. */
@@ -222,7 +232,7 @@ export interface SnapshotFault {
   readonly what: string;
 }
 
-export type SnapshotFile =
+export type SnapshotLoadResult =
   | { readonly loaded: LoadedSnapshot; readonly bytes: number }
   | { readonly fault: SnapshotFault };
 
@@ -230,7 +240,11 @@ export type SnapshotFile =
  * Reads a snapshot file and checks it. Throws only for a file that a later version wrote. `maxHistoryCharacters`: see
  * `ImageReader`.
  */
-export function loadSnapshot(files: FileSystem, path: string, maxHistoryCharacters?: number): SnapshotFile {
+export function loadSnapshot(
+  files: FileSystem,
+  path: string,
+  maxHistoryCharacters?: number,
+): SnapshotLoadResult {
   const fd = files.open(path, 'r');
   try {
     const file = loadFrom(files, fd, path, false, maxHistoryCharacters);
@@ -247,28 +261,28 @@ function loadFrom(
   path: string,
   isExact: boolean,
   maxHistoryCharacters: number | undefined,
-): SnapshotFile {
-  const records = new RecordReader(files, fd, 0, READ_SIZE);
+): SnapshotLoadResult {
+  const records = new RecordReader(files, fd, 0, READ_BUFFER_BYTES);
   const reader = new SnapshotReader(new ImageReader(maxHistoryCharacters), { isExact });
   for (let lines = records.nextLines(); lines !== undefined; lines = records.nextLines()) {
-    const fault = faultOf(path, { lines, offset: records.offset }, reader);
+    const fault = addLines(path, { lines, offset: records.offset }, reader);
     if (fault !== undefined) return { fault };
   }
-  return endOf(path, reader, records.offset, records.rest.length);
+  return finishLoad(path, reader, records.offset, records.trailingBytes.length);
 }
 
 /**
  * Reads and checks a snapshot that arrives in chunks, for example from a pipe. The newline of the last line may be missing.
  * `name` is used in errors.
  */
-export async function readSnapshot(chunks: AsyncIterable<Buffer>, name: string): Promise<SnapshotFile> {
+export async function readSnapshot(chunks: AsyncIterable<Buffer>, name: string): Promise<SnapshotLoadResult> {
   const reader = new SnapshotReader(new ImageReader());
   let rest: Buffer = Buffer.alloc(0);
   let offset = 0;
-  const faultIn = (bytes: Buffer) => {
+  const addTrimmedLine = (bytes: Buffer) => {
     // A record ends with a bracket. Spaces and carriage returns after it come from programs that copy text.
     const line = bytes.toString('utf8').trimEnd();
-    return line === '' ? undefined : faultOf(name, { lines: Buffer.from(`${line}\n`), offset }, reader);
+    return line === '' ? undefined : addLines(name, { lines: Buffer.from(`${line}\n`), offset }, reader);
   };
   for await (const chunk of chunks) {
     // The rest of the last chunk has no newline.
@@ -279,26 +293,26 @@ export async function readSnapshot(chunks: AsyncIterable<Buffer>, name: string):
     }
     const lines = Buffer.concat([rest, chunk.subarray(0, newline + 1)]);
     rest = chunk.subarray(newline + 1);
-    if (isTidy(lines)) {
-      const fault = faultOf(name, { lines, offset }, reader);
+    if (hasCleanLineEnds(lines)) {
+      const fault = addLines(name, { lines, offset }, reader);
       if (fault !== undefined) return { fault };
       offset += lines.length;
       continue;
     }
     for (let start = 0; start < lines.length; ) {
       const end = lines.indexOf('\n', start) + 1;
-      const fault = faultIn(lines.subarray(start, end));
+      const fault = addTrimmedLine(lines.subarray(start, end));
       if (fault !== undefined) return { fault };
       offset += end - start;
       start = end;
     }
   }
-  // If the last line is cut off, `endOf` says that the snapshot ends too early, and not that a checksum is wrong.
-  return endOf(name, reader, offset, faultIn(rest) === undefined ? 0 : rest.length);
+  // If the last line is cut off, `finishLoad` says that the snapshot ends too early, and not that a checksum is wrong.
+  return finishLoad(name, reader, offset, addTrimmedLine(rest) === undefined ? 0 : rest.length);
 }
 
 /** Whether each line ends with the bracket of its record. */
-function isTidy(lines: Buffer): boolean {
+function hasCleanLineEnds(lines: Buffer): boolean {
   for (let end = lines.indexOf('\n'); end !== -1; end = lines.indexOf('\n', end + 1)) {
     const last = lines[end - 1];
     if (last !== 0x5d && last !== 0x7d) return false;
@@ -307,24 +321,29 @@ function isTidy(lines: Buffer): boolean {
 }
 
 /** The result for a snapshot whose lines are all valid. `left`: the number of bytes after the last line. */
-function endOf(path: string, { loaded }: SnapshotReader<Store>, offset: number, left: number): SnapshotFile {
+function finishLoad(
+  path: string,
+  { loaded }: SnapshotReader<Store>,
+  offset: number,
+  trailingBytes: number,
+): SnapshotLoadResult {
   if (loaded === undefined) return { fault: { path, offset, what: 'it ends before its last record' } };
-  if (left > 0) return { fault: { path, offset, what: 'there is data after its last record' } };
+  if (trailingBytes > 0) return { fault: { path, offset, what: 'there is data after its last record' } };
   return { loaded, bytes: offset };
 }
 
 /** Reads the head of a snapshot file; undefined when its first line is damaged. */
-export function readHead(files: FileSystem, fd: number): SnapshotHead | undefined {
+export function readSnapshotHeader(files: FileSystem, fd: number): SnapshotHeader | undefined {
   const records = new RecordReader(files, fd, 0, 65_536);
-  if (!records.next() || !records.isSound) return undefined;
+  if (!records.next() || !records.isValid) return undefined;
   try {
-    return headOf(parseJson(records.json));
+    return parseSnapshotHeader(parseJson(records.json));
   } catch {
     return undefined;
   }
 }
 
-function faultOf(
+function addLines(
   path: string,
   { lines, offset }: { readonly lines: Buffer; readonly offset: number },
   reader: SnapshotReader<Store>,
@@ -334,11 +353,11 @@ function faultOf(
     return undefined;
   } catch (error) {
     const what = (error as Error).message;
-    if (error instanceof FutureFormat) {
-      const words = `${path}: ${what}: use the version of raftline that wrote it, or a later one. Nothing was changed.`;
-      throw new DataError('future', words, path, offset);
+    if (error instanceof FutureFormatError) {
+      const message = `${path}: ${what}: use the version of raftline that wrote it, or a later one. Nothing was changed.`;
+      throw new DataDirectoryError('future', message, path, offset);
     }
-    if (!(error instanceof LineFault)) throw error;
+    if (!(error instanceof CorruptLineError)) throw error;
     return { path, offset: offset + error.offset, what };
   }
 }

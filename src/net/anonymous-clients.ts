@@ -5,7 +5,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Identity, Service } from '../ports/requests.ts';
-import type { Budget, Reservable } from './client-limits.ts';
+import type { MemoryBudget, Reservable } from './client-limits.ts';
 
 /** The memory of a connection that holds nothing else. */
 const CONNECTION_BYTES = 4_096;
@@ -26,8 +26,8 @@ export interface MemoryHolder {
 
 /** The part of a server that this budget depends on. */
 interface Host {
-  readonly service: Pick<Service, 'isGuarded' | 'recognizes'>;
-  readonly received: Budget;
+  readonly service: Pick<Service, 'isAccessControlOn' | 'recognizes'>;
+  readonly received: MemoryBudget;
   now(): number;
 }
 
@@ -46,7 +46,7 @@ export class AnonymousClients {
 
   /** Without access control nobody logs in, and this budget does not apply. */
   get isEnforced(): boolean {
-    return this.#host.service.isGuarded === true;
+    return this.#host.service.isAccessControlOn === true;
   }
 
   /** Opens the account of a new connection. */
@@ -122,12 +122,12 @@ export class Account implements Reservable {
   /** Replaced when the protocol of the connection is known. */
   holder: MemoryHolder;
   readonly #anonymous: AnonymousClients;
-  readonly #received: Budget;
+  readonly #received: MemoryBudget;
   #isLoggedIn = false;
   /** The bytes that are reserved in `#received`. */
   #reserved = 0;
 
-  constructor(anonymous: AnonymousClients, received: Budget, holder: MemoryHolder, now: number) {
+  constructor(anonymous: AnonymousClients, received: MemoryBudget, holder: MemoryHolder, now: number) {
     this.#anonymous = anonymous;
     this.#received = received;
     this.holder = holder;

@@ -1,53 +1,53 @@
-import type { Access } from '../state/access.ts';
 import type { Client, Identity } from '../ports/requests.ts';
+import type { Access } from '../state/access.ts';
 import { formatAddress } from '../wire/address.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { Outcome } from '../wire/reply.ts';
-import { isoTime } from '../wire/text.ts';
+import { formatIsoTime } from '../wire/text.ts';
 
 /** Milliseconds of a period. The rate of a connection is that of the last full period and the present one. */
-export const PERIOD = 5_000;
+export const RATE_PERIOD_MS = 5_000;
 /** The most clients in one page, so that it fits a line. */
-const MOST_LISTED = 4_000;
+const MAX_CLIENTS_PER_PAGE = 4_000;
 
 /** What a node remembers of the connection of a client, so that `clients` can list it. */
 export class ClientRecord {
-  static #last = 0;
+  static #lastNumber = 0;
   /** Later connections have higher numbers. */
   readonly number: number;
-  readonly since = Date.now();
+  readonly connectedAt = Date.now();
   /** Requests of the last full period, and of the present one. */
-  #earlier = 0;
-  #recent = 0;
+  #previousCount = 0;
+  #currentCount = 0;
   /** When these two periods began. */
-  #earlierFrom: number;
-  #recentFrom: number;
+  #previousStartedAt: number;
+  #currentStartedAt: number;
 
   constructor(now: number) {
-    ClientRecord.#last += 1;
-    this.number = ClientRecord.#last;
-    this.#earlierFrom = now;
-    this.#recentFrom = now;
+    ClientRecord.#lastNumber += 1;
+    this.number = ClientRecord.#lastNumber;
+    this.#previousStartedAt = now;
+    this.#currentStartedAt = now;
   }
 
   /** Counts a request. */
-  count(): void {
-    this.#recent += 1;
+  countRequest(): void {
+    this.#currentCount += 1;
   }
 
   /** Begins a period. */
-  turn(now: number): void {
-    this.#earlier = this.#recent;
-    this.#earlierFrom = this.#recentFrom;
-    this.#recent = 0;
-    this.#recentFrom = now;
+  startPeriod(now: number): void {
+    this.#previousCount = this.#currentCount;
+    this.#previousStartedAt = this.#currentStartedAt;
+    this.#currentCount = 0;
+    this.#currentStartedAt = now;
   }
 
   /** Requests a second, to one decimal. */
   rateAt(now: number): number {
-    const seconds = Math.max(1, (now - this.#earlierFrom) / 1_000);
-    return Math.round(((this.#earlier + this.#recent) / seconds) * 10) / 10;
+    const seconds = Math.max(1, (now - this.#previousStartedAt) / 1_000);
+    return Math.round(((this.#previousCount + this.#currentCount) / seconds) * 10) / 10;
   }
 }
 
@@ -63,7 +63,7 @@ export interface ConnectedClient {
 }
 
 /** What is needed to describe a client. */
-interface Known {
+interface ListContext {
   readonly node: string;
   readonly rev: number;
   readonly access: Access;
@@ -76,13 +76,13 @@ interface Known {
 export function listClients(
   connected: readonly ConnectedClient[],
   { from = 0, limit = LIMITS.listDefault }: RequestOf<'clients'>,
-  { node, rev, access, now, watchesOf }: Known,
+  { node, rev, access, now, watchesOf }: ListContext,
 ): Outcome {
-  const wanted = connected
+  const matching = connected
     .filter(({ record }) => record.number >= from)
     .sort((a, b) => a.record.number - b.record.number);
-  const count = Math.min(limit, MOST_LISTED);
-  const clients = wanted.slice(0, count).map(({ record, protocol, caller, socket, receivers }) => {
+  const count = Math.min(limit, MAX_CLIENTS_PER_PAGE);
+  const clients = matching.slice(0, count).map(({ record, protocol, caller, socket, receivers }) => {
     const { remoteAddress: host = '', remotePort: port = 0 } = socket;
     let watches = 0;
     for (const receiver of receivers) watches += watchesOf(receiver);
@@ -91,10 +91,10 @@ export function listClients(
       address: formatAddress({ host, port }),
       protocol,
       user: access.nameOf(access.loginOf(caller)) ?? caller.user ?? null,
-      since: isoTime(record.since),
+      since: formatIsoTime(record.connectedAt),
       rate: record.rateAt(now),
       watches,
     };
   });
-  return { ok: true, rev, node, clients, next: wanted[count]?.record.number ?? null };
+  return { ok: true, rev, node, clients, next: matching[count]?.record.number ?? null };
 }

@@ -1,5 +1,5 @@
 /** Header fields that every connection knows, by their numbers from 1 on (RFC 7541, appendix A). */
-const STATIC: readonly (readonly [name: string, value: string])[] = [
+const STATIC_TABLE: readonly (readonly [name: string, value: string])[] = [
   [':authority', ''],
   [':method', 'GET'],
   [':method', 'POST'],
@@ -108,7 +108,7 @@ interface CodeLength {
   readonly bytes: readonly number[];
 }
 
-const CODES: readonly (CodeLength | undefined)[] = codesByLength();
+const HUFFMAN_CODES: readonly (CodeLength | undefined)[] = codesByLength();
 
 function codesByLength(): (CodeLength | undefined)[] {
   const codes: (CodeLength | undefined)[] = [];
@@ -123,117 +123,120 @@ function codesByLength(): (CodeLength | undefined)[] {
 }
 
 /** Bytes that each entry of the table counts in addition to its texts (RFC 7541 §4.1). */
-const ENTRY = 32;
+const ENTRY_OVERHEAD_BYTES = 32;
 /** The size of the table, unless the settings of the connection say something else. */
-const TABLE_SIZE = 4_096;
+const DEFAULT_TABLE_BYTES = 4_096;
 /** The most characters of the headers of a request, and the most header blocks whose content is remembered. */
-const MOST_CHARACTERS = 65_536;
-const MOST_REMEMBERED = 64;
+const MAX_HEADER_LIST_CHARS = 65_536;
+const MAX_CACHED_BLOCKS = 64;
 
 export type Headers = ReadonlyMap<string, string>;
 
 /** Decodes the headers of the requests on one connection, which refer to earlier ones (RFC 7541). */
 export class HeaderDecoder {
   /** The newest entry comes first. */
-  readonly #table: (readonly [name: string, value: string])[] = [];
-  #size = 0;
-  #most = TABLE_SIZE;
+  readonly #dynamicTable: (readonly [name: string, value: string])[] = [];
+  #tableSize = 0;
+  #maxTableSize = DEFAULT_TABLE_BYTES;
   /** What blocks have meant since the table last changed. Most calls of a client have the same headers. */
-  readonly #known = new Map<string, Headers>();
+  readonly #blockCache = new Map<string, Headers>();
   #block: Buffer = Buffer.alloc(0);
-  #at = 0;
+  #offset = 0;
 
   /** Throws if the block is invalid. The connection is then over, since both sides may have different tables. */
   decode(block: Buffer): Headers {
-    const text = block.length <= 128 ? block.toString('latin1') : '';
-    const known = this.#known.get(text);
-    if (known !== undefined) return known;
+    const cacheKey = block.length <= 128 ? block.toString('latin1') : '';
+    const cached = this.#blockCache.get(cacheKey);
+    if (cached !== undefined) return cached;
     const headers = new Map<string, string>();
     let characters = 0;
     let hasChanged = false;
     this.#block = block;
-    this.#at = 0;
-    while (this.#at < block.length) {
-      const first = block[this.#at] as number;
+    this.#offset = 0;
+    while (this.#offset < block.length) {
+      const first = block[this.#offset] as number;
       if (first >= 0x20 && first < 0x40) {
-        this.#resize(this.#number(5));
+        this.#resize(this.#readInteger(5));
         hasChanged = true;
         continue;
       }
       const isIndexed = first >= 0x80;
-      const isAdded = first >= 0x40;
-      const index = this.#number(isIndexed ? 7 : isAdded ? 6 : 4);
-      const entry = isIndexed ? this.#entry(index) : this.#literal(index);
-      if (isAdded && !isIndexed) {
-        this.#add(entry);
+      const addsToTable = first >= 0x40;
+      const index = this.#readInteger(isIndexed ? 7 : addsToTable ? 6 : 4);
+      const entry = isIndexed ? this.#lookUpEntry(index) : this.#readLiteral(index);
+      if (addsToTable && !isIndexed) {
+        this.#addEntry(entry);
         hasChanged = true;
       }
       const [name, value] = entry;
-      characters += name.length + value.length + ENTRY;
-      if (characters > MOST_CHARACTERS) throw new RangeError('the headers are too long');
+      characters += name.length + value.length + ENTRY_OVERHEAD_BYTES;
+      if (characters > MAX_HEADER_LIST_CHARS) throw new RangeError('the headers are too long');
       headers.set(name, value);
     }
-    if (hasChanged || this.#known.size >= MOST_REMEMBERED) this.#known.clear();
-    else if (text !== '') this.#known.set(text, headers);
+    if (hasChanged || this.#blockCache.size >= MAX_CACHED_BLOCKS) this.#blockCache.clear();
+    else if (cacheKey !== '') this.#blockCache.set(cacheKey, headers);
     return headers;
   }
 
-  #entry(index: number): readonly [string, string] {
-    const entry = index <= STATIC.length ? STATIC[index - 1] : this.#table[index - STATIC.length - 1];
+  #lookUpEntry(index: number): readonly [string, string] {
+    const entry =
+      index <= STATIC_TABLE.length
+        ? STATIC_TABLE[index - 1]
+        : this.#dynamicTable[index - STATIC_TABLE.length - 1];
     if (entry === undefined) throw new RangeError(`there is no header number ${index}`);
     return entry;
   }
 
-  #literal(index: number): readonly [string, string] {
-    const name = index === 0 ? this.#text() : this.#entry(index)[0];
-    return [name, this.#text()];
+  #readLiteral(index: number): readonly [string, string] {
+    const name = index === 0 ? this.#readString() : this.#lookUpEntry(index)[0];
+    return [name, this.#readString()];
   }
 
-  #add(entry: readonly [string, string]): void {
-    this.#table.unshift(entry);
-    this.#size += entry[0].length + entry[1].length + ENTRY;
+  #addEntry(entry: readonly [string, string]): void {
+    this.#dynamicTable.unshift(entry);
+    this.#tableSize += entry[0].length + entry[1].length + ENTRY_OVERHEAD_BYTES;
     this.#evict();
   }
 
-  #resize(most: number): void {
-    if (most > TABLE_SIZE) throw new RangeError('the table of headers may not be so large');
-    this.#most = most;
+  #resize(maxSize: number): void {
+    if (maxSize > DEFAULT_TABLE_BYTES) throw new RangeError('the table of headers may not be so large');
+    this.#maxTableSize = maxSize;
     this.#evict();
   }
 
   #evict(): void {
-    while (this.#size > this.#most) {
-      const [name = '', value = ''] = this.#table.pop() ?? [];
-      this.#size -= name.length + value.length + ENTRY;
+    while (this.#tableSize > this.#maxTableSize) {
+      const [name = '', value = ''] = this.#dynamicTable.pop() ?? [];
+      this.#tableSize -= name.length + value.length + ENTRY_OVERHEAD_BYTES;
     }
   }
 
   /** A number that begins in the last bits of a byte (RFC 7541 §5.1). */
-  #number(bits: number): number {
-    const most = 2 ** bits - 1;
-    let value = this.#byte() & most;
-    if (value < most) return value;
+  #readInteger(bits: number): number {
+    const prefixMax = 2 ** bits - 1;
+    let value = this.#readByte() & prefixMax;
+    if (value < prefixMax) return value;
     for (let scale = 1; scale <= 2 ** 21; scale *= 128) {
-      const byte = this.#byte();
+      const byte = this.#readByte();
       value += (byte & 0x7f) * scale;
       if (byte < 0x80) return value;
     }
     throw new RangeError('a number in the headers is too large');
   }
 
-  #byte(): number {
-    const byte = this.#block[this.#at];
+  #readByte(): number {
+    const byte = this.#block[this.#offset];
     if (byte === undefined) throw new RangeError('the headers are cut off');
-    this.#at += 1;
+    this.#offset += 1;
     return byte;
   }
 
-  #text(): string {
-    const isHuffman = (this.#block[this.#at] ?? 0) >= 0x80;
-    const size = this.#number(7);
-    const bytes = this.#block.subarray(this.#at, this.#at + size);
+  #readString(): string {
+    const isHuffman = (this.#block[this.#offset] ?? 0) >= 0x80;
+    const size = this.#readInteger(7);
+    const bytes = this.#block.subarray(this.#offset, this.#offset + size);
     if (bytes.length < size) throw new RangeError('the headers are cut off');
-    this.#at += size;
+    this.#offset += size;
     return isHuffman ? decodeHuffman(bytes) : bytes.toString('latin1');
   }
 }
@@ -246,10 +249,10 @@ function decodeHuffman(bytes: Buffer): string {
     for (let bit = 7; bit >= 0; bit -= 1) {
       code = code * 2 + ((byte >> bit) & 1);
       length += 1;
-      const codes = CODES[length];
-      const found = codes?.bytes[code - codes.first];
-      if (found !== undefined) {
-        text.push(found);
+      const codes = HUFFMAN_CODES[length];
+      const symbol = codes?.bytes[code - codes.first];
+      if (symbol !== undefined) {
+        text.push(symbol);
         code = 0;
         length = 0;
       } else if (length >= 30) throw new RangeError('a text in the headers has no valid code');
@@ -260,12 +263,12 @@ function decodeHuffman(bytes: Buffer): string {
   return Buffer.from(text).toString('latin1');
 }
 
-/** The bytes of a header that refers to no other. With `isAdded` the client remembers it, and later ones can refer to it. */
-function encodeHeader(name: string, value: string, isAdded = false): Buffer {
-  return Buffer.concat([Buffer.from([isAdded ? 0x40 : 0]), ...[name, value].map(encodeText)]);
+/** The bytes of a header that refers to no other. With `addsToTable` the client remembers it, and later ones can refer to it. */
+function encodeHeader(name: string, value: string, addsToTable = false): Buffer {
+  return Buffer.concat([Buffer.from([addsToTable ? 0x40 : 0]), ...[name, value].map(encodeString)]);
 }
 
-function encodeText(text: string): Buffer {
+function encodeString(text: string): Buffer {
   const bytes = Buffer.from(text, 'latin1');
   const prefix: number[] = [];
   if (bytes.length < 0x7f) prefix.push(bytes.length);
@@ -278,59 +281,67 @@ function encodeText(text: string): Buffer {
   return Buffer.concat([Buffer.from(prefix), bytes]);
 }
 
-const NOTHING = Buffer.alloc(0);
+const EMPTY_BUFFER = Buffer.alloc(0);
 /** The most characters of an error. It must fit one frame, and each character may take nine bytes. */
-const MOST_MESSAGE = 1_024;
+const MAX_ERROR_MESSAGE_CHARS = 1_024;
 /** The headers before the first message, and after the last one, when the client remembers them. */
 const STATUS_200 = 0x88;
-const REPLY = { newest: Buffer.from([STATUS_200, 0x80 | 62]), second: Buffer.from([STATUS_200, 0x80 | 63]) };
-const SUCCESS = Buffer.from([0x80 | 62]);
+const INDEXED_REPLY_HEADERS = {
+  newest: Buffer.from([STATUS_200, 0x80 | 62]),
+  second: Buffer.from([STATUS_200, 0x80 | 63]),
+};
+const INDEXED_OK_TRAILERS = Buffer.from([0x80 | 62]);
 
 /**
  * Encodes the few headers that gRPC replies have. The client remembers those of a successful reply, so that each takes one
  * byte from then on (RFC 7541 §2.3.2).
  */
-export class ReplyHeaders {
+export class ReplyHeaderEncoder {
   /** How many headers the client remembers: none, the content type, or a successful status, too. */
-  #remembered = 0;
-  #mayRemember = true;
+  #indexedCount = 0;
+  #mayIndex = true;
   /** Must come first in the next block. */
-  #prefix = NOTHING;
+  #prefix = EMPTY_BUFFER;
 
   /** The client remembers headers of at most this size. If that is less than usual, it gets none to remember. */
-  limit(size: number): void {
-    if (size >= TABLE_SIZE || !this.#mayRemember) return;
-    this.#mayRemember = false;
-    this.#remembered = 0;
+  setTableSize(size: number): void {
+    if (size >= DEFAULT_TABLE_BYTES || !this.#mayIndex) return;
+    this.#mayIndex = false;
+    this.#indexedCount = 0;
     this.#prefix = Buffer.from([0x20]); // empties its table
   }
 
   /** The headers before the first message. */
-  reply(): Buffer {
-    if (this.#remembered > 0) return this.#remembered === 1 ? REPLY.newest : REPLY.second;
-    if (this.#mayRemember) this.#remembered = 1;
-    const type = encodeHeader('content-type', 'application/grpc', this.#mayRemember);
-    return this.#first(Buffer.from([STATUS_200]), type);
+  encodeHeaders(): Buffer {
+    if (this.#indexedCount > 0)
+      return this.#indexedCount === 1 ? INDEXED_REPLY_HEADERS.newest : INDEXED_REPLY_HEADERS.second;
+    if (this.#mayIndex) this.#indexedCount = 1;
+    const type = encodeHeader('content-type', 'application/grpc', this.#mayIndex);
+    return this.#buildBlock(Buffer.from([STATUS_200]), type);
   }
 
-  /** The headers after the last message. `isFirst`: there was no message. */
-  status(isFirst: boolean, status: number, message: string): Buffer {
-    if (isFirst) return Buffer.concat([this.reply(), this.status(false, status, message)]);
+  /** The headers after the last message. `isTrailersOnly`: there was no message. */
+  encodeTrailers(isTrailersOnly: boolean, status: number, message: string): Buffer {
+    if (isTrailersOnly)
+      return Buffer.concat([this.encodeHeaders(), this.encodeTrailers(false, status, message)]);
     if (status !== 0) {
       const text = message
-        .slice(0, MOST_MESSAGE)
+        .slice(0, MAX_ERROR_MESSAGE_CHARS)
         .toWellFormed()
         .replace(/[^ -$&-~]/gu, encodeURIComponent);
-      return this.#first(encodeHeader('grpc-status', String(status)), encodeHeader('grpc-message', text));
+      return this.#buildBlock(
+        encodeHeader('grpc-status', String(status)),
+        encodeHeader('grpc-message', text),
+      );
     }
-    if (this.#remembered === 2) return SUCCESS;
-    if (this.#mayRemember) this.#remembered = 2;
-    return this.#first(encodeHeader('grpc-status', '0', this.#mayRemember));
+    if (this.#indexedCount === 2) return INDEXED_OK_TRAILERS;
+    if (this.#mayIndex) this.#indexedCount = 2;
+    return this.#buildBlock(encodeHeader('grpc-status', '0', this.#mayIndex));
   }
 
-  #first(...fields: readonly Buffer[]): Buffer {
+  #buildBlock(...fields: readonly Buffer[]): Buffer {
     const block = Buffer.concat([this.#prefix, ...fields]);
-    this.#prefix = NOTHING;
+    this.#prefix = EMPTY_BUFFER;
     return block;
   }
 }

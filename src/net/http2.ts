@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
+import { HeaderDecoder, type Headers, ReplyHeaderEncoder } from './hpack.ts';
 import { afterWrites } from './reply-budget.ts';
-import { HeaderDecoder, type Headers, ReplyHeaders } from './hpack.ts';
 
 /** The types of frames (RFC 9113 §6). Others are ignored. */
 const DATA = 0;
@@ -39,48 +39,48 @@ const INITIAL_WINDOW_SIZE = 4;
 /** What every client sends first. */
 const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 /** Bytes before the content of a frame: its size, type, flags and stream. */
-const HEAD = 9;
+const FRAME_HEADER_BYTES = 9;
 /** The largest content of a frame, which no settings can make smaller, and the window before any settings. */
-const FRAME = 16_384;
-const WINDOW = 65_535;
-const MOST_WINDOW = 2 ** 31 - 1;
+const MAX_FRAME_BYTES = 16_384;
+const DEFAULT_WINDOW_BYTES = 65_535;
+const MAX_WINDOW_BYTES = 2 ** 31 - 1;
 /** How much a client may send on a connection, and on one stream, before this side renews its window. */
-const OWN_WINDOW = 16_777_216;
-const OWN_STREAM_WINDOW = 4_194_304;
+const RECEIVE_WINDOW_BYTES = 16_777_216;
+const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
 /**
  * The most streams of a connection. The client holds back further ones, also the one that would release the lock that all
  * others wait for.
  */
-const MOST_STREAMS = 16_384;
+const MAX_STREAMS = 16_384;
 /** The most bytes of one block of headers. */
-const MOST_HEADERS = 65_536;
+const MAX_HEADER_BLOCK_BYTES = 65_536;
 /** Frames are gathered in pieces of memory of this size. */
-const PIECE = 16_384;
+const WRITE_BUFFER_BYTES = 16_384;
 /** A stream is full, and a connection is not read, while the client has this many bytes unread. */
-const MOST_UNREAD = 1_048_576;
+const MAX_UNREAD_BYTES = 1_048_576;
 /**
  * Milliseconds that the answer to a ping waits for a reply to leave with. Go's client sends a ping with nearly each call, to
  * measure the connection, and an answer of its own would cost both sides as much as the reply.
  */
-const PING_DELAY = 10;
+const PING_ACK_DELAY_MS = 10;
 /** The most streams that a client may give up in a second. Their requests are under way nevertheless. */
-const MOST_RESETS = 10_000;
+const MAX_RESETS_PER_SECOND = 10_000;
 
 /** Is told what happens on a stream. */
-export interface Receiver {
-  received(bytes: Buffer): void;
+export interface StreamHandler {
+  handleData(bytes: Buffer): void;
   /** The client sends no more. */
-  ended(): void;
+  handleEnd(): void;
   /** The client has given up the stream, or its connection has closed. */
-  cancelled(): void;
+  handleCancel(): void;
   /** `isFull` of the stream has become false. */
-  hasRoom(): void;
+  handleDrain(): void;
   /** Called regularly, to end what takes too long. */
   sweep(now: number): void;
 }
 
 /** Breaks the rules of HTTP/2, which ends the connection. */
-class Violation extends Error {
+class ConnectionError extends Error {
   readonly code: number;
 
   constructor(code: keyof typeof ERROR, message: string) {
@@ -95,39 +95,39 @@ class Violation extends Error {
  */
 export class Http2Session {
   readonly #socket: Socket;
-  readonly #begin: (stream: Stream, headers: Headers) => Receiver;
+  readonly #onStream: (stream: Stream, headers: Headers) => StreamHandler;
   readonly #onUnread: (bytes: number) => void;
   readonly #decoder = new HeaderDecoder();
-  readonly #encoder = new ReplyHeaders();
+  readonly #encoder = new ReplyHeaderEncoder();
   readonly #streams = new Map<number, Stream>();
-  #lastStream = 0;
+  #lastStreamId = 0;
   /** Received bytes that are no whole frame yet. */
-  #rest: Buffer | undefined;
+  #partialFrame: Buffer | undefined;
   #hasPreface = false;
   /** A block of headers that continues in the next frame. */
-  #block: { readonly id: number; readonly flags: number; readonly parts: Buffer[] } | undefined;
+  #headerBlock: { readonly id: number; readonly flags: number; readonly parts: Buffer[] } | undefined;
   /** Bytes of data since the window of the client was renewed. */
   #consumed = 0;
   #resets = 0;
   #resetsSince = 0;
   /** What may still be sent on the connection, and at first on each stream. */
-  #window = WINDOW;
-  #streamWindow = WINDOW;
+  #sendWindow = DEFAULT_WINDOW_BYTES;
+  #initialStreamWindow = DEFAULT_WINDOW_BYTES;
   /** Whether the client has widened a window since data was last sent. */
-  #isWidened = false;
+  #hasWindowGrown = false;
   /** The frames that are written next. */
-  #piece = Buffer.allocUnsafe(PIECE);
-  #end = 0;
-  #isFlushing = false;
+  #writeBuffer = Buffer.allocUnsafe(WRITE_BUFFER_BYTES);
+  #writeOffset = 0;
+  #isFlushScheduled = false;
   /** Whether an answer to a ping waits for a reply, or has done so until a moment ago. */
   #hasPingTimer = false;
   /** Bytes that wait for a window. */
-  #held = 0;
+  #blockedBytes = 0;
   /** The streams that were told to wait until the client has read more. */
-  readonly #full = new Set<Stream>();
+  readonly #awaitingDrain = new Set<Stream>();
   #isGoingAway = false;
   /** When the client was last heard, in milliseconds of `performance.now()`. */
-  heardAt = performance.now();
+  lastReceivedAt = performance.now();
 
   /**
    * `begin` is called for each new stream. Its receiver is never called during that. `onUnread` is called with the bytes that
@@ -135,255 +135,274 @@ export class Http2Session {
    */
   constructor(
     socket: Socket,
-    begin: (stream: Stream, headers: Headers) => Receiver,
+    onStream: (stream: Stream, headers: Headers) => StreamHandler,
     onUnread: (bytes: number) => void,
   ) {
     this.#socket = socket;
-    this.#begin = begin;
+    this.#onStream = onStream;
     this.#onUnread = onUnread;
     const settings = Buffer.alloc(12);
     settings.writeUInt16BE(MAX_CONCURRENT_STREAMS, 0);
-    settings.writeUInt32BE(MOST_STREAMS, 2);
+    settings.writeUInt32BE(MAX_STREAMS, 2);
     settings.writeUInt16BE(INITIAL_WINDOW_SIZE, 6);
-    settings.writeUInt32BE(OWN_STREAM_WINDOW, 8);
-    this.#frame(SETTINGS, 0, 0, settings);
-    this.#number(WINDOW_UPDATE, 0, OWN_WINDOW - WINDOW);
-    socket.on('data', this.#read);
+    settings.writeUInt32BE(STREAM_RECEIVE_WINDOW_BYTES, 8);
+    this.#sendFrame(SETTINGS, 0, 0, settings);
+    this.#sendUint32Frame(WINDOW_UPDATE, 0, RECEIVE_WINDOW_BYTES - DEFAULT_WINDOW_BYTES);
+    socket.on('data', this.#onSocketData);
     socket.once('end', () => socket.end());
-    socket.once('close', () => this.#closed());
+    socket.once('close', () => this.#onClose());
   }
 
   /** The streams that are open. */
-  get size(): number {
+  get streamCount(): number {
     return this.#streams.size;
   }
 
   /** Calls `sweep` of each receiver. */
   sweep(now: number): void {
-    for (const { receiver } of this.#streams.values()) receiver?.sweep(now);
+    for (const { handler } of this.#streams.values()) handler?.sweep(now);
   }
 
   /** Tells the client to open no more streams. */
   goAway(): void {
     if (this.#isGoingAway) return;
     this.#isGoingAway = true;
-    this.#leave(ERROR.NONE);
+    this.#sendGoAway(ERROR.NONE);
   }
 
   /** Asks the client whether it is there. It answers at once. */
   ping(): void {
-    this.#frame(PING, 0, 0, Buffer.alloc(8));
+    this.#sendFrame(PING, 0, 0, Buffer.alloc(8));
   }
 
-  #leave(code: number): void {
-    const content = Buffer.alloc(8);
-    content.writeUInt32BE(this.#lastStream, 0);
-    content.writeUInt32BE(code, 4);
-    this.#frame(GOAWAY, 0, 0, content);
+  #sendGoAway(code: number): void {
+    const payload = Buffer.alloc(8);
+    payload.writeUInt32BE(this.#lastStreamId, 0);
+    payload.writeUInt32BE(code, 4);
+    this.#sendFrame(GOAWAY, 0, 0, payload);
   }
 
-  #closed(): void {
+  #onClose(): void {
     for (const stream of this.#streams.values()) stream.cancel();
     this.#streams.clear();
-    this.#full.clear();
+    this.#awaitingDrain.clear();
   }
 
   // ---- What the client sends ----
 
-  readonly #read = (chunk: Buffer): void => {
-    this.heardAt = performance.now();
-    let bytes = this.#rest === undefined ? chunk : Buffer.concat([this.#rest, chunk]);
-    this.#rest = undefined;
+  readonly #onSocketData = (chunk: Buffer): void => {
+    this.lastReceivedAt = performance.now();
+    let bytes = this.#partialFrame === undefined ? chunk : Buffer.concat([this.#partialFrame, chunk]);
+    this.#partialFrame = undefined;
     try {
       if (!this.#hasPreface) {
         if (bytes.length < PREFACE.length) {
-          this.#rest = bytes;
+          this.#partialFrame = bytes;
           return;
         }
-        if (!bytes.subarray(0, PREFACE.length).equals(PREFACE)) throw new Violation('PROTOCOL', 'no preface');
+        if (!bytes.subarray(0, PREFACE.length).equals(PREFACE))
+          throw new ConnectionError('PROTOCOL', 'no preface');
         this.#hasPreface = true;
         bytes = bytes.subarray(PREFACE.length);
       }
-      let at = 0;
-      while (bytes.length - at >= HEAD && !this.#socket.destroyed) {
-        const size = bytes.readUIntBE(at, 3);
-        if (size > FRAME) throw new Violation('FRAME_SIZE', `a frame of ${size} bytes`);
-        const end = at + HEAD + size;
+      let offset = 0;
+      while (bytes.length - offset >= FRAME_HEADER_BYTES && !this.#socket.destroyed) {
+        const size = bytes.readUIntBE(offset, 3);
+        if (size > MAX_FRAME_BYTES) throw new ConnectionError('FRAME_SIZE', `a frame of ${size} bytes`);
+        const end = offset + FRAME_HEADER_BYTES + size;
         if (end > bytes.length) break;
-        const id = bytes.readUInt32BE(at + 5) & 0x7fff_ffff;
-        this.#take(bytes[at + 3] as number, bytes[at + 4] as number, id, bytes.subarray(at + HEAD, end));
-        at = end;
+        const id = bytes.readUInt32BE(offset + 5) & 0x7fff_ffff;
+        this.#handleFrame(
+          bytes[offset + 3] as number,
+          bytes[offset + 4] as number,
+          id,
+          bytes.subarray(offset + FRAME_HEADER_BYTES, end),
+        );
+        offset = end;
       }
-      if (this.#isWidened) this.#sendHeld();
+      if (this.#hasWindowGrown) this.#sendBlocked();
       // A copy, since a slice would keep all that came with it.
-      if (at < bytes.length) this.#rest = Buffer.from(bytes.subarray(at));
+      if (offset < bytes.length) this.#partialFrame = Buffer.from(bytes.subarray(offset));
     } catch (error) {
-      this.#leave(error instanceof Violation ? error.code : ERROR.COMPRESSION);
+      this.#sendGoAway(error instanceof ConnectionError ? error.code : ERROR.COMPRESSION);
       this.#flush();
       this.#socket.destroy();
       return;
     }
-    if (this.#socket.writableLength >= MOST_UNREAD) this.#socket.pause();
+    if (this.#socket.writableLength >= MAX_UNREAD_BYTES) this.#socket.pause();
   };
 
-  #take(type: number, flags: number, id: number, content: Buffer): void {
-    if (this.#block !== undefined && (type !== CONTINUATION || id !== this.#block.id)) {
-      throw new Violation('PROTOCOL', 'headers are cut off');
+  #handleFrame(type: number, flags: number, id: number, payload: Buffer): void {
+    if (this.#headerBlock !== undefined && (type !== CONTINUATION || id !== this.#headerBlock.id)) {
+      throw new ConnectionError('PROTOCOL', 'headers are cut off');
     }
     switch (type) {
       case DATA:
-        this.#onData(id, flags, content);
+        this.#onData(id, flags, payload);
         break;
       case HEADERS: {
-        const bare = withoutPadding(flags, content);
-        this.#block = { id, flags, parts: [(flags & HAS_PRIORITY) === 0 ? bare : bare.subarray(5)] };
+        const unpadded = withoutPadding(flags, payload);
+        this.#headerBlock = {
+          id,
+          flags,
+          parts: [(flags & HAS_PRIORITY) === 0 ? unpadded : unpadded.subarray(5)],
+        };
         if ((flags & END_HEADERS) !== 0) this.#onHeaders();
         break;
       }
       case CONTINUATION:
-        this.#continue(flags, content);
+        this.#onContinuation(flags, payload);
         break;
       case RST_STREAM:
         this.#onReset(id);
         break;
       case SETTINGS:
         if ((flags & ACK) !== 0) break;
-        for (let at = 0; at + 6 <= content.length; at += 6) {
-          this.#set(content.readUInt16BE(at), content.readUInt32BE(at + 2));
+        for (let offset = 0; offset + 6 <= payload.length; offset += 6) {
+          this.#applySetting(payload.readUInt16BE(offset), payload.readUInt32BE(offset + 2));
         }
-        this.#frame(SETTINGS, ACK, 0, NOTHING);
+        this.#sendFrame(SETTINGS, ACK, 0, EMPTY_BUFFER);
         break;
       case PING:
-        if (content.length !== 8) throw new Violation('FRAME_SIZE', 'a ping has 8 bytes');
-        if ((flags & ACK) === 0) this.#answerPing(content);
+        if (payload.length !== 8) throw new ConnectionError('FRAME_SIZE', 'a ping has 8 bytes');
+        if ((flags & ACK) === 0) this.#ackPing(payload);
         break;
       case WINDOW_UPDATE:
-        if (content.length !== 4) throw new Violation('FRAME_SIZE', 'a window has 4 bytes');
-        this.#widen(id, content.readUInt32BE(0) & 0x7fff_ffff);
+        if (payload.length !== 4) throw new ConnectionError('FRAME_SIZE', 'a window has 4 bytes');
+        this.#onWindowUpdate(id, payload.readUInt32BE(0) & 0x7fff_ffff);
         break;
     }
   }
 
-  #onData(id: number, flags: number, content: Buffer): void {
-    this.#consumed += content.length;
-    if (this.#consumed >= OWN_WINDOW / 2) {
-      this.#number(WINDOW_UPDATE, 0, this.#consumed);
+  #onData(id: number, flags: number, payload: Buffer): void {
+    this.#consumed += payload.length;
+    if (this.#consumed >= RECEIVE_WINDOW_BYTES / 2) {
+      this.#sendUint32Frame(WINDOW_UPDATE, 0, this.#consumed);
       this.#consumed = 0;
     }
     const stream = this.#streams.get(id);
     // The server may have ended the stream before the client knew it.
     if (stream === undefined) return;
-    if (stream.hasEnded) throw new Violation('STREAM_CLOSED', 'data behind the end of a stream');
+    if (stream.hasEnded) throw new ConnectionError('STREAM_CLOSED', 'data behind the end of a stream');
     const isLast = (flags & END_STREAM) !== 0;
-    const renewed = isLast ? 0 : stream.consume(content.length);
-    if (renewed > 0) this.#number(WINDOW_UPDATE, id, renewed);
-    const bytes = withoutPadding(flags, content);
-    if (bytes.length > 0) stream.receiver?.received(bytes);
-    if (isLast) stream.ended();
+    const increment = isLast ? 0 : stream.consume(payload.length);
+    if (increment > 0) this.#sendUint32Frame(WINDOW_UPDATE, id, increment);
+    const bytes = withoutPadding(flags, payload);
+    if (bytes.length > 0) stream.handler?.handleData(bytes);
+    if (isLast) stream.onRemoteEnd();
   }
 
-  #continue(flags: number, content: Buffer): void {
-    const parts = this.#block?.parts;
-    if (parts === undefined) throw new Violation('PROTOCOL', 'a continuation of nothing');
-    parts.push(content);
+  #onContinuation(flags: number, payload: Buffer): void {
+    const parts = this.#headerBlock?.parts;
+    if (parts === undefined) throw new ConnectionError('PROTOCOL', 'a continuation of nothing');
+    parts.push(payload);
     const size = parts.reduce((sum, { length }) => sum + length, 0);
-    if (size > MOST_HEADERS || parts.length > 16) throw new Violation('ENHANCE_YOUR_CALM', 'endless headers');
+    if (size > MAX_HEADER_BLOCK_BYTES || parts.length > 16)
+      throw new ConnectionError('ENHANCE_YOUR_CALM', 'endless headers');
     if ((flags & END_HEADERS) !== 0) this.#onHeaders();
   }
 
   #onHeaders(): void {
-    const { id, flags, parts } = this.#block ?? { id: 0, flags: 0, parts: [] };
-    this.#block = undefined;
+    const { id, flags, parts } = this.#headerBlock ?? { id: 0, flags: 0, parts: [] };
+    this.#headerBlock = undefined;
     // Decoded in any case, since later headers refer to these.
     const headers = this.#decoder.decode(parts.length === 1 ? (parts[0] as Buffer) : Buffer.concat(parts));
     const isLast = (flags & END_STREAM) !== 0;
-    if (id <= this.#lastStream) {
+    if (id <= this.#lastStreamId) {
       // Trailers, or a stream that was ended meanwhile.
-      if (isLast) this.#streams.get(id)?.ended();
+      if (isLast) this.#streams.get(id)?.onRemoteEnd();
       return;
     }
-    if (id % 2 === 0) throw new Violation('PROTOCOL', 'a client has odd streams');
-    this.#lastStream = id;
-    if (this.#isGoingAway || this.#streams.size >= MOST_STREAMS) {
-      this.#number(RST_STREAM, id, ERROR.REFUSED_STREAM);
+    if (id % 2 === 0) throw new ConnectionError('PROTOCOL', 'a client has odd streams');
+    this.#lastStreamId = id;
+    if (this.#isGoingAway || this.#streams.size >= MAX_STREAMS) {
+      this.#sendUint32Frame(RST_STREAM, id, ERROR.REFUSED_STREAM);
       return;
     }
     const stream = new Stream(this, id);
     this.#streams.set(id, stream);
-    stream.receiver = this.#begin(stream, headers);
-    if (isLast) stream.ended();
+    stream.handler = this.#onStream(stream, headers);
+    if (isLast) stream.onRemoteEnd();
   }
 
   #onReset(id: number): void {
     const stream = this.#streams.get(id);
     if (stream === undefined) return;
-    if (this.heardAt - this.#resetsSince > 1_000) {
-      this.#resetsSince = this.heardAt;
+    if (this.lastReceivedAt - this.#resetsSince > 1_000) {
+      this.#resetsSince = this.lastReceivedAt;
       this.#resets = 0;
     }
     this.#resets += 1;
-    if (this.#resets > MOST_RESETS)
-      throw new Violation('ENHANCE_YOUR_CALM', 'too many streams were given up');
+    if (this.#resets > MAX_RESETS_PER_SECOND)
+      throw new ConnectionError('ENHANCE_YOUR_CALM', 'too many streams were given up');
     this.#streams.delete(id);
-    this.#full.delete(stream);
+    this.#awaitingDrain.delete(stream);
     stream.cancel();
   }
 
-  #set(name: number, value: number): void {
-    if (name === HEADER_TABLE_SIZE) this.#encoder.limit(value);
+  #applySetting(name: number, value: number): void {
+    if (name === HEADER_TABLE_SIZE) this.#encoder.setTableSize(value);
     else if (name === INITIAL_WINDOW_SIZE) {
-      if (value > MOST_WINDOW) throw new Violation('FLOW_CONTROL', 'a window is too large');
-      this.#streamWindow = value;
-      this.#isWidened = true;
+      if (value > MAX_WINDOW_BYTES) throw new ConnectionError('FLOW_CONTROL', 'a window is too large');
+      this.#initialStreamWindow = value;
+      this.#hasWindowGrown = true;
     }
   }
 
-  #widen(id: number, by: number): void {
+  #onWindowUpdate(id: number, increment: number): void {
     const stream = this.#streams.get(id);
-    if (id === 0) this.#window += by;
-    else if (stream !== undefined) stream.widened += by;
-    if (this.#window > MOST_WINDOW || this.#streamWindow + (stream?.widened ?? 0) > MOST_WINDOW) {
-      throw new Violation('FLOW_CONTROL', 'a window is too large');
+    if (id === 0) this.#sendWindow += increment;
+    else if (stream !== undefined) stream.windowDelta += increment;
+    if (
+      this.#sendWindow > MAX_WINDOW_BYTES ||
+      this.#initialStreamWindow + (stream?.windowDelta ?? 0) > MAX_WINDOW_BYTES
+    ) {
+      throw new ConnectionError('FLOW_CONTROL', 'a window is too large');
     }
-    this.#isWidened = true;
+    this.#hasWindowGrown = true;
   }
 
   // ---- What this side sends ----
 
   /** The bytes that the client has not read. */
   get unread(): number {
-    return this.#held + this.#socket.writableLength;
+    return this.#blockedBytes + this.#socket.writableLength;
   }
 
   /** Whether a stream has to wait. It is told when it can go on. */
   isFull(stream: Stream): boolean {
-    if (this.unread < MOST_UNREAD) return false;
-    this.#full.add(stream);
+    if (this.unread < MAX_UNREAD_BYTES) return false;
+    this.#awaitingDrain.add(stream);
     return true;
   }
 
   /** Sends the headers of a reply. */
-  respond(id: number): void {
-    this.#frame(HEADERS, END_HEADERS, id, this.#encoder.reply());
+  sendHeaders(id: number): void {
+    this.#sendFrame(HEADERS, END_HEADERS, id, this.#encoder.encodeHeaders());
   }
 
   /** Sends as much data as the windows allow, and returns how much that was. */
-  send(stream: Stream, bytes: Buffer): number {
-    let at = 0;
-    while (at < bytes.length) {
-      const size = Math.min(bytes.length - at, FRAME, this.#window, this.#streamWindow + stream.widened);
+  sendData(stream: Stream, bytes: Buffer): number {
+    let offset = 0;
+    while (offset < bytes.length) {
+      const size = Math.min(
+        bytes.length - offset,
+        MAX_FRAME_BYTES,
+        this.#sendWindow,
+        this.#initialStreamWindow + stream.windowDelta,
+      );
       if (size <= 0) break;
-      this.#frame(DATA, 0, stream.id, bytes.subarray(at, at + size));
-      this.#window -= size;
-      stream.widened -= size;
-      at += size;
+      this.#sendFrame(DATA, 0, stream.id, bytes.subarray(offset, offset + size));
+      this.#sendWindow -= size;
+      stream.windowDelta -= size;
+      offset += size;
     }
-    return at;
+    return offset;
   }
 
   /** Counts the bytes that wait for a window. */
-  hold(bytes: number): void {
-    this.#held += bytes;
+  addBlockedBytes(bytes: number): void {
+    this.#blockedBytes += bytes;
     // Reported at once, so that the limit also holds for the replies of a single turn.
     if (bytes > 0) this.#onUnread(this.unread);
     this.#flushSoon();
@@ -395,127 +414,128 @@ export class Http2Session {
   }
 
   /** Called once for all frames of a moment: a client can widen its windows thousands of times in it. */
-  #sendHeld(): void {
-    this.#isWidened = false;
-    if (this.#held === 0) return;
-    for (const stream of this.#streams.values()) if (stream.isHeld) stream.sendHeld();
+  #sendBlocked(): void {
+    this.#hasWindowGrown = false;
+    if (this.#blockedBytes === 0) return;
+    for (const stream of this.#streams.values()) if (stream.isBlocked) stream.sendBlocked();
   }
 
   /**
    * Ends a stream with the status of gRPC. If the client has not ended its side, it is told that nothing more is needed.
-   * `isFirst`: no reply was sent before.
+   * `isTrailersOnly`: no reply was sent before.
    */
-  finish(stream: Stream, isFirst: boolean, status: number, message: string): void {
+  sendTrailers(stream: Stream, isTrailersOnly: boolean, status: number, message: string): void {
     const { id, hasEnded } = stream;
-    const block = this.#encoder.status(isFirst, status, message);
-    this.#frame(HEADERS, END_HEADERS | END_STREAM, id, block);
-    if (!hasEnded) this.#number(RST_STREAM, id, ERROR.NONE);
+    const block = this.#encoder.encodeTrailers(isTrailersOnly, status, message);
+    this.#sendFrame(HEADERS, END_HEADERS | END_STREAM, id, block);
+    if (!hasEnded) this.#sendUint32Frame(RST_STREAM, id, ERROR.NONE);
     this.#streams.delete(id);
-    this.#full.delete(stream);
+    this.#awaitingDrain.delete(stream);
   }
 
-  #number(type: number, id: number, content: number): void {
+  #sendUint32Frame(type: number, id: number, payload: number): void {
     const bytes = Buffer.allocUnsafe(4);
-    bytes.writeUInt32BE(content, 0);
-    this.#frame(type, 0, id, bytes);
+    bytes.writeUInt32BE(payload, 0);
+    this.#sendFrame(type, 0, id, bytes);
   }
 
-  #answerPing(content: Buffer): void {
-    this.#add(PING, ACK, 0, content);
+  #ackPing(payload: Buffer): void {
+    this.#appendFrame(PING, ACK, 0, payload);
     if (this.#hasPingTimer) return;
     this.#hasPingTimer = true;
     setTimeout(() => {
       this.#hasPingTimer = false;
       this.#flush();
-    }, PING_DELAY);
+    }, PING_ACK_DELAY_MS);
   }
 
   /** Adds a frame, which leaves soon. */
-  #frame(type: number, flags: number, id: number, content: Buffer): void {
-    this.#add(type, flags, id, content);
+  #sendFrame(type: number, flags: number, id: number, payload: Buffer): void {
+    this.#appendFrame(type, flags, id, payload);
     this.#flushSoon();
   }
 
   /** Adds a frame to those that are written next. */
-  #add(type: number, flags: number, id: number, content: Buffer): void {
-    const size = HEAD + content.length;
-    if (this.#end + size > this.#piece.length) {
-      if (this.#end + size > PIECE) this.#write();
-      const larger = Buffer.allocUnsafe(Math.max(PIECE, size));
-      larger.set(this.#piece.subarray(0, this.#end));
-      this.#piece = larger;
+  #appendFrame(type: number, flags: number, id: number, payload: Buffer): void {
+    const size = FRAME_HEADER_BYTES + payload.length;
+    if (this.#writeOffset + size > this.#writeBuffer.length) {
+      if (this.#writeOffset + size > WRITE_BUFFER_BYTES) this.#write();
+      const larger = Buffer.allocUnsafe(Math.max(WRITE_BUFFER_BYTES, size));
+      larger.set(this.#writeBuffer.subarray(0, this.#writeOffset));
+      this.#writeBuffer = larger;
     }
-    const piece = this.#piece;
-    const at = this.#end;
-    piece.writeUIntBE(content.length, at, 3);
-    piece[at + 3] = type;
-    piece[at + 4] = flags;
-    piece.writeUInt32BE(id, at + 5);
-    piece.set(content, at + HEAD);
-    this.#end = at + size;
+    const buffer = this.#writeBuffer;
+    const offset = this.#writeOffset;
+    buffer.writeUIntBE(payload.length, offset, 3);
+    buffer[offset + 3] = type;
+    buffer[offset + 4] = flags;
+    buffer.writeUInt32BE(id, offset + 5);
+    buffer.set(payload, offset + FRAME_HEADER_BYTES);
+    this.#writeOffset = offset + size;
   }
 
   /** Writes when all promises that are settled now have run, so that their replies leave together. */
   #flushSoon(): void {
-    if (this.#isFlushing) return;
-    this.#isFlushing = true;
+    if (this.#isFlushScheduled) return;
+    this.#isFlushScheduled = true;
     process.nextTick(this.#flush);
   }
 
   readonly #flush = (): void => {
-    this.#isFlushing = false;
+    this.#isFlushScheduled = false;
     this.#write();
-    this.#goOn();
+    this.#onDrain();
   };
 
   #write(): void {
-    if (this.#end === 0) return;
-    if (this.#socket.writable) this.#socket.write(this.#piece.subarray(0, this.#end), this.#goOn);
-    if (this.#socket.writableLength >= MOST_UNREAD) this.#onUnread(this.unread);
+    if (this.#writeOffset === 0) return;
+    if (this.#socket.writable)
+      this.#socket.write(this.#writeBuffer.subarray(0, this.#writeOffset), this.#onDrain);
+    if (this.#socket.writableLength >= MAX_UNREAD_BYTES) this.#onUnread(this.unread);
     // The socket may still need these bytes. The next frames get the memory behind them.
-    this.#piece = this.#piece.subarray(this.#end);
-    this.#end = 0;
+    this.#writeBuffer = this.#writeBuffer.subarray(this.#writeOffset);
+    this.#writeOffset = 0;
   }
 
   /** Goes on with what has waited for the client to read. */
-  readonly #goOn = (): void => {
+  readonly #onDrain = (): void => {
     const { unread } = this;
     this.#onUnread(unread);
     // What waits for a window does not count here: the client can widen it only while the connection is read.
-    if (this.#socket.isPaused() && this.#socket.writableLength < MOST_UNREAD) this.#socket.resume();
-    if (unread >= MOST_UNREAD || this.#full.size === 0) return;
-    const streams = [...this.#full];
-    this.#full.clear(); // one that fills up again waits again
-    for (const { receiver } of streams) receiver?.hasRoom();
+    if (this.#socket.isPaused() && this.#socket.writableLength < MAX_UNREAD_BYTES) this.#socket.resume();
+    if (unread >= MAX_UNREAD_BYTES || this.#awaitingDrain.size === 0) return;
+    const streams = [...this.#awaitingDrain];
+    this.#awaitingDrain.clear(); // one that fills up again waits again
+    for (const { handler } of streams) handler?.handleDrain();
   };
 }
 
-const NOTHING = Buffer.alloc(0);
+const EMPTY_BUFFER = Buffer.alloc(0);
 
-function withoutPadding(flags: number, content: Buffer): Buffer {
-  if ((flags & PADDED) === 0) return content;
-  const end = content.length - (content[0] ?? 0);
-  if (end < 1) throw new Violation('PROTOCOL', 'the padding is longer than its frame');
-  return content.subarray(1, end);
+function withoutPadding(flags: number, payload: Buffer): Buffer {
+  if ((flags & PADDED) === 0) return payload;
+  const end = payload.length - (payload[0] ?? 0);
+  if (end < 1) throw new ConnectionError('PROTOCOL', 'the padding is longer than its frame');
+  return payload.subarray(1, end);
 }
 
 /** One stream: a call of gRPC. */
 export class Stream {
   readonly id: number;
-  receiver: Receiver | undefined;
+  handler: StreamHandler | undefined;
   /** Called once, when all data and the status are written, or the stream is cancelled. */
   onClosed: (() => void) | undefined;
   /** By how much the client has widened the first window, without the bytes that were sent. */
-  widened = 0;
+  windowDelta = 0;
   readonly #session: Http2Session;
   /** Whether the client sends no more. */
   hasEnded = false;
   #hasReplied = false;
-  #isOver = false;
+  #isClosed = false;
   #consumed = 0;
   /** Data for which there was no window. */
-  #held: Buffer[] = [];
-  #end: { readonly status: number; readonly message: string } | undefined;
+  #blockedChunks: Buffer[] = [];
+  #pendingTrailers: { readonly status: number; readonly message: string } | undefined;
 
   constructor(session: Http2Session, id: number) {
     this.#session = session;
@@ -527,74 +547,75 @@ export class Stream {
     return this.#session.isFull(this);
   }
 
-  get isHeld(): boolean {
-    return this.#held.length > 0;
+  get isBlocked(): boolean {
+    return this.#blockedChunks.length > 0;
   }
 
   /** Counts received data, and returns by how much the window has to be renewed. */
   consume(bytes: number): number {
     this.#consumed += bytes;
-    if (this.#consumed < OWN_STREAM_WINDOW / 2) return 0;
+    if (this.#consumed < STREAM_RECEIVE_WINDOW_BYTES / 2) return 0;
     const consumed = this.#consumed;
     this.#consumed = 0;
     return consumed;
   }
 
-  ended(): void {
+  onRemoteEnd(): void {
     if (this.hasEnded) return;
     this.hasEnded = true;
-    this.receiver?.ended();
+    this.handler?.handleEnd();
   }
 
   cancel(): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    this.#drop();
-    this.receiver?.cancelled();
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#dropBlocked();
+    this.handler?.handleCancel();
     this.onClosed?.();
   }
 
-  #drop(): void {
-    const held = this.#held.reduce((sum, { length }) => sum + length, 0);
-    this.#held = [];
-    if (held > 0) this.#session.hold(-held);
+  #dropBlocked(): void {
+    const blockedBytes = this.#blockedChunks.reduce((sum, { length }) => sum + length, 0);
+    this.#blockedChunks = [];
+    if (blockedBytes > 0) this.#session.addBlockedBytes(-blockedBytes);
   }
 
   write(bytes: Buffer): void {
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     if (!this.#hasReplied) {
       this.#hasReplied = true;
-      this.#session.respond(this.id);
+      this.#session.sendHeaders(this.id);
     }
-    const sent = this.isHeld ? 0 : this.#session.send(this, bytes);
+    const sent = this.isBlocked ? 0 : this.#session.sendData(this, bytes);
     if (sent === bytes.length) return;
-    this.#held.push(bytes.subarray(sent));
-    this.#session.hold(bytes.length - sent);
+    this.#blockedChunks.push(bytes.subarray(sent));
+    this.#session.addBlockedBytes(bytes.length - sent);
   }
 
   /** The client has widened a window. */
-  sendHeld(): void {
-    for (let next = this.#held[0]; next !== undefined; next = this.#held[0]) {
-      const sent = this.#session.send(this, next);
-      this.#session.hold(-sent);
+  sendBlocked(): void {
+    for (let next = this.#blockedChunks[0]; next !== undefined; next = this.#blockedChunks[0]) {
+      const sent = this.#session.sendData(this, next);
+      this.#session.addBlockedBytes(-sent);
       if (sent < next.length) {
-        this.#held[0] = next.subarray(sent);
+        this.#blockedChunks[0] = next.subarray(sent);
         return;
       }
-      this.#held.shift();
+      this.#blockedChunks.shift();
     }
-    if (this.#end !== undefined) this.end(this.#end.status, this.#end.message);
+    if (this.#pendingTrailers !== undefined)
+      this.end(this.#pendingTrailers.status, this.#pendingTrailers.message);
   }
 
   /** Ends the stream with a status of gRPC, after all data. */
   end(status: number, message = ''): void {
-    if (this.#isOver) return;
-    if (this.isHeld) {
-      this.#end = { status, message };
+    if (this.#isClosed) return;
+    if (this.isBlocked) {
+      this.#pendingTrailers = { status, message };
       return;
     }
-    this.#isOver = true;
-    this.#session.finish(this, !this.#hasReplied, status, message);
+    this.#isClosed = true;
+    this.#session.sendTrailers(this, !this.#hasReplied, status, message);
     this.onClosed?.();
   }
 

@@ -1,18 +1,18 @@
 import { isAscii, isUtf8 } from 'node:buffer';
 import { Transform, type TransformCallback } from 'node:stream';
-import { LONG_TEXT } from '../wire/text.ts';
+import { LONG_STRING_LENGTH } from '../wire/text.ts';
 import type { Reservable } from './client-limits.ts';
 
 const NEWLINE = 0x0a;
-const NOTHING = Buffer.alloc(0);
+const EMPTY_BUFFER = Buffer.alloc(0);
 /**
  * Bytes of each half-received line that do not count into the budget. So only long lines are refused when the budget is
  * used up.
  */
-const FREE = 16_384;
+const UNBUDGETED_BYTES = 16_384;
 
 /** Why no more input of a sender is handled. */
-export type Fault = 'LINE_TOO_LONG' | 'BAD_ENCODING' | 'BUSY';
+export type InputFault = 'LINE_TOO_LONG' | 'BAD_ENCODING' | 'BUSY';
 
 /**
  * Collects bytes, and passes on whole lines only. So the code that splits the lines sees each byte once, however small
@@ -22,115 +22,116 @@ export type Fault = 'LINE_TOO_LONG' | 'BAD_ENCODING' | 'BUSY';
  * everything after it are dropped.
  */
 export class LineBuffer {
-  readonly #handOn: (lines: Buffer) => void;
-  #limit: number;
+  readonly #onLines: (lines: Buffer) => void;
+  #maxLineBytes: number;
   #budget: Reservable | undefined;
-  #taken = 0;
-  #held = NOTHING;
+  #reservedBytes = 0;
+  #partialLine = EMPTY_BUFFER;
   /** Bytes of the half-received line. */
-  partial = 0;
+  partialBytes = 0;
   /** Set when no more input is accepted. */
-  fault: Fault | undefined;
+  fault: InputFault | undefined;
 
   /** `limit`: the most bytes of a line, without its newline. `budget`: the memory that half-received lines share. */
-  constructor(handOn: (lines: Buffer) => void, limit: number, budget?: Reservable) {
-    this.#handOn = handOn;
-    this.#limit = limit;
+  constructor(onLines: (lines: Buffer) => void, maxLineBytes: number, budget?: Reservable) {
+    this.#onLines = onLines;
+    this.#maxLineBytes = maxLineBytes;
     this.#budget = budget;
   }
 
   /** The size of the buffer for the half-received line. */
   get capacity(): number {
-    return this.#held.length;
+    return this.#partialLine.length;
   }
 
   /** Allows lines of `limit` bytes from now on, outside the budget: the sender is another node. */
-  trust(limit: number): void {
-    this.#budget?.release(this.#taken);
+  trustSender(maxLineBytes: number): void {
+    this.#budget?.release(this.#reservedBytes);
     this.#budget = undefined;
-    this.#limit = limit;
+    this.#maxLineBytes = maxLineBytes;
   }
 
   receive(chunk: Buffer): void {
     if (this.fault !== undefined) return;
-    const first = chunk.indexOf(NEWLINE) + 1;
-    if (first === 0) {
-      this.#hold(chunk);
+    const firstLineEnd = chunk.indexOf(NEWLINE) + 1;
+    if (firstLineEnd === 0) {
+      this.#appendPartial(chunk);
       return;
     }
     // Only the half-received line is copied. The lines after it are passed on without a copy.
-    const start = this.partial > 0 ? first : 0;
-    if (start > 0) this.#check(Buffer.concat([this.clear(), chunk.subarray(0, first)]));
+    const start = this.partialBytes > 0 ? firstLineEnd : 0;
+    if (start > 0)
+      this.#validateAndEmit(Buffer.concat([this.takePartial(), chunk.subarray(0, firstLineEnd)]));
     const end = chunk.lastIndexOf(NEWLINE) + 1;
-    if (end > start && this.fault === undefined) this.#check(chunk.subarray(start, end));
-    if (end < chunk.length && this.fault === undefined) this.#hold(chunk.subarray(end));
+    if (end > start && this.fault === undefined) this.#validateAndEmit(chunk.subarray(start, end));
+    if (end < chunk.length && this.fault === undefined) this.#appendPartial(chunk.subarray(end));
   }
 
   /** The input has ended. A last line without a newline counts, too. */
   end(): void {
-    if (this.fault === undefined && this.partial > 0) this.#check(this.clear());
+    if (this.fault === undefined && this.partialBytes > 0) this.#validateAndEmit(this.takePartial());
   }
 
-  #hold(bytes: Buffer): void {
-    const length = this.partial + bytes.length;
-    if (length > this.#limit) this.#fail('LINE_TOO_LONG');
-    else if (length > this.#held.length && !this.#grow(length)) this.#fail('BUSY');
+  #appendPartial(bytes: Buffer): void {
+    const length = this.partialBytes + bytes.length;
+    if (length > this.#maxLineBytes) this.#fail('LINE_TOO_LONG');
+    else if (length > this.#partialLine.length && !this.#grow(length)) this.#fail('BUSY');
     else {
-      bytes.copy(this.#held, this.partial);
-      this.partial = length;
+      bytes.copy(this.#partialLine, this.partialBytes);
+      this.partialBytes = length;
     }
   }
 
   /** Makes room for a line of this length. The buffer doubles, so that each byte is copied only a few times. */
   #grow(length: number): boolean {
-    const size = Math.max(length, Math.min(this.#held.length * 2, this.#limit));
-    const taken = Math.max(0, size - FREE);
-    if (this.#budget?.reserve(taken - this.#taken) === false) return false;
-    this.#taken = taken;
+    const size = Math.max(length, Math.min(this.#partialLine.length * 2, this.#maxLineBytes));
+    const reservedBytes = Math.max(0, size - UNBUDGETED_BYTES);
+    if (this.#budget?.reserve(reservedBytes - this.#reservedBytes) === false) return false;
+    this.#reservedBytes = reservedBytes;
     const larger = Buffer.allocUnsafe(size);
-    this.#held.copy(larger, 0, 0, this.partial);
-    this.#held = larger;
+    this.#partialLine.copy(larger, 0, 0, this.partialBytes);
+    this.#partialLine = larger;
     return true;
   }
 
   /** Removes the half-received line, and returns it. */
-  clear(): Buffer {
-    const bytes = this.#held.subarray(0, this.partial);
-    this.#budget?.release(this.#taken);
-    this.#taken = 0;
-    this.#held = NOTHING;
-    this.partial = 0;
+  takePartial(): Buffer {
+    const bytes = this.#partialLine.subarray(0, this.partialBytes);
+    this.#budget?.release(this.#reservedBytes);
+    this.#reservedBytes = 0;
+    this.#partialLine = EMPTY_BUFFER;
+    this.partialBytes = 0;
     return bytes;
   }
 
-  #check(lines: Buffer): void {
-    if (lines.length <= this.#limit && isUtf8(lines)) this.#handOn(lines);
-    else this.#handOnGood(lines);
+  #validateAndEmit(lines: Buffer): void {
+    if (lines.length <= this.#maxLineBytes && isUtf8(lines)) this.#onLines(lines);
+    else this.#emitValidLines(lines);
   }
 
   /** Passes on the lines before the first bad one. */
-  #handOnGood(lines: Buffer): void {
+  #emitValidLines(lines: Buffer): void {
     for (let start = 0; start < lines.length; ) {
       const newline = lines.indexOf(NEWLINE, start);
       const end = newline === -1 ? lines.length : newline;
-      const isLong = end - start > this.#limit;
+      const isLong = end - start > this.#maxLineBytes;
       if (isLong || !isUtf8(lines.subarray(start, end))) {
         this.#fail(isLong ? 'LINE_TOO_LONG' : 'BAD_ENCODING');
         return;
       }
-      this.#handOn(lines.subarray(start, end + 1));
+      this.#onLines(lines.subarray(start, end + 1));
       start = end + 1;
     }
   }
 
-  #fail(fault: Fault): void {
+  #fail(fault: InputFault): void {
     this.fault = fault;
-    this.clear();
+    this.takePartial();
   }
 }
 
 /** The part of a socket that a `LineInput` uses. */
-interface Source {
+interface PausableSource {
   pause(): void;
   resume(): void;
 }
@@ -144,11 +145,11 @@ export interface LineHandler {
 }
 
 /**
- * Splits the input of a connection into lines, and can be paused between any two of them. `WholeLines` and split2 would
+ * Splits the input of a connection into lines, and can be paused between any two of them. `WholeLineStream` and split2 would
  * do the same in less code, but streams cost a sixth of the time of a read when each client has one pending request.
  */
 export class LineInput {
-  readonly #source: Source;
+  readonly #source: PausableSource;
   readonly #handler: LineHandler;
   readonly #buffer: LineBuffer;
   /** Whole lines that were received. */
@@ -157,7 +158,7 @@ export class LineInput {
   #bytes: Buffer | undefined;
   #isTrusted = false;
   /** The index in `#text` of the first line that was not handled. */
-  #at = 0;
+  #offset = 0;
   /** No line is handled until `resume`. */
   isPaused = false;
   /** No more input comes. */
@@ -165,19 +166,19 @@ export class LineInput {
   #isEnded = false;
 
   /** `limit`: the most bytes of a line, without its newline. `budget`: the memory that half-received lines share. */
-  constructor(source: Source, handler: LineHandler, limit: number, budget: Reservable) {
+  constructor(source: PausableSource, handler: LineHandler, maxLineBytes: number, budget: Reservable) {
     this.#source = source;
     this.#handler = handler;
-    this.#buffer = new LineBuffer(this.#add, limit, budget);
+    this.#buffer = new LineBuffer(this.#onLines, maxLineBytes, budget);
   }
 
-  get fault(): Fault | undefined {
+  get fault(): InputFault | undefined {
     return this.#buffer.fault;
   }
 
   /** Bytes of the half-received line. */
-  get partial(): number {
-    return this.#buffer.partial;
+  get partialBytes(): number {
+    return this.#buffer.partialBytes;
   }
 
   /** The memory of the input that was not handled. */
@@ -186,9 +187,9 @@ export class LineInput {
   }
 
   /** Allows lines of `limit` bytes from now on, outside the budget: the sender is another node. */
-  trust(limit: number): void {
+  trustSender(maxLineBytes: number): void {
     this.#isTrusted = true;
-    this.#buffer.trust(limit);
+    this.#buffer.trustSender(maxLineBytes);
   }
 
   receive(chunk: Buffer): void {
@@ -217,7 +218,7 @@ export class LineInput {
     if (!this.isPaused) return;
     this.isPaused = false;
     process.nextTick(() => {
-      this.#handOn();
+      this.#dispatchLines();
       this.#endIfDone();
       if (!this.isPaused) this.#source.resume();
     });
@@ -225,40 +226,40 @@ export class LineInput {
 
   /** Drops all lines that were not handled. */
   destroy(): void {
-    this.#buffer.clear();
+    this.#buffer.takePartial();
     this.#text = '';
     this.#bytes = undefined;
-    this.#at = 0;
+    this.#offset = 0;
     this.#isEnded = true;
   }
 
   /** Lines are handled before more are added, so `#text` never holds more than the rest of one packet. */
-  readonly #add = (lines: Buffer): void => {
+  readonly #onLines = (lines: Buffer): void => {
     if (this.#isEnded) return;
     // Most lines are ASCII, and Node decodes that faster as latin1 than as UTF-8.
-    const isPlain = isAscii(lines);
-    const text = lines.toString(isPlain ? 'latin1' : 'utf8');
-    const rest = this.#text.slice(this.#at);
+    const isAsciiOnly = isAscii(lines);
+    const text = lines.toString(isAsciiOnly ? 'latin1' : 'utf8');
+    const rest = this.#text.slice(this.#offset);
     this.#text = rest + text;
-    this.#bytes = this.#isTrusted && isPlain && rest === '' ? lines : undefined;
-    this.#at = 0;
-    this.#handOn();
+    this.#bytes = this.#isTrusted && isAsciiOnly && rest === '' ? lines : undefined;
+    this.#offset = 0;
+    this.#dispatchLines();
   };
 
-  #handOn(): void {
-    while (!this.isPaused && this.#at < this.#text.length) {
-      const newline = this.#text.indexOf('\n', this.#at);
+  #dispatchLines(): void {
+    while (!this.isPaused && this.#offset < this.#text.length) {
+      const newline = this.#text.indexOf('\n', this.#offset);
       const end = newline === -1 ? this.#text.length : newline;
-      const line = this.#text.slice(this.#at, end);
-      const isLong = line.length >= LONG_TEXT && newline !== -1;
-      const bytes = isLong ? this.#bytes?.subarray(this.#at, end + 1) : undefined;
-      this.#at = end + 1;
+      const line = this.#text.slice(this.#offset, end);
+      const isLong = line.length >= LONG_STRING_LENGTH && newline !== -1;
+      const bytes = isLong ? this.#bytes?.subarray(this.#offset, end + 1) : undefined;
+      this.#offset = end + 1;
       this.#handler.onLine(line, bytes);
     }
-    if (this.#at < this.#text.length) return;
+    if (this.#offset < this.#text.length) return;
     this.#text = '';
     this.#bytes = undefined;
-    this.#at = 0;
+    this.#offset = 0;
   }
 
   #endIfDone(): void {
@@ -269,16 +270,16 @@ export class LineInput {
 }
 
 /** A `LineBuffer` as a stream, to be piped into split2. It ends after the last line before a fault. */
-export class WholeLines extends Transform {
+export class WholeLineStream extends Transform {
   readonly #buffer: LineBuffer;
 
   /** `limit`: the most bytes of a line, without its newline. */
-  constructor(limit: number) {
+  constructor(maxLineBytes: number) {
     super();
-    this.#buffer = new LineBuffer(lines => this.push(lines), limit);
+    this.#buffer = new LineBuffer(lines => this.push(lines), maxLineBytes);
   }
 
-  get fault(): Fault | undefined {
+  get fault(): InputFault | undefined {
     return this.#buffer.fault;
   }
 

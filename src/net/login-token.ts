@@ -5,7 +5,7 @@ const CIPHER = 'aes-256-gcm';
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
 /** Passwords are padded to a multiple of this many bytes, so that a token does not tell how long its password is. */
-const BLOCK = 64;
+const PADDING_BLOCK_BYTES = 64;
 
 /** What a client logs in with. */
 export interface Credentials {
@@ -21,13 +21,15 @@ export interface Credentials {
  * The hash alone is not enough to make a token, since the node checks the password in it. Otherwise everybody who may
  * make a backup could act as any user. Undefined when the login has ended.
  */
-export function tokenOf(access: Access, login: number, password: string): string | undefined {
-  const key = keyOf(access, login);
+export function createToken(access: Access, login: number, password: string): string | undefined {
+  const key = deriveTokenKey(access, login);
   if (key === undefined) return undefined;
-  const text = Buffer.from(password);
-  const padded = Buffer.alloc(Math.ceil((text.length + 2) / BLOCK) * BLOCK);
-  padded.writeUInt16BE(text.length);
-  text.copy(padded, 2);
+  const passwordBytes = Buffer.from(password);
+  const padded = Buffer.alloc(
+    Math.ceil((passwordBytes.length + 2) / PADDING_BLOCK_BYTES) * PADDING_BLOCK_BYTES,
+  );
+  padded.writeUInt16BE(passwordBytes.length);
+  passwordBytes.copy(padded, 2);
   const nonce = randomBytes(NONCE_BYTES);
   const cipher = createCipheriv(CIPHER, key, nonce, { authTagLength: TAG_BYTES });
   const encrypted = Buffer.concat([nonce, cipher.update(padded), cipher.final(), cipher.getAuthTag()]);
@@ -35,12 +37,16 @@ export function tokenOf(access: Access, login: number, password: string): string
 }
 
 /** The user and the password that a token stands for; undefined if it is not valid, or its login has ended. */
-export function credentialsIn(access: Access, token: string): Credentials | undefined {
+export function decodeToken(access: Access, token: string): Credentials | undefined {
   const [, login = '', encoded = ''] = /^([1-9]\d{0,15})\.([\w-]+)$/.exec(token) ?? [];
   const user = access.nameOf(Number(login));
-  const key = keyOf(access, Number(login));
+  const key = deriveTokenKey(access, Number(login));
   const encrypted = Buffer.from(encoded, 'base64url');
-  if (user === undefined || key === undefined || encrypted.length < NONCE_BYTES + BLOCK + TAG_BYTES)
+  if (
+    user === undefined ||
+    key === undefined ||
+    encrypted.length < NONCE_BYTES + PADDING_BLOCK_BYTES + TAG_BYTES
+  )
     return undefined;
   const nonce = encrypted.subarray(0, NONCE_BYTES);
   const decipher = createDecipheriv(CIPHER, key, nonce, { authTagLength: TAG_BYTES });
@@ -55,7 +61,7 @@ export function credentialsIn(access: Access, token: string): Credentials | unde
 }
 
 /** The key for the tokens of a login; undefined if it has ended, or its user has no password. */
-function keyOf(access: Access, login: number): Buffer | undefined {
+function deriveTokenKey(access: Access, login: number): Buffer | undefined {
   const user = access.user(access.nameOf(login) ?? '');
   // A user also has the login of a certificate, which needs no token.
   if (user === undefined || user.login !== login || user.hash === '') return undefined;

@@ -1,34 +1,34 @@
 import { createHmac, randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
+import { emitEvent } from '../ports/events.ts';
 import type { Access } from '../state/access.ts';
-import { tell } from '../ports/events.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { boundedByHeap } from './heap.ts';
 import { PasswordCache } from './password-cache.ts';
 
 /** The cost of a new hash: 16 MiB, and about 0.2 s of a processor (the least that OWASP advises for scrypt). */
-const COST = 'ln=14,r=8,p=5';
+const SCRYPT_COST = 'ln=14,r=8,p=5';
 const HASH_BYTES = 32;
 const SALT_BYTES = 16;
 
 /** Milliseconds until the next attempt after a wrong password. The wait doubles with each further wrong password. */
-const FIRST_WAIT = 50;
-const LONGEST_WAIT = 1_000;
+const INITIAL_BACKOFF_MS = 50;
+const MAX_BACKOFF_MS = 1_000;
 /** Milliseconds before a refusal that needed no hash is sent. It slows down clients that flood a node with logins. */
-const PAUSE = 200;
+const REJECTION_DELAY_MS = 200;
 /** Milliseconds after which wrong passwords are forgotten, and the number of users and addresses to remember. */
-const FORGET = 600_000;
-const MOST_REMEMBERED = 10_000;
+const FAILURE_RETENTION_MS = 600_000;
+const MAX_TRACKED_ENTRIES = 10_000;
 /** Wrong passwords of one user from one address after which the node prints a warning. */
-const MANY = 20;
+const FAILURES_BEFORE_WARNING = 20;
 /** The most waiting attempts: from one address, and from all addresses. */
-const MOST_OF_ADDRESS = 32;
-const MOST_WAITING = 1_024;
+const MAX_WAITING_PER_ADDRESS = 32;
+const MAX_WAITING_ATTEMPTS = 1_024;
 /** The memory of an attempt that shares a pending check, and of all such attempts. It outlasts their connections. */
 const JOINED_ATTEMPT_BYTES = 8_192;
 const MAX_JOINED_BYTES = 268_435_456;
 
 /** An attempt to log in. */
-interface Attempt {
+interface LoginAttempt {
   /** The address and the user, which are slowed down together after a wrong password. */
   readonly source: string;
   readonly password: string;
@@ -36,16 +36,16 @@ interface Attempt {
   /** Whether the password is in the cache by now, which saves the hash. */
   readonly isCached: () => boolean;
   /** Undefined: the password could not be checked, for example because there was too little memory. */
-  readonly done: (isRight: boolean | undefined) => void;
+  readonly done: (isCorrect: boolean | undefined) => void;
 }
 
 /** The wrong passwords of one user from one address. */
-interface Wrong {
+interface FailedLogins {
   readonly count: number;
-  readonly at: number;
+  readonly lastFailedAt: number;
 }
 
-const REFUSED = failure('UNAUTHENTICATED', 'the name of the user or the password is wrong');
+const BAD_CREDENTIALS = failure('UNAUTHENTICATED', 'the name of the user or the password is wrong');
 const BUSY = failure('BUSY', 'the node has too many passwords to check; try again later');
 
 /**
@@ -56,14 +56,14 @@ const BUSY = failure('BUSY', 'the node has too many passwords to check; try agai
  * passwords are cached as fingerprints, with a key that only this process has. So a thousand clients of one user can
  * connect at once. While somebody guesses, the `PasswordCache` sends right passwords through the queue, too.
  */
-export class Logins {
+export class PasswordVerifier {
   readonly #access: () => Access | undefined;
-  readonly #key = randomBytes(32);
+  readonly #fingerprintKey = randomBytes(32);
   /** Used for users who do not exist or have no password, so that their check takes the same time. */
-  readonly #dummyHash = `$scrypt$${COST}$${randomBytes(SALT_BYTES).toString('base64')}$`;
+  readonly #dummyHash = `$scrypt$${SCRYPT_COST}$${randomBytes(SALT_BYTES).toString('base64')}$`;
   readonly #cache = new PasswordCache();
   /** Waiting attempts by address. The address whose turn is next comes first. */
-  readonly #waiting = new Map<string, Attempt[]>();
+  readonly #waiting = new Map<string, LoginAttempt[]>();
   #waitingCount = 0;
   #joinedCount = 0;
   /**
@@ -71,10 +71,10 @@ export class Logins {
    * keeps sending an old password costs one hash, not one for each attempt.
    */
   readonly #checks = new Map<string, Promise<boolean | undefined> | false>();
-  readonly #wrong = new Map<string, Wrong>();
+  readonly #failedLogins = new Map<string, FailedLogins>();
   #isChecking = false;
   #timer: NodeJS.Timeout | undefined;
-  #hashing: Promise<unknown> = Promise.resolve();
+  #hashQueue: Promise<unknown> = Promise.resolve();
 
   /** `access`: the users, as this node knows them now. */
   constructor(access: () => Access | undefined) {
@@ -85,10 +85,15 @@ export class Logins {
    * Resolves with the login of a user, or with a failure. The failure does not reveal whether the user exists.
    * `isTrusted`: the password is no guess, since it comes from a token or was just accepted on the same connection.
    */
-  async logIn(name: string, password: string, from: string, isTrusted = false): Promise<number | Failure> {
-    const address = networkOf(from);
+  async logIn(
+    name: string,
+    password: string,
+    remoteAddress: string,
+    isTrusted = false,
+  ): Promise<number | Failure> {
+    const address = networkOf(remoteAddress);
     const user = this.#access()?.user(name);
-    const fingerprint = createHmac('sha256', this.#key).update(password).digest();
+    const fingerprint = createHmac('sha256', this.#fingerprintKey).update(password).digest();
     const isCached = () => user !== undefined && this.#cache.has(user.login, fingerprint);
     if (user !== undefined) {
       const isHit = isTrusted
@@ -97,46 +102,51 @@ export class Logins {
       if (isHit) return user.login;
     }
     const attempt = { source: `${address} ${name}`, password, hash: user?.hash || this.#dummyHash, isCached };
-    const isRight = await this.#check(attempt, address, fingerprint.toString('base64'));
-    if (isRight === undefined) return BUSY;
-    if (!isRight || user === undefined) return REFUSED;
+    const isCorrect = await this.#check(attempt, address, fingerprint.toString('base64'));
+    if (isCorrect === undefined) return BUSY;
+    if (!isCorrect || user === undefined) return BAD_CREDENTIALS;
     this.#cache.add(user.login, fingerprint, address);
     return user.login;
   }
 
   /** Resolves with undefined when the password cannot be checked now. */
-  #check(attempt: Omit<Attempt, 'done'>, address: string, fingerprint: string): Promise<boolean | undefined> {
+  #check(
+    attempt: Omit<LoginAttempt, 'done'>,
+    address: string,
+    fingerprint: string,
+  ): Promise<boolean | undefined> {
     const id = `${attempt.source} ${attempt.hash} ${fingerprint}`;
-    const known = this.#checks.get(id);
-    if (known === false) return later(false);
-    const tries = this.#waiting.get(address) ?? [];
+    const existing = this.#checks.get(id);
+    if (existing === false) return delayIfRejected(false);
+    const attempts = this.#waiting.get(address) ?? [];
     // A full queue also rejects a password that is pending. Otherwise a guess that escapes BUSY would be a hit.
-    if (tries.length >= MOST_OF_ADDRESS) return later(undefined);
-    if (this.#waitingCount >= MOST_WAITING && !this.#makeRoom(tries.length)) return later(undefined);
-    if (known !== undefined) return later(this.#join(known));
+    if (attempts.length >= MAX_WAITING_PER_ADDRESS) return delayIfRejected(undefined);
+    if (this.#waitingCount >= MAX_WAITING_ATTEMPTS && !this.#evictFromLongestQueue(attempts.length))
+      return delayIfRejected(undefined);
+    if (existing !== undefined) return delayIfRejected(this.#joinPendingCheck(existing));
     const check = new Promise<boolean | undefined>(done => {
-      tries.push({ ...attempt, done });
+      attempts.push({ ...attempt, done });
     });
-    this.#waiting.set(address, tries);
+    this.#waiting.set(address, attempts);
     this.#waitingCount += 1;
     this.#checks.set(id, check);
-    void check.then(isRight => {
-      if (isRight === false) this.#checks.set(id, false);
+    void check.then(isCorrect => {
+      if (isCorrect === false) this.#checks.set(id, false);
       else this.#checks.delete(id);
       const [oldest = ''] = this.#checks.keys();
-      if (this.#checks.size > MOST_REMEMBERED) this.#checks.delete(oldest);
+      if (this.#checks.size > MAX_TRACKED_ENTRIES) this.#checks.delete(oldest);
     });
     void this.#checkNext();
     return check;
   }
 
   /** Shares the result of a pending check; undefined if too many attempts do so already. */
-  async #join(check: Promise<boolean | undefined>): Promise<boolean | undefined> {
+  async #joinPendingCheck(check: Promise<boolean | undefined>): Promise<boolean | undefined> {
     if (this.#joinedCount * JOINED_ATTEMPT_BYTES >= boundedByHeap(MAX_JOINED_BYTES)) return undefined;
     this.#joinedCount += 1;
-    const isRight = await check;
+    const isCorrect = await check;
     this.#joinedCount -= 1;
-    return isRight;
+    return isCorrect;
   }
 
   /**
@@ -144,43 +154,43 @@ export class Logins {
    * out all others. `own`: the waiting attempts of the address that needs room. False if no address has more than that
    * address would have with its new attempt.
    */
-  #makeRoom(own: number): boolean {
-    let longest: Attempt[] = [];
-    for (const tries of this.#waiting.values()) if (tries.length > longest.length) longest = tries;
-    if (longest.length <= own + 1) return false;
+  #evictFromLongestQueue(ownQueueLength: number): boolean {
+    let longest: LoginAttempt[] = [];
+    for (const attempts of this.#waiting.values()) if (attempts.length > longest.length) longest = attempts;
+    if (longest.length <= ownQueueLength + 1) return false;
     const last = longest.pop();
     this.#waitingCount -= 1;
-    setTimeout(() => last?.done(undefined), PAUSE).unref();
+    setTimeout(() => last?.done(undefined), REJECTION_DELAY_MS).unref();
     return true;
   }
 
   async #checkNext(): Promise<void> {
     if (this.#isChecking) return;
     clearTimeout(this.#timer);
-    const next = this.#take();
+    const next = this.#takeNextAttempt();
     if (next === undefined) return;
     this.#isChecking = true;
     const { password, hash, source, isCached, done } = next;
-    const isRight = await (isCached() || matches(password, hash).catch(() => undefined));
+    const isCorrect = await (isCached() || verifyPassword(password, hash).catch(() => undefined));
     this.#isChecking = false;
     // A right password does not reset the wait: it may come from another client at the address of a guesser.
-    if (isRight === false) this.#noteWrong(source);
-    done(isRight);
+    if (isCorrect === false) this.#recordFailure(source);
+    done(isCorrect);
     void this.#checkNext();
   }
 
   /** Removes the next attempt that need not wait, from the address whose turn it is. If there is none, sets a timer. */
-  #take(): Attempt | undefined {
+  #takeNextAttempt(): LoginAttempt | undefined {
     const now = performance.now();
     let soonest = Number.POSITIVE_INFINITY;
-    for (const [address, tries] of this.#waiting) {
-      for (const [at, { source }] of tries.entries()) {
-        const due = this.#dueAt(source);
-        soonest = Math.min(soonest, due);
-        if (due > now) continue;
-        const [next] = tries.splice(at, 1);
+    for (const [address, attempts] of this.#waiting) {
+      for (const [index, { source }] of attempts.entries()) {
+        const allowedAt = this.#nextAllowedAt(source);
+        soonest = Math.min(soonest, allowedAt);
+        if (allowedAt > now) continue;
+        const [next] = attempts.splice(index, 1);
         this.#waiting.delete(address);
-        if (tries.length > 0) this.#waiting.set(address, tries);
+        if (attempts.length > 0) this.#waiting.set(address, attempts);
         this.#waitingCount -= 1;
         return next;
       }
@@ -190,44 +200,44 @@ export class Logins {
     return undefined;
   }
 
-  #dueAt(source: string): number {
-    const wrong = this.#wrong.get(source);
-    if (wrong === undefined) return 0;
-    return wrong.at + Math.min(LONGEST_WAIT, FIRST_WAIT * 2 ** (wrong.count - 1));
+  #nextAllowedAt(source: string): number {
+    const failures = this.#failedLogins.get(source);
+    if (failures === undefined) return 0;
+    return failures.lastFailedAt + Math.min(MAX_BACKOFF_MS, INITIAL_BACKOFF_MS * 2 ** (failures.count - 1));
   }
 
-  #noteWrong(source: string): void {
+  #recordFailure(source: string): void {
     const now = performance.now();
-    const before = this.#wrong.get(source);
+    const previous = this.#failedLogins.get(source);
     // Deleted first, so that it moves to the end of the map. The oldest come first there.
-    this.#wrong.delete(source);
-    const count = (before?.count ?? 0) + 1;
-    this.#wrong.set(source, { count, at: now });
-    if (count === MANY) {
+    this.#failedLogins.delete(source);
+    const count = (previous?.count ?? 0) + 1;
+    this.#failedLogins.set(source, { count, lastFailedAt: now });
+    if (count === FAILURES_BEFORE_WARNING) {
       // The name is left out, since a user may have typed the password in its place.
       const [address = ''] = source.split(' ');
       const message = `${address} has sent ${count} wrong passwords for one user`;
-      tell({ event: 'wrong-passwords', level: 'warn', message, address });
+      emitEvent({ event: 'wrong-passwords', level: 'warn', message, address });
     }
-    for (const [oldest, { at }] of this.#wrong) {
-      if (now - at < FORGET && this.#wrong.size <= MOST_REMEMBERED) break;
-      this.#wrong.delete(oldest);
+    for (const [oldest, { lastFailedAt }] of this.#failedLogins) {
+      if (now - lastFailedAt < FAILURE_RETENTION_MS && this.#failedLogins.size <= MAX_TRACKED_ENTRIES) break;
+      this.#failedLogins.delete(oldest);
     }
   }
 
   /** Resolves with the hash of a new password. These hashes, too, are computed one at a time. */
   hash(password: string): Promise<string> {
-    const hash = this.#hashing.then(() => hashOf(password));
-    this.#hashing = hash.catch(() => {});
+    const hash = this.#hashQueue.then(() => hashPassword(password));
+    this.#hashQueue = hash.catch(() => {});
     return hash;
   }
 }
 
 /** The hash of a password, with a salt of its own. */
-export async function hashOf(password: string): Promise<string> {
+export async function hashPassword(password: string): Promise<string> {
   const salt = randomBytes(SALT_BYTES).toString('base64').replaceAll('=', '');
-  const derived = await derive(password, COST, salt);
-  return `$scrypt$${COST}$${salt}$${derived.toString('base64').replaceAll('=', '')}`;
+  const derived = await deriveKey(password, SCRYPT_COST, salt);
+  return `$scrypt$${SCRYPT_COST}$${salt}$${derived.toString('base64').replaceAll('=', '')}`;
 }
 
 /**
@@ -242,21 +252,21 @@ function networkOf(address: string): string {
 }
 
 /** Resolves with the same result, but delays a refusal. */
-async function later<T>(known: T | Promise<T>): Promise<T> {
-  const answer = await known;
-  if (answer !== true) await new Promise(resolve => setTimeout(resolve, PAUSE).unref());
-  return answer;
+async function delayIfRejected<T>(existing: T | Promise<T>): Promise<T> {
+  const isCorrect = await existing;
+  if (isCorrect !== true) await new Promise(resolve => setTimeout(resolve, REJECTION_DELAY_MS).unref());
+  return isCorrect;
 }
 
-async function matches(password: string, hash: string): Promise<boolean> {
-  const [, , cost = '', salt = '', wanted = ''] = hash.split('$');
-  const right = Buffer.from(wanted, 'base64');
-  const found = await derive(password, cost, salt);
-  return right.length === found.length && timingSafeEqual(right, found);
+async function verifyPassword(password: string, hash: string): Promise<boolean> {
+  const [, , cost = '', salt = '', encodedHash = ''] = hash.split('$');
+  const expected = Buffer.from(encodedHash, 'base64');
+  const actual = await deriveKey(password, cost, salt);
+  return expected.length === actual.length && timingSafeEqual(expected, actual);
 }
 
 /** `cost` and `salt` as in the PHC string format. */
-function derive(password: string, cost: string, salt: string): Promise<Buffer> {
+function deriveKey(password: string, cost: string, salt: string): Promise<Buffer> {
   const [ln = 0, r = 0, p = 0] = cost.split(',').map(part => Number(part.split('=')[1]));
   const options = { N: 2 ** ln, r, p, maxmem: 2 ** ln * r * 256 };
   return new Promise((resolve, reject) => {

@@ -1,13 +1,13 @@
 import type { Server } from 'node:net';
 import type { Log } from '../ports/events.ts';
 import type { Address } from '../wire/address.ts';
-import { MOST_UNACCEPTED } from './client-limits.ts';
+import { LISTEN_BACKLOG } from './client-limits.ts';
 
 /** Opens a port, and resolves with its number, which the system chooses where the address says 0. */
 export function openPort(server: Server, { host, port }: Address, log: Log): Promise<number> {
   return new Promise((resolve, reject) => {
     server.once('error', reject);
-    server.listen(port, host, MOST_UNACCEPTED, () => {
+    server.listen(port, host, LISTEN_BACKLOG, () => {
       server.off('error', reject).on('error', error => log('%s', error.message));
       const bound = server.address();
       resolve(typeof bound === 'object' && bound !== null ? bound.port : port);

@@ -4,7 +4,7 @@
  * are built only as fast as clients read them. Estimates can be wrong: the hard limit for unread replies is the `Backlog`.
  */
 import type { Socket } from 'node:net';
-import type { Backlog, Recipient } from '../api/lines/output.ts';
+import type { Recipient, ReplyBacklog } from './output.ts';
 
 /** Smaller replies need no reservation. The limits for pending requests bound them. */
 export const LARGE_REPLY_BYTES = 4_096;
@@ -22,7 +22,7 @@ export type Release = () => void;
 export class ReplyBudget {
   readonly maxConnectionBytes: number;
   readonly #maxBytes: number;
-  readonly #backlog: Backlog;
+  readonly #backlog: ReplyBacklog;
   readonly #holders = new Set<ReplyQueue>();
   /** The connections whose next request waits only for this budget. */
   readonly #waiting: ReplyQueue[] = [];
@@ -33,7 +33,7 @@ export class ReplyBudget {
   #isScheduled = false;
 
   /** Half of the backlog is left for pushes, small replies and errors of estimates. */
-  constructor(backlog: Backlog) {
+  constructor(backlog: ReplyBacklog) {
     this.#backlog = backlog;
     this.#maxBytes = backlog.maxBytes / 2;
     this.maxConnectionBytes = Math.min(MAX_CONNECTION_BYTES, this.#maxBytes / 8);
@@ -67,7 +67,8 @@ export class ReplyBudget {
   /** While requests wait, disconnects the clients that hold reservations and do not read. Called regularly. */
   sweep(): void {
     if (this.#waiting.length === 0 || this.#reserved < this.#maxBytes) return;
-    for (const { recipient } of this.#holders) if (this.#backlog.isStalled(recipient)) recipient.cutOff();
+    for (const { recipient } of this.#holders)
+      if (this.#backlog.isStalled(recipient)) recipient.disconnectSlowClient();
     // A huge request may have been cancelled, with an ordinary one behind it.
     this.#schedule();
   }

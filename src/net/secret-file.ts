@@ -6,8 +6,8 @@
  * and has no comments. A file that 0.3.0 accepts is read as it does, and other files as 0.2.0 does, except that a
  * comment, which could be guessed, never becomes a secret.
  */
-import { RaftlineError, refuse } from '../wire/errors.ts';
-import { type NamedFile, refuseFile } from '../wire/pem.ts';
+import { RaftlineError, rejectRequest } from '../wire/errors.ts';
+import { type NamedFile, rejectFile } from '../wire/pem.ts';
 import { decodeTextFile } from '../wire/text-file.ts';
 
 /** A shorter secret could be guessed from a recorded handshake. */
@@ -38,15 +38,15 @@ export function parseSecretFile({ name, content }: NamedFile): readonly string[]
     const position = `${name}, line ${index + 1},`;
     // Everybody knows the first line of a PEM file.
     if (line.startsWith('-----'))
-      refuse('BAD_REQUEST', `${position} belongs to a key or a certificate: ${HINT}`);
-    if (line.length < MIN_SECRET_CHARS) refuse('BAD_REQUEST', `${position} is too short: ${HINT}`);
+      rejectRequest('BAD_REQUEST', `${position} belongs to a key or a certificate: ${HINT}`);
+    if (line.length < MIN_SECRET_CHARS) rejectRequest('BAD_REQUEST', `${position} is too short: ${HINT}`);
     secrets.push(line);
   }
   if (secrets.length > 0) return secrets;
 
   // Next to another secret, such a line may be a revoked secret that was commented out.
   const generated = lines.filter(looksGenerated);
-  if (generated.length === 0) refuseFile(name, `it has no secret; ${HINT}`);
+  if (generated.length === 0) rejectFile(name, `it has no secret; ${HINT}`);
   return generated;
 }
 

@@ -7,7 +7,7 @@ import { failure } from '../wire/errors.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { CredentialFiles } from './credential-files.ts';
 import { parseSecretFile } from './secret-file.ts';
-import { certifiedBy, Tls, type TlsOptions } from './tls.ts';
+import { certifiedNamesOf, Tls, type TlsOptions } from './tls.ts';
 
 /** How nodes prove who they are, and how connections are protected. */
 export interface SecurityOptions {
@@ -22,7 +22,7 @@ export interface SecurityOptions {
 export class Security {
   readonly id: string;
   readonly tls: Tls | undefined;
-  readonly secret: Secret | undefined;
+  readonly secret: ClusterSecret | undefined;
   /** Whether nodes without a proof are accepted, too. */
   readonly isInsecure: boolean;
 
@@ -30,12 +30,12 @@ export class Security {
   constructor(id: string, { tls, secretFile, isInsecure = false }: SecurityOptions = {}) {
     this.id = id;
     this.tls = tls && new Tls(tls, id);
-    this.secret = secretFile === undefined ? undefined : new Secret(id, secretFile);
+    this.secret = secretFile === undefined ? undefined : new ClusterSecret(id, secretFile);
     this.isInsecure = isInsecure;
   }
 
   /** Whether every other node has to prove who it is. */
-  get provesNodes(): boolean {
+  get authenticatesPeers(): boolean {
     const hasCertificates = this.tls !== undefined && !this.tls.isOptional;
     return hasCertificates || (this.secret !== undefined && !this.isInsecure);
   }
@@ -56,7 +56,7 @@ export class Security {
     // The local address takes a system call, and most clients on this machine do not need it.
     const isRemote = !isLoopback(address) && address !== socket.localAddress;
     if (this.tls === undefined) return { address, isRemote };
-    const { nodes: [node] = [], user } = certifiedBy(socket) ?? {};
+    const { nodes: [node] = [], user } = certifiedNamesOf(socket) ?? {};
     if (node !== undefined) return { address, isRemote, node };
     return { address, isRemote, ...(this.tls.clientAuth ? { user } : { ignoredUser: user }) };
   }
@@ -68,10 +68,10 @@ export class Security {
 }
 
 /** The default: all connections are without TLS, and nodes need no proof. */
-export const OPEN = new Security('');
+export const NO_SECURITY = new Security('');
 
 /** A statement as JSON, and the proof that its author knows the secret of the cluster. */
-export interface Signed {
+export interface SignedStatement {
   readonly statement: string;
   readonly mac: string;
 }
@@ -80,14 +80,14 @@ export interface Signed {
  * The secret that the nodes of a cluster share. Its file may have several lines: the first is used to sign, and
  * signatures with any of them are accepted. So a secret can be replaced while the nodes run.
  */
-class Secret {
+class ClusterSecret {
   readonly #files: CredentialFiles;
-  #lines: readonly string[] = [];
+  #secrets: readonly string[] = [];
 
   /** Throws BAD_REQUEST when the file cannot be used. */
   constructor(node: string, path: string) {
     this.#files = new CredentialFiles(node, [path], files => {
-      this.#lines = files.flatMap(parseSecretFile);
+      this.#secrets = files.flatMap(parseSecretFile);
     });
   }
 
@@ -99,24 +99,27 @@ class Secret {
     this.#files.close();
   }
 
-  sign(content: object): Signed {
+  sign(content: object): SignedStatement {
     const statement = JSON.stringify(content);
-    return { statement, mac: macOf(this.#lines[0] ?? '', statement).toString('base64url') };
+    return { statement, mac: computeMac(this.#secrets[0] ?? '', statement).toString('base64url') };
   }
 
   /** The content of a signed statement; undefined if the signature is not valid. */
-  read({ statement, mac }: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> | undefined {
+  verify({
+    statement,
+    mac,
+  }: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> | undefined {
     if (typeof statement !== 'string' || typeof mac !== 'string') return undefined;
-    const given = Buffer.from(mac, 'base64url');
-    const isOurs = this.#lines.some(secret => {
-      const right = macOf(secret, statement);
-      return given.length === right.length && timingSafeEqual(given, right);
+    const actual = Buffer.from(mac, 'base64url');
+    const isValid = this.#secrets.some(secret => {
+      const expected = computeMac(secret, statement);
+      return actual.length === expected.length && timingSafeEqual(actual, expected);
     });
-    return isOurs ? (JSON.parse(statement) as Readonly<Record<string, unknown>>) : undefined;
+    return isValid ? (JSON.parse(statement) as Readonly<Record<string, unknown>>) : undefined;
   }
 }
 
-function macOf(secret: string, statement: string): Buffer {
+function computeMac(secret: string, statement: string): Buffer {
   return createHmac('sha256', secret).update(`raftline peer ${statement}`).digest();
 }
 
@@ -136,9 +139,9 @@ function nonce(): string {
  * Each node signs a text with a new nonce of the other node, so a recorded signature is useless. A statement of one
  * side is never valid as a statement of the other side.
  */
-export class Introduction {
+export class HandshakeInitiator {
   readonly #handshake: Readonly<Record<string, unknown>>;
-  readonly #secret: Secret | undefined;
+  readonly #secret: ClusterSecret | undefined;
   readonly #isOptional: boolean;
   readonly #nonce = nonce();
   #hasSigned = false;
@@ -151,7 +154,7 @@ export class Introduction {
   }
 
   /** The first message of the handshake. */
-  get first(): Readonly<Record<string, unknown>> {
+  get firstMessage(): Readonly<Record<string, unknown>> {
     return this.#secret === undefined ? this.#handshake : { ...this.#handshake, nonce: this.#nonce };
   }
 
@@ -159,31 +162,31 @@ export class Introduction {
    * The next message of the handshake, after an answer that is no refusal; undefined when the handshake is done. Throws
    * if the other node does not prove that it belongs to the cluster.
    */
-  next(answer: Readonly<Record<string, unknown>>): object | undefined {
+  nextMessage(reply: Readonly<Record<string, unknown>>): object | undefined {
     const secret = this.#secret;
     if (secret === undefined) return undefined;
-    const { challenge } = answer;
+    const { challenge } = reply;
     if (typeof challenge === 'string' && !this.#hasSigned) {
       this.#hasSigned = true;
       return { op: 'peer', ...secret.sign({ ...this.#handshake, nonce: this.#nonce, challenge }) };
     }
-    const welcome = secret.read(answer);
-    const isProven = welcome?.op === 'welcome' && welcome.nonce === this.#nonce;
-    if (isProven || (this.#isOptional && !this.#hasSigned)) return undefined;
-    const remedy = 'start it with the same --secret-file, or this node also with --insecure until it has one';
-    throw new Error(`it does not prove that it belongs to the cluster: ${remedy}`);
+    const welcome = secret.verify(reply);
+    const isAuthenticated = welcome?.op === 'welcome' && welcome.nonce === this.#nonce;
+    if (isAuthenticated || (this.#isOptional && !this.#hasSigned)) return undefined;
+    const hint = 'start it with the same --secret-file, or this node also with --insecure until it has one';
+    throw new Error(`it does not prove that it belongs to the cluster: ${hint}`);
   }
 
   /**
    * The error of a refusal. A stranger must not make this node believe that it was removed: with a secret, `removed`
    * counts only if a node of the cluster has signed it.
    */
-  refusal(error: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
+  verifyRejection(error: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
     const secret = this.#secret;
     if (secret === undefined || error.removed !== true) return error;
-    const signed = secret.read(error);
-    const isProven = signed?.op === 'removed' && signed.nonce === this.#nonce;
-    return isProven || this.#isOptional ? error : { ...error, removed: false };
+    const signed = secret.verify(error);
+    const isAuthenticated = signed?.op === 'removed' && signed.nonce === this.#nonce;
+    return isAuthenticated || this.#isOptional ? error : { ...error, removed: false };
   }
 }
 
@@ -195,7 +198,7 @@ export interface PeerConnection {
   readonly socket?: Socket | undefined;
   destroy(): void;
   /** Sends an answer over the same connection; false if the transport or the message does not allow this. */
-  sendBack?(frame: Frame): boolean;
+  sendReply?(frame: Frame): boolean;
 }
 
 /** Handles the messages of an accepted connection. */
@@ -203,11 +206,11 @@ export interface PeerSession {
   /** One line of a frame. `bytes`: the same line with its newline, if it is long and has only ASCII. */
   receiveLine(text: string, bytes?: Buffer): void;
   receive(frame: Frame): void;
-  closed(): void;
+  onClosed(): void;
 }
 
 /** The answer to the handshake of another node. */
-export interface PeerAnswer {
+export interface HandshakeResult {
   readonly outcome: Outcome;
   /** Handles the messages of the other node, once it is accepted. */
   readonly session?: PeerSession;
@@ -218,8 +221,8 @@ export interface PeerAnswer {
 }
 
 /** Accepts or refuses the connections of other nodes. */
-export interface PeerGate {
-  accept(hello: Readonly<Record<string, unknown>>, connection: PeerConnection): PeerAnswer;
+export interface PeerAcceptor {
+  accept(handshake: Readonly<Record<string, unknown>>, connection: PeerConnection): HandshakeResult;
 }
 
 /** The nonce that a caller has to sign, and the id that it gave. */
@@ -229,70 +232,83 @@ interface Challenge {
 }
 
 /** Accepts other nodes only after they have proved who they are, unless the node is configured without proofs. */
-export class ProvenPeers implements PeerGate {
-  readonly #gate: PeerGate;
+export class PeerAuthenticator implements PeerAcceptor {
+  readonly #acceptor: PeerAcceptor;
   readonly #security: Security;
   readonly #challenges = new WeakMap<PeerConnection, Challenge>();
 
-  constructor(gate: PeerGate, security: Security) {
-    this.#gate = gate;
+  constructor(acceptor: PeerAcceptor, security: Security) {
+    this.#acceptor = acceptor;
     this.#security = security;
   }
 
-  accept(said: Readonly<Record<string, unknown>>, connection: PeerConnection): PeerAnswer {
-    const hello = withoutObjects(said);
+  accept(rawHandshake: Readonly<Record<string, unknown>>, connection: PeerConnection): HandshakeResult {
+    const handshake = withoutObjects(rawHandshake);
     const { id, secret, isInsecure, isEncrypted } = this.#security;
-    const caller = typeof hello.from === 'string' && isNodeId(hello.from) ? hello.from : 'the caller';
+    const caller =
+      typeof handshake.from === 'string' && isNodeId(handshake.from) ? handshake.from : 'the caller';
     if (connection.socket !== undefined && 'encrypted' in connection.socket) {
-      const { nodes = [] } = certifiedBy(connection.socket) ?? {};
-      if (nodes.includes(String(hello.from))) return this.#pass(hello, connection);
-      return refused(
+      const { nodes = [] } = certifiedNamesOf(connection.socket) ?? {};
+      if (nodes.includes(String(handshake.from))) return this.#admit(handshake, connection);
+      return unauthenticated(
         `the certificate of ${caller} names ${nodes.join(', ') || 'no node of this cluster'}: give ${caller} its own`,
       );
     }
     if (isEncrypted)
-      return refused(`${id} accepts other nodes over TLS only: start ${caller} with certificates`);
-    if (secret === undefined) return this.#pass(hello, connection, false);
-    if (hello.statement !== undefined) return this.#judge(secret, hello, connection);
-    if (typeof hello.nonce === 'string') {
+      return unauthenticated(`${id} accepts other nodes over TLS only: start ${caller} with certificates`);
+    if (secret === undefined) return this.#admit(handshake, connection, false);
+    if (handshake.statement !== undefined) return this.#verifySignedHandshake(secret, handshake, connection);
+    if (typeof handshake.nonce === 'string') {
       const challenge = nonce();
       this.#challenges.set(connection, { nonce: challenge, caller });
       return { outcome: { ok: true, rev: 0, challenge }, isUnfinished: true };
     }
-    if (isInsecure) return this.#pass(hello, connection, false);
-    return refused(`${id} has a --secret-file, and ${caller} has none: start ${caller} with the same file`);
+    if (isInsecure) return this.#admit(handshake, connection, false);
+    return unauthenticated(
+      `${id} has a --secret-file, and ${caller} has none: start ${caller} with the same file`,
+    );
   }
 
   /** The caller has signed its handshake. */
-  #judge(secret: Secret, signed: Readonly<Record<string, unknown>>, connection: PeerConnection): PeerAnswer {
+  #verifySignedHandshake(
+    secret: ClusterSecret,
+    signed: Readonly<Record<string, unknown>>,
+    connection: PeerConnection,
+  ): HandshakeResult {
     const { id } = this.#security;
     const { nonce: challenge, caller = 'the caller' } = this.#challenges.get(connection) ?? {};
     this.#challenges.delete(connection);
-    const hello = secret.read(signed);
+    const handshake = secret.verify(signed);
     // Neither node knows which of the two has the wrong secret. Both say the same, so that status says it once.
-    if (hello === undefined) {
+    if (handshake === undefined) {
       const nodes = [id, caller].sort().join(' and ');
-      return refused(`${nodes} have different secrets: start both with the same --secret-file`);
+      return unauthenticated(`${nodes} have different secrets: start both with the same --secret-file`);
     }
-    if (hello.op !== 'peer' || challenge === undefined || hello.challenge !== challenge)
-      return refused(`${caller} has not signed this handshake with ${id}`);
-    const { nonce: theirs, from, to } = hello;
+    if (handshake.op !== 'peer' || challenge === undefined || handshake.challenge !== challenge)
+      return unauthenticated(`${caller} has not signed this handshake with ${id}`);
+    const { nonce: callerNonce, from, to } = handshake;
     // Otherwise a stranger who receives a node's request could relay its signature here, and act as that node.
-    if (hello.asks === true && to !== undefined && to !== id)
-      return refused(`this is ${id}, and ${caller} has signed a request for another node`);
-    const answer = this.#pass(hello, connection);
-    const { outcome } = answer;
-    const sign = (op: string) => secret.sign({ op, from: to, to: from, nonce: theirs });
-    if (outcome.ok) return { ...answer, outcome: { ...outcome, ...sign('welcome') } };
-    if (outcome.error.removed !== true) return answer;
+    if (handshake.asks === true && to !== undefined && to !== id)
+      return unauthenticated(`this is ${id}, and ${caller} has signed a request for another node`);
+    const reply = this.#admit(handshake, connection);
+    const { outcome } = reply;
+    const sign = (op: string) => secret.sign({ op, from: to, to: from, nonce: callerNonce });
+    if (outcome.ok) return { ...reply, outcome: { ...outcome, ...sign('welcome') } };
+    if (outcome.error.removed !== true) return reply;
     return { outcome: failed({ ...outcome.error, ...sign('removed') }) };
   }
 
-  #pass(hello: Readonly<Record<string, unknown>>, connection: PeerConnection, isProven = true): PeerAnswer {
-    if (hello.asks !== true) return this.#gate.accept(hello, connection);
+  #admit(
+    handshake: Readonly<Record<string, unknown>>,
+    connection: PeerConnection,
+    isAuthenticated = true,
+  ): HandshakeResult {
+    if (handshake.asks !== true) return this.#acceptor.accept(handshake, connection);
     const outcome = { ok: true, rev: 0 } as const;
     // Without a proof, the caller continues as a normal client.
-    return isProven ? { outcome, clientNode: String(hello.from) } : { outcome, isUnfinished: true };
+    return isAuthenticated
+      ? { outcome, clientNode: String(handshake.from) }
+      : { outcome, isUnfinished: true };
   }
 }
 
@@ -300,10 +316,10 @@ export class ProvenPeers implements PeerGate {
  * Leaves out fields that are objects. A handshake has only strings, numbers and booleans, but a stranger may send
  * anything, and some objects throw when they are converted to a string.
  */
-function withoutObjects(said: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
-  return Object.fromEntries(Object.entries(said).filter(([, value]) => typeof value !== 'object'));
+function withoutObjects(rawHandshake: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
+  return Object.fromEntries(Object.entries(rawHandshake).filter(([, value]) => typeof value !== 'object'));
 }
 
-function refused(words: string): PeerAnswer {
-  return { outcome: failed(failure('UNAUTHENTICATED', words)) };
+function unauthenticated(message: string): HandshakeResult {
+  return { outcome: failed(failure('UNAUTHENTICATED', message)) };
 }

@@ -2,20 +2,20 @@ import { constants, type X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { PeerCertificate, SecureContext, SecureContextOptions, Server, TLSSocket } from 'node:tls';
 import { logger } from '../ports/events.ts';
-import { nodeName, nodesIn, userIn } from '../wire/address.ts';
+import { certificateNodeIds, certificateUser, nodeDnsName } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import {
-  certificatesIn,
-  dayOf,
-  endOf,
+  certificateExpiry,
+  describeInvalidPeriod,
+  formatDay,
   isSignedBy,
-  keyPairIn,
   type NamedFile,
-  pemOf,
-  refuseFile,
+  parseCertificates,
+  parseKeyPair,
+  rejectFile,
   secureContext,
+  toPem,
   trustChain,
-  untimely,
 } from '../wire/pem.ts';
 import { CredentialFiles } from './credential-files.ts';
 
@@ -45,7 +45,7 @@ const ALPN: Readonly<Record<Alpn, string[]>> = {
 };
 
 /** The names in the certificate of the other end of a connection. */
-export interface Certified {
+export interface CertifiedNames {
   /** The ids of nodes. A user's certificate has none. */
   readonly nodes: readonly string[];
   readonly user: string | undefined;
@@ -58,8 +58,8 @@ export interface Certified {
 export const TLS_HANDSHAKE = 0x16;
 
 /** `status` warns when a certificate expires in fewer days than this. */
-const WARNING = 14;
-const DAY = 86_400_000;
+const EXPIRY_WARNING_DAYS = 14;
+const DAY_MS = 86_400_000;
 
 const log = logger('tls');
 
@@ -73,7 +73,7 @@ export class Tls {
   /** A server for each protocol that ALPN can choose. These servers only do the handshakes. */
   readonly #servers: Readonly<Record<Alpn, Server>>;
   #context: SecureContext | undefined;
-  #texts = { cert: '', key: '', ca: '' };
+  #pems = { cert: '', key: '', ca: '' };
   /** The certificate in use, and those of the authorities that it depends on. */
   #chain: readonly X509Certificate[] = [];
   /** The certificates in the file of the authority. */
@@ -87,55 +87,55 @@ export class Tls {
     this.clientAuth = clientAuth;
     this.isOptional = isOptional;
     this.#servers = {
-      h2: this.#serverOf('h2'),
-      'http/1.1': this.#serverOf('http/1.1'),
-      both: this.#serverOf('both'),
+      h2: this.#createServer('h2'),
+      'http/1.1': this.#createServer('http/1.1'),
+      both: this.#createServer('both'),
     };
-    this.#files = new CredentialFiles(id, [cert, key, ca], files => this.#use(files, id));
+    this.#files = new CredentialFiles(id, [cert, key, ca], files => this.#loadFiles(files, id));
   }
 
-  #serverOf(protocol: Alpn): Server {
+  #createServer(protocol: Alpn): Server {
     const { createServer } = process.getBuiltinModule('node:tls');
-    // A certificate that cannot be verified counts as none: `certifiedBy` looks at `authorized`.
+    // A certificate that cannot be verified counts as none: `certifiedNamesOf` looks at `authorized`.
     const options = { ALPNProtocols: ALPN[protocol], requestCert: true, rejectUnauthorized: false };
     return createServer(options)
-      .on('secureConnection', socket => this.#secured(socket))
+      .on('secureConnection', socket => this.#onSecureConnection(socket))
       .on('tlsClientError', (error, socket) => {
         log('%s: no TLS handshake: %s', socket.remoteAddress, error.message);
         socket.destroy();
       });
   }
 
-  #use([certFile, keyFile, caFile]: readonly NamedFile[], id: string): void {
+  #loadFiles([certFile, keyFile, caFile]: readonly NamedFile[], id: string): void {
     if (certFile === undefined || keyFile === undefined || caFile === undefined) return;
-    const { certificate, intermediates, cert, key } = keyPairIn(certFile, keyFile);
-    const nodes = nodesIn(certificate.toLegacyObject());
+    const { certificate, intermediates, cert, key } = parseKeyPair(certFile, keyFile);
+    const nodes = certificateNodeIds(certificate.toLegacyObject());
     if (!nodes.includes(id)) {
       const owner = nodes.join(', ') || 'a user';
-      const remedy = `give ${id} its own; raftline certs makes one`;
-      refuseFile(certFile.name, `its certificate is for ${owner}, not for the node ${id}; ${remedy}`);
+      const hint = `give ${id} its own; raftline certs makes one`;
+      rejectFile(certFile.name, `its certificate is for ${owner}, not for the node ${id}; ${hint}`);
     }
-    const authorities = certificatesIn(caFile);
+    const authorities = parseCertificates(caFile);
     // Nodes with self-signed certificates may trust those of the others, and not their own.
-    const isAlone = isSignedBy(certificate, certificate);
+    const isSelfSigned = isSignedBy(certificate, certificate);
     const chain =
-      trustChain([certificate], intermediates, authorities) ?? (isAlone ? [certificate] : undefined);
+      trustChain([certificate], intermediates, authorities) ?? (isSelfSigned ? [certificate] : undefined);
     if (chain === undefined) {
       const issuer = certificate.issuer.replaceAll('\n', ', ');
-      const why = `it lacks the authority of ${certFile.name} (issuer: ${issuer})`;
-      refuseFile(caFile.name, `${why}; use the ca.crt that belongs to this certificate`);
+      const reason = `it lacks the authority of ${certFile.name} (issuer: ${issuer})`;
+      rejectFile(caFile.name, `${reason}; use the ca.crt that belongs to this certificate`);
     }
-    this.#refuseUntimely(chain, certFile, caFile);
-    const texts = { cert, key, ca: pemOf(authorities) };
+    this.#rejectIfNotValidNow(chain, certFile, caFile);
+    const pems = { cert, key, ca: toPem(authorities) };
     const options: SecureContextOptions = {
-      ...texts,
+      ...pems,
       minVersion: 'TLSv1.2',
       // Each connection is verified anew, and a client cannot make the node work by renegotiation.
       secureOptions: constants.SSL_OP_NO_RENEGOTIATION | constants.SSL_OP_NO_TICKET,
     };
     this.#context = secureContext(options, certFile.name);
     for (const server of Object.values(this.#servers)) server.setSecureContext(options);
-    this.#texts = texts;
+    this.#pems = pems;
     this.#chain = chain;
     this.#authorities = authorities;
   }
@@ -144,36 +144,38 @@ export class Tls {
    * Refuses a certificate that is not valid now, if it would replace a valid one. At the start there is no other to use,
    * and `notice` tells the operator.
    */
-  #refuseUntimely(chain: readonly X509Certificate[], certFile: NamedFile, caFile: NamedFile): void {
-    if (this.#chain.length === 0 || this.#chain.some(each => untimely(each) !== undefined)) return;
-    for (const [at, each] of chain.entries()) {
-      const why = untimely(each);
-      if (why !== undefined) refuseFile((at === 0 ? certFile : caFile).name, `its certificate ${why}`);
+  #rejectIfNotValidNow(chain: readonly X509Certificate[], certFile: NamedFile, caFile: NamedFile): void {
+    if (this.#chain.length === 0 || this.#chain.some(x509 => describeInvalidPeriod(x509) !== undefined))
+      return;
+    for (const [index, x509] of chain.entries()) {
+      const reason = describeInvalidPeriod(x509);
+      if (reason !== undefined)
+        rejectFile((index === 0 ? certFile : caFile).name, `its certificate ${reason}`);
     }
   }
 
   /** The certificates and the key that are in use, in PEM format. */
   get files(): { readonly cert: string; readonly key: string; readonly ca: string } {
-    return this.#texts;
+    return this.#pems;
   }
 
   /** When the certificate of the node and those of the authorities end, in milliseconds since 1970. */
-  get ends(): readonly {
+  get expiries(): readonly {
     readonly of: 'node' | 'authority';
     readonly subject: string;
     readonly at: number;
   }[] {
-    const [own, ...issuers] = this.#chain;
-    const authorities = new Map([...issuers, ...this.#authorities].map(each => [each.fingerprint256, each]));
-    if (own !== undefined) authorities.delete(own.fingerprint256);
-    const endsOf = (of: 'node' | 'authority', each: X509Certificate) => ({
+    const [nodeCertificate, ...issuers] = this.#chain;
+    const authorities = new Map([...issuers, ...this.#authorities].map(x509 => [x509.fingerprint256, x509]));
+    if (nodeCertificate !== undefined) authorities.delete(nodeCertificate.fingerprint256);
+    const expiryOf = (of: 'node' | 'authority', x509: X509Certificate) => ({
       of,
-      subject: each.subject.replaceAll('\n', ', '),
-      at: endOf(each),
+      subject: x509.subject.replaceAll('\n', ', '),
+      at: certificateExpiry(x509),
     });
     return [
-      ...(own === undefined ? [] : [endsOf('node', own)]),
-      ...[...authorities.values()].map(each => endsOf('authority', each)),
+      ...(nodeCertificate === undefined ? [] : [expiryOf('node', nodeCertificate)]),
+      ...[...authorities.values()].map(x509 => expiryOf('authority', x509)),
     ];
   }
 
@@ -181,12 +183,14 @@ export class Tls {
   get notice(): string | undefined {
     const { notice } = this.#files;
     if (notice !== undefined) return notice;
-    for (const [at, each] of this.#chain.entries()) {
-      const what = at === 0 ? `the TLS certificate of ${this.#id}` : 'the authority of the TLS certificates';
-      const remedy = at === 0 ? 'renew it with raftline certs' : 'replace it as docs/security.md describes';
-      const why = untimely(each);
-      if (why !== undefined) return `${what} ${why}: ${remedy}`;
-      if (endOf(each) - Date.now() < WARNING * DAY) return `${what} ends on ${dayOf(endOf(each))}: ${remedy}`;
+    for (const [index, x509] of this.#chain.entries()) {
+      const label =
+        index === 0 ? `the TLS certificate of ${this.#id}` : 'the authority of the TLS certificates';
+      const hint = index === 0 ? 'renew it with raftline certs' : 'replace it as docs/security.md describes';
+      const reason = describeInvalidPeriod(x509);
+      if (reason !== undefined) return `${label} ${reason}: ${hint}`;
+      if (certificateExpiry(x509) - Date.now() < EXPIRY_WARNING_DAYS * DAY_MS)
+        return `${label} ends on ${formatDay(certificateExpiry(x509))}: ${hint}`;
     }
     return undefined;
   }
@@ -196,28 +200,28 @@ export class Tls {
    * on. If the handshake fails, the socket is destroyed. `protocol`: the protocol that a client may ask for by ALPN. A
    * client of the line protocol asks for none.
    */
-  accept(socket: Socket, protocol: Alpn, secured: (socket: TLSSocket) => void): void {
+  accept(socket: Socket, protocol: Alpn, onSecure: (socket: TLSSocket) => void): void {
     if (socket.remoteAddress === undefined) return; // already closed
-    const name = nameOf(socket);
-    this.#handshakes.set(name, secured);
+    const name = connectionKeyOf(socket);
+    this.#handshakes.set(name, onSecure);
     socket.once('close', () => this.#handshakes.delete(name));
     this.#servers[protocol].emit('connection', socket);
   }
 
-  #secured(socket: TLSSocket): void {
-    const name = nameOf(socket);
-    const secured = this.#handshakes.get(name);
+  #onSecureConnection(socket: TLSSocket): void {
+    const name = connectionKeyOf(socket);
+    const onSecure = this.#handshakes.get(name);
     this.#handshakes.delete(name);
-    if (secured === undefined) socket.destroy();
-    else secured(socket);
+    if (onSecure === undefined) socket.destroy();
+    else onSecure(socket);
   }
 
   /** Why the client is refused; undefined if it is accepted. */
-  objection(socket: Socket): Failure | undefined {
-    if (!this.clientAuth || certifiedBy(socket) !== undefined) return undefined;
+  checkClientCertificate(socket: Socket): Failure | undefined {
+    if (!this.clientAuth || certifiedNamesOf(socket) !== undefined) return undefined;
     return failure(
       'UNAUTHENTICATED',
-      `this node accepts only clients with a certificate of its cluster: ${lackOf(socket)}`,
+      `this node accepts only clients with a certificate of its cluster: ${describeCertificateProblem(socket)}`,
     );
   }
 
@@ -225,10 +229,10 @@ export class Tls {
    * The TLS options for connecting to another node. Both ends show certificates of the cluster. The certificate of the
    * other end must name the node `id`, or any node if no id is given.
    */
-  dialling(id?: string) {
+  connectOptions(id?: string) {
     return {
       secureContext: this.#context as SecureContext, // the constructor has set it
-      checkServerIdentity: (_host: string, certificate: PeerCertificate) => misnamed(certificate, id),
+      checkServerIdentity: (_host: string, certificate: PeerCertificate) => checkNodeName(certificate, id),
     };
   }
 
@@ -236,9 +240,9 @@ export class Tls {
    * Does the handshake with another node, and then calls `secured`. If the handshake fails, the returned socket emits
    * an error.
    */
-  connect(socket: Socket, id: string | undefined, secured: () => void): TLSSocket {
+  connect(socket: Socket, id: string | undefined, onSecure: () => void): TLSSocket {
     const { connect } = process.getBuiltinModule('node:tls');
-    return connect({ socket, servername: nodeName(id ?? 'any'), ...this.dialling(id) }, secured);
+    return connect({ socket, servername: nodeDnsName(id ?? 'any'), ...this.connectOptions(id) }, onSecure);
   }
 
   close(): void {
@@ -247,8 +251,8 @@ export class Tls {
 }
 
 /** Why the certificate of another node is not the expected one; undefined if it is. */
-function misnamed(certificate: PeerCertificate, id: string | undefined): Error | undefined {
-  const nodes = nodesIn(certificate);
+function checkNodeName(certificate: PeerCertificate, id: string | undefined): Error | undefined {
+  const nodes = certificateNodeIds(certificate);
   if (id === undefined ? nodes.length > 0 : nodes.includes(id)) return undefined;
   return new Error(`its certificate names ${nodes.join(', ') || 'no node'}, not ${id ?? 'a node'}`);
 }
@@ -257,25 +261,25 @@ function misnamed(certificate: PeerCertificate, id: string | undefined): Error |
  * The names in the certificate of a connection; undefined without TLS, without a valid certificate, or without names
  * in it.
  */
-export function certifiedBy(socket: Socket): Certified | undefined {
+export function certifiedNamesOf(socket: Socket): CertifiedNames | undefined {
   const { authorized } = socket as Partial<TLSSocket>;
   if (authorized !== true) return undefined;
   const certificate = (socket as TLSSocket).getPeerCertificate();
-  const certified = { nodes: nodesIn(certificate), user: userIn(certificate) };
+  const certified = { nodes: certificateNodeIds(certificate), user: certificateUser(certificate) };
   return certified.nodes.length === 0 && certified.user === undefined ? undefined : certified;
 }
 
 /** What to do when a certificate has ended, or that of its authority. TLS does not tell which of them. */
-const RENEWAL = 'renew the certificate with raftline certs, or replace the authority (docs/security.md)';
+const RENEWAL_HINT = 'renew the certificate with raftline certs, or replace the authority (docs/security.md)';
 
 /** What is wrong with the certificate of a client, and what to do. */
-function lackOf(socket: Socket): string {
-  const secured = socket as TLSSocket;
-  if (Object.keys(secured.getPeerCertificate() ?? {}).length === 0)
+function describeCertificateProblem(socket: Socket): string {
+  const tlsSocket = socket as TLSSocket;
+  if (Object.keys(tlsSocket.getPeerCertificate() ?? {}).length === 0)
     return 'give one with --tls-cert and --tls-key';
-  switch (String(secured.authorizationError)) {
+  switch (String(tlsSocket.authorizationError)) {
     case 'CERT_HAS_EXPIRED':
-      return `that of this client or its authority has ended; ${RENEWAL}`;
+      return `that of this client or its authority has ended; ${RENEWAL_HINT}`;
     case 'CERT_NOT_YET_VALID':
       return 'that of this client is not valid yet; check the clocks of both machines';
     default:
@@ -284,11 +288,11 @@ function lackOf(socket: Socket): string {
 }
 
 /** Why another node is not trusted; undefined if the error is one of the network. */
-export function distrustIn({ code = '', message }: NodeJS.ErrnoException): string | undefined {
+export function describeTrustError({ code = '', message }: NodeJS.ErrnoException): string | undefined {
   if (/^E[A-Z]+$/.test(code)) return undefined;
   if (code === 'ERR_SSL_WRONG_VERSION_NUMBER')
     return 'it does not speak TLS: start it with certificates, or this node with --tls-optional until it has some';
-  if (code === 'CERT_HAS_EXPIRED') return `its certificate or its authority has ended: ${RENEWAL}`;
+  if (code === 'CERT_HAS_EXPIRED') return `its certificate or its authority has ended: ${RENEWAL_HINT}`;
   if (code === 'CERT_NOT_YET_VALID')
     return 'its certificate is not valid yet: check the clocks of both machines';
   if (/SELF_SIGNED|UNABLE_TO/.test(code)) return 'its certificate is not from the authority in --tls-ca';
@@ -296,6 +300,6 @@ export function distrustIn({ code = '', message }: NodeJS.ErrnoException): strin
 }
 
 /** The addresses of both ends, which identify a connection on this machine. */
-function nameOf({ remoteAddress, remotePort, localAddress, localPort }: Socket): string {
+function connectionKeyOf({ remoteAddress, remotePort, localAddress, localPort }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;
 }

@@ -1,22 +1,22 @@
-import { Access } from '../state/access.ts';
-import { estimateReplyBytes } from '../state/reply-size.ts';
+import type { LineServer } from '../api/lines/server.ts';
+import { handleNodeRequest, type NodeStatus, pong } from '../api/lines/status.ts';
+import { listClients } from '../net/client-list.ts';
+import { type Credentials, createToken, decodeToken } from '../net/login-token.ts';
+import { PasswordVerifier } from '../net/logins.ts';
+import { RateLimiter } from '../net/request-rates.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { Client, Identity, Responder, Service, Vitals } from '../ports/requests.ts';
+import type { Client, HealthMetrics, Identity, Responder, Service } from '../ports/requests.ts';
 import { noLeader, shuttingDown } from '../replica/leadership.ts';
 import type { Replica } from '../replica/replica.ts';
-import { listClients } from '../net/client-list.ts';
-import { type Credentials, credentialsIn, tokenOf } from '../net/login-token.ts';
-import { Logins } from '../net/logins.ts';
-import { RequestRates } from '../net/request-rates.ts';
-import type { LineServer } from '../api/lines/server.ts';
-import { answerAboutNode, type NodeStatus, pong } from '../api/lines/status.ts';
-import { nodeName } from '../wire/address.ts';
+import { Access } from '../state/access.ts';
+import { estimateReplyBytes } from '../state/reply-size.ts';
+import { nodeDnsName } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { LIMITS } from '../wire/limits.ts';
 import { OPS, type Request, type RequestOf } from '../wire/ops.ts';
-import { failed, type Outcome, outcomeOf } from '../wire/reply.ts';
-import { shortened } from '../wire/text.ts';
+import { failed, type Outcome, outcomeOfError } from '../wire/reply.ts';
+import { truncateText } from '../wire/text.ts';
 import type { EarlyRequests } from './early-requests.ts';
 
 /** The node that the requests are sent to. */
@@ -39,13 +39,13 @@ const NO_ACCESS = new Access();
  * Milliseconds before a request beyond the rate of its user is refused. Otherwise a program that repeats it at once could
  * keep the node as busy with refusals as with requests.
  */
-const EXCESS_PAUSE = 100;
+const RATE_LIMIT_DELAY_MS = 100;
 
 /**
  * The reply to `hello` for a client that has not logged in. It says how to speak to the node, and whether the node
  * leads, which load balancers need.
  */
-function forStrangers(hello: Outcome): Outcome {
+function redactHello(hello: Outcome): Outcome {
   if (!hello.ok) return hello;
   const { version, node, cluster, leader, ...rest } = hello;
   return rest as Outcome;
@@ -67,21 +67,21 @@ function basicCredentials(authorization: string): Credentials {
 export class ClientRequests implements Service {
   readonly stage: number;
   readonly #node: ServedNode;
-  readonly #early: EarlyRequests;
+  readonly #earlyRequests: EarlyRequests;
   readonly #server: () => LineServer;
   readonly #clock: Clock;
-  readonly #logins = new Logins(() => this.#access);
-  readonly #rates = new RequestRates();
+  readonly #logins = new PasswordVerifier(() => this.#access);
+  readonly #rates = new RateLimiter();
 
-  constructor(node: ServedNode, early: EarlyRequests, server: () => LineServer, clock: Clock) {
+  constructor(node: ServedNode, earlyRequests: EarlyRequests, server: () => LineServer, clock: Clock) {
     this.stage = node.stage;
     this.#node = node;
-    this.#early = early;
+    this.#earlyRequests = earlyRequests;
     this.#server = server;
     this.#clock = clock;
   }
 
-  get isGuarded(): boolean {
+  get isAccessControlOn(): boolean {
     return this.#access.isOn;
   }
 
@@ -93,37 +93,41 @@ export class ClientRequests implements Service {
     return this.#node.replica?.store.rev ?? 0;
   }
 
-  get forgotten(): number {
+  get compactedRev(): number {
     return this.#node.replica?.store.history.compacted ?? 0;
   }
 
   /** Why this node serves no clients; undefined while it belongs to a cluster. */
-  get absence(): Failure | undefined {
+  get notMemberFailure(): Failure | undefined {
     const core = this.#node.replica?.core;
     if (core !== undefined) return core.membership.isRemoved ? noLeader(core) : undefined;
     const { id, status } = this.#node;
-    const words =
+    const message =
       status.notice === undefined
         ? `${id} waits for a cluster: send init with the list of its nodes, or run raftline init`
         : `${id} belongs to no cluster, ask another node: ${status.notice}`;
-    return failure('NOT_INITIALISED', words);
+    return failure('NOT_INITIALISED', message);
   }
 
-  get vitals(): Vitals | undefined {
+  get vitals(): HealthMetrics | undefined {
     return this.#node.replica?.vitals;
   }
 
   /** The answer to a request that needs a cluster, while this node belongs to none. */
   get notInitialised(): Outcome {
     if (this.#node.isShuttingDown) return failed(shuttingDown());
-    return failed(this.absence ?? failure('NOT_INITIALISED', `${this.#node.id} is joining its cluster`));
+    return failed(
+      this.notMemberFailure ?? failure('NOT_INITIALISED', `${this.#node.id} is joining its cluster`),
+    );
   }
 
   async catchUp(): Promise<Failure | undefined> {
     if (this.#node.mayJoinSoon) {
-      await new Promise<void>(resolve => this.#early.wait({ deadline: Number.POSITIVE_INFINITY }, resolve));
+      await new Promise<void>(resolve =>
+        this.#earlyRequests.wait({ deadline: Number.POSITIVE_INFINITY }, resolve),
+      );
     }
-    return this.absence ?? this.#node.replica?.requests.catchUpWithLeader();
+    return this.notMemberFailure ?? this.#node.replica?.requests.catchUpWithLeader();
   }
 
   /** The users and their rights, as this node knows them. There are none while it has no cluster. */
@@ -133,11 +137,11 @@ export class ClientRequests implements Service {
 
   /** Carries out a request. If this node is about to become a member of a cluster, the request waits for that. */
   execute(request: Request, responder: Responder): void {
-    const isAboutNode = OPS[request.op].kind === 'node' && request.op !== 'auth';
+    const isNodeRequest = OPS[request.op].kind === 'node' && request.op !== 'auth';
     // `localStatus` needs its reply synchronously.
     const isHeld = this.#node.isBootstrapping && responder.identity?.node === undefined;
-    const mustWait = isAboutNode || request.op === 'init' ? isHeld : this.#node.mayJoinSoon;
-    if (mustWait) this.#early.wait(responder, () => this.#execute(request, responder));
+    const mustWait = isNodeRequest || request.op === 'init' ? isHeld : this.#node.mayJoinSoon;
+    if (mustWait) this.#earlyRequests.wait(responder, () => this.#execute(request, responder));
     else this.#execute(request, responder);
   }
 
@@ -150,100 +154,100 @@ export class ClientRequests implements Service {
     const access = this.#access;
     if (responder.identity !== undefined) {
       responder.login = access.loginOf(responder.identity);
-      responder.who = this.#certifiedName(responder);
+      responder.who = this.#certificateName(responder);
     }
-    const excess = this.#excess(request, responder);
-    if (excess !== undefined) {
-      this.#clock.after(EXCESS_PAUSE, () => responder.answer(failed(excess)));
+    const rateFailure = this.#checkRateLimit(request, responder);
+    if (rateFailure !== undefined) {
+      this.#clock.after(RATE_LIMIT_DELAY_MS, () => responder.reply(failed(rateFailure)));
       return;
     }
     // The replica checks the rights of the requests that it carries out. Requests without a login are refused here.
     const isDecidedHere = responder.login === undefined || request.op === 'init';
-    const refusal = isDecidedHere ? access.refusal(responder.login, request) : undefined;
-    const isUnknown = responder.login === undefined && responder.identity?.user !== undefined;
-    if (isUnknown && !hasCaughtUp && (refusal !== undefined || request.op === 'access')) {
+    const denial = isDecidedHere ? access.checkPermission(responder.login, request) : undefined;
+    const isUnknownUser = responder.login === undefined && responder.identity?.user !== undefined;
+    if (isUnknownUser && !hasCaughtUp && (denial !== undefined || request.op === 'access')) {
       void this.catchUp().then(() => this.#execute(request, responder, true));
-    } else if (refusal !== undefined)
-      responder.answer(failed(this.#uselessCertificate(responder) ?? refusal));
+    } else if (denial !== undefined)
+      responder.reply(failed(this.#explainUnusableCertificate(responder) ?? denial));
     else if (request.op === 'auth') void this.#logIn(request, responder);
     else if (request.op === 'set-user' && request.password !== undefined && replica !== undefined) {
       // A hash takes long, and only one is computed at a time. So the rights are checked first.
-      replica.requests.ifAllowed(request, responder, () => {
+      replica.requests.authorize(request, responder, () => {
         void this.#hashPassword(request)
           .then(hashed => this.#dispatch(hashed, responder))
-          .catch(error => responder.answer(outcomeOf(error)));
+          .catch(error => responder.reply(outcomeOfError(error)));
       });
     } else if (request.op === 'init') {
       void this.#node.initialise(request).then(
-        outcome => responder.answer(outcome),
-        error => responder.answer(outcomeOf(error)),
+        outcome => responder.reply(outcome),
+        error => responder.reply(outcomeOfError(error)),
       );
     } else if (replica?.requests.isBehind(request, responder)) {
-      replica.requests.catchUp(request, responder, () => this.#dispatch(request, responder));
+      replica.requests.waitForClientRevision(request, responder, () => this.#dispatch(request, responder));
     } else this.#dispatch(request, responder);
   }
 
   /** The failure for a request beyond the rate of its user. A node counts the requests of its own clients only. */
-  #excess(request: Request, { identity, login }: Responder): Failure | undefined {
+  #checkRateLimit(request: Request, { identity, login }: Responder): Failure | undefined {
     const access = this.#access;
     if (identity === undefined || access.limitsOf(login)?.rate === undefined) return undefined;
-    return this.#rates.refusal(access, login, request, this.#clock.now());
+    return this.#rates.checkRate(access, login, request, this.#clock.now());
   }
 
   /**
    * The name in the certificate of a client, for the history, if no user has this name. Members of an earlier version do
    * not know it.
    */
-  #certifiedName({ identity, login }: Responder): string | undefined {
+  #certificateName({ identity, login }: Responder): string | undefined {
     if ((this.#node.replica?.store.level ?? 0) < FEATURE_LEVEL.auditLog) return undefined;
-    if (identity?.node !== undefined) return nodeName(identity.node);
+    if (identity?.node !== undefined) return nodeDnsName(identity.node);
     return login === undefined ? identity?.user?.slice(0, LIMITS.name) : undefined;
   }
 
   async #logIn({ user, password }: RequestOf<'auth'>, responder: Responder): Promise<void> {
     const { replica } = this.#node;
     if (replica === undefined) {
-      responder.answer(this.notInitialised);
+      responder.reply(this.notInitialised);
       return;
     }
-    const login = await this.#loginOf(user, password, responder.identity?.address ?? '');
+    const login = await this.#verifyPassword(user, password, responder.identity?.address ?? '');
     if (typeof login === 'number') {
       responder.logIn?.(login);
-      responder.answer({ ok: true, rev: replica.store.rev, user });
+      responder.reply({ ok: true, rev: replica.store.rev, user });
     } else {
-      this.#noteRefusal(login, user, responder.identity);
-      responder.answer(failed(login));
+      this.#recordFailedLogin(login, user, responder.identity);
+      responder.reply(failed(login));
     }
   }
 
   /** Notes a refused login, so that administrators find it among the changes. */
-  #noteRefusal({ code }: Failure, user: string, { address = '' }: Identity = {}): void {
+  #recordFailedLogin({ code }: Failure, user: string, { address = '' }: Identity = {}): void {
     if (code !== 'UNAUTHENTICATED') return;
     // A user may have typed the password in the place of the name.
     const name = this.#access.user(user) === undefined ? '' : user;
-    this.#node.replica?.onRefusedLogin(name, address);
+    this.#node.replica?.onFailedLogin(name, address);
   }
 
   /** The failure for a client whose certificate is no login: its user does not exist, or the node ignores certificates. */
-  #uselessCertificate({ identity, login }: Responder): Failure | undefined {
+  #explainUnusableCertificate({ identity, login }: Responder): Failure | undefined {
     if (login !== undefined) return undefined;
     if (identity?.ignoredUser !== undefined) {
-      const why = `the certificate of this client names the user ${shortened(identity.ignoredUser)}, but is no login here`;
-      const remedy = 'start the nodes with --tls-client-auth, or log in with a password';
-      return failure('UNAUTHENTICATED', `${why}: ${remedy}`);
+      const reason = `the certificate of this client names the user ${truncateText(identity.ignoredUser)}, but is no login here`;
+      const hint = 'start the nodes with --tls-client-auth, or log in with a password';
+      return failure('UNAUTHENTICATED', `${reason}: ${hint}`);
     }
     if (identity?.user === undefined) return undefined;
-    const name = shortened(identity.user);
-    this.#node.replica?.onRefusedLogin(name, identity.address ?? '');
-    const words = `the certificate of this client names the user ${name}, and there is no such user`;
-    return failure('UNAUTHENTICATED', `${words}; create it with raftline user set ${name}`);
+    const name = truncateText(identity.user);
+    this.#node.replica?.onFailedLogin(name, identity.address ?? '');
+    const message = `the certificate of this client names the user ${name}, and there is no such user`;
+    return failure('UNAUTHENTICATED', `${message}; create it with raftline user set ${name}`);
   }
 
   /**
    * The login of a user, or the failure. A new user or password may not have reached this node yet. So before a
    * refusal, the node catches up with the leader, and checks again if the users have changed.
    */
-  async #loginOf(
+  async #verifyPassword(
     user: string,
     password: string,
     address: string,
@@ -252,29 +256,29 @@ export class ClientRequests implements Service {
     const access = this.#access;
     const login = await this.#logins.logIn(user, password, address, isTrusted);
     if (typeof login === 'number' || login.retry) return login;
-    const lag = await this.catchUp();
-    if (lag !== undefined) return lag;
+    const catchUpFailure = await this.catchUp();
+    if (catchUpFailure !== undefined) return catchUpFailure;
     return this.#access === access ? login : this.#logins.logIn(user, password, address, isTrusted);
   }
 
-  async identify(authorization: string, address: string, isRepeat = false): Promise<Identity | Failure> {
+  async authenticate(authorization: string, address: string, isRepeat = false): Promise<Identity | Failure> {
     const [, token] = /^Bearer +(\S+)$/i.exec(authorization) ?? [];
     const credentials =
-      token === undefined ? basicCredentials(authorization) : await this.#credentialsIn(token);
+      token === undefined ? basicCredentials(authorization) : await this.#resolveToken(token);
     if ('code' in credentials) return this.#access.isOn ? credentials : {};
     const { user, password } = credentials;
     // Only somebody who has the hash can make a token, and could guess without this node.
-    const login = await this.#loginOf(user, password, address, isRepeat || token !== undefined);
+    const login = await this.#verifyPassword(user, password, address, isRepeat || token !== undefined);
     if (typeof login === 'number') return { login };
     // Without access control, a wrong password has no effect, as on lines.
     if (!this.#access.isOn) return {};
-    this.#noteRefusal(login, user, { address });
+    this.#recordFailedLogin(login, user, { address });
     return login;
   }
 
   recognizes(credential: Identity | string): boolean {
     const access = this.#access;
-    if (typeof credential === 'string') return credentialsIn(access, credential) !== undefined;
+    if (typeof credential === 'string') return decodeToken(access, credential) !== undefined;
     return access.loginOf(credential) !== undefined;
   }
 
@@ -283,17 +287,18 @@ export class ClientRequests implements Service {
     return replica === undefined ? 0 : estimateReplyBytes(replica.store, request, maxBytes);
   }
 
-  tokenOf(login: number, password: string): string | undefined {
-    return tokenOf(this.#access, login, password);
+  issueToken(login: number, password: string): string | undefined {
+    return createToken(this.#access, login, password);
   }
 
   /** What a token stands for. Its login may not have reached this node yet, so the node catches up before a refusal. */
-  async #credentialsIn(token: string): Promise<Credentials | Failure> {
-    const known = credentialsIn(this.#access, token);
-    if (known !== undefined) return known;
-    const lag = Number.parseInt(token, 10) > this.#access.last ? await this.catchUp() : undefined;
-    const words = 'the token is not valid: its user was removed or has a new password; log in again';
-    return lag ?? credentialsIn(this.#access, token) ?? failure('UNAUTHENTICATED', words);
+  async #resolveToken(token: string): Promise<Credentials | Failure> {
+    const credentials = decodeToken(this.#access, token);
+    if (credentials !== undefined) return credentials;
+    const catchUpFailure =
+      Number.parseInt(token, 10) > this.#access.lastId ? await this.catchUp() : undefined;
+    const message = 'the token is not valid: its user was removed or has a new password; log in again';
+    return catchUpFailure ?? decodeToken(this.#access, token) ?? failure('UNAUTHENTICATED', message);
   }
 
   /** Replaces the password of a request by its hash, so that no other node and no disk gets the password. */
@@ -304,31 +309,35 @@ export class ClientRequests implements Service {
   #dispatch(request: Request, responder: Responder): void {
     const { replica } = this.#node;
     if (request.op === 'whoami') {
-      responder.answer({ ok: true, rev: replica?.store.rev ?? 0, ...this.#access.describe(responder.login) });
+      responder.reply({ ok: true, rev: replica?.store.rev ?? 0, ...this.#access.describe(responder.login) });
       return;
     }
-    const isAboutNode = OPS[request.op].kind === 'node';
-    const refusal = isAboutNode ? this.#access.refusal(responder.login, request) : undefined;
-    if (refusal !== undefined) responder.answer(failed(refusal));
+    const isNodeRequest = OPS[request.op].kind === 'node';
+    const denial = isNodeRequest ? this.#access.checkPermission(responder.login, request) : undefined;
+    if (denial !== undefined) responder.reply(failed(denial));
     // Every new client may ask this, so it must not take the time that a whole status takes.
-    else if (request.op === 'ping') responder.answer(pong(replica?.store.rev ?? 0));
+    else if (request.op === 'ping') responder.reply(pong(replica?.store.rev ?? 0));
     else if (request.op === 'clients') {
-      const known = {
+      const listContext = {
         node: this.#node.id,
         rev: replica?.store.rev ?? 0,
         access: this.#access,
         now: this.#server().now(),
-        watchesOf: (client: Client) => replica?.watchesOf(client) ?? 0,
+        watchesOf: (client: Client) => replica?.watchCountOf(client) ?? 0,
       };
-      responder.answer(listClients(this.#server().clients, request, known));
-    } else if (isAboutNode) {
-      const outcome = answerAboutNode(request, this.#node.status, this.#server());
-      const isStranger = this.isGuarded && responder.identity !== undefined && responder.login === undefined;
-      if (isStranger && request.op === 'hello') responder.answer(forStrangers(outcome));
-      else if (request.op === 'status' && this.#access.refusal(responder.login, { op: 'hash' }) !== undefined)
-        responder.answer({ ...outcome, hash: undefined } as Outcome);
-      else responder.answer(outcome);
-    } else if (replica === undefined) responder.answer(this.notInitialised);
+      responder.reply(listClients(this.#server().clients, request, listContext));
+    } else if (isNodeRequest) {
+      const outcome = handleNodeRequest(request, this.#node.status, this.#server());
+      const isAnonymous =
+        this.isAccessControlOn && responder.identity !== undefined && responder.login === undefined;
+      if (isAnonymous && request.op === 'hello') responder.reply(redactHello(outcome));
+      else if (
+        request.op === 'status' &&
+        this.#access.checkPermission(responder.login, { op: 'hash' }) !== undefined
+      )
+        responder.reply({ ...outcome, hash: undefined } as Outcome);
+      else responder.reply(outcome);
+    } else if (replica === undefined) responder.reply(this.notInitialised);
     else replica.requests.route(request, responder);
   }
 }

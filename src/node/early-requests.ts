@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { Responder } from '../ports/requests.ts';
-import { untilOf } from '../replica/leadership.ts';
+import { leaderWaitDeadline } from '../replica/leadership.ts';
 
 /**
  * Requests that reach a node before it is a member of a cluster. They wait for that as long as they would wait for a
@@ -9,33 +9,33 @@ import { untilOf } from '../replica/leadership.ts';
 export class EarlyRequests {
   readonly #clock: Clock;
   /** Milliseconds that a request waits for a leader. */
-  readonly #leaderTimeout: number;
+  readonly #leaderTimeoutMs: number;
   /** What to call when a request need not wait any more, in the order in which the requests came. */
   readonly #waiting = new Map<() => void, Timer>();
 
-  constructor(clock: Clock, leaderTimeout: number) {
+  constructor(clock: Clock, leaderTimeoutMs: number) {
     this.#clock = clock;
-    this.#leaderTimeout = leaderTimeout;
+    this.#leaderTimeoutMs = leaderTimeoutMs;
   }
 
   /** Calls `proceed` when the requests are released, or when this one has waited long enough. */
   wait({ deadline }: Pick<Responder, 'deadline'>, proceed: () => void): void {
     const now = this.#clock.now();
-    const left = untilOf({ deadline }, now, this.#leaderTimeout) - now;
-    const end = () => {
-      this.#waiting.delete(end);
+    const remainingMs = leaderWaitDeadline({ deadline }, now, this.#leaderTimeoutMs) - now;
+    const resume = () => {
+      this.#waiting.delete(resume);
       proceed();
     };
-    this.#waiting.set(end, this.#clock.after(Math.max(0, left), end));
+    this.#waiting.set(resume, this.#clock.after(Math.max(0, remainingMs), resume));
   }
 
   /** This node is a member now, or will not become one soon. */
   release(): void {
     const waiting = [...this.#waiting];
     this.#waiting.clear();
-    for (const [end, timer] of waiting) {
+    for (const [resume, timer] of waiting) {
       timer.stop();
-      end();
+      resume();
     }
   }
 }

@@ -1,14 +1,14 @@
-import type { NodeEvent } from '../ports/events.ts';
 import type { NodeStatus } from '../api/lines/status.ts';
+import type { NodeEvent } from '../ports/events.ts';
 
 /** Milliseconds without a leader after which an event reports this. A normal election takes less. */
-const LEADERLESS = 5_000;
+const NO_LEADER_WARNING_MS = 5_000;
 /** Milliseconds between two events about snapshots. A busy node writes one every few seconds. */
-const PAUSE = 60_000;
+const SNAPSHOT_EVENT_INTERVAL_MS = 60_000;
 /** Milliseconds that a member may be silent before its leader reports this. A restart of a node takes less. */
-const SILENT = 5_000;
+const SILENT_MEMBER_WARNING_MS = 5_000;
 /** Milliseconds after which a problem that is gone counts as solved. One that comes back earlier was never gone. */
-const SETTLED = 10_000;
+const PROBLEM_SOLVED_AFTER_MS = 10_000;
 
 /** The connections of a node to the other members. */
 interface Connections {
@@ -20,8 +20,8 @@ interface Connections {
 const ALL_UP: Connections = { isUp: () => true, isRejected: () => false };
 
 /** Finds the events of a node by comparing its status with its last status. */
-export class Events {
-  #last: NodeStatus | undefined;
+export class EventDetector {
+  #lastStatus: NodeStatus | undefined;
   /** The leader and the term of the last event about them. */
   #leader: { readonly id: string | null; readonly term: number } = { id: null, term: 0 };
   /** When the leader was lost. NaN once this was reported. */
@@ -29,90 +29,106 @@ export class Events {
   #snapshotReportedAt = Number.NEGATIVE_INFINITY;
   /** The problems that were reported and are not solved, and when each was last there. */
   readonly #problems = new Map<string, number>();
-  #lastLook = Number.NaN;
+  #lastCheckAt = Number.NaN;
   /** At a leader: since when each silent member is silent. */
   readonly #silentSince = new Map<string, number>();
 
   /** `now`: milliseconds on any clock. */
-  look(status: NodeStatus, now: number, connections: Connections = ALL_UP): NodeEvent[] {
-    const last = this.#last;
-    this.#last = status;
-    const isSameCluster = last !== undefined && last.cluster === status.cluster;
+  detect(status: NodeStatus, now: number, connections: Connections = ALL_UP): NodeEvent[] {
+    const previous = this.#lastStatus;
+    this.#lastStatus = status;
+    const isSameCluster = previous !== undefined && previous.cluster === status.cluster;
     return [
-      ...this.#leadership(status, now, connections),
-      ...(isSameCluster ? membersBetween(last, status) : []),
-      ...(isSameCluster ? this.#snapshot(last, status, now) : []),
-      ...this.#attention(status, now, connections, last?.role === 'leader' && status.role !== 'leader'),
+      ...this.#leadershipEvents(status, now, connections),
+      ...(isSameCluster ? membershipEvents(previous, status) : []),
+      ...(isSameCluster ? this.#snapshotEvents(previous, status, now) : []),
+      ...this.#problemEvents(
+        status,
+        now,
+        connections,
+        previous?.role === 'leader' && status.role !== 'leader',
+      ),
     ];
   }
 
-  *#leadership(
+  *#leadershipEvents(
     { node, role, term, leader, cluster, removed, members }: NodeStatus,
     now: number,
     connections: Connections,
   ): Generator<NodeEvent> {
-    const about = { node, term, leader: leader?.id ?? null };
+    const details = { node, term, leader: leader?.id ?? null };
     if (this.#leader.id === node && role !== 'leader') {
       const message = `${node} is no longer the leader (term ${this.#leader.term})`;
-      yield { event: 'lead-lost', level: 'info', message, ...about };
+      yield { event: 'lead-lost', level: 'info', message, ...details };
       this.#leader = { id: null, term: 0 };
     }
     if (leader !== null || cluster === null || removed) this.#leaderlessSince = Number.POSITIVE_INFINITY;
     else this.#leaderlessSince = Math.min(this.#leaderlessSince, now);
-    if (now - this.#leaderlessSince >= LEADERLESS) {
-      const apart = members.map(({ id }) => id).filter(id => id !== node && !connections.isUp(id));
-      const away = apart.filter(id => !connections.isRejected(id));
-      const rejected = apart.filter(id => connections.isRejected(id));
+    if (now - this.#leaderlessSince >= NO_LEADER_WARNING_MS) {
+      const disconnected = members.map(({ id }) => id).filter(id => id !== node && !connections.isUp(id));
+      const unreachable = disconnected.filter(id => !connections.isRejected(id));
+      const rejected = disconnected.filter(id => connections.isRejected(id));
       const verbs = rejected.length === 1 ? ['answers', 'does'] : ['answer', 'do'];
       const reason = [
-        away.length > 0 && `, and has no connection to ${away.join(', ')}`,
+        unreachable.length > 0 && `, and has no connection to ${unreachable.join(', ')}`,
         rejected.length > 0 &&
           `; ${rejected.join(', ')} ${verbs[0]}, but ${verbs[1]} not take part (raftline status says why)`,
       ]
         .filter(Boolean)
         .join('');
-      const words = `${node} has known no leader for ${LEADERLESS / 1_000} s${reason}: changes wait, and so do most reads`;
-      yield { event: 'no-leader', level: 'warn', message: words, ...about, away, rejected };
+      const errorMessage = `${node} has known no leader for ${NO_LEADER_WARNING_MS / 1_000} s${reason}: changes wait, and so do most reads`;
+      yield {
+        event: 'no-leader',
+        level: 'warn',
+        message: errorMessage,
+        ...details,
+        away: unreachable,
+        rejected,
+      };
       this.#leader = { id: null, term: 0 };
       this.#leaderlessSince = Number.NaN;
     }
     if (leader === null || (leader.id === this.#leader.id && term === this.#leader.term)) return;
     this.#leader = { id: leader.id, term };
-    const words = leader.id === node ? `${node} leads` : `${node} follows ${leader.id}`;
-    yield { event: 'leader', level: 'info', message: `${words} (term ${term})`, ...about };
+    const errorMessage = leader.id === node ? `${node} leads` : `${node} follows ${leader.id}`;
+    yield { event: 'leader', level: 'info', message: `${errorMessage} (term ${term})`, ...details };
   }
 
-  *#snapshot(last: NodeStatus, { node, snapshot }: NodeStatus, now: number): Generator<NodeEvent> {
+  *#snapshotEvents(previous: NodeStatus, { node, snapshot }: NodeStatus, now: number): Generator<NodeEvent> {
     const { index, bytes } = snapshot;
-    if (index <= last.snapshot.index || now - this.#snapshotReportedAt < PAUSE) return;
+    if (index <= previous.snapshot.index || now - this.#snapshotReportedAt < SNAPSHOT_EVENT_INTERVAL_MS)
+      return;
     this.#snapshotReportedAt = now;
     const message = `${node} has a snapshot of everything up to entry ${index} (${bytes} bytes)`;
     yield { event: 'snapshot', level: 'info', message, node, index, bytes };
   }
 
   /** Reports each problem that the operator has to solve, when it begins and when it is over. */
-  *#attention(
+  *#problemEvents(
     status: NodeStatus,
     now: number,
     connections: Connections,
-    hasLostLead: boolean,
+    hasLostLeadership: boolean,
   ): Generator<NodeEvent> {
     const { node, notice } = status;
-    const found = new Set([...(notice?.split('; ') ?? []), ...this.#silentMembers(status, now, connections)]);
-    for (const message of found) {
+    const currentProblems = new Set([
+      ...(notice?.split('; ') ?? []),
+      ...this.#silentMembers(status, now, connections),
+    ]);
+    for (const message of currentProblems) {
       if (!this.#problems.has(message)) yield { event: 'attention', level: 'warn', message, node };
       this.#problems.set(message, now);
     }
-    for (const [problem, lastThere] of this.#problems) {
-      if (found.has(problem)) continue;
+    for (const [problem, lastSeenAt] of this.#problems) {
+      if (currentProblems.has(problem)) continue;
       // Only a leader knows the problems of other members. The next leader reports those that are still there.
-      if (hasLostLead && lastThere === this.#lastLook) this.#problems.delete(problem);
-      else if (now - lastThere >= SETTLED) {
+      if (hasLostLeadership && lastSeenAt === this.#lastCheckAt) this.#problems.delete(problem);
+      else if (now - lastSeenAt >= PROBLEM_SOLVED_AFTER_MS) {
         this.#problems.delete(problem);
         yield { event: 'solved', level: 'info', message: `solved: ${problem}`, node };
       }
     }
-    this.#lastLook = now;
+    this.#lastCheckAt = now;
   }
 
   /** The members that have not answered this leader for a while, as problems. */
@@ -123,27 +139,27 @@ export class Events {
     return silent.flatMap(({ id, address }) => {
       const since = this.#silentSince.get(id) ?? now;
       this.#silentSince.set(id, since);
-      if (now - since < SILENT) return [];
+      if (now - since < SILENT_MEMBER_WARNING_MS) return [];
       if (connections.isRejected(id))
         return [`${id} at ${address} answers, but does not take part: raftline status says why`];
-      const remedy = `start it again, or run raftline remove-node ${id} if it is lost`;
-      return [`${id} at ${address} does not answer ${node}, which leads: ${remedy}`];
+      const hint = `start it again, or run raftline remove-node ${id} if it is lost`;
+      return [`${id} at ${address} does not answer ${node}, which leads: ${hint}`];
     });
   }
 }
 
-function* membersBetween(last: NodeStatus, { node, members }: NodeStatus): Generator<NodeEvent> {
-  if (last.members.length === 0) return;
-  const before = new Map(last.members.map(({ id, role }) => [id, role]));
+function* membershipEvents(previous: NodeStatus, { node, members }: NodeStatus): Generator<NodeEvent> {
+  if (previous.members.length === 0) return;
+  const previousRoles = new Map(previous.members.map(({ id, role }) => [id, role]));
   for (const { id, role, address } of members) {
-    const former = before.get(id);
-    before.delete(id);
-    if (former === role) continue;
-    const has = former === undefined ? 'is a member now, ' : 'is now ';
-    const message = `${id} ${has}${role === 'voter' ? 'a voter' : 'a learner'}`;
+    const previousRole = previousRoles.get(id);
+    previousRoles.delete(id);
+    if (previousRole === role) continue;
+    const phrase = previousRole === undefined ? 'is a member now, ' : 'is now ';
+    const message = `${id} ${phrase}${role === 'voter' ? 'a voter' : 'a learner'}`;
     yield { event: 'member', level: 'info', message, node, member: id, role, address };
   }
-  for (const id of before.keys())
+  for (const id of previousRoles.keys())
     yield {
       event: 'member-left',
       level: 'info',

@@ -1,17 +1,17 @@
 import type { Founding } from '../disk/data-directory.ts';
-import { type AskOptions, askNode } from '../peers/ask-node.ts';
-import { lostData } from '../peers/handshake.ts';
-import type { Recovered, Storage } from '../ports/storage.ts';
+import { lostDataMessage } from '../peers/handshake.ts';
+import { type QueryOptions, queryNode } from '../peers/query-node.ts';
+import type { RecoveredState, Storage } from '../ports/storage.ts';
 import { initialConfiguration } from '../raft/configuration.ts';
 import type { Vote } from '../raft/log.ts';
 import { type NodeAddress, parseAddress } from '../wire/address.ts';
-import { type Failure, failure, RaftlineError, refuse } from '../wire/errors.ts';
-import { type Outcome, outcomeOf } from '../wire/reply.ts';
-import { entryOf } from '../wire/text.ts';
-import { hasDataIn } from './newcomer.ts';
+import { type Failure, failure, RaftlineError, rejectRequest } from '../wire/errors.ts';
+import { type Outcome, outcomeOfError } from '../wire/reply.ts';
+import { getOwn } from '../wire/text.ts';
+import { hasClientData } from './bootstrap.ts';
 
 /** Milliseconds that each node has to answer. */
-const TIMEOUT = 1_500;
+const PEER_TIMEOUT_MS = 1_500;
 
 /** A new cluster that an operator has asked for. */
 export interface NewCluster {
@@ -36,22 +36,25 @@ export function foundingOf(
 ): Founding {
   const unmet = nodes.map(node => node.id).filter(other => other !== id && !known.has(other));
   const peers = Object.fromEntries(Object.entries(instances).filter(([other]) => unmet.includes(other)));
-  return { peers, absent: force ? unmet.filter(other => entryOf(instances, other) === undefined) : [] };
+  return { peers, absent: force ? unmet.filter(other => getOwn(instances, other) === undefined) : [] };
 }
 
 /** Rejects an `init` in which a node has another data directory than the one that this node knows. */
 export function checkInstances(instances: Instances, known: ReadonlyMap<string, string>): void {
   for (const [id, instance] of Object.entries(instances))
-    if ((known.get(id) ?? instance) !== instance) refuse('CLUSTER_MISMATCH', lostData(id));
+    if ((known.get(id) ?? instance) !== instance) rejectRequest('CLUSTER_MISMATCH', lostDataMessage(id));
 }
 
 /** Refuses a list of nodes in which this node is missing, or has the port of another program. */
 export function checkOwnEntry(nodes: readonly NodeAddress[], { id, address }: NodeAddress): void {
-  const own = nodes.find(node => node.id === id);
-  if (own === undefined)
-    refuse('BAD_REQUEST', `this is ${id}, which is missing in the list; add ${id}=${address}`);
-  if (parseAddress(own.address).port !== parseAddress(address).port)
-    refuse('BAD_REQUEST', `${id} listens on ${address}, but the list says ${own.address}; correct the list`);
+  const ownEntry = nodes.find(node => node.id === id);
+  if (ownEntry === undefined)
+    rejectRequest('BAD_REQUEST', `this is ${id}, which is missing in the list; add ${id}=${address}`);
+  if (parseAddress(ownEntry.address).port !== parseAddress(address).port)
+    rejectRequest(
+      'BAD_REQUEST',
+      `${id} listens on ${address}, but the list says ${ownEntry.address}; correct the list`,
+    );
 }
 
 /**
@@ -60,92 +63,104 @@ export function checkOwnEntry(nodes: readonly NodeAddress[], { id, address }: No
  * this list counts as a success, so an interrupted `init` can be repeated. Resolves with the data-directory ids of all
  * nodes that have answered.
  */
-export async function initialiseOthers(
-  others: readonly NodeAddress[],
+export async function initialisePeers(
+  peers: readonly NodeAddress[],
   { id: cluster, nodes, force, instances: known }: NewCluster,
-  options: AskOptions,
+  options: QueryOptions,
 ): Promise<Instances> {
-  const ask = (node: NodeAddress, request: object) => askNode(node, request, TIMEOUT, options);
-  const answers = await Promise.all(
-    others.map(async node => {
-      const hello = await ask(node, { op: 'hello' }).catch(outcomeOf);
+  const query = (node: NodeAddress, request: object) => queryNode(node, request, PEER_TIMEOUT_MS, options);
+  const probes = await Promise.all(
+    peers.map(async node => {
+      const hello = await query(node, { op: 'hello' }).catch(outcomeOfError);
       // An address that does not answer is only accepted if the operator has said so.
       if (!hello.ok && hello.error.code === 'NODE_UNREACHABLE' && !force)
         throw new RaftlineError(hello.error);
-      return { node, hello, status: hello.ok ? await ask(node, { op: 'status' }).catch(outcomeOf) : hello };
+      return {
+        node,
+        hello,
+        status: hello.ok ? await query(node, { op: 'status' }).catch(outcomeOfError) : hello,
+      };
     }),
   );
-  const running = answers.filter(({ hello }) => hello.ok || hello.error.code !== 'NODE_UNREACHABLE');
-  for (const { node, hello } of running) {
+  const reachable = probes.filter(({ hello }) => hello.ok || hello.error.code !== 'NODE_UNREACHABLE');
+  for (const { node, hello } of reachable) {
     if (!hello.ok)
-      refuse('NODE_UNREACHABLE', `${node.address} is not a raftline node: ${hello.error.message}`);
+      rejectRequest('NODE_UNREACHABLE', `${node.address} is not a raftline node: ${hello.error.message}`);
     if (hello.node !== node.id) {
-      refuse(
+      rejectRequest(
         'UNKNOWN_NODE',
         `the node at ${node.address} is ${hello.node}, not ${node.id}; correct the list`,
       );
     }
     if (hello.role !== 'uninitialised' && hello.cluster !== cluster) {
-      const words = `${node.id} at ${node.address} already belongs to cluster ${hello.cluster}`;
-      refuse(
+      const message = `${node.id} at ${node.address} already belongs to cluster ${hello.cluster}`;
+      rejectRequest(
         'ALREADY_INITIALISED',
-        `${words}; if it has the last copy of your data, see raftline recover --help; otherwise leave it out, or give it another data directory and keep this`,
+        `${message}; if it has the last copy of your data, see raftline recover --help; otherwise leave it out, or give it another data directory and keep this`,
       );
     }
   }
-  const begun = running.filter(({ hello }) => hello.ok && hello.role !== 'uninitialised');
-  const holder = begun.find(({ status }) => !status.ok || hasDataIn(status));
+  const initialised = reachable.filter(({ hello }) => hello.ok && hello.role !== 'uninitialised');
+  const nodeWithData = initialised.find(({ status }) => !status.ok || hasClientData(status));
   // Empty nodes must not outvote the last copy. If most nodes have begun, one more empty node is no danger.
-  if (holder !== undefined && begun.length * 2 <= nodes.length) {
-    const words = `${holder.node.id} at ${holder.node.address} has data of this cluster, and most other nodes have none`;
-    refuse('ALREADY_INITIALISED', `${words}: to go on with that data, see raftline recover --help`);
+  if (nodeWithData !== undefined && initialised.length * 2 <= nodes.length) {
+    const message = `${nodeWithData.node.id} at ${nodeWithData.node.address} has data of this cluster, and most other nodes have none`;
+    rejectRequest('ALREADY_INITIALISED', `${message}: to go on with that data, see raftline recover --help`);
   }
-  const lost = running.find(({ status }) => status.ok && status.lost === true);
-  if (lost !== undefined && (!force || begun.length > 0)) refuseLost(lost.node.id);
-  const list = Object.fromEntries(nodes.map(({ id, address }) => [id, address]));
-  const init = { op: 'init', nodes: list, forward: false, ...(force && { force }) };
-  const reported = running.flatMap(({ node, status }) =>
+  const nodeWithLostData = reachable.find(({ status }) => status.ok && status.lost === true);
+  if (nodeWithLostData !== undefined && (!force || initialised.length > 0))
+    rejectLostNode(nodeWithLostData.node.id);
+  const addressById = Object.fromEntries(nodes.map(({ id, address }) => [id, address]));
+  const initRequest = { op: 'init', nodes: addressById, forward: false, ...(force && { force }) };
+  const reported = reachable.flatMap(({ node, status }) =>
     status.ok && typeof status.instance === 'string' ? [[node.id, status.instance] as const] : [],
   );
   const instances = { ...Object.fromEntries(reported), ...known };
   const send = async (node: NodeAddress): Promise<Outcome> => {
-    const reply = await ask(node, { ...init, instances });
+    const reply = await query(node, { ...initRequest, instances });
     // Version 0.3.0 and earlier do not know the field, and learn the ids from the first handshakes.
-    return !reply.ok && reply.error.code === 'BAD_REQUEST' ? ask(node, init) : reply;
+    return !reply.ok && reply.error.code === 'BAD_REQUEST' ? query(node, initRequest) : reply;
   };
   // In parallel, since distant nodes would take too long one after the other.
   const replies = await Promise.all(
-    running.map(async ({ node }) => ({ node, reply: await send(node).catch(outcomeOf) })),
+    reachable.map(async ({ node }) => ({ node, reply: await send(node).catch(outcomeOfError) })),
   );
-  const ready = replies.flatMap(({ node, reply }) => (reply.ok ? [node.id] : []));
+  const succeeded = replies.flatMap(({ node, reply }) => (reply.ok ? [node.id] : []));
   for (const { node, reply } of replies)
-    if (!reply.ok && reply.error.code === 'ALREADY_INITIALISED') taken(node, reply.error, ready);
+    if (!reply.ok && reply.error.code === 'ALREADY_INITIALISED')
+      throwAlreadyInitialised(node, reply.error, succeeded);
   for (const { reply } of replies)
     if (!reply.ok && reply.error.code === 'CLUSTER_MISMATCH') throw new RaftlineError(reply.error);
-  for (const { reply } of replies) if (!reply.ok) unknown(reply.error);
+  for (const { reply } of replies) if (!reply.ok) throwOutcomeUnknown(reply.error);
   return instances;
 }
 
 /** Refuses a node that has lost its data: another node may still have a copy. */
-export function refuseLost(id: string): never {
-  const words = `if no node has a copy any more, begin a new cluster with raftline init --force`;
-  refuse('CLUSTER_MISMATCH', `${lostData(id)}; ${words}`);
+export function rejectLostNode(id: string): never {
+  const message = `if no node has a copy any more, begin a new cluster with raftline init --force`;
+  rejectRequest('CLUSTER_MISMATCH', `${lostDataMessage(id)}; ${message}`);
 }
 
 /** A node joined another cluster after the first question, by another `init`. Repeating this one does not help. */
-function taken({ id, address }: NodeAddress, { message }: Failure, begun: readonly string[]): never {
-  const left =
-    begun.length === 0
+function throwAlreadyInitialised(
+  { id, address }: NodeAddress,
+  { message }: Failure,
+  initialised: readonly string[],
+): never {
+  const consequence =
+    initialised.length === 0
       ? 'nothing was changed'
-      : `${begun.join(', ')} began with this list, and can join another cluster only with another data directory`;
-  const words = `${id} at ${address} has meanwhile begun with another list (${message}); ${left}`;
-  throw new RaftlineError(failure('ALREADY_INITIALISED', words, { definite: begun.length === 0, begun }));
+      : `${initialised.join(', ')} began with this list, and can join another cluster only with another data directory`;
+  const errorMessage = `${id} at ${address} has meanwhile begun with another list (${message}); ${consequence}`;
+  throw new RaftlineError(
+    failure('ALREADY_INITIALISED', errorMessage, { definite: initialised.length === 0, begun: initialised }),
+  );
 }
 
 /** Only some nodes may have begun. The same `init` can be repeated. */
-function unknown({ message }: Failure): never {
-  const words = `${message}; some nodes may have begun already: send the same init again`;
-  throw new RaftlineError(failure('NODE_UNREACHABLE', words, { definite: false }));
+function throwOutcomeUnknown({ message }: Failure): never {
+  const errorMessage = `${message}; some nodes may have begun already: send the same init again`;
+  throw new RaftlineError(failure('NODE_UNREACHABLE', errorMessage, { definite: false }));
 }
 
 /**
@@ -153,8 +168,12 @@ function unknown({ message }: Failure): never {
  * entry, so it counts as committed. After a crash, the disk may hold a later vote but not this entry. That vote is
  * kept.
  */
-export function writeFirstEntry(storage: Storage, found: Vote, nodes: readonly NodeAddress[]): Recovered {
-  const vote = found.term > 0 ? found : { term: 1, votedFor: null };
+export function writeFirstEntry(
+  storage: Storage,
+  storedVote: Vote,
+  nodes: readonly NodeAddress[],
+): RecoveredState {
+  const vote = storedVote.term > 0 ? storedVote : { term: 1, votedFor: null };
   const entry = { index: 1, term: 1, command: initialConfiguration(nodes), size: 64 * nodes.length };
   storage.write({ mark: 0, vote, entries: [entry], commit: 1 });
   return { vote, base: { index: 0, term: 0 }, entries: [entry], commit: 1 };

@@ -1,17 +1,17 @@
 import { isIP } from 'node:net';
+import type { LineServer } from '../api/lines/server.ts';
+import type { NodeStatus } from '../api/lines/status.ts';
 import { diskFullNotice } from '../disk/disk-errors.ts';
-import { LEVEL, newSince } from '../state/command-levels.ts';
 import type { NodeMessage } from '../peers/codec.ts';
-import { removalOf } from '../peers/handshake.ts';
+import { removedNodeMessage } from '../peers/handshake.ts';
 import type { Peers } from '../peers/peers.ts';
 import { roleOf } from '../replica/leadership.ts';
 import type { Replica } from '../replica/replica.ts';
-import type { LineServer } from '../api/lines/server.ts';
-import type { NodeStatus } from '../api/lines/status.ts';
-import { isAnyHost, type NodeAddress, parseAddress } from '../wire/address.ts';
+import { featuresAboveLevel, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
+import { isWildcardHost, type NodeAddress, parseAddress } from '../wire/address.ts';
 import { EMPTY_LOG } from '../wire/status.ts';
-import { entryOf } from '../wire/text.ts';
-import type { Newcomer } from './newcomer.ts';
+import { getOwn } from '../wire/text.ts';
+import type { Bootstrap } from './bootstrap.ts';
 
 /** The parts of a node that exist once it belongs to a cluster. */
 export interface JoinedCluster {
@@ -21,7 +21,7 @@ export interface JoinedCluster {
 }
 
 /** What a node knows about itself without a cluster. */
-export interface Self extends NodeAddress {
+export interface LocalNode extends NodeAddress {
   readonly stage: number;
   /** Its data-directory id. */
   readonly instance: string;
@@ -30,9 +30,9 @@ export interface Self extends NodeAddress {
 }
 
 /** The fields of `status` while a node belongs to no cluster, in the order of the reply. */
-export function newcomerStatus(
-  { id, address, instance, stage }: Self,
-  newcomer: Newcomer | undefined,
+export function bootstrapStatus(
+  { id, address, instance, stage }: LocalNode,
+  bootstrap: Bootstrap | undefined,
 ): NodeStatus {
   return {
     rev: 0,
@@ -41,26 +41,26 @@ export function newcomerStatus(
     cluster: null,
     instance,
     origin: undefined,
-    level: LEVEL,
+    level: MAX_FEATURE_LEVEL,
     hold: undefined,
     stage,
     role: 'uninitialised',
     removed: undefined,
-    lost: newcomer?.isLost === true ? true : undefined,
-    notice: newcomer?.notice,
+    lost: bootstrap?.isLost === true ? true : undefined,
+    notice: bootstrap?.notice,
     stalled: undefined,
     leader: null,
     ...EMPTY_LOG,
     keys: 0,
     bytes: 0,
     watches: 0,
-    members: newcomer?.members ?? [],
+    members: bootstrap?.members ?? [],
   };
 }
 
 /** The fields of `status` of a member, in the order of the reply. */
 export function memberStatus(
-  self: Self,
+  self: LocalNode,
   { cluster, replica, peers }: JoinedCluster,
   isDiskFull: boolean,
   server: LineServer,
@@ -75,25 +75,27 @@ export function memberStatus(
     instance,
     origin: committedConfiguration.origin,
     level: replica.store.level,
-    hold: replica.hold && { since: replica.hold.since, refused: newSince(replica.store.level) },
+    hold: replica.hold && { since: replica.hold.since, refused: featuresAboveLevel(replica.store.level) },
     stage,
     role: roleOf(replica.core),
     removed: isRemoved ? true : undefined,
     lost: undefined,
     notice: isRemoved
-      ? removalOf(id)
-      : noticeOf(
+      ? removedNodeMessage(id)
+      : joinNotices(
           peers.notice,
           replica.notice,
-          leader === null && movedFrom(self, replica),
-          replica.store.access.isOn && !server.security.provesNodes && unprovenNodes(id),
+          leader === null && addressMismatchNotice(self, replica),
+          replica.store.access.isOn && !server.security.authenticatesPeers && unauthenticatedPeersNotice(id),
           isDiskFull && diskFullNotice(id),
-          replica.isFallingBehind ? usedUpMemoryOf(id) : replica.fullOf && fullMemoryOf(id, replica.fullOf),
+          replica.isFallingBehind
+            ? memoryExhaustedNotice(id)
+            : replica.fullMemoryCause && memoryFullNotice(id, replica.fullMemoryCause),
           ...replica.health.notices,
         ),
     ...replica.status,
     members: replica.members.map(member => {
-      const etcd = member.id === id ? self.etcd : peers.etcdOf(member.id);
+      const etcd = member.id === id ? self.etcd : peers.etcdUrlOf(member.id);
       const stuck = replica.health.isStuck(member.id);
       return { ...member, ...(stuck && { stuck }), ...(etcd !== undefined && { etcd }) };
     }),
@@ -104,36 +106,41 @@ export function memberStatus(
  * The warning that the cluster knows this node at another address; undefined if it does not. With address
  * translation, the other address may be correct.
  */
-export function movedFrom({ id, address }: NodeAddress, { core }: Replica): string | undefined {
-  const known = entryOf(core.state.configuration.nodes, id);
-  if (known === undefined || !isElsewhere(known, address)) return undefined;
-  const remedy = `if it has moved, run raftline add-learner --node ${id}=${address}`;
-  return `${id} listens on ${address}, but its cluster knows it at ${known}: ${remedy}`;
+export function addressMismatchNotice({ id, address }: NodeAddress, { core }: Replica): string | undefined {
+  const advertised = getOwn(core.state.configuration.nodes, id);
+  if (advertised === undefined || !isDifferentAddress(advertised, address)) return undefined;
+  const hint = `if it has moved, run raftline add-learner --node ${id}=${address}`;
+  return `${id} listens on ${address}, but its cluster knows it at ${advertised}: ${hint}`;
 }
 
 /** Whether two addresses certainly differ. A host name, or 0.0.0.0, may stand for any address. */
-function isElsewhere(known: string, listening: string): boolean {
-  const [there, here] = [parseAddress(known), parseAddress(listening)];
-  if (there.port !== here.port) return true;
-  return !isAnyHost(here.host) && isIP(there.host) !== 0 && isIP(here.host) !== 0 && there.host !== here.host;
+function isDifferentAddress(advertised: string, listening: string): boolean {
+  const [advertisedAddress, listenAddress] = [parseAddress(advertised), parseAddress(listening)];
+  if (advertisedAddress.port !== listenAddress.port) return true;
+  return (
+    !isWildcardHost(listenAddress.host) &&
+    isIP(advertisedAddress.host) !== 0 &&
+    isIP(listenAddress.host) !== 0 &&
+    advertisedAddress.host !== listenAddress.host
+  );
 }
 
 /** The warning that access control does not protect a cluster whose nodes need no proof. */
-function unprovenNodes(node: string): string {
-  const words = `access control is on, but anyone who can reach ${node} can pretend to be a node, and has all rights`;
-  return `${words}: start every node with the same --secret-file or with certificates, and without --insecure`;
+function unauthenticatedPeersNotice(node: string): string {
+  const message = `access control is on, but anyone who can reach ${node} can pretend to be a node, and has all rights`;
+  return `${message}: start every node with the same --secret-file or with certificates, and without --insecure`;
 }
 
 /** Joins the notices for the operator; undefined if there are none. A notice itself has no semicolon. */
-export function noticeOf(...notices: readonly (string | false | undefined)[]): string | undefined {
+export function joinNotices(...notices: readonly (string | false | undefined)[]): string | undefined {
   return notices.filter(Boolean).join('; ') || undefined;
 }
 
-function usedUpMemoryOf(node: string): string {
-  const words = `the memory of ${node} is used up, so it applies no more changes, and falls behind the other nodes`;
-  return `${words}: start it with more (NODE_OPTIONS=--max-old-space-size=MEGABYTES)`;
+function memoryExhaustedNotice(node: string): string {
+  const message = `the memory of ${node} is used up, so it applies no more changes, and falls behind the other nodes`;
+  return `${message}: start it with more (NODE_OPTIONS=--max-old-space-size=MEGABYTES)`;
 }
 
-function fullMemoryOf(node: string, filling: string): string {
-  return `${node} accepts only changes that remove keys, since its memory or that of other nodes is full, and ${filling}`;
+function memoryFullNotice(node: string, cause: string): string {
+  return `${node} accepts only changes that remove keys, since its memory or that of other nodes is full, and ${cause}`;
 }

@@ -1,8 +1,8 @@
-import type { HistoryBounds } from '../state/history.ts';
+import type { ServerOptions } from '../api/lines/server.ts';
 import type { Timing } from '../raft/core.ts';
 import type { CompactionLimits } from '../replica/compaction.ts';
 import type { NodeView } from '../replica/view.ts';
-import type { ServerOptions } from '../api/lines/server.ts';
+import type { HistoryBounds } from '../state/history.ts';
 import type { Address, NodeAddress } from '../wire/address.ts';
 
 /** The transports between nodes. Clients can always use lines. */
@@ -46,7 +46,7 @@ export interface NodeOptions extends ServerOptions {
 }
 
 /** The addresses of a running node. */
-export interface Opened {
+export interface ListenAddresses {
   readonly address: string;
   /** The separate address for gRPC clients, if there is one. */
   readonly grpcAddress?: string;
@@ -64,7 +64,7 @@ export interface Opened {
 export type MemberState = 'waiting' | 'lost' | 'released' | 'member' | 'removed' | 'fenced';
 
 /** Lets other code in the process watch a node, and slow down its timers. It costs nothing while it is not used. */
-export interface Inside {
+export interface NodeInspector {
   /** The current state of the node; undefined while it has no cluster. */
   view(): NodeView | undefined;
   /** Calls the listener with every message to another node. Without a listener, this stops. */
@@ -74,11 +74,11 @@ export interface Inside {
 }
 
 /** A node that runs in this process. */
-export interface RunningNode extends Opened {
+export interface RunningNode extends ListenAddresses {
   /** From stage 6: calls the listener with the current state, and after each change. */
   onMemberState?(listener: (state: MemberState) => void): void;
   /** From stage 2 on. */
-  readonly inside?: Inside;
+  readonly inside?: NodeInspector;
   /** Finishes the pending requests, and closes all connections and files. Resolves when this is done. */
   close(): Promise<void>;
 }

@@ -1,7 +1,7 @@
 import { isNewerInstance } from '../disk/instance-id.ts';
 import { dialableCaller } from '../peers/handshake.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { AskStatus } from '../replica/membership.ts';
+import type { StatusQuery } from '../replica/membership.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import type { Outcome } from '../wire/reply.ts';
 
@@ -26,7 +26,7 @@ export interface SplitBrainGuardOptions {
   readonly id: string;
   /** The data-directory id of this node. */
   readonly instance: string;
-  readonly ask: AskStatus;
+  readonly ask: StatusQuery;
   readonly clock: Clock;
   /** Undefined while this node serves no cluster. */
   readonly local: () => LocalCluster | undefined;

@@ -1,70 +1,74 @@
-import { clusterOf } from '../disk/data-directory.ts';
+import { LineServer } from '../api/lines/server.ts';
+import { deriveClusterId } from '../disk/data-directory.ts';
 import { type OpenedJournal, openJournal } from '../disk/journal-open.ts';
-import { DEFAULT_HISTORY } from '../state/history.ts';
-import { askNode } from '../peers/ask-node.ts';
+import { boundedByHeap, Heap } from '../net/heap.ts';
+import { NO_SECURITY } from '../net/security.ts';
 import { raftCodec } from '../peers/codec.ts';
+import { queryNode } from '../peers/query-node.ts';
 import { PacedClock, systemClock } from '../ports/clock.ts';
 import { DEFAULT_TIMING, type Timing } from '../raft/core.ts';
 import type { Vote } from '../raft/log.ts';
-import { MOST_BYTES, NO_COMPACTION } from '../replica/compaction.ts';
-import type { AskStatus } from '../replica/membership.ts';
+import { MAX_SNAPSHOT_INTERVAL_BYTES, NO_COMPACTION } from '../replica/compaction.ts';
+import type { StatusQuery } from '../replica/membership.ts';
 import type { RaftStage } from '../replica/replica.ts';
 import { viewOf } from '../replica/view.ts';
-import { boundedByHeap, Heap } from '../net/heap.ts';
-import { OPEN } from '../net/security.ts';
-import { LineServer } from '../api/lines/server.ts';
+import { DEFAULT_HISTORY } from '../state/history.ts';
 import { formatAddress } from '../wire/address.ts';
-import { refuse } from '../wire/errors.ts';
+import { rejectRequest } from '../wire/errors.ts';
 import { OPS } from '../wire/ops.ts';
-import { outcomeOf } from '../wire/reply.ts';
-import type { Inside, NodeOptions, RunningNode } from './options.ts';
+import { outcomeOfError } from '../wire/reply.ts';
+import type { NodeInspector, NodeOptions, RunningNode } from './options.ts';
 import { RaftNode } from './raft-node.ts';
-import { dialOf, listen } from './transports.ts';
+import { createDialer, listen } from './transports.ts';
 import { resetUser } from './user-reset.ts';
 
 /** Milliseconds that a shutdown waits for pending changes and reads. */
-const SHUTDOWN_TIMEOUT = 1_500;
+const SHUTDOWN_TIMEOUT_MS = 1_500;
 
 /** How long a shutdown waits for another leader: in milliseconds, and in election timeouts. The longer time counts. */
-const TRANSFER_TIMEOUT = 1_500;
-const ELECTIONS = 3;
+const MIN_TRANSFER_WAIT_MS = 1_500;
+const TRANSFER_WAIT_ELECTION_TIMEOUTS = 3;
 
 const FIRST_STAGE_WITH_ELECTIONS = OPS['transfer-leader'].stage;
 
 /** Asks a node for its status over a separate connection. */
-function askStatus({ security, peerProxy: proxy }: NodeOptions): AskStatus {
+function createStatusQuery({ security, peerProxy: proxy }: NodeOptions): StatusQuery {
   return (node, timeout, done) => {
-    askNode(node, { op: 'status' }, timeout, { security, proxy }).then(done, error => done(outcomeOf(error)));
+    queryNode(node, { op: 'status' }, timeout, { security, proxy }).then(done, error =>
+      done(outcomeOfError(error)),
+    );
   };
 }
 
 /** A stage without elections must not continue a log of another leader, or a log with elections. */
-function refuseOtherLeaders(data: string, { number, leader }: RaftStage, { term, votedFor }: Vote): void {
+function assertSameFixedLeader(data: string, { number, leader }: RaftStage, { term, votedFor }: Vote): void {
   if (leader === undefined) return;
-  const remedy = `run stage ${FIRST_STAGE_WITH_ELECTIONS} or later on it`;
+  const hint = `run stage ${FIRST_STAGE_WITH_ELECTIONS} or later on it`;
   if (term > 1) {
-    const words = `${data} has held elections (it is in term ${term}), but stage ${number} has none`;
-    refuse('BAD_REQUEST', `${words}: ${remedy}`);
+    const message = `${data} has held elections (it is in term ${term}), but stage ${number} has none`;
+    rejectRequest('BAD_REQUEST', `${message}: ${hint}`);
   }
   if (votedFor !== null && votedFor !== leader) {
-    const words = `${data} has ${votedFor} as its only leader, not ${leader}`;
-    refuse('BAD_REQUEST', `${words}: give --nodes with ${votedFor} first, or ${remedy}`);
+    const message = `${data} has ${votedFor} as its only leader, not ${leader}`;
+    rejectRequest('BAD_REQUEST', `${message}: give --nodes with ${votedFor} first, or ${hint}`);
   }
 }
 
 /** The timing and the limits. Their defaults depend on the stage and on the size of the heap. */
-function boundsOf({ timing, limits, history }: NodeOptions, { number }: RaftStage) {
+function resolveLimits({ timing, limits, history }: NodeOptions, { number }: RaftStage) {
   // When a node starts, it reads all entries after the last snapshot into memory.
-  const most = boundedByHeap(MOST_BYTES);
+  const maxBytes = boundedByHeap(MAX_SNAPSHOT_INTERVAL_BYTES);
   return {
     timing,
     limits:
-      number < OPS.snapshot.stage ? NO_COMPACTION : { ...(most < MOST_BYTES && { bytes: most }), ...limits },
+      number < OPS.snapshot.stage
+        ? NO_COMPACTION
+        : { ...(maxBytes < MAX_SNAPSHOT_INTERVAL_BYTES && { bytes: maxBytes }), ...limits },
     history: history ?? { ...DEFAULT_HISTORY, characters: boundedByHeap(DEFAULT_HISTORY.characters) },
   };
 }
 
-function insideOf(node: RaftNode, clock: PacedClock): Inside {
+function createInspector(node: RaftNode, clock: PacedClock): NodeInspector {
   return {
     view: () => {
       const replica = node.replica;
@@ -78,7 +82,7 @@ function insideOf(node: RaftNode, clock: PacedClock): Inside {
 }
 
 /** Opens the sockets of a node, and starts it. */
-async function run(
+async function runNode(
   node: RaftNode,
   server: LineServer,
   journal: OpenedJournal,
@@ -90,29 +94,29 @@ async function run(
     await server.close();
     node.stop();
   };
-  const opened = await listen(server, options);
+  const addresses = await listen(server, options);
   const { meter } = server;
-  if (meter !== undefined) journal.storage.onSynced = milliseconds => meter.synced(milliseconds);
+  if (meter !== undefined) journal.storage.onSynced = elapsedMs => meter.recordSync(elapsedMs);
   try {
-    node.start(opened, options.nodes);
+    node.start(addresses, options.nodes);
     await node.waitForBootstrap();
   } catch (error) {
     // Otherwise the server would go on answering requests.
     await disconnect();
     throw error;
   }
-  const giveUpReset = resetUser(node, options.id, options.data ?? '');
+  const cancelUserReset = resetUser(node, options.id, options.data ?? '');
   return {
-    ...opened,
+    ...addresses,
     onMemberState: listener => node.onMemberState(listener),
     close: async () => {
-      giveUpReset();
+      cancelUserReset();
       await resign(node, options.timing);
-      await settle(node);
+      await drainForwardedRequests(node);
       // The replica runs on while requests are pending, and answers those that it cannot finish in time.
-      const late = setTimeout(() => node.replica?.giveUp(), SHUTDOWN_TIMEOUT);
+      const abortTimer = setTimeout(() => node.replica?.abortPendingRequests(), SHUTDOWN_TIMEOUT_MS);
       await disconnect();
-      clearTimeout(late);
+      clearTimeout(abortTimer);
       await journal.storage.close();
     },
   };
@@ -123,8 +127,10 @@ async function resign(node: RaftNode, { tick, electionTicks }: Timing = DEFAULT_
   const replica = node.replica;
   if (replica?.resign() !== true) return;
   const { state } = replica.core;
-  const end = performance.now() + Math.max(TRANSFER_TIMEOUT, ELECTIONS * electionTicks * tick);
-  while (performance.now() < end) {
+  const deadline =
+    performance.now() +
+    Math.max(MIN_TRANSFER_WAIT_MS, TRANSFER_WAIT_ELECTION_TIMEOUTS * electionTicks * tick);
+  while (performance.now() < deadline) {
     if (state.role !== 'leader' && state.leader !== null) return;
     // If the successor has not taken over within an election timeout, another node may be faster.
     if (state.role === 'leader' && state.transfer === undefined && !replica.resign()) return;
@@ -136,10 +142,10 @@ async function resign(node: RaftNode, { tick, electionTicks }: Timing = DEFAULT_
  * Waits until the requests of other nodes are answered. If the connections were closed first, the answers would be
  * lost.
  */
-async function settle(node: RaftNode): Promise<void> {
-  const end = performance.now() + SHUTDOWN_TIMEOUT;
-  for (let hasPendingAnswers = true; hasPendingAnswers && performance.now() < end; ) {
-    hasPendingAnswers = node.replica?.hasPendingAnswers === true;
+async function drainForwardedRequests(node: RaftNode): Promise<void> {
+  const deadline = performance.now() + SHUTDOWN_TIMEOUT_MS;
+  for (let hasPendingReplies = true; hasPendingReplies && performance.now() < deadline; ) {
+    hasPendingReplies = node.replica?.hasPendingReplies === true;
     // Waits once more after the last answer, since that may not have been sent yet.
     await new Promise(resolve => setTimeout(resolve, 10));
   }
@@ -149,12 +155,12 @@ async function settle(node: RaftNode): Promise<void> {
 export async function startRaftNode(options: NodeOptions, stage: RaftStage): Promise<RunningNode> {
   const { id, nodes, data } = options;
   if (data === undefined)
-    refuse('BAD_REQUEST', `stage ${stage.number} keeps a log: name its folder with --data DIR`);
+    rejectRequest('BAD_REQUEST', `stage ${stage.number} keeps a log: name its folder with --data DIR`);
   if (nodes !== undefined && !nodes.some(node => node.id === id)) {
-    refuse('BAD_REQUEST', `${id} is not in --nodes ${nodes.map(node => node.id).join(', ')}`);
+    rejectRequest('BAD_REQUEST', `${id} is not in --nodes ${nodes.map(node => node.id).join(', ')}`);
   }
-  const bounds = boundsOf(options, stage);
-  const identity = { node: id, ...(nodes === undefined ? {} : { cluster: clusterOf(nodes) }) };
+  const bounds = resolveLimits(options, stage);
+  const identity = { node: id, ...(nodes === undefined ? {} : { cluster: deriveClusterId(nodes) }) };
   const journal = await openJournal(data, identity, {
     maxHistoryCharacters: bounds.history.characters,
     maxDecodedBytes: boundedByHeap(Number.POSITIVE_INFINITY),
@@ -162,14 +168,14 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
   try {
     const { snapshot, vote } = journal.recovered;
     if (snapshot !== undefined && stage.number < OPS.snapshot.stage) {
-      const words = `${data} begins with a snapshot, which stage ${stage.number} cannot read`;
-      refuse('BAD_REQUEST', `${words}: run stage ${OPS.snapshot.stage} or later on it`);
+      const message = `${data} begins with a snapshot, which stage ${stage.number} cannot read`;
+      rejectRequest('BAD_REQUEST', `${message}: run stage ${OPS.snapshot.stage} or later on it`);
     }
-    refuseOtherLeaders(data, stage, vote);
-    const dial = await dialOf(options);
+    assertSameFixedLeader(data, stage, vote);
+    const dial = await createDialer(options);
     const clock = new PacedClock(systemClock);
-    const { security = OPEN, peerProxy } = options;
-    const ports = { dial, codec: raftCodec, ask: askStatus(options), clock, random: Math.random };
+    const { security = NO_SECURITY, peerProxy } = options;
+    const ports = { dial, codec: raftCodec, ask: createStatusQuery(options), clock, random: Math.random };
     const address = formatAddress(options.listen);
     const node = new RaftNode(
       {
@@ -189,8 +195,8 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
     );
     const server: LineServer = new LineServer(node.requests, options);
     server.peers = node;
-    const running = await run(node, server, journal, options);
-    return { ...running, inside: insideOf(node, clock) };
+    const running = await runNode(node, server, journal, options);
+    return { ...running, inside: createInspector(node, clock) };
   } catch (error) {
     await journal.storage.close();
     throw error;

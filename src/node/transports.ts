@@ -1,12 +1,16 @@
+import type { LineServer } from '../api/lines/server.ts';
+import { NO_SECURITY } from '../net/security.ts';
 import { dialLines } from '../peers/outgoing-lines.ts';
 import type { Dial } from '../peers/peers.ts';
-import { OPEN } from '../net/security.ts';
-import type { LineServer } from '../api/lines/server.ts';
 import { formatAddress } from '../wire/address.ts';
-import type { NodeOptions, Opened } from './options.ts';
+import type { ListenAddresses, NodeOptions } from './options.ts';
 
 /** The function that dials other nodes. gRPC is loaded only when it is used, since that takes long. */
-export async function dialOf({ transport, peerProxy, security = OPEN }: NodeOptions): Promise<Dial> {
+export async function createDialer({
+  transport,
+  peerProxy,
+  security = NO_SECURITY,
+}: NodeOptions): Promise<Dial> {
   if (transport !== 'grpc') return dialLines(peerProxy, security);
   const { dialGrpc } = await import('../api/grpc/outgoing-call.ts');
   return dialGrpc(peerProxy, security);
@@ -16,7 +20,7 @@ export async function dialOf({ transport, peerProxy, security = OPEN }: NodeOpti
  * Opens the server for lines, and the others that the options ask for. gRPC is at the same address if nodes use it, and at
  * a separate address for clients.
  */
-export async function listen(server: LineServer, options: NodeOptions): Promise<Opened> {
+export async function listen(server: LineServer, options: NodeOptions): Promise<ListenAddresses> {
   try {
     const grpcAddress = await openGrpc(server, options);
     const httpAddress = await openHttp(server, options);
@@ -30,7 +34,7 @@ export async function listen(server: LineServer, options: NodeOptions): Promise<
       ...(etcdAddress && { etcdAddress }),
     };
   } catch (error) {
-    for (const gate of server.gates) gate.shutDown();
+    for (const listener of server.listeners) listener.shutDown();
     throw error;
   }
 }
@@ -41,11 +45,11 @@ async function openGrpc(
 ): Promise<string | undefined> {
   if (transport !== 'grpc' && grpcListen === undefined) return undefined;
   const { GrpcListener, GrpcServer } = await import('../api/grpc/server.ts');
-  if (transport === 'grpc') server.gates.push(new GrpcServer(server, true));
+  if (transport === 'grpc') server.listeners.push(new GrpcServer(server, true));
   if (grpcListen === undefined) return undefined;
   const listener = new GrpcListener(server);
   const port = await listener.listen(grpcListen);
-  server.gates.push(listener);
+  server.listeners.push(listener);
   return formatAddress({ host: grpcListen.host, port });
 }
 
@@ -54,7 +58,7 @@ async function openHttp(server: LineServer, { id, http, data }: NodeOptions): Pr
   const { HttpListener } = await import('../api/http/server.ts');
   const listener = new HttpListener(server, id, data);
   const port = await listener.listen(http);
-  server.gates.push(listener);
+  server.listeners.push(listener);
   return formatAddress({ host: http.host, port });
 }
 
@@ -63,6 +67,6 @@ async function openEtcd(server: LineServer, { id, etcd }: NodeOptions): Promise<
   const { EtcdListener } = await import('../api/etcd/server.ts');
   const listener = new EtcdListener(server, id);
   const port = await listener.listen(etcd);
-  server.gates.push(listener);
+  server.listeners.push(listener);
   return formatAddress({ host: etcd.host, port });
 }

@@ -1,18 +1,24 @@
-import { entryBytes, entryLine, hasLong, parseEntry, recordsOf } from '../disk/record.ts';
+import {
+  encodeEntries,
+  encodeEntryBytes,
+  encodeEntryLine,
+  hasLongEntry,
+  parseEntry,
+} from '../disk/record.ts';
 import type { Codec, Frame } from '../ports/transport.ts';
 import type { Entry } from '../raft/log.ts';
-import type { Append, Install, Message } from '../raft/messages.ts';
+import type { AppendEntries, InstallSnapshot, Message } from '../raft/messages.ts';
 import { type ForwardMessage, isForwardMessage } from './forwarding.ts';
 
 /** The messages between nodes, from stage 4 on. */
 export type NodeMessage = Message | ForwardMessage;
 
 /** The fields that each message must have. */
-export const SHAPES: {
+export const MESSAGE_FIELDS: {
   readonly [Type in Message['type']]: {
     readonly numbers: string[];
     readonly flags?: string[];
-    readonly texts?: string[];
+    readonly strings?: string[];
     /** Fields that may be missing, with their types. Earlier versions leave them out. */
     readonly optional?: Readonly<Record<string, 'number' | 'string' | 'boolean'>>;
   };
@@ -33,7 +39,7 @@ export const SHAPES: {
   'request-vote': { numbers: ['term', 'lastIndex', 'lastTerm'], flags: ['pre', 'transfer'] },
   vote: { numbers: ['term'], flags: ['pre', 'granted'] },
   'timeout-now': { numbers: ['term'] },
-  install: { numbers: ['term', 'lastIndex', 'lastTerm', 'offset', 'bytes'], texts: ['hash'] },
+  install: { numbers: ['term', 'lastIndex', 'lastTerm', 'offset', 'bytes'], strings: ['hash'] },
   installed: { numbers: ['term', 'lastIndex', 'lastTerm', 'offset'] },
 };
 
@@ -51,23 +57,24 @@ export const raftCodec: Codec<NodeMessage> = {
     const { entries, ...header } = message;
     // Without entries, it mostly tells the commit index.
     if (entries.length === 0) return { header, lines: [], brings: 'news' };
-    if (hasLong(entries)) return new LongFrame(header, entries);
-    return { header, ...recordsOf(entries), size: bytesOf(entries), brings: 'entries' };
+    if (hasLongEntry(entries)) return new LazyAppendFrame(header, entries);
+    return { header, ...encodeEntries(entries), size: totalBytes(entries), brings: 'entries' };
   },
 
   decode(header, lines, bytes = []) {
     const { type } = header;
-    if (typeof type !== 'string' || !Object.hasOwn(SHAPES, type)) {
+    if (typeof type !== 'string' || !Object.hasOwn(MESSAGE_FIELDS, type)) {
       if (isForwardMessage(header)) return header;
       throw new Error('there is no such message');
     }
-    const { numbers, flags = [], texts = [], optional } = SHAPES[type as Message['type']];
+    const { numbers, flags = [], strings = [], optional } = MESSAGE_FIELDS[type as Message['type']];
     for (const name of numbers) {
       const number = header[name];
       if (!Number.isSafeInteger(number) || (number as number) < 0) throw new Error(`${type} lacks ${name}`);
     }
     for (const name of flags) if (typeof header[name] !== 'boolean') throw new Error(`${type} lacks ${name}`);
-    for (const name of texts) if (typeof header[name] !== 'string') throw new Error(`${type} lacks ${name}`);
+    for (const name of strings)
+      if (typeof header[name] !== 'string') throw new Error(`${type} lacks ${name}`);
     for (const name in optional) {
       const content = header[name];
       if (content !== undefined && typeof content !== optional[name])
@@ -75,18 +82,18 @@ export const raftCodec: Codec<NodeMessage> = {
     }
     // Unknown fields of the header are dropped.
     if (type === 'install') {
-      const { term, lastIndex, lastTerm, offset, bytes, hash } = header as unknown as Install;
+      const { term, lastIndex, lastTerm, offset, bytes, hash } = header as unknown as InstallSnapshot;
       return { type, term, lastIndex, lastTerm, offset, bytes, hash, piece: lines };
     }
     if (type !== 'append') return header as unknown as NodeMessage;
-    const { term, prevIndex, prevTerm, commit } = header as unknown as Append;
-    const entries = lines.map((line, at) => validEntry(line, bytes[at], prevIndex + 1 + at));
+    const { term, prevIndex, prevTerm, commit } = header as unknown as AppendEntries;
+    const entries = lines.map((line, offset) => parseEntryAt(line, bytes[offset], prevIndex + 1 + offset));
     return { type, term, prevIndex, prevTerm, commit, entries };
   },
 };
 
 /** An append with long entries, which are encoded only in the form that the transport reads. */
-class LongFrame implements Frame {
+class LazyAppendFrame implements Frame {
   readonly brings = 'entries';
   readonly header: Frame['header'];
   readonly #entries: readonly Entry[];
@@ -97,23 +104,23 @@ class LongFrame implements Frame {
   }
 
   get lines(): readonly string[] {
-    return this.#entries.map(entryLine);
+    return this.#entries.map(encodeEntryLine);
   }
 
   get bytes(): readonly Uint8Array[] {
-    return this.#entries.map(entryBytes);
+    return this.#entries.map(encodeEntryBytes);
   }
 
   get size(): number {
-    return bytesOf(this.#entries);
+    return totalBytes(this.#entries);
   }
 }
 
-function bytesOf(entries: readonly Entry[]): number {
+function totalBytes(entries: readonly Entry[]): number {
   return entries.reduce((sum, { size }) => sum + size, 0);
 }
 
-function validEntry(line: string, bytes: Buffer | undefined, index: number): Entry {
+function parseEntryAt(line: string, bytes: Buffer | undefined, index: number): Entry {
   const entry = parseEntry(line, bytes);
   if (entry?.index !== index) throw new Error('an entry is damaged or out of place');
   return entry;

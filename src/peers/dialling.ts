@@ -8,12 +8,12 @@ import { parseAddress } from '../wire/address.ts';
  * address is tried. Otherwise an address that accepts connections and never answers would be tried for ever.
  */
 export class AddressRotation {
-  readonly #find: typeof bySystem;
-  #turn = 0;
+  readonly #resolve: typeof bySystem;
+  #index = 0;
   #count = 1;
 
-  constructor(find: typeof bySystem = bySystem) {
-    this.#find = find;
+  constructor(resolve: typeof bySystem = bySystem) {
+    this.#resolve = resolve;
   }
 
   /** How many addresses the last lookup found. */
@@ -23,26 +23,26 @@ export class AddressRotation {
 
   /** The `lookup` option of a socket. */
   readonly lookup: LookupFunction = (name, options, done) => {
-    this.#find(name, { ...options, all: true }, (error, found) => {
-      const one = found?.[this.#turn % found.length];
-      if (error !== null || one === undefined) {
+    this.#resolve(name, { ...options, all: true }, (error, addresses) => {
+      const selected = addresses?.[this.#index % addresses.length];
+      if (error !== null || selected === undefined) {
         done(error ?? Object.assign(new Error(`${name} has no address`), { code: 'ENOTFOUND' }), []);
         return;
       }
-      this.#count = found.length;
-      if (options.all) done(null, [one]);
-      else done(null, one.address, one.family);
+      this.#count = addresses.length;
+      if (options.all) done(null, [selected]);
+      else done(null, selected.address, selected.family);
     });
   };
 
   /** Makes the next attempt use the next address. */
-  next(): void {
-    this.#turn += 1;
+  advance(): void {
+    this.#index += 1;
   }
 }
 
 /** A socket, or a tunnel that is being opened. */
-export interface Connecting {
+export interface PendingConnection {
   destroy(error?: Error): unknown;
 }
 
@@ -53,46 +53,46 @@ interface Route {
 }
 
 /** Opens a connection to another node. Calls `opened` with the socket, or `broken`. */
-export function reach(
+export function connectToNode(
   address: string,
   { lookup, proxy }: Route,
-  opened: (socket: Socket) => void,
-  broken: (error: Error) => void,
-): Connecting {
-  if (proxy !== undefined) return tunnel(proxy, address, opened, broken);
+  onOpen: (socket: Socket) => void,
+  onError: (error: Error) => void,
+): PendingConnection {
+  if (proxy !== undefined) return openTunnel(proxy, address, onOpen, onError);
   const socket = connect({ ...parseAddress(address), lookup, noDelay: true, keepAlive: true });
-  socket.once('connect', () => opened(socket));
-  socket.on('error', broken);
+  socket.once('connect', () => onOpen(socket));
+  socket.on('error', onError);
   return socket;
 }
 
 /** Opens a tunnel through an HTTP proxy (RFC 9110 §9.3.6), with the user name from the URL of the proxy. */
-function tunnel(
+function openTunnel(
   proxy: URL,
   target: string,
-  opened: (socket: Socket) => void,
-  broken: (error: Error) => void,
-): Connecting {
+  onOpen: (socket: Socket) => void,
+  onError: (error: Error) => void,
+): PendingConnection {
   const user = Buffer.from(`${decodeURIComponent(proxy.username)}:`).toString('base64');
   // Loaded only here, since a node without a proxy needs no HTTP client.
   const { request } = process.getBuiltinModule('node:http');
-  const call = request({
+  const connectRequest = request({
     host: proxy.hostname.replace(/^\[(.*)\]$/, '$1'),
     port: proxy.port,
     method: 'CONNECT',
     path: target,
     headers: { 'proxy-authorization': `Basic ${user}` },
   });
-  call.once('connect', (response, socket: Socket) => {
-    socket.on('error', broken);
+  connectRequest.once('connect', (response, socket: Socket) => {
+    socket.on('error', onError);
     if (response.statusCode === 200) {
-      opened(socket);
+      onOpen(socket);
       return;
     }
     socket.destroy();
-    broken(new Error(`the proxy answered ${response.statusCode}`));
+    onError(new Error(`the proxy answered ${response.statusCode}`));
   });
-  call.on('error', broken);
-  call.end();
-  return call;
+  connectRequest.on('error', onError);
+  connectRequest.end();
+  return connectRequest;
 }

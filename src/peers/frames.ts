@@ -1,9 +1,9 @@
 import type { Frame } from '../ports/transport.ts';
 
 /** The most lines that one message may have after its header. */
-const MOST_LINES = 65_536;
+const MAX_FRAME_LINES = 65_536;
 /** The most characters of one message. A leader's batches are far smaller, unless an entry has the maximum length. */
-const MOST_CHARACTERS = 8_388_608;
+const MAX_FRAME_CHARS = 8_388_608;
 
 /** A frame as lines, without the last newline. The first line is the header, which says how many lines follow. */
 export function frameText({ header, lines, text }: Frame): string {
@@ -32,7 +32,7 @@ export interface ReceivedFrame extends Pick<Frame, 'header' | 'lines'> {
 /** Reads frames from lines. */
 export class FrameReader {
   #header: Frame['header'] | undefined;
-  #awaited = 0;
+  #expectedLines = 0;
   #lines: string[] = [];
   #bytes: (Buffer | undefined)[] | undefined;
   #size = 0;
@@ -42,7 +42,7 @@ export class FrameReader {
    * last line, otherwise undefined. Throws if the line is invalid.
    */
   add(line: string, bytes?: Buffer): ReceivedFrame | undefined {
-    if (this.#header === undefined) this.#begin(line);
+    if (this.#header === undefined) this.#readHeader(line);
     else {
       if (bytes !== undefined) {
         this.#bytes ??= [];
@@ -51,8 +51,8 @@ export class FrameReader {
       this.#lines.push(line);
     }
     this.#size += line.length;
-    if (this.#size > MOST_CHARACTERS) throw new Error('too large for one message');
-    if (this.#header === undefined || this.#lines.length < this.#awaited) return undefined;
+    if (this.#size > MAX_FRAME_CHARS) throw new Error('too large for one message');
+    if (this.#header === undefined || this.#lines.length < this.#expectedLines) return undefined;
     const frame = { header: this.#header, lines: this.#lines, ...(this.#bytes && { received: this.#bytes }) };
     this.#header = undefined;
     this.#lines = [];
@@ -61,12 +61,12 @@ export class FrameReader {
     return frame;
   }
 
-  #begin(line: string): void {
+  #readHeader(line: string): void {
     const parsed: unknown = JSON.parse(line);
     if (typeof parsed !== 'object' || parsed === null) throw new Error('a header is an object');
     const { lines = 0, ...fields } = parsed as Readonly<Record<string, unknown>>;
-    this.#awaited = Number(lines);
-    if (!(this.#awaited >= 0 && this.#awaited <= MOST_LINES))
+    this.#expectedLines = Number(lines);
+    if (!(this.#expectedLines >= 0 && this.#expectedLines <= MAX_FRAME_LINES))
       throw new Error('too many lines for one message');
     this.#header = fields;
   }

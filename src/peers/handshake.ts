@@ -1,8 +1,8 @@
-import { type LevelHold, levelHoldIn } from '../state/command-levels.ts';
-import { isCount } from '../raft/log.ts';
+import { isNonNegativeInteger } from '../raft/log.ts';
+import { type LevelHold, parseLevelHold } from '../state/command-levels.ts';
 import { isNodeId, type NodeAddress, parseAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
-import { entryOf, excerpt } from '../wire/text.ts';
+import { excerpt, getOwn } from '../wire/text.ts';
 
 /** The first message on a connection between nodes: who connects to whom, and in which cluster. */
 export interface Handshake {
@@ -40,8 +40,8 @@ export interface MembershipView {
   readonly address: string;
   readonly member: number;
   /** Log indexes of the latest configuration in its log, and of the latest committed one; 0 while there is none. */
-  readonly latest: number;
-  readonly settled: number;
+  readonly latestConfigIndex: number;
+  readonly committedConfigIndex: number;
   readonly isRemoved: boolean;
   /** The nodes that it keeps connections to. */
   readonly contacts: Readonly<Record<string, string>>;
@@ -54,13 +54,13 @@ export interface MembershipView {
   /** The origin of the cluster, once it is committed. */
   readonly origin: string | undefined;
   /** Stores the data-directory id of a node after its first handshake. */
-  readonly remember: (id: string, instance: string) => void;
+  readonly storeInstance: (id: string, instance: string) => void;
   /** Where this node answers the clients of etcd, if it does and others can reach it. */
   readonly etcd?: string | undefined;
   /** Set while an operator holds the level of the cluster. */
   readonly hold: LevelHold | undefined;
   /** Stores the hold that another node knows. */
-  readonly rememberHold: (hold: LevelHold) => void;
+  readonly storeHold: (hold: LevelHold) => void;
 }
 
 /**
@@ -68,11 +68,11 @@ export interface MembershipView {
  * values. `heard`: the data-directory id in the last handshake of the called node.
  */
 export function memberHandshake(
-  fixed: Handshake,
+  base: Handshake,
   membershipView: () => MembershipView,
-  heard: () => string | undefined,
+  lastSeenInstance: () => string | undefined,
 ): Handshake {
-  const { op, protocol, cluster, from, to, level } = fixed;
+  const { op, protocol, cluster, from, to, level } = base;
   return {
     op,
     protocol,
@@ -87,7 +87,7 @@ export function memberHandshake(
       return membershipView().member;
     },
     get expects() {
-      return heard() ?? entryOf(membershipView().instances, to);
+      return lastSeenInstance() ?? getOwn(membershipView().instances, to);
     },
     get instance() {
       return membershipView().instance;
@@ -108,7 +108,7 @@ export function memberHandshake(
 }
 
 /** The node that answers a handshake. */
-export interface Called {
+export interface LocalNode {
   readonly id: string;
   readonly cluster: string;
   readonly membershipView?: MembershipView | undefined;
@@ -120,24 +120,24 @@ export interface Called {
  */
 export function targetMismatch(
   { protocol, cluster, from, to, expects, member, origin }: Readonly<Record<string, unknown>>,
-  here: Called,
+  local: LocalNode,
 ): Failure | undefined {
   if (protocol !== 1)
-    return mismatch(`${here.id} speaks version 1 of the peer protocol, not ${quoted(protocol)}`);
-  if (cluster !== here.cluster)
-    return mismatch(`${here.id} belongs to cluster ${here.cluster}, not ${quoted(cluster)}`);
-  if (to !== here.id) return mismatch(`this is ${here.id}, not ${quoted(to)}`);
-  const known = here.membershipView?.origin;
-  if (origin !== undefined && known !== undefined && origin !== known)
-    return mismatch(otherOrigin(quoted(from)));
-  const instance = here.membershipView?.instance;
-  if (expects !== undefined && expects !== instance) return mismatch(lostData(here.id));
+    return mismatch(`${local.id} speaks version 1 of the peer protocol, not ${quoted(protocol)}`);
+  if (cluster !== local.cluster)
+    return mismatch(`${local.id} belongs to cluster ${local.cluster}, not ${quoted(cluster)}`);
+  if (to !== local.id) return mismatch(`this is ${local.id}, not ${quoted(to)}`);
+  const localOrigin = local.membershipView?.origin;
+  if (origin !== undefined && localOrigin !== undefined && origin !== localOrigin)
+    return mismatch(otherOriginMessage(quoted(from)));
+  const instance = local.membershipView?.instance;
+  if (expects !== undefined && expects !== instance) return mismatch(lostDataMessage(local.id));
   // A member that does not know yet that this node was added may still count the votes of an earlier node with this id.
   // A caller that is no member counts no votes. It must be accepted, since it may be a learner that waits for its log
   // from this node.
-  const own = entryOf(here.membershipView?.instances ?? {}, here.id);
-  if (expects === undefined && member !== 0 && own !== undefined)
-    return mismatch(`${here.id} was added since; the caller does not know it yet`, { retry: true });
+  const recordedInstance = getOwn(local.membershipView?.instances ?? {}, local.id);
+  if (expects === undefined && member !== 0 && recordedInstance !== undefined)
+    return mismatch(`${local.id} was added since; the caller does not know it yet`, { retry: true });
   return undefined;
 }
 
@@ -148,15 +148,16 @@ export function targetMismatch(
  */
 export function directoryMismatch(
   { from, instance, member }: Readonly<Record<string, unknown>>,
-  { membershipView }: Called,
+  { membershipView }: LocalNode,
 ): Failure | undefined {
   if (membershipView === undefined || typeof from !== 'string' || typeof instance !== 'string')
     return undefined;
-  const { instances, latest, remember } = membershipView;
-  const known = entryOf(instances, from);
-  if (known === instance) return undefined;
-  if (known !== undefined && !(Number(member) > latest)) return mismatch(lostData(from));
-  remember(from, instance);
+  const { instances, latestConfigIndex, storeInstance } = membershipView;
+  const knownInstance = getOwn(instances, from);
+  if (knownInstance === instance) return undefined;
+  if (knownInstance !== undefined && !(Number(member) > latestConfigIndex))
+    return mismatch(lostDataMessage(from));
+  storeInstance(from, instance);
   return undefined;
 }
 
@@ -166,19 +167,19 @@ export function directoryMismatch(
  */
 export function membershipMismatch(
   { from, member = 0 }: Readonly<Record<string, unknown>>,
-  { id, membershipView }: Called,
+  { id, membershipView }: LocalNode,
 ): Failure | undefined {
-  const stranger = mismatch(`${id} knows no node ${quoted(from)} in its cluster`);
-  if (membershipView === undefined || !Number.isSafeInteger(member)) return stranger;
-  const { latest, settled, isRemoved, contacts } = membershipView;
-  const since = member as number;
+  const unknownNode = mismatch(`${id} knows no node ${quoted(from)} in its cluster`);
+  if (membershipView === undefined || !Number.isSafeInteger(member)) return unknownNode;
+  const { latestConfigIndex, committedConfigIndex, isRemoved, contacts } = membershipView;
+  const memberSince = member as number;
   if (Object.hasOwn(contacts, String(from))) return undefined;
-  if (latest === 0 || isRemoved || since > latest) return undefined;
-  if (since > 0 && since <= settled) {
-    const words = `${from} was removed from the cluster: stop it; it can come back as a new node, with add-learner`;
-    return mismatch(words, { removed: true });
+  if (latestConfigIndex === 0 || isRemoved || memberSince > latestConfigIndex) return undefined;
+  if (memberSince > 0 && memberSince <= committedConfigIndex) {
+    const message = `${from} was removed from the cluster: stop it; it can come back as a new node, with add-learner`;
+    return mismatch(message, { removed: true });
   }
-  return { ...stranger, retry: true };
+  return { ...unknownNode, retry: true };
 }
 
 /** The id and the address of the caller; undefined unless the handshake has valid ones. */
@@ -195,12 +196,12 @@ export function dialableCaller({
 }
 
 /** The level that the program of the caller knows. */
-export function levelIn({ level = 1 }: Readonly<Record<string, unknown>>): number {
-  return isCount(level) ? level : 1;
+export function featureLevelOf({ level = 1 }: Readonly<Record<string, unknown>>): number {
+  return isNonNegativeInteger(level) ? level : 1;
 }
 
 /** Where the caller answers the clients of etcd. These clients get it, and connect to it. */
-export function etcdIn({ etcd }: Readonly<Record<string, unknown>>): string | undefined {
+export function etcdUrlOf({ etcd }: Readonly<Record<string, unknown>>): string | undefined {
   return typeof etcd === 'string' && /^https?:\/\/[^\s/]{1,300}$/.test(etcd) ? etcd : undefined;
 }
 
@@ -208,48 +209,51 @@ export function etcdIn({ etcd }: Readonly<Record<string, unknown>>): string | un
  * Stores the hold of the level that the caller knows. So a leader knows of it before it knows that all members have a
  * higher level.
  */
-export function learnHold(
+export function storeAnnouncedHold(
   { held: level, since }: Readonly<Record<string, unknown>>,
-  { membershipView }: Called,
+  { membershipView }: LocalNode,
 ): void {
-  const hold = levelHoldIn({ level, since });
-  if (hold !== undefined) membershipView?.rememberHold(hold);
+  const hold = parseLevelHold({ level, since });
+  if (hold !== undefined) membershipView?.storeHold(hold);
 }
 
 /** Why the program of a caller is too old: the log of the cluster may hold entries that it cannot apply. */
-export function outdated(handshake: Readonly<Record<string, unknown>>, level: number): Failure | undefined {
-  const known = levelIn(handshake);
-  if (known >= level) return undefined;
-  const words = `${quoted(handshake.from)} runs an earlier version of raftline than its cluster, which is at level ${level} and not ${known}`;
-  return mismatch(`${words}: start it with the version that the other nodes run`);
+export function featureLevelMismatch(
+  handshake: Readonly<Record<string, unknown>>,
+  level: number,
+): Failure | undefined {
+  const callerLevel = featureLevelOf(handshake);
+  if (callerLevel >= level) return undefined;
+  const message = `${quoted(handshake.from)} runs an earlier version of raftline than its cluster, which is at level ${level} and not ${callerLevel}`;
+  return mismatch(`${message}: start it with the version that the other nodes run`);
 }
 
 /** Why a member with a new data directory must not continue, and the way back. */
-export function lostData(id: string): string {
-  const remedy = `run raftline remove-node ${id} (if no leader is left, see raftline recover --help)`;
-  return `${id} has lost its data, and so its votes: ${remedy}, and it can join again`;
+export function lostDataMessage(id: string): string {
+  const hint = `run raftline remove-node ${id} (if no leader is left, see raftline recover --help)`;
+  return `${id} has lost its data, and so its votes: ${hint}, and it can join again`;
 }
 
-/** Follows `lostData` for a node whose `--nodes` lists only itself, and so names no member to rejoin through. */
+/** Follows `lostDataMessage` for a node whose `--nodes` lists only itself, and so names no member to rejoin through. */
 export function soleFounderHint(id: string): string {
   return `to rejoin after that, restart ${id} with --join ADDRESS in place of --nodes (to abandon the old cluster instead, stop its nodes and run raftline init --force)`;
 }
 
 /** Why a node with the same cluster id does not belong to this cluster. */
-export function otherOrigin(node: string): string {
+export function otherOriginMessage(node: string): string {
   return `${node} has the data of another cluster, which began with the same list of nodes: keep its data directory, and choose one of the two clusters as raftline recover --help says`;
 }
 
 /** The error that a removed node returns to clients. */
-export function removalOf(node: string): string {
+export function removedNodeMessage(node: string): string {
   return `${node} was removed from its cluster, and has no current data: ask another node, and stop this one or add it again with add-learner`;
 }
 
-function mismatch(words: string, details?: Record<string, unknown>): Failure {
-  return failure('CLUSTER_MISMATCH', words, details);
+function mismatch(message: string, details?: Record<string, unknown>): Failure {
+  return failure('CLUSTER_MISMATCH', message, details);
 }
 
 /** Formats a value from a handshake for an error message. The value may be of any type, size and depth. */
-function quoted(said: unknown): string {
-  return typeof said === 'string' ? excerpt(said) : `a ${typeof said}`;
+function quoted(value: unknown): string {
+  return typeof value === 'string' ? excerpt(value) : `a ${typeof value}`;
 }

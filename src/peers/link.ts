@@ -1,22 +1,22 @@
-import { logger, tell } from '../ports/events.ts';
-import type { Frame } from '../ports/transport.ts';
-import { Introduction, type Security } from '../net/security.ts';
+import { HandshakeInitiator, type Security } from '../net/security.ts';
 import type { Tls } from '../net/tls.ts';
+import { emitEvent, logger } from '../ports/events.ts';
+import type { Frame } from '../ports/transport.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { AddressRotation } from './dialling.ts';
 import type { Handshake } from './handshake.ts';
-import { Outbox, type Write } from './outbox.ts';
+import { Outbox, type WriteBatch } from './outbox.ts';
 import type { LinkEvents, PeerLink } from './peers.ts';
 
 /** Milliseconds that an attempt to connect may take, including the answer to the handshake. */
-const CONNECT_TIMEOUT = 2_000;
+const CONNECT_TIMEOUT_MS = 2_000;
 /**
  * Milliseconds to wait before connecting again. The wait doubles after each failure, up to the longest. Each wait is
  * random: between half of this and half as long again. It begins with the last attempt, so an attempt that timed out is
  * repeated at once.
  */
-export const FIRST_WAIT = 25;
-export const LONGEST_WAIT = 1_000;
+export const INITIAL_BACKOFF_MS = 25;
+export const MAX_BACKOFF_MS = 1_000;
 /**
  * The limit while the peer's machine is up and its port is closed. The peer may restart at any moment with an empty
  * disk, and must be reached before its `BOOTSTRAP_DELAY_MS` is over. Such an attempt costs two packets.
@@ -26,11 +26,11 @@ const MAX_CLOSED_PORT_WAIT_MS = 150;
 const log = logger('link');
 
 /** How messages travel to another node. */
-export interface Carrier<Encoded> {
+export interface Connector<Encoded> {
   /** Throws if the transport cannot express something in the frame. */
   encode(frame: Frame): Encoded;
   /** Begins an attempt to connect. */
-  open(destination: Destination, events: OutgoingEvents<Encoded>): Outgoing;
+  open(destination: Destination, events: OutgoingEvents<Encoded>): OutgoingConnection;
 }
 
 /** Where an attempt leads. */
@@ -42,7 +42,7 @@ export interface Destination {
 }
 
 /** One connection to another node, from the attempt to open it until it ends. */
-export interface Outgoing {
+export interface OutgoingConnection {
   /** The other node has been reached, and should answer soon. */
   readonly isReached: boolean;
   /** The attempt may have failed because the other node does not speak TLS. */
@@ -55,27 +55,27 @@ export interface Outgoing {
 /** What happens to a connection. Events after `destroy` are ignored. */
 export interface OutgoingEvents<Encoded> {
   /** The handshake can begin. */
-  opened(connection: Opened<Encoded>): void;
+  onOpen(connection: OpenConnection<Encoded>): void;
   /** The other node has answered a part of the handshake. */
-  greeted(answer: Readonly<Record<string, unknown>>): void;
-  refused(refusal: Refusal): void;
+  onHandshakeReply(reply: Readonly<Record<string, unknown>>): void;
+  onRejected(rejection: HandshakeRejection): void;
   /** The certificate of the other node is not the expected one. */
-  distrusted(reason: string): void;
-  broken(reason: string): void;
+  onUntrusted(reason: string): void;
+  onBroken(reason: string): void;
   /** An answer to a message came back on the same connection. */
-  answered(frame: Frame): void;
+  onReply(frame: Frame): void;
 }
 
 /** An open connection. */
-export interface Opened<Encoded> {
+export interface OpenConnection<Encoded> {
   /** Sends a part of the handshake. */
-  greet(message: object): void;
+  sendHandshake(message: object): void;
   /** Ends the handshake with its last answer. Returns the function that sends messages from now on. */
-  accept(answer: Readonly<Record<string, unknown>>): Write<Encoded>;
+  finishHandshake(reply: Readonly<Record<string, unknown>>): WriteBatch<Encoded>;
 }
 
 /** The answer of a node that does not accept the handshake. */
-export interface Refusal {
+export interface HandshakeRejection {
   readonly reason: string;
   /**
    * The error as the other node sent it. With `retry` it is temporary: the other node waits for its cluster, or does
@@ -94,23 +94,23 @@ export class Link<Encoded> implements PeerLink {
   readonly #handshake: Handshake;
   readonly #events: LinkEvents;
   readonly #security: Security;
-  readonly #carrier: Carrier<Encoded>;
+  readonly #connector: Connector<Encoded>;
   readonly #addresses: AddressRotation;
   readonly #backoff: Backoff;
-  #connection: Outgoing | undefined;
+  #connection: OutgoingConnection | undefined;
   #outbox: Outbox<Encoded>;
   /** Counts the attempts, so that events of earlier ones can be ignored. */
   #attempt = 0;
   #timer: NodeJS.Timeout | undefined;
   /** This attempt uses no TLS, since the other node may not have it yet. */
-  #isPlain = false;
+  #isPlaintext = false;
   #isUp = false;
   isRejected = false;
   /**
    * Messages wait for the current attempt. True for the first attempt, and when the peer has just connected to this
    * node.
    */
-  #isAwaited = true;
+  #queuesWhileConnecting = true;
   #isClosed = false;
 
   constructor(
@@ -118,15 +118,15 @@ export class Link<Encoded> implements PeerLink {
     handshake: Handshake,
     events: LinkEvents,
     security: Security,
-    carrier: Carrier<Encoded>,
+    connector: Connector<Encoded>,
     addresses = new AddressRotation(),
   ) {
     this.#peer = peer;
     this.#handshake = handshake;
     this.#events = events;
     this.#security = security;
-    this.#carrier = carrier;
-    this.#outbox = new Outbox(carrier.encode);
+    this.#connector = connector;
+    this.#outbox = new Outbox(connector.encode);
     this.#addresses = addresses;
     this.#backoff = new Backoff(peer, () => this.#dial());
     this.#dial();
@@ -141,187 +141,188 @@ export class Link<Encoded> implements PeerLink {
    * the handshake is answered, since the peer may already have accepted this node, and have sent requests to it.
    */
   send(frame: Frame): boolean {
-    const isExpected = this.#isUp || this.#isAwaited || this.#connection?.isReached === true;
-    return isExpected && this.#outbox.send(frame);
+    const canQueue = this.#isUp || this.#queuesWhileConnecting || this.#connection?.isReached === true;
+    return canQueue && this.#outbox.send(frame);
   }
 
   redial(): void {
     if (this.#isUp || this.#isClosed) return;
-    this.#isAwaited = true;
+    this.#queuesWhileConnecting = true;
     // An attempt that waits for the answer to its handshake is not interrupted. Otherwise two nodes that dial each
     // other could interrupt each other for ever.
     if (this.#connection?.isReached || this.#connection?.isStuck) return;
-    this.#end();
+    this.#destroyConnection();
     this.#backoff.retryNow();
   }
 
   reset(): void {
-    if (this.#connection !== undefined) this.#broken('reset');
+    if (this.#connection !== undefined) this.#onBroken('reset');
   }
 
   close(): void {
     this.#isClosed = true;
     this.#isUp = false;
     this.#backoff.stop();
-    this.#end();
+    this.#destroyConnection();
   }
 
   #dial(): void {
     const attempt = this.#attempt;
-    const current =
-      <Fact>(report: (fact: Fact) => void) =>
-      (fact: Fact) => {
-        if (attempt === this.#attempt) report(fact);
+    const ifCurrent =
+      <Value>(handler: (value: Value) => void) =>
+      (value: Value) => {
+        if (attempt === this.#attempt) handler(value);
       };
-    const tls = this.#isPlain ? undefined : this.#security.tls;
-    let introduction: Introduction | undefined;
-    let connection: Opened<Encoded> | undefined;
-    let isDistrusted = false;
-    this.#limitTime();
-    this.#connection = this.#carrier.open(
+    const tls = this.#isPlaintext ? undefined : this.#security.tls;
+    let initiator: HandshakeInitiator | undefined;
+    let connection: OpenConnection<Encoded> | undefined;
+    let isUntrusted = false;
+    this.#startConnectTimer();
+    this.#connection = this.#connector.open(
       { peer: this.#peer, addresses: this.#addresses, tls },
       {
-        opened: current(opened => {
+        onOpen: ifCurrent(opened => {
           connection = opened;
-          introduction = new Introduction(this.#handshake, this.#security, tls !== undefined);
-          connection.greet(introduction.first);
+          initiator = new HandshakeInitiator(this.#handshake, this.#security, tls !== undefined);
+          connection.sendHandshake(initiator.firstMessage);
         }),
-        greeted: current(answer => {
+        onHandshakeReply: ifCurrent(reply => {
           let next: object | undefined;
           try {
-            next = introduction?.next(answer);
+            next = initiator?.nextMessage(reply);
           } catch (error) {
-            this.#distrust((error as Error).message);
-            this.#broken((error as Error).message, true);
+            this.#reportUntrusted((error as Error).message);
+            this.#onBroken((error as Error).message, true);
             return;
           }
-          if (next !== undefined) connection?.greet(next);
-          else if (connection !== undefined) this.#accepted(connection.accept(answer));
+          if (next !== undefined) connection?.sendHandshake(next);
+          else if (connection !== undefined) this.#onAccepted(connection.finishHandshake(reply));
         }),
-        refused: current(({ reason, error }) => {
-          if (error.retry !== true && !this.#isPlain) this.#backoff.refused(reason);
-          this.#broken(reason, true);
-          this.#events.refused?.(introduction?.refusal(error) ?? error);
+        onRejected: ifCurrent(({ reason, error }) => {
+          if (error.retry !== true && !this.#isPlaintext) this.#backoff.onRejected(reason);
+          this.#onBroken(reason, true);
+          this.#events.onRejected?.(initiator?.verifyRejection(error) ?? error);
         }),
-        distrusted: current(reason => {
-          isDistrusted = true;
-          if (tls?.isOptional !== true) this.#distrust(reason);
+        onUntrusted: ifCurrent(reason => {
+          isUntrusted = true;
+          if (tls?.isOptional !== true) this.#reportUntrusted(reason);
         }),
-        broken: current(reason => this.#broken(reason, isDistrusted)),
-        answered: current(frame => this.#events.answered(frame)),
+        onBroken: ifCurrent(reason => this.#onBroken(reason, isUntrusted)),
+        onReply: ifCurrent(frame => this.#events.onReply(frame)),
       },
     );
   }
 
-  #limitTime(): void {
+  #startConnectTimer(): void {
     this.#timer = setTimeout(() => {
-      if (this.#connection?.isStuck) this.#limitTime();
-      else this.#broken('no answer');
-    }, CONNECT_TIMEOUT).unref();
+      if (this.#connection?.isStuck) this.#startConnectTimer();
+      else this.#onBroken('no answer');
+    }, CONNECT_TIMEOUT_MS).unref();
   }
 
   /** The other node did not prove that it is the node that this link was opened to. */
-  #distrust(reason: string): void {
-    this.#backoff.distrusted(reason);
+  #reportUntrusted(reason: string): void {
+    this.#backoff.onUntrusted(reason);
     const { id, address } = this.#peer;
-    this.#events.refused?.({ message: `${id} at ${address} is not trusted: ${reason}` });
+    this.#events.onRejected?.({ message: `${id} at ${address} is not trusted: ${reason}` });
   }
 
-  #accepted(write: Write<Encoded>): void {
+  #onAccepted(write: WriteBatch<Encoded>): void {
     clearTimeout(this.#timer);
     log('up: %s at %s', this.#peer.id, this.#peer.address);
     this.#isUp = true;
-    this.#backoff.succeeded();
+    this.#backoff.onSuccess();
     this.#outbox.open(write);
-    this.#events.up();
+    this.#events.onUp();
   }
 
   /** Ends the connection or the attempt. */
-  #end(): void {
+  #destroyConnection(): void {
     this.#attempt += 1;
     clearTimeout(this.#timer);
     this.#connection?.destroy();
     this.#connection = undefined;
   }
 
-  #broken(reason: string, isRejected = false): void {
+  #onBroken(reason: string, isRejected = false): void {
     const wasUp = this.#isUp;
-    const hasLost = wasUp || !this.#outbox.isEmpty;
+    const hasLostMessages = wasUp || !this.#outbox.isEmpty;
     const mayLackTls = this.#connection?.mayLackTls === true;
     this.#isUp = false;
     this.isRejected = isRejected;
-    this.#isAwaited = false;
-    this.#outbox = new Outbox(this.#carrier.encode);
-    this.#end();
+    this.#queuesWhileConnecting = false;
+    this.#outbox = new Outbox(this.#connector.encode);
+    this.#destroyConnection();
     if (wasUp) log('down: %s (%s)', this.#peer.id, reason);
     // While TLS is optional, attempts with and without TLS alternate until one succeeds.
     const isOptional = this.#security.tls?.isOptional === true;
-    this.#isPlain = isOptional && mayLackTls && !wasUp && !this.#isPlain;
-    if (!wasUp && !this.#isPlain) this.#addresses.next();
-    this.#backoff.retryLater(reason.includes('ECONNREFUSED') ? MAX_CLOSED_PORT_WAIT_MS : LONGEST_WAIT);
-    if (hasLost) this.#events.down(wasUp);
+    this.#isPlaintext = isOptional && mayLackTls && !wasUp && !this.#isPlaintext;
+    if (!wasUp && !this.#isPlaintext) this.#addresses.advance();
+    this.#backoff.retryLater(reason.includes('ECONNREFUSED') ? MAX_CLOSED_PORT_WAIT_MS : MAX_BACKOFF_MS);
+    if (hasLostMessages) this.#events.onDown(wasUp);
   }
 }
 
 /** Retries with back-off: the waits between attempts to reach a node grow, and are random. */
 class Backoff {
   readonly #peer: NodeAddress;
-  readonly #begin: () => void;
-  #wait = FIRST_WAIT;
-  #beganAt = performance.now();
-  #retry: NodeJS.Timeout | undefined;
-  #complaint = '';
+  readonly #connect: () => void;
+  #delayMs = INITIAL_BACKOFF_MS;
+  #attemptStartedAt = performance.now();
+  #retryTimer: NodeJS.Timeout | undefined;
+  #lastWarning = '';
 
-  constructor(peer: NodeAddress, begin: () => void) {
+  constructor(peer: NodeAddress, connect: () => void) {
     this.#peer = peer;
-    this.#begin = begin;
+    this.#connect = connect;
   }
 
   retryLater(maxWaitMs: number): void {
-    const gone = performance.now() - this.#beganAt;
-    const wait = Math.max(FIRST_WAIT, Math.min(this.#wait, maxWaitMs) - gone) * (0.5 + Math.random());
-    this.#retry = setTimeout(() => {
-      this.#beganAt = performance.now();
-      this.#begin();
-    }, wait).unref();
-    this.#wait = Math.min(this.#wait * 2, LONGEST_WAIT);
+    const elapsedMs = performance.now() - this.#attemptStartedAt;
+    const delayMs =
+      Math.max(INITIAL_BACKOFF_MS, Math.min(this.#delayMs, maxWaitMs) - elapsedMs) * (0.5 + Math.random());
+    this.#retryTimer = setTimeout(() => {
+      this.#attemptStartedAt = performance.now();
+      this.#connect();
+    }, delayMs).unref();
+    this.#delayMs = Math.min(this.#delayMs * 2, MAX_BACKOFF_MS);
   }
 
   /** Tries again at once, since the node has just connected to this one, and so can be reached. */
   retryNow(): void {
-    clearTimeout(this.#retry);
-    this.#beganAt = performance.now();
-    this.#begin();
+    clearTimeout(this.#retryTimer);
+    this.#attemptStartedAt = performance.now();
+    this.#connect();
   }
 
-  succeeded(): void {
-    this.#wait = FIRST_WAIT;
-    this.#complaint = '';
+  onSuccess(): void {
+    this.#delayMs = INITIAL_BACKOFF_MS;
+    this.#lastWarning = '';
   }
 
   /**
    * The node refused the handshake, and will refuse it again. So the reason is printed once, and the waits are long.
    */
-  refused(reason: string): void {
-    this.#complain(`refuses this node: ${reason}`);
+  onRejected(reason: string): void {
+    this.#warnOnce(`refuses this node: ${reason}`);
   }
 
   /** The node did not prove who it is. This is handled like a refusal. */
-  distrusted(reason: string): void {
-    this.#complain(`is not trusted: ${reason}`);
+  onUntrusted(reason: string): void {
+    this.#warnOnce(`is not trusted: ${reason}`);
   }
 
-  #complain(words: string): void {
-    if (words !== this.#complaint) {
+  #warnOnce(warning: string): void {
+    if (warning !== this.#lastWarning) {
       const { id, address } = this.#peer;
-      const message = `${id} at ${address} ${words}`;
-      tell({ event: 'refused', level: 'warn', message, by: id });
+      const message = `${id} at ${address} ${warning}`;
+      emitEvent({ event: 'refused', level: 'warn', message, by: id });
     }
-    this.#complaint = words;
-    this.#wait = LONGEST_WAIT;
+    this.#lastWarning = warning;
+    this.#delayMs = MAX_BACKOFF_MS;
   }
 
   stop(): void {
-    clearTimeout(this.#retry);
+    clearTimeout(this.#retryTimer);
   }
 }

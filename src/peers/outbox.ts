@@ -13,12 +13,12 @@ const MAX_BATCH_BYTES = 1_048_576;
 const HEADER_BYTES = 256;
 
 /** The most milliseconds for which news wait for the next entries. */
-const NEWS_WAIT = 2;
+const COMMIT_UPDATE_DELAY_MS = 2;
 
 const log = logger('peers');
 
 /** Writes encoded messages to a connection, and calls `done` when they have left. */
-export type Write<Encoded> = (messages: Encoded[], done: () => void) => void;
+export type WriteBatch<Encoded> = (messages: Encoded[], done: () => void) => void;
 
 /**
  * Sends messages to another node. All messages of one turn of the event loop leave together. There are two exceptions:
@@ -30,20 +30,20 @@ export class Outbox<Encoded> {
   readonly #encode: (frame: Frame) => Encoded;
   readonly #now: () => number;
   /** Undefined until the connection is ready. */
-  #write: Write<Encoded> | undefined;
+  #write: WriteBatch<Encoded> | undefined;
   #queue: Encoded[] = [];
-  #size = 0;
+  #queuedBytes = 0;
   /** What is to be sent together, while the connection is not ready. */
-  #early: { readonly messages: Encoded[]; readonly size: number }[] = [];
+  #batchesBeforeOpen: { readonly messages: Encoded[]; readonly size: number }[] = [];
   /** Bytes that are queued, or written but not yet sent. */
-  #waiting = 0;
-  #isFlushPlanned = false;
+  #waitingBytes = 0;
+  #isFlushScheduled = false;
   /** News that wait for the next entries. */
-  #news: Frame | undefined;
-  #newsTimer: NodeJS.Timeout | undefined;
-  #newsAt = Number.NEGATIVE_INFINITY;
+  #heldCommitUpdate: Frame | undefined;
+  #commitUpdateTimer: NodeJS.Timeout | undefined;
+  #commitUpdateAt = Number.NEGATIVE_INFINITY;
   /** The latest entries came soon after news. So the next ones probably will, too. */
-  #isStream = false;
+  #isStreaming = false;
 
   constructor(encode: (frame: Frame) => Encoded, now = () => performance.now()) {
     this.#encode = encode;
@@ -52,53 +52,55 @@ export class Outbox<Encoded> {
 
   /** Whether no message is queued, or written but not yet sent. */
   get isEmpty(): boolean {
-    return this.#waiting === 0;
+    return this.#waitingBytes === 0;
   }
 
   /** Sends the queued messages, and later ones without waiting for a connection. */
-  open(write: Write<Encoded>): void {
+  open(write: WriteBatch<Encoded>): void {
     this.#write = write;
-    for (const { messages, size } of this.#early.splice(0)) this.#leave(write, messages, size);
+    for (const { messages, size } of this.#batchesBeforeOpen.splice(0))
+      this.#writeBatch(write, messages, size);
     this.#flush();
   }
 
   /** Queues a frame; false if the other node reads too slowly, or if the transport cannot encode the frame. */
   send(frame: Frame): boolean {
     const isForward = frame.header.type === 'forward' || frame.header.type === 'forwarded';
-    if (this.#waiting > (isForward ? MAX_WAITING_BYTES_FOR_FORWARDS : MAX_WAITING_BYTES)) return false;
+    if (this.#waitingBytes > (isForward ? MAX_WAITING_BYTES_FOR_FORWARDS : MAX_WAITING_BYTES)) return false;
     if (frame.brings === 'news') {
-      this.#hold(frame);
+      this.#holdCommitUpdate(frame);
       return true;
     }
     const hasEntries = frame.brings === 'entries';
     if (hasEntries) {
-      this.#news = undefined;
-      this.#isStream = this.#now() - this.#newsAt < NEWS_WAIT;
-    } else this.#tellNews();
-    const isQueued = this.#add(frame);
+      this.#heldCommitUpdate = undefined;
+      this.#isStreaming = this.#now() - this.#commitUpdateAt < COMMIT_UPDATE_DELAY_MS;
+    } else this.#releaseCommitUpdate();
+    const isQueued = this.#enqueue(frame);
     if (hasEntries) this.#flush();
-    else this.#plan();
+    else this.#scheduleFlush();
     return isQueued;
   }
 
   /** Keeps news back if entries will probably follow at once. In a quiet cluster they leave without a delay. */
-  #hold(news: Frame): void {
-    this.#news = news;
-    this.#newsAt = this.#now();
-    if (this.#isStream) this.#newsTimer ??= setTimeout(this.#tellNews, NEWS_WAIT).unref();
-    else this.#tellNews();
+  #holdCommitUpdate(commitUpdate: Frame): void {
+    this.#heldCommitUpdate = commitUpdate;
+    this.#commitUpdateAt = this.#now();
+    if (this.#isStreaming)
+      this.#commitUpdateTimer ??= setTimeout(this.#releaseCommitUpdate, COMMIT_UPDATE_DELAY_MS).unref();
+    else this.#releaseCommitUpdate();
   }
 
-  readonly #tellNews = (): void => {
-    clearTimeout(this.#newsTimer);
-    this.#newsTimer = undefined;
-    const news = this.#news;
-    this.#news = undefined;
-    if (news !== undefined && this.#add(news)) this.#plan();
+  readonly #releaseCommitUpdate = (): void => {
+    clearTimeout(this.#commitUpdateTimer);
+    this.#commitUpdateTimer = undefined;
+    const commitUpdate = this.#heldCommitUpdate;
+    this.#heldCommitUpdate = undefined;
+    if (commitUpdate !== undefined && this.#enqueue(commitUpdate)) this.#scheduleFlush();
   };
 
   /** Queues a message; false if the transport cannot encode it. */
-  #add(frame: Frame): boolean {
+  #enqueue(frame: Frame): boolean {
     let message: Encoded;
     try {
       message = this.#encode(frame);
@@ -107,18 +109,18 @@ export class Outbox<Encoded> {
       return false;
     }
     const size = frameBytes(frame, message);
-    if (this.#size > 0 && this.#size + size > MAX_BATCH_BYTES) this.#flush();
+    if (this.#queuedBytes > 0 && this.#queuedBytes + size > MAX_BATCH_BYTES) this.#flush();
     this.#queue.push(message);
-    this.#size += size;
-    this.#waiting += size;
+    this.#queuedBytes += size;
+    this.#waitingBytes += size;
     return true;
   }
 
-  #plan(): void {
-    if (this.#isFlushPlanned || this.#write === undefined) return;
-    this.#isFlushPlanned = true;
+  #scheduleFlush(): void {
+    if (this.#isFlushScheduled || this.#write === undefined) return;
+    this.#isFlushScheduled = true;
     sendSoon(() => {
-      this.#isFlushPlanned = false;
+      this.#isFlushScheduled = false;
       this.#flush();
     });
   }
@@ -126,16 +128,16 @@ export class Outbox<Encoded> {
   #flush(): void {
     if (this.#queue.length === 0) return;
     const messages = this.#queue;
-    const size = this.#size;
+    const size = this.#queuedBytes;
     this.#queue = [];
-    this.#size = 0;
-    if (this.#write === undefined) this.#early.push({ messages, size });
-    else this.#leave(this.#write, messages, size);
+    this.#queuedBytes = 0;
+    if (this.#write === undefined) this.#batchesBeforeOpen.push({ messages, size });
+    else this.#writeBatch(this.#write, messages, size);
   }
 
-  #leave(write: Write<Encoded>, messages: Encoded[], size: number): void {
+  #writeBatch(write: WriteBatch<Encoded>, messages: Encoded[], size: number): void {
     write(messages, () => {
-      this.#waiting -= size;
+      this.#waitingBytes -= size;
     });
   }
 }

@@ -1,28 +1,28 @@
-import { LEVEL } from '../state/command-levels.ts';
-import { logger, tell } from '../ports/events.ts';
-import type { Codec, Frame, Transport, TransportListener } from '../ports/transport.ts';
 import type { PeerConnection, PeerSession } from '../net/security.ts';
+import { emitEvent, logger } from '../ports/events.ts';
+import type { Codec, Frame, Transport, TransportListener } from '../ports/transport.ts';
+import { MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import { isNodeId, type NodeAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
-import { entryOf } from '../wire/text.ts';
+import { getOwn } from '../wire/text.ts';
 import { FrameReader, type ReceivedFrame } from './frames.ts';
 import {
   dialableCaller,
   directoryMismatch,
-  etcdIn,
+  etcdUrlOf,
+  featureLevelMismatch,
+  featureLevelOf,
   type Handshake,
-  learnHold,
-  levelIn,
   type MembershipView,
   memberHandshake,
   membershipMismatch,
-  outdated,
+  storeAnnouncedHold,
   targetMismatch,
 } from './handshake.ts';
 
 /** Milliseconds for which connections to a removed node stay open, so that pending requests can be answered. */
-const LINGER = 1_000;
+const LINGER_MS = 1_000;
 
 const log = logger('peers');
 
@@ -44,13 +44,13 @@ export interface PeerLink {
 }
 
 export interface LinkEvents {
-  up(): void;
+  onUp(): void;
   /** If `wasUp` is false, the connection was never open, and no message has left. */
-  down(wasUp: boolean): void;
+  onDown(wasUp: boolean): void;
   /** The other node refused the handshake. */
-  refused?(error: Readonly<Record<string, unknown>>): void;
+  onRejected?(error: Readonly<Record<string, unknown>>): void;
   /** An answer came back on the same connection. */
-  answered(frame: Frame): void;
+  onReply(frame: Frame): void;
 }
 
 /** Opens a link to another node. The transports `lines` and `grpc` each have one such function. */
@@ -69,11 +69,11 @@ export interface PeersOptions {
   /** From stage 8: the data-directory id with which a node was added, as the latest configuration says. */
   readonly directoryIdOf?: (id: string) => string | undefined;
   /** From stage 8: another member says that this node was removed. */
-  readonly onDismissed?: () => void;
+  readonly onRemoved?: () => void;
 }
 
 /** A connection that another node has opened to this one. */
-interface Accepted {
+interface InboundConnection {
   readonly connection: PeerConnection;
   /** The log index of the configuration that made it a member, from its handshake; 0 if it is missing there. */
   readonly member: number;
@@ -100,19 +100,19 @@ export class Peers<Message> implements Transport<Message> {
   readonly #codec: Codec<Message>;
   readonly #listener: TransportListener<Message>;
   readonly #links = new Map<string, DialledLink>();
-  readonly #accepted = new Map<string, Accepted>();
+  readonly #inbound = new Map<string, InboundConnection>();
   /** The nodes to dial, and where each listens. */
   #contacts: Readonly<Record<string, string>> = {};
   /** Why other nodes refuse this one. Temporary reasons are left out. */
-  readonly #refusals = new Map<string, string>();
+  readonly #rejections = new Map<string, string>();
   /** Nodes that were refused because they use another transport. This is printed once for each. */
   readonly #wrongTransports = new Set<string>();
   /** The level that the program of each node knows, from its last handshake. */
-  readonly #levels = new Map<string, number>();
+  readonly #featureLevels = new Map<string, number>();
   /** Where each node answers the clients of etcd, from its last handshake. */
-  readonly #etcd = new Map<string, string>();
+  readonly #etcdUrls = new Map<string, string>();
   /** When each node was removed from the contacts. */
-  readonly #leftAt = new Map<string, number>();
+  readonly #removedAt = new Map<string, number>();
 
   constructor(options: PeersOptions, codec: Codec<Message>, listener: TransportListener<Message>) {
     this.#options = options;
@@ -121,7 +121,7 @@ export class Peers<Message> implements Transport<Message> {
   }
 
   /** Dials one more node from now on. */
-  open({ id, address }: NodeAddress): void {
+  addContact({ id, address }: NodeAddress): void {
     this.#contacts = { ...this.#contacts, [id]: address };
     if (!this.#links.has(id)) this.#dial({ id, address });
   }
@@ -131,89 +131,96 @@ export class Peers<Message> implements Transport<Message> {
    * requests under way with a node that has just left can still be answered. A node that may know a later
    * configuration may stay connected. Called regularly, with the time.
    */
-  follow(contacts: Readonly<Record<string, string>>, now: number): void {
+  setContacts(contacts: Readonly<Record<string, string>>, now: number): void {
     this.#contacts = contacts;
-    for (const id of new Set([...this.#links.keys(), ...this.#accepted.keys()])) {
+    for (const id of new Set([...this.#links.keys(), ...this.#inbound.keys()])) {
       const isContact = Object.hasOwn(contacts, id);
-      if (isContact) this.#leftAt.delete(id);
-      else if (!this.#leftAt.has(id)) this.#leftAt.set(id, now);
-      if (isContact || now - (this.#leftAt.get(id) ?? now) > LINGER) this.#tidy(id);
+      if (isContact) this.#removedAt.delete(id);
+      else if (!this.#removedAt.has(id)) this.#removedAt.set(id, now);
+      if (isContact || now - (this.#removedAt.get(id) ?? now) > LINGER_MS) this.#closeStaleConnections(id);
     }
     for (const [id, address] of Object.entries(contacts))
       if (!this.#links.has(id)) this.#dial({ id, address });
   }
 
   /** The level that the program of another node knows; undefined while that node is not connected to this one. */
-  levelOf(id: string): number | undefined {
-    return this.#accepted.has(id) ? this.#levels.get(id) : undefined;
+  featureLevelOf(id: string): number | undefined {
+    return this.#inbound.has(id) ? this.#featureLevels.get(id) : undefined;
   }
 
   /** Where another node answers the clients of etcd, as `http://10.0.0.1:2379`, even if it is down now. */
-  etcdOf(id: string): string | undefined {
-    return this.#etcd.get(id);
+  etcdUrlOf(id: string): string | undefined {
+    return this.#etcdUrls.get(id);
   }
 
   /** Whether the log may hold entries that the program of another node does not know. */
   #isOutdated(id: string): boolean {
-    const known = this.#levels.get(id);
-    return known !== undefined && known < (this.#options.level?.() ?? 1);
+    const peerLevel = this.#featureLevels.get(id);
+    return peerLevel !== undefined && peerLevel < (this.#options.level?.() ?? 1);
   }
 
   /** Closes the connections with a node that is no longer a contact, or has moved to another address. */
-  #tidy(id: string): void {
-    const address = entryOf(this.#contacts, id);
-    const accepted = this.#accepted.get(id);
-    const mayStay = address === undefined && accepted !== undefined && this.#isWelcome(id, accepted.member);
+  #closeStaleConnections(id: string): void {
+    const address = getOwn(this.#contacts, id);
+    const inbound = this.#inbound.get(id);
+    const mayStay = address === undefined && inbound !== undefined && this.#mayBeMember(id, inbound.member);
     const dialled = this.#links.get(id);
     if (dialled !== undefined && !mayStay && dialled.address !== address) {
       this.#links.delete(id);
-      this.#refusals.delete(id);
+      this.#rejections.delete(id);
       dialled.link.close();
       this.#listener.onLinkDown(id, true);
     }
-    if ((address === undefined && !mayStay) || this.#isOutdated(id)) accepted?.connection.destroy();
+    if ((address === undefined && !mayStay) || this.#isOutdated(id)) inbound?.connection.destroy();
   }
 
-  #isWelcome(from: string, member: number): boolean {
-    return membershipMismatch({ from, member }, this.#here) === undefined;
+  #mayBeMember(from: string, member: number): boolean {
+    return membershipMismatch({ from, member }, this.#localNode) === undefined;
   }
 
-  get #here() {
+  get #localNode() {
     const { id, cluster, membershipView } = this.#options;
     return { id, cluster, membershipView: membershipView?.() };
   }
 
   #dial(peer: NodeAddress): void {
-    const { id: from, cluster, dial, founderOf, membershipView, onDismissed } = this.#options;
+    const { id: from, cluster, dial, founderOf, membershipView, onRemoved } = this.#options;
     const founder = founderOf?.(peer.id);
-    const own = { op: 'peer', protocol: 1, cluster, from, to: peer.id, level: LEVEL } as const;
-    const fixed: Handshake = founder === undefined ? own : { ...own, founder };
+    const commonFields = {
+      op: 'peer',
+      protocol: 1,
+      cluster,
+      from,
+      to: peer.id,
+      level: MAX_FEATURE_LEVEL,
+    } as const;
+    const base: Handshake = founder === undefined ? commonFields : { ...commonFields, founder };
     const handshake =
       membershipView === undefined
-        ? fixed
-        : memberHandshake(fixed, membershipView, () => this.#accepted.get(peer.id)?.instance());
+        ? base
+        : memberHandshake(base, membershipView, () => this.#inbound.get(peer.id)?.instance());
     let session: PeerSession | undefined;
     let directoryId = this.#directoryIdOf(peer.id);
     const link = dial(peer, handshake, {
-      up: () => {
-        this.#refusals.delete(peer.id);
+      onUp: () => {
+        this.#rejections.delete(peer.id);
         directoryId = this.#directoryIdOf(peer.id);
         this.#listener.onLinkUp(peer.id);
       },
-      down: wasUp => this.#listener.onLinkDown(peer.id, wasUp),
-      refused: error => {
-        if (error.removed === true) onDismissed?.();
+      onDown: wasUp => this.#listener.onLinkDown(peer.id, wasUp),
+      onRejected: error => {
+        if (error.removed === true) onRemoved?.();
         else if (error.retry !== true && typeof error.message === 'string')
-          this.#refusals.set(peer.id, error.message);
+          this.#rejections.set(peer.id, error.message);
       },
-      answered: frame => session?.receive(frame),
+      onReply: frame => session?.receive(frame),
     });
-    const reset = { destroy: () => link.reset() };
-    session = this.#session(
+    const resettable = { destroy: () => link.reset() };
+    session = this.#createSession(
       peer.id,
-      reset,
+      resettable,
       () => {},
-      () => this.#isSucceeded(peer.id, directoryId),
+      () => this.#isReplaced(peer.id, directoryId),
     );
     this.#links.set(peer.id, { address: peer.address, link });
   }
@@ -222,7 +229,7 @@ export class Peers<Message> implements Transport<Message> {
     if (this.#isOutdated(to)) return false;
     this.onSend?.(to, message);
     const frame = this.#codec.encode(message);
-    if (this.#accepted.get(to)?.connection.sendBack?.(frame) === true) return true;
+    if (this.#inbound.get(to)?.connection.sendReply?.(frame) === true) return true;
     return this.#links.get(to)?.link.send(frame) === true;
   }
 
@@ -237,12 +244,12 @@ export class Peers<Message> implements Transport<Message> {
 
   /** Why other nodes refuse this one, as text for an operator; undefined if none does. */
   get notice(): string | undefined {
-    return this.#refusals.size === 0 ? undefined : [...new Set(this.#refusals.values())].join('; ');
+    return this.#rejections.size === 0 ? undefined : [...new Set(this.#rejections.values())].join('; ');
   }
 
   close(): void {
     for (const { link } of this.#links.values()) link.close();
-    for (const { connection } of this.#accepted.values()) connection.destroy();
+    for (const { connection } of this.#inbound.values()) connection.destroy();
   }
 
   /** Answers the handshake of another node, with a session if it is accepted. A new connection replaces the old one. */
@@ -252,50 +259,52 @@ export class Peers<Message> implements Transport<Message> {
   ): { outcome: Outcome; session?: PeerSession } {
     const { id, cluster } = this.#options;
     const { protocol, from, member, instance } = handshake;
-    const objection = this.#objection(handshake) ?? this.#transportMismatch(handshake, connection);
-    if (objection !== undefined || typeof from !== 'string') {
-      const refusal = objection ?? failure('CLUSTER_MISMATCH', 'it does not say who it is');
-      log('refused a node: %s', refusal.message);
-      return { outcome: failed(refusal) };
+    const mismatch = this.#checkHandshake(handshake) ?? this.#transportMismatch(handshake, connection);
+    if (mismatch !== undefined || typeof from !== 'string') {
+      const rejection = mismatch ?? failure('CLUSTER_MISMATCH', 'it does not say who it is');
+      log('refused a node: %s', rejection.message);
+      return { outcome: failed(rejection) };
     }
-    learnHold(handshake, this.#here);
-    const etcd = etcdIn(handshake);
-    if (etcd === undefined) this.#etcd.delete(from);
-    else this.#etcd.set(from, etcd);
-    this.#accepted.get(from)?.connection.destroy();
+    storeAnnouncedHold(handshake, this.#localNode);
+    const etcd = etcdUrlOf(handshake);
+    if (etcd === undefined) this.#etcdUrls.delete(from);
+    else this.#etcdUrls.set(from, etcd);
+    this.#inbound.get(from)?.connection.destroy();
     const directoryId = this.#directoryIdOf(from);
-    const isSucceeded = () => this.#isSucceeded(from, directoryId, instance);
-    this.#accepted.set(from, {
+    const isReplaced = () => this.#isReplaced(from, directoryId, instance);
+    this.#inbound.set(from, {
       connection,
       member: typeof member === 'number' ? member : 0,
       // When a machine is lost, its connection stays open for a while, and its successor must not be greeted as the old node.
-      instance: () => (typeof instance === 'string' && !isSucceeded() ? instance : undefined),
+      instance: () => (typeof instance === 'string' && !isReplaced() ? instance : undefined),
     });
     if (!this.#links.has(from)) this.#dial({ id: from, address: String(handshake.address) });
     this.#links.get(from)?.link.redial();
-    const closed = () => {
-      if (this.#accepted.get(from)?.connection !== connection) return;
-      this.#accepted.delete(from);
-      this.#tidy(from);
+    const onClosed = () => {
+      if (this.#inbound.get(from)?.connection !== connection) return;
+      this.#inbound.delete(from);
+      this.#closeStaleConnections(from);
     };
     const outcome: Outcome = { ok: true, rev: 0, node: id, cluster, protocol };
     // Answers that the other node sent while its connection was broken are lost. The listener must ask again.
     this.#listener.onLinkUp(from);
-    return { outcome, session: this.#session(from, connection, closed, isSucceeded) };
+    return { outcome, session: this.#createSession(from, connection, onClosed, isReplaced) };
   }
 
-  #objection(handshake: Readonly<Record<string, unknown>>): Failure | undefined {
+  #checkHandshake(handshake: Readonly<Record<string, unknown>>): Failure | undefined {
     const { from, address } = handshake;
-    const here = this.#here;
-    const refusal = targetMismatch(handshake, here);
-    if (refusal !== undefined) return refusal;
+    const localNode = this.#localNode;
+    const rejection = targetMismatch(handshake, localNode);
+    if (rejection !== undefined) return rejection;
     const isContact = typeof from === 'string' && Object.hasOwn(this.#contacts, from);
-    const stranger = isContact
+    const membershipFailure = isContact
       ? undefined
-      : (membershipMismatch(handshake, here) ?? notDialable(from, address));
-    if (stranger !== undefined) return stranger;
-    if (typeof from === 'string') this.#levels.set(from, levelIn(handshake));
-    return outdated(handshake, this.#options.level?.() ?? 1) ?? directoryMismatch(handshake, here);
+      : (membershipMismatch(handshake, localNode) ?? checkDialable(from, address));
+    if (membershipFailure !== undefined) return membershipFailure;
+    if (typeof from === 'string') this.#featureLevels.set(from, featureLevelOf(handshake));
+    return (
+      featureLevelMismatch(handshake, this.#options.level?.() ?? 1) ?? directoryMismatch(handshake, localNode)
+    );
   }
 
   /** Refuses a node that uses another transport. Both nodes report it. */
@@ -304,12 +313,13 @@ export class Peers<Message> implements Transport<Message> {
     connection: PeerConnection,
   ): Failure | undefined {
     if (typeof from !== 'string') return undefined;
-    const wasTold = this.#wrongTransports.delete(from);
+    const wasReported = this.#wrongTransports.delete(from);
     if (connection.hasWrongTransport !== true) return undefined;
     this.#wrongTransports.add(from);
-    const words = `${from} speaks lines to other nodes, and ${this.#options.id} gRPC: start both with the same --transport`;
-    if (!wasTold) tell({ event: 'attention', level: 'warn', message: words, node: this.#options.id });
-    return failure('CLUSTER_MISMATCH', words);
+    const errorMessage = `${from} speaks lines to other nodes, and ${this.#options.id} gRPC: start both with the same --transport`;
+    if (!wasReported)
+      emitEvent({ event: 'attention', level: 'warn', message: errorMessage, node: this.#options.id });
+    return failure('CLUSTER_MISMATCH', errorMessage);
   }
 
   #directoryIdOf(id: string): string | undefined {
@@ -321,19 +331,19 @@ export class Peers<Message> implements Transport<Message> {
    * node about its log must not count for the new one. `own`: the data-directory id in the handshake of this
    * connection.
    */
-  #isSucceeded(id: string, before: string | undefined, own?: unknown): boolean {
+  #isReplaced(id: string, previousId: string | undefined, handshakeId?: unknown): boolean {
     const directoryId = this.#directoryIdOf(id);
-    return directoryId !== undefined && directoryId !== before && directoryId !== own;
+    return directoryId !== undefined && directoryId !== previousId && directoryId !== handshakeId;
   }
 
-  #session(
+  #createSession(
     from: string,
     connection: PeerConnection,
-    closed: () => void,
-    isSucceeded: () => boolean,
+    onClosed: () => void,
+    isReplaced: () => boolean,
   ): PeerSession {
     const reader = new FrameReader();
-    const invalid = (error: unknown): void => {
+    const onInvalid = (error: unknown): void => {
       log('%s sent an invalid message (%s): its connection is closed', from, error);
       connection.destroy();
     };
@@ -341,7 +351,7 @@ export class Peers<Message> implements Transport<Message> {
       let message: Message;
       try {
         // Checked for each message, not for each line, since an append has thousands of lines.
-        if (isSucceeded()) {
+        if (isReplaced()) {
           log(
             '%s was added again with another data directory: the connection of the earlier is closed',
             from,
@@ -351,7 +361,7 @@ export class Peers<Message> implements Transport<Message> {
         }
         message = this.#codec.decode(frame.header, frame.lines, frame.received);
       } catch (error) {
-        invalid(error);
+        onInvalid(error);
         return;
       }
       this.#listener.onMessage(from, message);
@@ -361,17 +371,17 @@ export class Peers<Message> implements Transport<Message> {
       try {
         frame = reader.add(text, bytes);
       } catch (error) {
-        invalid(error);
+        onInvalid(error);
         return;
       }
       if (frame !== undefined) receive(frame);
     };
-    return { receiveLine, receive, closed };
+    return { receiveLine, receive, onClosed };
   }
 }
 
 /** Why this node cannot connect to an unknown caller; undefined if it can. */
-function notDialable(from: unknown, address: unknown): Failure | undefined {
+function checkDialable(from: unknown, address: unknown): Failure | undefined {
   if (typeof from !== 'string' || !isNodeId(from))
     return failure('CLUSTER_MISMATCH', 'it does not say who it is');
   if (dialableCaller({ from, address }) !== undefined) return undefined;

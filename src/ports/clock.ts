@@ -1,10 +1,10 @@
-import { LONGEST_TIMER } from '../wire/limits.ts';
+import { MAX_TIMER_MS } from '../wire/limits.ts';
 
 /**
  * The most milliseconds that one kind of long work may take in a turn of the event loop. Several kinds, and a garbage
  * collection, can fall into one turn. So a request may wait for a multiple of this time.
  */
-export const TIME_SLICE = 4;
+export const TIME_SLICE_MS = 4;
 
 /** A scheduled call that can be stopped. */
 export interface Timer {
@@ -18,11 +18,11 @@ export interface Clock {
   /** Milliseconds on a monotonic clock. Only the difference of two values has a meaning. */
   now(): number;
   /** Runs a function once, at the end of this turn of the event loop, after all input that has arrived. */
-  soon(run: () => void): void;
+  soon(callback: () => void): void;
   /** Runs a function once, after this many milliseconds, unless the timer is stopped before. */
-  after(milliseconds: number, run: () => void): Timer;
+  after(milliseconds: number, callback: () => void): Timer;
   /** Runs a function about every so many milliseconds, until the timer is stopped. */
-  every(milliseconds: number, run: () => void): Timer;
+  every(milliseconds: number, callback: () => void): Timer;
 }
 
 /** The clock and the event loop of the process. Its timers do not keep the process alive. */
@@ -30,12 +30,12 @@ export const systemClock: Clock = {
   date: () => Date.now(),
   now: () => performance.now(),
   soon: decideSoon,
-  after(milliseconds, run) {
-    const timer = setTimeout(run, Math.min(milliseconds, LONGEST_TIMER)).unref();
+  after(milliseconds, callback) {
+    const timer = setTimeout(callback, Math.min(milliseconds, MAX_TIMER_MS)).unref();
     return { stop: () => clearTimeout(timer) };
   },
-  every(milliseconds, run) {
-    const timer = setInterval(run, Math.min(milliseconds, LONGEST_TIMER)).unref();
+  every(milliseconds, callback) {
+    const timer = setInterval(callback, Math.min(milliseconds, MAX_TIMER_MS)).unref();
     return { stop: () => clearInterval(timer) };
   },
 };
@@ -49,7 +49,7 @@ export class PacedClock implements Clock {
   readonly now: Clock['now'];
   readonly soon: Clock['soon'];
   readonly #clock: Clock;
-  readonly #repeated = new Set<() => void>();
+  readonly #intervalRestarts = new Set<() => void>();
   #pace = 1;
 
   constructor(clock: Clock) {
@@ -63,24 +63,24 @@ export class PacedClock implements Clock {
   set pace(pace: number) {
     if (pace === this.#pace) return;
     this.#pace = pace;
-    for (const begin of this.#repeated) begin();
+    for (const restartInterval of this.#intervalRestarts) restartInterval();
   }
 
-  after(milliseconds: number, run: () => void): Timer {
-    return this.#clock.after(milliseconds / this.#pace, run);
+  after(milliseconds: number, callback: () => void): Timer {
+    return this.#clock.after(milliseconds / this.#pace, callback);
   }
 
-  every(milliseconds: number, run: () => void): Timer {
+  every(milliseconds: number, callback: () => void): Timer {
     let timer: Timer | undefined;
-    const begin = () => {
+    const restartInterval = () => {
       timer?.stop();
-      timer = this.#clock.every(milliseconds / this.#pace, run);
+      timer = this.#clock.every(milliseconds / this.#pace, callback);
     };
-    this.#repeated.add(begin);
-    begin();
+    this.#intervalRestarts.add(restartInterval);
+    restartInterval();
     return {
       stop: () => {
-        this.#repeated.delete(begin);
+        this.#intervalRestarts.delete(restartInterval);
         timer?.stop();
       },
     };
@@ -88,45 +88,45 @@ export class PacedClock implements Clock {
 }
 
 /** The calls of `decideSoon`. They run first at the end of this turn of the event loop. */
-let deciding: (() => void)[] = [];
+let decideQueue: (() => void)[] = [];
 /** The calls of `sendSoon`. They run after those of `decideSoon`. */
-let sending: (() => void)[] = [];
-let isDue = false;
+let sendQueue: (() => void)[] = [];
+let isFlushScheduled = false;
 
 /** Runs a function at the end of this turn of the event loop, after all input that has arrived. */
-export function decideSoon(run: () => void): void {
-  deciding.push(run);
-  due();
+export function decideSoon(callback: () => void): void {
+  decideQueue.push(callback);
+  scheduleFlush();
 }
 
 /**
  * Runs a function after all calls of `decideSoon`, so that all messages of a turn are sent in one write. With a
  * `setImmediate` of its own, the write would wait for the next turn of the event loop.
  */
-export function sendSoon(run: () => void): void {
-  sending.push(run);
-  due();
+export function sendSoon(callback: () => void): void {
+  sendQueue.push(callback);
+  scheduleFlush();
 }
 
-function due(): void {
-  if (isDue) return;
-  isDue = true;
-  setImmediate(runAll);
+function scheduleFlush(): void {
+  if (isFlushScheduled) return;
+  isFlushScheduled = true;
+  setImmediate(flushQueues);
 }
 
-function runAll(): void {
-  isDue = false;
+function flushQueues(): void {
+  isFlushScheduled = false;
   // Calls that are added to `deciding` from here on run in the next turn.
-  const decisions = deciding;
-  deciding = [];
+  const decisions = decideQueue;
+  decideQueue = [];
   try {
-    for (let run = decisions.shift(); run !== undefined; run = decisions.shift()) run();
-    const sends = sending;
-    sending = [];
-    for (const run of sends) run();
+    for (let callback = decisions.shift(); callback !== undefined; callback = decisions.shift()) callback();
+    const sends = sendQueue;
+    sendQueue = [];
+    for (const callback of sends) callback();
   } finally {
     // After an error the remaining calls still run, in the next turn.
-    if (decisions.length > 0) deciding = [...decisions, ...deciding];
-    if (decisions.length > 0 || sending.length > 0) due();
+    if (decisions.length > 0) decideQueue = [...decisions, ...decideQueue];
+    if (decisions.length > 0 || sendQueue.length > 0) scheduleFlush();
   }
 }

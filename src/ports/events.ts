@@ -20,7 +20,7 @@ export interface NodeEvent {
 const listeners = new Set<(event: NodeEvent) => void>();
 
 /** Calls the listener with every event of the nodes of this process. Returns a function that removes the listener. */
-export function onEvents(listener: (event: NodeEvent) => void): () => void {
+export function addEventsListener(listener: (event: NodeEvent) => void): () => void {
   listeners.add(listener);
   return () => listeners.delete(listener);
 }
@@ -31,16 +31,16 @@ export function hasListeners(): boolean {
 }
 
 /** Passes an event to the listeners. Without listeners, warnings and errors are printed. */
-export function tell(event: NodeEvent): void {
+export function emitEvent(event: NodeEvent): void {
   for (const listener of listeners) listener(event);
-  if (listeners.size === 0 && event.level !== 'info') printNow(`raftline: ${event.message}`);
+  if (listeners.size === 0 && event.level !== 'info') printErrorSync(`raftline: ${event.message}`);
 }
 
 /**
  * Writes a line to standard error synchronously, since the process may be about to end. If that fails, the line is
  * lost.
  */
-export function printNow(line: string): void {
+export function printErrorSync(line: string): void {
   try {
     writeSync(2, `${line}\n`);
   } catch {
@@ -52,12 +52,12 @@ export function printNow(line: string): void {
  * The most bytes that may wait for a reader of standard error. Beyond that, lines are dropped, and the next line says
  * how many.
  */
-const MOST_WAITING = 1_048_576;
+const MAX_BUFFERED_STDERR_BYTES = 1_048_576;
 
 /** Logs a line, formatted like `util.format`. */
 export type Log = (...parts: unknown[]) => void;
 
-let dropped = 0;
+let droppedLines = 0;
 
 /**
  * A logger of the namespace `raftline:NAME`, silent unless `DEBUG` asks for it (`DEBUG=raftline:*`). When standard
@@ -66,16 +66,17 @@ let dropped = 0;
 export function logger(name: string): Log {
   // Loading the package would take a tenth of the time in which a node starts.
   if (!process.env.DEBUG) return () => {};
-  const create = createRequire(import.meta.url)('debug') as typeof debug;
-  const log = create(`raftline:${name}`);
+  const createDebug = createRequire(import.meta.url)('debug') as typeof debug;
+  const log = createDebug(`raftline:${name}`);
   log.log = (...parts) => {
-    if (process.stderr.writableLength > MOST_WAITING) {
-      dropped += 1;
+    if (process.stderr.writableLength > MAX_BUFFERED_STDERR_BYTES) {
+      droppedLines += 1;
       return;
     }
-    const gap = dropped > 0 ? `(${dropped} lines dropped: standard error was not read)\n` : '';
-    dropped = 0;
-    process.stderr.write(`${gap}${format(...parts)}\n`);
+    const droppedNotice =
+      droppedLines > 0 ? `(${droppedLines} lines dropped: standard error was not read)\n` : '';
+    droppedLines = 0;
+    process.stderr.write(`${droppedNotice}${format(...parts)}\n`);
   };
   return (...parts) => log(...(parts as [unknown]));
 }

@@ -1,31 +1,36 @@
 import { type Failure, failure, timeoutMessage } from '../wire/errors.ts';
-import { usualTimeout } from '../wire/limits.ts';
-import { mayChange, OPS, type Request } from '../wire/ops.ts';
+import { defaultTimeoutMs } from '../wire/limits.ts';
+import { isMutating, OPS, type Request } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 
 /** Milliseconds that a request may take. */
 export function timeoutOf({ op, timeout }: Pick<Request, 'op' | 'timeout'>): number {
-  return timeout ?? usualTimeout(op);
+  return timeout ?? defaultTimeoutMs(op);
 }
 
 /** The outcome of a request whose deadline has passed. A change that has begun may still take effect. */
-export function timedOut(request: Pick<Request, 'op' | 'timeout'>, hasBegun: boolean): Outcome {
+export function timeoutOutcome(request: Pick<Request, 'op' | 'timeout'>, hasStarted: boolean): Outcome {
   const { op } = request;
   const timeout = timeoutOf(request);
-  const isOpen = mayChange(op) && hasBegun;
-  return failed(failure('TIMEOUT', timeoutMessage(op, timeout, isOpen), { definite: !isOpen, timeout }));
+  const isOutcomeUnknown = isMutating(op) && hasStarted;
+  return failed(
+    failure('TIMEOUT', timeoutMessage(op, timeout, isOutcomeUnknown), {
+      definite: !isOutcomeUnknown,
+      timeout,
+    }),
+  );
 }
 
 /** Collects the metrics of a node. */
-export interface Meter {
+export interface MetricsRecorder {
   /** Records a reply, and the milliseconds since its request arrived. */
-  answered(op: string, outcome: Outcome, milliseconds: number): void;
+  recordReply(op: string, outcome: Outcome, elapsedMs: number): void;
   /** Records how many milliseconds a sync of the log took. */
-  synced(milliseconds: number): void;
+  recordSync(elapsedMs: number): void;
 }
 
 /** What can become a problem soon, for the metrics. */
-export interface Vitals {
+export interface HealthMetrics {
   /** The other members, and whether this node is connected to each. */
   readonly connected: readonly (readonly [member: string, isConnected: boolean])[];
   /** Bytes of the heap in use without garbage, and the most that there may be. */
@@ -43,17 +48,17 @@ export interface Vitals {
 export interface Service {
   readonly stage: number;
   /** Whether access control is on. Missing in stages without access control. */
-  readonly isGuarded?: boolean;
+  readonly isAccessControlOn?: boolean;
   /** The present term of Raft. Missing in stages without a log. */
   readonly term?: number;
   /** The latest revision that this node has applied. Missing in stages without a log. */
   readonly rev?: number;
   /** The last revision whose changes this node has forgotten; 0 if it knows all. Missing in stages without a log. */
-  readonly forgotten?: number;
+  readonly compactedRev?: number;
   /** Why this node serves no clients: it belongs to no cluster. Undefined while it does. */
-  readonly absence?: Failure | undefined;
+  readonly notMemberFailure?: Failure | undefined;
   /** Undefined while this node belongs to no cluster. */
-  readonly vitals?: Vitals | undefined;
+  readonly vitals?: HealthMetrics | undefined;
   /** Resolves when this node has applied all that is committed by now, or with the reason why it has not. */
   catchUp?(): Promise<Failure | undefined>;
   /**
@@ -61,12 +66,12 @@ export interface Service {
    * with the identity of its user, or with the failure. Missing in stages without access control. `isRepeat`: the same
    * `authorization` was just accepted on this connection, so it is not throttled as a guess.
    */
-  identify?(authorization: string, address: string, isRepeat?: boolean): Promise<Identity | Failure>;
+  authenticate?(authorization: string, address: string, isRepeat?: boolean): Promise<Identity | Failure>;
   /**
    * A token that every node accepts in place of a user and a password, until the login ends; undefined when it has.
    * `password` is the one that the client has just logged in with.
    */
-  tokenOf?(login: number, password: string): string | undefined;
+  issueToken?(login: number, password: string): string | undefined;
   /** Whether this node can tell at once that an identity or a token belongs to a user or a node. */
   recognizes?(credential: Identity | string): boolean;
   /**
@@ -103,11 +108,11 @@ export interface Responder {
   /** The name in the certificate of the client, if no user has this name. It is forwarded with the request, too. */
   who?: string | undefined;
   /** The most bytes of the reply to `range` or `list`. Without it, the reply fits on a line. */
-  readonly room?: number | undefined;
+  readonly maxReplyBytes?: number | undefined;
   /** Set for a change that another node forwarded. Only the leader of this term may carry it out. */
   readonly term?: number | undefined;
   /** `onSent` is called when the reply has been sent. Notifications that are pushed from then on follow the reply. */
-  answer(outcome: Outcome, onSent?: () => void): void;
+  reply(outcome: Outcome, onSent?: () => void): void;
 }
 
 /**
@@ -139,7 +144,7 @@ export interface Client {
   /** Backpressure: true while the client has so much unread that nothing more should be pushed. */
   readonly isFull: boolean;
   /** True once the connection is closed. */
-  readonly isGone: boolean;
+  readonly isClosed: boolean;
   /** Calls the listener when the client can take more again, and when it has disconnected. A client has only one. */
   setListener(listener: ClientListener): void;
 }
@@ -147,9 +152,9 @@ export interface Client {
 /** Pushes notifications to a client, for example a watch. */
 export interface ClientListener {
   /** `isFull` has become false. */
-  onRoom(): void;
+  onDrain(): void;
   /** The connection is closed. */
-  onGone(): void;
+  onClose(): void;
   /** This node is shutting down. A last notification can still be sent before the connection closes. */
   onShutDown(): void;
 }

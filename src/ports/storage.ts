@@ -23,7 +23,7 @@ export interface Batch {
 }
 
 /** The state that a node finds on its disk when it starts. */
-export interface Recovered {
+export interface RecoveredState {
   readonly vote: Vote;
   /** The index and term just before the first entry. Both are 0 as long as the log was never compacted. */
   readonly base: Position;
@@ -57,16 +57,16 @@ export interface Storage<State = unknown> {
   encode(index: number, term: number, command: object): Proposal;
   write(batch: Batch): void;
   /** Reads entries from `from` up to `to`, at most `bytes` bytes of them, but at least one. */
-  read(from: number, to: number, bytes: number): readonly Entry[];
+  read(from: number, to: number, maxBytes: number): readonly Entry[];
   readonly extent: LogExtent;
-  readonly snapshots: Snapshots<State>;
+  readonly snapshots: SnapshotStorage<State>;
   /**
    * Drops the entries up to `base`, which the newest snapshot includes. Those after the snapshot before it stay on the
    * disk, in case the newest gets damaged.
    */
   compact(base: Position): void;
   /** The entry after which the log has at most `bytes` bytes. */
-  reach(bytes: number): number;
+  indexWithinBytes(maxBytes: number): number;
   /** True while the disk is full. Batches then wait, and the node must accept no new changes. */
   readonly isFull: boolean;
   /** Resolves when everything written is durable and the files are closed. */
@@ -80,13 +80,13 @@ export interface StorageListener {
 }
 
 /** A snapshot on the disk. Its hash identifies the file. */
-export interface SnapshotExtent extends Position {
+export interface SnapshotInfo extends Position {
   readonly bytes: number;
   readonly hash: string;
 }
 
 /** Some lines of a snapshot file, with the size and hash of the whole file. */
-export interface SnapshotPiece {
+export interface SnapshotChunk {
   readonly lines: readonly string[];
   /** The offset in the file at which the lines end. */
   readonly end: number;
@@ -95,7 +95,7 @@ export interface SnapshotPiece {
 }
 
 /** The first line of a snapshot: the last entry that it includes, and more. */
-export interface SnapshotHead extends Position {
+export interface SnapshotHeader extends Position {
   /** The members at that entry. */
   readonly configuration: Configuration;
   /**
@@ -106,7 +106,7 @@ export interface SnapshotHead extends Position {
 }
 
 /** A snapshot that is being received from a leader, piece by piece. */
-export interface Incoming<State> {
+export interface SnapshotReceiver<State> {
   readonly position: Position;
   readonly hash: string;
   /** Bytes received. The next piece must begin at this offset. */
@@ -114,13 +114,13 @@ export interface Incoming<State> {
   /** Whether the snapshot is complete and is being made durable. */
   readonly isSaving: boolean;
   /** The snapshot, once its last piece has arrived. */
-  readonly loaded: { readonly head: SnapshotHead; readonly state: State } | undefined;
+  readonly loaded: { readonly head: SnapshotHeader; readonly state: State } | undefined;
   /** Appends the next lines; false if the disk is full. Throws if the lines do not belong to this snapshot. */
   append(lines: readonly string[]): boolean;
 }
 
 /** The text of a snapshot, which is read a few lines at a time. */
-export interface SnapshotText {
+export interface SnapshotStream {
   /**
    * Returns the next lines, with their newlines: at least one, and more until `isEnough` returns true. Returns an empty
    * text at the end.
@@ -131,36 +131,36 @@ export interface SnapshotText {
 }
 
 /** The snapshots of one node. Any failure except a full disk stops the node, as with the log. */
-export interface Snapshots<State = unknown> {
+export interface SnapshotStorage<State = unknown> {
   /** The newest snapshot. */
-  readonly latest: SnapshotExtent | undefined;
+  readonly latest: SnapshotInfo | undefined;
   /** The last entry of the snapshot before the newest. The log files keep the entries after it. */
-  readonly keepsLogFrom: number;
+  readonly logRetentionIndex: number;
   /**
    * Writes a snapshot in short slices, and calls `done` when it is durable. `done` gets undefined if the disk was full
    * or the write was cancelled. The new snapshot is used only after `promote`. While `isServing` returns true, the slices
    * leave most of the time to requests.
    */
   write(
-    head: SnapshotHead,
+    header: SnapshotHeader,
     records: Iterator<unknown>,
-    done: (written: SnapshotExtent | undefined) => void,
+    done: (written: SnapshotInfo | undefined) => void,
     isServing?: () => boolean,
   ): void;
   /** The text of a snapshot that is not written to the disk, for a backup. */
-  textOf(head: SnapshotHead, records: Iterator<unknown>): SnapshotText;
+  openStream(header: SnapshotHeader, records: Iterator<unknown>): SnapshotStream;
   /** Cancels the snapshot that is being written, if there is one. */
   cancelWrite(): void;
-  /** Makes a durable snapshot the newest. `isOwn`: this node wrote it, and did not receive it from a leader. */
-  promote(extent: SnapshotExtent, isOwn: boolean): void;
+  /** Makes a durable snapshot the newest. `isLocal`: this node wrote it, and did not receive it from a leader. */
+  promote(snapshotInfo: SnapshotInfo, isLocal: boolean): void;
   /** Removes all snapshots except the newest two and those in `needed`. */
   prune(needed: readonly Position[]): void;
   /** Reads about `most` bytes of lines, beginning at `offset`; undefined if the file is missing or damaged. */
-  piece(position: Position, offset: number, most: number): SnapshotPiece | undefined;
+  readChunk(position: Position, offset: number, most: number): SnapshotChunk | undefined;
   /** Begins to receive a snapshot, and discards any other that was being received; undefined if the disk is full. */
-  receive(position: Position, hash: string): Incoming<State> | undefined;
+  receive(position: Position, hash: string): SnapshotReceiver<State> | undefined;
   /** Makes a complete snapshot durable under its name. */
-  save(incoming: Incoming<State>, done: (extent: SnapshotExtent) => void): void;
+  save(incoming: SnapshotReceiver<State>, done: (snapshotInfo: SnapshotInfo) => void): void;
   /** Discards the snapshot that is being received. */
   discard(): void;
 }

@@ -49,20 +49,26 @@ export function finalConfiguration({
   instances = {},
   origin,
 }: Configuration): Configuration {
-  const stays = ([id]: readonly [string, string]) => voters.includes(id) || !old.includes(id);
+  const remainsMember = ([id]: readonly [string, string]) => voters.includes(id) || !old.includes(id);
   return configurationOf({
-    nodes: Object.fromEntries(Object.entries(nodes).filter(stays)),
+    nodes: Object.fromEntries(Object.entries(nodes).filter(remainsMember)),
     voters,
-    instances: Object.fromEntries(Object.entries(instances).filter(stays)),
+    instances: Object.fromEntries(Object.entries(instances).filter(remainsMember)),
     origin,
   });
 }
 
 /** What a configuration is made of. */
-type Contents = Omit<Configuration, 'op' | 'origin'> & { readonly origin?: string | undefined };
+type ConfigurationFields = Omit<Configuration, 'op' | 'origin'> & { readonly origin?: string | undefined };
 
 /** Makes a configuration for the log, without its empty fields. */
-export function configurationOf({ nodes, voters, old, instances = {}, origin }: Contents): Configuration {
+export function configurationOf({
+  nodes,
+  voters,
+  old,
+  instances = {},
+  origin,
+}: ConfigurationFields): Configuration {
   return {
     op: 'configure',
     nodes,
@@ -86,14 +92,14 @@ export function quorumOf({ voters, old }: Configuration): Quorum {
  * the new ones must agree. A quorum never changes: a new configuration has a new one.
  */
 export class Quorum {
-  readonly #majorities: readonly (readonly string[])[];
+  readonly #voterSets: readonly (readonly string[])[];
   /** Every voter, once. */
   readonly voters: readonly string[];
 
   /** One set of voters, or two while the configuration is joint. */
-  constructor(...sets: readonly (readonly string[])[]) {
-    this.#majorities = sets;
-    this.voters = [...new Set(sets.flat())];
+  constructor(...voterSets: readonly (readonly string[])[]) {
+    this.#voterSets = voterSets;
+    this.voters = [...new Set(voterSets.flat())];
   }
 
   has(id: string): boolean {
@@ -101,31 +107,32 @@ export class Quorum {
   }
 
   /** Whether the voters that pass the test can decide. */
-  agrees(test: (id: string) => boolean): boolean {
-    return this.#majorities.every(voters => voters.filter(test).length * 2 > voters.length);
+  hasMajority(predicate: (id: string) => boolean): boolean {
+    return this.#voterSets.every(voters => voters.filter(predicate).length * 2 > voters.length);
   }
 
   /** Whether so many voters have refused that the others can no longer decide. */
-  isLost(refused: (id: string) => boolean): boolean {
-    return !this.agrees(id => !refused(id));
+  isMajorityImpossible(hasRejected: (id: string) => boolean): boolean {
+    return !this.hasMajority(id => !hasRejected(id));
   }
 
   /** The highest number that a majority has reached. */
-  reached(number: (id: string) => number): number {
-    let least = Number.POSITIVE_INFINITY;
-    for (const voters of this.#majorities) least = Math.min(least, reachedByMost(voters.map(number)));
-    return least;
+  majorityValue(valueFor: (id: string) => number): number {
+    let lowest = Number.POSITIVE_INFINITY;
+    for (const voters of this.#voterSets)
+      lowest = Math.min(lowest, highestMajorityValue(voters.map(valueFor)));
+    return lowest;
   }
 }
 
 /** The highest number that more than half have reached. It does not sort, since it runs for each answer and the list is short. */
-function reachedByMost(numbers: readonly number[]): number {
+function highestMajorityValue(values: readonly number[]): number {
   let highest = 0;
-  for (const candidate of numbers) {
+  for (const candidate of values) {
     if (candidate <= highest) continue;
     let count = 0;
-    for (const number of numbers) if (number >= candidate) count += 1;
-    if (count * 2 > numbers.length) highest = candidate;
+    for (const value of values) if (value >= candidate) count += 1;
+    if (count * 2 > values.length) highest = candidate;
   }
   return highest;
 }

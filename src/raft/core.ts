@@ -1,7 +1,7 @@
 import type { Configuration } from './configuration.ts';
 import type { Position, Proposal } from './log.ts';
 import type { Message, Ready } from './messages.ts';
-import type { LogHold } from './progress.ts';
+import type { LogRetention } from './progress.ts';
 import type { State } from './state.ts';
 
 /** How long things take, in ticks. */
@@ -29,9 +29,9 @@ export interface LogCore {
   /** At the leader: appends commands to the log, and returns the index of the first. */
   propose(proposals: readonly Proposal[]): number;
   /** Everything up to this mark is durable. */
-  stored(mark: number): void;
+  onDurable(mark: number): void;
   /** The connection to another node is open again. */
-  linkUp(peer: string): void;
+  onLinkUp(peer: string): void;
   /** Returns what the host has to send, to write and to apply. */
   ready(): Ready;
 }
@@ -54,22 +54,22 @@ export interface Core extends LogCore, Chapters {}
 /** Confirms reads with a majority, and knows how long the leader was silent. */
 export interface HeartbeatsCore {
   /** At a follower: ticks since it last heard its leader. */
-  readonly silence: number | undefined;
+  readonly ticksSinceLeader: number | undefined;
   /** Asks for the index that the reads with this number have to wait for. The answer comes with `ready()`. */
-  read(number: number): void;
+  requestReadIndex(readId: number): void;
 }
 
 export interface ElectionCore {
   /** Ticks since this node last heard from a leader, and after how many it asks for votes. */
   readonly timer: { readonly elapsed: number; readonly timeout: number } | undefined;
   /** At the leader: transfers leadership. */
-  transfer(to: string): void;
+  transferLeadership(to: string): void;
 }
 
 /** Changes of the members, at the leader. */
 export interface MembershipCore {
   /** The other nodes that this one keeps a connection to, and their addresses. */
-  readonly contacts: Readonly<Record<string, string>>;
+  readonly peerAddresses: Readonly<Record<string, string>>;
   /** Whether this node may ask for votes. */
   readonly mayCampaign: boolean;
   /** The log index of the configuration that made this node a member; 0 if it is none. */
@@ -77,28 +77,28 @@ export interface MembershipCore {
   /** This node was a member, and was removed. */
   readonly isRemoved: boolean;
   /** Whether a node is or was a member, as far as this log shows. */
-  knows(id: string): boolean;
+  isOrWasMember(id: string): boolean;
   /** Another member has said that this node was removed. */
-  dismiss(): void;
+  markRemoved(): void;
   /** Why the members cannot be changed now; undefined when they can. */
-  readonly obstacle: Obstacle | undefined;
+  readonly changeBlocker: ChangeBlocker | undefined;
   /** The new voters that a change of the members waits for, since they lag behind. Undefined while no change waits. */
-  readonly notCaughtUp: readonly string[] | undefined;
+  readonly laggingVoters: readonly string[] | undefined;
   /** `force`: the change does not wait until new voters have caught up. */
-  change(to: Configuration, force: boolean): void;
+  proposeChange(to: Configuration, force: boolean): void;
   /** Cancels a change of the members that still waits. */
-  cancel(): void;
+  cancelChange(): void;
 }
 
 /** Decides where the log is cut, and which snapshots are sent and installed. `Snapshots` in stage 7 describes each method. */
 export interface SnapshotCore {
-  readonly underWay: readonly Position[];
+  readonly inFlight: readonly Position[];
   compact(snapshot: Position): void;
-  cut(through: number, hold: LogHold): Position;
-  sent(to: string, snapshot: number, next: number | undefined): void;
-  damaged(snapshot: Position): void;
-  received(snapshot: Position, bytes: number): void;
-  wants(snapshot: Position): boolean;
+  compactLog(throughIndex: number, hold: LogRetention): Position;
+  onChunksSent(to: string, snapshot: number, nextOffset: number | undefined): void;
+  onSnapshotCorrupt(snapshot: Position): void;
+  acknowledgeChunks(snapshot: Position, bytes: number): void;
+  needsSnapshot(snapshot: Position): boolean;
   restore(snapshot: Position, configuration: Configuration): boolean;
 }
 
@@ -106,10 +106,10 @@ export interface SnapshotCore {
  * Why the members cannot be changed now: this node does not lead, its no-op is not committed, another change is under way,
  * or it transfers leadership.
  */
-export type Obstacle = 'not-leading' | 'no-op' | 'change' | 'transfer';
+export type ChangeBlocker = 'not-leading' | 'no-op' | 'change' | 'transfer';
 
 /** Stands for what a later stage adds. Nothing calls it in an early stage. */
-function missing(): never {
+function unsupported(): never {
   throw new Error('broken invariant: this stage has no snapshots');
 }
 
@@ -118,37 +118,40 @@ function missing(): never {
  * answers reads by itself, the leader never changes, the log is never compacted, and the members stay as they were at the
  * beginning.
  */
-export function completed(raft: LogCore & Partial<Chapters>): Core {
+export function withDefaultChapters(raft: LogCore & Partial<Chapters>): Core {
   const { state } = raft;
   const chapters: Chapters = {
-    heartbeats: { silence: undefined, read: number => state.grant({ number, index: state.commit }) },
-    election: { timer: undefined, transfer: () => {} },
+    heartbeats: {
+      ticksSinceLeader: undefined,
+      requestReadIndex: readId => state.grantRead({ number: readId, index: state.commitIndex }),
+    },
+    election: { timer: undefined, transferLeadership: () => {} },
     snapshots: {
-      underWay: [],
-      compact: missing,
-      cut: missing,
-      sent: missing,
-      damaged: missing,
-      received: missing,
-      wants: missing,
-      restore: missing,
+      inFlight: [],
+      compact: unsupported,
+      compactLog: unsupported,
+      onChunksSent: unsupported,
+      onSnapshotCorrupt: unsupported,
+      acknowledgeChunks: unsupported,
+      needsSnapshot: unsupported,
+      restore: unsupported,
     },
     membership: {
-      get contacts() {
-        const { [state.id]: _, ...others } = state.configuration.nodes;
-        return others;
+      get peerAddresses() {
+        const { [state.id]: _, ...peers } = state.configuration.nodes;
+        return peers;
       },
       get mayCampaign() {
         return state.quorum.has(state.id);
       },
       memberSince: 0,
       isRemoved: false,
-      knows: id => Object.hasOwn(state.configuration.nodes, id),
-      dismiss: () => {},
-      obstacle: undefined,
-      notCaughtUp: undefined,
-      change: to => void raft.propose([{ command: to, size: 64 * (state.peers.length + 2) }]),
-      cancel: () => {},
+      isOrWasMember: id => Object.hasOwn(state.configuration.nodes, id),
+      markRemoved: () => {},
+      changeBlocker: undefined,
+      laggingVoters: undefined,
+      proposeChange: to => void raft.propose([{ command: to, size: 64 * (state.peers.length + 2) }]),
+      cancelChange: () => {},
     },
   };
   return Object.assign(raft, { ...chapters, ...raft });

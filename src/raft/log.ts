@@ -32,13 +32,13 @@ export type Proposal = Omit<Entry, keyof Position>;
 export const NO_OP: Proposal = { command: null, size: 32 };
 
 /** Consecutive entries of one term, by their first index. */
-interface Run {
-  readonly first: number;
+interface TermRun {
+  readonly firstIndex: number;
   readonly term: number;
 }
 
 /** While the cache holds fewer bytes than this, nothing is removed from it: that would copy the entries that stay. */
-const WORTH_FORGETTING = 262_144;
+const MIN_CACHE_BYTES_TO_EVICT = 262_144;
 
 /**
  * The log in memory: the term of every entry since the base, and a cache of the latest entries. Older entries are only on
@@ -47,7 +47,7 @@ const WORTH_FORGETTING = 262_144;
 export class Log {
   /** The position just before the first entry. A snapshot holds everything up to there (§7). 0 and 0 without one. */
   #base: Position;
-  readonly #runs: Run[] = [];
+  readonly #termRuns: TermRun[] = [];
   #cache: Entry[] = [];
   #cacheBytes = 0;
   #last: Position;
@@ -68,7 +68,7 @@ export class Log {
   }
 
   /** The first index whose entry is in memory; one beyond the last when none is. */
-  get firstCached(): number {
+  get firstCachedIndex(): number {
     return this.#cache[0]?.index ?? this.#last.index + 1;
   }
 
@@ -81,7 +81,7 @@ export class Log {
     if (index === this.#last.index) return this.#last.term;
     if (index === this.#base.index) return this.#base.term;
     if (index < this.#base.index || index > this.#last.index) return undefined;
-    return this.#runs[this.#runOf(index)]?.term;
+    return this.#termRuns[this.#findRun(index)]?.term;
   }
 
   /** Adds entries, each at the index after the one before. */
@@ -95,7 +95,8 @@ export class Log {
       if (entry.term < this.#last.term) {
         throw new Error(`broken invariant: terms fall from ${this.#last.term} to ${entry.term} in the log`);
       }
-      if (entry.term !== this.#runs.at(-1)?.term) this.#runs.push({ first: entry.index, term: entry.term });
+      if (entry.term !== this.#termRuns.at(-1)?.term)
+        this.#termRuns.push({ firstIndex: entry.index, term: entry.term });
       this.#cache.push(entry);
       this.#cacheBytes += entry.size;
       this.#last = entry;
@@ -107,7 +108,7 @@ export class Log {
     if (from <= this.#base.index) throw new Error(`broken invariant: ${from} lies before the log's base`);
     if (from > this.#last.index) return;
     const term = this.termAt(from - 1) ?? this.#base.term;
-    while ((this.#runs.at(-1)?.first ?? 0) >= from) this.#runs.pop();
+    while ((this.#termRuns.at(-1)?.firstIndex ?? 0) >= from) this.#termRuns.pop();
     for (
       let entry = this.#cache.at(-1);
       entry !== undefined && entry.index >= from;
@@ -124,19 +125,19 @@ export class Log {
     if (index <= this.#base.index) return;
     const term = this.termAt(index);
     if (term === undefined) throw new Error(`broken invariant: ${index} lies beyond the end of the log`);
-    const runs = this.#runs.findIndex(
-      (_, at) => (this.#runs[at + 1]?.first ?? this.#last.index + 1) > index + 1,
+    const obsoleteRuns = this.#termRuns.findIndex(
+      (_, runIndex) => (this.#termRuns[runIndex + 1]?.firstIndex ?? this.#last.index + 1) > index + 1,
     );
-    this.#runs.splice(0, runs === -1 ? this.#runs.length : runs);
-    const kept = this.#cache.findIndex(entry => entry.index > index);
-    const gone = this.#cache.splice(0, kept === -1 ? this.#cache.length : kept);
-    for (const { size } of gone) this.#cacheBytes -= size;
+    this.#termRuns.splice(0, obsoleteRuns === -1 ? this.#termRuns.length : obsoleteRuns);
+    const firstKept = this.#cache.findIndex(entry => entry.index > index);
+    const evicted = this.#cache.splice(0, firstKept === -1 ? this.#cache.length : firstKept);
+    for (const { size } of evicted) this.#cacheBytes -= size;
     this.#base = { index, term };
   }
 
   /** Removes everything, and restarts after a snapshot that this log does not match (§7). */
-  restart(base: Position): void {
-    this.#runs.length = 0;
+  resetTo(base: Position): void {
+    this.#termRuns.length = 0;
     this.#cache = [];
     this.#cacheBytes = 0;
     this.#base = base;
@@ -144,31 +145,31 @@ export class Log {
   }
 
   /** Entries of a range: at most `bytes` bytes, but at least one entry. None when the first is not in memory. */
-  cached(from: number, to: number, bytes: number): Entry[] {
-    const first = this.firstCached;
-    const most = Math.min(to, this.#last.index) + 1 - first;
-    if (from < first || from - first >= most) return [];
+  cachedEntries(from: number, to: number, maxBytes: number): Entry[] {
+    const first = this.firstCachedIndex;
+    const maxEnd = Math.min(to, this.#last.index) + 1 - first;
+    if (from < first || from - first >= maxEnd) return [];
     let end = from - first;
-    for (let size = 0; end < most; end += 1) {
+    for (let size = 0; end < maxEnd; end += 1) {
       size += this.#cache[end]?.size ?? 0;
-      if (size > bytes && end > from - first) break;
+      if (size > maxBytes && end > from - first) break;
     }
     return this.#cache.slice(from - first, end);
   }
 
   /** All entries of a range. Throws when the first is not in memory. */
   range(from: number, to: number): Entry[] {
-    const first = this.firstCached;
+    const first = this.firstCachedIndex;
     if (from < first)
       throw new Error(`broken invariant: entry ${from} is not in memory, whose first is ${first}`);
     return this.#cache.slice(from - first, to + 1 - first);
   }
 
   /** Removes entries up to an index from memory, if they are at least half of the cache: the others are copied. */
-  forget(through: number): void {
-    const count = Math.min(through, this.#last.index) + 1 - this.firstCached;
-    if (this.#cacheBytes < WORTH_FORGETTING || count < this.#cache.length - count) return;
-    for (let at = 0; at < count; at += 1) this.#cacheBytes -= this.#cache[at]?.size ?? 0;
+  evictThrough(throughIndex: number): void {
+    const count = Math.min(throughIndex, this.#last.index) + 1 - this.firstCachedIndex;
+    if (this.#cacheBytes < MIN_CACHE_BYTES_TO_EVICT || count < this.#cache.length - count) return;
+    for (let offset = 0; offset < count; offset += 1) this.#cacheBytes -= this.#cache[offset]?.size ?? 0;
     this.#cache = this.#cache.slice(count);
   }
 
@@ -176,12 +177,12 @@ export class Log {
    * Removes entries up to an index from memory, oldest first, when the cache is a quarter larger than `bytes`. Their terms
    * stay known. It does not happen sooner, since the entries that stay are copied.
    */
-  shrink(through: number, bytes: number): void {
-    if (this.#cacheBytes < bytes * 1.25) return;
+  shrinkCache(throughIndex: number, maxBytes: number): void {
+    if (this.#cacheBytes < maxBytes * 1.25) return;
     let count = 0;
-    for (let size = this.#cacheBytes; size > bytes; count += 1) {
+    for (let size = this.#cacheBytes; size > maxBytes; count += 1) {
       const entry = this.#cache[count];
-      if (entry === undefined || entry.index > through) break;
+      if (entry === undefined || entry.index > throughIndex) break;
       size -= entry.size;
       this.#cacheBytes = size;
     }
@@ -192,21 +193,21 @@ export class Log {
    * The last index up to `index` whose term is at most `term`. Two logs cannot agree after it. The leader and the follower
    * both use it to search for the last entry that they share, and skip a whole term with each message (§5.3).
    */
-  lastWithin(index: number, term: number): number {
-    let at = Math.min(index, this.#last.index);
-    while (at > this.#base.index && (this.termAt(at) ?? 0) > term) {
-      at = (this.#runs[this.#runOf(at)]?.first ?? 1) - 1;
+  findConflictByTerm(index: number, term: number): number {
+    let candidate = Math.min(index, this.#last.index);
+    while (candidate > this.#base.index && (this.termAt(candidate) ?? 0) > term) {
+      candidate = (this.#termRuns[this.#findRun(candidate)]?.firstIndex ?? 1) - 1;
     }
-    return Math.max(at, this.#base.index);
+    return Math.max(candidate, this.#base.index);
   }
 
   /** The number of the run that holds an index. */
-  #runOf(index: number): number {
+  #findRun(index: number): number {
     let low = 0;
-    let high = this.#runs.length - 1;
+    let high = this.#termRuns.length - 1;
     while (low < high) {
       const middle = Math.ceil((low + high) / 2);
-      if ((this.#runs[middle]?.first ?? 0) <= index) low = middle;
+      if ((this.#termRuns[middle]?.firstIndex ?? 0) <= index) low = middle;
       else high = middle - 1;
     }
     return low;
@@ -214,6 +215,6 @@ export class Log {
 }
 
 /** Whether a value is a whole number of at least 0, like an index or a term. */
-export function isCount(value: unknown): value is number {
+export function isNonNegativeInteger(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }

@@ -1,12 +1,12 @@
 import type { Entry, Position, Vote } from './log.ts';
 
 /** Every message carries its sender's term (§5.1). */
-interface Termed {
+interface MessageBase {
   readonly term: number;
 }
 
 /** Entries that the leader has only on its disk, by their first and last index. */
-export interface StoredEntries {
+export interface StoredEntryRange {
   readonly from: number;
   readonly to: number;
 }
@@ -16,18 +16,18 @@ export interface StoredEntries {
  * are no longer in memory, `stored` says which the host has to read from the disk. The host puts a batch of them into
  * `entries`.
  */
-export interface Append extends Termed {
+export interface AppendEntries extends MessageBase {
   readonly type: 'append';
   readonly prevIndex: number;
   readonly prevTerm: number;
   readonly entries: readonly Entry[];
-  readonly stored?: StoredEntries;
+  readonly stored?: StoredEntryRange;
   /** The leader's commit index. */
   readonly commit: number;
 }
 
 /** The follower's log is equal to the leader's up to `match`, and durable. */
-export interface Appended extends Termed {
+export interface AppendEntriesAccepted extends MessageBase {
   readonly type: 'appended';
   readonly match: number;
 }
@@ -36,7 +36,7 @@ export interface Appended extends Termed {
  * The follower has no entry with the term `prevTerm` at `prevIndex`. `hint` is the last index at which its log can be equal
  * to the leader's, and `hintTerm` is the term of its entry there.
  */
-export interface AppendRefused extends Termed {
+export interface AppendEntriesRejected extends MessageBase {
   readonly type: 'append-refused';
   readonly prevIndex: number;
   readonly hint: number;
@@ -48,7 +48,7 @@ export interface AppendRefused extends Termed {
  * versions omit it. The leader asks for the hash of the state after the entry `at`, and a follower answers with it. If the
  * leader adds a hash, that is the right one, and a node with another has to stop. `most`: a majority of the voters has it.
  */
-export interface StateNote {
+export interface StateHashCheck {
   readonly at: number;
   readonly hash?: string;
   readonly most?: boolean;
@@ -58,7 +58,7 @@ export interface StateNote {
  * The leader is alive. `commit` is never beyond the entries that this follower is known to have. `round` counts the leader's
  * heartbeats. Answers of a majority to round n prove that the leader still led when round n began.
  */
-export interface Heartbeat extends Termed, Partial<StateNote> {
+export interface Heartbeat extends MessageBase, Partial<StateHashCheck> {
   readonly type: 'heartbeat';
   readonly commit: number;
   readonly round: number;
@@ -68,7 +68,7 @@ export interface Heartbeat extends Termed, Partial<StateNote> {
   readonly stuck?: boolean;
 }
 
-export interface HeartbeatAnswer extends Termed, Partial<Omit<StateNote, 'most'>> {
+export interface HeartbeatResponse extends MessageBase, Partial<Omit<StateHashCheck, 'most'>> {
   readonly type: 'heartbeat-answer';
   readonly round: number;
   /** The follower's memory is full. Omitted when it is not, and by earlier versions. */
@@ -81,13 +81,13 @@ export interface HeartbeatAnswer extends Termed, Partial<Omit<StateNote, 'most'>
  * A follower asks for the index that its reads have to wait for (thesis §6.4). It uses each `number` once, even across
  * restarts, since the answer to an earlier question may still arrive.
  */
-export interface ReadIndex extends Termed {
+export interface ReadIndex extends MessageBase {
   readonly type: 'read-index';
   readonly number: number;
 }
 
 /** The leader's answer: the reads with this `number` may be answered once `index` is applied. */
-export interface ReadIndexAnswer extends Termed {
+export interface ReadIndexResponse extends MessageBase {
   readonly type: 'read-index-answer';
   readonly number: number;
   readonly index: number;
@@ -97,7 +97,7 @@ export interface ReadIndexAnswer extends Termed {
  * RequestVote (Figure 2). `pre`: the sender only asks whether it would get the vote in this term, and has not begun the term
  * (PreVote, thesis §9.6). `transfer`: the leader has asked for this election (thesis §3.10).
  */
-export interface RequestVote extends Termed {
+export interface RequestVote extends MessageBase {
   readonly type: 'request-vote';
   readonly pre: boolean;
   readonly transfer: boolean;
@@ -106,14 +106,14 @@ export interface RequestVote extends Termed {
 }
 
 /** `term` is the term of the voter. In a granted pre-vote it is the term of the request. */
-export interface VoteAnswer extends Termed {
+export interface RequestVoteResponse extends MessageBase {
   readonly type: 'vote';
   readonly pre: boolean;
   readonly granted: boolean;
 }
 
 /** The leader transfers leadership: the receiver begins an election at once (thesis §3.10). */
-export interface TimeoutNow extends Termed {
+export interface TimeoutNow extends MessageBase {
   readonly type: 'timeout-now';
 }
 
@@ -121,7 +121,7 @@ export interface TimeoutNow extends Termed {
  * InstallSnapshot (§7, Figure 13): a piece of a snapshot of everything up to `lastIndex`, which begins at the byte `offset`
  * of the file. The host fills in `piece`, `bytes` and `hash`.
  */
-export interface Install extends Termed {
+export interface InstallSnapshot extends MessageBase {
   readonly type: 'install';
   readonly lastIndex: number;
   readonly lastTerm: number;
@@ -133,7 +133,7 @@ export interface Install extends Termed {
 }
 
 /** The follower has the first `offset` bytes of the snapshot: the next piece has to begin there. */
-export interface Installed extends Termed {
+export interface InstallSnapshotResponse extends MessageBase {
   readonly type: 'installed';
   readonly lastIndex: number;
   readonly lastTerm: number;
@@ -141,18 +141,18 @@ export interface Installed extends Termed {
 }
 
 export type Message =
-  | Append
-  | Appended
-  | AppendRefused
+  | AppendEntries
+  | AppendEntriesAccepted
+  | AppendEntriesRejected
   | Heartbeat
-  | HeartbeatAnswer
+  | HeartbeatResponse
   | ReadIndex
-  | ReadIndexAnswer
+  | ReadIndexResponse
   | RequestVote
-  | VoteAnswer
+  | RequestVoteResponse
   | TimeoutNow
-  | Install
-  | Installed;
+  | InstallSnapshot
+  | InstallSnapshotResponse;
 
 /** A message and its receiver. */
 export interface Envelope {
@@ -186,5 +186,5 @@ export interface Ready {
   readonly committed: readonly Entry[];
   readonly reads: readonly ReadGrant[];
   /** Pieces of a snapshot that have arrived. */
-  readonly pieces: readonly Install[];
+  readonly pieces: readonly InstallSnapshot[];
 }

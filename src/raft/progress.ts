@@ -12,7 +12,7 @@ export interface PendingSnapshot {
 }
 
 /** For which nodes the leader keeps more of its log than it needs itself. */
-export interface LogHold {
+export interface LogRetention {
   /** Entries before this one are not kept for any node. */
   readonly least: number;
   /** Whether the log is kept for a node that gets entries. For a node that gets a snapshot it always is. */
@@ -26,7 +26,7 @@ export function bestSuccessor(
 ): string | undefined {
   const candidates = [...progress].filter(([id]) => mayLead(id));
   const [best] = candidates.sort(
-    ([, a], [, b]) => Number(b.isActive) - Number(a.isActive) || b.match - a.match,
+    ([, a], [, b]) => Number(b.isActive) - Number(a.isActive) || b.matchIndex - a.matchIndex,
   );
   return best?.[0];
 }
@@ -34,9 +34,9 @@ export function bestSuccessor(
 /** What a leader knows of the log of another node, and how it sends to that node. */
 export class Progress {
   /** The highest index that is known to be durable there. */
-  match = 0;
+  matchIndex = 0;
   /** The index of the next entry to send. */
-  next: number;
+  nextIndex: number;
   /**
    * `probe`: the leader does not know yet how far the logs agree, and sends one message at a time. `stream`: it knows, and
    * sends entries without waiting for answers, up to the size of the window. `snapshot`: the log no longer has the next
@@ -48,22 +48,22 @@ export class Progress {
   /** In `probe` and `snapshot`: the leader waits for an answer. In `stream`: the host is reading entries from the disk. */
   isWaiting = false;
   /** In `stream`: the messages without an answer, oldest first. */
-  readonly #inFlight: { readonly last: number; readonly size: number }[] = [];
+  readonly #inFlight: { readonly lastIndex: number; readonly size: number }[] = [];
   #inFlightBytes = 0;
   /** The commit index that the last message carried. */
-  toldCommit = 0;
+  sentCommitIndex = 0;
   /** Ticks without progress, while the leader waits for an answer. */
-  silence = 0;
+  ticksWithoutProgress = 0;
   /** The node has said that its memory is full. */
   isFull = false;
   /** Whether the node has sent anything since the leader last counted its majority, and in the period before that. */
   isActive = true;
   wasActive = true;
   /** The latest round of heartbeats that it has answered. */
-  round = 0;
+  ackedRound = 0;
 
-  constructor(next: number) {
-    this.next = next;
+  constructor(nextIndex: number) {
+    this.nextIndex = nextIndex;
   }
 
   get inFlightBytes(): number {
@@ -74,53 +74,53 @@ export class Progress {
     return this.#inFlight.length;
   }
 
-  sent(last: number, size: number): void {
-    this.#inFlight.push({ last, size });
+  onEntriesSent(lastIndex: number, size: number): void {
+    this.#inFlight.push({ lastIndex, size });
     this.#inFlightBytes += size;
-    this.next = last + 1;
+    this.nextIndex = lastIndex + 1;
   }
 
   /** In `stream`: the host has read entries from the disk, up to this one, and sent them. */
-  read(last: number, size: number): void {
+  onStoredEntriesSent(lastIndex: number, size: number): void {
     this.isWaiting = false;
-    this.sent(last, size);
+    this.onEntriesSent(lastIndex, size);
   }
 
   /** Everything up to an index has arrived, which makes room in the window. */
-  arrived(match: number): void {
-    this.match = Math.max(this.match, match);
-    this.silence = 0;
+  acknowledge(matchIndex: number): void {
+    this.matchIndex = Math.max(this.matchIndex, matchIndex);
+    this.ticksWithoutProgress = 0;
     this.isWaiting = false;
     for (
-      let first = this.#inFlight[0];
-      first !== undefined && first.last <= match;
-      first = this.#inFlight[0]
+      let oldest = this.#inFlight[0];
+      oldest !== undefined && oldest.lastIndex <= matchIndex;
+      oldest = this.#inFlight[0]
     ) {
       this.#inFlight.shift();
-      this.#inFlightBytes -= first.size;
+      this.#inFlightBytes -= oldest.size;
     }
-    this.next = Math.max(this.next, this.match + 1);
+    this.nextIndex = Math.max(this.nextIndex, this.matchIndex + 1);
   }
 
   /** Starts again at an index, one message at a time. */
-  probe(next: number): void {
+  becomeProbe(nextIndex: number): void {
     this.mode = 'probe';
-    this.#forget();
-    this.next = Math.max(next, this.match + 1);
+    this.#resetInFlight();
+    this.nextIndex = Math.max(nextIndex, this.matchIndex + 1);
   }
 
   /** Starts to send a snapshot, or continues after the last piece that arrived. */
-  install(pending: PendingSnapshot): void {
+  becomeSnapshot(pending: PendingSnapshot): void {
     this.mode = 'snapshot';
-    this.#forget();
+    this.#resetInFlight();
     this.pendingSnapshot = pending;
-    this.next = this.match + 1;
+    this.nextIndex = this.matchIndex + 1;
   }
 
   /** Everything that was sent and not answered may be lost. */
-  #forget(): void {
+  #resetInFlight(): void {
     this.isWaiting = false;
-    this.silence = 0;
+    this.ticksWithoutProgress = 0;
     this.#inFlight.length = 0;
     this.#inFlightBytes = 0;
   }

@@ -1,13 +1,13 @@
 import { type Configuration, isConfiguration, Quorum, quorumOf } from './configuration.ts';
-import { Contradiction } from './contradictions.ts';
 import { type Entry, Log, type Position, type Vote } from './log.ts';
-import type { Envelope, Install, Message, ReadGrant, Ready } from './messages.ts';
+import type { Envelope, InstallSnapshot, Message, ReadGrant, Ready } from './messages.ts';
 import type { Progress } from './progress.ts';
+import { CommittedEntryConflictError } from './safety-errors.ts';
 
 export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader';
 
 /** What a node starts with: the content of its disk, and its configuration. */
-export interface Beginning {
+export interface InitialState {
   readonly id: string;
   /** The configuration in force at the base. */
   readonly configuration: Configuration;
@@ -25,7 +25,7 @@ export interface Beginning {
 }
 
 /** A configuration, and the index of its log entry. */
-export interface PlacedConfiguration {
+export interface IndexedConfiguration {
   readonly index: number;
   readonly configuration: Configuration;
 }
@@ -36,11 +36,11 @@ export interface LeadershipTransfer {
   /** Ticks since the transfer began. */
   ticks: number;
   /** The other node was told to begin its election. */
-  isAsked: boolean;
+  isTimeoutNowSent: boolean;
 }
 
 /** Bytes of applied entries that stay in memory, for followers that do not have them yet. */
-const CACHE_BYTES = 8 * 1_048_576;
+const MAX_CACHE_BYTES = 8 * 1_048_576;
 
 /**
  * The state of Figure 2, which all chapters share, and what they want to send and to store in this turn. It decides
@@ -62,57 +62,66 @@ export class State {
   /** The memory of this node is full. When too many nodes are full, the leader refuses changes that add data. */
   isFull = false;
   /** The highest index that the host has applied to the state machine (`lastApplied` in Figure 2). */
-  applied: number;
+  lastApplied: number;
   /**
    * At the leader: once this entry is committed, the leader knows everything that was committed before it led (§8). It is the
    * leader's no-op. Before stage 6 there is none, and it is the last entry that the log had at the start.
    */
-  leadsFrom = 0;
+  termStartIndex = 0;
 
-  #configurations: readonly PlacedConfiguration[] = [];
+  #configurations: readonly IndexedConfiguration[] = [];
   #wasMember: boolean;
   #quorum = new Quorum();
   #peers: readonly string[] = [];
   #vote: Vote;
-  #commit: number;
-  #handed: number;
-  #durable: number;
+  #commitIndex: number;
+  #applyingIndex: number;
+  #durableIndex: number;
   #snapshot: Position;
 
-  #unsaved: Entry[] = [];
-  #savedCommit: number;
+  #unsavedEntries: Entry[] = [];
+  #savedCommitIndex: number;
   /** The last batch that `ready` has returned, the one that has the vote, and the last that is durable. */
   #mark = 0;
   #voteMark = 0;
-  #storedMark = 0;
+  #durableMark = 0;
   /** The last entry of each batch that is not durable yet. */
-  #saving: { readonly mark: number; last: number }[] = [];
+  #pendingBatches: { readonly mark: number; last: number }[] = [];
   #messages: Envelope[] = [];
-  #answers: Envelope[] = [];
+  #messagesAfterSync: Envelope[] = [];
   #reads: ReadGrant[] = [];
-  #pieces: Install[] = [];
-  #begins: Position | undefined;
+  #snapshotChunks: InstallSnapshot[] = [];
+  #logResetPosition: Position | undefined;
 
-  constructor({ id, configuration, vote, base, snapshot = base, entries, commit, wasMember }: Beginning) {
+  constructor({
+    id,
+    configuration,
+    vote,
+    base,
+    snapshot = base,
+    entries,
+    commit: commitIndex,
+    wasMember,
+  }: InitialState) {
     this.id = id;
     this.#wasMember = wasMember === true;
     this.#vote = vote;
     this.log = new Log(base, entries);
     this.#snapshot = snapshot;
-    this.#commit = Math.max(commit, snapshot.index);
-    this.#savedCommit = this.#commit;
-    this.#handed = snapshot.index;
-    this.applied = snapshot.index;
-    this.#durable = this.log.last.index;
-    this.#configure([{ index: base.index, configuration }, ...configurationsIn(entries)]);
-    if (this.#commit > this.log.last.index)
+    this.#commitIndex = Math.max(commitIndex, snapshot.index);
+    this.#savedCommitIndex = this.#commitIndex;
+    this.#applyingIndex = snapshot.index;
+    this.lastApplied = snapshot.index;
+    this.#durableIndex = this.log.last.index;
+    this.#setConfigurations([{ index: base.index, configuration }, ...configurationsIn(entries)]);
+    if (this.#commitIndex > this.log.last.index)
       throw new Error('broken invariant: committed beyond the end of the log');
     if (this.log.last.term > vote.term)
       throw new Error(`broken invariant: an entry of term ${this.log.last.term}, and a vote of ${vote.term}`);
   }
 
   /** The configuration at the base, and those in the log after it, oldest first. */
-  get configurations(): readonly PlacedConfiguration[] {
+  get configurations(): readonly IndexedConfiguration[] {
     return this.#configurations;
   }
 
@@ -123,25 +132,25 @@ export class State {
 
   /** The latest configuration in the log. It counts, committed or not (§6). */
   get configuration(): Configuration {
-    return this.#latest.configuration;
+    return this.#latestConfiguration.configuration;
   }
 
   /** The index of its log entry, or of the base. */
   get configurationIndex(): number {
-    return this.#latest.index;
+    return this.#latestConfiguration.index;
   }
 
   /** The index of the latest committed configuration. It can no longer be rolled back. */
   get committedConfigurationIndex(): number {
-    return this.#placedAt(this.#commit).index;
+    return this.#indexedConfigurationAt(this.#commitIndex).index;
   }
 
   /** The latest committed configuration. */
   get committedConfiguration(): Configuration {
-    return this.#placedAt(this.#commit).configuration;
+    return this.#indexedConfigurationAt(this.#commitIndex).configuration;
   }
 
-  get #latest(): PlacedConfiguration {
+  get #latestConfiguration(): IndexedConfiguration {
     const latest = this.#configurations.at(-1);
     if (latest === undefined) throw new Error('broken invariant: a node without a configuration');
     return latest;
@@ -166,28 +175,28 @@ export class State {
     return this.#vote.votedFor;
   }
 
-  get commit(): number {
-    return this.#commit;
+  get commitIndex(): number {
+    return this.#commitIndex;
   }
 
   /** Whether the term and the vote are on the disk. */
   get isVoteDurable(): boolean {
-    return this.#voteMark <= this.#storedMark;
+    return this.#voteMark <= this.#durableMark;
   }
 
   /** The highest index of this log that is durable on this node. */
-  get durable(): number {
-    return this.#durable;
+  get durableIndex(): number {
+    return this.#durableIndex;
   }
 
   /** The highest index that `ready` has returned for applying. */
-  get handed(): number {
-    return this.#handed;
+  get applyingIndex(): number {
+    return this.#applyingIndex;
   }
 
   /** The host has not applied all entries that it got. It gets no more until it has. */
   get isApplying(): boolean {
-    return this.applied < this.#handed;
+    return this.lastApplied < this.#applyingIndex;
   }
 
   /** The last entry in the newest snapshot of this node; 0 and 0 without one. */
@@ -197,19 +206,19 @@ export class State {
 
   /** The configuration at an entry, for a snapshot of everything up to there. */
   configurationAt(index: number): Configuration {
-    return this.#placedAt(index).configuration;
+    return this.#indexedConfigurationAt(index).configuration;
   }
 
-  #placedAt(index: number): PlacedConfiguration {
-    const found = this.#configurations.findLast(placed => placed.index <= index);
+  #indexedConfigurationAt(index: number): IndexedConfiguration {
+    const found = this.#configurations.findLast(indexed => indexed.index <= index);
     if (found === undefined) throw new Error(`broken invariant: ${index} lies before the log's base`);
     return found;
   }
 
   /** Enters a term, or votes in it. Messages that depend on that are sent when it is durable. */
-  cast(term: number, votedFor: string | null): void {
-    const isChange = term === this.term && this.votedFor !== null && votedFor !== this.votedFor;
-    if (term < this.term || isChange) {
+  setTermAndVote(term: number, votedFor: string | null): void {
+    const isSecondVote = term === this.term && this.votedFor !== null && votedFor !== this.votedFor;
+    if (term < this.term || isSecondVote) {
       throw new Error(
         `broken invariant: ${this.id} voted for ${this.votedFor} in term ${this.term}, and now for ${votedFor} in ${term}`,
       );
@@ -224,53 +233,55 @@ export class State {
    * the leader and its followers have lost it. This node may be the last to have it, and must not overwrite it.
    */
   checkCommitted(leader: string, { index, term }: Position): void {
-    const { id, commit, log } = this;
-    if (index > commit) return;
+    const { id, commitIndex, log } = this;
+    if (index > commitIndex) return;
     // For compacted entries only the term of the last is known. The terms before it are not higher.
-    const isOther = index < log.base.index ? term > log.base.term : log.termAt(index) !== term;
-    if (isOther) throw new Contradiction(id, leader, { index, term }, commit);
+    const isConflict = index < log.base.index ? term > log.base.term : log.termAt(index) !== term;
+    if (isConflict) throw new CommittedEntryConflictError(id, leader, { index, term }, commitIndex);
   }
 
   append(entries: readonly Entry[]): void {
     this.log.append(entries);
     // Not `push(...entries)`: there may be more entries than a call can have arguments.
-    for (const entry of entries) this.#unsaved.push(entry);
+    for (const entry of entries) this.#unsavedEntries.push(entry);
     const configurations = configurationsIn(entries);
-    if (configurations.length > 0) this.#configure([...this.#configurations, ...configurations]);
+    if (configurations.length > 0) this.#setConfigurations([...this.#configurations, ...configurations]);
   }
 
   /** Removes the entries from an index on, which conflict with the leader's log (§5.3). They were never committed. */
   truncate(from: number): void {
-    if (from <= this.#commit)
+    if (from <= this.#commitIndex)
       throw new Error(`broken invariant: ${from} is committed and cannot be truncated`);
     if (this.role === 'leader' && from <= this.log.last.index)
       throw new Error(`broken invariant: ${this.id} leads, and would remove ${from} from its own log`);
     this.log.truncate(from);
-    this.#durable = Math.min(this.#durable, from - 1);
-    for (const saving of this.#saving) saving.last = Math.min(saving.last, from - 1);
-    this.#unsaved = this.#unsaved.filter(entry => entry.index < from);
+    this.#durableIndex = Math.min(this.#durableIndex, from - 1);
+    for (const batch of this.#pendingBatches) batch.last = Math.min(batch.last, from - 1);
+    this.#unsavedEntries = this.#unsavedEntries.filter(entry => entry.index < from);
     if (this.configurationIndex >= from)
-      this.#configure(this.#configurations.filter(placed => placed.index < from));
+      this.#setConfigurations(this.#configurations.filter(indexed => indexed.index < from));
   }
 
   /** This node has made a snapshot of everything up to an entry. */
   compact(snapshot: Position): void {
     const { index, term } = snapshot;
     if (index <= this.#snapshot.index) return;
-    if (index > this.#handed)
-      throw new Error(`broken invariant: ${index} is compacted, and no more than ${this.#handed} is applied`);
+    if (index > this.#applyingIndex)
+      throw new Error(
+        `broken invariant: ${index} is compacted, and no more than ${this.#applyingIndex} is applied`,
+      );
     if (this.log.termAt(index) !== term)
       throw new Error(`broken invariant: a snapshot of ${index} in term ${term} is not of this log`);
     this.#snapshot = snapshot;
   }
 
   /** Removes the entries up to an index from the log. A snapshot has them. */
-  cut(base: number): void {
+  compactLog(base: number): void {
     if (base > this.#snapshot.index)
       throw new Error(`broken invariant: the log would begin after ${base}, beyond the snapshot`);
     if (base <= this.log.base.index) return;
     this.log.compact(base);
-    this.#configure(
+    this.#setConfigurations(
       this.#configurations.slice(this.#configurations.findLastIndex(({ index }) => index <= base)),
     );
   }
@@ -282,34 +293,36 @@ export class State {
    */
   restore(snapshot: Position, configuration: Configuration): boolean {
     const { index, term } = snapshot;
-    if (index <= this.#commit || this.role === 'leader')
-      throw new Error(`broken invariant: ${this.id} would go back to ${index} from ${this.#commit}`);
-    const fits = this.log.termAt(index) === term;
-    const later = fits ? this.#configurations.filter(placed => placed.index > index) : [];
-    this.#configure([{ index, configuration }, ...later]);
+    if (index <= this.#commitIndex || this.role === 'leader')
+      throw new Error(`broken invariant: ${this.id} would go back to ${index} from ${this.#commitIndex}`);
+    const logMatches = this.log.termAt(index) === term;
+    const laterConfigurations = logMatches
+      ? this.#configurations.filter(indexed => indexed.index > index)
+      : [];
+    this.#setConfigurations([{ index, configuration }, ...laterConfigurations]);
     // If that entry is not written yet, the log on the disk may have another in its place, and must restart.
-    const firstUnsaved = this.#unsaved[0]?.index ?? Number.POSITIVE_INFINITY;
-    const goesOn = fits && firstUnsaved > index;
-    if (fits) this.log.compact(index);
-    else this.log.restart(snapshot);
-    this.#unsaved = fits ? this.#unsaved.filter(entry => entry.index > index) : [];
-    if (goesOn) this.#durable = Math.max(this.#durable, index);
+    const firstUnsaved = this.#unsavedEntries[0]?.index ?? Number.POSITIVE_INFINITY;
+    const logContinues = logMatches && firstUnsaved > index;
+    if (logMatches) this.log.compact(index);
+    else this.log.resetTo(snapshot);
+    this.#unsavedEntries = logMatches ? this.#unsavedEntries.filter(entry => entry.index > index) : [];
+    if (logContinues) this.#durableIndex = Math.max(this.#durableIndex, index);
     else {
-      for (const saving of this.#saving) saving.last = index;
-      this.#durable = index;
-      this.#begins = snapshot;
+      for (const batch of this.#pendingBatches) batch.last = index;
+      this.#durableIndex = index;
+      this.#logResetPosition = snapshot;
     }
     this.#snapshot = snapshot;
-    this.#commit = index;
-    this.#handed = index;
-    this.applied = index;
-    return goesOn;
+    this.#commitIndex = index;
+    this.#applyingIndex = index;
+    this.lastApplied = index;
+    return logContinues;
   }
 
   /** Replaces the configurations. The latest counts from now on. */
-  #configure(configurations: readonly PlacedConfiguration[]): void {
+  #setConfigurations(configurations: readonly IndexedConfiguration[]): void {
     this.#wasMember ||= this.#configurations.some(
-      ({ index, configuration }) => index <= this.#commit && Object.hasOwn(configuration.nodes, this.id),
+      ({ index, configuration }) => index <= this.#commitIndex && Object.hasOwn(configuration.nodes, this.id),
     );
     this.#configurations = configurations;
     this.#quorum = quorumOf(this.configuration);
@@ -320,7 +333,7 @@ export class State {
   commitTo(index: number): void {
     if (index > this.log.last.index)
       throw new Error(`broken invariant: ${index} is committed but not in the log`);
-    if (index > this.#commit) this.#commit = index;
+    if (index > this.#commitIndex) this.#commitIndex = index;
   }
 
   /** Sends a message at once. It must not depend on anything that is not durable yet. */
@@ -329,26 +342,30 @@ export class State {
   }
 
   /** Sends a message when everything up to now is durable: a vote, or an acknowledgement of entries. */
-  sendDurable(to: string, message: Message): void {
-    this.#answers.push({ to, message });
+  sendWhenDurable(to: string, message: Message): void {
+    this.#messagesAfterSync.push({ to, message });
   }
 
   /** Allows the host to answer the reads with a number. */
-  grant(read: ReadGrant): void {
+  grantRead(read: ReadGrant): void {
     this.#reads.push(read);
   }
 
   /** Passes a piece of a snapshot to the host. */
-  receive(piece: Install): void {
-    this.#pieces.push(piece);
+  receiveChunk(chunk: InstallSnapshot): void {
+    this.#snapshotChunks.push(chunk);
   }
 
   /** Everything up to a mark is durable. */
-  stored(mark: number): void {
-    this.#storedMark = Math.max(this.#storedMark, mark);
-    for (let first = this.#saving[0]; first !== undefined && first.mark <= mark; first = this.#saving[0]) {
-      this.#durable = Math.max(this.#durable, first.last);
-      this.#saving.shift();
+  onDurable(mark: number): void {
+    this.#durableMark = Math.max(this.#durableMark, mark);
+    for (
+      let oldest = this.#pendingBatches[0];
+      oldest !== undefined && oldest.mark <= mark;
+      oldest = this.#pendingBatches[0]
+    ) {
+      this.#durableIndex = Math.max(this.#durableIndex, oldest.last);
+      this.#pendingBatches.shift();
     }
   }
 
@@ -356,27 +373,28 @@ export class State {
    * The last entry that every node has. Entries up to there are removed from memory at once, so that V8 frees them cheaply,
    * as young objects.
    */
-  get #replicated(): number {
-    let replicated = Number.POSITIVE_INFINITY;
+  get #minMatchIndex(): number {
+    let minMatchIndex = Number.POSITIVE_INFINITY;
     if (this.role === 'leader')
-      for (const { match } of this.progress.values()) replicated = Math.min(replicated, match);
-    return replicated;
+      for (const { matchIndex } of this.progress.values())
+        minMatchIndex = Math.min(minMatchIndex, matchIndex);
+    return minMatchIndex;
   }
 
   /** Returns what the host has to do after this turn, and forgets it. */
   ready(): Ready {
     const vote = this.#voteMark > this.#mark ? this.#vote : undefined;
-    const entries = this.#unsaved;
-    const begins = this.#begins;
-    const commit = this.#commit === this.#savedCommit ? undefined : this.#commit;
+    const entries = this.#unsavedEntries;
+    const begins = this.#logResetPosition;
+    const commit = this.#commitIndex === this.#savedCommitIndex ? undefined : this.#commitIndex;
     if (vote !== undefined || begins !== undefined || entries.length > 0) {
       this.#mark += 1;
-      this.#saving.push({ mark: this.#mark, last: this.log.last.index });
+      this.#pendingBatches.push({ mark: this.#mark, last: this.log.last.index });
     }
-    const handed = this.isApplying ? this.#handed : this.#commit;
-    const committed = this.log.range(this.#handed + 1, handed);
-    this.log.forget(Math.min(this.#handed, this.#replicated));
-    this.log.shrink(this.#handed, CACHE_BYTES);
+    const applyingIndex = this.isApplying ? this.#applyingIndex : this.#commitIndex;
+    const committed = this.log.range(this.#applyingIndex + 1, applyingIndex);
+    this.log.evictThrough(Math.min(this.#applyingIndex, this.#minMatchIndex));
+    this.log.shrinkCache(this.#applyingIndex, MAX_CACHE_BYTES);
     const ready = {
       mark: this.#mark,
       committed,
@@ -385,26 +403,26 @@ export class State {
       entries,
       commit,
       messages: this.#messages,
-      answers: this.#answers,
+      answers: this.#messagesAfterSync,
       reads: this.#reads,
-      pieces: this.#pieces,
+      pieces: this.#snapshotChunks,
     };
-    this.#handed = handed;
-    this.#savedCommit = this.#commit;
-    this.#begins = undefined;
-    this.#unsaved = [];
+    this.#applyingIndex = applyingIndex;
+    this.#savedCommitIndex = this.#commitIndex;
+    this.#logResetPosition = undefined;
+    this.#unsavedEntries = [];
     this.#messages = [];
-    this.#answers = [];
+    this.#messagesAfterSync = [];
     this.#reads = [];
-    this.#pieces = [];
+    this.#snapshotChunks = [];
     return ready;
   }
 }
 
-function configurationsIn(entries: readonly Entry[]): PlacedConfiguration[] {
-  const placed: PlacedConfiguration[] = [];
+function configurationsIn(entries: readonly Entry[]): IndexedConfiguration[] {
+  const indexed: IndexedConfiguration[] = [];
   for (const { index, command } of entries) {
-    if (isConfiguration(command)) placed.push({ index, configuration: command });
+    if (isConfiguration(command)) indexed.push({ index, configuration: command });
   }
-  return placed;
+  return indexed;
 }

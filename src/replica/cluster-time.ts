@@ -1,19 +1,19 @@
-import { GRAIN } from '../state/store.ts';
+import { TIMESTAMP_RESOLUTION_MS } from '../state/store.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { ReplicaContext } from './context.ts';
 
 /** Milliseconds between two time entries while there are leases. A new leader loses at most this much time. */
-const LEASE_BEAT = 1_000;
+const LEASE_TIME_ENTRY_INTERVAL_MS = 1_000;
 /** The same while there are only sessions, which last so long that it matters less. */
-const SESSION_BEAT = 30_000;
+const SESSION_TIME_ENTRY_INTERVAL_MS = 30_000;
 /** The most milliseconds that count between two calls of `due`. If more have passed, the process was paused. */
-const ASLEEP = 500;
+const PAUSE_THRESHOLD_MS = 500;
 
 /**
  * Milliseconds by which the leader's time of day may differ from that in the log before the log gets a new one. It is short
  * against the tenth of a second that clients are promised.
  */
-const DRIFT = 25;
+const MAX_EPOCH_DRIFT_MS = 25;
 
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -46,102 +46,105 @@ type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock'>;
 export class ClusterTime {
   readonly #context: Context;
   /** The time of the cluster minus this node's clock, as of the latest time entry. */
-  #offset: number;
-  #lookedAt = Number.NEGATIVE_INFINITY;
+  #offsetMs: number;
+  #checkedAt = Number.NEGATIVE_INFINITY;
   /** The time of the last entry that has ended leases. */
-  #endedAt = Number.NEGATIVE_INFINITY;
+  #lastExpiryTime = Number.NEGATIVE_INFINITY;
   /** The revision up to which the history has times. */
-  #dated = 0;
+  #timestampedRev = 0;
   /** The term in which this node last wrote the time of day, and what it wrote. */
-  #toldIn = 0;
-  #toldAt = 0;
-  #toldEpoch: number | undefined;
+  #loggedTerm = 0;
+  #loggedTime = 0;
+  #loggedEpoch: number | undefined;
 
   constructor(context: Context) {
     this.#context = context;
-    this.#offset = this.#restored();
+    this.#offsetMs = this.#offsetFromStore();
   }
 
-  /** An entry with the time is applied. `endsLeases`: not the time of a change, but an entry for the leases that are due. */
-  note(term: number, at: number, endsLeases = false): void {
+  /** An entry with the time is applied. `isExpiryEntry`: not the time of a change, but an entry for the leases that are due. */
+  onTimeApplied(term: number, clusterTime: number, isExpiryEntry = false): void {
     const { state, clock } = this.#context;
-    if (endsLeases) this.#endedAt = at;
+    if (isExpiryEntry) this.#lastExpiryTime = clusterTime;
     if (state.role === 'leader' && term === state.term) return; // its own entry, from which it has gone on counting
     // Always from the latest entry: if the leader's clock is slower than this one, an older offset would be ahead.
-    this.#offset = at - clock.now();
+    this.#offsetMs = clusterTime - clock.now();
   }
 
   /** A snapshot has replaced the state. Its time continues from now. */
   reset(): void {
-    this.#offset = this.#restored();
+    this.#offsetMs = this.#offsetFromStore();
   }
 
-  #restored(): number {
+  #offsetFromStore(): number {
     const { store, clock } = this.#context;
     return store.time - clock.now();
   }
 
   /** Whether this node may write the time into the log: it leads, and has applied all entries of earlier leaders. */
-  get canTell(): boolean {
-    const { role, transfer, applied, leadsFrom } = this.#context.state;
-    return role === 'leader' && transfer === undefined && applied >= leadsFrom;
+  get canPropose(): boolean {
+    const { role, transfer, lastApplied, termStartIndex } = this.#context.state;
+    return role === 'leader' && transfer === undefined && lastApplied >= termStartIndex;
   }
 
   /**
    * Whether the last entry that ends leases has left some that were due. The next one should follow at once. Leases that
    * are due since then wait for `due`.
    */
-  get isBehind(): boolean {
-    return this.canTell && (this.#context.store.leases.nextDue ?? NEVER) <= this.#endedAt;
+  get hasExpiryBacklog(): boolean {
+    return this.canPropose && (this.#context.store.leases.nextExpiry ?? NEVER) <= this.#lastExpiryTime;
   }
 
   /** The time now, at a leader that may write it into the log. */
   now(): number {
     const { store, clock } = this.#context;
-    return Math.max(store.time, Math.floor(clock.now() + this.#offset));
+    return Math.max(store.time, Math.floor(clock.now() + this.#offsetMs));
   }
 
   /**
    * What the next change in the log has to say of the time of day; undefined while a recent entry says enough. `at` is
    * the cluster time. Called only if this node may write the time into the log.
    */
-  timeOfDay(at: number): TimeOfDay | undefined {
+  timeOfDay(clusterTime: number): TimeOfDay | undefined {
     const { store, state, clock } = this.#context;
     if (store.level < FEATURE_LEVEL.auditLog) return undefined;
-    if (this.#toldIn !== state.term) {
-      this.#toldIn = state.term;
-      this.#toldAt = Number.NEGATIVE_INFINITY;
-      this.#toldEpoch = store.epoch;
+    if (this.#loggedTerm !== state.term) {
+      this.#loggedTerm = state.term;
+      this.#loggedTime = Number.NEGATIVE_INFINITY;
+      this.#loggedEpoch = store.epoch;
     }
-    const epoch = clock.date() - at;
-    const isKnown = this.#toldEpoch !== undefined && Math.abs(epoch - this.#toldEpoch) <= DRIFT;
-    if (isKnown && at - this.#toldAt < GRAIN) return undefined;
-    this.#toldAt = at;
-    if (isKnown) return { at };
-    this.#toldEpoch = epoch;
-    return { at, epoch };
+    const epoch = clock.date() - clusterTime;
+    const isEpochCurrent =
+      this.#loggedEpoch !== undefined && Math.abs(epoch - this.#loggedEpoch) <= MAX_EPOCH_DRIFT_MS;
+    if (isEpochCurrent && clusterTime - this.#loggedTime < TIMESTAMP_RESOLUTION_MS) return undefined;
+    this.#loggedTime = clusterTime;
+    if (isEpochCurrent) return { at: clusterTime };
+    this.#loggedEpoch = epoch;
+    return { at: clusterTime, epoch };
   }
 
   /**
    * The time to write into the log, when a lease or session is due, or when the last time entry is old. Called
    * regularly.
    */
-  due(): number | undefined {
+  dueTime(): number | undefined {
     const { store, state, clock } = this.#context;
-    const sinceLast = clock.now() - this.#lookedAt;
-    this.#lookedAt = clock.now();
+    const elapsedMs = clock.now() - this.#checkedAt;
+    this.#checkedAt = clock.now();
     // Timers run before the requests that have arrived during a pause. So none of these has a time yet.
-    if (sinceLast > ASLEEP && sinceLast !== NEVER) this.#offset -= sinceLast - ASLEEP;
-    if (!this.canTell || !state.hasQuorum) return undefined;
+    if (elapsedMs > PAUSE_THRESHOLD_MS && elapsedMs !== NEVER)
+      this.#offsetMs -= elapsedMs - PAUSE_THRESHOLD_MS;
+    if (!this.canPropose || !state.hasQuorum) return undefined;
     const { leases, sessions, history, rev, time } = store;
-    const next = Math.min(leases.nextDue ?? NEVER, sessions.nextDue ?? NEVER);
+    const nextExpiry = Math.min(leases.nextExpiry ?? NEVER, sessions.nextExpiry ?? NEVER);
     // If the history is limited by age, changes need a time, too.
-    const isToDate = history.bounds.time !== undefined && rev > this.#dated;
-    if (next === NEVER && !isToDate) return undefined;
+    const needsTimestamp = history.bounds.time !== undefined && rev > this.#timestampedRev;
+    if (nextExpiry === NEVER && !needsTimestamp) return undefined;
     const now = this.now();
-    const beat = leases.size > 0 || isToDate ? LEASE_BEAT : SESSION_BEAT;
-    if (next > now && now - time < beat) return undefined;
-    this.#dated = rev;
+    const intervalMs =
+      leases.size > 0 || needsTimestamp ? LEASE_TIME_ENTRY_INTERVAL_MS : SESSION_TIME_ENTRY_INTERVAL_MS;
+    if (nextExpiry > now && now - time < intervalMs) return undefined;
+    this.#timestampedRev = rev;
     return now;
   }
 }

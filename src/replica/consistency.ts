@@ -1,11 +1,11 @@
-import { Diverged } from '../raft/contradictions.ts';
-import type { StateNote } from '../raft/messages.ts';
+import type { StateHashCheck } from '../raft/messages.ts';
+import { StateDivergedError } from '../raft/safety-errors.ts';
 import type { ReplicaContext } from './context.ts';
 
 /** Milliseconds between two questions of a leader. */
-const INTERVAL = 1_000;
+const CHECK_INTERVAL_MS = 1_000;
 /** Milliseconds that a leader waits for more answers when two nodes differ and neither has a majority. */
-const PATIENCE = 5_000;
+const DISPUTE_TIMEOUT_MS = 5_000;
 
 type Context = Pick<ReplicaContext, 'state' | 'store' | 'clock'>;
 
@@ -26,20 +26,20 @@ type Context = Pick<ReplicaContext, 'state' | 'store' | 'clock'>;
  *
  * Questions and answers are notes on heartbeats. Earlier versions ignore them, and so does Raft itself.
  */
-export class Consistency {
+export class ConsistencyChecker {
   readonly #context: Context;
   readonly #onOutvoted: (index: number) => void;
   /** The entry after which the hash is to be taken; 0 for none. */
-  awaited = 0;
+  awaitedIndex = 0;
   /** The last question, and this node's own answer. */
-  #index = 0;
+  #checkIndex = 0;
   #hash: string | undefined;
   /** At the leader: the answers, and when it asked. */
-  readonly #answers = new Map<string, string>();
-  #askedAt = Number.NEGATIVE_INFINITY;
+  readonly #peerHashes = new Map<string, string>();
+  #checkStartedAt = Number.NEGATIVE_INFINITY;
   #isDisputed = false;
   /** Notes for the next heartbeats, or for the next answers to them, by their receiver. They count only in their term. */
-  readonly #notes = new Map<string, StateNote>();
+  readonly #outgoingChecks = new Map<string, StateHashCheck>();
   #term = 0;
 
   /**
@@ -53,100 +53,108 @@ export class Consistency {
 
   /** Adds the note for a node to a heartbeat, if there is one. */
   annotate<Heartbeat extends object>(to: string, heartbeat: Heartbeat): Heartbeat {
-    const note = this.#notes.get(to);
-    if (note === undefined || this.#term !== this.#context.state.term) return heartbeat;
-    this.#notes.delete(to);
-    return { ...heartbeat, ...note };
+    const check = this.#outgoingChecks.get(to);
+    if (check === undefined || this.#term !== this.#context.state.term) return heartbeat;
+    this.#outgoingChecks.delete(to);
+    return { ...heartbeat, ...check };
   }
 
   /** At the leader: asks again when it is time. Called regularly. */
   sweep(): void {
     const { state, clock } = this.#context;
-    if (state.role !== 'leader' || state.commit === 0 || state.peers.length === 0) return;
+    if (state.role !== 'leader' || state.commitIndex === 0 || state.peers.length === 0) return;
     if (this.#term === state.term) {
-      if (this.#isDisputed) this.#judge();
-      const elapsed = clock.now() - this.#askedAt;
-      if (elapsed < (this.#isDisputed ? PATIENCE + INTERVAL : INTERVAL)) return;
+      if (this.#isDisputed) this.#compareHashes();
+      const elapsedMs = clock.now() - this.#checkStartedAt;
+      if (elapsedMs < (this.#isDisputed ? DISPUTE_TIMEOUT_MS + CHECK_INTERVAL_MS : CHECK_INTERVAL_MS)) return;
     }
-    this.#askedAt = clock.now();
+    this.#checkStartedAt = clock.now();
     this.#isDisputed = false;
-    this.#answers.clear();
-    for (const peer of state.peers) this.#note(peer, { at: state.commit });
-    this.#ask(state.commit);
+    this.#peerHashes.clear();
+    for (const peer of state.peers) this.#queueCheck(peer, { at: state.commitIndex });
+    this.#requestHashAt(state.commitIndex);
   }
 
-  #note(to: string, note: StateNote): void {
+  #queueCheck(to: string, check: StateHashCheck): void {
     const { term } = this.#context.state;
-    if (this.#term !== term) this.#notes.clear();
+    if (this.#term !== term) this.#outgoingChecks.clear();
     this.#term = term;
-    this.#notes.set(to, note);
+    this.#outgoingChecks.set(to, check);
   }
 
   /** The hash of this node is wanted after an entry. */
-  #ask(index: number): void {
-    this.#index = index;
+  #requestHashAt(index: number): void {
+    this.#checkIndex = index;
     this.#hash = undefined;
-    this.awaited = index;
-    this.look();
+    this.awaitedIndex = index;
+    this.captureHash();
   }
 
   /** Takes the hash if the awaited entry is the last one applied. Called when this may be so. */
-  look(): void {
+  captureHash(): void {
     const { state, store } = this.#context;
-    if (this.awaited === 0 || state.applied < this.awaited) return;
-    const isReached = state.applied === this.awaited;
-    this.awaited = 0;
+    if (this.awaitedIndex === 0 || state.lastApplied < this.awaitedIndex) return;
+    const isReached = state.lastApplied === this.awaitedIndex;
+    this.awaitedIndex = 0;
     if (!isReached) return;
     this.#hash = store.hash;
-    if (state.role === 'leader') this.#judge();
-    else if (state.leader !== null) this.#note(state.leader, { at: this.#index, hash: this.#hash });
+    if (state.role === 'leader') this.#compareHashes();
+    else if (state.leader !== null)
+      this.#queueCheck(state.leader, { at: this.#checkIndex, hash: this.#hash });
   }
 
   /** A snapshot of the leader has replaced the state. */
-  restored(): void {
+  onSnapshotRestored(): void {
     this.#hash = undefined;
-    this.look();
+    this.captureHash();
   }
 
   /** A heartbeat, or the answer to one, has come with a note. */
-  onNote(from: string, { at, hash, most }: Partial<StateNote>): void {
+  onHashCheck(from: string, { at: index, hash, most: hasMajority }: Partial<StateHashCheck>): void {
     const { role, leader } = this.#context.state;
-    if (at === undefined) return;
+    if (index === undefined) return;
     if (role === 'leader') {
-      if (at !== this.#index || hash === undefined) return;
-      this.#answers.set(from, hash);
-      this.#judge();
+      if (index !== this.#checkIndex || hash === undefined) return;
+      this.#peerHashes.set(from, hash);
+      this.#compareHashes();
     } else if (from === leader) {
-      if (hash === undefined) this.#ask(at);
-      else if (at === this.#index && this.#hash !== undefined && hash !== this.#hash)
-        this.#stop(most === true);
+      if (hash === undefined) this.#requestHashAt(index);
+      else if (index === this.#checkIndex && this.#hash !== undefined && hash !== this.#hash)
+        this.#halt(hasMajority === true);
     }
   }
 
   /** At the leader: compares the answers, and tells the nodes that have to stop. */
-  #judge(): void {
+  #compareHashes(): void {
     const { state, clock } = this.#context;
-    const own = this.#hash;
+    const localHash = this.#hash;
     // Before its first question in this term, a leader has answers to other questions: from when it led before.
-    if (own === undefined || this.#term !== state.term) return;
-    const hashes = new Map([...this.#answers, [state.id, own]]);
-    this.#isDisputed = [...hashes.values()].some(hash => hash !== own);
+    if (localHash === undefined || this.#term !== state.term) return;
+    const hashes = new Map([...this.#peerHashes, [state.id, localHash]]);
+    this.#isDisputed = [...hashes.values()].some(hash => hash !== localHash);
     if (!this.#isDisputed) return;
     const { quorum } = state;
     const votersFor = (hash: string) => quorum.voters.filter(voter => hashes.get(voter) === hash).length;
-    let right = own;
-    for (const hash of hashes.values()) if (votersFor(hash) > votersFor(right)) right = hash;
-    const most = quorum.agrees(voter => hashes.get(voter) === right);
-    const isOver = quorum.voters.every(voter => hashes.has(voter)) || clock.now() - this.#askedAt >= PATIENCE;
-    if (!most && !isOver) return;
-    if (right !== own) this.#stop(most);
+    let winningHash = localHash;
+    for (const hash of hashes.values()) if (votersFor(hash) > votersFor(winningHash)) winningHash = hash;
+    const hasMajority = quorum.hasMajority(voter => hashes.get(voter) === winningHash);
+    const isFinal =
+      quorum.voters.every(voter => hashes.has(voter)) ||
+      clock.now() - this.#checkStartedAt >= DISPUTE_TIMEOUT_MS;
+    if (!hasMajority && !isFinal) return;
+    if (winningHash !== localHash) this.#halt(hasMajority);
     for (const [node, hash] of hashes) {
-      if (hash !== right) this.#note(node, { at: this.#index, hash: right, ...(most && { most }) });
+      if (hash !== winningHash)
+        this.#queueCheck(node, {
+          at: this.#checkIndex,
+          hash: winningHash,
+          ...(hasMajority && { most: hasMajority }),
+        });
     }
   }
 
-  #stop(isOutvoted: boolean): never {
-    if (isOutvoted) this.#onOutvoted(this.#index);
-    throw new Diverged(this.#context.state.id, this.#index, isOutvoted);
+  #halt(isOutvoted: boolean): never {
+    if (isOutvoted) this.#onOutvoted(this.#checkIndex);
+    throw new StateDivergedError(this.#context.state.id, this.#checkIndex, isOutvoted);
   }
 }

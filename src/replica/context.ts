@@ -1,15 +1,15 @@
-import type { LevelHold } from '../state/command-levels.ts';
-import type { Store } from '../state/store.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { Memory } from '../ports/memory.ts';
+import type { MemoryMonitor } from '../ports/memory.ts';
 import type { Storage } from '../ports/storage.ts';
 import type { Transport } from '../ports/transport.ts';
 import type { Core } from '../raft/core.ts';
 import type { State } from '../raft/state.ts';
+import type { LevelHold } from '../state/command-levels.ts';
+import type { Store } from '../state/store.ts';
 
 /** The holds of the cluster's level that this node has stored (see `ClusterLevel`). */
-export interface Holds {
+export interface LevelHoldStore {
   /** The latest one. It may be over. */
   latest(): LevelHold | undefined;
   /** Stores that this level is held; false if the disk is full. */
@@ -28,7 +28,7 @@ export interface ReplicaContext {
   readonly storage: Storage<Store>;
   readonly transport: Transport<NodeMessage>;
   readonly clock: Clock;
-  readonly memory: Memory;
+  readonly memory: MemoryMonitor;
   /** Milliseconds that a request waits for a leader, or for a revision that this node has not applied yet. */
   readonly leaderTimeout: number;
   /** Whether the leader can confirm reads. In earlier stages each node answers them from its own store. */
@@ -37,7 +37,7 @@ export interface ReplicaContext {
   readonly levelOf: (node: string) => number | undefined;
   /** Whether `init --force` created the cluster without a node, and that node has not appeared since. */
   readonly isAbsent?: ((node: string) => boolean) | undefined;
-  readonly holds: Holds;
+  readonly holds: LevelHoldStore;
   /** Asks for another turn. */
   readonly scheduleTurn: () => void;
 }

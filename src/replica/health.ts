@@ -9,7 +9,7 @@ const STALL_TIMEOUT_MS = 5_000;
 /** The most that one sample adds to a timer. A process that was paused or starved must not blame its peers or its disk. */
 const MAX_SAMPLE_MS = 250;
 /** How long the leader must call this node stuck. After an outage its first heartbeats do, until it has had a response. */
-const CONFIRMATION_MS = 1_000;
+const STUCK_CONFIRMATION_MS = 1_000;
 
 type Context = Pick<
   ReplicaContext,
@@ -29,21 +29,21 @@ export class Health {
   readonly #context: Context;
   readonly #timeoutMs: number;
   #sampledAt: number;
-  readonly #disk: LatencyTimer;
-  #applied = 0;
+  readonly #diskTimer: LatencyTimer;
+  #lastApplied = 0;
   #applyWaitedMs = 0;
   /** At the leader: the timers of its term. */
-  #leading: LeaderTimers | undefined;
+  #currentTermTimers: LeaderTimers | undefined;
   /** At a follower: the last heartbeat of its leader, and for how long the heartbeats have called it stuck. */
   #heartbeat: Heartbeat | undefined;
-  #calledStuckMs = 0;
+  #reportedStuckMs = 0;
 
   constructor(context: Context) {
     this.#context = context;
     // Nodes that are far apart have a longer election timeout, and need longer for everything else too.
     this.#timeoutMs = Math.max(STALL_TIMEOUT_MS, context.leaderTimeout);
     this.#sampledAt = context.clock.now();
-    this.#disk = new LatencyTimer(this.#timeoutMs);
+    this.#diskTimer = new LatencyTimer(this.#timeoutMs);
   }
 
   /** Called regularly with the marks of the last durable batch and of the last batch that was passed to the storage. */
@@ -52,32 +52,34 @@ export class Health {
     const now = clock.now();
     const elapsedMs = Math.min(now - this.#sampledAt, MAX_SAMPLE_MS);
     this.#sampledAt = now;
-    this.#disk.sample(elapsedMs, durableMark, writtenMark);
-    const isApplyWaiting = state.applied === this.#applied && state.applied < state.commit;
+    this.#diskTimer.sample(elapsedMs, durableMark, writtenMark);
+    const isApplyWaiting = state.lastApplied === this.#lastApplied && state.lastApplied < state.commitIndex;
     this.#applyWaitedMs = isApplyWaiting ? this.#applyWaitedMs + elapsedMs : 0;
-    this.#applied = state.applied;
+    this.#lastApplied = state.lastApplied;
     // A stalled disk explains the leader's report, which lasts a moment longer than the stall.
-    const isCalledStuck = this.#leaderReport?.stuck === true && !this.#disk.isStalled;
-    this.#calledStuckMs = isCalledStuck ? this.#calledStuckMs + elapsedMs : 0;
+    const isReportedStuck = this.#leaderReport?.stuck === true && !this.#diskTimer.isStalled;
+    this.#reportedStuckMs = isReportedStuck ? this.#reportedStuckMs + elapsedMs : 0;
     if (state.role === 'leader') this.#sampleAsLeader(elapsedMs);
   }
 
   #sampleAsLeader(elapsedMs: number): void {
     const { state, hasHeartbeats } = this.#context;
-    const { id, term, log, applied, durable, progress, quorum } = state;
-    this.#leading = this.#leaderTimers ?? {
+    const { id, term, log, lastApplied, durableIndex, progress, quorum } = state;
+    this.#currentTermTimers = this.#leaderTimers ?? {
       term,
       commits: new LatencyTimer(this.#timeoutMs),
       members: new WeakMap(),
       awaitedVoters: [],
     };
-    const { commits, members } = this.#leading;
+    const { commits, members } = this.#currentTermTimers;
     // A client gets its reply when the entry is applied.
-    commits.sample(elapsedMs, applied, log.last.index);
+    commits.sample(elapsedMs, lastApplied, log.last.index);
     const { overdue } = commits;
     if (overdue !== undefined) {
-      const lacks = (voter: string) => (voter === id ? durable : (progress.get(voter)?.match ?? 0)) < overdue;
-      this.#leading.awaitedVoters = state.commit < overdue ? [...quorum.voters].filter(lacks) : [];
+      const lacksEntry = (voter: string) =>
+        (voter === id ? durableIndex : (progress.get(voter)?.matchIndex ?? 0)) < overdue;
+      this.#currentTermTimers.awaitedVoters =
+        state.commitIndex < overdue ? [...quorum.voters].filter(lacksEntry) : [];
     }
     // Without heartbeats, a member that is stuck cannot be told from one that is down.
     if (!hasHeartbeats) return;
@@ -90,7 +92,7 @@ export class Health {
 
   get #leaderTimers(): LeaderTimers | undefined {
     const { role, term } = this.#context.state;
-    return role === 'leader' && this.#leading?.term === term ? this.#leading : undefined;
+    return role === 'leader' && this.#currentTermTimers?.term === term ? this.#currentTermTimers : undefined;
   }
 
   #timerOf(member: string): MemberTimer | undefined {
@@ -127,15 +129,15 @@ export class Health {
     const timers = this.#leaderTimers;
     if (timers === undefined) return this.#leaderReport?.stalled === true;
     // A leader with a full disk rejects writes, even if the others have committed all that it has.
-    return timers.commits.isStalled || (this.#disk.isStalled && this.#context.storage.isFull);
+    return timers.commits.isStalled || (this.#diskTimer.isStalled && this.#context.storage.isFull);
   }
 
   /** What makes no progress, causes before their effects; undefined while all is well. */
   get stalls(): readonly Stall[] | undefined {
     const stalls: Stall[] = [];
-    if (this.#disk.isStalled) stalls.push('disk');
+    if (this.#diskTimer.isStalled) stalls.push('disk');
     if (this.#applyWaitedMs >= this.#timeoutMs) stalls.push('apply');
-    if (this.#calledStuckMs >= CONFIRMATION_MS && this.#leaderReport?.stuck === true)
+    if (this.#reportedStuckMs >= STUCK_CONFIRMATION_MS && this.#leaderReport?.stuck === true)
       stalls.push('replication');
     if (this.#isCommitStalled) stalls.push('commit');
     return stalls.length === 0 ? undefined : stalls;
@@ -146,31 +148,31 @@ export class Health {
     const { id, peers } = this.#context.state;
     const stuck = peers.filter(member => this.isStuck(member));
     return [
-      ...(this.stalls ?? []).flatMap(stall => this.#describe(stall) ?? []),
+      ...(this.stalls ?? []).flatMap(stall => this.#describeStall(stall) ?? []),
       ...stuck.map(
         member =>
-          `${member} responds to its leader ${id}, but has stored nothing new for over ${this.#timeout}: check the log, disk and memory of ${member}`,
+          `${member} responds to its leader ${id}, but has stored nothing new for over ${this.#timeoutText}: check the log, disk and memory of ${member}`,
       ),
     ];
   }
 
-  get #timeout(): string {
+  get #timeoutText(): string {
     return `${this.#timeoutMs / 1_000} s`;
   }
 
   /** Undefined if another notice gives the cause. */
-  #describe(stall: Stall): string | undefined {
+  #describeStall(stall: Stall): string | undefined {
     const { state, storage, memory } = this.#context;
     const { id, leader } = state;
     switch (stall) {
       case 'disk':
         if (storage.isFull) return undefined;
-        return `the disk of ${id} is stalled: a write has waited over ${this.#timeout} for fsync, so check that disk`;
+        return `the disk of ${id} is stalled: a write has waited over ${this.#timeoutText} for fsync, so check that disk`;
       case 'apply':
-        return `${id} has committed entries, but has applied none for over ${this.#timeout}: restart it if this lasts`;
+        return `${id} has committed entries, but has applied none for over ${this.#timeoutText}: restart it if this lasts`;
       case 'replication':
-        if (memory.isUsedUp) return undefined;
-        return `${id} hears its leader ${leader}, but ${leader} has seen no progress from it for over ${this.#timeout}: check its disk, and the network between them`;
+        if (memory.isExhausted) return undefined;
+        return `${id} hears its leader ${leader}, but ${leader} has seen no progress from it for over ${this.#timeoutText}: check its disk, and the network between them`;
       case 'commit':
         return `the cluster cannot commit writes: ${this.#commitStallCause}`;
     }
@@ -183,8 +185,8 @@ export class Health {
     if (timers === undefined) return `see the status or the log of its leader ${leader}`;
     if (storage.isFull) return `the disk of its leader ${id} is full`;
     if (timers.awaitedVoters.length === 0)
-      return `its leader ${id} takes over ${this.#timeout} to apply them`;
-    return `its leader ${id} has waited over ${this.#timeout} for ${timers.awaitedVoters.join(', ')} to store them`;
+      return `its leader ${id} takes over ${this.#timeoutText} to apply them`;
+    return `its leader ${id} has waited over ${this.#timeoutText} for ${timers.awaitedVoters.join(', ')} to store them`;
   }
 }
 

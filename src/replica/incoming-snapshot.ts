@@ -1,21 +1,21 @@
-import { FutureFormat, Outdated } from '../state/command-levels.ts';
-import type { Store } from '../state/store.ts';
-import { type Clock, TIME_SLICE } from '../ports/clock.ts';
+import { type Clock, TIME_SLICE_MS } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
-import type { Incoming, Snapshots } from '../ports/storage.ts';
+import type { SnapshotReceiver, SnapshotStorage } from '../ports/storage.ts';
 import type { SnapshotCore } from '../raft/core.ts';
 import type { Position } from '../raft/log.ts';
-import type { Install } from '../raft/messages.ts';
+import type { InstallSnapshot } from '../raft/messages.ts';
 import type { State } from '../raft/state.ts';
+import { FutureFormatError, OutdatedVersionError } from '../state/command-levels.ts';
+import type { Store } from '../state/store.ts';
 import type { Compaction } from './compaction.ts';
 import type { ReplicaContext } from './context.ts';
 
 const log = logger('snapshots');
 
 /** Bytes of received pieces that may wait. This is more than the window of a leader. */
-const MOST_WAITING = 8_388_608;
+const MAX_BUFFERED_BYTES = 8_388_608;
 /** Milliseconds without a new piece after which an incomplete snapshot is discarded. */
-const SNAPSHOT_TIMEOUT = 60_000;
+const SNAPSHOT_TIMEOUT_MS = 60_000;
 
 type Context = Pick<ReplicaContext, 'core' | 'state' | 'storage' | 'clock' | 'scheduleTurn'>;
 
@@ -24,14 +24,14 @@ export class IncomingSnapshot {
   readonly #scheduleTurn: () => void;
   readonly #core: SnapshotCore;
   readonly #state: State;
-  readonly #snapshots: Snapshots<Store>;
+  readonly #snapshots: SnapshotStorage<Store>;
   readonly #clock: Clock;
   readonly #compaction: Pick<Compaction, 'install'>;
-  #incoming: Incoming<Store> | undefined;
-  #lastPiece = 0;
+  #incoming: SnapshotReceiver<Store> | undefined;
+  #lastChunkAt = 0;
   /** Pieces that wait, by their first byte. */
-  readonly #pieces = new Map<number, readonly string[]>();
-  #waitingBytes = 0;
+  readonly #chunks = new Map<number, readonly string[]>();
+  #bufferedBytes = 0;
 
   constructor(
     { core, state, storage, clock, scheduleTurn }: Context,
@@ -46,37 +46,37 @@ export class IncomingSnapshot {
   }
 
   /** A piece has come. It waits, since many pieces may come at once, and in any order. */
-  receive({ lastIndex: index, lastTerm: term, offset, piece, hash }: Install): void {
+  receive({ lastIndex: index, lastTerm: term, offset, piece: chunk, hash }: InstallSnapshot): void {
     const position = { index, term };
-    const incoming = this.#receiving(position, hash);
+    const incoming = this.#receiverFor(position, hash);
     if (incoming === undefined) return; // the leader sends it again
-    this.#lastPiece = this.#clock.now();
-    const isNew = piece.length > 0 && offset >= incoming.size && !this.#pieces.has(offset);
-    if (isNew && !incoming.isSaving && this.#waitingBytes < MOST_WAITING) {
-      this.#pieces.set(offset, piece);
-      this.#waitingBytes += sizeOf(piece);
+    this.#lastChunkAt = this.#clock.now();
+    const isNew = chunk.length > 0 && offset >= incoming.size && !this.#chunks.has(offset);
+    if (isNew && !incoming.isSaving && this.#bufferedBytes < MAX_BUFFERED_BYTES) {
+      this.#chunks.set(offset, chunk);
+      this.#bufferedBytes += sizeOf(chunk);
     }
     // If the next piece is missing, the leader has to know where to continue.
-    if (!this.#pieces.has(incoming.size)) this.#core.received(position, incoming.size);
+    if (!this.#chunks.has(incoming.size)) this.#core.acknowledgeChunks(position, incoming.size);
     this.#scheduleTurn();
   }
 
   /** The snapshot that a piece belongs to; undefined when it cannot be received now. */
-  #receiving(position: Position, hash: string): Incoming<Store> | undefined {
+  #receiverFor(position: Position, hash: string): SnapshotReceiver<Store> | undefined {
     const { index, term } = position;
     const current = this.#incoming;
     if (current?.hash === hash && current.position.index === index && current.position.term === term)
       return current;
     if (current?.isSaving === true) return undefined;
-    this.#forgetPieces();
+    this.#clearChunks();
     this.#incoming = this.#snapshots.receive(position, hash);
     return this.#incoming;
   }
 
   /** Adds the pieces that have come, for a few milliseconds, and saves the snapshot when it is complete. */
-  afterTurn(): void {
+  afterReadyCycle(): void {
     this.#discardStale();
-    this.#addPieces();
+    this.#appendBufferedChunks();
     this.#save();
   }
 
@@ -84,37 +84,40 @@ export class IncomingSnapshot {
   #discardStale(): void {
     const incoming = this.#incoming;
     if (incoming === undefined || incoming.isSaving) return;
-    const isStale = this.#clock.now() - this.#lastPiece > SNAPSHOT_TIMEOUT;
-    if (isStale || !this.#core.wants(incoming.position)) this.#discard();
+    const isStale = this.#clock.now() - this.#lastChunkAt > SNAPSHOT_TIMEOUT_MS;
+    if (isStale || !this.#core.needsSnapshot(incoming.position)) this.#discard();
   }
 
-  #addPieces(): void {
+  #appendBufferedChunks(): void {
     const incoming = this.#incoming;
     if (incoming === undefined) return;
-    const end = this.#clock.now() + TIME_SLICE;
+    const deadline = this.#clock.now() + TIME_SLICE_MS;
     for (;;) {
-      const piece = this.#pieces.get(incoming.size);
-      if (piece === undefined) return;
+      const chunk = this.#chunks.get(incoming.size);
+      if (chunk === undefined) return;
       this.#scheduleTurn();
-      if (this.#clock.now() > end || !this.#add(incoming, piece)) return;
-      for (const [offset, passed] of this.#pieces) {
+      if (this.#clock.now() > deadline || !this.#appendChunk(incoming, chunk)) return;
+      for (const [offset, consumed] of this.#chunks) {
         if (offset >= incoming.size) continue;
-        this.#pieces.delete(offset);
-        this.#waitingBytes -= sizeOf(passed);
+        this.#chunks.delete(offset);
+        this.#bufferedBytes -= sizeOf(consumed);
       }
-      this.#core.received(incoming.position, incoming.size);
+      this.#core.acknowledgeChunks(incoming.position, incoming.size);
     }
   }
 
   /** Adds the next lines; false when the whole snapshot was discarded. */
-  #add(incoming: Incoming<Store>, piece: readonly string[]): boolean {
+  #appendChunk(incoming: SnapshotReceiver<Store>, chunk: readonly string[]): boolean {
     try {
-      if (incoming.append(piece)) return true;
+      if (incoming.append(chunk)) return true;
     } catch (error) {
-      if (error instanceof FutureFormat)
-        throw new Outdated(this.#state.id, `the leader sends it a snapshot, and ${error.message}`);
+      if (error instanceof FutureFormatError)
+        throw new OutdatedVersionError(
+          this.#state.id,
+          `the leader sends it a snapshot, and ${error.message}`,
+        );
       log('the snapshot of entry %d is refused: %s', incoming.position.index, error);
-      this.#core.received(incoming.position, 0);
+      this.#core.acknowledgeChunks(incoming.position, 0);
     }
     this.#discard();
     return false;
@@ -125,22 +128,22 @@ export class IncomingSnapshot {
     const loaded = incoming?.loaded;
     if (incoming === undefined || loaded === undefined || incoming.isSaving || !this.#state.isVoteDurable)
       return;
-    this.#snapshots.save(incoming, extent => {
+    this.#snapshots.save(incoming, snapshotInfo => {
       this.#incoming = undefined;
-      this.#forgetPieces();
-      this.#compaction.install(extent, loaded.head, loaded.state);
+      this.#clearChunks();
+      this.#compaction.install(snapshotInfo, loaded.head, loaded.state);
     });
   }
 
   #discard(): void {
     this.#incoming = undefined;
-    this.#forgetPieces();
+    this.#clearChunks();
     this.#snapshots.discard();
   }
 
-  #forgetPieces(): void {
-    this.#pieces.clear();
-    this.#waitingBytes = 0;
+  #clearChunks(): void {
+    this.#chunks.clear();
+    this.#bufferedBytes = 0;
   }
 }
 

@@ -1,10 +1,10 @@
-import type { RefusedCommand, TimeCommand } from '../state/command-levels.ts';
 import type { Position } from '../raft/log.ts';
+import type { FailedLoginsCommand, TimeCommand } from '../state/command-levels.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
-import type { ClusterLevel } from './cluster-level.ts';
+import type { ClusterFeatureLevel } from './cluster-level.ts';
 import type { ClusterTime } from './cluster-time.ts';
 import type { ReplicaContext } from './context.ts';
-import type { RefusedLoginReports } from './refused-logins.ts';
+import type { FailedLoginReports } from './failed-logins.ts';
 
 /**
  * Leases and keys that one entry of the log removes. It takes about 6 ms, and other
@@ -18,42 +18,49 @@ type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'storage' | 'sc
 export class LeaderEntries {
   readonly #context: Context;
   readonly #time: ClusterTime;
-  readonly #level: ClusterLevel;
-  readonly #refusedLogins: RefusedLoginReports;
+  readonly #featureLevel: ClusterFeatureLevel;
+  readonly #failedLogins: FailedLoginReports;
   /** The last of these entries. The next one waits until it is applied. */
-  #last: Position = { index: 0, term: 0 };
+  #lastProposed: Position = { index: 0, term: 0 };
 
-  constructor(context: Context, time: ClusterTime, level: ClusterLevel, refusedLogins: RefusedLoginReports) {
+  constructor(
+    context: Context,
+    time: ClusterTime,
+    featureLevel: ClusterFeatureLevel,
+    failedLogins: FailedLoginReports,
+  ) {
     this.#context = context;
     this.#time = time;
-    this.#level = level;
-    this.#refusedLogins = refusedLogins;
+    this.#featureLevel = featureLevel;
+    this.#failedLogins = failedLogins;
   }
 
   /** At the leader: writes the entry that is due, if there is one. */
   propose(): void {
     const { core, state, storage, scheduleTurn } = this.#context;
-    const at = this.#time.due();
-    const { index, term } = this.#last;
-    const isOnItsWay = term === state.term && state.applied < index;
-    if (isOnItsWay || storage.isFull) return;
-    const upgrade = this.#time.canTell ? this.#level.raise() : undefined;
-    const command = upgrade ?? (at === undefined ? this.#reportOfLogins() : this.#timeCommand(at));
+    const clusterTime = this.#time.dueTime();
+    const { index, term } = this.#lastProposed;
+    const isInFlight = term === state.term && state.lastApplied < index;
+    if (isInFlight || storage.isFull) return;
+    const upgrade = this.#time.canPropose ? this.#featureLevel.proposeUpgrade() : undefined;
+    const command =
+      upgrade ?? (clusterTime === undefined ? this.#failedLoginsCommand() : this.#timeCommand(clusterTime));
     if (command === undefined) return;
-    const first = core.propose([storage.encode(state.log.last.index + 1, state.term, command)]);
-    this.#last = { index: first, term: state.term };
+    const proposedIndex = core.propose([storage.encode(state.log.last.index + 1, state.term, command)]);
+    this.#lastProposed = { index: proposedIndex, term: state.term };
     scheduleTurn();
   }
 
-  #reportOfLogins(): RefusedCommand | undefined {
-    const report = this.#time.canTell && this.#context.state.hasQuorum ? this.#refusedLogins.due : undefined;
-    const at = this.#time.now();
-    return report && { ...report, at, ...this.#time.timeOfDay(at) };
+  #failedLoginsCommand(): FailedLoginsCommand | undefined {
+    const report =
+      this.#time.canPropose && this.#context.state.hasQuorum ? this.#failedLogins.dueCommand : undefined;
+    const clusterTime = this.#time.now();
+    return report && { ...report, at: clusterTime, ...this.#time.timeOfDay(clusterTime) };
   }
 
-  #timeCommand(at: number): TimeCommand {
-    const portion =
+  #timeCommand(clusterTime: number): TimeCommand {
+    const expiryLimit =
       this.#context.store.level < FEATURE_LEVEL.batchedExpiry ? {} : { most: MAX_EXPIRIES_PER_ENTRY };
-    return { op: 'time', at, ...this.#time.timeOfDay(at), ...portion };
+    return { op: 'time', at: clusterTime, ...this.#time.timeOfDay(clusterTime), ...expiryLimit };
   }
 }

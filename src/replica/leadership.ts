@@ -1,21 +1,21 @@
-import { removalOf } from '../peers/handshake.ts';
+import { removedNodeMessage } from '../peers/handshake.ts';
 import type { Responder } from '../ports/requests.ts';
 import type { Core, Timing } from '../raft/core.ts';
 import type { State } from '../raft/state.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { Role } from '../wire/status.ts';
-import { entryOf } from '../wire/text.ts';
+import { getOwn } from '../wire/text.ts';
 
 /** Milliseconds, and election timeouts, that a request waits for a leader. The longer time counts. */
-const LEADER_TIMEOUT = 2_000;
-const ELECTIONS = 4;
+const MIN_LEADER_WAIT_MS = 2_000;
+const LEADER_WAIT_ELECTION_TIMEOUTS = 4;
 /** A waiting request fails this many milliseconds before its deadline, so that the client still learns the reason. */
-const LAST_MOMENT = 200;
+const DEADLINE_MARGIN_MS = 200;
 
 /** A request that waits: for a leader to be known, for its turn, or for its entry to be applied. */
-export interface Waiting<Asked> {
-  readonly request: Asked;
+export interface PendingRequest<Payload> {
+  readonly request: Payload;
   readonly responder: Responder;
   /** Until when it waits for a leader. */
   readonly until: number;
@@ -23,24 +23,25 @@ export interface Waiting<Asked> {
 
 /** Milliseconds that a request waits for a leader. Elections take longer when nodes are far apart. */
 export function leaderTimeoutOf({ tick, electionTicks }: Timing): number {
-  return Math.max(LEADER_TIMEOUT, ELECTIONS * electionTicks * tick);
+  return Math.max(MIN_LEADER_WAIT_MS, LEADER_WAIT_ELECTION_TIMEOUTS * electionTicks * tick);
 }
 
 /** Until when a new request waits for a leader. */
-export function untilOf(
+export function leaderWaitDeadline(
   { deadline }: Pick<Responder, 'deadline'>,
   now: number,
   leaderTimeout: number,
 ): number {
-  return Math.min(now + leaderTimeout, deadline - LAST_MOMENT);
+  return Math.min(now + leaderTimeout, deadline - DEADLINE_MARGIN_MS);
 }
 
 /** The error when there is no leader. */
 export function noLeader({ state: { id, hasQuorum }, membership }: Core): Failure {
-  if (membership.isRemoved) return failure('NOT_LEADER', removalOf(id), { leader: null, removed: true });
+  if (membership.isRemoved)
+    return failure('NOT_LEADER', removedNodeMessage(id), { leader: null, removed: true });
   if (!hasQuorum) return noQuorum();
-  const words = 'no leader is known here: a majority of the nodes is down or out of reach; try again';
-  return failure('NO_LEADER', words);
+  const message = 'no leader is known here: a majority of the nodes is down or out of reach; try again';
+  return failure('NO_LEADER', message);
 }
 
 /** The error of a leader that has lost its majority. */
@@ -49,9 +50,9 @@ export function noQuorum(): Failure {
 }
 
 /** Whether a request has waited long enough for a leader. A removed node will never know one. */
-export function isHopeless(
+export function isLeaderWaitOver(
   { state, membership }: Core,
-  { until }: Pick<Waiting<unknown>, 'until'>,
+  { until }: Pick<PendingRequest<unknown>, 'until'>,
   now: number,
 ): boolean {
   return state.leader === null && (membership.isRemoved || now > until);
@@ -65,16 +66,16 @@ export function roleOf({ state: { role }, membership }: Core): Role {
 
 /** The leader as this node knows it. */
 export function leaderOf({ leader: id, configuration }: State): NodeAddress | null {
-  return id === null ? null : { id, address: entryOf(configuration.nodes, id) ?? '' };
+  return id === null ? null : { id, address: getOwn(configuration.nodes, id) ?? '' };
 }
 
 /** The error when this node does not lead, and must not forward the request. */
 export function notLeader(leader: NodeAddress | null): Failure {
-  const words =
+  const message =
     leader === null
       ? 'no leader is known here; try again'
       : `${leader.id} at ${leader.address} leads; send it there, or without "forward": false`;
-  return failure('NOT_LEADER', words, { leader });
+  return failure('NOT_LEADER', message, { leader });
 }
 
 /** The error when this node stops before it has begun with a request. */

@@ -10,7 +10,7 @@ import type { ReplicaContext } from './context.ts';
  * refuse each other. A client that finds another origin knows that its leases, its session and its revisions are
  * invalid.
  */
-export class Origin {
+export class ClusterOrigin {
   readonly #context: Pick<ReplicaContext, 'core' | 'scheduleTurn'>;
   readonly #random: () => number;
 
@@ -26,37 +26,37 @@ export class Origin {
   }
 
   /** Whether the origin is in the log of this leader, but not committed yet. */
-  get isUnderWay(): boolean {
+  get isPending(): boolean {
     const { state, membership } = this.#context.core;
     return (
-      membership.obstacle === 'change' &&
+      membership.changeBlocker === 'change' &&
       state.configuration.origin !== undefined &&
       this.committed === undefined
     );
   }
 
   /** At a leader: gives the cluster its origin, if it has none. Called regularly. */
-  check(): void {
+  proposeIfMissing(): void {
     const { core, scheduleTurn } = this.#context;
     const { membership } = core;
-    const { configuration, role, commit, leadsFrom, transfer } = core.state;
-    if (configuration.origin !== undefined || role !== 'leader' || commit < leadsFrom) return;
-    if (membership.obstacle !== undefined || transfer !== undefined) return;
+    const { configuration, role, commitIndex, termStartIndex, transfer } = core.state;
+    if (configuration.origin !== undefined || role !== 'leader' || commitIndex < termStartIndex) return;
+    if (membership.changeBlocker !== undefined || transfer !== undefined) return;
     // An earlier version may have omitted the origin. It must stay the same, since other nodes know it.
-    const origin = this.#known ?? this.#digits + this.#digits;
-    membership.change(configurationOf({ ...configuration, origin }), false);
+    const origin = this.#latestOrigin ?? this.#randomHex + this.#randomHex;
+    membership.proposeChange(configurationOf({ ...configuration, origin }), false);
     scheduleTurn();
   }
 
   /** The origin in the latest configuration that has one. */
-  get #known(): string | undefined {
+  get #latestOrigin(): string | undefined {
     const { configurations } = this.#context.core.state;
     return configurations.findLast(({ configuration }) => configuration.origin !== undefined)?.configuration
       .origin;
   }
 
   /** Eight random hex digits. */
-  get #digits(): string {
+  get #randomHex(): string {
     return Math.floor(this.#random() * 2 ** 32)
       .toString(16)
       .padStart(8, '0');

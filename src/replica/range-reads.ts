@@ -1,8 +1,8 @@
+import { TIME_SLICE_MS } from '../ports/clock.ts';
+import type { Client, Responder } from '../ports/requests.ts';
 import { readRangeInSteps } from '../state/queries.ts';
 import type { Work } from '../state/store.ts';
 import { Store } from '../state/store.ts';
-import { TIME_SLICE } from '../ports/clock.ts';
-import type { Client, Responder } from '../ports/requests.ts';
 import { failure } from '../wire/errors.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
@@ -35,23 +35,24 @@ export class RangeReads {
   }
 
   /** Replies, now or later, with the keys as they are at this moment. */
-  answer(request: RequestOf<'range'>, responder: Responder): void {
-    const readFrom = (store: Store) => readRangeInSteps(store, request, responder.login, responder.room);
-    const live = this.#context.store;
+  execute(request: RequestOf<'range'>, responder: Responder): void {
+    const readFrom = (store: Store) =>
+      readRangeInSteps(store, request, responder.login, responder.maxReplyBytes);
+    const liveStore = this.#context.store;
     // Most ranges take one step, and need no copy. The others start over.
-    const { done, value } = readFrom(live).next();
+    const { done, value } = readFrom(liveStore).next();
     if (done === true) {
-      responder.answer(value);
+      responder.reply(value);
       return;
     }
     if (this.#queue.length >= MAX_QUEUED_READS) {
       const message = `${MAX_QUEUED_READS} long range reads are already queued at this node; retry later`;
-      responder.answer(failed(failure('BUSY', message)));
+      responder.reply(failed(failure('BUSY', message)));
       return;
     }
-    const latest = this.#queue.at(-1)?.store;
-    const isCurrent = latest?.rev === live.rev && latest.access === live.access;
-    const store = isCurrent ? latest : new Store(live);
+    const latestCopy = this.#queue.at(-1)?.store;
+    const isCurrent = latestCopy?.rev === liveStore.rev && latestCopy.access === liveStore.access;
+    const store = isCurrent ? latestCopy : new Store(liveStore);
     this.#queue.push({ store, work: readFrom(store), responder });
     this.#schedule();
   }
@@ -68,12 +69,12 @@ export class RangeReads {
 
   #runSlice(): void {
     const { clock } = this.#context;
-    const end = clock.now() + TIME_SLICE;
-    for (let read = this.#queue[0]; read !== undefined && clock.now() < end; read = this.#queue[0]) {
+    const deadline = clock.now() + TIME_SLICE_MS;
+    for (let read = this.#queue[0]; read !== undefined && clock.now() < deadline; read = this.#queue[0]) {
       const step = isAwaited(read, clock.now()) ? read.work.next() : undefined;
       if (step !== undefined && step.done !== true) continue;
       this.#dequeue(read);
-      if (step !== undefined) read.responder.answer(step.value);
+      if (step !== undefined) read.responder.reply(step.value);
     }
   }
 
@@ -87,13 +88,13 @@ export class RangeReads {
   }
 
   shutDown(): void {
-    for (const { responder } of this.#queue.splice(0)) responder.answer(failed(shuttingDown()));
+    for (const { responder } of this.#queue.splice(0)) responder.reply(failed(shuttingDown()));
   }
 }
 
 /** After the deadline, the connection has replied with a timeout. */
 function isAwaited({ responder }: LongRead, now: number): boolean {
-  return responder.deadline > now && responder.client?.isGone !== true;
+  return responder.deadline > now && responder.client?.isClosed !== true;
 }
 
 /** Requests of the etcd and HTTP APIs have no `client`, so their address stands for it. */

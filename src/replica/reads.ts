@@ -1,33 +1,33 @@
-import { readStore } from '../state/queries.ts';
-import { TIME_SLICE } from '../ports/clock.ts';
+import { TIME_SLICE_MS } from '../ports/clock.ts';
 import type { Responder } from '../ports/requests.ts';
 import type { Core } from '../raft/core.ts';
 import type { ReadGrant } from '../raft/messages.ts';
 import type { State } from '../raft/state.ts';
+import { readStore } from '../state/queries.ts';
 import type { ReadRequest } from '../wire/ops.ts';
 import { failed } from '../wire/reply.ts';
 import type { ReplicaContext } from './context.ts';
 import {
-  isHopeless,
+  isLeaderWaitOver,
   leaderOf,
+  leaderWaitDeadline,
   noLeader,
   notLeader,
+  type PendingRequest,
   shuttingDown,
-  untilOf,
-  type Waiting,
 } from './leadership.ts';
 import { RangeReads } from './range-reads.ts';
 
 /** Milliseconds after which a follower asks its leader again, since the question or its answer may be lost. */
-const READ_TIMEOUT = 500;
+const READ_INDEX_RETRY_MS = 500;
 
 /** A callback that runs when a read would be answered: everything that was committed before is applied. */
-interface Confirmation {
+interface ReadBarrier {
   readonly op: 'confirm';
   readonly run: () => void;
 }
 
-type PendingRead = Waiting<ReadRequest | Confirmation>;
+type PendingRead = PendingRequest<ReadRequest | ReadBarrier>;
 
 /** A callback that runs when this node has applied a revision, or at the time `until` at the latest. */
 interface RevisionWait {
@@ -40,7 +40,7 @@ interface RevisionWait {
 interface ReadBatch {
   readonly reads: readonly PendingRead[];
   /** The number of the first question to the leader for these reads; 0 before it is asked. */
-  first: number;
+  firstReadId: number;
   /** The answer of the leader: the reads may be answered when this index is applied. */
   index: number | undefined;
 }
@@ -63,28 +63,28 @@ export class Reads {
   readonly #core: Core;
   readonly #state: State;
   /** Reads for this turn, and when the first of them came. */
-  #reads: PendingRead[] = [];
-  #turnAt = 0;
+  #newReads: PendingRead[] = [];
+  #batchStartedAt = 0;
   #batches: ReadBatch[] = [];
   /** Reads that can be answered now. */
-  #answerable: PendingRead[] = [];
-  #isAnswering = false;
+  #readyReads: PendingRead[] = [];
+  #isServeScheduled = false;
   /** Milliseconds that stale reads have taken since the last turn. */
   #staleReadMs = 0;
   readonly #ranges: RangeReads;
   #revisionWaits: RevisionWait[] = [];
   /** The number of the latest question, and when it was asked. */
-  #number: number;
-  #askedAt = 0;
+  #lastReadId: number;
+  #requestedAt = 0;
   /** Whether the present leader has to be asked, for the first time or again. */
-  #isDue = false;
+  #needsReadIndex = false;
 
-  /** `firstNumber` differs at each start, so that an answer to a question from before a restart is ignored. */
-  constructor(context: Context, firstNumber: number) {
+  /** `firstReadId` differs at each start, so that an answer to a question from before a restart is ignored. */
+  constructor(context: Context, firstReadId: number) {
     this.#context = context;
     this.#core = context.core;
     this.#state = context.state;
-    this.#number = firstNumber;
+    this.#lastReadId = firstReadId;
     this.#ranges = new RangeReads(context);
   }
 
@@ -99,10 +99,10 @@ export class Reads {
       return;
     }
     if (request.forward === false && this.#state.role !== 'leader') {
-      responder.answer(failed(notLeader(leaderOf(this.#state))));
+      responder.reply(failed(notLeader(leaderOf(this.#state))));
       return;
     }
-    this.#wait(request, responder);
+    this.#enqueue(request, responder);
   }
 
   /**
@@ -111,147 +111,149 @@ export class Reads {
    */
   #readStale(request: ReadRequest, responder: Responder): void {
     const { clock } = this.#context;
-    if (this.#isAnswering || this.#staleReadMs >= TIME_SLICE) {
-      this.#answerable.push({ request, responder, until: responder.deadline });
-      this.#answerSoon();
-    } else if (request.op === 'get') this.#answer(request, responder);
+    if (this.#isServeScheduled || this.#staleReadMs >= TIME_SLICE_MS) {
+      this.#readyReads.push({ request, responder, until: responder.deadline });
+      this.#scheduleServe();
+    } else if (request.op === 'get') this.#serveRead(request, responder);
     else {
-      const start = clock.now();
-      this.#answer(request, responder);
-      this.#staleReadMs += clock.now() - start;
+      const startedAt = clock.now();
+      this.#serveRead(request, responder);
+      this.#staleReadMs += clock.now() - startedAt;
     }
   }
 
-  #answer(request: ReadRequest, responder: Responder): void {
-    if (request.op === 'range') this.#ranges.answer(request, responder);
-    else responder.answer(readStore(this.#context.store, request, responder.login, responder.room));
+  #serveRead(request: ReadRequest, responder: Responder): void {
+    if (request.op === 'range') this.#ranges.execute(request, responder);
+    else responder.reply(readStore(this.#context.store, request, responder.login, responder.maxReplyBytes));
   }
 
   /**
    * Calls `run` when everything is applied that was committed before this call. If that fails, the client gets the
    * error. Before stage 5 nobody can confirm it, and `run` is called at once.
    */
-  confirm(responder: Responder, run: () => void): void {
-    if (this.#context.hasHeartbeats) this.#wait({ op: 'confirm', run }, responder);
-    else run();
+  confirm(responder: Responder, callback: () => void): void {
+    if (this.#context.hasHeartbeats) this.#enqueue({ op: 'confirm', run: callback }, responder);
+    else callback();
   }
 
   /** Calls `run` when a committed revision is applied here, or at the time `until` at the latest. */
-  reach(rev: number, until: number, run: () => void): void {
-    this.#revisionWaits.push({ rev, until, run });
+  waitForRevision(rev: number, until: number, callback: () => void): void {
+    this.#revisionWaits.push({ rev, until, run: callback });
   }
 
-  #endRevisionWaits(now: number): void {
-    const { rev: applied } = this.#context.store;
-    const isDue = ({ rev, until }: RevisionWait) => rev <= applied || until <= now;
+  #resolveRevisionWaits(now: number): void {
+    const { rev: appliedRev } = this.#context.store;
+    const isDue = ({ rev, until }: RevisionWait) => rev <= appliedRev || until <= now;
     if (!this.#revisionWaits.some(isDue)) return;
     const waits = this.#revisionWaits;
-    this.#revisionWaits = waits.filter(each => !isDue(each));
-    for (const each of waits) if (isDue(each)) each.run();
+    this.#revisionWaits = waits.filter(wait => !isDue(wait));
+    for (const wait of waits) if (isDue(wait)) wait.run();
   }
 
-  #wait(request: ReadRequest | Confirmation, responder: Responder): void {
+  #enqueue(request: ReadRequest | ReadBarrier, responder: Responder): void {
     const { clock, leaderTimeout } = this.#context;
     // One look at the clock is enough for all reads of a turn.
-    if (this.#reads.length === 0) this.#turnAt = clock.now();
-    this.#reads.push({ request, responder, until: untilOf(responder, this.#turnAt, leaderTimeout) });
+    if (this.#newReads.length === 0) this.#batchStartedAt = clock.now();
+    this.#newReads.push({
+      request,
+      responder,
+      until: leaderWaitDeadline(responder, this.#batchStartedAt, leaderTimeout),
+    });
     this.#context.scheduleTurn();
   }
 
   /** Asks the leader for an index for the reads of this turn, or again if an answer may be lost. */
-  ask(): void {
+  requestReadIndex(): void {
     this.#staleReadMs = 0;
-    if (this.#reads.length > 0) {
-      this.#batches.push({ reads: this.#reads, first: 0, index: undefined });
-      this.#reads = [];
-      this.#isDue = true;
+    if (this.#newReads.length > 0) {
+      this.#batches.push({ reads: this.#newReads, firstReadId: 0, index: undefined });
+      this.#newReads = [];
+      this.#needsReadIndex = true;
     }
-    if (!this.#isDue || this.#state.leader === null) return;
-    this.#isDue = false;
-    this.#number += 1;
-    this.#askedAt = this.#context.clock.now();
-    for (const batch of this.#batches) if (batch.first === 0) batch.first = this.#number;
-    this.#core.heartbeats.read(this.#number);
+    if (!this.#needsReadIndex || this.#state.leader === null) return;
+    this.#needsReadIndex = false;
+    this.#lastReadId += 1;
+    this.#requestedAt = this.#context.clock.now();
+    for (const batch of this.#batches) if (batch.firstReadId === 0) batch.firstReadId = this.#lastReadId;
+    this.#core.heartbeats.requestReadIndex(this.#lastReadId);
   }
 
-  get #isWaiting(): boolean {
+  get #isAwaitingReadIndex(): boolean {
     return this.#batches.some(({ index }) => index === undefined);
   }
 
   /** The leader has changed: reads that wait for the earlier one need a new question. */
   onLeaderChange(): void {
-    this.#isDue ||= this.#isWaiting;
+    this.#needsReadIndex ||= this.#isAwaitingReadIndex;
   }
 
-  granted({ number, index }: ReadGrant): void {
-    if (number > this.#number) return; // asked before this node was restarted
+  onReadIndex({ number: readId, index }: ReadGrant): void {
+    if (readId > this.#lastReadId) return; // asked before this node was restarted
     for (const batch of this.#batches) {
-      if (batch.first > 0 && batch.first <= number) batch.index ??= index;
+      if (batch.firstReadId > 0 && batch.firstReadId <= readId) batch.index ??= index;
     }
   }
 
   /** Answers the reads that waited for an index up to `applied`. */
-  answerUpTo(applied: number): void {
-    if (this.#revisionWaits.length > 0) this.#endRevisionWaits(Number.NEGATIVE_INFINITY);
-    const isAnswerable = ({ index }: ReadBatch) => index !== undefined && index <= applied;
-    if (!this.#batches.some(isAnswerable)) return;
-    this.#answerable = this.#answerable.concat(
-      ...this.#batches.filter(isAnswerable).map(({ reads }) => reads),
-    );
-    this.#batches = this.#batches.filter(batch => !isAnswerable(batch));
-    this.#answerSome();
+  serveUpTo(lastApplied: number): void {
+    if (this.#revisionWaits.length > 0) this.#resolveRevisionWaits(Number.NEGATIVE_INFINITY);
+    const isReady = ({ index }: ReadBatch) => index !== undefined && index <= lastApplied;
+    if (!this.#batches.some(isReady)) return;
+    this.#readyReads = this.#readyReads.concat(...this.#batches.filter(isReady).map(({ reads }) => reads));
+    this.#batches = this.#batches.filter(batch => !isReady(batch));
+    this.#serveReadyReads();
   }
 
   /** Answers reads for a few milliseconds, and continues in a later turn, so that long lists do not delay heartbeats. */
-  #answerSome(): void {
-    if (this.#isAnswering) return;
+  #serveReadyReads(): void {
+    if (this.#isServeScheduled) return;
     const { clock } = this.#context;
-    const end = clock.now() + TIME_SLICE;
-    for (let count = 0; count < this.#answerable.length; count += 1) {
-      const read = this.#answerable[count];
+    const deadline = clock.now() + TIME_SLICE_MS;
+    for (let position = 0; position < this.#readyReads.length; position += 1) {
+      const read = this.#readyReads[position];
       if (read?.request.op === 'confirm') read.request.run();
-      else if (read !== undefined) this.#answer(read.request, read.responder);
-      if (clock.now() < end) continue;
-      this.#answerable = this.#answerable.slice(count + 1);
-      if (this.#answerable.length > 0) this.#answerSoon();
+      else if (read !== undefined) this.#serveRead(read.request, read.responder);
+      if (clock.now() < deadline) continue;
+      this.#readyReads = this.#readyReads.slice(position + 1);
+      if (this.#readyReads.length > 0) this.#scheduleServe();
       return;
     }
-    this.#answerable = [];
+    this.#readyReads = [];
   }
 
-  #answerSoon(): void {
-    if (this.#isAnswering) return;
-    this.#isAnswering = true;
+  #scheduleServe(): void {
+    if (this.#isServeScheduled) return;
+    this.#isServeScheduled = true;
     this.#context.clock.soon(() => {
-      this.#isAnswering = false;
-      this.#answerSome();
+      this.#isServeScheduled = false;
+      this.#serveReadyReads();
     });
   }
 
   /** Fails reads that have waited too long, and asks the leader again if its answer may be lost. */
   sweep(): void {
     const now = this.#context.clock.now();
-    this.#endRevisionWaits(now);
+    this.#resolveRevisionWaits(now);
     if (this.#batches.length === 0) return;
-    const isOverdue = this.#state.role !== 'leader' && now - this.#askedAt > READ_TIMEOUT;
-    this.#isDue ||= isOverdue && this.#isWaiting;
-    const isLost = (read: PendingRead) => isHopeless(this.#core, read, now) || !this.#state.hasQuorum;
+    const isOverdue = this.#state.role !== 'leader' && now - this.#requestedAt > READ_INDEX_RETRY_MS;
+    this.#needsReadIndex ||= isOverdue && this.#isAwaitingReadIndex;
+    const mustFail = (read: PendingRead) => isLeaderWaitOver(this.#core, read, now) || !this.#state.hasQuorum;
     this.#batches = this.#batches.flatMap(batch => {
       // The connection answers reads whose deadline has passed. Here they are only forgotten.
-      const open = batch.reads.filter(({ responder }) => responder.deadline > now);
-      const reads = open.filter(read => !isLost(read));
-      for (const read of open) if (isLost(read)) read.responder.answer(failed(noLeader(this.#core)));
+      const unexpired = batch.reads.filter(({ responder }) => responder.deadline > now);
+      const reads = unexpired.filter(read => !mustFail(read));
+      for (const read of unexpired) if (mustFail(read)) read.responder.reply(failed(noLeader(this.#core)));
       return reads.length > 0 ? [{ ...batch, reads }] : [];
     });
     this.#context.scheduleTurn();
   }
 
   shutDown(): void {
-    const waiting = [...this.#reads, ...this.#batches.flatMap(({ reads }) => reads), ...this.#answerable];
-    this.#reads = [];
+    const waiting = [...this.#newReads, ...this.#batches.flatMap(({ reads }) => reads), ...this.#readyReads];
+    this.#newReads = [];
     this.#batches = [];
-    this.#answerable = [];
-    for (const { responder } of waiting) responder.answer(failed(shuttingDown()));
+    this.#readyReads = [];
+    for (const { responder } of waiting) responder.reply(failed(shuttingDown()));
     this.#ranges.shutDown();
   }
 }

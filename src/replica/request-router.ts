@@ -1,12 +1,11 @@
-import { readLocally } from '../state/queries.ts';
-import type { Forwarding } from '../peers/forwarding.ts';
+import type { RequestForwarder } from '../peers/forwarding.ts';
 import { type Responder, routeOf } from '../ports/requests.ts';
+import { readLocally } from '../state/queries.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { type ClusterRequest, isOfKind, OPS, type Request } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
-import { backUp } from './backup.ts';
-import type { Changes } from './changes.ts';
-import type { ClusterLevel } from './cluster-level.ts';
+import { streamBackup } from './backup.ts';
+import type { ClusterFeatureLevel } from './cluster-level.ts';
 import type { Compaction } from './compaction.ts';
 import type { ReplicaContext } from './context.ts';
 import { leaderOf, noLeader, notLeader } from './leadership.ts';
@@ -14,6 +13,7 @@ import type { LeadershipTransfers } from './leadership-transfers.ts';
 import type { MembershipChanges } from './membership.ts';
 import type { Reads } from './reads.ts';
 import type { Watches } from './watches.ts';
+import type { Writes } from './writes.ts';
 
 type Context = Pick<
   ReplicaContext,
@@ -22,14 +22,14 @@ type Context = Pick<
 
 /** The parts of the replica that carry out requests. */
 export interface RequestHandlers {
-  readonly changes: Changes;
+  readonly writes: Writes;
   readonly reads: Reads;
   readonly watches: Watches;
   readonly transfers: LeadershipTransfers;
   readonly membership: MembershipChanges;
   readonly compaction: Compaction;
-  readonly forwarding: Forwarding;
-  readonly level: ClusterLevel;
+  readonly forwarding: RequestForwarder;
+  readonly level: ClusterFeatureLevel;
 }
 
 /** Gives each request, from a client or forwarded by another node, to the part of the replica that carries it out. */
@@ -56,39 +56,39 @@ export class RequestRouter {
    * Calls `run` when this node has applied the revision that the client knows, or after a few seconds, since a node
    * that is cut off may never get it. Only `snapshot` waits until its deadline.
    */
-  catchUp(request: Request, { pipeline, deadline }: Responder, run: () => void): void {
+  waitForClientRevision(request: Request, { pipeline, deadline }: Responder, proceed: () => void): void {
     const { clock, leaderTimeout } = this.#context;
     const until = request.op === 'snapshot' ? deadline : clock.now() + leaderTimeout;
-    this.#handlers.reads.reach(pipeline?.rev ?? 0, until, run);
+    this.#handlers.reads.waitForRevision(pipeline?.rev ?? 0, until, proceed);
   }
 
   /** Resolves when this node has applied all that is committed by now, or with the reason why it has not. */
   catchUpWithLeader(): Promise<Failure | undefined> {
     const { clock, leaderTimeout } = this.#context;
     return new Promise(resolve => {
-      const words =
+      const message =
         'this node is too far behind the others to check this; try again later, or ask another node';
-      const late = clock.after(leaderTimeout, () => resolve(failure('BUSY', words)));
-      const end = (why?: Failure) => {
-        late.stop();
-        resolve(why);
+      const timer = clock.after(leaderTimeout, () => resolve(failure('BUSY', message)));
+      const finish = (error?: Failure) => {
+        timer.stop();
+        resolve(error);
       };
-      const answer = (outcome: Outcome) => end(outcome.ok ? undefined : outcome.error);
-      this.#handlers.reads.confirm({ deadline: clock.now() + leaderTimeout, answer }, () => end());
+      const reply = (outcome: Outcome) => finish(outcome.ok ? undefined : outcome.error);
+      this.#handlers.reads.confirm({ deadline: clock.now() + leaderTimeout, reply }, () => finish());
     });
   }
 
   /** Handles any request that is not about this node alone. */
   route(request: Request, responder: Responder): void {
     const { store, hasHeartbeats } = this.#context;
-    const { changes, reads, watches, compaction } = this.#handlers;
+    const { writes, reads, watches, compaction } = this.#handlers;
     if (isOfKind(request, 'change')) {
-      changes.submit(request, responder);
+      writes.submit(request, responder);
       return;
     }
     if (isOfKind(request, 'read')) {
       if (hasHeartbeats) reads.read(request, responder);
-      else responder.answer(readLocally(store, request));
+      else responder.reply(readLocally(store, request));
       return;
     }
     if (isOfKind(request, 'watch')) {
@@ -101,22 +101,22 @@ export class RequestRouter {
       case 'add-learner':
       case 'change-membership':
       case 'remove-node':
-        this.#atLeader(request, responder);
+        this.#routeToLeader(request, responder);
         return;
       case 'hold-level':
         if (request.on) {
           const hold = () => this.#handlers.level.holdEverywhere(request, responder, this.#handlers);
           // After a restart, this node may not know the present level yet.
-          reads.confirm(responder, () => this.#ifAllowedHere(request, responder, hold));
-        } else this.#atLeader(request, responder);
+          reads.confirm(responder, () => this.#authorizeLocally(request, responder, hold));
+        } else this.#routeToLeader(request, responder);
         return;
       case 'backup':
         reads.confirm(responder, () =>
-          this.#ifAllowedHere(request, responder, () => backUp(this.#context, responder)),
+          this.#authorizeLocally(request, responder, () => streamBackup(this.#context, responder)),
         );
         return;
       case 'snapshot':
-        this.#ifAllowedHere(request, responder, () => compaction.request(responder));
+        this.#authorizeLocally(request, responder, () => compaction.requestSnapshot(responder));
         return;
       case 'init':
         throw new Error('init is not for a replica');
@@ -126,44 +126,45 @@ export class RequestRouter {
   }
 
   /** Calls `run` if the user has the right to the request. Before it is refused, this node catches up with its leader. */
-  ifAllowed(request: Request, responder: Responder, run: () => void): void {
-    if (this.#context.store.access.refusal(responder.login, request) === undefined) run();
-    else this.#handlers.reads.confirm(responder, () => this.#ifAllowedHere(request, responder, run));
+  authorize(request: Request, responder: Responder, proceed: () => void): void {
+    if (this.#context.store.access.checkPermission(responder.login, request) === undefined) proceed();
+    else this.#handlers.reads.confirm(responder, () => this.#authorizeLocally(request, responder, proceed));
   }
 
   /** Calls `run` if the user has the right to the request, as far as this node knows. Otherwise answers the error. */
-  #ifAllowedHere(request: Request, responder: Responder, run: () => void): void {
-    const refusal = this.#context.store.access.refusal(responder.login, request);
-    if (refusal === undefined) run();
-    else responder.answer(failed(refusal));
+  #authorizeLocally(request: Request, responder: Responder, proceed: () => void): void {
+    const denial = this.#context.store.access.checkPermission(responder.login, request);
+    if (denial === undefined) proceed();
+    else responder.reply(failed(denial));
   }
 
   /** Handles a request that only the leader can carry out, or forwards it. */
-  #atLeader(request: Exclude<ClusterRequest, { op: 'init' | 'snapshot' }>, responder: Responder): void {
+  #routeToLeader(request: Exclude<ClusterRequest, { op: 'init' | 'snapshot' }>, responder: Responder): void {
     const { core, state, store } = this.#context;
     const { reads, transfers, membership, forwarding, level } = this.#handlers;
     const leader = leaderOf(state);
     if (state.role === 'leader') {
-      const run = () => {
+      const proceed = () => {
         // Another node may have become the leader since the request came.
-        if (state.role !== 'leader') this.#atLeader(request, responder);
-        else if (request.op === 'transfer-leader') transfers.begin(request, responder);
+        if (state.role !== 'leader') this.#routeToLeader(request, responder);
+        else if (request.op === 'transfer-leader') transfers.startTransfer(request, responder);
         else if (request.op === 'hold-level') level.release(responder);
         else membership.change(request, responder);
       };
       // A new leader has old rights until it has applied its no-op. It may not even know that access control is on. Until
       // the no-op is committed, it refuses all changes of the members anyway.
-      const { applied, commit, leadsFrom } = state;
-      const isOutdated = applied < leadsFrom && (request.op === 'transfer-leader' || commit >= leadsFrom);
-      if (store.access.isOn || isOutdated)
-        reads.confirm(responder, () => this.#ifAllowedHere(request, responder, run));
-      else run();
-    } else if (request.forward === false) responder.answer(failed(notLeader(leader)));
-    else if (leader === null) responder.answer(failed(noLeader(core)));
+      const { lastApplied, commitIndex, termStartIndex } = state;
+      const hasStalePermissions =
+        lastApplied < termStartIndex && (request.op === 'transfer-leader' || commitIndex >= termStartIndex);
+      if (store.access.isOn || hasStalePermissions)
+        reads.confirm(responder, () => this.#authorizeLocally(request, responder, proceed));
+      else proceed();
+    } else if (request.forward === false) responder.reply(failed(notLeader(leader)));
+    else if (leader === null) responder.reply(failed(noLeader(core)));
     else {
-      const refusal = request.op === 'hold-level' ? level.releaseRefusalBy(leader.id) : undefined;
-      if (refusal === undefined) forwarding.forward(request, responder, leader);
-      else responder.answer(failed(refusal));
+      const denial = request.op === 'hold-level' ? level.checkReleaseSupport(leader.id) : undefined;
+      if (denial === undefined) forwarding.forward(request, responder, leader);
+      else responder.reply(failed(denial));
     }
   }
 }

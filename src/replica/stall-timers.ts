@@ -9,7 +9,7 @@ const MAX_SNAPSHOT_RESTARTS = 2;
  */
 export class LatencyTimer {
   readonly #timeoutMs: number;
-  #awaited = 0;
+  #awaitedItem = 0;
   #waitedMs = 0;
   #isStalled = false;
 
@@ -24,18 +24,18 @@ export class LatencyTimer {
 
   /** The item that has exceeded the timeout and is not done yet, if there is one. */
   get overdue(): number | undefined {
-    return this.#waitedMs >= this.#timeoutMs ? this.#awaited : undefined;
+    return this.#waitedMs >= this.#timeoutMs ? this.#awaitedItem : undefined;
   }
 
   /** `done` and `last` are the numbers of the last finished item and of the newest item. */
-  sample(elapsedMs: number, done: number, last: number): void {
-    if (done < this.#awaited) {
+  sample(elapsedMs: number, lastDone: number, lastQueued: number): void {
+    if (lastDone < this.#awaitedItem) {
       this.#waitedMs += elapsedMs;
       this.#isStalled ||= this.overdue !== undefined;
       return;
     }
-    this.#isStalled = this.overdue !== undefined && done < last;
-    this.#awaited = last;
+    this.#isStalled = this.overdue !== undefined && lastDone < lastQueued;
+    this.#awaitedItem = lastQueued;
     this.#waitedMs = 0;
   }
 }
@@ -45,7 +45,7 @@ export class MemberTimer {
   readonly #timeoutMs: number;
   #silentMs = 0;
   #stuckMs = 0;
-  #match = 0;
+  #matchIndex = 0;
   /** The bytes of a snapshot that the member had at the last sample, and the most that it has had since `match` rose. */
   #offset = 0;
   #maxOffset = 0;
@@ -67,24 +67,24 @@ export class MemberTimer {
   sample(elapsedMs: number, progress: Progress, lastIndex: number): void {
     const isActive = progress.isActive || progress.wasActive;
     this.#silentMs = isActive ? 0 : this.#silentMs + elapsedMs;
-    if (this.#hasAdvanced(progress) || progress.match >= lastIndex || this.isSilent) this.#stuckMs = 0;
+    if (this.#hasAdvanced(progress) || progress.matchIndex >= lastIndex || this.isSilent) this.#stuckMs = 0;
     // A short silence only pauses the timer: a message that can never be delivered may break the connection again and again.
     else if (isActive) this.#stuckMs += elapsedMs;
   }
 
-  #hasAdvanced({ match, mode, pendingSnapshot }: Progress): boolean {
-    const previous = this.#offset;
-    const offset = mode === 'snapshot' ? (pendingSnapshot?.offset ?? 0) : previous;
+  #hasAdvanced({ matchIndex, mode, pendingSnapshot }: Progress): boolean {
+    const previousOffset = this.#offset;
+    const offset = mode === 'snapshot' ? (pendingSnapshot?.offset ?? 0) : previousOffset;
     this.#offset = offset;
-    if (match > this.#match) {
-      this.#match = match;
+    if (matchIndex > this.#matchIndex) {
+      this.#matchIndex = matchIndex;
       this.#offset = 0;
       this.#maxOffset = 0;
       this.#snapshotRestarts = 0;
       return true;
     }
-    if (offset < previous) this.#snapshotRestarts += 1;
-    const baseline = this.#snapshotRestarts > MAX_SNAPSHOT_RESTARTS ? this.#maxOffset : previous;
+    if (offset < previousOffset) this.#snapshotRestarts += 1;
+    const baseline = this.#snapshotRestarts > MAX_SNAPSHOT_RESTARTS ? this.#maxOffset : previousOffset;
     this.#maxOffset = Math.max(this.#maxOffset, offset);
     return offset > baseline;
   }

@@ -1,13 +1,13 @@
-import type { Store } from '../state/store.ts';
 import { isConfiguration } from '../raft/configuration.ts';
 import type { Chapters, LogCore } from '../raft/core.ts';
 import type { State } from '../raft/state.ts';
-import { shortened } from '../wire/text.ts';
+import type { Store } from '../state/store.ts';
+import { truncateText } from '../wire/text.ts';
 
 /** How many entries at the end of a log a view has, how many keys, and how many characters of a key or a value. */
-const ENTRIES = 40;
-const KEYS = 12;
-const CHARACTERS = 40;
+const MAX_VIEW_ENTRIES = 40;
+const MAX_VIEW_KEYS = 12;
+const MAX_VIEW_CHARACTERS = 40;
 
 /** The end of a log. */
 export interface LogView {
@@ -65,33 +65,37 @@ export function viewOf({ state, election, membership }: LogCore & Partial<Chapte
 export function keysView(store: Store): Pick<NodeView, 'rev' | 'size' | 'keys'> {
   const keys: [string, string][] = [];
   for (const [key, { value }] of store.entries('')) {
-    if (keys.push([shortened(key, CHARACTERS), shortened(value, CHARACTERS)]) === KEYS) break;
+    if (
+      keys.push([truncateText(key, MAX_VIEW_CHARACTERS), truncateText(value, MAX_VIEW_CHARACTERS)]) ===
+      MAX_VIEW_KEYS
+    )
+      break;
   }
   return { rev: store.rev, size: store.size, keys };
 }
 
-function logView({ log, commit, snapshot }: State): LogView {
+function logView({ log, commitIndex, snapshot }: State): LogView {
   const last = log.last.index;
-  const first = Math.max(log.base.index + 1, last - ENTRIES + 1);
-  const cached = log.range(Math.max(first, log.firstCached), last);
-  const entries = Array.from({ length: last + 1 - first }, (_, at): [number, string] => {
-    const entry = cached[first + at - (cached[0]?.index ?? 0)];
-    return [log.termAt(first + at) ?? 0, entry === undefined ? '' : textOf(entry.command)];
+  const firstIndex = Math.max(log.base.index + 1, last - MAX_VIEW_ENTRIES + 1);
+  const cached = log.range(Math.max(firstIndex, log.firstCachedIndex), last);
+  const entries = Array.from({ length: last + 1 - firstIndex }, (_, offset): [number, string] => {
+    const entry = cached[firstIndex + offset - (cached[0]?.index ?? 0)];
+    return [log.termAt(firstIndex + offset) ?? 0, entry === undefined ? '' : describeCommand(entry.command)];
   });
-  return { base: log.base.index, snapshot: snapshot.index, commit, last, entries };
+  return { base: log.base.index, snapshot: snapshot.index, commit: commitIndex, last, entries };
 }
 
 /** A short description of a command. */
-function textOf(command: unknown): string {
+function describeCommand(command: unknown): string {
   if (command === null) return 'no-op';
   if (isConfiguration(command)) {
     const { voters, old } = command;
     return `voters ${old === undefined ? '' : `${old.join(',')} and `}${voters.join(',')}`;
   }
-  if (typeof command !== 'object') return shortened(String(command), CHARACTERS);
+  if (typeof command !== 'object') return truncateText(String(command), MAX_VIEW_CHARACTERS);
   const { op, key, prefix, value } = command as Readonly<Record<string, unknown>>;
-  const words = [op, key ?? prefix, value].filter(word => typeof word === 'string');
-  return words.map(word => shortened(word, CHARACTERS)).join(' ');
+  const parts = [op, key ?? prefix, value].filter(part => typeof part === 'string');
+  return parts.map(part => truncateText(part, MAX_VIEW_CHARACTERS)).join(' ');
 }
 
 /** What the picture shows of a message between nodes. */

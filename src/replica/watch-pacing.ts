@@ -21,7 +21,7 @@ interface Backlog {
   readonly isAwaited: boolean;
 }
 
-interface Reader {
+interface ReaderCredit {
   /** When the client last had capacity for a notification. */
   readonly readAt: number;
   /** The value of `#pausedMs` at which its credit is used up. */
@@ -40,7 +40,7 @@ interface Reader {
  * out.
  */
 export class WatchPacing {
-  readonly #readers = new WeakMap<Client, Reader>();
+  readonly #readers = new WeakMap<Client, ReaderCredit>();
   /** The total duration of all pauses. */
   #pausedMs = 0;
   /** The pause that all clients together can still get, and the characters that were applied when it was updated. */
@@ -57,9 +57,9 @@ export class WatchPacing {
 
   /** Records that a client which is behind had capacity for a notification. */
   recordRead(client: Client, characters: number, now: number): void {
-    const saved = Math.max(0, (this.#readers.get(client)?.creditUntil ?? 0) - this.#pausedMs);
-    const earned = (characters + NOTIFICATION_OVERHEAD_CHARACTERS) / READ_CHARACTERS_PER_MS;
-    const creditUntil = this.#pausedMs + Math.min(saved + earned, MAX_PAUSE_MS);
+    const savedMs = Math.max(0, (this.#readers.get(client)?.creditUntil ?? 0) - this.#pausedMs);
+    const earnedMs = (characters + NOTIFICATION_OVERHEAD_CHARACTERS) / READ_CHARACTERS_PER_MS;
+    const creditUntil = this.#pausedMs + Math.min(savedMs + earnedMs, MAX_PAUSE_MS);
     this.#readers.set(client, { readAt: now, creditUntil });
   }
 
@@ -76,29 +76,30 @@ export class WatchPacing {
    * applied.
    */
   pause(backlog: Backlog, appliedCharacters: number, now: number): boolean {
-    const earned = Math.max(0, appliedCharacters - this.#appliedCharacters) / APPLIED_CHARACTERS_PER_MS;
+    const earnedMs = Math.max(0, appliedCharacters - this.#appliedCharacters) / APPLIED_CHARACTERS_PER_MS;
     this.#appliedCharacters = appliedCharacters;
-    this.#budgetMs = Math.min(this.#budgetMs + earned, MAX_PAUSE_MS);
+    this.#budgetMs = Math.min(this.#budgetMs + earnedMs, MAX_PAUSE_MS);
     if (!this.#mayHold(backlog, now) || this.#budgetMs <= 0) return false;
     this.#pausedAt = now;
     return true;
   }
 
-  #mayHold({ commit, applied, isAwaited }: Backlog, now: number): boolean {
-    if (applied >= this.#hold.commit) this.#hold = { commit, since: now, entries: Number.POSITIVE_INFINITY };
+  #mayHold({ commit: commitIndex, applied: lastApplied, isAwaited }: Backlog, now: number): boolean {
+    if (lastApplied >= this.#hold.commit)
+      this.#hold = { commit: commitIndex, since: now, entries: Number.POSITIVE_INFINITY };
     if (now - this.#hold.since < MAX_APPLY_DELAY_MS) return true;
     // A follower may catch up at the pace of its watchers, as long as it gains on the leader and delays no request.
-    const entries = commit - applied;
+    const entries = commitIndex - lastApplied;
     if (isAwaited || entries >= this.#hold.entries) return false;
-    this.#hold = { commit, since: now, entries };
+    this.#hold = { commit: commitIndex, since: now, entries };
     return true;
   }
 
   /** Ends the current pause. */
   resume(now: number): void {
-    const elapsed = Math.min(now - (this.#pausedAt ?? now), PAUSE_CHECK_INTERVAL_MS);
+    const elapsedMs = Math.min(now - (this.#pausedAt ?? now), PAUSE_CHECK_INTERVAL_MS);
     this.#pausedAt = undefined;
-    this.#pausedMs += elapsed;
-    this.#budgetMs -= elapsed;
+    this.#pausedMs += elapsedMs;
+    this.#budgetMs -= elapsedMs;
   }
 }

@@ -1,6 +1,6 @@
+import type { Client, Notification } from '../ports/requests.ts';
 import type { KeyEvent, Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
-import type { Client, Notification } from '../ports/requests.ts';
 import type { Failure } from '../wire/errors.ts';
 
 /**
@@ -12,9 +12,9 @@ export class SharedNotification {
   readonly rev: number;
   readonly #work: Work<Notification | Failure | undefined>;
   #isDone = false;
-  #news: Notification | Failure | undefined;
+  #result: Notification | Failure | undefined;
   /** When it was last needed. */
-  neededAt = 0;
+  lastUsedAt = 0;
 
   constructor(rev: number, work: Work<Notification | Failure | undefined>) {
     this.rev = rev;
@@ -22,8 +22,8 @@ export class SharedNotification {
   }
 
   /** The complete notification; undefined if the revision does not concern the group. */
-  get news(): Notification | Failure | undefined {
-    return this.#news;
+  get result(): Notification | Failure | undefined {
+    return this.#result;
   }
 
   /** Does the next step; true when the text is complete. */
@@ -32,7 +32,7 @@ export class SharedNotification {
     const { done, value } = this.#work.next();
     if (done !== true) return false;
     this.#isDone = true;
-    this.#news = value;
+    this.#result = value;
     return true;
   }
 }
@@ -41,12 +41,12 @@ export class SharedNotification {
 export class Watcher {
   readonly client: Client;
   /** Its number among those of its client. */
-  readonly number: number;
+  readonly id: number;
   /** The login of the client that began it. */
   readonly login: number | undefined;
   readonly group: WatchGroup;
   /** The next revision that it has to get. */
-  next: number;
+  nextRev: number;
   /** It reads the history by itself, as fast as its client reads, and joins the others when it has caught up. */
   isBehind = true;
   /** It began at an earlier revision, and has not caught up yet: that does not count as slow. */
@@ -54,54 +54,54 @@ export class Watcher {
   /** The notification of `next`, while it is being serialised or encoded. */
   notification: SharedNotification | undefined;
   /** Characters of the events for it that were applied while it was behind, since it last got one. */
-  owed = 0;
+  backlogCharacters = 0;
   /** When it last fell behind. */
   behindSince = 0;
   /** When it last got something. */
-  toldAt: number;
+  notifiedAt: number;
   /**
    * If it began at an earlier revision: the revision of the store at that time. The client is told when it gets
    * there.
    */
-  pastEnd = 0;
+  replayEndRev = 0;
   /** The last revision that it got. */
-  lastTold = 0;
+  lastNotifiedRev = 0;
 
   constructor(
     client: Client,
-    number: number,
+    id: number,
     login: number | undefined,
     group: WatchGroup,
-    next: number,
+    nextRev: number,
     now: number,
   ) {
     this.client = client;
-    this.number = number;
+    this.id = id;
     this.login = login;
     this.group = group;
-    this.next = next;
-    this.toldAt = now;
+    this.nextRev = nextRev;
+    this.notifiedAt = now;
   }
 
-  tell(news: Notification, now: number): void {
-    this.toldAt = now;
-    this.client.push(news, this.number);
+  notify(notification: Notification, now: number): void {
+    this.notifiedAt = now;
+    this.client.push(notification, this.id);
   }
 }
 
 /** One watch of the leader and the members. */
 export interface ClusterWatcher {
   readonly client: Client;
-  readonly number: number;
+  readonly id: number;
   readonly login: number | undefined;
-  toldAt: number;
+  notifiedAt: number;
 }
 
 /** Events that are checked in one step. */
-const CHECKED = 1_024;
+const EVENTS_PER_STEP = 1_024;
 
 /** The keys of a watch: one key, or all keys with a prefix. */
-export interface Selection {
+export interface WatchSelection {
   readonly key: string | undefined;
   readonly prefix: string;
   /** Whether events have the previous entry. */
@@ -112,27 +112,27 @@ export interface Selection {
 
 /** The watchers of the same keys. */
 export class WatchGroup {
-  readonly selection: Selection;
+  readonly selection: WatchSelection;
   readonly watchers = new Set<Watcher>();
 
-  constructor(selection: Selection) {
+  constructor(selection: WatchSelection) {
     this.selection = selection;
   }
 
   /** The events of a revision that concern the group. */
   *select(revision: Revision): Work<readonly KeyEvent[]> {
     const events: KeyEvent[] = [];
-    for (let at = 0; at < revision.length; at += 1) {
-      const event = revision[at] as KeyEvent;
+    for (let index = 0; index < revision.length; index += 1) {
+      const event = revision[index] as KeyEvent;
       if (isSelected(this.selection, event.key)) events.push(event);
-      if (at % CHECKED === CHECKED - 1) yield;
+      if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
     }
     return events;
   }
 }
 
 /** Characters of keys that are looked at in one step. */
-const CHARACTERS = 16_384;
+const KEY_CHARACTERS_PER_STEP = 16_384;
 
 /**
  * All groups. The groups of an event are found by the hash of each prefix of its key. So the cost of an event grows with
@@ -144,16 +144,16 @@ export class WatchGroups {
   readonly #byHash = new Map<number, WatchGroup[]>();
 
   /** The group for these keys, which is created if there is none. */
-  of(selection: Selection): WatchGroup {
-    const name = nameOf(selection);
+  getOrCreate(selection: WatchSelection): WatchGroup {
+    const name = groupNameOf(selection);
     let group = this.#byName.get(name);
     if (group === undefined) {
       group = new WatchGroup(selection);
       this.#byName.set(name, group);
       const hash = hashOf(selection);
-      const others = this.#byHash.get(hash);
-      if (others === undefined) this.#byHash.set(hash, [group]);
-      else others.push(group);
+      const bucket = this.#byHash.get(hash);
+      if (bucket === undefined) this.#byHash.set(hash, [group]);
+      else bucket.push(group);
     }
     return group;
   }
@@ -161,7 +161,7 @@ export class WatchGroups {
   /** Removes a group if it is empty. */
   release(group: WatchGroup): void {
     const { selection } = group;
-    if (group.watchers.size > 0 || !this.#byName.delete(nameOf(selection))) return;
+    if (group.watchers.size > 0 || !this.#byName.delete(groupNameOf(selection))) return;
     const hash = hashOf(selection);
     const groups = this.#byHash.get(hash) ?? [];
     if (groups.length > 1) groups.splice(groups.indexOf(group), 1);
@@ -169,13 +169,13 @@ export class WatchGroups {
   }
 
   /** The groups that a revision concerns, each with its events. */
-  *concernedBy(revision: Revision): Work<Map<WatchGroup, KeyEvent[]>> {
-    const concerned = new Map<WatchGroup, KeyEvent[]>();
-    if (this.#byName.size === 0) return concerned;
+  *matchRevision(revision: Revision): Work<Map<WatchGroup, KeyEvent[]>> {
+    const eventsByGroup = new Map<WatchGroup, KeyEvent[]>();
+    if (this.#byName.size === 0) return eventsByGroup;
     let characters = 0;
     for (const event of revision) {
       const { key } = event;
-      let hash = FIRST_HASH;
+      let hash = FNV_OFFSET_BASIS;
       for (let length = 0; length <= key.length; length += 1) {
         if (length > 0) hash = nextHash(hash, key.charCodeAt(length - 1));
         const groups = this.#byHash.get(hash);
@@ -183,49 +183,50 @@ export class WatchGroups {
         // Texts of other groups can have the same hash.
         for (const group of groups) {
           const { selection } = group;
-          if (textOf(selection).length === length && isSelected(selection, key)) add(concerned, group, event);
+          if (keyOrPrefixOf(selection).length === length && isSelected(selection, key))
+            addEvent(eventsByGroup, group, event);
         }
       }
       characters += key.length + 1;
-      if (characters < CHARACTERS) continue;
+      if (characters < KEY_CHARACTERS_PER_STEP) continue;
       characters = 0;
       yield;
     }
-    return concerned;
+    return eventsByGroup;
   }
 }
 
 /** Whether a watch with this selection gets the events of a key. */
-function isSelected({ key: only, prefix }: Selection, key: string): boolean {
-  return only === undefined ? key.startsWith(prefix) : key === only;
+function isSelected({ key: exactKey, prefix }: WatchSelection, key: string): boolean {
+  return exactKey === undefined ? key.startsWith(prefix) : key === exactKey;
 }
 
 /** The key or the prefix that is watched. */
-function textOf({ key, prefix }: Selection): string {
+function keyOrPrefixOf({ key, prefix }: WatchSelection): string {
   return key ?? prefix;
 }
 
-function add(concerned: Map<WatchGroup, KeyEvent[]>, group: WatchGroup, event: KeyEvent): void {
-  const events = concerned.get(group);
-  if (events === undefined) concerned.set(group, [event]);
+function addEvent(eventsByGroup: Map<WatchGroup, KeyEvent[]>, group: WatchGroup, event: KeyEvent): void {
+  const events = eventsByGroup.get(group);
+  if (events === undefined) eventsByGroup.set(group, [event]);
   else events.push(event);
 }
 
-function nameOf(selection: Selection): string {
+function groupNameOf(selection: WatchSelection): string {
   const kind = selection.key === undefined ? 'prefix' : 'key';
-  return `${kind} ${selection.prev} ${selection.who === true} ${textOf(selection)}`;
+  return `${kind} ${selection.prev} ${selection.who === true} ${keyOrPrefixOf(selection)}`;
 }
 
 // FNV-1a. The hash of a text is computed from the hash of the text without its last character.
-const FIRST_HASH = 0x811c9dc5 | 0;
+const FNV_OFFSET_BASIS = 0x811c9dc5 | 0;
 
 function nextHash(hash: number, character: number): number {
   return Math.imul(hash ^ character, 0x01000193);
 }
 
-function hashOf(selection: Selection): number {
-  const text = textOf(selection);
-  let hash = FIRST_HASH;
-  for (let at = 0; at < text.length; at += 1) hash = nextHash(hash, text.charCodeAt(at));
+function hashOf(selection: WatchSelection): number {
+  const text = keyOrPrefixOf(selection);
+  let hash = FNV_OFFSET_BASIS;
+  for (let index = 0; index < text.length; index += 1) hash = nextHash(hash, text.charCodeAt(index));
   return hash;
 }

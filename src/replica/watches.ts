@@ -1,59 +1,59 @@
+import { TIME_SLICE_MS } from '../ports/clock.ts';
+import { type Client, type ClientListener, Notification, type Responder } from '../ports/requests.ts';
 import { type Access, limitReached } from '../state/access.ts';
 import { EVENT_CHARACTERS, type KeyEvent, type Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
-import { TIME_SLICE } from '../ports/clock.ts';
-import { type Client, type ClientListener, Notification, type Responder } from '../ports/requests.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { RequestOf, WatchRequest } from '../wire/ops.ts';
 import { failed } from '../wire/reply.ts';
 import type { ClusterStatus } from './cluster-status.ts';
 import type { ReplicaContext } from './context.ts';
-import { EventTexts, MOST_TOLD } from './event-texts.ts';
+import { EventSerializer, MAX_NOTIFICATION_CHARACTERS } from './event-serializer.ts';
 import { noLeader } from './leadership.ts';
 import type { Reads } from './reads.ts';
 import { PAUSE_CHECK_INTERVAL_MS, WatchPacing } from './watch-pacing.ts';
 import {
   type ClusterWatcher,
-  type Selection,
   SharedNotification,
   Watcher,
   type WatchGroup,
   WatchGroups,
+  type WatchSelection,
 } from './watcher.ts';
 
 /** Watches that one connection may have. */
-const MOST_WATCHES = 10_000;
+const MAX_WATCHES_PER_CONNECTION = 10_000;
 
 /** A client that is behind and has read nothing for this long is stalled: the history retains nothing extra for it. */
 const STALL_TIMEOUT_MS = 3_000;
 /** A stalled watcher is closed once this many characters of events wait for it. */
-const MAX_OWED_CHARACTERS = 8_388_608;
+const MAX_BACKLOG_CHARACTERS = 8_388_608;
 /** Characters of applied revisions that may wait for dispatch before the next entry is applied. */
 const MAX_UNDISPATCHED_CHARACTERS = 262_144;
 /** Characters of revisions that a reading client may be behind before the node pauses for it (see `WatchPacing`). */
 const MAX_LAG_CHARACTERS = 2_097_152;
 /** Milliseconds without events after which a watcher gets the current revision. */
-const PROGRESS = 10_000;
+const PROGRESS_INTERVAL_MS = 10_000;
 /** Milliseconds between two checks for such watchers. */
-const LOOK = 500;
+const PROGRESS_CHECK_INTERVAL_MS = 500;
 /** Revisions that one slow watcher reads before the next one has its turn. */
-const STRIDE = 64;
+const CATCH_UP_REVISIONS_PER_STEP = 64;
 /** Milliseconds after which an unused long text is removed. */
-const KEPT = 5_000;
+const NOTIFICATION_CACHE_TTL_MS = 5_000;
 
 type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats' | 'scheduleTurn'>;
 
 /** The watches of one connection. */
-interface Audience extends ClientListener {
+interface ClientWatches extends ClientListener {
   readonly watchers: Map<number, Watcher | ClusterWatcher>;
   /** The users of these watches, and of those that have a number and are about to begin. */
-  readonly users: Map<number, number>;
+  readonly userByWatchId: Map<number, number>;
   /** The number of the latest watch. */
-  last: number;
+  lastWatchId: number;
 }
 
 /** A question for the progress of all watches of a client, until they have got everything up to a revision. */
-interface Question {
+interface ProgressRequest {
   readonly client: Client;
   readonly rev: number;
   readonly responder: Responder;
@@ -63,7 +63,7 @@ interface Question {
  * Watches. Each node sends the events of the revisions that it has applied, so it never sends an uncommitted change.
  *
  * The events are sent in turns of their own, for a few milliseconds each, so that they do not delay the applying of
- * entries; if they pile up, the next entry waits (see `keepUp`). Watchers that are up to date get one revision after
+ * entries; if they pile up, the next entry waits (see `dispatchBeforeApply`). Watchers that are up to date get one revision after
  * the other. It is serialised once for all watchers of the same keys.
  *
  * A watcher falls behind when its client reads slowly, or when it begins at an earlier revision. Then it reads the
@@ -75,33 +75,33 @@ export class Watches {
   readonly #context: Context;
   readonly #reads: Pick<Reads, 'confirm' | 'isWaiting'>;
   readonly #cluster: Pick<ClusterStatus, 'events'>;
-  readonly #audiences = new Map<Client, Audience>();
+  readonly #watchesByClient = new Map<Client, ClientWatches>();
   readonly #groups = new WatchGroups();
-  readonly #texts = new EventTexts();
+  readonly #serializer = new EventSerializer();
   readonly #clusterWatchers = new Set<ClusterWatcher>();
-  readonly #behind = new Set<Watcher>();
+  readonly #laggingWatchers = new Set<Watcher>();
   readonly #pacing = new WatchPacing();
   /** The revision that the slowest watcher with pause credit has reached. */
   #pacedRev = Number.POSITIVE_INFINITY;
   #isPauseCheckDue = false;
-  /** When `keepUp` has used the time slice of the current turn; undefined until it dispatches. */
+  /** When `dispatchBeforeApply` has used the time slice of the current turn; undefined until it dispatches. */
   #dispatchDeadline: number | undefined;
-  #questions: Question[] = [];
+  #progressRequests: ProgressRequest[] = [];
   #count = 0;
   /** How many watches each user has. */
-  readonly #ofUser = new Map<number, number>();
-  /** The last revision that was sent to the watchers that are up to date, or is being sent by `#telling`. */
-  #told: number;
-  #telling: Work<void> | undefined;
+  readonly #countByUser = new Map<number, number>();
+  /** The last revision that was sent to the watchers that are up to date, or is being sent by `#currentDispatch`. */
+  #dispatchedRev: number;
+  #currentDispatch: Work<void> | undefined;
   /** The latest long notification of each group, for slow watchers. */
-  readonly #long = new Map<WatchGroup, SharedNotification>();
+  readonly #sharedNotifications = new Map<WatchGroup, SharedNotification>();
   /** The current round through the slow watchers, and whether one of them may have room since the round began. */
-  #round: Iterator<Watcher> | undefined;
-  #mayMove = false;
+  #catchUpRound: Iterator<Watcher> | undefined;
+  #mayCatchUp = false;
   /** The watcher whose client is encoding a large revision, and the remaining steps (see `#prepare`). */
   #preparing: { readonly watcher: Watcher; readonly steps: Work<void> } | undefined;
-  #isDue = false;
-  #lookedAt = 0;
+  #isScheduled = false;
+  #progressCheckedAt = 0;
   /** The users and rights with which the watches were last checked. */
   #access: Access;
 
@@ -114,11 +114,11 @@ export class Watches {
     this.#reads = reads;
     this.#cluster = cluster;
     this.#access = context.store.access;
-    this.#told = context.store.rev;
+    this.#dispatchedRev = context.store.rev;
   }
 
   /** The error for all watches when this node was removed from its cluster. */
-  get #removal(): Failure | undefined {
+  get #removalFailure(): Failure | undefined {
     const { core } = this.#context;
     return core.membership.isRemoved ? noLeader(core) : undefined;
   }
@@ -128,38 +128,38 @@ export class Watches {
   }
 
   countOf(client: Client): number {
-    return this.#audiences.get(client)?.watchers.size ?? 0;
+    return this.#watchesByClient.get(client)?.watchers.size ?? 0;
   }
 
   /** Begins or ends a watch. */
   watch(request: WatchRequest, responder: Responder): void {
     const { client } = responder;
-    const removal = this.#removal;
+    const removalFailure = this.#removalFailure;
     if (client === undefined) {
-      responder.answer(
+      responder.reply(
         failed(failure('BAD_REQUEST', `${request.op} must be sent to a node directly, not forwarded`)),
       );
     } else if (request.op === 'unwatch') this.#unwatch(client, request.watch, responder);
     else if (request.op === 'progress') {
-      this.#questions.push({ client, rev: this.#context.store.rev, responder });
-      this.#tellProgress();
-    } else if ((this.#audiences.get(client)?.watchers.size ?? 0) >= MOST_WATCHES) {
-      const words = `this connection has ${MOST_WATCHES} watches already; end some, or open another connection`;
-      responder.answer(failed(failure('BUSY', words)));
-    } else if (removal !== undefined) responder.answer(failed(removal));
+      this.#progressRequests.push({ client, rev: this.#context.store.rev, responder });
+      this.#replyToProgressRequests();
+    } else if ((this.#watchesByClient.get(client)?.watchers.size ?? 0) >= MAX_WATCHES_PER_CONNECTION) {
+      const message = `this connection has ${MAX_WATCHES_PER_CONNECTION} watches already; end some, or open another connection`;
+      responder.reply(failed(failure('BUSY', message)));
+    } else if (removalFailure !== undefined) responder.reply(failed(removalFailure));
     else if (request.cluster) this.#watchCluster(client, responder);
     else this.#watchKeys(client, request, responder);
   }
 
-  #unwatch(client: Client, number: number, responder: Responder): void {
-    const watcher = this.#audiences.get(client)?.watchers.get(number);
+  #unwatch(client: Client, watchId: number, responder: Responder): void {
+    const watcher = this.#watchesByClient.get(client)?.watchers.get(watchId);
     if (watcher === undefined) {
-      const words = `there is no watch ${number} on this connection; it may have been closed`;
-      responder.answer(failed(failure('BAD_REQUEST', words, { field: 'watch' })));
+      const message = `there is no watch ${watchId} on this connection; it may have been closed`;
+      responder.reply(failed(failure('BAD_REQUEST', message, { field: 'watch' })));
       return;
     }
     this.#remove(watcher);
-    responder.answer({ ok: true, rev: this.#context.store.rev });
+    responder.reply({ ok: true, rev: this.#context.store.rev });
   }
 
   #watchKeys(client: Client, request: RequestOf<'watch'>, responder: Responder): void {
@@ -167,11 +167,11 @@ export class Watches {
     // What comes from now on, and what this node has yet to hear of, take a word with the leader; so does the past, where
     // this node may not have heard yet that a user was removed.
     if (request.from === undefined || request.from > store.rev + 1 || store.access.isOn) {
-      this.#reads.confirm(responder, () => this.#open(client, request, responder));
-    } else this.#open(client, request, responder);
+      this.#reads.confirm(responder, () => this.#openWatch(client, request, responder));
+    } else this.#openWatch(client, request, responder);
   }
 
-  #open(
+  #openWatch(
     client: Client,
     { key, prefix = '', from, prev = false, who = false }: RequestOf<'watch'>,
     responder: Responder,
@@ -179,27 +179,27 @@ export class Watches {
     const { store, clock, core, hasHeartbeats } = this.#context;
     const { rev, history, access } = store;
     const { login } = responder;
-    const next = Math.max(1, from ?? rev + 1);
-    const gone = Math.max(history.compacted, history.inherited);
-    const refusal = access.refusal(login, watchOf({ key, prefix }));
-    if (refusal !== undefined) responder.answer(failed(refusal));
-    else if (next <= gone) responder.answer(failed(compacted(gone)));
-    else if (next > rev + 1) {
+    const nextRev = Math.max(1, from ?? rev + 1);
+    const compactedRev = Math.max(history.compacted, history.inherited);
+    const denial = access.checkPermission(login, toWatchRequest({ key, prefix }));
+    if (denial !== undefined) responder.reply(failed(denial));
+    else if (nextRev <= compactedRev) responder.reply(failed(compactedFailure(compactedRev)));
+    else if (nextRev > rev + 1) {
       // Before stage 5 a follower cannot ask the leader, so more may be committed.
       const mayLag = !hasHeartbeats && core.state.role !== 'leader';
-      responder.answer(failed(future(rev, mayLag)));
+      responder.reply(failed(futureRevisionFailure(rev, mayLag)));
     } else {
-      const number = this.#number(client, responder);
-      if (number === undefined) return;
-      responder.answer({ ok: true, rev, watch: number }, () => {
-        const audience = this.#audiences.get(client);
-        if (audience === undefined) return; // the client has gone meanwhile
-        const group = this.#groups.of({ key, prefix, prev, who });
-        const watcher = new Watcher(client, number, login, group, next, clock.now());
-        if (next <= rev) watcher.pastEnd = rev;
-        this.#add(audience, watcher);
+      const watchId = this.#allocateWatchId(client, responder);
+      if (watchId === undefined) return;
+      responder.reply({ ok: true, rev, watch: watchId }, () => {
+        const clientWatches = this.#watchesByClient.get(client);
+        if (clientWatches === undefined) return; // the client has gone meanwhile
+        const group = this.#groups.getOrCreate({ key, prefix, prev, who });
+        const watcher = new Watcher(client, watchId, login, group, nextRev, clock.now());
+        if (nextRev <= rev) watcher.replayEndRev = rev;
+        this.#add(clientWatches, watcher);
         group.watchers.add(watcher);
-        this.#fallBehind(watcher);
+        this.#markLagging(watcher);
         this.#wake();
       });
     }
@@ -208,131 +208,131 @@ export class Watches {
   #watchCluster(client: Client, responder: Responder): void {
     const { store, clock } = this.#context;
     const { login } = responder;
-    const refusal = store.access.refusal(login, CLUSTER_WATCH);
-    if (refusal !== undefined) {
-      responder.answer(failed(refusal));
+    const denial = store.access.checkPermission(login, CLUSTER_WATCH);
+    if (denial !== undefined) {
+      responder.reply(failed(denial));
       return;
     }
-    const number = this.#number(client, responder);
-    if (number === undefined) return;
-    responder.answer({ ok: true, rev: store.rev, watch: number }, () => {
-      const audience = this.#audiences.get(client);
-      if (audience === undefined) return;
-      const watcher: ClusterWatcher = { client, number, login, toldAt: clock.now() };
-      this.#add(audience, watcher);
+    const watchId = this.#allocateWatchId(client, responder);
+    if (watchId === undefined) return;
+    responder.reply({ ok: true, rev: store.rev, watch: watchId }, () => {
+      const clientWatches = this.#watchesByClient.get(client);
+      if (clientWatches === undefined) return;
+      const watcher: ClusterWatcher = { client, id: watchId, login, notifiedAt: clock.now() };
+      this.#add(clientWatches, watcher);
       this.#clusterWatchers.add(watcher);
-      client.push(new Notification({ events: this.#cluster.events }), number);
+      client.push(new Notification({ events: this.#cluster.events }), watchId);
     });
   }
 
   /** The number of a new watch. Undefined if its user has too many: then the request is answered. */
-  #number(client: Client, responder: Responder): number | undefined {
+  #allocateWatchId(client: Client, responder: Responder): number | undefined {
     const { access } = this.#context.store;
     const { login } = responder;
     const user = access.idOf(login);
-    const { most = Number.POSITIVE_INFINITY } = access.limitsOf(login)?.watches ?? {};
-    const others = user === undefined ? 0 : (this.#ofUser.get(user) ?? 0);
-    if (others >= most) {
-      responder.answer(failed(limitReached(access, login, 'watches')));
+    const { most: maxWatches = Number.POSITIVE_INFINITY } = access.limitsOf(login)?.watches ?? {};
+    const userWatchCount = user === undefined ? 0 : (this.#countByUser.get(user) ?? 0);
+    if (userWatchCount >= maxWatches) {
+      responder.reply(failed(limitReached(access, login, 'watches')));
       return undefined;
     }
-    let audience = this.#audiences.get(client);
-    if (audience === undefined) {
-      audience = {
+    let clientWatches = this.#watchesByClient.get(client);
+    if (clientWatches === undefined) {
+      clientWatches = {
         watchers: new Map(),
-        users: new Map(),
-        last: 0,
-        onRoom: () => this.#wake(),
-        onGone: () => this.#leave(client),
+        userByWatchId: new Map(),
+        lastWatchId: 0,
+        onDrain: () => this.#wake(),
+        onClose: () => this.#removeClient(client),
         onShutDown: () =>
-          this.#end(client, failure('SHUTTING_DOWN', 'this node is shutting down; watch at another')),
+          this.#closeAllOf(client, failure('SHUTTING_DOWN', 'this node is shutting down; watch at another')),
       };
-      this.#audiences.set(client, audience);
-      client.setListener(audience);
+      this.#watchesByClient.set(client, clientWatches);
+      client.setListener(clientWatches);
     }
-    audience.last += 1;
+    clientWatches.lastWatchId += 1;
     // A client that has gone meanwhile begins no watch.
-    if (user !== undefined && this.#audiences.has(client)) {
-      audience.users.set(audience.last, user);
-      this.#ofUser.set(user, others + 1);
+    if (user !== undefined && this.#watchesByClient.has(client)) {
+      clientWatches.userByWatchId.set(clientWatches.lastWatchId, user);
+      this.#countByUser.set(user, userWatchCount + 1);
     }
-    return audience.last;
+    return clientWatches.lastWatchId;
   }
 
   /** A watch has ended, and no longer counts for its user. */
-  #release({ users }: Audience, number: number): void {
-    const user = users.get(number);
+  #releaseQuota({ userByWatchId }: ClientWatches, watchId: number): void {
+    const user = userByWatchId.get(watchId);
     if (user === undefined) return;
-    users.delete(number);
-    const left = (this.#ofUser.get(user) ?? 0) - 1;
-    if (left > 0) this.#ofUser.set(user, left);
-    else this.#ofUser.delete(user);
+    userByWatchId.delete(watchId);
+    const remaining = (this.#countByUser.get(user) ?? 0) - 1;
+    if (remaining > 0) this.#countByUser.set(user, remaining);
+    else this.#countByUser.delete(user);
   }
 
-  #add({ watchers }: Audience, watcher: Watcher | ClusterWatcher): void {
-    watchers.set(watcher.number, watcher);
+  #add({ watchers }: ClientWatches, watcher: Watcher | ClusterWatcher): void {
+    watchers.set(watcher.id, watcher);
     this.#count += 1;
   }
 
   #remove(watcher: Watcher | ClusterWatcher): void {
-    const audience = this.#audiences.get(watcher.client);
-    if (!audience?.watchers.delete(watcher.number)) return;
-    this.#release(audience, watcher.number);
+    const clientWatches = this.#watchesByClient.get(watcher.client);
+    if (!clientWatches?.watchers.delete(watcher.id)) return;
+    this.#releaseQuota(clientWatches, watcher.id);
     this.#count -= 1;
     if (!(watcher instanceof Watcher)) {
       this.#clusterWatchers.delete(watcher);
       return;
     }
-    this.#behind.delete(watcher);
+    this.#laggingWatchers.delete(watcher);
     if (this.#preparing?.watcher === watcher) this.#endPreparation();
     watcher.group.watchers.delete(watcher);
     this.#groups.release(watcher.group);
   }
 
-  #leave(client: Client): void {
-    const audience = this.#audiences.get(client);
-    if (audience === undefined) return;
-    for (const watcher of [...audience.watchers.values()]) this.#remove(watcher);
-    for (const number of [...audience.users.keys()]) this.#release(audience, number);
-    this.#audiences.delete(client);
+  #removeClient(client: Client): void {
+    const clientWatches = this.#watchesByClient.get(client);
+    if (clientWatches === undefined) return;
+    for (const watcher of [...clientWatches.watchers.values()]) this.#remove(watcher);
+    for (const watchId of [...clientWatches.userByWatchId.keys()]) this.#releaseQuota(clientWatches, watchId);
+    this.#watchesByClient.delete(client);
   }
 
   /** Called after each turn, in which entries may have been applied. */
-  turned(): void {
+  afterReadyCycle(): void {
     const { store } = this.#context;
     this.#dispatchDeadline = undefined;
     if (this.#count === 0) this.#skipToLatest();
-    else if (this.#told < store.rev) this.#wake();
+    else if (this.#dispatchedRev < store.rev) this.#wake();
   }
 
   /** Without watches there is nothing to dispatch or retain. */
   #skipToLatest(): void {
     const { store } = this.#context;
     this.#access = store.access;
-    this.#told = store.rev;
-    this.#telling = undefined;
-    store.history.settle(store.rev);
+    this.#dispatchedRev = store.rev;
+    this.#currentDispatch = undefined;
+    store.history.setWatchProgress(store.rev);
   }
 
   /**
    * Called before an entry is applied, so that applying does not outrun the watches. Returns false if the entry has to
    * wait; a later turn is then scheduled.
    */
-  keepUp(): boolean {
+  dispatchBeforeApply(): boolean {
     const { store, clock, scheduleTurn } = this.#context;
     if (this.#pacing.isPaused) this.#pacing.resume(clock.now());
     if (this.#count === 0) {
       this.#skipToLatest();
       return true;
     }
-    if (this.#isLagging(this.#told, MAX_UNDISPATCHED_CHARACTERS)) {
-      this.#dispatchDeadline ??= clock.now() + TIME_SLICE;
-      if (!this.#withinTimeSlice(() => this.#tellNext(), this.#dispatchDeadline)) {
+    if (this.#isLagging(this.#dispatchedRev, MAX_UNDISPATCHED_CHARACTERS)) {
+      this.#dispatchDeadline ??= clock.now() + TIME_SLICE_MS;
+      if (!this.#withinTimeSlice(() => this.#dispatchStep(), this.#dispatchDeadline)) {
         this.#dispatchDeadline = undefined;
         scheduleTurn();
         return false;
       }
-      if (this.#behind.size === 0) store.history.settle(this.#told);
+      if (this.#laggingWatchers.size === 0) store.history.setWatchProgress(this.#dispatchedRev);
       else this.#wake();
     }
     return !this.#pauseForReaders();
@@ -342,7 +342,7 @@ export class Watches {
   #isLagging(rev: number, maxCharacters: number): boolean {
     const { history } = this.#context.store;
     const { revisions, characters } = history.bounds;
-    if (history.last - rev > revisions / 4) return true;
+    if (history.lastRev - rev > revisions / 4) return true;
     return history.charactersAfter(rev) > Math.min(maxCharacters, characters / 4);
   }
 
@@ -350,15 +350,16 @@ export class Watches {
   #pauseForReaders(): boolean {
     if (!this.#isLagging(this.#pacedRev, MAX_LAG_CHARACTERS)) return false;
     const { core, store, clock, scheduleTurn } = this.#context;
-    const { role, commit, applied } = core.state;
+    const { role, commitIndex: commit, lastApplied: applied } = core.state;
     const isAwaited = role === 'leader' || this.#reads.isWaiting;
-    if (!this.#pacing.pause({ commit, applied, isAwaited }, store.history.added, clock.now())) return false;
+    if (!this.#pacing.pause({ commit, applied, isAwaited }, store.history.addedCharacters, clock.now()))
+      return false;
     if (!this.#isPauseCheckDue) {
       this.#isPauseCheckDue = true;
       // A timer, since spinning would take the processor from a client on the same machine.
       clock.after(PAUSE_CHECK_INTERVAL_MS, () => {
         this.#isPauseCheckDue = false;
-        this.#settle();
+        this.#updateWatchProgress();
         scheduleTurn();
       });
     }
@@ -366,20 +367,20 @@ export class Watches {
   }
 
   /** Works out how far the watchers that are behind have got, for the history and for pauses. */
-  #settle(): void {
+  #updateWatchProgress(): void {
     const { store, clock } = this.#context;
     const now = clock.now();
-    let delivered = this.#told - (this.#telling === undefined ? 0 : 1);
+    let deliveredRev = this.#dispatchedRev - (this.#currentDispatch === undefined ? 0 : 1);
     this.#pacedRev = Number.POSITIVE_INFINITY;
-    for (const watcher of this.#behind) {
-      const rev = watcher.next - 1;
+    for (const watcher of this.#laggingWatchers) {
+      const rev = watcher.nextRev - 1;
       if (rev < store.history.compacted || this.#isStalled(watcher, now)) continue;
-      delivered = Math.min(delivered, rev);
+      deliveredRev = Math.min(deliveredRev, rev);
       // The past that a watcher has asked for is no lag.
       if (this.#pacing.hasCredit(watcher.client))
-        this.#pacedRev = Math.min(this.#pacedRev, Math.max(rev, watcher.pastEnd));
+        this.#pacedRev = Math.min(this.#pacedRev, Math.max(rev, watcher.replayEndRev));
     }
-    store.history.settle(this.#told, delivered);
+    store.history.setWatchProgress(this.#dispatchedRev, deliveredRev);
   }
 
   #isStalled({ client, behindSince }: Watcher, now: number): boolean {
@@ -387,102 +388,102 @@ export class Watches {
   }
 
   /** Sends events to all watches of the cluster. */
-  clusterChanged(events: readonly object[]): void {
+  onClusterChange(events: readonly object[]): void {
     if (this.#clusterWatchers.size === 0) return;
-    const news = new Notification({ events });
+    const notification = new Notification({ events });
     for (const watcher of this.#clusterWatchers) {
-      watcher.toldAt = this.#context.clock.now();
-      if (watcher.client.isFull) this.#close(watcher, tooSlow());
-      else watcher.client.push(news, watcher.number);
+      watcher.notifiedAt = this.#context.clock.now();
+      if (watcher.client.isFull) this.#close(watcher, slowConsumerFailure());
+      else watcher.client.push(notification, watcher.id);
     }
   }
 
   /** Called when there is something to send, or a slow watcher may have room. */
   #wake(): void {
-    this.#mayMove = true;
-    this.#continueSoon();
+    this.#mayCatchUp = true;
+    this.#scheduleDispatch();
   }
 
-  /** Schedules a turn. It does not set `#mayMove`: a round that is longer than a turn would begin again for ever. */
-  #continueSoon(): void {
-    if (this.#isDue) return;
-    this.#isDue = true;
+  /** Schedules a turn. It does not set `#mayCatchUp`: a round that is longer than a turn would begin again for ever. */
+  #scheduleDispatch(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
     this.#context.clock.soon(() => {
-      this.#isDue = false;
-      this.#run();
+      this.#isScheduled = false;
+      this.#dispatchSlice();
     });
   }
 
   /** Sends events for a few milliseconds, and continues in a later turn. */
-  #run(): void {
-    const isLevelDone = this.#withinTimeSlice(() => this.#tellNext());
-    const isBehindDone = this.#withinTimeSlice(() => this.#catchUpNext());
-    this.#settle();
-    this.#tellProgress();
-    if (!isLevelDone || !isBehindDone) this.#continueSoon();
+  #dispatchSlice(): void {
+    const isDispatchDone = this.#withinTimeSlice(() => this.#dispatchStep());
+    const isCatchUpDone = this.#withinTimeSlice(() => this.#catchUpNext());
+    this.#updateWatchProgress();
+    this.#replyToProgressRequests();
+    if (!isDispatchDone || !isCatchUpDone) this.#scheduleDispatch();
   }
 
   /** Repeats a step until it returns false. Returns false when the time of this turn was over before. */
-  #withinTimeSlice(step: () => boolean, end = this.#context.clock.now() + TIME_SLICE): boolean {
-    this.#checkRights();
+  #withinTimeSlice(step: () => boolean, deadline = this.#context.clock.now() + TIME_SLICE_MS): boolean {
+    this.#checkPermissions();
     const { clock } = this.#context;
-    while (step()) if (clock.now() >= end) return false;
+    while (step()) if (clock.now() >= deadline) return false;
     return true;
   }
 
   /** Ends the watches of users who have lost the right to them. Later revisions are sent only after this. */
-  #checkRights(): void {
+  #checkPermissions(): void {
     const { access } = this.#context.store;
     if (access === this.#access) return;
     this.#access = access;
-    for (const { watchers } of [...this.#audiences.values()]) {
+    for (const { watchers } of [...this.#watchesByClient.values()]) {
       for (const watcher of [...watchers.values()]) {
-        const isOfKeys = watcher instanceof Watcher;
-        const request = isOfKeys ? watchOf(watcher.group.selection) : CLUSTER_WATCH;
-        const refusal = access.refusal(watcher.login, request);
-        if (refusal !== undefined) this.#close(watcher, refusal);
+        const isKeyWatch = watcher instanceof Watcher;
+        const request = isKeyWatch ? toWatchRequest(watcher.group.selection) : CLUSTER_WATCH;
+        const denial = access.checkPermission(watcher.login, request);
+        if (denial !== undefined) this.#close(watcher, denial);
       }
     }
   }
 
   /** One step of sending the next revision to the watchers that are up to date; false when nothing is left to send. */
-  #tellNext(): boolean {
+  #dispatchStep(): boolean {
     const { store } = this.#context;
-    if (this.#telling === undefined) {
-      if (this.#told >= store.rev) return false;
-      this.#telling = this.#tellings(this.#told + 1);
-      this.#told += 1;
-      this.#mayMove = true; // slow watchers may have it now, too
+    if (this.#currentDispatch === undefined) {
+      if (this.#dispatchedRev >= store.rev) return false;
+      this.#currentDispatch = this.#dispatchRevision(this.#dispatchedRev + 1);
+      this.#dispatchedRev += 1;
+      this.#mayCatchUp = true; // slow watchers may have it now, too
     }
-    if (this.#telling.next().done) this.#telling = undefined;
+    if (this.#currentDispatch.next().done) this.#currentDispatch = undefined;
     return true;
   }
 
   /** Sends a revision to all watchers that are up to date. */
-  *#tellings(rev: number): Work<void> {
+  *#dispatchRevision(rev: number): Work<void> {
     const { history } = this.#context.store;
     const revision = history.at(rev);
     if (revision === undefined) {
       this.#closeCompacted(rev);
       return;
     }
-    for (const [group, events] of yield* this.#groups.concernedBy(revision)) {
+    for (const [group, events] of yield* this.#groups.matchRevision(revision)) {
       const characters = charactersOf(events, group.selection.prev);
       const notification = new SharedNotification(rev, this.#notificationFor(group, rev, events));
       for (const watcher of group.watchers) {
         // A revision is serialised only once a watcher can take it.
         if (this.#isReadyFor(watcher, rev)) while (!notification.advance()) yield;
-        const { news } = notification;
+        const { result: news } = notification;
         if (news !== undefined && group.watchers.has(watcher) && this.#isReadyFor(watcher, rev)) {
           if (needsPreparation(watcher, news)) {
             // The encoding is left to `#catchUp`, because the next entry may be waiting for this loop.
-            watcher.next = rev;
+            watcher.nextRev = rev;
             watcher.notification = notification;
-            this.#fallBehind(watcher);
+            this.#markLagging(watcher);
             this.#wake();
-          } else if (news instanceof Notification) watcher.tell(news, this.#context.clock.now());
+          } else if (news instanceof Notification) watcher.notify(news, this.#context.clock.now());
           else this.#close(watcher, news);
-        } else if (watcher.next <= rev && !watcher.isReplaying) watcher.owed += characters;
+        } else if (watcher.nextRev <= rev && !watcher.isReplaying) watcher.backlogCharacters += characters;
         yield;
       }
     }
@@ -490,33 +491,33 @@ export class Watches {
 
   /** Whether a watcher is up to date and can take this revision. If its client is full, it falls behind. */
   #isReadyFor(watcher: Watcher, rev: number): boolean {
-    if (watcher.isBehind || watcher.next > rev) return false;
+    if (watcher.isBehind || watcher.nextRev > rev) return false;
     if (!watcher.client.isFull) return true;
-    watcher.next = rev;
-    this.#fallBehind(watcher);
+    watcher.nextRev = rev;
+    this.#markLagging(watcher);
     return false;
   }
 
   /** From now on the watcher reads the history by itself. */
-  #fallBehind(watcher: Watcher): void {
+  #markLagging(watcher: Watcher): void {
     watcher.isBehind = true;
     watcher.behindSince = this.#context.clock.now();
-    this.#behind.add(watcher);
+    this.#laggingWatchers.add(watcher);
   }
 
   /** Sends some revisions to the next slow watcher. False when none of them could take any in a whole round. */
   #catchUpNext(): boolean {
-    if (this.#round === undefined) {
-      if (!this.#mayMove) return false;
-      this.#mayMove = false;
-      this.#round = this.#behind.values();
+    if (this.#catchUpRound === undefined) {
+      if (!this.#mayCatchUp) return false;
+      this.#mayCatchUp = false;
+      this.#catchUpRound = this.#laggingWatchers.values();
     }
-    const { done, value } = this.#round.next();
-    if (done === true) this.#round = undefined;
+    const { done, value } = this.#catchUpRound.next();
+    if (done === true) this.#catchUpRound = undefined;
     else if (this.#catchUp(value)) {
-      this.#mayMove = true;
+      this.#mayCatchUp = true;
       // Other watches of its connection go first next time. Otherwise this one could take all the capacity.
-      if (this.#behind.delete(value)) this.#behind.add(value);
+      if (this.#laggingWatchers.delete(value)) this.#laggingWatchers.add(value);
     }
     return true;
   }
@@ -524,50 +525,55 @@ export class Watches {
   /** Sends a watcher some revisions from the history. False when it could take none. */
   #catchUp(watcher: Watcher): boolean {
     const { store, clock } = this.#context;
-    for (let steps = 0; watcher.next <= this.#told; steps += 1) {
+    for (let steps = 0; watcher.nextRev <= this.#dispatchedRev; steps += 1) {
       // A preparation is completed even if its client fills up meanwhile, since other watchers wait for it.
       if (watcher.client.isFull && this.#preparing?.watcher !== watcher) return steps > 0;
-      if (steps === STRIDE) return true;
+      if (steps === CATCH_UP_REVISIONS_PER_STEP) return true;
       if (watcher.notification === undefined) {
-        const revision = store.history.at(watcher.next);
+        const revision = store.history.at(watcher.nextRev);
         if (revision === undefined) {
-          this.#close(watcher, tooSlow(watcher.next));
+          this.#close(watcher, slowConsumerFailure(watcher.nextRev));
           return true;
         }
-        watcher.notification = this.#notificationOf(watcher.group, watcher.next, revision);
+        watcher.notification = this.#sharedNotificationFor(watcher.group, watcher.nextRev, revision);
       }
       const { notification } = watcher;
       if (!notification.advance()) {
-        notification.neededAt = clock.now();
-        this.#long.set(watcher.group, notification);
+        notification.lastUsedAt = clock.now();
+        this.#sharedNotifications.set(watcher.group, notification);
         return true; // the other watchers have their turn first
       }
-      const { news } = notification;
-      if (news instanceof Notification && needsPreparation(watcher, news) && !this.#prepare(watcher, news))
+      const { result } = notification;
+      if (
+        result instanceof Notification &&
+        needsPreparation(watcher, result) &&
+        !this.#prepare(watcher, result)
+      )
         return steps > 0 || this.#preparing?.watcher === watcher;
       watcher.notification = undefined;
-      watcher.next += 1;
-      if (news === undefined) continue;
-      watcher.owed = 0;
-      if (news instanceof Notification) {
+      watcher.nextRev += 1;
+      if (result === undefined) continue;
+      watcher.backlogCharacters = 0;
+      if (result instanceof Notification) {
         const now = clock.now();
-        watcher.lastTold = watcher.next - 1;
-        watcher.tell(news, now);
-        this.#pacing.recordRead(watcher.client, news.size, now);
+        watcher.lastNotifiedRev = watcher.nextRev - 1;
+        watcher.notify(result, now);
+        this.#pacing.recordRead(watcher.client, result.size, now);
       } else {
-        this.#close(watcher, news);
+        this.#close(watcher, result);
         return true;
       }
     }
-    if (watcher.isReplaying && watcher.pastEnd > 0) {
-      if (this.#told < watcher.pastEnd) return false;
+    if (watcher.isReplaying && watcher.replayEndRev > 0) {
+      if (this.#dispatchedRev < watcher.replayEndRev) return false;
       // The client may want to know when it has got all earlier revisions.
-      if (watcher.lastTold < watcher.pastEnd) watcher.tell(this.#progress(), clock.now());
+      if (watcher.lastNotifiedRev < watcher.replayEndRev)
+        watcher.notify(this.#progressNotification(), clock.now());
     }
     watcher.isBehind = false;
     watcher.isReplaying = false;
-    watcher.owed = 0;
-    this.#behind.delete(watcher);
+    watcher.backlogCharacters = 0;
+    this.#laggingWatchers.delete(watcher);
     return true;
   }
 
@@ -578,7 +584,7 @@ export class Watches {
    */
   #prepare(watcher: Watcher, news: Notification): boolean {
     if (this.#preparing === undefined) {
-      const steps = watcher.client.prepare?.(news, watcher.number);
+      const steps = watcher.client.prepare?.(news, watcher.id);
       if (steps === undefined || steps.next().done) return true;
       this.#preparing = { watcher, steps };
       return false;
@@ -591,19 +597,24 @@ export class Watches {
   /** Restarts the round, so that the watcher that has waited longest encodes next. */
   #endPreparation(): void {
     this.#preparing = undefined;
-    this.#round = undefined;
+    this.#catchUpRound = undefined;
     this.#wake();
   }
 
-  #notificationOf(group: WatchGroup, rev: number, revision: Revision): SharedNotification {
-    const latest = this.#long.get(group);
-    if (latest?.rev !== rev) return new SharedNotification(rev, this.#newsFor(group, rev, revision));
-    latest.neededAt = this.#context.clock.now();
-    return latest;
+  #sharedNotificationFor(group: WatchGroup, rev: number, revision: Revision): SharedNotification {
+    const cached = this.#sharedNotifications.get(group);
+    if (cached?.rev !== rev)
+      return new SharedNotification(rev, this.#buildNotification(group, rev, revision));
+    cached.lastUsedAt = this.#context.clock.now();
+    return cached;
   }
 
   /** The events of a revision for a group, or why they cannot be sent; undefined when there are none. */
-  *#newsFor(group: WatchGroup, rev: number, revision: Revision): Work<Notification | Failure | undefined> {
+  *#buildNotification(
+    group: WatchGroup,
+    rev: number,
+    revision: Revision,
+  ): Work<Notification | Failure | undefined> {
     const events = yield* group.select(revision);
     if (events.length === 0) return undefined;
     return yield* this.#notificationFor(group, rev, events);
@@ -616,87 +627,91 @@ export class Watches {
   ): Work<Notification | Failure> {
     const { history } = this.#context.store;
     const attribution = who ? history.attributionOf(rev) : undefined;
-    return (yield* this.#texts.notificationOf(rev, events, prev, attribution)) ?? tooLarge(rev);
+    return (yield* this.#serializer.notificationOf(rev, events, prev, attribution)) ?? tooLargeFailure(rev);
   }
 
   /** A revision was compacted before the up-to-date watchers were sent it. */
   #closeCompacted(rev: number): void {
     const { history } = this.#context.store;
-    for (const { watchers } of [...this.#audiences.values()]) {
+    for (const { watchers } of [...this.#watchesByClient.values()]) {
       for (const watcher of [...watchers.values()]) {
-        const isLost = watcher instanceof Watcher && !watcher.isBehind && watcher.next <= rev;
-        if (isLost) this.#close(watcher, compacted(history.compacted));
+        const missedRevision = watcher instanceof Watcher && !watcher.isBehind && watcher.nextRev <= rev;
+        if (missedRevision) this.#close(watcher, compactedFailure(history.compacted));
       }
     }
-    this.#told = Math.max(this.#told, history.compacted);
+    this.#dispatchedRev = Math.max(this.#dispatchedRev, history.compacted);
   }
 
   #close(watcher: Watcher | ClusterWatcher, reason: Failure): void {
     this.#remove(watcher);
     const { definite, retry, ...closed } = reason;
-    watcher.client.push(new Notification({ closed }), watcher.number);
+    watcher.client.push(new Notification({ closed }), watcher.id);
   }
 
   /** Ends the watches of a client, and tells it from which revision to continue. */
-  #end(client: Client, reason: Failure): void {
-    while (this.#telling !== undefined) this.#tellNext();
-    for (const watcher of [...(this.#audiences.get(client)?.watchers.values() ?? [])]) {
-      const resume = watcher instanceof Watcher ? { resume: this.#resumeOf(watcher) } : {};
+  #closeAllOf(client: Client, reason: Failure): void {
+    while (this.#currentDispatch !== undefined) this.#dispatchStep();
+    for (const watcher of [...(this.#watchesByClient.get(client)?.watchers.values() ?? [])]) {
+      const resume = watcher instanceof Watcher ? { resume: this.#resumeRevOf(watcher) } : {};
       this.#close(watcher, { ...reason, ...resume });
     }
   }
 
   /** The first revision that a watcher has not got. */
-  #resumeOf({ isBehind, next }: Watcher): number {
-    return isBehind ? next : Math.max(next, this.#told + 1);
+  #resumeRevOf({ isBehind, nextRev }: Watcher): number {
+    return isBehind ? nextRev : Math.max(nextRev, this.#dispatchedRev + 1);
   }
 
-  #progress(): Notification {
-    return new Notification({ rev: this.#told, progress: true });
+  #progressNotification(): Notification {
+    return new Notification({ rev: this.#dispatchedRev, progress: true });
   }
 
   /** Answers the questions of clients whose watches have all got what there was at the time. */
-  #tellProgress(): void {
-    if (this.#questions.length === 0 || this.#telling !== undefined) return;
-    const questions = this.#questions;
-    this.#questions = []; // an answer can bring the next question of its client
+  #replyToProgressRequests(): void {
+    if (this.#progressRequests.length === 0 || this.#currentDispatch !== undefined) return;
+    const progressRequests = this.#progressRequests;
+    this.#progressRequests = []; // an answer can bring the next question of its client
     const now = this.#context.clock.now();
-    for (const question of questions) {
-      const { client, rev, responder } = question;
+    for (const progressRequest of progressRequests) {
+      const { client, rev, responder } = progressRequest;
       if (responder.deadline <= now) continue; // the connection has answered it
-      if (this.#told < rev || this.#isBehind(client)) this.#questions.push(question);
-      else responder.answer({ ok: true, rev: this.#told });
+      if (this.#dispatchedRev < rev || this.#hasLaggingWatcher(client))
+        this.#progressRequests.push(progressRequest);
+      else responder.reply({ ok: true, rev: this.#dispatchedRev });
     }
   }
 
   /** Whether a watch of a client is behind. */
-  #isBehind(client: Client): boolean {
-    for (const watcher of this.#audiences.get(client)?.watchers.values() ?? [])
+  #hasLaggingWatcher(client: Client): boolean {
+    for (const watcher of this.#watchesByClient.get(client)?.watchers.values() ?? [])
       if (watcher instanceof Watcher && watcher.isBehind) return true;
     return false;
   }
 
   /** Sends the current revision to watchers that have had no event for a while. Called every so often. */
   sweep(): void {
-    this.#tellProgress();
-    const removal = this.#removal;
-    if (removal !== undefined) for (const client of [...this.#audiences.keys()]) this.#end(client, removal);
+    this.#replyToProgressRequests();
+    const removalFailure = this.#removalFailure;
+    if (removalFailure !== undefined)
+      for (const client of [...this.#watchesByClient.keys()]) this.#closeAllOf(client, removalFailure);
     const now = this.#context.clock.now();
-    for (const watcher of this.#behind) {
-      if (watcher.owed > MAX_OWED_CHARACTERS && this.#isStalled(watcher, now))
-        this.#close(watcher, tooSlow(watcher.next));
+    for (const watcher of this.#laggingWatchers) {
+      if (watcher.backlogCharacters > MAX_BACKLOG_CHARACTERS && this.#isStalled(watcher, now))
+        this.#close(watcher, slowConsumerFailure(watcher.nextRev));
     }
-    if (this.#count > 0) this.#settle();
-    for (const [group, { neededAt }] of this.#long) if (now - neededAt > KEPT) this.#long.delete(group);
-    if (now - this.#lookedAt < LOOK || this.#telling !== undefined) return;
-    this.#lookedAt = now;
-    const news = this.#progress();
-    for (const { watchers } of this.#audiences.values()) {
+    if (this.#count > 0) this.#updateWatchProgress();
+    for (const [group, { lastUsedAt: neededAt }] of this.#sharedNotifications)
+      if (now - neededAt > NOTIFICATION_CACHE_TTL_MS) this.#sharedNotifications.delete(group);
+    if (now - this.#progressCheckedAt < PROGRESS_CHECK_INTERVAL_MS || this.#currentDispatch !== undefined)
+      return;
+    this.#progressCheckedAt = now;
+    const notification = this.#progressNotification();
+    for (const { watchers } of this.#watchesByClient.values()) {
       for (const watcher of watchers.values()) {
-        if (now - watcher.toldAt < PROGRESS || watcher.client.isFull) continue;
+        if (now - watcher.notifiedAt < PROGRESS_INTERVAL_MS || watcher.client.isFull) continue;
         if (watcher instanceof Watcher && watcher.isBehind) continue;
-        watcher.toldAt = now;
-        watcher.client.push(news, watcher.number);
+        watcher.notifiedAt = now;
+        watcher.client.push(notification, watcher.id);
       }
     }
   }
@@ -705,13 +720,13 @@ export class Watches {
 const CLUSTER_WATCH: RequestOf<'watch'> = { op: 'watch', cluster: true };
 
 /** The part of a watch request that names the keys. */
-function watchOf({ key, prefix }: Pick<Selection, 'key' | 'prefix'>): RequestOf<'watch'> {
+function toWatchRequest({ key, prefix }: Pick<WatchSelection, 'key' | 'prefix'>): RequestOf<'watch'> {
   return key === undefined ? { op: 'watch', prefix } : { op: 'watch', key };
 }
 
-function compacted(rev: number): Failure {
-  const words = `revisions up to ${rev} are compacted; list again, then watch from its rev + 1`;
-  return failure('COMPACTED', words, { compacted: rev });
+function compactedFailure(rev: number): Failure {
+  const message = `revisions up to ${rev} are compacted; list again, then watch from its rev + 1`;
+  return failure('COMPACTED', message, { compacted: rev });
 }
 
 /** Whether a watcher's client must encode a notification in steps before it can be pushed. */
@@ -725,26 +740,26 @@ function charactersOf(events: readonly KeyEvent[], withPrev: boolean): number {
   for (const { key, entry, prev } of events) {
     characters += EVENT_CHARACTERS + key.length + (entry?.value.length ?? 0);
     if (withPrev) characters += prev?.value.length ?? 0;
-    if (characters >= MAX_OWED_CHARACTERS / 2) return MAX_OWED_CHARACTERS / 2;
+    if (characters >= MAX_BACKLOG_CHARACTERS / 2) return MAX_BACKLOG_CHARACTERS / 2;
   }
   return characters;
 }
 
 /** The same code as `compacted`, since the client has to do the same. */
-function tooLarge(rev: number): Failure {
-  const words = `revision ${rev} takes more than ${MOST_TOLD} characters, too many to send; list again, then watch from its rev + 1`;
-  return failure('COMPACTED', words, { compacted: rev, limit: MOST_TOLD });
+function tooLargeFailure(rev: number): Failure {
+  const message = `revision ${rev} takes more than ${MAX_NOTIFICATION_CHARACTERS} characters, too many to send; list again, then watch from its rev + 1`;
+  return failure('COMPACTED', message, { compacted: rev, limit: MAX_NOTIFICATION_CHARACTERS });
 }
 
-/** `mayPass`: this node may be behind, so the revision may exist at the next attempt. */
-function future(rev: number, mayPass: boolean): Failure {
-  const words = `the store is at revision ${rev}; watch from ${rev + 1} at most`;
-  if (!mayPass) return failure('FUTURE_REV', words, { rev });
-  return failure('FUTURE_REV', `${words}, or try again: this node may be behind`, { rev, retry: true });
+/** `isRetryable`: this node may be behind, so the revision may exist at the next attempt. */
+function futureRevisionFailure(rev: number, isRetryable: boolean): Failure {
+  const message = `the store is at revision ${rev}; watch from ${rev + 1} at most`;
+  if (!isRetryable) return failure('FUTURE_REV', message, { rev });
+  return failure('FUTURE_REV', `${message}, or try again: this node may be behind`, { rev, retry: true });
 }
 
-function tooSlow(resume?: number): Failure {
-  const words = 'this watch was not read fast enough, and has ended';
-  if (resume === undefined) return failure('SLOW_CONSUMER', `${words}; watch again`);
-  return failure('SLOW_CONSUMER', `${words}; read faster, and watch from ${resume}`, { resume });
+function slowConsumerFailure(resume?: number): Failure {
+  const message = 'this watch was not read fast enough, and has ended';
+  if (resume === undefined) return failure('SLOW_CONSUMER', `${message}; watch again`);
+  return failure('SLOW_CONSUMER', `${message}; read faster, and watch from ${resume}`, { resume });
 }

@@ -1,13 +1,13 @@
 import { type Failure, failure } from '../wire/errors.ts';
 import type { RoleLimits } from '../wire/fields.ts';
-import { type Branches, type Condition, KEY_OPS } from '../wire/key-ops.ts';
-import { type ChangeRequest, OPS, type Request, type RequestOf, type Right } from '../wire/ops.ts';
-import { type Facts, type Rejection, rejection } from '../wire/rejection.ts';
+import { type Condition, KEY_OPS, type TxnBranches } from '../wire/key-ops.ts';
+import { OPS, type Permission, type Request, type RequestOf, type WriteRequest } from '../wire/ops.ts';
+import { type Rejection, type RejectionFacts, rejection } from '../wire/rejection.ts';
 import { failureOf } from '../wire/rejection-messages.ts';
-import { shortened } from '../wire/text.ts';
+import { truncateText } from '../wire/text.ts';
 import { BTree, type Tree } from './b-tree.ts';
 import { Digest, fingerprintOf, hashOfNumbers } from './digest.ts';
-import { isBelow, type KeyTarget, rangeOf } from './key-range.ts';
+import { isWithinPrefix, type KeyTarget, rangeOf } from './key-range.ts';
 
 /** Who sends the requests of a connection: a login, the user of a certificate, or another node. */
 interface Identity {
@@ -17,7 +17,7 @@ interface Identity {
 }
 
 /** What a role allows. Each text is a prefix of keys; the empty prefix stands for all keys. */
-export interface Rights {
+export interface AccessPermissions {
   readonly read: readonly string[];
   /** Prefixes that may be written, and also read. */
   readonly write: readonly string[];
@@ -30,7 +30,7 @@ export interface Rights {
 }
 
 /** A role: its rights, and what each of its users may hold and do at most. */
-export interface AccessRole extends Rights {
+export interface AccessRole extends AccessPermissions {
   readonly limits?: RoleLimits;
 }
 
@@ -55,26 +55,28 @@ export interface User {
  * The login of the owner of a node's data directory, who can read all data there anyway. It has all rights, so that
  * access can be restored when the last password is lost.
  */
-export const OWNER = 0;
+export const OWNER_LOGIN = 0;
 
 /** The right that each operation needs. This is looked up for each request, and a map is faster than the large `OPS`. */
-const RIGHTS: ReadonlyMap<string, Right> = new Map(Object.entries(OPS).map(([op, { right }]) => [op, right]));
+const PERMISSION_BY_OP: ReadonlyMap<string, Permission> = new Map(
+  Object.entries(OPS).map(([op, { right: permission }]) => [op, permission]),
+);
 
 /** A user, as the requests of a login need it. */
 interface Account {
   readonly login: number;
   readonly id: number;
-  readonly rights: Rights;
+  readonly rights: AccessPermissions;
   /** Undefined if no role sets a limit. */
   readonly limits: UserLimits | undefined;
 }
 
-const ALL: Rights = { read: [], write: [], cluster: true, all: true };
-const NO_ROLE: AccessRole = { read: [], write: [], cluster: false, all: false };
+const ALL_PERMISSIONS: AccessPermissions = { read: [], write: [], cluster: true, all: true };
+const EMPTY_ROLE: AccessRole = { read: [], write: [], cluster: false, all: false };
 
 /** The most users and roles, since each takes memory on every node. */
-const MOST_USERS = 10_000;
-const MOST_ROLES = 1_000;
+const MAX_USERS = 10_000;
+const MAX_ROLES = 1_000;
 
 /** The changes of users, roles and access control itself. */
 export type AccessRequest =
@@ -101,18 +103,18 @@ export class Access {
   /** A cache by login. */
   readonly #accounts = new Map<number, Account>();
   /** The account of the last login. Each change asks several times for the same one. */
-  #latest: Account | undefined;
+  #lastAccount: Account | undefined;
   #isOn: boolean;
-  #last: number;
+  #lastId: number;
 
   /** Without `from` there are no users and roles. With it, this is a copy, made in O(1). */
-  constructor(from?: Access) {
-    this.#users = from === undefined ? new BTree<string, User>() : from.#users.clone();
-    this.#roles = from === undefined ? new BTree<string, AccessRole>() : from.#roles.clone();
-    this.#logins = from === undefined ? new BTree<number, string>() : from.#logins.clone();
-    this.#digest = new Digest(from === undefined ? undefined : from.#digest);
-    this.#isOn = from === undefined ? false : from.#isOn;
-    this.#last = from === undefined ? 0 : from.#last;
+  constructor(source?: Access) {
+    this.#users = source === undefined ? new BTree<string, User>() : source.#users.clone();
+    this.#roles = source === undefined ? new BTree<string, AccessRole>() : source.#roles.clone();
+    this.#logins = source === undefined ? new BTree<number, string>() : source.#logins.clone();
+    this.#digest = new Digest(source === undefined ? undefined : source.#digest);
+    this.#isOn = source === undefined ? false : source.#isOn;
+    this.#lastId = source === undefined ? 0 : source.#lastId;
   }
 
   /** Whether access control is on. */
@@ -121,25 +123,25 @@ export class Access {
   }
 
   /** The last number that was given to a user or a login. */
-  get last(): number {
-    return this.#last;
+  get lastId(): number {
+    return this.#lastId;
   }
 
   get digest(): Digest {
-    const whole = new Digest(this.#digest);
+    const combined = new Digest(this.#digest);
     // Before the first user or role, the hash must be the one that earlier versions compute.
-    if (this.#last > 0) whole.toggle(hashOfNumbers(this.#last, Number(this.#isOn)));
-    return whole;
+    if (this.#lastId > 0) combined.toggle(hashOfNumbers(this.#lastId, Number(this.#isOn)));
+    return combined;
   }
 
   /** The lowest level (see `command-levels.ts`) at which users and roles like these can exist. */
-  get level(): number {
+  get minFeatureLevel(): number {
     const { level, optional } = OPS['set-role'];
     for (const [, { backup, limits }] of this.roles()) {
       if (backup) return optional.backup.level;
       if (limits !== undefined) return optional.limits.level;
     }
-    return this.#last > 0 || this.hasRoles ? level : 1;
+    return this.#lastId > 0 || this.hasRoles ? level : 1;
   }
 
   get hasRoles(): boolean {
@@ -176,23 +178,23 @@ export class Access {
   }
 
   /** The rights from all roles of the user of a login; undefined when the login has ended. */
-  rightsOf(login: number | undefined): Rights | undefined {
+  permissionsOf(login: number | undefined): AccessPermissions | undefined {
     if (login === undefined) return undefined;
-    return login === OWNER ? ALL : this.#accountOf(login)?.rights;
+    return login === OWNER_LOGIN ? ALL_PERMISSIONS : this.#accountOf(login)?.rights;
   }
 
   #accountOf(login: number): Account | undefined {
-    if (this.#latest?.login === login) return this.#latest;
-    const known = this.#accounts.get(login);
-    if (known !== undefined) {
-      this.#latest = known;
-      return known;
+    if (this.#lastAccount?.login === login) return this.#lastAccount;
+    const cached = this.#accounts.get(login);
+    if (cached !== undefined) {
+      this.#lastAccount = cached;
+      return cached;
     }
     const user = this.#users.get(this.#logins.get(login) ?? '');
     if (user === undefined) return undefined;
-    const roles = user.roles.map(role => [role, this.#roles.get(role) ?? NO_ROLE] as const);
-    const rights = user.all ? ALL : united(roles.map(([, role]) => role));
-    const account = { login, id: user.id, rights, limits: largest(roles) };
+    const roles = user.roles.map(role => [role, this.#roles.get(role) ?? EMPTY_ROLE] as const);
+    const permissions = user.all ? ALL_PERMISSIONS : mergePermissions(roles.map(([, role]) => role));
+    const account = { login, id: user.id, rights: permissions, limits: mergeLimits(roles) };
     this.#accounts.set(login, account);
     return account;
   }
@@ -202,20 +204,20 @@ export class Access {
    * Another node of the cluster has all rights, since it holds all data.
    */
   loginOf({ login, user, node }: Identity): number | undefined {
-    if (node !== undefined) return OWNER;
+    if (node !== undefined) return OWNER_LOGIN;
     return login ?? (user === undefined ? undefined : this.#users.get(user)?.id);
   }
 
   /** The failure that names the first missing right, if the login may not send this request. */
-  refusal(login: number | undefined, request: Request | ChangeRequest): Failure | undefined {
+  checkPermission(login: number | undefined, request: Request | WriteRequest): Failure | undefined {
     if (!this.#isOn) return undefined;
-    const right = RIGHTS.get(request.op);
-    if (right === 'none') return undefined;
-    const rights = this.rightsOf(login);
-    if (rights === undefined) return notLoggedIn(login !== undefined);
-    if (rights.all || right === 'login') return undefined;
-    const missing = missingFor(rights, right ?? 'all', request);
-    return missing && denied(this.nameOf(login) ?? '', request.op, missing);
+    const permission = PERMISSION_BY_OP.get(request.op);
+    if (permission === 'none') return undefined;
+    const permissions = this.permissionsOf(login);
+    if (permissions === undefined) return notLoggedIn(login !== undefined);
+    if (permissions.all || permission === 'login') return undefined;
+    const missing = findMissingPermission(permissions, permission ?? 'all', request);
+    return missing && permissionDenied(this.nameOf(login) ?? '', request.op, missing);
   }
 
   /** What `whoami` answers. */
@@ -223,20 +225,20 @@ export class Access {
     const user = this.nameOf(login) ?? null;
     const roles = user === null ? [] : (this.#users.get(user)?.roles ?? []);
     const limits = Object.entries(this.limitsOf(login) ?? {}).map(([name, { most }]) => [name, most]);
-    const rights = { access: this.#isOn, user, roles, ...(this.rightsOf(login) ?? NO_ROLE) };
-    return limits.length === 0 ? rights : { ...rights, limits: Object.fromEntries(limits) };
+    const permissions = { access: this.#isOn, user, roles, ...(this.permissionsOf(login) ?? EMPTY_ROLE) };
+    return limits.length === 0 ? permissions : { ...permissions, limits: Object.fromEntries(limits) };
   }
 
   /** Whether a login may use a lease or a session. It belongs to the user who opened it. */
   mayUse(login: number | undefined, owner: number | undefined): boolean {
     if (!this.#isOn) return true;
-    return this.rightsOf(login)?.all === true || (owner !== undefined && this.idOf(login) === owner);
+    return this.permissionsOf(login)?.all === true || (owner !== undefined && this.idOf(login) === owner);
   }
 
   /** The new `Access` after a change that a login requests, or the reason why the change is refused. */
-  changed(request: AccessRequest, login: number | undefined): Access | Rejection {
+  withChange(request: AccessRequest, login: number | undefined): Access | Rejection {
     const next = new Access(this);
-    return next.#apply(request) ?? (next.#isOn ? next.#lockOut(login) : undefined) ?? next;
+    return next.#apply(request) ?? (next.#isOn ? next.#checkLockout(login) : undefined) ?? next;
   }
 
   #apply(request: AccessRequest): Rejection | undefined {
@@ -245,25 +247,25 @@ export class Access {
         return this.#setUser(request);
       case 'remove-user': {
         const { user } = request;
-        if (!this.#users.has(user)) return absent('user', user);
+        if (!this.#users.has(user)) return unknownAccount('user', user);
         this.restoreUser(user, undefined);
         return undefined;
       }
       case 'set-role': {
         const { role } = request;
-        const before = this.#roles.get(role);
-        if (before === undefined && this.#roles.size >= MOST_ROLES) return clusterFull('roles', MOST_ROLES);
-        this.restoreRole(role, changedRole(before, request));
+        const existing = this.#roles.get(role);
+        if (existing === undefined && this.#roles.size >= MAX_ROLES) return clusterFull('roles', MAX_ROLES);
+        this.restoreRole(role, changedRole(existing, request));
         return undefined;
       }
       case 'remove-role': {
         const { role } = request;
-        if (!this.#roles.has(role)) return absent('role', role);
+        if (!this.#roles.has(role)) return unknownAccount('role', role);
         this.restoreRole(role, undefined);
         // If a role with this name is created later, the users of the removed role must not get it.
         for (const [name, user] of [...this.#users.entries()]) {
           if (!user.roles.includes(role)) continue;
-          this.restoreUser(name, { ...user, roles: user.roles.filter(each => each !== role) });
+          this.restoreUser(name, { ...user, roles: user.roles.filter(roleName => roleName !== role) });
         }
         return undefined;
       }
@@ -274,44 +276,45 @@ export class Access {
   }
 
   #setUser({ user: name, hash, roles, all }: RequestOf<'set-user'>): Rejection | undefined {
-    const unknown = roles?.find(role => !this.#roles.has(role));
-    if (unknown !== undefined) return absent('role', unknown);
-    const before = this.#users.get(name);
-    if (before === undefined && this.#users.size >= MOST_USERS) return clusterFull('users', MOST_USERS);
-    const id = before?.id ?? this.#next();
-    const login = hash === undefined ? (before?.login ?? 0) : this.#next();
-    const isSame = roles === undefined && all === undefined;
+    const unknownRole = roles?.find(role => !this.#roles.has(role));
+    if (unknownRole !== undefined) return unknownAccount('role', unknownRole);
+    const existing = this.#users.get(name);
+    if (existing === undefined && this.#users.size >= MAX_USERS) return clusterFull('users', MAX_USERS);
+    const id = existing?.id ?? this.#nextId();
+    const login = hash === undefined ? (existing?.login ?? 0) : this.#nextId();
+    const keepsPermissions = roles === undefined && all === undefined;
     this.restoreUser(name, {
       id,
       login,
-      hash: hash ?? before?.hash ?? '',
-      roles: (isSame ? before?.roles : roles) ?? [],
-      all: (isSame ? before?.all : all) ?? false,
+      hash: hash ?? existing?.hash ?? '',
+      roles: (keepsPermissions ? existing?.roles : roles) ?? [],
+      all: (keepsPermissions ? existing?.all : all) ?? false,
     });
     return undefined;
   }
 
-  #next(): number {
-    this.#last += 1;
-    return this.#last;
+  #nextId(): number {
+    this.#lastId += 1;
+    return this.#lastId;
   }
 
   /** The failure if nobody could manage users after this change. The login can come from a certificate, too. */
-  #lockOut(login: number | undefined): Rejection | undefined {
-    if (login !== undefined && login !== OWNER && this.rightsOf(login)?.all === true) return undefined;
+  #checkLockout(login: number | undefined): Rejection | undefined {
+    if (login !== undefined && login !== OWNER_LOGIN && this.permissionsOf(login)?.all === true)
+      return undefined;
     for (const [, { hash, roles, all }] of this.#users.entries()) {
-      const mayAll = all || roles.some(role => this.#roles.get(role)?.all === true);
-      if (mayAll && hash !== '') return undefined;
+      const isAdministrator = all || roles.some(role => this.#roles.get(role)?.all === true);
+      if (isAdministrator && hash !== '') return undefined;
     }
     return rejection('BAD_REQUEST', 'noAdministrator', {});
   }
 
   /** Replaces or removes a user. Also called when the state is restored from a snapshot. */
   restoreUser(name: string, user: User | undefined): void {
-    const before = this.#users.get(name);
-    if (before !== undefined) {
-      this.#digest.toggle(fingerprintOf([name, before]));
-      for (const login of [before.id, before.login]) this.#logins.delete(login);
+    const existing = this.#users.get(name);
+    if (existing !== undefined) {
+      this.#digest.toggle(fingerprintOf([name, existing]));
+      for (const login of [existing.id, existing.login]) this.#logins.delete(login);
       this.#users.delete(name);
     }
     if (user === undefined) return;
@@ -322,8 +325,8 @@ export class Access {
 
   /** Replaces or removes a role. Also called when the state is restored from a snapshot. */
   restoreRole(name: string, role: AccessRole | undefined): void {
-    const before = this.#roles.get(name);
-    if (before !== undefined) this.#digest.toggle(fingerprintOf({ [name]: before }));
+    const existing = this.#roles.get(name);
+    if (existing !== undefined) this.#digest.toggle(fingerprintOf({ [name]: existing }));
     this.#roles.delete(name);
     if (role === undefined) return;
     this.#digest.toggle(fingerprintOf({ [name]: role }));
@@ -331,8 +334,8 @@ export class Access {
   }
 
   /** Restores the last number, and whether access control is on, from a snapshot. */
-  restoreLast(last: number, isOn: boolean): void {
-    this.#last = last;
+  restoreLastId(lastId: number, isOn: boolean): void {
+    this.#lastId = lastId;
     this.#isOn = isOn;
   }
 }
@@ -341,28 +344,35 @@ export class Access {
  * A role after a `set-role`. The rights are replaced together, and each limit by itself. A request that only has limits
  * leaves the rights as they are. gRPC does not distinguish an empty list from an absent one, so neither counts.
  */
-function changedRole(before: AccessRole | undefined, request: RequestOf<'set-role'>): AccessRole {
-  const { read = [], write = [], cluster, backup, all, limits: changes } = request;
-  const hasRights =
-    read.length + write.length > 0 || [cluster, backup, all].some(right => right !== undefined);
-  const { limits: earlier, ...kept } = before ?? NO_ROLE;
-  const given = { read, write, cluster: cluster ?? false, ...(backup && { backup }), all: all ?? false };
-  const rights = hasRights || changes === undefined ? given : kept;
-  const limits = Object.entries({ ...earlier, ...changes }).filter(([, most]) => most > 0);
-  return limits.length === 0 ? rights : { ...rights, limits: Object.fromEntries(limits) };
+function changedRole(existing: AccessRole | undefined, request: RequestOf<'set-role'>): AccessRole {
+  const { read = [], write = [], cluster, backup, all, limits: limitChanges } = request;
+  const hasPermissions =
+    read.length + write.length > 0 || [cluster, backup, all].some(permission => permission !== undefined);
+  const { limits: previousLimits, ...previousPermissions } = existing ?? EMPTY_ROLE;
+  const requestedPermissions = {
+    read,
+    write,
+    cluster: cluster ?? false,
+    ...(backup && { backup }),
+    all: all ?? false,
+  };
+  const permissions =
+    hasPermissions || limitChanges === undefined ? requestedPermissions : previousPermissions;
+  const limits = Object.entries({ ...previousLimits, ...limitChanges }).filter(([, most]) => most > 0);
+  return limits.length === 0 ? permissions : { ...permissions, limits: Object.fromEntries(limits) };
 }
 
 /** The limits of a user with these roles: of each limit the largest. A role that does not set it has no say. */
-function largest(roles: readonly (readonly [name: string, AccessRole])[]): UserLimits | undefined {
+function mergeLimits(roles: readonly (readonly [name: string, AccessRole])[]): UserLimits | undefined {
   const limits: Record<string, { readonly most: number; readonly role: string }> = {};
-  for (const [role, { limits: own = {} }] of roles) {
-    for (const [name, most] of Object.entries(own))
+  for (const [role, { limits: roleLimits = {} }] of roles) {
+    for (const [name, most] of Object.entries(roleLimits))
       if (most > (limits[name]?.most ?? 0)) limits[name] = { most, role };
   }
   return Object.keys(limits).length === 0 ? undefined : limits;
 }
 
-function united(roles: readonly Rights[]): Rights {
+function mergePermissions(roles: readonly AccessPermissions[]): AccessPermissions {
   return {
     read: roles.flatMap(({ read }) => read),
     write: roles.flatMap(({ write }) => write),
@@ -373,52 +383,56 @@ function united(roles: readonly Rights[]): Rights {
 }
 
 /** A missing right, and the keys that it is missing for. */
-interface Missing extends KeyTarget {
+interface MissingPermission extends KeyTarget {
   readonly right: 'read' | 'write' | 'cluster' | 'backup' | 'all';
 }
 
 /** The fields of a request, or of an operation in a transaction, that name keys. */
-interface Part extends KeyTarget {
+interface KeyOperation extends KeyTarget {
   readonly if?: readonly Condition[];
 }
 
-function missingFor(rights: Rights, right: Right, request: Request | ChangeRequest): Missing | undefined {
-  switch (right) {
+function findMissingPermission(
+  permissions: AccessPermissions,
+  permission: Permission,
+  request: Request | WriteRequest,
+): MissingPermission | undefined {
+  switch (permission) {
     case 'none':
     case 'login':
       return undefined;
     case 'cluster':
-      return rights.cluster ? undefined : { right };
+      return permissions.cluster ? undefined : { right: permission };
     case 'backup':
-      return rights.backup ? undefined : { right };
+      return permissions.backup ? undefined : { right: permission };
     case 'all':
-      return { right };
+      return { right: permission };
     case 'parts':
-      return missingForTransaction(rights, request as RequestOf<'txn'>);
+      return missingForTransaction(permissions, request as RequestOf<'txn'>);
     default:
       // Every user may know the leader and the members.
       if (request.op === 'watch' && request.cluster === true) return undefined;
       // Every user may see the own leases, and `leases` shows no others.
       if (request.op === 'leases' && request.lease !== undefined) return undefined;
-      return missingForPart(rights, right, request as Part);
+      return missingForOperation(permissions, permission, request as KeyOperation);
   }
 }
 
 function missingForTransaction(
-  rights: Rights,
-  { if: conditions, ...branches }: Branches,
-): Missing | undefined {
+  permissions: AccessPermissions,
+  { if: conditions, ...branches }: TxnBranches,
+): MissingPermission | undefined {
   for (const { key = '', to } of conditions ?? []) {
-    const tested = { key, to };
-    if (!covers(rights, 'read', tested)) return { right: 'read', ...tested };
+    const conditionTarget = { key, to };
+    if (!covers(permissions, 'read', conditionTarget)) return { right: 'read', ...conditionTarget };
   }
   // The rights for `else` are needed as well: they must not depend on whether the conditions hold.
   for (const ops of [branches.then, branches.else ?? []]) {
     for (const op of ops) {
       const missing =
         op.op === 'txn'
-          ? missingForTransaction(rights, op)
-          : missingForPart(rights, KEY_OPS[op.op].right, op);
+          ? missingForTransaction(permissions, op)
+          : missingForOperation(permissions, KEY_OPS[op.op].right, op);
       if (missing !== undefined) return missing;
     }
   }
@@ -426,27 +440,32 @@ function missingForTransaction(
 }
 
 /** A right has to cover the whole prefix or range. Otherwise a list would show a part of the keys, and look complete. */
-function missingForPart(
-  rights: Rights,
-  right: 'read' | 'write',
-  { key, to, prefix, if: conditions }: Part,
-): Missing | undefined {
-  if (!covers(rights, right, { key, to, prefix }))
-    return key === undefined ? { right, prefix: prefix ?? '' } : { right, key, to };
+function missingForOperation(
+  permissions: AccessPermissions,
+  permission: 'read' | 'write',
+  { key, to, prefix, if: conditions }: KeyOperation,
+): MissingPermission | undefined {
+  if (!covers(permissions, permission, { key, to, prefix }))
+    return key === undefined ? { right: permission, prefix: prefix ?? '' } : { right: permission, key, to };
   if (conditions === undefined) return undefined;
   for (const condition of conditions) {
-    const tested = condition.key ?? key ?? '';
-    if (!covers(rights, 'read', { key: tested })) return { right: 'read', key: tested };
+    const conditionTarget = condition.key ?? key ?? '';
+    if (!covers(permissions, 'read', { key: conditionTarget }))
+      return { right: 'read', key: conditionTarget };
   }
   return undefined;
 }
 
-function covers({ read, write }: Rights, right: 'read' | 'write', target: KeyTarget): boolean {
-  const text = target.key ?? target.prefix ?? '';
+function covers(
+  { read, write }: AccessPermissions,
+  permission: 'read' | 'write',
+  target: KeyTarget,
+): boolean {
+  const keyOrPrefix = target.key ?? target.prefix ?? '';
   const range = target.to === undefined ? undefined : rangeOf(target);
   const isCovered = (prefix: string) =>
-    range === undefined ? text.startsWith(prefix) : isBelow(range, prefix);
-  return write.some(isCovered) || (right === 'read' && read.some(isCovered));
+    range === undefined ? keyOrPrefix.startsWith(prefix) : isWithinPrefix(range, prefix);
+  return write.some(isCovered) || (permission === 'read' && read.some(isCovered));
 }
 
 /** The rejection for a user who has reached a limit. `access` names the user. */
@@ -470,34 +489,34 @@ export function limitReached(
   return { ...failureOf(quotaExceeded(access, login, resource)), ...details };
 }
 
-function denied(user: string, op: string, missing: Missing): Failure {
-  const { right, key, to, prefix } = missing;
-  const flag = right === 'read' || right === 'write' ? `--${right} PREFIX` : `--${right}`;
-  const what =
+function permissionDenied(user: string, op: string, missing: MissingPermission): Failure {
+  const { right: permission, key, to, prefix } = missing;
+  const flag = permission === 'read' || permission === 'write' ? `--${permission} PREFIX` : `--${permission}`;
+  const action =
     key !== undefined
-      ? `${right} ${to === undefined ? '' : 'all keys from '}${shortened(key)}${to ? ` to ${shortened(to)}` : ''}`
+      ? `${permission} ${to === undefined ? '' : 'all keys from '}${truncateText(key)}${to ? ` to ${truncateText(to)}` : ''}`
       : prefix === undefined
         ? `use ${op}`
-        : `${right} ${prefix === '' ? 'all keys' : `all of ${shortened(prefix)}`}`;
-  const words = `${user} may not ${what}; a role can allow it (raftline role set … ${flag})`;
-  return failure('DENIED', words, { user, ...missing });
+        : `${permission} ${prefix === '' ? 'all keys' : `all of ${truncateText(prefix)}`}`;
+  const message = `${user} may not ${action}; a role can allow it (raftline role set … ${flag})`;
+  return failure('DENIED', message, { user, ...missing });
 }
 
 /** `hadLogin`: the connection had logged in, but its login has ended. */
 function notLoggedIn(hadLogin: boolean): Failure {
-  const why = hadLogin
+  const reason = hadLogin
     ? 'the login of this connection has ended: its user was removed or has a new password'
     : 'this connection has not logged in';
-  const remedy =
+  const hint =
     'send {"op":"auth","user":"…","password":"…"} first, or give the client a user (--user, RAFTLINE_USER)';
-  return failure('UNAUTHENTICATED', `${why}: ${remedy}`);
+  return failure('UNAUTHENTICATED', `${reason}: ${hint}`);
 }
 
-function absent(kind: 'user' | 'role', name: string): Rejection {
+function unknownAccount(kind: 'user' | 'role', name: string): Rejection {
   return rejection('BAD_REQUEST', 'unknownAccount', { kind, name }, { field: kind });
 }
 
 /** The rejection when the whole cluster has the maximum number of something. */
-export function clusterFull(resource: Facts['clusterFull']['resource'], limit: number): Rejection {
+export function clusterFull(resource: RejectionFacts['clusterFull']['resource'], limit: number): Rejection {
   return rejection('BUSY', 'clusterFull', { resource, limit }, { limit });
 }

@@ -26,7 +26,7 @@ interface TreeNode {
 }
 
 /** The most keys of a leaf, and the most children of a branch: the default of the package. */
-const NODE_SIZE = 32;
+const MAX_NODE_SIZE = 32;
 
 /**
  * Builds a tree from keys that come in order. It makes whole leaves, which takes a tenth of the time of `set` for each
@@ -37,7 +37,7 @@ export class TreeBuilder<Key, Value> {
   readonly #leaves: TreeNode[] = [];
   #keys: Key[] = [];
   #values: Value[] = [];
-  #last: Key | undefined;
+  #lastKey: Key | undefined;
 
   constructor(compare: (a: Key, b: Key) => number) {
     this.#compare = compare;
@@ -45,15 +45,15 @@ export class TreeBuilder<Key, Value> {
 
   /** Adds the next key. Returns false, and ignores the key, if it does not come after the one before. */
   add(key: Key, value: Value): boolean {
-    if (this.#last !== undefined && this.#compare(this.#last, key) >= 0) return false;
-    this.#last = key;
+    if (this.#lastKey !== undefined && this.#compare(this.#lastKey, key) >= 0) return false;
+    this.#lastKey = key;
     this.#keys.push(key);
     this.#values.push(value);
-    if (this.#keys.length === NODE_SIZE) this.#endLeaf();
+    if (this.#keys.length === MAX_NODE_SIZE) this.#flushLeaf();
     return true;
   }
 
-  #endLeaf(): void {
+  #flushLeaf(): void {
     this.#leaves.push(new Leaf(this.#keys, this.#values));
     this.#keys = [];
     this.#values = [];
@@ -61,10 +61,10 @@ export class TreeBuilder<Key, Value> {
 
   /** The tree with all keys. The builder must not be used afterwards. */
   finish(): Tree<Key, Value> {
-    if (this.#keys.length > 0) this.#endLeaf();
+    if (this.#keys.length > 0) this.#flushLeaf();
     let level = this.#leaves;
-    while (level.length > 1) level = branchesOf(level);
-    const tree = new BTree<Key, Value>(undefined, this.#compare, NODE_SIZE);
+    while (level.length > 1) level = buildParentLevel(level);
+    const tree = new BTree<Key, Value>(undefined, this.#compare, MAX_NODE_SIZE);
     const [root] = level;
     if (root !== undefined) Object.assign(tree, { _root: root });
     return tree;
@@ -72,10 +72,10 @@ export class TreeBuilder<Key, Value> {
 }
 
 /** The nodes of the next level, each with about as many children. */
-function branchesOf(nodes: readonly TreeNode[]): TreeNode[] {
-  const count = Math.ceil(nodes.length / NODE_SIZE);
-  return Array.from({ length: count }, (_, at) => {
-    const [from, to] = [at, at + 1].map(place => Math.round((place * nodes.length) / count));
+function buildParentLevel(nodes: readonly TreeNode[]): TreeNode[] {
+  const count = Math.ceil(nodes.length / MAX_NODE_SIZE);
+  return Array.from({ length: count }, (_, index) => {
+    const [from, to] = [index, index + 1].map(boundary => Math.round((boundary * nodes.length) / count));
     const children = nodes.slice(from, to);
     return new Branch(
       children,
@@ -85,9 +85,9 @@ function branchesOf(nodes: readonly TreeNode[]): TreeNode[] {
 }
 
 /** A deadline, and the number of the lease or session that it belongs to. */
-type Pair<Id extends LeaseId> = readonly [deadline: number, id: Id];
+type DeadlineEntry<Id extends LeaseId> = readonly [deadline: number, id: Id];
 
-function byPair(a: Pair<LeaseId>, b: Pair<LeaseId>): number {
+function compareDeadlines(a: DeadlineEntry<LeaseId>, b: DeadlineEntry<LeaseId>): number {
   return a[0] - b[0] || compareLeases(a[1], b[1]);
 }
 
@@ -95,26 +95,29 @@ function byPair(a: Pair<LeaseId>, b: Pair<LeaseId>): number {
  * Milliseconds that a lease or a session lasts after its deadline. The clocks of two leaders may run at slightly different
  * speeds, and a lease must never end before the time that its holder was promised.
  */
-export const SLACK = 250;
+export const EXPIRY_SLACK_MS = 250;
 
 /** Whether a deadline has certainly passed. */
-export function isDue(deadline: number, at: number): boolean {
-  return deadline + SLACK <= at;
+export function isDue(deadline: number, now: number): boolean {
+  return deadline + EXPIRY_SLACK_MS <= now;
 }
 
 /** The numbers of leases or sessions in the order of their deadlines, in milliseconds of cluster time. */
 export class Deadlines<Id extends LeaseId = number> {
-  readonly #tree: Tree<Pair<Id>, undefined>;
+  readonly #tree: Tree<DeadlineEntry<Id>, undefined>;
 
   /** Without `from`, this is empty. With it, this is a copy, made in O(1). */
-  constructor(from?: Deadlines<Id>) {
-    this.#tree = from === undefined ? new BTree<Pair<Id>, undefined>(undefined, byPair) : from.#tree.clone();
+  constructor(source?: Deadlines<Id>) {
+    this.#tree =
+      source === undefined
+        ? new BTree<DeadlineEntry<Id>, undefined>(undefined, compareDeadlines)
+        : source.#tree.clone();
   }
 
   /** The time when the first one is due, if there is any. */
   get next(): number | undefined {
     const first = this.#tree.minKey();
-    return first === undefined ? undefined : first[0] + SLACK;
+    return first === undefined ? undefined : first[0] + EXPIRY_SLACK_MS;
   }
 
   add(deadline: number, id: Id): void {
@@ -126,11 +129,11 @@ export class Deadlines<Id extends LeaseId = number> {
   }
 
   /** The numbers whose deadline has passed, earliest first, at most `most` of them. */
-  due(at: number, most: number): Pair<Id>[] {
-    const due: Pair<Id>[] = [];
-    for (const pair of this.#tree.keys()) {
-      if (!isDue(pair[0], at) || due.length === most) break;
-      due.push(pair);
+  due(now: number, limit: number): DeadlineEntry<Id>[] {
+    const due: DeadlineEntry<Id>[] = [];
+    for (const entry of this.#tree.keys()) {
+      if (!isDue(entry[0], now) || due.length === limit) break;
+      due.push(entry);
     }
     return due;
   }

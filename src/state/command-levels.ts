@@ -1,11 +1,11 @@
 import type { Configuration } from '../raft/configuration.ts';
-import { isCount } from '../raft/log.ts';
+import { isNonNegativeInteger } from '../raft/log.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { type LoggedFields, ROLE_LIMITS } from '../wire/fields.ts';
-import { CONDITION, KEY_OPS } from '../wire/key-ops.ts';
-import { type ChangeRequest, ONCE_FIELDS, OPS, type Op, type RequestOf } from '../wire/ops.ts';
-import { shortened } from '../wire/text.ts';
-import type { RefusedLogins } from './access-log.ts';
+import { CONDITION_FIELDS, KEY_OPS } from '../wire/key-ops.ts';
+import { OPS, type Op, type RequestOf, SESSION_FIELDS, type WriteRequest } from '../wire/ops.ts';
+import { truncateText } from '../wire/text.ts';
+import type { FailedLogins } from './access-log.ts';
 
 /** Advances the cluster time, in milliseconds, and ends expired leases and sessions. */
 export interface TimeCommand {
@@ -28,15 +28,15 @@ export interface UpgradeCommand {
 type AddRequest = RequestOf<'add'>;
 
 /** Tells of logins that were refused, so that all nodes have them among the changes. */
-export interface RefusedCommand {
+export interface FailedLoginsCommand {
   readonly op: 'refused';
-  readonly logins: RefusedLogins;
+  readonly logins: FailedLogins;
   readonly at: number;
   readonly epoch?: number;
 }
 
 /** What a leader adds to changes, so that the history can say when each was made, and by whom. */
-interface Dated {
+interface CommandMetadata {
   /** The cluster time when the leader appended the change. A change without it was appended less than a moment later. */
   readonly at?: number;
   /** The time of day when cluster time was 0, in milliseconds since 1970. It holds until an entry has another. */
@@ -50,10 +50,10 @@ interface Dated {
  * `loginField`).
  */
 export type Command =
-  | (Exclude<ChangeRequest, AddRequest> & Dated & { readonly by?: number })
-  | (AddRequest & Dated & { readonly login?: number })
+  | (Exclude<WriteRequest, AddRequest> & CommandMetadata & { readonly by?: number })
+  | (AddRequest & CommandMetadata & { readonly login?: number })
   | TimeCommand
-  | RefusedCommand
+  | FailedLoginsCommand
   | UpgradeCommand;
 
 /** The field with the login of the user who asked for a change. The `by` of an `add` is the number to add. */
@@ -75,27 +75,28 @@ type LevelsOf<Content extends { readonly op: string }> = {
  * on: the highest that every member knows. So a leader never appends a command that an older member does not know.
  *
  * These are the commands that the nodes write themselves. The changes of clients have their levels in `OPS`. Whoever
- * adds a command or a field states its level, or the program does not compile: one more than `LEVEL` was in the last
+ * adds a command or a field states its level, or the program does not compile: one more than `MAX_FEATURE_LEVEL` was in the last
  * release. A new meaning of an old field needs a field of its own that says so.
  */
-const OWN_COMMANDS: LevelsOf<TimeCommand | UpgradeCommand | RefusedCommand | Configuration> = {
-  time: { op: 1, at: 1, epoch: auditLog, most: batchedExpiry },
-  refused: { op: auditLog, logins: auditLog, at: auditLog, epoch: auditLog },
-  upgrade: { op: upgrades, level: upgrades, version: upgrades },
-  configure: { op: 1, nodes: 1, voters: 1, old: 1, instances: 1, origin: 1 },
-};
+const INTERNAL_COMMAND_LEVELS: LevelsOf<TimeCommand | UpgradeCommand | FailedLoginsCommand | Configuration> =
+  {
+    time: { op: 1, at: 1, epoch: auditLog, most: batchedExpiry },
+    refused: { op: auditLog, logins: auditLog, at: auditLog, epoch: auditLog },
+    upgrade: { op: upgrades, level: upgrades, version: upgrades },
+    configure: { op: 1, nodes: 1, voters: 1, old: 1, instances: 1, origin: 1 },
+  };
 
 /** The level of a command or field that this version of the program does not know. */
-const UNKNOWN = Number.POSITIVE_INFINITY;
+const UNKNOWN_LEVEL = Number.POSITIVE_INFINITY;
 
-type Table = ReadonlyMap<unknown, number>;
+type FieldLevels = ReadonlyMap<unknown, number>;
 
-const conditionTable: Table = levelsOfFields(CONDITION);
-const limitTable: Table = levelsOfFields(ROLE_LIMITS);
-const keyOpTables: ReadonlyMap<unknown, Table> = new Map(
+const conditionLevels: FieldLevels = levelsOfFields(CONDITION_FIELDS);
+const limitLevels: FieldLevels = levelsOfFields(ROLE_LIMITS);
+const keyOpLevels: ReadonlyMap<unknown, FieldLevels> = new Map(
   Object.entries(KEY_OPS).map(([op, spec]) => [op, levelsOfOp(spec)]),
 );
-const changeTables: ReadonlyMap<unknown, Table> = new Map(
+const writeLevels: ReadonlyMap<unknown, FieldLevels> = new Map(
   Object.entries<Op>(OPS).flatMap(([op, spec]) =>
     spec.kind === 'change'
       ? [
@@ -111,9 +112,9 @@ const changeTables: ReadonlyMap<unknown, Table> = new Map(
       : [],
   ),
 );
-const commandTables: ReadonlyMap<unknown, Table> = new Map([
-  ...changeTables,
-  ...Object.entries(OWN_COMMANDS).map(
+const commandLevels: ReadonlyMap<unknown, FieldLevels> = new Map([
+  ...writeLevels,
+  ...Object.entries(INTERNAL_COMMAND_LEVELS).map(
     ([op, levels]) => [op, new Map<unknown, number>(Object.entries(levels))] as const,
   ),
 ]);
@@ -130,27 +131,27 @@ function levelsOfFields(fields: LoggedFields): Map<unknown, number> {
 export function isCommand(command: unknown): command is Command {
   if (typeof command !== 'object' || command === null || !('op' in command)) return false;
   const { op } = command;
-  return changeTables.has(op) || op === 'time' || op === 'refused' || op === 'upgrade';
+  return writeLevels.has(op) || op === 'time' || op === 'refused' || op === 'upgrade';
 }
 
 /** The highest level that this version of the program knows. */
-export const LEVEL = Math.max(
+export const MAX_FEATURE_LEVEL = Math.max(
   ...Object.values(FEATURE_LEVEL),
-  ...[conditionTable, ...keyOpTables.values(), ...commandTables.values()].flatMap(table => [
-    ...table.values(),
+  ...[conditionLevels, ...keyOpLevels.values(), ...commandLevels.values()].flatMap(fieldLevels => [
+    ...fieldLevels.values(),
   ]),
 );
 
 /** The level of each command and field, as `set key`. A test compares them with what the last release knows. */
 export const COMMAND_LEVELS: Readonly<Record<string, number>> = Object.fromEntries([
-  ...[...commandTables].flatMap(([op, table]) => namesIn(`${op}`, table)),
-  ...[...keyOpTables].flatMap(([op, table]) => namesIn(`txn ${op}`, table)),
-  ...namesIn('if', conditionTable),
-  ...namesIn('limits', limitTable),
+  ...[...commandLevels].flatMap(([op, fieldLevels]) => qualifiedLevels(`${op}`, fieldLevels)),
+  ...[...keyOpLevels].flatMap(([op, fieldLevels]) => qualifiedLevels(`txn ${op}`, fieldLevels)),
+  ...qualifiedLevels('if', conditionLevels),
+  ...qualifiedLevels('limits', limitLevels),
 ]);
 
-function namesIn(op: string, table: Table): [name: string, level: number][] {
-  return [...table].map(([name, level]) => [`${op} ${name}`, level]);
+function qualifiedLevels(op: string, fieldLevels: FieldLevels): [name: string, level: number][] {
+  return [...fieldLevels].map(([name, level]) => [`${op} ${name}`, level]);
 }
 
 /**
@@ -165,71 +166,71 @@ export interface LevelHold {
 }
 
 /** The hold in a file or a message; undefined if there is none. */
-export function levelHoldIn(content: unknown): LevelHold | undefined {
+export function parseLevelHold(content: unknown): LevelHold | undefined {
   const { level, since } = (content ?? {}) as Readonly<Record<string, unknown>>;
-  return isCount(level) && isCount(since) ? { level, since } : undefined;
+  return isNonNegativeInteger(level) && isNonNegativeInteger(since) ? { level, since } : undefined;
 }
 
 /**
  * What a cluster of this level refuses to people, and this version knows: operations, and fields such as `add ttl`. The
  * fields of sessions are left out, since client libraries send them by themselves, and only at the right level.
  */
-export function newSince(level: number): string[] {
-  const changes = Object.entries<Op>(OPS).flatMap(([op, spec]) => {
+export function featuresAboveLevel(level: number): string[] {
+  const writeFeatures = Object.entries<Op>(OPS).flatMap(([op, spec]) => {
     if (spec.kind !== 'change') return [];
-    return spec.level > level ? [op] : newFields(op, { ...spec.required, ...spec.optional }, level);
+    return spec.level > level ? [op] : fieldsAboveLevel(op, { ...spec.required, ...spec.optional }, level);
   });
-  return [...changes, ...newFields('if', CONDITION, level)];
+  return [...writeFeatures, ...fieldsAboveLevel('if', CONDITION_FIELDS, level)];
 }
 
-function newFields(op: string, fields: LoggedFields, level: number): string[] {
+function fieldsAboveLevel(op: string, fields: LoggedFields, level: number): string[] {
   return Object.entries(fields).flatMap(([name, field]) =>
-    field.level > level && !Object.hasOwn(ONCE_FIELDS, name) ? [`${op} ${name}`] : [],
+    field.level > level && !Object.hasOwn(SESSION_FIELDS, name) ? [`${op} ${name}`] : [],
   );
 }
 
 /** Describes the part of a command that this version does not know. */
-export function unknownIn(command: unknown): string {
+export function describeUnknownCommand(command: unknown): string {
   const { op, level, version } = (command ?? {}) as Partial<UpgradeCommand>;
-  if (op === 'upgrade' && Number(level) > LEVEL)
+  if (op === 'upgrade' && Number(level) > MAX_FEATURE_LEVEL)
     return `the cluster's step to level ${level}, which raftline ${version} knows, and this version does not`;
-  const name = JSON.stringify(shortened(String(op)));
-  if (!commandTables.has(op)) return `the command ${name}, which this version of raftline does not know`;
+  const name = JSON.stringify(truncateText(String(op)));
+  if (!commandLevels.has(op)) return `the command ${name}, which this version of raftline does not know`;
   return `a command ${name} with a field that this version of raftline does not know`;
 }
 
 /** A file was written by a later version of the program. This version cannot read it, and must not change it. */
-export class FutureFormat extends Error {}
+export class FutureFormatError extends Error {}
 
 /**
  * The cluster has decided something that this version of the program does not know. A node must not go on without it:
  * its state would be another than that of the other nodes.
  */
-export class Outdated extends Error {
-  constructor(id: string, what: string) {
+export class OutdatedVersionError extends Error {
+  constructor(id: string, reason: string) {
     super(
-      `${id} stops, and keeps its data: ${what}. Start it with the version that the other nodes run, or a later one`,
+      `${id} stops, and keeps its data: ${reason}. Start it with the version that the other nodes run, or a later one`,
     );
     this.name = 'Outdated';
   }
 }
 
 /** The lowest level for a command in the log; infinite if this version does not know the whole command. */
-export function levelOf(command: unknown): number {
+export function requiredFeatureLevel(command: unknown): number {
   if (command === null) return 1; // the no-op with which a leader begins
-  const level = levelIn(commandTables, command);
-  const { op, level: next } = command as Partial<UpgradeCommand>;
-  return op === 'upgrade' ? Math.max(level, Number(next)) : level;
+  const level = lookUpLevel(commandLevels, command);
+  const { op, level: targetLevel } = command as Partial<UpgradeCommand>;
+  return op === 'upgrade' ? Math.max(level, Number(targetLevel)) : level;
 }
 
-function levelIn(tables: ReadonlyMap<unknown, Table>, content: unknown): number {
-  if (typeof content !== 'object' || content === null || !('op' in content)) return UNKNOWN;
-  const table = tables.get(content.op);
-  return table === undefined ? UNKNOWN : levelOfFields(table, content);
+function lookUpLevel(levelsByOp: ReadonlyMap<unknown, FieldLevels>, content: unknown): number {
+  if (typeof content !== 'object' || content === null || !('op' in content)) return UNKNOWN_LEVEL;
+  const fieldLevels = levelsByOp.get(content.op);
+  return fieldLevels === undefined ? UNKNOWN_LEVEL : levelOfFields(fieldLevels, content);
 }
 
 /** The functions that find the level of the content, or of each item of a list, for fields with fields of their own. */
-const ITEMS: ReadonlyMap<string, (item: unknown) => number> = new Map([
+const NESTED_FIELD_LEVELS: ReadonlyMap<string, (item: unknown) => number> = new Map([
   ['if', levelOfCondition],
   ['limits', levelOfLimits],
   ['then', levelOfKeyOp],
@@ -237,11 +238,11 @@ const ITEMS: ReadonlyMap<string, (item: unknown) => number> = new Map([
   ['lease', levelOfLease],
 ]);
 
-function levelOfFields(table: Table, content: object): number {
+function levelOfFields(fieldLevels: FieldLevels, content: object): number {
   let level = 1;
   for (const name in content) {
-    level = Math.max(level, table.get(name) ?? UNKNOWN);
-    const levelOfItem = ITEMS.get(name);
+    level = Math.max(level, fieldLevels.get(name) ?? UNKNOWN_LEVEL);
+    const levelOfItem = NESTED_FIELD_LEVELS.get(name);
     if (levelOfItem === undefined) continue;
     const items = (content as Readonly<Record<string, unknown>>)[name];
     for (const item of Array.isArray(items) ? items : [items]) level = Math.max(level, levelOfItem(item));
@@ -250,7 +251,7 @@ function levelOfFields(table: Table, content: object): number {
 }
 
 function levelOfKeyOp(content: unknown): number {
-  return levelIn(keyOpTables, content);
+  return lookUpLevel(keyOpLevels, content);
 }
 
 /** Earlier versions know the field, but no lease whose number is text. */
@@ -259,9 +260,13 @@ function levelOfLease(content: unknown): number {
 }
 
 function levelOfLimits(content: unknown): number {
-  return typeof content === 'object' && content !== null ? levelOfFields(limitTable, content) : UNKNOWN;
+  return typeof content === 'object' && content !== null
+    ? levelOfFields(limitLevels, content)
+    : UNKNOWN_LEVEL;
 }
 
 function levelOfCondition(content: unknown): number {
-  return typeof content === 'object' && content !== null ? levelOfFields(conditionTable, content) : UNKNOWN;
+  return typeof content === 'object' && content !== null
+    ? levelOfFields(conditionLevels, content)
+    : UNKNOWN_LEVEL;
 }

@@ -68,17 +68,17 @@ export const DEFAULT_HISTORY = {
 export const NO_HISTORY: HistoryBounds = { revisions: 0, characters: 0 };
 
 /** Revisions in one piece. A full piece is shared by all copies, and removed as a whole. */
-const PIECE = 32;
+const REVISIONS_PER_CHUNK = 32;
 /** A revision with more characters than this is removed alone, before the rest of its piece. */
-const LARGE = 65_536;
+const LARGE_REVISION_CHARACTERS = 65_536;
 /** Roughly the memory of an event without its key and its values, in characters. */
 export const EVENT_CHARACTERS = 64;
 
 /** Consecutive revisions, and the characters of each. It is compact, since there are many and they stay for long. */
-interface Piece {
+interface HistoryChunk {
   /** A revision with one event is stored as that event. Most revisions have only one. */
   readonly revisions: (Revision | KeyEvent)[];
-  /** For each revision, the value of `#added` after it. */
+  /** For each revision, the value of `#addedCharacters` after it. */
   readonly offsets: number[];
   readonly attributions: Attribution[];
   /** The time of the last of them. */
@@ -93,49 +93,51 @@ interface Piece {
 export class History {
   #bounds: HistoryBounds;
   /** Revisions in order, in pieces; the first piece may begin with some that are compacted. */
-  #pieces: Piece[] = [];
+  #chunks: HistoryChunk[] = [];
   /** The revision of the first item of the first piece. */
-  #first = 1;
-  #last = 0;
-  #compacted = 0;
-  #inherited = 0;
+  #firstRev = 1;
+  #lastRev = 0;
+  #compactedRev = 0;
+  #inheritedRev = 0;
   /** The characters of all revisions that were ever added, and of those that were removed. */
-  #added = 0;
-  #removed = 0;
+  #addedCharacters = 0;
+  #removedCharacters = 0;
   /** See `settle`. */
-  #dispatched = Number.POSITIVE_INFINITY;
-  #delivered = Number.POSITIVE_INFINITY;
+  #dispatchedRev = Number.POSITIVE_INFINITY;
+  #deliveredRev = Number.POSITIVE_INFINITY;
   /** The largest revision that watches still need. */
   #largestRev = 0;
   #largestCharacters = 0;
   /** Revisions up to this one are to be removed, even if the limits allow them. */
-  #unwanted = 0;
+  #compactTargetRev = 0;
   /** The time of the last revision. */
   #time = 0;
   #attribution = UNATTRIBUTED;
   /** That of the last revision that was removed. */
-  #oldest = UNATTRIBUTED;
+  #compactedAttribution = UNATTRIBUTED;
 
   /** Without `from`, this is empty. With it, this is a copy, and the cost does not depend on its size. */
-  constructor(bounds: HistoryBounds, from?: History) {
+  constructor(bounds: HistoryBounds, source?: History) {
     this.#bounds = bounds;
-    if (from === undefined) return;
+    if (source === undefined) return;
     // Only the last piece can still change, so only that one is copied.
-    this.#pieces = from.#pieces.map((piece, at) => (at === from.#pieces.length - 1 ? copyOf(piece) : piece));
-    this.#first = from.#first;
-    this.#last = from.#last;
-    this.#compacted = from.#compacted;
-    this.#inherited = from.#inherited;
-    this.#added = from.#added;
-    this.#removed = from.#removed;
-    this.#dispatched = from.#dispatched;
-    this.#delivered = from.#delivered;
-    this.#largestRev = from.#largestRev;
-    this.#largestCharacters = from.#largestCharacters;
-    this.#unwanted = from.#unwanted;
-    this.#time = from.#time;
-    this.#attribution = from.#attribution;
-    this.#oldest = from.#oldest;
+    this.#chunks = source.#chunks.map((chunk, index) =>
+      index === source.#chunks.length - 1 ? copyChunk(chunk) : chunk,
+    );
+    this.#firstRev = source.#firstRev;
+    this.#lastRev = source.#lastRev;
+    this.#compactedRev = source.#compactedRev;
+    this.#inheritedRev = source.#inheritedRev;
+    this.#addedCharacters = source.#addedCharacters;
+    this.#removedCharacters = source.#removedCharacters;
+    this.#dispatchedRev = source.#dispatchedRev;
+    this.#deliveredRev = source.#deliveredRev;
+    this.#largestRev = source.#largestRev;
+    this.#largestCharacters = source.#largestCharacters;
+    this.#compactTargetRev = source.#compactTargetRev;
+    this.#time = source.#time;
+    this.#attribution = source.#attribution;
+    this.#compactedAttribution = source.#compactedAttribution;
   }
 
   get bounds(): HistoryBounds {
@@ -144,28 +146,28 @@ export class History {
 
   /** Roughly the characters that the history takes. */
   get characters(): number {
-    return this.#added - this.#removed;
+    return this.#addedCharacters - this.#removedCharacters;
   }
 
   /** The characters of all revisions that were ever added. */
-  get added(): number {
-    return this.#added;
+  get addedCharacters(): number {
+    return this.#addedCharacters;
   }
 
   /** The characters of the retained revisions after this one. */
   charactersAfter(rev: number): number {
-    if (rev >= this.#last) return 0;
-    return rev <= this.#compacted ? this.characters : this.#added - this.#offsetOf(rev);
+    if (rev >= this.#lastRev) return 0;
+    return rev <= this.#compactedRev ? this.characters : this.#addedCharacters - this.#offsetOf(rev);
   }
 
   #offsetOf(rev: number): number {
-    return this.#piece(rev).offsets[(rev - this.#first) % PIECE] ?? this.#added;
+    return this.#chunkOf(rev).offsets[(rev - this.#firstRev) % REVISIONS_PER_CHUNK] ?? this.#addedCharacters;
   }
 
   /** Sets new limits. */
-  limit(bounds: HistoryBounds): void {
+  setBounds(bounds: HistoryBounds): void {
     this.#bounds = bounds;
-    if (bounds.revisions === 0) this.begin(this.#last);
+    if (bounds.revisions === 0) this.resetTo(this.#lastRev);
     this.#compact();
   }
 
@@ -174,21 +176,21 @@ export class History {
    * that are catching up have every revision through `delivered`. Later revisions are retained up to twice the limits,
    * plus one revision of any size.
    */
-  settle(dispatched: number, delivered = dispatched): void {
-    this.#dispatched = dispatched;
-    this.#delivered = delivered;
+  setWatchProgress(dispatchedRev: number, deliveredRev = dispatchedRev): void {
+    this.#dispatchedRev = dispatchedRev;
+    this.#deliveredRev = deliveredRev;
     this.#compact();
   }
 
   /** Removes all revisions up to this one, each as soon as it has been dispatched to the watches. */
-  forget(rev: number): void {
-    this.#unwanted = Math.max(rev, this.#unwanted);
+  compactThrough(rev: number): void {
+    this.#compactTargetRev = Math.max(rev, this.#compactTargetRev);
     this.#compact();
   }
 
   /** The last revision that was removed; 0 if none was. */
   get compacted(): number {
-    return this.#compacted;
+    return this.#compactedRev;
   }
 
   /**
@@ -196,39 +198,39 @@ export class History {
    * that cluster that are not here. People can still look at them.
    */
   get inherited(): number {
-    return this.#inherited;
+    return this.#inheritedRev;
   }
 
   /** A new cluster continues this history. `step` is added to all revisions, as `Store.succeed` does it. */
-  inherit(step: number): void {
-    this.#first += step;
-    this.#last += step;
-    this.#compacted += step;
-    this.#inherited = this.#last;
+  rebase(offset: number): void {
+    this.#firstRev += offset;
+    this.#lastRev += offset;
+    this.#compactedRev += offset;
+    this.#inheritedRev = this.#lastRev;
   }
 
   /** Restores the last inherited revision from an image. */
   restoreInherited(rev: number): void {
-    this.#inherited = rev;
+    this.#inheritedRev = rev;
   }
 
   /** The latest revision. */
-  get last(): number {
-    return this.#last;
+  get lastRev(): number {
+    return this.#lastRev;
   }
 
   /** The events of a revision; undefined if it was removed or does not exist yet. */
   at(rev: number): Revision | undefined {
-    if (rev <= this.#compacted || rev > this.#last) return undefined;
-    const revision = this.#piece(rev).revisions[(rev - this.#first) % PIECE];
+    if (rev <= this.#compactedRev || rev > this.#lastRev) return undefined;
+    const revision = this.#chunkOf(rev).revisions[(rev - this.#firstRev) % REVISIONS_PER_CHUNK];
     return revision === undefined || isRevision(revision) ? revision : [revision];
   }
 
   /** When a revision of the history was made, and by whom. This is also known of the last one that was removed. */
   attributionOf(rev: number): Attribution {
-    if (rev === this.#compacted) return this.#oldest;
-    if (rev < this.#compacted || rev > this.#last) return UNATTRIBUTED;
-    return this.#piece(rev).attributions[(rev - this.#first) % PIECE] ?? UNATTRIBUTED;
+    if (rev === this.#compactedRev) return this.#compactedAttribution;
+    if (rev < this.#compactedRev || rev > this.#lastRev) return UNATTRIBUTED;
+    return this.#chunkOf(rev).attributions[(rev - this.#firstRev) % REVISIONS_PER_CHUNK] ?? UNATTRIBUTED;
   }
 
   /**
@@ -237,15 +239,20 @@ export class History {
    */
   firstSince(date: number): number {
     const isOlder = (attribution: Attribution | undefined) => (attribution?.date ?? date) < date;
-    const at = this.#pieces.findLastIndex(({ attributions }) => isOlder(attributions.at(-1))) + 1;
-    const older = this.#pieces[at]?.attributions.findLastIndex(isOlder) ?? -1;
-    return Math.min(Math.max(this.#first + at * PIECE + older, this.#compacted), this.#last) + 1;
+    const index = this.#chunks.findLastIndex(({ attributions }) => isOlder(attributions.at(-1))) + 1;
+    const lastOlderIndex = this.#chunks[index]?.attributions.findLastIndex(isOlder) ?? -1;
+    return (
+      Math.min(
+        Math.max(this.#firstRev + index * REVISIONS_PER_CHUNK + lastOlderIndex, this.#compactedRev),
+        this.#lastRev,
+      ) + 1
+    );
   }
 
-  #piece(rev: number): Piece {
-    const piece = this.#pieces[Math.floor((rev - this.#first) / PIECE)];
-    if (piece === undefined) throw new Error(`broken invariant: revision ${rev} is not in the history`);
-    return piece;
+  #chunkOf(rev: number): HistoryChunk {
+    const chunk = this.#chunks[Math.floor((rev - this.#firstRev) / REVISIONS_PER_CHUNK)];
+    if (chunk === undefined) throw new Error(`broken invariant: revision ${rev} is not in the history`);
+    return chunk;
   }
 
   /**
@@ -257,26 +264,26 @@ export class History {
     characters = revision.reduce((sum, event) => sum + this.charactersOf(event), 0),
     attribution = UNATTRIBUTED,
   ): void {
-    this.#last += 1;
+    this.#lastRev += 1;
     this.#time = time;
     this.#attribution = attribution;
     if (this.#bounds.revisions === 0) {
-      this.begin(this.#last);
+      this.resetTo(this.#lastRev);
       return;
     }
-    let piece = this.#pieces.at(-1);
-    if (piece === undefined || piece.revisions.length === PIECE) {
-      piece = { revisions: [], offsets: [], attributions: [], time };
-      this.#pieces.push(piece);
+    let chunk = this.#chunks.at(-1);
+    if (chunk === undefined || chunk.revisions.length === REVISIONS_PER_CHUNK) {
+      chunk = { revisions: [], offsets: [], attributions: [], time };
+      this.#chunks.push(chunk);
     }
     const [event] = revision;
-    piece.revisions.push(event !== undefined && revision.length === 1 ? event : revision);
-    this.#added += characters;
-    piece.offsets.push(this.#added);
-    piece.attributions.push(attribution);
-    piece.time = time;
-    if (characters >= this.#largestNeeded) {
-      this.#largestRev = this.#last;
+    chunk.revisions.push(event !== undefined && revision.length === 1 ? event : revision);
+    this.#addedCharacters += characters;
+    chunk.offsets.push(this.#addedCharacters);
+    chunk.attributions.push(attribution);
+    chunk.time = time;
+    if (characters >= this.#largestNeededCharacters) {
+      this.#largestRev = this.#lastRev;
       this.#largestCharacters = characters;
     }
     this.#compact();
@@ -294,64 +301,67 @@ export class History {
    * stays uncounted when that revision is removed, so the history can hold up to its limit again in such values.
    */
   prevCharactersOf({ prev }: KeyEvent): number {
-    return prev === undefined || prev.mod > this.#compacted ? 0 : prev.value.length;
+    return prev === undefined || prev.mod > this.#compactedRev ? 0 : prev.value.length;
   }
 
   /** Removes everything, and continues after a revision, which was made at this date. */
-  begin(rev: number, date = rev === this.#last ? this.#attribution.date : undefined): void {
-    this.#oldest = { date, user: undefined };
-    this.#pieces = [];
-    this.#first = rev + 1;
-    this.#last = rev;
-    this.#compacted = rev;
-    this.#removed = this.#added;
+  resetTo(rev: number, date = rev === this.#lastRev ? this.#attribution.date : undefined): void {
+    this.#compactedAttribution = { date, user: undefined };
+    this.#chunks = [];
+    this.#firstRev = rev + 1;
+    this.#lastRev = rev;
+    this.#compactedRev = rev;
+    this.#removedCharacters = this.#addedCharacters;
   }
 
   /** The characters of the largest revision that watches need, or 0 once it is delivered or removed. */
-  get #largestNeeded(): number {
-    return this.#largestRev > Math.max(this.#compacted, this.#delivered) ? this.#largestCharacters : 0;
+  get #largestNeededCharacters(): number {
+    return this.#largestRev > Math.max(this.#compactedRev, this.#deliveredRev) ? this.#largestCharacters : 0;
   }
 
   get #shouldRemoveOldest(): boolean {
-    if (this.#compacted < Math.min(this.#unwanted, this.#dispatched)) return true;
+    if (this.#compactedRev < Math.min(this.#compactTargetRev, this.#dispatchedRev)) return true;
     const { revisions, characters, time } = this.#bounds;
-    const count = this.#last - this.#compacted;
-    const isNeeded = this.#compacted >= this.#delivered;
+    const count = this.#lastRev - this.#compactedRev;
+    const isNeeded = this.#compactedRev >= this.#deliveredRev;
     if (isNeeded && count <= 1) return false;
-    if (this.characters > (isNeeded ? 2 * characters + this.#largestNeeded : characters)) return true;
+    if (this.characters > (isNeeded ? 2 * characters + this.#largestNeededCharacters : characters))
+      return true;
     if (count <= (isNeeded ? 2 * revisions : revisions)) return false;
-    return time === undefined || (this.#pieces[0]?.time ?? 0) + time < this.#time;
+    return time === undefined || (this.#chunks[0]?.time ?? 0) + time < this.#time;
   }
 
   #compact(): void {
     while (this.#shouldRemoveOldest) {
-      this.#compacted += 1;
-      const size = this.#offsetOf(this.#compacted) - this.#removed;
-      this.#removed += size;
-      this.#oldest =
-        this.#piece(this.#compacted).attributions[(this.#compacted - this.#first) % PIECE] ?? UNATTRIBUTED;
-      if (this.#compacted - this.#first + 1 < PIECE) {
-        if (size > LARGE) this.#empty(this.#compacted);
+      this.#compactedRev += 1;
+      const size = this.#offsetOf(this.#compactedRev) - this.#removedCharacters;
+      this.#removedCharacters += size;
+      this.#compactedAttribution =
+        this.#chunkOf(this.#compactedRev).attributions[
+          (this.#compactedRev - this.#firstRev) % REVISIONS_PER_CHUNK
+        ] ?? UNATTRIBUTED;
+      if (this.#compactedRev - this.#firstRev + 1 < REVISIONS_PER_CHUNK) {
+        if (size > LARGE_REVISION_CHARACTERS) this.#clearRevision(this.#compactedRev);
         continue;
       }
-      this.#pieces.shift();
-      this.#first += PIECE;
+      this.#chunks.shift();
+      this.#firstRev += REVISIONS_PER_CHUNK;
     }
   }
 
   /** Removes the events of a revision. Copies that share its piece still have them. */
-  #empty(rev: number): void {
-    const at = rev - this.#first;
-    const piece = copyOf(this.#piece(rev));
-    piece.revisions[at % PIECE] = [];
-    this.#pieces[Math.floor(at / PIECE)] = piece;
+  #clearRevision(rev: number): void {
+    const index = rev - this.#firstRev;
+    const chunk = copyChunk(this.#chunkOf(rev));
+    chunk.revisions[index % REVISIONS_PER_CHUNK] = [];
+    this.#chunks[Math.floor(index / REVISIONS_PER_CHUNK)] = chunk;
   }
 }
 
-function copyOf({ revisions, offsets, attributions, time }: Piece): Piece {
+function copyChunk({ revisions, offsets, attributions, time }: HistoryChunk): HistoryChunk {
   return { revisions: [...revisions], offsets: [...offsets], attributions: [...attributions], time };
 }
 
-function isRevision(kept: Revision | KeyEvent): kept is Revision {
-  return Array.isArray(kept);
+function isRevision(stored: Revision | KeyEvent): stored is Revision {
+  return Array.isArray(stored);
 }

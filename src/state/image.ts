@@ -1,7 +1,7 @@
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import type { Outcome } from '../wire/reply.ts';
-import type { Rights, User } from './access.ts';
+import type { AccessPermissions, User } from './access.ts';
 import { AccessLog } from './access-log.ts';
 import {
   type Attribution,
@@ -20,8 +20,8 @@ import { equalOr, StringPool } from './string-pool.ts';
  * not change meanwhile: pass a copy (a `Store` copies itself in O(1)).
  *
  * 1. The head, `{rev, keys, hash, time, leases, sessions}`. `leases` and `sessions` are the last numbers in use. If the level
- *    is above 1, the head also has a `level`. After the first complete backup it has the time of the last one, `backedUp`. From
- *    level 6 on, `quickAfter` is the revision after which long values have another hash (see `FEATURE_LEVEL.fastHash`).
+ *    is above 1, the head also has a `level`. After the first complete backup it has the time of the last one, `lastBackupAt`. From
+ *    level 6 on, `fastHashAfterRev` is the revision after which long values have another hash (see `FEATURE_LEVEL.fastHash`).
  * 2. Each lease, `{lease: [id, ttl, deadline]}`, and each session, `{session: [id, ttl, used, floor]}`. If they have an owner,
  *    the id of that user follows at the end of the list. If there are users or roles: `{access: [last, on]}` with the last
  *    number of a user or login, then each role, `{role: {name, …}}`, and each user, `{user: {name, …}}`.
@@ -37,22 +37,25 @@ import { equalOr, StringPool } from './string-pool.ts';
  *    From level 7 on, no value is written twice: `{set: key}` refers to the present entry of the key, and `{prev: true}`
  *    to the entry of the key's last event in the image.
  *
- * `isDated`: whether to include them. A backup has them at any level.
+ * `includeAuditLog`: whether to include them. A backup has them at any level.
  */
-export function* imageOf(store: Store, isDated = store.level >= FEATURE_LEVEL.auditLog): Generator<unknown> {
-  const { rev, time, hash, leases, sessions, access, history, level, epoch, accessLog, backedUp } = store;
-  const totals = { rev, keys: store.size, hash, time, leases: leases.last, sessions: sessions.last };
+export function* serializeStore(
+  store: Store,
+  includeAuditLog = store.level >= FEATURE_LEVEL.auditLog,
+): Generator<unknown> {
+  const { rev, time, hash, leases, sessions, access, history, level, epoch, accessLog, lastBackupAt } = store;
+  const totals = { rev, keys: store.size, hash, time, leases: leases.lastId, sessions: sessions.lastId };
   yield {
     ...totals,
-    ...(backedUp !== undefined && { backedUp }),
+    ...(lastBackupAt !== undefined && { backedUp: lastBackupAt }),
     ...(level > 1 && { level }),
-    ...(store.hasQuickHashes && { quickAfter: store.quickAfter }),
+    ...(store.usesFastHash && { quickAfter: store.fastHashAfterRev }),
   };
   for (const { id, ttl, deadline, user } of leases.entries(0))
     yield { lease: [id, ttl, deadline, ...(user === undefined ? [] : [user])] };
   for (const { id, ttl, used, floor, user } of sessions.entries())
     yield { session: [id, ttl, used, floor, ...(user === undefined ? [] : [user])] };
-  if (access.last > 0 || access.hasRoles) yield { access: [access.last, Number(access.isOn)] };
+  if (access.lastId > 0 || access.hasRoles) yield { access: [access.lastId, Number(access.isOn)] };
   for (const [name, role] of access.roles()) yield { role: { name, ...role } };
   for (const [name, user] of access.users()) yield { user: { name, ...user } };
   for (const { id, results } of sessions.entries()) {
@@ -60,36 +63,41 @@ export function* imageOf(store: Store, isDated = store.level >= FEATURE_LEVEL.au
       yield { result: [id, seq, fingerprint.high, fingerprint.low, outcome] };
   }
   for (const [key, entry, owner] of store.ownedEntries())
-    yield owner === 0 ? [key, ...listOf(entry)] : [key, ...listOf({ lease: 0, ...entry }), owner];
+    yield owner === 0 ? [key, ...entryToTuple(entry)] : [key, ...entryToTuple({ lease: 0, ...entry }), owner];
   // In an earlier version, watches can begin wherever the history does.
-  const stored = isDated ? history.compacted : Math.max(history.compacted, history.inherited);
-  const { date } = history.attributionOf(stored);
+  const historyBaseRev = includeAuditLog ? history.compacted : Math.max(history.compacted, history.inherited);
+  const { date } = history.attributionOf(historyBaseRev);
   const inherited = history.inherited > 0 ? history.inherited : undefined;
-  yield isDated ? { history: stored, epoch, date, inherited, access: accessLog } : { history: stored };
+  yield includeAuditLog
+    ? { history: historyBaseRev, epoch, date, inherited, access: accessLog }
+    : { history: historyBaseRev };
   const hasReferences = level >= FEATURE_LEVEL.historyReferences;
-  let before = UNATTRIBUTED;
-  for (let at = stored + 1; at <= history.last; at += 1) {
-    const attribution = history.attributionOf(at);
-    yield isDated && attribution !== before ? { revision: at, ...attribution } : { revision: at };
-    before = attribution;
-    for (const { key, entry, prev } of history.at(at) ?? []) {
+  let previousAttribution = UNATTRIBUTED;
+  for (let historyRev = historyBaseRev + 1; historyRev <= history.lastRev; historyRev += 1) {
+    const attribution = history.attributionOf(historyRev);
+    yield includeAuditLog && attribution !== previousAttribution
+      ? { revision: historyRev, ...attribution }
+      : { revision: historyRev };
+    previousAttribution = attribution;
+    for (const { key, entry, prev } of history.at(historyRev) ?? []) {
       if (entry === undefined) yield { removed: key };
-      else yield { set: hasReferences && store.get(key) === entry ? key : [key, ...listOf(entry)] };
-      if (prev !== undefined) yield { prev: hasReferences && prev.mod > stored ? true : listOf(prev) };
+      else yield { set: hasReferences && store.get(key) === entry ? key : [key, ...entryToTuple(entry)] };
+      if (prev !== undefined)
+        yield { prev: hasReferences && prev.mod > historyBaseRev ? true : entryToTuple(prev) };
     }
   }
 }
 
-function listOf({ value, create, mod, version, lease }: Entry): unknown[] {
+function entryToTuple({ value, create, mod, version, lease }: Entry): unknown[] {
   return lease === undefined ? [value, create, mod, version] : [value, create, mod, version, lease];
 }
 
 /** The level of a state, from the first value of its image. */
-export function levelOfState(first: unknown): number {
-  return (first as Partial<Head> | undefined)?.level ?? 1;
+export function featureLevelOfImage(firstRecord: unknown): number {
+  return (firstRecord as Partial<ImageHeader> | undefined)?.level ?? 1;
 }
 
-interface Head {
+interface ImageHeader {
   readonly rev: number;
   readonly keys: number;
   readonly hash: string;
@@ -102,7 +110,7 @@ interface Head {
 }
 
 /** What the record before the history has from level 4 on. */
-interface HistoryHead {
+interface HistoryHeader {
   readonly epoch?: number;
   readonly date?: number;
   readonly inherited?: number;
@@ -116,19 +124,19 @@ export class ImageReader {
    * Characters of previous values that may still go uncounted. The writer's history did not count them either (see
    * `History.prevCharactersOf`), so counting them here would shorten a full history with each restart.
    */
-  #uncounted: number;
-  #head: Head | undefined;
+  #uncountedAllowance: number;
+  #header: ImageHeader | undefined;
   /** The events of the revision that is being read, and when it was made. */
   #revision: KeyEvent[] | undefined;
   #attribution = UNATTRIBUTED;
   /** The names of users, so that each is in memory only once. */
-  readonly #names = new Map<string | undefined, string>();
+  readonly #internedNames = new Map<string | undefined, string>();
   /** The strings of retained results, which keys and the history then share. */
   readonly #strings = new StringPool();
   /** The last state of each key in the history. */
-  readonly #latest = new Map<string, Entry>();
+  readonly #latestEntries = new Map<string, Entry>();
   /** The state of the key of the last event, before that event. */
-  #before: Entry | undefined;
+  #previousEntry: Entry | undefined;
 
   /**
    * `maxHistoryCharacters`: the oldest revisions beyond this are dropped while reading, since the writer may have had
@@ -136,56 +144,56 @@ export class ImageReader {
    */
   constructor(maxHistoryCharacters = Number.POSITIVE_INFINITY) {
     this.#store = new Store(undefined, { ...UNBOUNDED_HISTORY, characters: maxHistoryCharacters });
-    this.#uncounted = maxHistoryCharacters;
+    this.#uncountedAllowance = maxHistoryCharacters;
   }
 
-  take(record: unknown): void {
-    if (this.#head === undefined) {
-      this.#head = headOf(record);
-      this.#store.backedUp = this.#head.backedUp;
-      if (this.#head.quickAfter !== undefined) this.#store.restoreQuickAfter(this.#head.quickAfter);
-    } else if (Array.isArray(record)) this.#takeKey(record);
-    else this.#takeField(record);
+  addRecord(record: unknown): void {
+    if (this.#header === undefined) {
+      this.#header = parseHeader(record);
+      this.#store.lastBackupAt = this.#header.backedUp;
+      if (this.#header.quickAfter !== undefined) this.#store.restoreFastHashAfterRev(this.#header.quickAfter);
+    } else if (Array.isArray(record)) this.#readKey(record);
+    else this.#readTaggedRecord(record);
   }
 
   /** A key with its owner. Only the records of the present keys have owners, and not those of the history. */
-  #takeKey(record: unknown[]): void {
+  #readKey(record: unknown[]): void {
     const isOwned = record.length === 7;
     const entry = this.#entryOf(record, isOwned ? (record[5] === 0 ? 5 : 6) : record.length);
-    this.#store.restore(this.#strings.find(record[0] as string), entry, isOwned ? countOf(record[6]) : 0);
+    this.#store.restore(this.#strings.find(record[0] as string), entry, isOwned ? parseCount(record[6]) : 0);
   }
 
   /** The entry in a record. It shares its value with retained results, and with the key's last event if that is equal. */
   #entryOf(record: unknown[], length = record.length): Entry {
     const { 0: key, 1: value } = record;
     if (typeof value === 'string')
-      record[1] = equalOr(this.#latest.get(key as string)?.value, this.#strings.find(value));
-    return entryOf(record, length);
+      record[1] = equalOr(this.#latestEntries.get(key as string)?.value, this.#strings.find(value));
+    return parseEntry(record, length);
   }
 
-  #takeField(record: unknown): void {
-    const [[name, content] = [], ...more] = Object.entries(record ?? {});
+  #readTaggedRecord(record: unknown): void {
+    const [[name, content] = [], ...otherFields] = Object.entries(record ?? {});
     const { leases, sessions, access } = this.#store;
     switch (name) {
       case 'lease': {
         const [id, ...rest] = Array.isArray(content) ? (content as unknown[]) : [];
-        const [ttl, deadline, user] = countsOf(rest, 2, 3);
-        leases.restore(leaseOf(id), ttl, deadline, user);
+        const [ttl, deadline, user] = parseCounts(rest, 2, 3);
+        leases.restore(parseLease(id), ttl, deadline, user);
         return;
       }
       case 'session': {
-        const [id, ttl, used, floor, user] = countsOf(content, 4, 5);
+        const [id, ttl, used, floor, user] = parseCounts(content, 4, 5);
         sessions.restore({ id, ttl, used, floor, user });
         return;
       }
       case 'access': {
-        const [last, isOn] = countsOf(content, 2);
-        access.restoreLast(last, isOn === 1);
+        const [lastId, isOn] = parseCounts(content, 2);
+        access.restoreLastId(lastId, isOn === 1);
         return;
       }
       case 'role': {
-        const { name: role, ...rights } = content as { name: string } & Rights;
-        access.restoreRole(role, rights);
+        const { name: role, ...permissions } = content as { name: string } & AccessPermissions;
+        access.restoreRole(role, permissions);
         return;
       }
       case 'user': {
@@ -194,38 +202,38 @@ export class ImageReader {
         return;
       }
       case 'result':
-        this.#takeResult(content);
+        this.#readResult(content);
         return;
       case 'history':
-        this.#beginHistory(countOf(content), record as HistoryHead);
+        this.#beginHistory(parseCount(content), record as HistoryHeader);
         return;
       case 'revision':
-        this.#beginRevision(countOf(content));
-        if (more.length > 0) this.#attribute(record as Partial<Attribution>);
+        this.#beginRevision(parseCount(content));
+        if (otherFields.length > 0) this.#readAttribution(record as Partial<Attribution>);
         return;
       default:
-        this.#takeEvent(name, content);
+        this.#readEvent(name, content);
     }
   }
 
-  #beginHistory(rev: number, { date, epoch, inherited = 0, access }: HistoryHead): void {
-    this.#store.endRestore();
-    this.#store.history.begin(rev, date);
+  #beginHistory(rev: number, { date, epoch, inherited = 0, access }: HistoryHeader): void {
+    this.#store.finishRestore();
+    this.#store.history.resetTo(rev, date);
     this.#store.history.restoreInherited(inherited);
     this.#store.epoch = epoch;
     this.#store.accessLog = new AccessLog(access?.rights, access?.logins);
   }
 
-  #attribute({ date, user }: Partial<Attribution>): void {
-    if (date !== undefined) countOf(date);
-    const name = this.#names.get(user) ?? user;
-    if (name !== undefined) this.#names.set(name, name);
+  #readAttribution({ date, user }: Partial<Attribution>): void {
+    if (date !== undefined) parseCount(date);
+    const name = this.#internedNames.get(user) ?? user;
+    if (name !== undefined) this.#internedNames.set(name, name);
     this.#attribution = { date, user: name };
   }
 
-  #takeResult(content: unknown): void {
+  #readResult(content: unknown): void {
     if (!Array.isArray(content) || content.length !== 5) throw new Error('this record is not a result');
-    const [session, seq] = countsOf(content.slice(0, 2), 2);
+    const [session, seq] = parseCounts(content.slice(0, 2), 2);
     const [high, low, outcome] = content.slice(2) as [unknown, unknown, unknown];
     if (!Number.isInteger(high) || !Number.isInteger(low) || !isOutcome(outcome)) {
       throw new Error('this record is not a result');
@@ -235,45 +243,50 @@ export class ImageReader {
     this.#store.sessions.restoreResult(session, seq, { fingerprint, outcome });
   }
 
-  #takeEvent(name: string | undefined, content: unknown): void {
-    const last = this.#revision?.at(-1);
+  #readEvent(name: string | undefined, content: unknown): void {
+    const lastEvent = this.#revision?.at(-1);
     if (name === 'set') {
-      const [key, known] = this.#setOf(content);
-      if (typeof known.lease === 'string') this.#store.leases.noteText();
-      this.#before = this.#latest.get(key);
-      this.#latest.set(key, known);
-      this.#revision?.push({ key, entry: known, prev: undefined });
+      const [key, entry] = this.#parseSetRecord(content);
+      if (typeof entry.lease === 'string') this.#store.leases.markStringIds();
+      this.#previousEntry = this.#latestEntries.get(key);
+      this.#latestEntries.set(key, entry);
+      this.#revision?.push({ key, entry: entry, prev: undefined });
     } else if (name === 'removed' && typeof content === 'string') {
-      this.#before = this.#latest.get(content);
-      this.#latest.delete(content);
+      this.#previousEntry = this.#latestEntries.get(content);
+      this.#latestEntries.delete(content);
       this.#revision?.push({ key: content, entry: undefined, prev: undefined });
-    } else if (name === 'prev' && content === true && last !== undefined && this.#before !== undefined) {
-      this.#revision?.splice(-1, 1, { ...last, prev: this.#before });
-    } else if (name === 'prev' && Array.isArray(content) && last !== undefined) {
-      const prev = this.#entryOf([last.key, ...content]);
-      if (typeof prev.lease === 'string') this.#store.leases.noteText();
-      this.#revision?.splice(-1, 1, { ...last, prev: shared(this.#before, prev) });
+    } else if (
+      name === 'prev' &&
+      content === true &&
+      lastEvent !== undefined &&
+      this.#previousEntry !== undefined
+    ) {
+      this.#revision?.splice(-1, 1, { ...lastEvent, prev: this.#previousEntry });
+    } else if (name === 'prev' && Array.isArray(content) && lastEvent !== undefined) {
+      const prev = this.#entryOf([lastEvent.key, ...content]);
+      if (typeof prev.lease === 'string') this.#store.leases.markStringIds();
+      this.#revision?.splice(-1, 1, { ...lastEvent, prev: reuseIfEqual(this.#previousEntry, prev) });
     } else throw new Error('this record does not belong to a snapshot');
   }
 
   /** The key and the entry of a `set` record. */
-  #setOf(content: unknown): readonly [key: string, entry: Entry] {
+  #parseSetRecord(content: unknown): readonly [key: string, entry: Entry] {
     if (typeof content === 'string') {
-      const present = this.#store.get(content);
-      if (present === undefined)
+      const current = this.#store.get(content);
+      if (current === undefined)
         throw new Error('this record refers to a key that the snapshot does not have');
-      return [content, present];
+      return [content, current];
     }
     const record = Array.isArray(content) ? (content as unknown[]) : [];
     const entry = this.#entryOf(record);
     const key = record[0] as string;
-    return [key, shared(this.#store.get(key), entry)];
+    return [key, reuseIfEqual(this.#store.get(key), entry)];
   }
 
   #beginRevision(rev: number): void {
     this.#endRevision();
-    const { last } = this.#store.history;
-    if (rev !== last + 1) throw new Error(`revision ${rev} follows ${last}`);
+    const { lastRev } = this.#store.history;
+    if (rev !== lastRev + 1) throw new Error(`revision ${rev} follows ${lastRev}`);
     this.#revision = [];
   }
 
@@ -281,43 +294,43 @@ export class ImageReader {
     if (this.#revision === undefined) return;
     const { date } = this.#attribution;
     const { epoch, history } = this.#store;
-    const { time = 0 } = this.#head ?? {};
+    const { time = 0 } = this.#header ?? {};
     // The cluster time of a revision is not in the image. If its date is missing as well, it gets the time of the image.
-    const at = date === undefined || epoch === undefined ? time : Math.min(time, date - epoch);
+    const clusterTime = date === undefined || epoch === undefined ? time : Math.min(time, date - epoch);
     let characters = 0;
     for (const event of this.#revision) {
-      const uncounted = Math.min(history.prevCharactersOf(event), this.#uncounted);
-      this.#uncounted -= uncounted;
+      const uncounted = Math.min(history.prevCharactersOf(event), this.#uncountedAllowance);
+      this.#uncountedAllowance -= uncounted;
       characters += history.charactersOf(event) - uncounted;
     }
-    history.add(this.#revision, at, characters, this.#attribution);
+    history.add(this.#revision, clusterTime, characters, this.#attribution);
     this.#revision = undefined;
   }
 
   /** The state, after the last record. */
   finish(): Store {
-    if (this.#head === undefined) throw new Error('there is no record');
-    const { rev, keys, hash, time, leases, sessions, level } = this.#head;
-    this.#store.endRestore();
+    if (this.#header === undefined) throw new Error('there is no record');
+    const { rev, keys, hash, time, leases, sessions, level } = this.#header;
+    this.#store.finishRestore();
     this.#endRevision();
-    this.#store.leases.restoreLast(leases);
-    this.#store.sessions.restoreLast(sessions);
+    this.#store.leases.restoreLastId(leases);
+    this.#store.sessions.restoreLastId(sessions);
     this.#store.restoreRev(rev, time);
-    this.#store.raise(level);
+    this.#store.raiseFeatureLevel(level);
     const { history } = this.#store;
     if (this.#store.size !== keys) throw new Error(`it has ${this.#store.size} keys instead of ${keys}`);
     if (this.#store.hash !== hash) throw new Error(`its hash is ${this.#store.hash} instead of ${hash}`);
-    if (history.last !== rev) throw new Error(`its history ends at ${history.last} instead of ${rev}`);
+    if (history.lastRev !== rev) throw new Error(`its history ends at ${history.lastRev} instead of ${rev}`);
     return this.#store;
   }
 }
 
 /** Returns the known entry if it is equal, so that a start takes no more memory than the run before it. */
-function shared(known: Entry | undefined, entry: Entry): Entry {
-  return known?.mod === entry.mod && known.value === entry.value ? known : entry;
+function reuseIfEqual(existing: Entry | undefined, entry: Entry): Entry {
+  return existing?.mod === entry.mod && existing.value === entry.value ? existing : entry;
 }
 
-function headOf(record: unknown): Head {
+function parseHeader(record: unknown): ImageHeader {
   const {
     rev,
     keys,
@@ -326,18 +339,18 @@ function headOf(record: unknown): Head {
     leases,
     sessions,
     level = 1,
-    backedUp,
+    backedUp: lastBackupAt,
     quickAfter,
   } = (record ?? {}) as Record<string, unknown>;
   const counts = { rev, keys, time, leases, sessions, level };
-  if (typeof hash !== 'string' || !Object.values(counts).every(isCount)) {
+  if (typeof hash !== 'string' || !Object.values(counts).every(isNonNegativeInteger)) {
     throw new Error('this record does not have the revision and the totals');
   }
   return {
-    ...(counts as Omit<Head, 'hash'>),
+    ...(counts as Omit<ImageHeader, 'hash'>),
     hash,
-    ...(isCount(backedUp) && { backedUp }),
-    ...(isCount(quickAfter) && { quickAfter }),
+    ...(isNonNegativeInteger(lastBackupAt) && { backedUp: lastBackupAt }),
+    ...(isNonNegativeInteger(quickAfter) && { quickAfter }),
   };
 }
 
@@ -345,43 +358,48 @@ function headOf(record: unknown): Head {
  * The entry in a list that begins with the key, the value and the revisions. With a lease, the list has 6 items. `length`:
  * how many of its items count.
  */
-function entryOf(record: readonly unknown[], length: number): Entry {
+function parseEntry(record: readonly unknown[], length: number): Entry {
   const { 0: key, 1: value, 2: create, 3: mod, 4: version } = record;
   const isKey = typeof key === 'string' && typeof value === 'string' && (length === 5 || length === 6);
-  if (!isKey || !isCount(create) || !isCount(mod) || !isCount(version)) {
+  if (
+    !isKey ||
+    !isNonNegativeInteger(create) ||
+    !isNonNegativeInteger(mod) ||
+    !isNonNegativeInteger(version)
+  ) {
     throw new Error('this record is not a key with its value and its revisions');
   }
-  return newEntry(value, create, mod, version, length === 5 ? undefined : leaseOf(record[5]));
+  return newEntry(value, create, mod, version, length === 5 ? undefined : parseLease(record[5]));
 }
 
 /** Checks a list of counts, whose length is fixed or between two limits. */
-function countsOf<Length extends 2 | 3 | 4>(
+function parseCounts<Length extends 2 | 3 | 4>(
   content: unknown,
   length: Length,
-  most: number = length,
-): Counts[Length] {
-  const isWhole = Array.isArray(content) && content.length >= length && content.length <= most;
-  if (!isWhole) throw new Error('this record is incomplete');
-  return content.map(countOf) as unknown as Counts[Length];
+  maxLength: number = length,
+): CountTuples[Length] {
+  const hasValidLength = Array.isArray(content) && content.length >= length && content.length <= maxLength;
+  if (!hasValidLength) throw new Error('this record is incomplete');
+  return content.map(parseCount) as unknown as CountTuples[Length];
 }
 
-interface Counts {
+interface CountTuples {
   2: [number, number, number?];
   3: [number, number, number, number?];
   4: [number, number, number, number, number?];
 }
 
 /** The number of a lease, which is text if it is large. */
-function leaseOf(value: unknown): LeaseId {
-  return typeof value === 'string' && /^\d{16,19}$/.test(value) ? value : countOf(value);
+function parseLease(value: unknown): LeaseId {
+  return typeof value === 'string' && /^\d{16,19}$/.test(value) ? value : parseCount(value);
 }
 
-function countOf(value: unknown): number {
-  if (!isCount(value)) throw new Error('a number is missing in this record');
+function parseCount(value: unknown): number {
+  if (!isNonNegativeInteger(value)) throw new Error('a number is missing in this record');
   return value;
 }
 
-function isCount(value: unknown): value is number {
+function isNonNegativeInteger(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 

@@ -1,4 +1,4 @@
-import { afterPrefix, byCodePoint } from '../wire/text.ts';
+import { byCodePoint, prefixEnd } from '../wire/text.ts';
 
 /** The keys from `from` up to, but without, `to`. Without `to` they go on to the last key of the store. */
 export interface KeyRange {
@@ -16,15 +16,15 @@ export interface KeyTarget {
 
 /** The keys that a request names. By default these are all keys. */
 export function rangeOf({ key, to, prefix = '' }: KeyTarget): KeyRange {
-  if (key === undefined) return { from: prefix, to: afterPrefix(prefix) };
+  if (key === undefined) return { from: prefix, to: prefixEnd(prefix) };
   // No other key lies between a key and the same with U+0000.
   if (to === undefined) return { from: key, to: `${key}\0` };
   return { from: key, to: to === '' ? undefined : to };
 }
 
 /** Whether every key that a range can have begins with a prefix. */
-export function isBelow({ from, to }: KeyRange, prefix: string): boolean {
+export function isWithinPrefix({ from, to }: KeyRange, prefix: string): boolean {
   if (!from.startsWith(prefix)) return false;
-  const end = afterPrefix(prefix);
+  const end = prefixEnd(prefix);
   return end === undefined || (to !== undefined && byCodePoint(to, end) <= 0);
 }

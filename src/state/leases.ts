@@ -1,8 +1,8 @@
 import { compareLeases, type LeaseId } from '../wire/fields.ts';
 import type { KeyOrder } from '../wire/text.ts';
 import { BTree, Deadlines, type Tree } from './b-tree.ts';
-import { Digest, type Hash, hashOfBoth, hashOfNumbers, hashOfText } from './digest.ts';
-import type { Holdings } from './holdings.ts';
+import { combineHashes, Digest, type Hash, hashOfNumbers, hashOfText } from './digest.ts';
+import type { QuotaUsage } from './quota-usage.ts';
 
 /** A lease: its keys are removed when it has not been renewed for its `ttl`. */
 export interface Lease {
@@ -28,27 +28,29 @@ export class Leases {
   readonly #attachments: Tree<Attachment, undefined>;
   readonly #deadlines: Deadlines<LeaseId>;
   readonly #digest: Digest;
-  readonly #holdings: Holdings;
-  #last: number;
+  readonly #quotaUsage: QuotaUsage;
+  #lastId: number;
   /** Numbers that clients had chosen, and that the store's own numbers have stepped over. */
-  readonly #steppedOver = new Set<LeaseId>();
-  #hasText: boolean;
+  readonly #skippedIds = new Set<LeaseId>();
+  #hasStringIds: boolean;
 
   /**
    * Without `from`, this is empty. With it, this is a copy, made in O(1). `order` is the order of the keys, and `holdings`
    * counts the leases of each user.
    */
-  constructor(order: KeyOrder, holdings: Holdings, from?: Leases) {
-    this.#holdings = holdings;
+  constructor(order: KeyOrder, quotaUsage: QuotaUsage, source?: Leases) {
+    this.#quotaUsage = quotaUsage;
     const compare = (a: Attachment, b: Attachment) => compareLeases(a[0], b[0]) || order.compare(a[1], b[1]);
     this.#leases =
-      from === undefined ? new BTree<LeaseId, Lease>(undefined, compareLeases) : from.#leases.clone();
+      source === undefined ? new BTree<LeaseId, Lease>(undefined, compareLeases) : source.#leases.clone();
     this.#attachments =
-      from === undefined ? new BTree<Attachment, undefined>(undefined, compare) : from.#attachments.clone();
-    this.#deadlines = new Deadlines<LeaseId>(from === undefined ? undefined : from.#deadlines);
-    this.#digest = new Digest(from === undefined ? undefined : from.#digest);
-    this.#last = from === undefined ? 0 : from.#last;
-    this.#hasText = from === undefined ? false : from.#hasText;
+      source === undefined
+        ? new BTree<Attachment, undefined>(undefined, compare)
+        : source.#attachments.clone();
+    this.#deadlines = new Deadlines<LeaseId>(source === undefined ? undefined : source.#deadlines);
+    this.#digest = new Digest(source === undefined ? undefined : source.#digest);
+    this.#lastId = source === undefined ? 0 : source.#lastId;
+    this.#hasStringIds = source === undefined ? false : source.#hasStringIds;
   }
 
   get size(): number {
@@ -56,22 +58,22 @@ export class Leases {
   }
 
   /** The number of the last new lease whose number no client has chosen. The store uses no number twice. */
-  get last(): number {
-    return this.#last;
+  get lastId(): number {
+    return this.#lastId;
   }
 
   /** When the first lease is due, in milliseconds of cluster time. */
-  get nextDue(): number | undefined {
+  get nextExpiry(): number | undefined {
     return this.#deadlines.next;
   }
 
   /** Whether any lease has had a number that is text. Earlier versions cannot read it, also in the history. */
-  get hasText(): boolean {
-    return this.#hasText;
+  get hasStringIds(): boolean {
+    return this.#hasStringIds;
   }
 
-  noteText(): void {
-    this.#hasText = true;
+  markStringIds(): void {
+    this.#hasStringIds = true;
   }
 
   get digest(): Digest {
@@ -88,110 +90,111 @@ export class Leases {
   }
 
   /** Makes a lease, with the number `chosen` or the next one. A chosen number must be free. */
-  grant(ttl: number, now: number, user?: number, chosen?: LeaseId): Lease {
-    if (user !== undefined) this.#holdings.add(user, 'leases', 1);
-    return this.#put({ id: chosen ?? this.#next(), ttl, deadline: now + ttl * 1_000, keys: 0, user });
+  grant(ttl: number, now: number, user?: number, requestedId?: LeaseId): Lease {
+    if (user !== undefined) this.#quotaUsage.add(user, 'leases', 1);
+    return this.#put({ id: requestedId ?? this.#nextId(), ttl, deadline: now + ttl * 1_000, keys: 0, user });
   }
 
-  #next(): number {
-    for (this.#last += 1; this.#leases.has(this.#last); this.#last += 1) this.#steppedOver.add(this.#last);
-    return this.#last;
+  #nextId(): number {
+    for (this.#lastId += 1; this.#leases.has(this.#lastId); this.#lastId += 1)
+      this.#skippedIds.add(this.#lastId);
+    return this.#lastId;
   }
 
   /** Renews a lease; undefined if there is no such lease. */
   renew(id: LeaseId, now: number): Lease | undefined {
     const lease = this.#leases.get(id);
     if (lease === undefined) return undefined;
-    this.#drop(lease);
+    this.#unindex(lease);
     return this.#put({ ...lease, deadline: now + lease.ttl * 1_000 });
   }
 
   /** Removes a lease. The store must remove its keys first. */
-  end(id: LeaseId): void {
+  delete(id: LeaseId): void {
     const lease = this.#leases.get(id);
     if (lease === undefined) return;
     if (lease.keys > 0) throw new Error(`broken invariant: lease ${id} ends before its ${lease.keys} keys`);
-    this.#drop(lease);
+    this.#unindex(lease);
     this.#leases.delete(id);
-    this.#steppedOver.delete(id);
-    if (lease.user !== undefined) this.#holdings.add(lease.user, 'leases', -1);
+    this.#skippedIds.delete(id);
+    if (lease.user !== undefined) this.#quotaUsage.add(lease.user, 'leases', -1);
   }
 
   /** Takes back the leases after `last`, which a change has granted that is undone. Their keys must be removed first. */
-  takeBack(last: number): void {
-    for (let id = this.#last; id > last; id -= 1) if (!this.#steppedOver.delete(id)) this.end(id);
-    this.#last = last;
+  rollBackTo(lastId: number): void {
+    for (let id = this.#lastId; id > lastId; id -= 1) if (!this.#skippedIds.delete(id)) this.delete(id);
+    this.#lastId = lastId;
   }
 
   /** The expired leases, earliest first, at most `most` of them. */
-  due(at: number, most: number): LeaseId[] {
-    return this.#deadlines.due(at, most).map(([, id]) => id);
+  due(now: number, limit: number): LeaseId[] {
+    return this.#deadlines.due(now, limit).map(([, id]) => id);
   }
 
   /** The first keys of a lease, at most `most` of them. */
-  keysOf(id: LeaseId, most: number): string[] {
+  keysOf(id: LeaseId, limit: number): string[] {
     const keys: string[] = [];
     for (const [[lease, key]] of this.#attachments.entries([id, ''])) {
-      if (lease !== id || keys.length === most) break;
+      if (lease !== id || keys.length === limit) break;
       keys.push(key);
     }
     return keys;
   }
 
   /** Detaches the first keys of a lease, at most `most` of them, and returns them. */
-  release(id: LeaseId, most: number): string[] {
-    const keys = this.keysOf(id, most);
-    const last = keys.at(-1);
-    if (last === undefined) return keys;
-    this.#attachments.deleteRange([id, ''], [id, last], true);
-    this.#count(id, -keys.length);
+  detachFirstKeys(id: LeaseId, limit: number): string[] {
+    const keys = this.keysOf(id, limit);
+    const lastKey = keys.at(-1);
+    if (lastKey === undefined) return keys;
+    this.#attachments.deleteRange([id, ''], [id, lastKey], true);
+    this.#adjustKeyCount(id, -keys.length);
     return keys;
   }
 
   attach(id: LeaseId, key: string): void {
     this.#attachments.set([id, key], undefined);
-    this.#count(id, 1);
+    this.#adjustKeyCount(id, 1);
   }
 
   detach(id: LeaseId, key: string): void {
     this.#attachments.delete([id, key]);
-    this.#count(id, -1);
+    this.#adjustKeyCount(id, -1);
   }
 
-  #count(id: LeaseId, change: number): void {
+  #adjustKeyCount(id: LeaseId, delta: number): void {
     const lease = this.#leases.get(id);
     if (lease === undefined) throw new Error(`broken invariant: a key of lease ${id}, which is not there`);
     // The hash of a lease does not include the number of its keys, because the hash of each key includes its lease.
-    this.#leases.set(id, { ...lease, keys: lease.keys + change });
+    this.#leases.set(id, { ...lease, keys: lease.keys + delta });
   }
 
   /** Restores a lease from an image. Its keys are restored later. */
   restore(id: LeaseId, ttl: number, deadline: number, user?: number): void {
     if (this.#leases.has(id)) throw new Error(`lease ${id} is there already`);
-    if (user !== undefined) this.#holdings.add(user, 'leases', 1);
+    if (user !== undefined) this.#quotaUsage.add(user, 'leases', 1);
     this.#put({ id, ttl, deadline, keys: 0, user });
   }
 
   /** Restores the last number from an image. */
-  restoreLast(last: number): void {
-    this.#last = last;
+  restoreLastId(lastId: number): void {
+    this.#lastId = lastId;
   }
 
   #put(lease: Lease): Lease {
-    if (typeof lease.id === 'string') this.#hasText = true;
+    if (typeof lease.id === 'string') this.#hasStringIds = true;
     this.#leases.set(lease.id, lease);
     this.#deadlines.add(lease.deadline, lease.id);
     this.#digest.toggle(hashOf(lease));
     return lease;
   }
 
-  #drop(lease: Lease): void {
+  #unindex(lease: Lease): void {
     this.#deadlines.delete(lease.deadline, lease.id);
     this.#digest.toggle(hashOf(lease));
   }
 }
 
 function hashOf({ id, ttl, deadline, user }: Lease): Hash {
-  if (typeof id === 'string') return hashOfBoth(hashOfText(id), hashOfNumbers(ttl, deadline, user ?? 0));
+  if (typeof id === 'string') return combineHashes(hashOfText(id), hashOfNumbers(ttl, deadline, user ?? 0));
   return user === undefined ? hashOfNumbers(id, ttl, deadline) : hashOfNumbers(id, ttl, deadline, user);
 }

@@ -7,42 +7,55 @@
  */
 import { failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
-import type { Messages, Reason, Rejection } from '../wire/rejection.ts';
+import type { Rejection, RejectionMessages, RejectionReason } from '../wire/rejection.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 
 /** The reasons that a session can retain at those levels. The others are temporary, or were added later. */
-type LegacyReason = Exclude<Reason, 'clusterFull' | 'tooManyKeysScanned' | 'tooMuchValueWork'>;
+type LegacyReason = Exclude<RejectionReason, 'clusterFull' | 'tooManyKeysScanned' | 'tooMuchValueWork'>;
 
-const FIELDS = { mod: 'is at', create: 'was created at', version: 'is at version', lease: 'has lease' };
-const UNLIKE = { '=': 'not ', '!=': 'not different from ', '<': 'not less than ', '>': 'not greater than ' };
-const QUOTAS: Readonly<Record<string, string>> = {
+const FIELD_PHRASES = {
+  mod: 'is at',
+  create: 'was created at',
+  version: 'is at version',
+  lease: 'has lease',
+};
+const MISMATCH_PHRASES = {
+  '=': 'not ',
+  '!=': 'not different from ',
+  '<': 'not less than ',
+  '>': 'not greater than ',
+};
+const QUOTA_PHRASES: Readonly<Record<string, string>> = {
   keys: 'keys: remove some',
   bytes: 'bytes of keys and values: remove some keys',
   leases: 'leases: revoke some',
   sessions: 'sessions: wait until some end, or send changes without one',
 };
 
-function short(key: string): string {
+function truncateKey(key: string): string {
   return key.length <= 60 ? key.toWellFormed() : `${key.slice(0, 60).toWellFormed()}…`;
 }
 
-function conflict(key: string, test: string): string {
-  return `${short(key)} ${test}; read it again and decide anew`;
+function conflictMessage(key: string, test: string): string {
+  return `${truncateKey(key)} ${test}; read it again and decide anew`;
 }
 
-const LEGACY_MESSAGES: Messages<LegacyReason> = {
+const LEGACY_MESSAGES: RejectionMessages<LegacyReason> = {
   comparisonFailed: ({ key, field, actual, is, expected }) =>
-    conflict(key, `${FIELDS[field]} ${actual}, ${UNLIKE[is]}${expected}`),
+    conflictMessage(key, `${FIELD_PHRASES[field]} ${actual}, ${MISMATCH_PHRASES[is]}${expected}`),
   valueMismatch: ({ key, is }) =>
-    conflict(key, is === '=' ? 'has another value' : `has a value ${UNLIKE[is]}the given one`),
-  keyExists: ({ key, mod }) => conflict(key, `exists, at ${mod}`),
-  keyAbsent: ({ key }) => conflict(key, 'is absent'),
+    conflictMessage(
+      key,
+      is === '=' ? 'has another value' : `has a value ${MISMATCH_PHRASES[is]}the given one`,
+    ),
+  keyExists: ({ key, mod }) => conflictMessage(key, `exists, at ${mod}`),
+  keyAbsent: ({ key }) => conflictMessage(key, 'is absent'),
   nothingToKeep: ({ key, keep }) =>
-    `${short(key)} does not exist, so there is no ${keep === 'lease' ? 'lease' : 'value'} to keep; set it without "keep"`,
+    `${truncateKey(key)} does not exist, so there is no ${keep === 'lease' ? 'lease' : 'value'} to keep; set it without "keep"`,
   notAnInteger: ({ key }) =>
-    `${short(key)} holds no integer, so nothing can be added to it; set it to one first`,
+    `${truncateKey(key)} holds no integer, so nothing can be added to it; set it to one first`,
   integerOverflow: ({ key }) =>
-    `${short(key)} would leave the range of integers, ±(2^53-1); add less, or set it anew`,
+    `${truncateKey(key)} would leave the range of integers, ±(2^53-1); add less, or set it anew`,
   removedKeysTooLarge: ({ limit }) =>
     `the removed keys take more than ${limit} bytes, so they do not fit the reply, and nothing was done; remove fewer at a time, or without "prev"`,
   rangeTooLarge: ({ limit }) =>
@@ -64,7 +77,7 @@ const LEGACY_MESSAGES: Messages<LegacyReason> = {
   noAdministrator: () =>
     'access control needs a user with all rights and a password: otherwise nobody could manage it; create one with raftline user set NAME --all, or turn access control off with raftline access off',
   quotaExceeded: ({ user, role, resource, limit }) =>
-    `role ${role} allows ${user} at most ${limit} ${QUOTAS[resource]}, or let an administrator raise the limit (raftline role set ${role} --max-${resource} …)`,
+    `role ${role} allows ${user} at most ${limit} ${QUOTA_PHRASES[resource]}, or let an administrator raise the limit (raftline role set ${role} --max-${resource} …)`,
   resultEvicted: ({ session, seq, rev }) =>
     `${seq} of session ${session} was carried out, at revision ${rev}, and its answer was too large to be remembered; it was not carried out again: read what you need`,
 };
@@ -74,6 +87,8 @@ function legacyReply<R extends LegacyReason>({ code, reason, facts, details }: R
 }
 
 /** The form in which a session retains a rejection at a feature level. */
-export function retainedForm(rejected: Rejection, level: number): Outcome | Rejection {
-  return level >= FEATURE_LEVEL.errorCodes ? rejected : legacyReply(rejected as Rejection<LegacyReason>);
+export function retainedForm(rejected: Rejection, featureLevel: number): Outcome | Rejection {
+  return featureLevel >= FEATURE_LEVEL.errorCodes
+    ? rejected
+    : legacyReply(rejected as Rejection<LegacyReason>);
 }

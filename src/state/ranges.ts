@@ -1,18 +1,18 @@
 import type { SingleOp } from '../wire/key-ops.ts';
 import type { RequestOf } from '../wire/ops.ts';
-import { type Applied, type Rejection, rejection } from '../wire/rejection.ts';
-import { render } from '../wire/rejection-messages.ts';
+import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
+import { renderOutcome } from '../wire/rejection-messages.ts';
 import { failed, type Outcome, type Success } from '../wire/reply.ts';
-import { byCodePoint, jsonBytesOf, mostJsonBytesOf } from '../wire/text.ts';
+import { byCodePoint, jsonBytesOf, maxJsonBytesOf } from '../wire/text.ts';
 import { BTree } from './b-tree.ts';
+import { HistoricalKeys } from './historical-keys.ts';
 import type { Entry } from './history.ts';
 import { type KeyRange, rangeOf } from './key-range.ts';
-import { PastKeys } from './past-keys.ts';
 import type { Store, Work } from './store.ts';
 import { WorkMeter } from './work.ts';
 
 type RangeQuery = Extract<SingleOp, { op: 'range' }>;
-type Asked = Omit<RangeQuery, 'op'>;
+type RangeParams = Omit<RangeQuery, 'op'>;
 
 /** The most keys that `range` sorts. Their own order needs no sorting. */
 const MAX_SORTED_KEYS = 65_536;
@@ -23,49 +23,55 @@ const SORTING_COST = 4;
 /** Counting this many keys takes about as long as visiting one. It decides which transactions are rejected. */
 const KEYS_COUNTED_PER_VISIT = 16;
 
-type Found = readonly [key: string, entry: Entry];
+type KeyEntryPair = readonly [key: string, entry: Entry];
 
 /** A key as replies have it. */
-export type FoundEntry = { readonly key: string } & Omit<Entry, 'value'> & { readonly value: string | null };
+export type RangeEntry = { readonly key: string } & Omit<Entry, 'value'> & { readonly value: string | null };
 
 /** The first keys of a range, as many as fit. */
 interface Page {
-  readonly entries: readonly FoundEntry[];
+  readonly entries: readonly RangeEntry[];
   /** Whether there are more. */
   readonly more: boolean;
   /** Whether there was no room for the others. */
-  readonly isFull: boolean;
+  readonly isTruncatedBySize: boolean;
 }
 
 /** What a `range` reads: the keys of now, or those of an earlier revision. */
-interface Keys {
+interface KeySource {
   readonly count: number;
-  entries(isReversed: boolean): Iterable<Found>;
+  entries(isReversed: boolean): Iterable<KeyEntryPair>;
 }
 
 /**
  * Answers a `range`: its keys in the order that it asks for, and the number of all keys in the range. What has no room is
  * left out, and `more` says so.
  */
-export function* range(store: Store, query: RequestOf<'range'>, room: number): Work<Outcome> {
+export function* range(store: Store, query: RequestOf<'range'>, maxBytes: number): Work<Outcome> {
   const { rev } = query;
-  const all = rangeOf(query);
+  const keyRange = rangeOf(query);
   const meter = new WorkMeter();
   const keys =
     rev === undefined || rev === store.rev
-      ? presentKeys(store, all)
-      : yield* PastKeys.at(store, all, rev, meter);
+      ? currentKeys(store, keyRange)
+      : yield* HistoricalKeys.atRevision(store, keyRange, rev, meter);
   if ('code' in keys) return failed(keys);
-  const page = yield* pageOfRange(keys, query, room, meter);
-  return render('code' in page ? page : resultOf(store, keys, query, page));
+  const page = yield* pageOfRange(keys, query, maxBytes, meter);
+  return renderOutcome('code' in page ? page : resultOf(store, keys, query, page));
 }
 
 /** The same in a transaction. What has no room is an error there: nobody could ask for the rest in the same revision. */
-export function* wholeRange(store: Store, query: RangeQuery, room: number, meter: WorkMeter): Work<Applied> {
-  const keys = presentKeys(store, rangeOf(query));
-  const page = yield* pageOfRange(keys, query, room, meter);
+export function* rangeInTransaction(
+  store: Store,
+  query: RangeQuery,
+  maxBytes: number,
+  meter: WorkMeter,
+): Work<ApplyResult> {
+  const keys = currentKeys(store, rangeOf(query));
+  const page = yield* pageOfRange(keys, query, maxBytes, meter);
   if ('code' in page) return page;
-  if (page.isFull) return rejection('TOO_LARGE', 'rangeTooLarge', { limit: room }, { limit: room });
+  if (page.isTruncatedBySize)
+    return rejection('TOO_LARGE', 'rangeTooLarge', { limit: maxBytes }, { limit: maxBytes });
   const result = resultOf(store, keys, query, page);
   const visits = result.count / KEYS_COUNTED_PER_VISIT;
   if (meter.endsStep(visits)) yield;
@@ -73,25 +79,31 @@ export function* wholeRange(store: Store, query: RangeQuery, room: number, meter
   return (isScan(query) ? undefined : meter.chargeKeys(visits)) ?? result;
 }
 
-function presentKeys(store: Store, all: KeyRange): Keys {
+function currentKeys(store: Store, keyRange: KeyRange): KeySource {
   return {
     get count() {
-      return store.count(all);
+      return store.count(keyRange);
     },
-    entries: isReversed => store.within(all, isReversed),
+    entries: isReversed => store.entriesInRange(keyRange, isReversed),
   };
 }
 
-function* pageOfRange(keys: Keys, query: Asked, room: number, meter: WorkMeter): Work<Page | Rejection> {
+function* pageOfRange(
+  keys: KeySource,
+  query: RangeParams,
+  maxBytes: number,
+  meter: WorkMeter,
+): Work<Page | Rejection> {
   const { only, limit = Number.POSITIVE_INFINITY, by = 'key', desc = false } = query;
-  if (only === 'count') return { entries: [], more: false, isFull: false };
-  const options = { limit, room, isBare: only === 'keys' };
+  if (only === 'count') return { entries: [], more: false, isTruncatedBySize: false };
+  const options = { limit, room: maxBytes, isBare: only === 'keys' };
   if (!isScan(query)) return pageOf(keys.entries(desc), options);
   const exceeded = meter.chargeKeys(keys.count);
   if (exceeded !== undefined) return exceeded;
   // One key more than the page can hold shows that there are more. A page can always hold one.
-  const needed = Math.min(limit, Math.floor(room / MIN_ENTRY_BYTES) + 1) + 1;
-  if (by === 'key') return pageOf(yield* firstMatches(keys.entries(desc), query, needed, meter), options);
+  const neededCount = Math.min(limit, Math.floor(maxBytes / MIN_ENTRY_BYTES) + 1) + 1;
+  if (by === 'key')
+    return pageOf(yield* firstMatches(keys.entries(desc), query, neededCount, meter), options);
   const matches = yield* firstMatches(keys.entries(false), query, MAX_SORTED_KEYS + 1, meter);
   if (matches.length > MAX_SORTED_KEYS) {
     const details = { field: 'by', limit: MAX_SORTED_KEYS };
@@ -100,75 +112,91 @@ function* pageOfRange(keys: Keys, query: Asked, room: number, meter: WorkMeter):
   const characters = by === 'value' ? matches.reduce((sum, [, { value }]) => sum + value.length, 0) : 0;
   return (
     meter.chargeCharacters(characters) ??
-    pageOf(yield* firstSorted(matches, by, desc, needed, meter), options)
+    pageOf(yield* firstSorted(matches, by, desc, neededCount, meter), options)
   );
 }
 
 function resultOf(
   { rev }: Store,
-  keys: Keys,
-  query: Asked,
+  keys: KeySource,
+  query: RangeParams,
   { entries, more }: Page,
 ): Success & { readonly count: number } {
-  const isAll = !more && !isFiltered(query) && query.only !== 'count';
-  return { ok: true, rev, entries, count: isAll ? entries.length : keys.count, more };
+  const isComplete = !more && !isFiltered(query) && query.only !== 'count';
+  return { ok: true, rev, entries, count: isComplete ? entries.length : keys.count, more };
 }
 
 /** All keys of a range as entries; undefined if they take more than `room` bytes. */
-export function entriesWithin(store: Store, all: KeyRange, room: number): readonly FoundEntry[] | undefined {
-  const { entries, isFull } = pageOf(store.within(all), { room });
-  return isFull ? undefined : entries;
+export function entriesWithin(
+  store: Store,
+  keyRange: KeyRange,
+  maxBytes: number,
+): readonly RangeEntry[] | undefined {
+  const { entries, isTruncatedBySize } = pageOf(store.entriesInRange(keyRange), { room: maxBytes });
+  return isTruncatedBySize ? undefined : entries;
 }
 
 function pageOf(
-  found: Iterable<Found>,
+  pairs: Iterable<KeyEntryPair>,
   options: { readonly limit?: number | undefined; readonly room: number; readonly isBare?: boolean },
 ): Page {
-  const { limit = Number.POSITIVE_INFINITY, room, isBare = false } = options;
-  const entries: FoundEntry[] = [];
-  let left = room;
+  const { limit = Number.POSITIVE_INFINITY, room: maxBytes, isBare: isKeysOnly = false } = options;
+  const entries: RangeEntry[] = [];
+  let bytesLeft = maxBytes;
   let isExact = false;
-  for (const [key, entry] of found) {
-    if (entries.length === limit) return { entries, more: true, isFull: false };
-    const item = foundEntry(key, entry, isBare);
-    left -= isExact ? jsonBytesOf(item) + 1 : mostJsonBytesOf(item);
-    if (left < 0 && !isExact) {
+  for (const [key, entry] of pairs) {
+    if (entries.length === limit) return { entries, more: true, isTruncatedBySize: false };
+    const item = toRangeEntry(key, entry, isKeysOnly);
+    bytesLeft -= isExact ? jsonBytesOf(item) + 1 : maxJsonBytesOf(item);
+    if (bytesLeft < 0 && !isExact) {
       // Most replies have room for the upper limit, too. Otherwise the bytes are counted.
       isExact = true;
-      left = entries.reduce((rest, each) => rest - jsonBytesOf(each) - 1, room - jsonBytesOf(item) - 1);
+      bytesLeft = entries.reduce(
+        (remaining, included) => remaining - jsonBytesOf(included) - 1,
+        maxBytes - jsonBytesOf(item) - 1,
+      );
     }
     // A single key always has room. Otherwise nobody could read it.
-    if (left < 0 && entries.length > 0) return { entries, more: true, isFull: true };
+    if (bytesLeft < 0 && entries.length > 0) return { entries, more: true, isTruncatedBySize: true };
     entries.push(item);
   }
-  return { entries, more: false, isFull: false };
+  return { entries, more: false, isTruncatedBySize: false };
 }
 
 /** Each field is named, since `{ key, ...entry }` takes three times as long. */
-function foundEntry(key: string, { value, create, mod, version, lease }: Entry, isBare: boolean): FoundEntry {
-  const item = { key, value: isBare ? null : value, create, mod, version };
+function toRangeEntry(
+  key: string,
+  { value, create, mod, version, lease }: Entry,
+  isKeysOnly: boolean,
+): RangeEntry {
+  const item = { key, value: isKeysOnly ? null : value, create, mod, version };
   return lease === undefined ? item : { ...item, lease };
 }
 
 /** Whether a query may have to visit every key of its range. */
-function isScan(query: Asked): boolean {
+function isScan(query: RangeParams): boolean {
   return query.only !== 'count' && ((query.by ?? 'key') !== 'key' || isFiltered(query));
 }
 
-function isFiltered({ minMod, maxMod, minCreate, maxCreate }: Asked): boolean {
+function isFiltered({ minMod, maxMod, minCreate, maxCreate }: RangeParams): boolean {
   return (minMod ?? maxMod ?? minCreate ?? maxCreate) !== undefined;
 }
 
 /** The first `count` keys that pass the filters of a query. */
-function* firstMatches(keys: Iterable<Found>, query: Asked, count: number, meter: WorkMeter): Work<Found[]> {
+function* firstMatches(
+  keys: Iterable<KeyEntryPair>,
+  query: RangeParams,
+  count: number,
+  meter: WorkMeter,
+): Work<KeyEntryPair[]> {
   const { minMod = 0, minCreate = 0 } = query;
   const { maxMod = Number.POSITIVE_INFINITY, maxCreate = Number.POSITIVE_INFINITY } = query;
-  const matches: Found[] = [];
-  for (const each of keys) {
-    const { mod, create } = each[1];
-    if (mod >= minMod && mod <= maxMod && create >= minCreate && create <= maxCreate) matches.push(each);
+  const matches: KeyEntryPair[] = [];
+  for (const pair of keys) {
+    const { mod, create } = pair[1];
+    if (mod >= minMod && mod <= maxMod && create >= minCreate && create <= maxCreate) matches.push(pair);
     if (matches.length === count) break;
-    if (meter.endsStep(1, each[0].length)) yield;
+    if (meter.endsStep(1, pair[0].length)) yield;
   }
   return matches;
 }
@@ -178,17 +206,17 @@ function* firstMatches(keys: Iterable<Found>, query: Asked, count: number, meter
  * into a tree can pause between two keys, and most keys take one comparison if `count` is small.
  */
 function* firstSorted(
-  keys: readonly Found[],
-  by: Exclude<Asked['by'], 'key' | undefined>,
+  keys: readonly KeyEntryPair[],
+  by: Exclude<RangeParams['by'], 'key' | undefined>,
   isDescending: boolean,
   count: number,
   meter: WorkMeter,
-): Work<Found[]> {
+): Work<KeyEntryPair[]> {
   const compare = (a: number, b: number): number => {
     if (a === b) return 0;
-    const one = (keys[a] as Found)[1];
-    const other = (keys[b] as Found)[1];
-    const order = by === 'value' ? byCodePoint(one.value, other.value) : one[by] - other[by];
+    const entryA = (keys[a] as KeyEntryPair)[1];
+    const entryB = (keys[b] as KeyEntryPair)[1];
+    const order = by === 'value' ? byCodePoint(entryA.value, entryB.value) : entryA[by] - entryB[by];
     return (isDescending ? -order : order) || a - b;
   };
   const selected = new BTree<number, undefined>(undefined, compare);
@@ -200,5 +228,5 @@ function* firstSorted(
     }
     if (meter.endsStep(SORTING_COST, by === 'value' ? SORTING_COST * value.length : 0)) yield;
   }
-  return selected.keysArray().map(index => keys[index] as Found);
+  return selected.keysArray().map(index => keys[index] as KeyEntryPair);
 }

@@ -3,7 +3,7 @@ import { LIMITS } from '../wire/limits.ts';
 import type { Request } from '../wire/ops.ts';
 import { byCodePoint } from '../wire/text.ts';
 import { type KeyRange, rangeOf } from './key-range.ts';
-import { PAGE_BYTES } from './queries.ts';
+import { MAX_PAGE_BYTES } from './queries.ts';
 import type { Store } from './store.ts';
 
 /** The bytes that a key takes in a reply besides its name and value. */
@@ -19,7 +19,7 @@ const LISTING_BYTES = 65_536;
  * Estimates the size of a reply from the present state, without building it. The state may change before the request is
  * executed, so this is good for backpressure only. `maxBytes`: the limit for a reply in the client's protocol.
  */
-export function estimateReplyBytes(store: Store, request: Request, maxBytes = PAGE_BYTES): number {
+export function estimateReplyBytes(store: Store, request: Request, maxBytes = MAX_PAGE_BYTES): number {
   switch (request.op) {
     case 'get':
     case 'set':
@@ -32,13 +32,13 @@ export function estimateReplyBytes(store: Store, request: Request, maxBytes = PA
       const samples = Math.ceil(MAX_SAMPLED_KEYS / operations.length);
       let bytes = 0;
       for (const operation of operations) {
-        bytes += resultBytes(store, operation, samples, PAGE_BYTES - bytes);
-        if (bytes >= PAGE_BYTES) return PAGE_BYTES;
+        bytes += resultBytes(store, operation, samples, MAX_PAGE_BYTES - bytes);
+        if (bytes >= MAX_PAGE_BYTES) return MAX_PAGE_BYTES;
       }
       return bytes;
     }
     case 'changes':
-      return PAGE_BYTES;
+      return MAX_PAGE_BYTES;
     case 'leases':
     case 'users':
     case 'roles':
@@ -87,11 +87,11 @@ function rangeBytes(store: Store, range: KeyRange, selection: Selection): number
   const { samples, maxBytes, limit = Number.POSITIVE_INFINITY, values = true, desc = false } = selection;
   let bytes = 0;
   let count = 0;
-  for (const [key, { value }] of store.within(range, desc)) {
+  for (const [key, { value }] of store.entriesInRange(range, desc)) {
     if (count === samples) {
       // Counting takes linear time. It pays only where a bound could be too high by many pages. Every counted key adds
       // to the estimate, so a caller that stops at `maxBytes` does not count a large range twice.
-      const shouldCount = maxBytes > PAGE_BYTES && limit >= store.size;
+      const shouldCount = maxBytes > MAX_PAGE_BYTES && limit >= store.size;
       const total = shouldCount ? store.count(range) : Math.min(limit, store.size);
       return Math.ceil((bytes / count) * total);
     }

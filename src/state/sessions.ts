@@ -1,15 +1,15 @@
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
 import { encodeReply, type Outcome, type Success } from '../wire/reply.ts';
-import { LONG_TEXT } from '../wire/text.ts';
+import { LONG_STRING_LENGTH } from '../wire/text.ts';
 import { BTree, Deadlines, isDue, type Tree } from './b-tree.ts';
-import { type Digest, type Hash, hashOfBoth, hashOfNumbers, hashOfText } from './digest.ts';
-import type { Holdings } from './holdings.ts';
-import { LateDigest, type LateItem } from './late-digest.ts';
+import { combineHashes, type Digest, type Hash, hashOfNumbers, hashOfText } from './digest.ts';
+import { LazyDigest, type LazyDigestItem } from './lazy-digest.ts';
 import { retainedForm } from './legacy-messages.ts';
+import type { QuotaUsage } from './quota-usage.ts';
 
 /** The outcome of a change, and the fingerprint that identifies the change. */
-export interface Result {
+export interface WriteResult {
   /** A function computes it when it is first needed. */
   readonly fingerprint: Hash | (() => Hash);
   /** An error has a message only if it was retained below `FEATURE_LEVEL.errorCodes`. */
@@ -17,28 +17,28 @@ export interface Result {
 }
 
 /** A result that a session remembers. */
-export class RememberedResult implements Result, LateItem {
+export class RetainedResult implements WriteResult, LazyDigestItem {
   readonly seq: number;
-  readonly outcome: Result['outcome'];
+  readonly outcome: WriteResult['outcome'];
   /** Characters of the outcome. */
   readonly characters: number;
   isCounted = false;
-  isGone = false;
+  isRemoved = false;
   readonly #session: number;
   #fingerprint: Hash | (() => Hash);
   #hash: Hash | undefined;
 
-  constructor(session: number, seq: number, { fingerprint, outcome }: Result) {
+  constructor(session: number, seq: number, { fingerprint, outcome }: WriteResult) {
     this.seq = seq;
     this.outcome = outcome;
-    this.characters = textOf(outcome).length;
+    this.characters = serializeOutcome(outcome).length;
     this.#session = session;
     this.#fingerprint = fingerprint;
   }
 
   /** Its characters if it is a large success, which can be evicted; otherwise 0. */
-  get evictable(): number {
-    return this.outcome.ok && this.characters > SHORT ? this.characters : 0;
+  get evictableCharacters(): number {
+    return this.outcome.ok && this.characters > MAX_SMALL_RESULT_CHARACTERS ? this.characters : 0;
   }
 
   get fingerprint(): Hash {
@@ -47,16 +47,16 @@ export class RememberedResult implements Result, LateItem {
   }
 
   get hash(): Hash {
-    this.#hash ??= hashOfBoth(
+    this.#hash ??= combineHashes(
       hashOfNumbers(this.#session, this.seq),
-      hashOfBoth(this.fingerprint, hashOfText(textOf(this.outcome))),
+      combineHashes(this.fingerprint, hashOfText(serializeOutcome(this.outcome))),
     );
     return this.#hash;
   }
 }
 
 /** The outcome as `JSON.stringify` has it, in half the time. */
-function textOf(outcome: Result['outcome']): string {
+function serializeOutcome(outcome: WriteResult['outcome']): string {
   return encodeReply(undefined, outcome as Outcome);
 }
 
@@ -67,7 +67,7 @@ type SessionFields = Pick<Session, 'id' | 'ttl' | 'used' | 'floor'> & Partial<Pi
  * A session of a client (thesis §6.3). It remembers the results of its changes, so that a repeated change is applied only once.
  * Copies of `Sessions` share a session until one of them changes it.
  */
-export class Session implements LateItem {
+export class Session implements LazyDigestItem {
   readonly owner: object;
   readonly id: number;
   /** Seconds that the session lasts after its last use. */
@@ -75,27 +75,23 @@ export class Session implements LateItem {
   /** The id of the user who owns the session, if there was a login. */
   readonly user: number | undefined;
   /** The results by `seq`, the lowest first. Most are added and removed in this order. */
-  readonly #results: RememberedResult[];
+  readonly #results: RetainedResult[];
   /** The time of the last use, in milliseconds of cluster time. */
-  #used: number;
+  #lastUsedAt: number;
   /** No result up to this `seq` is left. Changes up to it are refused, since they may have been applied. */
   #floor: number;
   #characters = 0;
-  #evictable = 0;
+  #evictableCharacters = 0;
   #hash: Hash | undefined;
   isCounted = false;
-  isGone = false;
+  isRemoved = false;
 
-  constructor(
-    owner: object,
-    { id, ttl, used, floor, user }: SessionFields,
-    results: RememberedResult[] = [],
-  ) {
+  constructor(owner: object, { id, ttl, used, floor, user }: SessionFields, results: RetainedResult[] = []) {
     this.owner = owner;
     this.id = id;
     this.ttl = ttl;
     this.user = user;
-    this.#used = used;
+    this.#lastUsedAt = used;
     this.#floor = floor;
     this.#results = results;
   }
@@ -104,14 +100,14 @@ export class Session implements LateItem {
   copyFor(owner: object): Session {
     const copy = new Session(owner, this, this.#results.slice());
     copy.#characters = this.#characters;
-    copy.#evictable = this.#evictable;
+    copy.#evictableCharacters = this.#evictableCharacters;
     copy.isCounted = this.isCounted;
     copy.#hash = this.#hash;
     return copy;
   }
 
   get used(): number {
-    return this.#used;
+    return this.#lastUsedAt;
   }
 
   get floor(): number {
@@ -124,8 +120,8 @@ export class Session implements LateItem {
   }
 
   /** The characters of the outcomes that can be evicted. */
-  get evictable(): number {
-    return this.#evictable;
+  get evictableCharacters(): number {
+    return this.#evictableCharacters;
   }
 
   /** Roughly the bytes of memory that the session takes. */
@@ -133,7 +129,7 @@ export class Session implements LateItem {
     return SESSION_BYTES + this.#results.length * RESULT_BYTES + this.#characters;
   }
 
-  get results(): readonly RememberedResult[] {
+  get results(): readonly RetainedResult[] {
     return this.#results;
   }
 
@@ -145,63 +141,63 @@ export class Session implements LateItem {
     return this.#hash;
   }
 
-  resultOf(seq: number): RememberedResult | undefined {
-    const found = this.#results[this.#placeOf(seq)];
+  resultOf(seq: number): RetainedResult | undefined {
+    const found = this.#results[this.#positionOf(seq)];
     return found?.seq === seq ? found : undefined;
   }
 
-  use(now: number): void {
-    this.#used = now;
+  touch(now: number): void {
+    this.#lastUsedAt = now;
     this.#hash = undefined;
   }
 
   /** Remembers a result. It replaces an earlier one with the same `seq`. */
-  keep(seq: number, result: Result): RememberedResult {
-    const remembered = new RememberedResult(this.id, seq, result);
-    const place = this.#placeOf(seq);
-    const before = this.#results[place];
-    if (before?.seq === seq) {
-      this.#results[place] = remembered;
-      this.#count(before, -1);
-    } else if (place === this.#results.length) this.#results.push(remembered);
-    else this.#results.splice(place, 0, remembered);
-    this.#count(remembered, 1);
-    return remembered;
+  retainResult(seq: number, result: WriteResult): RetainedResult {
+    const retained = new RetainedResult(this.id, seq, result);
+    const position = this.#positionOf(seq);
+    const existing = this.#results[position];
+    if (existing?.seq === seq) {
+      this.#results[position] = retained;
+      this.#adjustTotals(existing, -1);
+    } else if (position === this.#results.length) this.#results.push(retained);
+    else this.#results.splice(position, 0, retained);
+    this.#adjustTotals(retained, 1);
+    return retained;
   }
 
   /** Removes the result with the lowest `seq`. From then on, changes up to that `seq` are refused. `use` must follow. */
-  forgetOldest(): RememberedResult {
+  dropOldestResult(): RetainedResult {
     const oldest = this.#results.shift();
     if (oldest === undefined) throw new Error(`broken invariant: session ${this.id} has no result`);
-    this.#count(oldest, -1);
+    this.#adjustTotals(oldest, -1);
     this.#floor = oldest.seq;
     return oldest;
   }
 
   /** Removes the results up to a `seq`, and returns them. */
-  forgetThrough(seq: number): RememberedResult[] {
-    const place = this.#placeOf(seq);
-    const forgotten = this.#results.splice(0, this.#results[place]?.seq === seq ? place + 1 : place);
-    for (const result of forgotten) this.#count(result, -1);
+  dropResultsThrough(seq: number): RetainedResult[] {
+    const position = this.#positionOf(seq);
+    const dropped = this.#results.splice(0, this.#results[position]?.seq === seq ? position + 1 : position);
+    for (const result of dropped) this.#adjustTotals(result, -1);
     this.#floor = seq;
     this.#hash = undefined;
-    return forgotten;
+    return dropped;
   }
 
-  #count({ characters, evictable }: RememberedResult, sign: 1 | -1): void {
+  #adjustTotals({ characters, evictableCharacters }: RetainedResult, sign: 1 | -1): void {
     this.#characters += sign * characters;
-    this.#evictable += sign * evictable;
+    this.#evictableCharacters += sign * evictableCharacters;
   }
 
   /** The position of the result with this `seq`, or the position where it would be inserted. */
-  #placeOf(seq: number): number {
+  #positionOf(seq: number): number {
     let end = this.#results.length;
     const newest = this.#results[end - 1];
     if (newest === undefined || newest.seq < seq) return end;
     let start = 0;
     while (start < end) {
       const middle = (start + end) >>> 1;
-      if ((this.#results[middle] as RememberedResult).seq < seq) start = middle + 1;
+      if ((this.#results[middle] as RetainedResult).seq < seq) start = middle + 1;
       else end = middle;
     }
     return start;
@@ -209,21 +205,21 @@ export class Session implements LateItem {
 }
 
 /** The most results that a session remembers. */
-const MOST_RESULTS = 1_024;
+const MAX_RESULTS_PER_SESSION = 1_024;
 /** The most characters of all results. Without this limit, large results could fill the memory of every node. */
-const MOST_CHARACTERS = 8_388_608;
+const MAX_CHARACTERS_PER_SESSION = 8_388_608;
 /**
  * The characters of evictable results in all sessions together. Results share their strings with the store, so the memory
  * limit does not bound them, but a snapshot spells out each one.
  */
 export const MAX_EVICTABLE_CHARACTERS = 2 ** 29;
 /** Results with at most this many characters are not shortened. */
-const SHORT = 512;
+const MAX_SMALL_RESULT_CHARACTERS = 512;
 /** Roughly the bytes of memory that a session takes, and each of its results, without the characters of the outcomes. */
 const SESSION_BYTES = 400;
 const RESULT_BYTES = 220;
 /** The number of sessions that one step ends. */
-const STRIDE = 16;
+const EXPIRIES_PER_STEP = 16;
 
 /**
  * All sessions with the results of their changes. Like the keys, they depend only on the log. So every node applies a repeated
@@ -233,27 +229,27 @@ export class Sessions {
   readonly #sessions: Tree<number, Session>;
   /** The time to check each session: its deadline or earlier. A use does not update it, since uses are frequent. */
   readonly #deadlines: Deadlines;
-  readonly #digest: LateDigest;
-  readonly #holdings: Holdings;
-  #last: number;
+  readonly #digest: LazyDigest;
+  readonly #quotaUsage: QuotaUsage;
+  #lastId: number;
   #bytes: number;
   /** The characters of all evictable results, and the sessions that have some, by the time of their last use. */
-  #evictable: number;
+  #evictableCharacters: number;
   readonly #evictionOrder: Deadlines;
   /** Identifies the sessions that no copy shares. Only they may be changed in place. */
   #owner: object = {};
 
   /** Without `from`, this is empty. With it, this is a copy, made in O(1). `holdings` counts the sessions of each user. */
-  constructor(holdings: Holdings, from?: Sessions) {
-    this.#holdings = holdings;
-    this.#sessions = from === undefined ? new BTree<number, Session>() : from.#sessions.clone();
-    this.#deadlines = new Deadlines(from === undefined ? undefined : from.#deadlines);
-    this.#digest = new LateDigest(from === undefined ? undefined : from.#digest);
-    this.#last = from === undefined ? 0 : from.#last;
-    this.#bytes = from === undefined ? 0 : from.#bytes;
-    this.#evictable = from === undefined ? 0 : from.#evictable;
-    this.#evictionOrder = new Deadlines(from === undefined ? undefined : from.#evictionOrder);
-    if (from !== undefined) from.#owner = {};
+  constructor(quotaUsage: QuotaUsage, source?: Sessions) {
+    this.#quotaUsage = quotaUsage;
+    this.#sessions = source === undefined ? new BTree<number, Session>() : source.#sessions.clone();
+    this.#deadlines = new Deadlines(source === undefined ? undefined : source.#deadlines);
+    this.#digest = new LazyDigest(source === undefined ? undefined : source.#digest);
+    this.#lastId = source === undefined ? 0 : source.#lastId;
+    this.#bytes = source === undefined ? 0 : source.#bytes;
+    this.#evictableCharacters = source === undefined ? 0 : source.#evictableCharacters;
+    this.#evictionOrder = new Deadlines(source === undefined ? undefined : source.#evictionOrder);
+    if (source !== undefined) source.#owner = {};
   }
 
   get size(): number {
@@ -266,17 +262,17 @@ export class Sessions {
   }
 
   /** The number of the last new session. No number is used twice. */
-  get last(): number {
-    return this.#last;
+  get lastId(): number {
+    return this.#lastId;
   }
 
   /** The next time to check for expired sessions, in milliseconds of cluster time. */
-  get nextDue(): number | undefined {
+  get nextExpiry(): number | undefined {
     return this.#deadlines.next;
   }
 
   get digest(): Digest {
-    return this.#digest.whole;
+    return this.#digest.value;
   }
 
   get(id: number): Session | undefined {
@@ -289,166 +285,167 @@ export class Sessions {
   }
 
   open(ttl: number, now: number, user?: number): Session {
-    this.#last += 1;
-    return this.#begin({ id: this.#last, ttl, used: now, floor: 0, user });
+    this.#lastId += 1;
+    return this.#insert({ id: this.#lastId, ttl, used: now, floor: 0, user });
   }
 
-  #begin(fields: SessionFields): Session {
+  #insert(fields: SessionFields): Session {
     const session = new Session(this.#owner, fields);
     this.#sessions.set(session.id, session);
-    this.#include(session);
+    this.#addToTotals(session);
     this.#deadlines.add(deadlineOf(session), session.id);
-    if (session.user !== undefined) this.#holdings.add(session.user, 'sessions', 1);
+    if (session.user !== undefined) this.#quotaUsage.add(session.user, 'sessions', 1);
     return session;
   }
 
   /** Records a use of a session, which extends its life. */
-  use(session: Session, now: number): void {
-    const own = this.#own(session);
-    this.#exclude(own);
-    own.use(now);
-    this.#include(own);
+  touch(session: Session, now: number): void {
+    const writable = this.#copyOnWrite(session);
+    this.#removeFromTotals(writable);
+    writable.touch(now);
+    this.#addToTotals(writable);
   }
 
   /** Adds a session to the digest and the totals. While it changes, it is excluded from them. */
-  #include(session: Session): void {
+  #addToTotals(session: Session): void {
     this.#digest.add(session);
     this.#bytes += session.bytes;
-    this.#evictable += session.evictable;
-    if (session.evictable > 0) this.#evictionOrder.add(session.used, session.id);
+    this.#evictableCharacters += session.evictableCharacters;
+    if (session.evictableCharacters > 0) this.#evictionOrder.add(session.used, session.id);
   }
 
-  #exclude(session: Session): void {
+  #removeFromTotals(session: Session): void {
     this.#digest.remove(session);
     this.#bytes -= session.bytes;
-    this.#evictable -= session.evictable;
-    if (session.evictable > 0) this.#evictionOrder.delete(session.used, session.id);
+    this.#evictableCharacters -= session.evictableCharacters;
+    if (session.evictableCharacters > 0) this.#evictionOrder.delete(session.used, session.id);
   }
 
   /** Returns a session for changes. If a copy shares it, this is a new object. */
-  #own(session: Session): Session {
+  #copyOnWrite(session: Session): Session {
     if (session.owner === this.#owner) return session;
-    const own = session.copyFor(this.#owner);
-    this.#sessions.set(own.id, own);
-    return own;
+    const writable = session.copyFor(this.#owner);
+    this.#sessions.set(writable.id, writable);
+    return writable;
   }
 
   /**
    * Retains the outcome of a write, and records the use. If there are too many results, the oldest are removed. If they are
    * too large, the oldest are evicted: the session only retains that these writes were applied.
    */
-  remember(session: Session, seq: number, result: Result, now: number, level: number): void {
+  retainResult(session: Session, seq: number, result: WriteResult, now: number, featureLevel: number): void {
     // A total from before the limit need not shrink at once, which could take long. It only cannot grow.
-    const maxEvictable = Math.max(MAX_EVICTABLE_CHARACTERS, this.#evictable);
-    const own = this.#own(session);
-    this.#exclude(own);
-    this.#keep(own, seq, result);
-    if (own.results.length > MOST_RESULTS) this.#digest.remove(own.forgetOldest());
-    if (own.characters > MOST_CHARACTERS) this.#evict(own, MOST_CHARACTERS, level);
-    own.use(now);
-    this.#include(own);
-    if (level < FEATURE_LEVEL.boundedSessionResults) return;
-    while (this.#evictable > maxEvictable) this.#evictLeastRecentlyUsed(level);
+    const maxEvictable = Math.max(MAX_EVICTABLE_CHARACTERS, this.#evictableCharacters);
+    const writable = this.#copyOnWrite(session);
+    this.#removeFromTotals(writable);
+    this.#retainResult(writable, seq, result);
+    if (writable.results.length > MAX_RESULTS_PER_SESSION) this.#digest.remove(writable.dropOldestResult());
+    if (writable.characters > MAX_CHARACTERS_PER_SESSION)
+      this.#evict(writable, MAX_CHARACTERS_PER_SESSION, featureLevel);
+    writable.touch(now);
+    this.#addToTotals(writable);
+    if (featureLevel < FEATURE_LEVEL.boundedSessionResults) return;
+    while (this.#evictableCharacters > maxEvictable) this.#evictLeastRecentlyUsed(featureLevel);
   }
 
-  #keep(session: Session, seq: number, result: Result): void {
-    const remembered = session.keep(seq, result);
-    this.#digest.add(remembered, remembered.characters >= LONG_TEXT);
+  #retainResult(session: Session, seq: number, result: WriteResult): void {
+    const retained = session.retainResult(seq, result);
+    this.#digest.add(retained, retained.characters >= LONG_STRING_LENGTH);
   }
 
   /**
    * Forgets the results of all changes up to a `seq`, since the client has them (thesis §6.3). Returns the session, which can
    * be a new object.
    */
-  forgetThrough(session: Session, seq: number): Session {
+  dropResultsThrough(session: Session, seq: number): Session {
     if (seq <= session.floor) return session;
-    const own = this.#own(session);
-    this.#exclude(own);
-    for (const forgotten of own.forgetThrough(seq)) this.#digest.remove(forgotten);
-    this.#include(own);
-    return own;
+    const writable = this.#copyOnWrite(session);
+    this.#removeFromTotals(writable);
+    for (const dropped of writable.dropResultsThrough(seq)) this.#digest.remove(dropped);
+    this.#addToTotals(writable);
+    return writable;
   }
 
   /** Evicts the large results of a session, the oldest first, until it has at most `maxCharacters`. */
-  #evict(session: Session, maxCharacters: number, level: number): void {
-    for (const remembered of session.results.filter(({ evictable }) => evictable > 0)) {
+  #evict(session: Session, maxCharacters: number, featureLevel: number): void {
+    for (const retained of session.results.filter(({ evictableCharacters }) => evictableCharacters > 0)) {
       if (session.characters <= maxCharacters) return;
-      this.#digest.remove(remembered);
-      this.#keep(session, remembered.seq, evictedResult(session.id, remembered, level));
+      this.#digest.remove(retained);
+      this.#retainResult(session, retained.seq, evictedResult(session.id, retained, featureLevel));
     }
   }
 
-  #evictLeastRecentlyUsed(level: number): void {
+  #evictLeastRecentlyUsed(featureLevel: number): void {
     const [[, id] = [0, 0]] = this.#evictionOrder.due(Number.POSITIVE_INFINITY, 1);
     const session = this.#sessions.get(id);
     if (session === undefined) throw new Error('broken invariant: no session has a result to evict');
-    const own = this.#own(session);
-    this.#exclude(own);
-    this.#evict(own, 0, level);
-    this.#include(own);
+    const writable = this.#copyOnWrite(session);
+    this.#removeFromTotals(writable);
+    this.#evict(writable, 0, featureLevel);
+    this.#addToTotals(writable);
   }
 
   /** Whether at least this many sessions must be checked now. */
-  hasManyDue(now: number, many: number): boolean {
-    return this.#deadlines.due(now, many).length === many;
+  hasManyDue(now: number, minCount: number): boolean {
+    return this.#deadlines.due(now, minCount).length === minCount;
   }
 
   /** Ends the expired sessions. */
-  *end(now: number): Generator<void, void, void> {
+  *expire(now: number): Generator<void, void, void> {
     for (;;) {
-      const due = this.#deadlines.due(now, STRIDE);
-      for (const [looked, id] of due) {
-        this.#deadlines.delete(looked, id);
+      const due = this.#deadlines.due(now, EXPIRIES_PER_STEP);
+      for (const [checkAt, id] of due) {
+        this.#deadlines.delete(checkAt, id);
         const session = this.#sessions.get(id);
         if (session === undefined) throw new Error(`broken invariant: there is no session ${id} to end`);
         // Only the last use decides. The time of the next check can differ on a node that was restored from an image.
-        if (isDue(deadlineOf(session), now)) this.#forget(session);
+        if (isDue(deadlineOf(session), now)) this.#delete(session);
         else this.#deadlines.add(deadlineOf(session), id);
       }
-      if (due.length < STRIDE) return;
+      if (due.length < EXPIRIES_PER_STEP) return;
       yield;
     }
   }
 
-  #forget(session: Session): void {
+  #delete(session: Session): void {
     for (const result of session.results) this.#digest.remove(result);
-    this.#exclude(session);
+    this.#removeFromTotals(session);
     this.#sessions.delete(session.id);
-    if (session.user !== undefined) this.#holdings.add(session.user, 'sessions', -1);
+    if (session.user !== undefined) this.#quotaUsage.add(session.user, 'sessions', -1);
   }
 
   /** Restores a session from an image. Its results are restored later. */
   restore(fields: SessionFields): void {
     if (this.#sessions.has(fields.id)) throw new Error(`session ${fields.id} is there already`);
-    this.#begin(fields);
+    this.#insert(fields);
   }
 
   /** Restores a result of a session from an image. */
-  restoreResult(id: number, seq: number, result: Result): void {
+  restoreResult(id: number, seq: number, result: WriteResult): void {
     const session = this.#sessions.get(id);
     if (session === undefined) throw new Error(`there is no session ${id} for this result`);
     if (session.resultOf(seq) !== undefined) throw new Error(`result ${seq} of session ${id} appears twice`);
-    this.#exclude(session);
-    this.#keep(session, seq, result);
-    this.#include(session);
+    this.#removeFromTotals(session);
+    this.#retainResult(session, seq, result);
+    this.#addToTotals(session);
   }
 
   /** Restores the last number from an image. */
-  restoreLast(last: number): void {
-    this.#last = last;
+  restoreLastId(lastId: number): void {
+    this.#lastId = lastId;
   }
 }
 
 /** What replaces a result that is too large to retain. */
 function evictedResult(
   session: number,
-  { seq, fingerprint, outcome }: RememberedResult,
-  level: number,
-): Result {
+  { seq, fingerprint, outcome }: RetainedResult,
+  featureLevel: number,
+): WriteResult {
   const { rev } = outcome as Success;
   const details = { definite: false, done: true, rev };
   const evicted = rejection('SESSION_EXPIRED', 'resultEvicted', { session, seq, rev }, details);
-  return { fingerprint, outcome: retainedForm(evicted, level) };
+  return { fingerprint, outcome: retainedForm(evicted, featureLevel) };
 }
 
 function deadlineOf({ used, ttl }: Session): number {

@@ -1,11 +1,11 @@
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
-import { NEW_CLUSTER } from '../wire/limits.ts';
-import { KeyOrder, shortened, utf8Bytes } from '../wire/text.ts';
+import { NEW_CLUSTER_OFFSET } from '../wire/limits.ts';
+import { KeyOrder, truncateText, utf8Bytes } from '../wire/text.ts';
 import { Access } from './access.ts';
 import { AccessLog } from './access-log.ts';
 import { BTree, type Tree, TreeBuilder } from './b-tree.ts';
-import { Digest, type Hash, hashOf, hashOfNumbers, isLong } from './digest.ts';
+import { Digest, type Hash, hashOf, hashOfNumbers, isFastHashLength } from './digest.ts';
 import {
   type Attribution,
   DEFAULT_HISTORY,
@@ -17,9 +17,9 @@ import {
   type Revision,
   UNATTRIBUTED,
 } from './history.ts';
-import { Holdings } from './holdings.ts';
 import type { KeyRange } from './key-range.ts';
 import { Leases } from './leases.ts';
+import { QuotaUsage } from './quota-usage.ts';
 import { Sessions } from './sessions.ts';
 
 /** Work that may take long, in steps of about a millisecond. Other requests can be handled between two steps. */
@@ -33,15 +33,15 @@ interface HashedEntry extends Hash {
 }
 
 /** When the keys of a lease are removed: the most other keys to step over before a new search is faster. */
-const MOST_OTHERS = 32;
+const MAX_SKIPPED_KEYS = 32;
 /** Steps of a change that are handled before other requests get a turn. */
-const STRIDE = 1_024;
+const EVENTS_PER_STEP = 1_024;
 /** Roughly the bytes of memory that a key takes, without its name and its value. */
 const KEY_BYTES = 160;
 /** Roughly the bytes of memory that a lease takes, without its keys. */
 const LEASE_BYTES = 200;
 /** Milliseconds to which the time of day of a revision is known. */
-export const GRAIN = 100;
+export const TIMESTAMP_RESOLUTION_MS = 100;
 /** Tells `editRange` what to do with a key. */
 const DELETE = { delete: true };
 const DELETE_AND_STOP = { delete: true, break: true };
@@ -60,10 +60,10 @@ export class Store {
   #tree: Tree<string, HashedEntry>;
   #maxValueLength = 0;
   /** The keys of an image that is being read. */
-  #restored: TreeBuilder<string, HashedEntry> | undefined;
+  #restoreBuilder: TreeBuilder<string, HashedEntry> | undefined;
   #digest: Digest;
   /** What each user holds. */
-  holdings: Holdings;
+  quotaUsage: QuotaUsage;
   leases: Leases;
   sessions: Sessions;
   /** Users, roles and their rights. Each change creates a new object. */
@@ -75,54 +75,54 @@ export class Store {
   #time: number;
   #epoch: number | undefined;
   /** The time of day of the last complete backup, in milliseconds since 1970; undefined before the first. */
-  backedUp: number | undefined;
+  lastBackupAt: number | undefined;
   /** When the current change was made, and by whom. */
   #attribution = UNATTRIBUTED;
   /** What `#attribution` was made of. Most changes have the same as the one before. */
-  #attributedAt = -1;
-  #attributedTo: number | undefined;
-  #attributedIn: Access | undefined;
-  #level: number;
+  #attributionTime = -1;
+  #attributionLogin: number | undefined;
+  #attributionAccess: Access | undefined;
+  #featureLevel: number;
   /** Long values that were written after this revision have the hash of `FEATURE_LEVEL.fastHash`. */
-  #quickAfter: number;
+  #fastHashAfterRev: number;
   /** Whether a key has such a hash, or had one. */
-  #hasQuickHashes: boolean;
+  #hasFastHashedKeys: boolean;
   /** The characters of all keys and values. */
   #characters: number;
   /** The `put` and `delete` steps since the last `commit`. */
-  #steps: KeyEvent[] = [];
+  #pendingEvents: KeyEvent[] = [];
   /** Of these steps: how many set a key, and their characters in the history. So `commit` need not count them again. */
-  #sets = 0;
-  #stepCharacters = 0;
+  #pendingSetCount = 0;
+  #pendingCharacters = 0;
   /** What each of these steps replaced. A rollback puts it back without hashing it again. */
   #replaced: (HashedEntry | undefined)[] = [];
 
   /** Without `from`, this is empty. With it, this is an independent copy, made in O(1). */
   constructor(
-    from?: Store,
-    history: HistoryBounds = from === undefined ? DEFAULT_HISTORY : from.history.bounds,
+    source?: Store,
+    history: HistoryBounds = source === undefined ? DEFAULT_HISTORY : source.history.bounds,
   ) {
-    this.#order = from === undefined ? new KeyOrder() : from.#order;
+    this.#order = source === undefined ? new KeyOrder() : source.#order;
     this.#tree =
-      from === undefined
+      source === undefined
         ? new BTree<string, HashedEntry>(undefined, this.#order.compare)
-        : from.#tree.clone();
-    this.#digest = new Digest(from === undefined ? undefined : from.#digest);
-    this.holdings = new Holdings(from === undefined ? undefined : from.holdings);
-    this.leases = new Leases(this.#order, this.holdings, from === undefined ? undefined : from.leases);
-    this.sessions = new Sessions(this.holdings, from === undefined ? undefined : from.sessions);
-    this.access = from === undefined ? new Access() : from.access;
-    this.history = new History(history, from === undefined ? undefined : from.history);
-    this.accessLog = from === undefined ? new AccessLog() : from.accessLog;
-    this.#rev = from === undefined ? 0 : from.#rev;
-    this.#time = from === undefined ? 0 : from.#time;
-    this.#epoch = from === undefined ? undefined : from.#epoch;
-    this.backedUp = from === undefined ? undefined : from.backedUp;
-    this.#attribution = from === undefined ? UNATTRIBUTED : from.#attribution;
-    this.#level = from === undefined ? 1 : from.#level;
-    this.#quickAfter = from === undefined ? Number.POSITIVE_INFINITY : from.#quickAfter;
-    this.#hasQuickHashes = from === undefined ? false : from.#hasQuickHashes;
-    this.#characters = from === undefined ? 0 : from.#characters;
+        : source.#tree.clone();
+    this.#digest = new Digest(source === undefined ? undefined : source.#digest);
+    this.quotaUsage = new QuotaUsage(source === undefined ? undefined : source.quotaUsage);
+    this.leases = new Leases(this.#order, this.quotaUsage, source === undefined ? undefined : source.leases);
+    this.sessions = new Sessions(this.quotaUsage, source === undefined ? undefined : source.sessions);
+    this.access = source === undefined ? new Access() : source.access;
+    this.history = new History(history, source === undefined ? undefined : source.history);
+    this.accessLog = source === undefined ? new AccessLog() : source.accessLog;
+    this.#rev = source === undefined ? 0 : source.#rev;
+    this.#time = source === undefined ? 0 : source.#time;
+    this.#epoch = source === undefined ? undefined : source.#epoch;
+    this.lastBackupAt = source === undefined ? undefined : source.lastBackupAt;
+    this.#attribution = source === undefined ? UNATTRIBUTED : source.#attribution;
+    this.#featureLevel = source === undefined ? 1 : source.#featureLevel;
+    this.#fastHashAfterRev = source === undefined ? Number.POSITIVE_INFINITY : source.#fastHashAfterRev;
+    this.#hasFastHashedKeys = source === undefined ? false : source.#hasFastHashedKeys;
+    this.#characters = source === undefined ? 0 : source.#characters;
   }
 
   /** The revision of the last change; 0 before the first. */
@@ -163,7 +163,7 @@ export class Store {
 
   set epoch(epoch: number | undefined) {
     this.#epoch = epoch;
-    this.#attributedAt = -1;
+    this.#attributionTime = -1;
   }
 
   get attribution(): Attribution {
@@ -174,58 +174,61 @@ export class Store {
    * Notes who makes the current change: the user of a login, or else the name `who`. The time of day is no more precise
    * than in the log (see `ClusterTime`), so many revisions have the same, and share one object.
    */
-  attribute(login: number | undefined, who: string | undefined): void {
+  setAttribution(login: number | undefined, certificateName: string | undefined): void {
     const { access } = this;
-    const isSame = login === this.#attributedTo && this.#time === this.#attributedAt && who === undefined;
-    if (isSame && access === this.#attributedIn) return;
+    const isSame =
+      login === this.#attributionLogin &&
+      this.#time === this.#attributionTime &&
+      certificateName === undefined;
+    if (isSame && access === this.#attributionAccess) return;
     const date = this.#epoch === undefined ? undefined : this.#epoch + this.#time;
-    const rounded = date === undefined ? undefined : date - (date % GRAIN);
-    const user = access.nameOf(login) ?? who;
+    const rounded = date === undefined ? undefined : date - (date % TIMESTAMP_RESOLUTION_MS);
+    const user = access.nameOf(login) ?? certificateName;
     const { date: lastDate, user: lastUser } = this.#attribution;
     if (rounded !== lastDate || user !== lastUser) this.#attribution = { date: rounded, user };
-    this.#attributedAt = who === undefined ? this.#time : -1;
-    this.#attributedTo = login;
-    this.#attributedIn = access;
+    this.#attributionTime = certificateName === undefined ? this.#time : -1;
+    this.#attributionLogin = login;
+    this.#attributionAccess = access;
   }
 
   /** Notes that a backup is complete. */
-  noteBackup(): void {
-    this.backedUp = this.#attribution.date;
+  recordBackup(): void {
+    this.lastBackupAt = this.#attribution.date;
   }
 
   /** Advances the time. An earlier time is ignored. */
-  advance(at: number): void {
-    if (at > this.#time) this.#time = at;
+  advanceTime(time: number): void {
+    if (time > this.#time) this.#time = time;
   }
 
   /** The level that the nodes of the cluster have agreed on (see `command-levels.ts`). */
   get level(): number {
-    return this.#level;
+    return this.#featureLevel;
   }
 
   /** Raises the level. A lower one is ignored. */
-  raise(level: number): void {
-    if (level <= this.#level) return;
-    this.#level = level;
-    if (this.hasQuickHashes) this.#quickAfter = Math.min(this.#quickAfter, this.#rev);
+  raiseFeatureLevel(featureLevel: number): void {
+    if (featureLevel <= this.#featureLevel) return;
+    this.#featureLevel = featureLevel;
+    if (this.usesFastHash) this.#fastHashAfterRev = Math.min(this.#fastHashAfterRev, this.#rev);
   }
 
   /** Whether long texts that come now have the hash of `FEATURE_LEVEL.fastHash`. */
-  get hasQuickHashes(): boolean {
-    return this.#level >= FEATURE_LEVEL.fastHash;
+  get usesFastHash(): boolean {
+    return this.#featureLevel >= FEATURE_LEVEL.fastHash;
   }
 
   /** The revision after which long values have the hash of `FEATURE_LEVEL.fastHash`; infinite before that level. */
-  get quickAfter(): number {
-    return this.#quickAfter;
+  get fastHashAfterRev(): number {
+    return this.#fastHashAfterRev;
   }
 
   /**
    * The revision of the latest change of rights. It is replicated state from the level of `FEATURE_LEVEL.fastHash` on. Some nodes do not
    * know of changes from long before, so all count them as made when the cluster reached that level.
    */
-  get rightsRev(): number {
-    return Math.max(this.#quickAfter, this.accessLog.rights.at(-1)?.rev ?? 0);
+  get permissionsRev(): number {
+    return Math.max(this.#fastHashAfterRev, this.accessLog.rights.at(-1)?.rev ?? 0);
   }
 
   /**
@@ -233,15 +236,15 @@ export class Store {
    * leaves the cluster: the nodes of a cluster never lower their level. Retained results need no level here, since earlier
    * versions hash them in any form, and a restore ends all sessions.
    */
-  lower(): void {
-    const needed = [
-      this.access.level,
-      this.holdings.hasKeys ? FEATURE_LEVEL.keyOwners : 1,
-      this.leases.hasText ? FEATURE_LEVEL.stringLeaseIds : 1,
-      this.#hasQuickHashes ? FEATURE_LEVEL.fastHash : 1,
+  downgradeForBackup(): void {
+    const requiredLevels = [
+      this.access.minFeatureLevel,
+      this.quotaUsage.hasKeys ? FEATURE_LEVEL.keyOwners : 1,
+      this.leases.hasStringIds ? FEATURE_LEVEL.stringLeaseIds : 1,
+      this.#hasFastHashedKeys ? FEATURE_LEVEL.fastHash : 1,
     ];
-    this.#level = Math.min(this.#level, Math.max(...needed));
-    if (!this.hasQuickHashes) this.#quickAfter = Number.POSITIVE_INFINITY;
+    this.#featureLevel = Math.min(this.#featureLevel, Math.max(...requiredLevels));
+    if (!this.usesFastHash) this.#fastHashAfterRev = Number.POSITIVE_INFINITY;
   }
 
   get(key: string): Entry | undefined {
@@ -259,10 +262,10 @@ export class Store {
   }
 
   /** Keys and entries of a range in order, or with the last one first. */
-  *within({ from, to }: KeyRange, isReversed = false): Generator<[string, Entry]> {
+  *entriesInRange({ from, to }: KeyRange, isReversed = false): Generator<[string, Entry]> {
     const { compare } = this.#order;
-    const all = isReversed ? this.#tree.entriesReversed(to, undefined, true) : this.#tree.entries(from);
-    for (const [key, { entry }] of all) {
+    const iterator = isReversed ? this.#tree.entriesReversed(to, undefined, true) : this.#tree.entries(from);
+    for (const [key, { entry }] of iterator) {
       if (isReversed ? compare(key, from) < 0 : to !== undefined && compare(key, to) >= 0) return;
       yield [key, entry];
     }
@@ -270,9 +273,9 @@ export class Store {
 
   /** The number of keys in a range. This looks at some of them only, and so is much faster than to go through them. */
   count({ from, to }: KeyRange): number {
-    const last = to ?? this.#tree.maxKey();
-    if (last === undefined || this.#order.compare(from, last) > 0) return 0;
-    return this.#tree.forRange(from, last, to === undefined);
+    const lastKey = to ?? this.#tree.maxKey();
+    if (lastKey === undefined || this.#order.compare(from, lastKey) > 0) return 0;
+    return this.#tree.forRange(from, lastKey, to === undefined);
   }
 
   /** All keys and entries in order, each with the id of the user who wrote it last, or 0. */
@@ -281,38 +284,38 @@ export class Store {
   }
 
   /** The revision that the current change will get, if it changes anything. */
-  get next(): number {
+  get nextRev(): number {
     return this.#rev + 1;
   }
 
   /** Whether there was a `put` or `delete` since the last `commit` or `rollback`. */
   get hasChanged(): boolean {
-    return this.#steps.length > 0;
+    return this.#pendingEvents.length > 0;
   }
 
   /**
    * Writes a key, with a lease or without one, as a part of the current change. From then on the key belongs to the user
    * with the id `by`. Before the level that has owners, it belongs to nobody.
    */
-  put(key: string, value: string, lease?: LeaseId, by = 0): Entry {
-    const rev = this.next;
-    const owner = this.#level < FEATURE_LEVEL.keyOwners ? 0 : by;
+  put(key: string, value: string, lease?: LeaseId, userId = 0): Entry {
+    const rev = this.nextRev;
+    const owner = this.#featureLevel < FEATURE_LEVEL.keyOwners ? 0 : userId;
     let before: HashedEntry | undefined;
     let after: HashedEntry | undefined;
     // Most changes are to existing keys. One search of the tree finds the key and replaces its entry.
     this.#tree.editRange(key, key, true, (_key, found) => {
       const { create, version } = found.entry;
       before = found;
-      after = this.#hashed(key, newEntry(value, create, rev, version + 1, lease), owner);
+      after = this.#hashEntry(key, newEntry(value, create, rev, version + 1, lease), owner);
       return { value: after };
     });
     if (after === undefined) {
-      after = this.#hashed(key, newEntry(value, rev, rev, 1, lease), owner);
-      this.#order.admit(key);
+      after = this.#hashEntry(key, newEntry(value, rev, rev, 1, lease), owner);
+      this.#order.registerKey(key);
       this.#tree.set(key, after);
     }
-    this.#account(key, before, after);
-    this.#note({ key, entry: after.entry, prev: before?.entry }, before);
+    this.#updateIndexes(key, before, after);
+    this.#recordEvent({ key, entry: after.entry, prev: before?.entry }, before);
     return after.entry;
   }
 
@@ -320,8 +323,8 @@ export class Store {
   delete(key: string): boolean {
     const before = this.#tree.get(key);
     if (before === undefined) return false;
-    this.#place(key, before, undefined);
-    this.#note({ key, entry: undefined, prev: before.entry }, before);
+    this.#replaceEntry(key, before, undefined);
+    this.#recordEvent({ key, entry: undefined, prev: before.entry }, before);
     return true;
   }
 
@@ -329,88 +332,88 @@ export class Store {
    * Removes the first keys of a range, at most `most` of them, as a part of the current change. Returns their number. It is
    * ten times faster to remove neighbours together than one by one.
    */
-  deleteFirst({ from, to }: KeyRange, most: number): number {
-    const last = to ?? this.#tree.maxKey();
+  deleteFirst({ from, to }: KeyRange, limit: number): number {
+    const lastKey = to ?? this.#tree.maxKey();
     let count = 0;
-    if (last === undefined || this.#order.compare(from, last) > 0) return 0;
-    this.#tree.editRange(from, last, to === undefined, (key, before) => {
-      this.#account(key, before, undefined);
-      this.#note({ key, entry: undefined, prev: before.entry }, before);
+    if (lastKey === undefined || this.#order.compare(from, lastKey) > 0) return 0;
+    this.#tree.editRange(from, lastKey, to === undefined, (key, before) => {
+      this.#updateIndexes(key, before, undefined);
+      this.#recordEvent({ key, entry: undefined, prev: before.entry }, before);
       count += 1;
-      return count === most ? DELETE_AND_STOP : DELETE;
+      return count === limit ? DELETE_AND_STOP : DELETE;
     });
     return count;
   }
 
   /** Removes the first keys of a lease, at most `most` of them, as a part of the current change. Returns their number. */
-  deleteFirstOf(lease: LeaseId, most: number): number {
-    const keys = this.leases.release(lease, most);
-    let next = 0;
-    let others = 0;
-    const last = keys.at(-1) ?? '';
+  deleteFirstOfLease(lease: LeaseId, limit: number): number {
+    const keys = this.leases.detachFirstKeys(lease, limit);
+    let keyIndex = 0;
+    let skippedKeys = 0;
+    const lastKey = keys.at(-1) ?? '';
     const visit = (key: string, before: HashedEntry) => {
-      if (key !== keys[next]) {
-        others += 1;
-        return others > MOST_OTHERS ? STOP : undefined;
+      if (key !== keys[keyIndex]) {
+        skippedKeys += 1;
+        return skippedKeys > MAX_SKIPPED_KEYS ? STOP : undefined;
       }
-      others = 0;
-      next += 1;
+      skippedKeys = 0;
+      keyIndex += 1;
       this.#digest.toggle(before);
-      this.#count(key, before, -1);
-      this.#note({ key, entry: undefined, prev: before.entry }, before);
+      this.#adjustUsage(key, before, -1);
+      this.#recordEvent({ key, entry: undefined, prev: before.entry }, before);
       return DELETE;
     };
     // The keys of a lease are mostly neighbours. If many other keys are between them, a new search finds the next one.
-    for (let key = keys[0]; key !== undefined; key = keys[next]) {
-      others = 0;
-      this.#tree.editRange(key, last, true, visit);
+    for (let key = keys[0]; key !== undefined; key = keys[keyIndex]) {
+      skippedKeys = 0;
+      this.#tree.editRange(key, lastKey, true, visit);
     }
     return keys.length;
   }
 
   /** The number of keys in a range, or `most` if there are more. */
-  countUpTo(range: KeyRange, most: number): number {
+  countUpTo(range: KeyRange, limit: number): number {
     let count = 0;
-    for (const _ of this.within(range)) {
+    for (const _ of this.entriesInRange(range)) {
       count += 1;
-      if (count === most) break;
+      if (count === limit) break;
     }
     return count;
   }
 
-  #hashed(key: string, entry: Entry, owner: number): HashedEntry {
-    const isQuick = entry.mod > this.#quickAfter;
-    if (isQuick && isLong(entry.value)) this.#hasQuickHashes = true;
-    const { high, low } = hashOf(key, entry, owner, isQuick);
+  #hashEntry(key: string, entry: Entry, owner: number): HashedEntry {
+    const useFastHash = entry.mod > this.#fastHashAfterRev;
+    if (useFastHash && isFastHashLength(entry.value)) this.#hasFastHashedKeys = true;
+    const { high, low } = hashOf(key, entry, owner, useFastHash);
     return { entry, high, low, owner };
   }
 
   /** Adds a step. Most changes have only one, and a list of one item takes the least memory. */
-  #note(step: KeyEvent, replaced: HashedEntry | undefined): void {
-    this.#replaced[this.#steps.length] = replaced;
-    if (this.#steps.length === 0) this.#steps = [step];
-    else this.#steps.push(step);
-    if (step.entry !== undefined) this.#sets += 1;
-    this.#stepCharacters += this.history.charactersOf(step);
+  #recordEvent(event: KeyEvent, replaced: HashedEntry | undefined): void {
+    this.#replaced[this.#pendingEvents.length] = replaced;
+    if (this.#pendingEvents.length === 0) this.#pendingEvents = [event];
+    else this.#pendingEvents.push(event);
+    if (event.entry !== undefined) this.#pendingSetCount += 1;
+    this.#pendingCharacters += this.history.charactersOf(event);
   }
 
   /** Replaces the entry of a key. */
-  #place(key: string, before: HashedEntry | undefined, after: HashedEntry | undefined): void {
+  #replaceEntry(key: string, before: HashedEntry | undefined, after: HashedEntry | undefined): void {
     if (after === undefined) this.#tree.delete(key);
     else this.#tree.set(key, after);
-    this.#account(key, before, after);
+    this.#updateIndexes(key, before, after);
   }
 
   /** Updates the digest, the counts and the leases after a change of the tree. */
-  #account(key: string, before: HashedEntry | undefined, after: HashedEntry | undefined): void {
+  #updateIndexes(key: string, before: HashedEntry | undefined, after: HashedEntry | undefined): void {
     // Most changes replace the value of a key, and the key stays with its owner.
     if (before !== undefined && after !== undefined && before.owner === after.owner) {
-      const [now, earlier] = [after.entry.value, before.entry.value];
-      this.#characters += now.length - earlier.length;
-      if (after.owner > 0) this.holdings.addKeys(after.owner, 0, utf8Bytes(now) - utf8Bytes(earlier));
+      const [newValue, oldValue] = [after.entry.value, before.entry.value];
+      this.#characters += newValue.length - oldValue.length;
+      if (after.owner > 0) this.quotaUsage.addKeys(after.owner, 0, utf8Bytes(newValue) - utf8Bytes(oldValue));
     } else {
-      if (before !== undefined) this.#count(key, before, -1);
-      if (after !== undefined) this.#count(key, after, 1);
+      if (before !== undefined) this.#adjustUsage(key, before, -1);
+      if (after !== undefined) this.#adjustUsage(key, after, 1);
     }
     if (before !== undefined) {
       this.#digest.toggle(before);
@@ -423,17 +426,18 @@ export class Store {
   }
 
   /** Adds the size of a key to the counts, or takes it away with -1. */
-  #count(key: string, { entry, owner }: HashedEntry, sign: 1 | -1): void {
+  #adjustUsage(key: string, { entry, owner }: HashedEntry, sign: 1 | -1): void {
     if (entry.value.length > this.#maxValueLength) this.#maxValueLength = entry.value.length;
     const { value } = entry;
     this.#characters += sign * (key.length + value.length);
-    if (owner > 0) this.holdings.addKeys(owner, sign, sign * (utf8Bytes(key) + utf8Bytes(value)));
+    if (owner > 0) this.quotaUsage.addKeys(owner, sign, sign * (utf8Bytes(key) + utf8Bytes(value)));
   }
 
   /** Ends the current change, and returns its revision. */
   commit(): number {
     // Most changes are a single step, or remove keys, each of them once.
-    if (this.#sets === 0 || this.#steps.length === 1) return this.#end(this.#steps);
+    if (this.#pendingSetCount === 0 || this.#pendingEvents.length === 1)
+      return this.#finishCommit(this.#pendingEvents);
     for (const steps = this.commitInSteps(); ; ) {
       const { done, value } = steps.next();
       if (done) return value;
@@ -442,58 +446,58 @@ export class Store {
 
   /** The same in steps, for a change with up to a million keys. Other requests can be handled between two steps. */
   *commitInSteps(): Generator<void, number, void> {
-    return this.#end(yield* eventsOf(this.#steps));
+    return this.#finishCommit(yield* mergeEventsByKey(this.#pendingEvents));
   }
 
-  #end(events: Revision): number {
+  #finishCommit(events: Revision): number {
     this.#rev += 1;
-    this.history.add(events, this.#time, this.#stepCharacters, this.#attribution);
-    this.#begin();
+    this.history.add(events, this.#time, this.#pendingCharacters, this.#attribution);
+    this.#resetPending();
     return this.#rev;
   }
 
   /** Begins a change. */
-  #begin(): void {
-    this.#steps = [];
-    this.#sets = 0;
-    this.#stepCharacters = 0;
+  #resetPending(): void {
+    this.#pendingEvents = [];
+    this.#pendingSetCount = 0;
+    this.#pendingCharacters = 0;
     // Most writes have one step and reuse the array.
     if (this.#replaced.length > 1) this.#replaced = [];
   }
 
   /** Undoes the latest steps of the current change, at most `most` of them, and returns their number. */
-  rollback(most = Number.POSITIVE_INFINITY): number {
+  rollback(limit = Number.POSITIVE_INFINITY): number {
     let count = 0;
-    for (; count < most; count += 1) {
-      const step = this.#steps.pop();
-      if (step === undefined) break;
-      this.#place(step.key, this.#tree.get(step.key), this.#replaced[this.#steps.length]);
+    for (; count < limit; count += 1) {
+      const event = this.#pendingEvents.pop();
+      if (event === undefined) break;
+      this.#replaceEntry(event.key, this.#tree.get(event.key), this.#replaced[this.#pendingEvents.length]);
     }
-    if (this.#steps.length === 0) this.#begin();
+    if (this.#pendingEvents.length === 0) this.#resetPending();
     return count;
   }
 
-  /** Restores the next key from an image, which has them in order. The keys are there after `endRestore`. */
+  /** Restores the next key from an image, which has them in order. The keys are there after `finishRestore`. */
   restore(key: string, entry: Entry, owner: number): void {
-    const hashed = this.#hashed(key, entry, owner);
-    this.#order.admit(key);
-    this.#restored ??= new TreeBuilder(this.#order.compare);
-    if (!this.#restored.add(key, hashed))
-      throw new Error(`the key ${shortened(key)} is there already, or out of order`);
+    const hashed = this.#hashEntry(key, entry, owner);
+    this.#order.registerKey(key);
+    this.#restoreBuilder ??= new TreeBuilder(this.#order.compare);
+    if (!this.#restoreBuilder.add(key, hashed))
+      throw new Error(`the key ${truncateText(key)} is there already, or out of order`);
     this.#digest.toggle(hashed);
-    this.#count(key, hashed, 1);
+    this.#adjustUsage(key, hashed, 1);
     if (entry.lease !== undefined) this.leases.attach(entry.lease, key);
   }
 
   /** All keys of the image were restored. */
-  endRestore(): void {
-    if (this.#restored !== undefined) this.#tree = this.#restored.finish();
-    this.#restored = undefined;
+  finishRestore(): void {
+    if (this.#restoreBuilder !== undefined) this.#tree = this.#restoreBuilder.finish();
+    this.#restoreBuilder = undefined;
   }
 
   /** Restores the revision after which long values have the hash of `FEATURE_LEVEL.fastHash`, before the keys. */
-  restoreQuickAfter(rev: number): void {
-    this.#quickAfter = rev;
+  restoreFastHashAfterRev(rev: number): void {
+    this.#fastHashAfterRev = rev;
   }
 
   /** Restores the revision and the time from an image, after everything else. */
@@ -510,52 +514,52 @@ export class Store {
    * Leases stay and are renewed, because their holders may still rely on them for the whole `ttl`. Sessions end, because the
    * results of their latest changes may be lost.
    */
-  succeed(): void {
-    this.#rev += NEW_CLUSTER;
-    this.history.inherit(NEW_CLUSTER);
-    this.accessLog = this.accessLog.inherit(NEW_CLUSTER);
+  rebaseForNewCluster(): void {
+    this.#rev += NEW_CLUSTER_OFFSET;
+    this.history.rebase(NEW_CLUSTER_OFFSET);
+    this.accessLog = this.accessLog.rebase(NEW_CLUSTER_OFFSET);
     for (const { id } of [...this.leases.entries(0)]) this.leases.renew(id, this.#time);
-    this.leases.restoreLast(this.leases.last + NEW_CLUSTER);
-    const { last } = this.sessions;
+    this.leases.restoreLastId(this.leases.lastId + NEW_CLUSTER_OFFSET);
+    const { lastId } = this.sessions;
     for (const { user } of this.sessions.entries())
-      if (user !== undefined) this.holdings.add(user, 'sessions', -1);
-    this.sessions = new Sessions(this.holdings);
-    this.sessions.restoreLast(last + NEW_CLUSTER);
+      if (user !== undefined) this.quotaUsage.add(user, 'sessions', -1);
+    this.sessions = new Sessions(this.quotaUsage);
+    this.sessions.restoreLastId(lastId + NEW_CLUSTER_OFFSET);
   }
 
   /** Takes over the content of another store, which must not be used afterwards. References to this store stay valid. */
-  become(other: Store): void {
+  replaceWith(other: Store): void {
     this.#order = other.#order;
     this.#tree = other.#tree;
     this.#maxValueLength = other.#maxValueLength;
     this.#digest = other.#digest;
-    this.holdings = other.holdings;
+    this.quotaUsage = other.quotaUsage;
     this.leases = other.leases;
     this.sessions = other.sessions;
     this.access = other.access;
-    other.history.limit(this.history.bounds);
+    other.history.setBounds(this.history.bounds);
     this.history = other.history;
     this.accessLog = other.accessLog;
     this.#rev = other.#rev;
     this.#time = other.#time;
     this.epoch = other.#epoch;
-    this.backedUp = other.backedUp;
-    this.#level = other.#level;
-    this.#quickAfter = other.#quickAfter;
-    this.#hasQuickHashes = other.#hasQuickHashes;
+    this.lastBackupAt = other.lastBackupAt;
+    this.#featureLevel = other.#featureLevel;
+    this.#fastHashAfterRev = other.#fastHashAfterRev;
+    this.#hasFastHashedKeys = other.#hasFastHashedKeys;
     this.#characters = other.#characters;
   }
 
   /** A checksum of the replicated state, including its revision. Equal stores have equal checksums. */
   get hash(): string {
-    const whole = new Digest(this.#digest);
-    whole.add(this.leases.digest);
-    whole.add(this.sessions.digest);
-    whole.add(this.access.digest);
-    whole.toggle(hashOfNumbers(this.#time, this.leases.last, this.sessions.last));
+    const combined = new Digest(this.#digest);
+    combined.add(this.leases.digest);
+    combined.add(this.sessions.digest);
+    combined.add(this.access.digest);
+    combined.toggle(hashOfNumbers(this.#time, this.leases.lastId, this.sessions.lastId));
     // At level 1, the hash must equal that of earlier versions, which have no level.
-    if (this.#level > 1) whole.toggle(hashOfNumbers(this.#level));
-    return `${whole}-${this.#rev}`;
+    if (this.#featureLevel > 1) combined.toggle(hashOfNumbers(this.#featureLevel));
+    return `${combined}-${this.#rev}`;
   }
 }
 
@@ -563,20 +567,20 @@ export class Store {
  * Combines the steps of a change to one event for each key: a watch reports only the final state of a key in a revision. If a
  * key was set and removed again in one revision, there is still an event, because the revision exists.
  */
-function* eventsOf(steps: readonly KeyEvent[]): Generator<void, Revision, void> {
+function* mergeEventsByKey(steps: readonly KeyEvent[]): Generator<void, Revision, void> {
   // Only a key that was set can appear twice. So the map has only these keys, and not a million removed ones.
-  const set = new Map<string, number | undefined>();
-  for (const { key, entry } of steps) if (entry !== undefined) set.set(key, undefined);
+  const positionBySetKey = new Map<string, number | undefined>();
+  for (const { key, entry } of steps) if (entry !== undefined) positionBySetKey.set(key, undefined);
   const events: KeyEvent[] = [];
-  for (const [at, step] of steps.entries()) {
-    if (at % STRIDE === STRIDE - 1) yield;
-    const { key, entry } = step;
-    const place = set.get(key);
-    const first = place === undefined ? undefined : events[place];
-    if (place !== undefined && first !== undefined) events[place] = { key, entry, prev: first.prev };
+  for (const [index, event] of steps.entries()) {
+    if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
+    const { key, entry } = event;
+    const position = positionBySetKey.get(key);
+    const first = position === undefined ? undefined : events[position];
+    if (position !== undefined && first !== undefined) events[position] = { key, entry, prev: first.prev };
     else {
-      if (set.has(key)) set.set(key, events.length);
-      events.push(step);
+      if (positionBySetKey.has(key)) positionBySetKey.set(key, events.length);
+      events.push(event);
     }
   }
   return events;

@@ -1,24 +1,30 @@
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
-import { type Branches, type Condition, type KeyOp, operationsOf, type SingleOp } from '../wire/key-ops.ts';
+import {
+  type Condition,
+  type KeyOp,
+  operationsOf,
+  type SingleOp,
+  type TxnBranches,
+} from '../wire/key-ops.ts';
 import type { RequestOf } from '../wire/ops.ts';
-import { type Applied, type Rejection, rejection } from '../wire/rejection.ts';
+import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import { jsonBytesOf } from '../wire/text.ts';
-import { allHold } from './conditions.ts';
-import { add, excessOf, remove, removeAll, removesMany, set } from './key-changes.ts';
+import { evaluateConditions } from './conditions.ts';
 import { type KeyRange, rangeOf } from './key-range.ts';
-import { get, list, PAGE_BYTES } from './queries.ts';
-import { wholeRange } from './ranges.ts';
+import { add, isRangeRemoval, prepareQuotaCheck, remove, removeAll, set } from './key-writes.ts';
+import { get, list, MAX_PAGE_BYTES } from './queries.ts';
+import { rangeInTransaction } from './ranges.ts';
 import type { Store, Work } from './store.ts';
 import { WorkMeter } from './work.ts';
 
 /** Keys that one step restores. */
-const STRIDE = 256;
+const ROLLBACK_KEYS_PER_STEP = 256;
 
 /**
  * The most keys in the ranges that a transaction reads or has conditions about, all together. Each node goes through them
  * while it applies the entry, and other changes wait.
  */
-const MOST_READ = 1_048_576;
+const MAX_RANGE_KEYS = 1_048_576;
 
 /** An operation takes about as long as visiting this many keys. */
 const KEYS_PER_OPERATION = 8;
@@ -33,11 +39,11 @@ interface Context {
 }
 
 /** A transaction whose conditions are checked: what it will do. */
-interface Decision {
+interface TxnPlan {
   readonly op: 'decision';
   /** Whether all conditions held, so that the operations are those of `then`. */
   readonly succeeded: boolean;
-  readonly ops: readonly (SingleOp | Decision)[];
+  readonly ops: readonly (SingleOp | TxnPlan)[];
 }
 
 /**
@@ -45,32 +51,35 @@ interface Decision {
  * sees what those before it changed, and all changes are one revision. If an operation fails, the results do not fit a
  * line, the work exceeds its bound, or the user then holds more than a role allows, everything is rolled back.
  */
-export function* transact(store: Store, request: RequestOf<'txn'> & { readonly by?: number }): Work<Applied> {
-  const crowded = tooManyKeys(store, request);
-  if (crowded !== undefined) return crowded;
-  const { last } = store.leases;
-  const excess = excessOf(store, request.by);
+export function* transact(
+  store: Store,
+  request: RequestOf<'txn'> & { readonly by?: number },
+): Work<ApplyResult> {
+  const tooManyKeysRejection = checkRangeKeyLimit(store, request);
+  if (tooManyKeysRejection !== undefined) return tooManyKeysRejection;
+  const { lastId } = store.leases;
+  const checkQuota = prepareQuotaCheck(store, request.by);
   const meter = new WorkMeter(store.level >= FEATURE_LEVEL.boundedTransactions);
   const context = { store, login: request.by, meter };
-  const decision = yield* decide(context, request);
-  if ('code' in decision) return decision;
-  const results = yield* carryOut(context, decision, PAGE_BYTES);
-  const rejected = 'code' in results ? results : excess?.();
+  const plan = yield* planTransaction(context, request);
+  if ('code' in plan) return plan;
+  const results = yield* executePlan(context, plan, MAX_PAGE_BYTES);
+  const rejected = 'code' in results ? results : checkQuota?.();
   if (rejected !== undefined) {
-    yield* takeBack(store, last);
+    yield* rollBack(store, lastId);
     return rejected;
   }
   const rev = store.hasChanged ? yield* store.commitInSteps() : store.rev;
-  return { ok: true, rev, succeeded: decision.succeeded, results };
+  return { ok: true, rev, succeeded: plan.succeeded, results };
 }
 
 /** Whether a transaction sorts, compares or hashes stored values, which can take long even with few keys. */
-export function processesValues(txn: Branches): boolean {
-  const hasValueRange = ({ if: conditions = [] }: Branches) =>
+export function processesValues(txn: TxnBranches): boolean {
+  const hasValueRange = ({ if: conditions = [] }: TxnBranches) =>
     conditions.some(({ to, value }) => to !== undefined && value !== undefined);
-  const processes = (op: KeyOp) =>
+  const processesValue = (op: KeyOp) =>
     op.op === 'txn' ? hasValueRange(op) : op.op === 'range' ? op.by === 'value' : keepsValue(op);
-  return hasValueRange(txn) || operationsOf(txn).some(processes);
+  return hasValueRange(txn) || operationsOf(txn).some(processesValue);
 }
 
 function keepsValue(op: SingleOp): boolean {
@@ -78,52 +87,58 @@ function keepsValue(op: SingleOp): boolean {
 }
 
 /** The ranges that a transaction reads or has conditions about, whatever the conditions say. */
-export function rangesIn(txn: Branches): KeyRange[] {
-  const found: KeyRange[] = [];
-  const addAll = (conditions: readonly Condition[] = []) => {
-    for (const condition of conditions) if (condition.to !== undefined) found.push(rangeOf(condition));
+export function rangesIn(txn: TxnBranches): KeyRange[] {
+  const ranges: KeyRange[] = [];
+  const addConditionRanges = (conditions: readonly Condition[] = []) => {
+    for (const condition of conditions) if (condition.to !== undefined) ranges.push(rangeOf(condition));
   };
-  addAll(txn.if);
+  addConditionRanges(txn.if);
   for (const op of operationsOf(txn)) {
-    if (op.op === 'txn') addAll(op.if);
-    else if (op.op === 'range' && op.to !== undefined) found.push(rangeOf(op));
+    if (op.op === 'txn') addConditionRanges(op.if);
+    else if (op.op === 'range' && op.to !== undefined) ranges.push(rangeOf(op));
   }
-  return found;
+  return ranges;
 }
 
-function tooManyKeys(store: Store, txn: Branches): Rejection | undefined {
-  let left = MOST_READ;
+function checkRangeKeyLimit(store: Store, txn: TxnBranches): Rejection | undefined {
+  let keysLeft = MAX_RANGE_KEYS;
   for (const range of rangesIn(txn)) {
-    left -= store.count(range);
-    if (left < 0)
-      return rejection('TOO_LARGE', 'tooManyKeysInRanges', { limit: MOST_READ }, { limit: MOST_READ });
+    keysLeft -= store.count(range);
+    if (keysLeft < 0)
+      return rejection(
+        'TOO_LARGE',
+        'tooManyKeysInRanges',
+        { limit: MAX_RANGE_KEYS },
+        { limit: MAX_RANGE_KEYS },
+      );
   }
   return undefined;
 }
 
 /** Undoes a transaction. `last` was the number of the last lease before it. */
-function* takeBack(store: Store, last: number): Work<void> {
-  while (store.rollback(STRIDE) > 0) yield;
-  store.leases.takeBack(last);
+function* rollBack(store: Store, lastId: number): Work<void> {
+  while (store.rollback(ROLLBACK_KEYS_PER_STEP) > 0) yield;
+  store.leases.rollBackTo(lastId);
 }
 
 /**
  * Checks the conditions of a transaction, and those of the inner transactions that it will carry out. So all of them see
  * the keys as they were before the first change.
  */
-function* decide(
+function* planTransaction(
   context: Context,
-  { if: conditions, then, else: others = [] }: Branches,
-): Work<Decision | Rejection> {
-  const succeeded = conditions === undefined || (yield* allHold(context.store, conditions, context.meter));
+  { if: conditions, then, else: elseOps = [] }: TxnBranches,
+): Work<TxnPlan | Rejection> {
+  const succeeded =
+    conditions === undefined || (yield* evaluateConditions(context.store, conditions, context.meter));
   if (typeof succeeded !== 'boolean') return succeeded;
-  const chosen = succeeded ? then : others;
-  if (chosen.every(isSingle)) return { op: 'decision', succeeded, ops: chosen };
-  const ops: (SingleOp | Decision)[] = [];
-  for (const op of chosen) {
-    const decided = op.op === 'txn' ? yield* decide(context, op) : op;
-    if ('code' in decided) return decided;
-    ops.push(decided);
+  const branch = succeeded ? then : elseOps;
+  if (branch.every(isSingle)) return { op: 'decision', succeeded, ops: branch };
+  const ops: (SingleOp | TxnPlan)[] = [];
+  for (const op of branch) {
+    const planned = op.op === 'txn' ? yield* planTransaction(context, op) : op;
+    if ('code' in planned) return planned;
+    ops.push(planned);
   }
   return { op: 'decision', succeeded, ops };
 }
@@ -133,24 +148,28 @@ function isSingle(op: KeyOp): op is SingleOp {
 }
 
 /** Carries out the operations in turn. Returns their results, or the rejection of the first that fails. */
-function* carryOut(context: Context, { ops }: Decision, room: number): Work<readonly object[] | Rejection> {
+function* executePlan(
+  context: Context,
+  { ops }: TxnPlan,
+  maxBytes: number,
+): Work<readonly object[] | Rejection> {
   const results: object[] = [];
-  let left = room;
+  let bytesLeft = maxBytes;
   for (const [index, op] of ops.entries()) {
     let result: object;
     if (op.op === 'decision') {
-      const inner = yield* carryOut(context, op, left);
-      if ('code' in inner) return atOperation(inner, index);
-      result = { succeeded: op.succeeded, results: inner };
+      const nestedResults = yield* executePlan(context, op, bytesLeft);
+      if ('code' in nestedResults) return withOperationIndex(nestedResults, index);
+      result = { succeeded: op.succeeded, results: nestedResults };
     } else {
-      const applied = yield* applyOperation(context, op, left);
-      if (!applied.ok) return atOperation(applied, index);
+      const applied = yield* applyOperation(context, op, bytesLeft);
+      if (!applied.ok) return withOperationIndex(applied, index);
       const { ok, rev, ...fields } = applied;
       result = fields;
     }
-    left -= jsonBytesOf(result) + 1;
-    if (left < 0) {
-      const facts = { index, limit: PAGE_BYTES };
+    bytesLeft -= jsonBytesOf(result) + 1;
+    if (bytesLeft < 0) {
+      const facts = { index, limit: MAX_PAGE_BYTES };
       return rejection('TOO_LARGE', 'resultsTooLarge', facts, facts);
     }
     results.push(result);
@@ -159,18 +178,22 @@ function* carryOut(context: Context, { ops }: Decision, room: number): Work<read
   return results;
 }
 
-function atOperation(rejected: Rejection, index: number): Rejection {
+function withOperationIndex(rejected: Rejection, index: number): Rejection {
   return { ...rejected, details: { ...rejected.details, index } };
 }
 
-function* applyOperation({ store, login, meter }: Context, op: SingleOp, room: number): Work<Applied> {
+function* applyOperation(
+  { store, login, meter }: Context,
+  op: SingleOp,
+  maxBytes: number,
+): Work<ApplyResult> {
   switch (op.op) {
     case 'get':
       return get(store, op.key);
     case 'list':
-      return list(store, op, room);
+      return list(store, op, maxBytes);
     case 'range':
-      return yield* wholeRange(store, op, room, meter);
+      return yield* rangeInTransaction(store, op, maxBytes, meter);
     case 'set': {
       const applied = set(store, op, login);
       if (!applied.ok || !keepsValue(op)) return applied;
@@ -181,6 +204,6 @@ function* applyOperation({ store, login, meter }: Context, op: SingleOp, room: n
     case 'add':
       return add(store, op, login);
     case 'remove':
-      return removesMany(op) ? yield* removeAll(store, op, room) : remove(store, op);
+      return isRangeRemoval(op) ? yield* removeAll(store, op, maxBytes) : remove(store, op);
   }
 }

@@ -2,7 +2,7 @@ import { type Rejection, rejection } from '../wire/rejection.ts';
 import type { Work } from './store.ts';
 
 /** Runs all steps at once. */
-export function finish<Result>(work: Work<Result>): Result {
+export function runToCompletion<Result>(work: Work<Result>): Result {
   for (;;) {
     const { done, value } = work.next();
     if (done === true) return value;

@@ -1,5 +1,5 @@
-import { refuse } from './errors.ts';
-import { excerpt, shortened } from './text.ts';
+import { rejectRequest } from './errors.ts';
+import { excerpt, truncateText } from './text.ts';
 
 /** The address of a node. `host` has no brackets. `port` is 0 only when the system should choose one. */
 export interface Address {
@@ -17,24 +17,27 @@ export interface NodeAddress {
  * Reads `host:port` or `[::1]:port`. A `tcp://` or `http://` in front and a slash at the end are ignored. Throws
  * BAD_REQUEST, which says what is wrong and shows a correct address, with the usual port if there is none.
  */
-export function parseAddress(text: string, usualPort = 7_001): Address {
-  const plain = text
+export function parseAddress(text: string, defaultPort = 7_001): Address {
+  const hostPort = text
     .trim()
     .replace(/^(?:tcp|http):\/\//i, '')
     .replace(/\/$/, '');
-  const match = /^(?:\[([0-9A-Fa-f:.]+(?:%[\w.-]+)?)\]|([^\s:/[\]]+)):(\d{1,5})$/.exec(plain);
+  const match = /^(?:\[([0-9A-Fa-f:.]+(?:%[\w.-]+)?)\]|([^\s:/[\]]+)):(\d{1,5})$/.exec(hostPort);
   const port = Number(match?.[3]);
-  if (match === null || port > 65_535 || !plain.isWellFormed()) {
-    const why = port > 65_535 ? `port ${port} is beyond 65535` : hint(plain, usualPort);
-    refuse('BAD_REQUEST', `${excerpt(text)} is not an address: ${why}`);
+  if (match === null || port > 65_535 || !hostPort.isWellFormed()) {
+    const reason = port > 65_535 ? `port ${port} is beyond 65535` : addressHint(hostPort, defaultPort);
+    rejectRequest('BAD_REQUEST', `${excerpt(text)} is not an address: ${reason}`);
   }
   return { host: match[1] ?? match[2] ?? '', port };
 }
 
-function hint(plain: string, usualPort: number): string {
-  if (/^[0-9A-Fa-f:]*::[0-9A-Fa-f:.]*$/.test(plain)) return `write IPv6 in brackets, as [::1]:${usualPort}`;
-  if (/^:?\d{1,5}$/.test(plain)) return `it has no host; write it as 127.0.0.1:${plain.replace(':', '')}`;
-  if (/^[^\s:/]+$/.test(plain)) return `it has no port; write it as ${shortened(plain)}:${usualPort}`;
+function addressHint(hostPort: string, defaultPort: number): string {
+  if (/^[0-9A-Fa-f:]*::[0-9A-Fa-f:.]*$/.test(hostPort))
+    return `write IPv6 in brackets, as [::1]:${defaultPort}`;
+  if (/^:?\d{1,5}$/.test(hostPort))
+    return `it has no host; write it as 127.0.0.1:${hostPort.replace(':', '')}`;
+  if (/^[^\s:/]+$/.test(hostPort))
+    return `it has no port; write it as ${truncateText(hostPort)}:${defaultPort}`;
   return 'write host:port or [::1]:port';
 }
 
@@ -49,7 +52,7 @@ export function isLoopback(host: string): boolean {
 }
 
 /** Whether a node that listens on this host does so on all addresses of its machine. */
-export function isAnyHost(host: string): boolean {
+export function isWildcardHost(host: string): boolean {
   return host === '0.0.0.0' || host === '::';
 }
 
@@ -66,14 +69,14 @@ export function parseNodes(text: string): NodeAddress[] {
   // PowerShell replaces each comma by a space before the scripts that npm installs get a list.
   const items = text.trim().split(/\s*,\s*|\s+(?=[\w.-]+=)/);
   const nodes = items.map(item => {
-    const at = item.indexOf('=');
-    if (at === -1) refuse('BAD_REQUEST', `${excerpt(item)} is not id=host:port`);
-    const id = item.slice(0, at).trim();
+    const separatorIndex = item.indexOf('=');
+    if (separatorIndex === -1) rejectRequest('BAD_REQUEST', `${excerpt(item)} is not id=host:port`);
+    const id = item.slice(0, separatorIndex).trim();
     if (!isNodeId(id)) {
-      const said = excerpt(id);
-      refuse('BAD_REQUEST', `${said} is not a node id: use ${NODE_ID_RULE}`);
+      const shownId = excerpt(id);
+      rejectRequest('BAD_REQUEST', `${shownId} is not a node id: use ${NODE_ID_RULE}`);
     }
-    return { id, address: formatAddress(parseAddress(item.slice(at + 1))) };
+    return { id, address: formatAddress(parseAddress(item.slice(separatorIndex + 1))) };
   });
   checkNodes(nodes);
   return nodes;
@@ -82,22 +85,23 @@ export function parseNodes(text: string): NodeAddress[] {
 /** Refuses a list of nodes in which an id or an address appears twice, or an address that cannot be dialled. */
 export function checkNodes(nodes: readonly NodeAddress[]): void {
   for (const { id, address } of nodes) {
-    if (address.endsWith(':0')) refuse('BAD_REQUEST', `${id} has port 0; other nodes need to know its port`);
+    if (address.endsWith(':0'))
+      rejectRequest('BAD_REQUEST', `${id} has port 0; other nodes need to know its port`);
   }
   for (const field of ['id', 'address'] as const) {
     const seen = new Set<string>();
     for (const node of nodes) {
-      if (seen.has(node[field])) refuse('BAD_REQUEST', `${node[field]} is listed twice`);
+      if (seen.has(node[field])) rejectRequest('BAD_REQUEST', `${node[field]} is listed twice`);
       seen.add(node[field]);
     }
   }
 }
 
 /** A DNS name of this form in a certificate says that its holder is a node of the cluster: `n1.node.raftline`. */
-const NODE_NAME = /^DNS:([A-Za-z0-9._-]+)\.node\.raftline$/;
+const NODE_SAN_PATTERN = /^DNS:([A-Za-z0-9._-]+)\.node\.raftline$/;
 
 /** The DNS name with which a certificate names a node. */
-export function nodeName(id: string): string {
+export function nodeDnsName(id: string): string {
   return `${id}.node.raftline`;
 }
 
@@ -109,12 +113,12 @@ export interface CertificateNames {
 }
 
 /** The ids of the nodes that a certificate names; none for the certificate of a user. */
-export function nodesIn({ subjectaltname = '' }: CertificateNames): string[] {
-  return subjectaltname.split(', ').flatMap(name => NODE_NAME.exec(name)?.[1] ?? []);
+export function certificateNodeIds({ subjectaltname = '' }: CertificateNames): string[] {
+  return subjectaltname.split(', ').flatMap(name => NODE_SAN_PATTERN.exec(name)?.[1] ?? []);
 }
 
 /** The user that a certificate names: its common name. Undefined for the certificate of a node. */
-export function userIn(certificate: CertificateNames): string | undefined {
+export function certificateUser(certificate: CertificateNames): string | undefined {
   const name = certificate.subject?.CN;
-  return typeof name === 'string' && nodesIn(certificate).length === 0 ? name : undefined;
+  return typeof name === 'string' && certificateNodeIds(certificate).length === 0 ? name : undefined;
 }

@@ -63,9 +63,9 @@ export function failure(code: ErrorCode, message: string, details?: Record<strin
 /** What to do when nobody knows whether a change was applied. */
 export const UNKNOWN_OUTCOME = 'it may or may not have happened: read before you repeat it';
 
-/** The message of a timeout. `isOpen`: the request is a change, and may have been applied. */
-export function timeoutMessage(op: string, milliseconds: number, isOpen: boolean): string {
-  return `${op} was not done within ${milliseconds} ms; ${isOpen ? UNKNOWN_OUTCOME : 'try again'}`;
+/** The message of a timeout. `isOutcomeUnknown`: the request is a change, and may have been applied. */
+export function timeoutMessage(op: string, timeoutMs: number, isOutcomeUnknown: boolean): string {
+  return `${op} was not done within ${timeoutMs} ms; ${isOutcomeUnknown ? UNKNOWN_OUTCOME : 'try again'}`;
 }
 
 /** A failure that is thrown, and answered to the client. */
@@ -94,7 +94,7 @@ export class RaftlineError extends Error {
 }
 
 /** Refuses a request: throws a `RaftlineError`, which the server answers. */
-export function refuse(code: ErrorCode, message: string, details?: Record<string, unknown>): never {
+export function rejectRequest(code: ErrorCode, message: string, details?: Record<string, unknown>): never {
   throw new RaftlineError(failure(code, message, details));
 }
 
@@ -102,7 +102,7 @@ export function refuse(code: ErrorCode, message: string, details?: Record<string
  * What each error of the operating system means for a file, and what to do. The text follows the path of the file. The
  * command line, the client library and the nodes all use these words.
  */
-const WORDS: Readonly<Record<string, readonly [why: string, remedy: string]>> = {
+const SYSTEM_ERROR_MESSAGES: Readonly<Record<string, readonly [why: string, remedy: string]>> = {
   ENOENT: ['is not there', 'check the name'],
   EEXIST: ['exists already', 'name another place'],
   ENOTDIR: ['is below a file, not below a directory', 'check the name'],
@@ -133,7 +133,12 @@ export function isSystemError(error: unknown): error is SystemError {
 }
 
 /** What failed, why, and what to do. `path` is used if the error names no path. */
-export function systemWords({ code = '', message, path: named }: SystemError, path: string): string {
-  const words = WORDS[code];
-  return words === undefined ? message : `${named ?? path} ${words[0]} (${code}): ${words[1]}`;
+export function describeSystemError(
+  { code = '', message, path: errorPath }: SystemError,
+  path: string,
+): string {
+  const explanation = SYSTEM_ERROR_MESSAGES[code];
+  return explanation === undefined
+    ? message
+    : `${errorPath ?? path} ${explanation[0]} (${code}): ${explanation[1]}`;
 }

@@ -6,9 +6,9 @@ import {
   type NodeAddress,
   parseAddress,
 } from './address.ts';
-import { refuse } from './errors.ts';
+import { rejectRequest } from './errors.ts';
 import { LIMITS } from './limits.ts';
-import { excerpt, isLongerThan, jsonBytes, millisecondsIn, shortened } from './text.ts';
+import { excerpt, isLongerThan, jsonStringBytes, parseIsoTime, truncateText } from './text.ts';
 
 /** A field of a request. `check` returns the value to use, or throws an error that names the field. */
 export interface Field<T> {
@@ -30,19 +30,19 @@ export interface LoggedField<T> extends Field<T> {
 export type LoggedFields = Readonly<Record<string, LoggedField<unknown>>>;
 
 /** The type of a checked field. */
-export type Held<F> = F extends Field<infer T> ? T : never;
+export type FieldValue<F> = F extends Field<infer T> ? T : never;
 
 /** The checked fields of a request: required ones and optional ones. */
-export type Checked<Spec extends { readonly required: Fields; readonly optional: Fields }> = {
-  readonly [K in keyof Spec['required']]: Held<Spec['required'][K]>;
-} & { readonly [K in keyof Spec['optional']]?: Held<Spec['optional'][K]> };
+export type CheckedFields<Spec extends { readonly required: Fields; readonly optional: Fields }> = {
+  readonly [K in keyof Spec['required']]: FieldValue<Spec['required'][K]>;
+} & { readonly [K in keyof Spec['optional']]?: FieldValue<Spec['optional'][K]> };
 
 /** Refuses a field that has the wrong type. */
-export function wrong(name: string, type: string, input: unknown): never {
-  refuse('BAD_REQUEST', `"${name}" must be ${type}, not ${describe(input)}`, { field: name });
+export function rejectFieldType(name: string, type: string, input: unknown): never {
+  rejectRequest('BAD_REQUEST', `"${name}" must be ${type}, not ${describeValue(input)}`, { field: name });
 }
 
-function describe(input: unknown): string {
+function describeValue(input: unknown): string {
   if (input === null) return 'null';
   if (Array.isArray(input)) return input.length === 0 ? 'an empty list' : 'a list';
   if (typeof input === 'object') return Object.keys(input).length === 0 ? 'an empty object' : 'an object';
@@ -52,20 +52,20 @@ function describe(input: unknown): string {
 
 /** Checks a string. A lone surrogate is refused, since UTF-8 cannot encode it. */
 function text(input: unknown, name: string, type: string, limit: number): string {
-  if (typeof input !== 'string') wrong(name, type, input);
+  if (typeof input !== 'string') rejectFieldType(name, type, input);
   if (isLongerThan(input, limit)) {
-    refuse('TOO_LARGE', `"${name}" is longer than ${limit} bytes of UTF-8`, { field: name, limit });
+    rejectRequest('TOO_LARGE', `"${name}" is longer than ${limit} bytes of UTF-8`, { field: name, limit });
   }
-  if (!input.isWellFormed()) refuse('BAD_REQUEST', `"${name}" has a lone surrogate`, { field: name });
+  if (!input.isWellFormed()) rejectRequest('BAD_REQUEST', `"${name}" has a lone surrogate`, { field: name });
   return input;
 }
 
-function integer(type: string, least: number, most: number): Field<number> {
+function integer(type: string, min: number, max: number): Field<number> {
   return {
     type,
     check: (input, name) => {
-      const fits = Number.isSafeInteger(input) && (input as number) >= least && (input as number) <= most;
-      return fits ? (input as number) : wrong(name, type, input);
+      const isInRange = Number.isSafeInteger(input) && (input as number) >= min && (input as number) <= max;
+      return isInRange ? (input as number) : rejectFieldType(name, type, input);
     },
   };
 }
@@ -73,30 +73,32 @@ function integer(type: string, least: number, most: number): Field<number> {
 export const key: Field<string> = {
   type: 'a string that is not empty',
   check: (input, name) =>
-    input === '' ? wrong(name, key.type, input) : text(input, name, key.type, LIMITS.key),
+    input === '' ? rejectFieldType(name, key.type, input) : text(input, name, key.type, LIMITS.key),
 };
 
 /**
  * An end of a range of keys. It can be one byte longer than a key, since the first text behind a key is that key with
  * U+0000.
  */
-export const bound: Field<string> = {
+export const rangeEnd: Field<string> = {
   type: 'a string',
-  check: (input, name) => text(input, name, bound.type, LIMITS.key + 1),
+  check: (input, name) => text(input, name, rangeEnd.type, LIMITS.key + 1),
 };
 
 /** The beginning of a range of keys. */
-export const start: Field<string> = {
+export const rangeStart: Field<string> = {
   type: key.type,
-  check: (input, name) => (input === '' ? wrong(name, key.type, input) : bound.check(input, name, 0)),
+  check: (input, name) =>
+    input === '' ? rejectFieldType(name, key.type, input) : rangeEnd.check(input, name, 0),
 };
 
 /** One of a few words. */
-export function oneOf<const Word extends string>(...words: readonly Word[]): Field<Word> {
-  const type = words.map(word => `"${word}"`).join(' or ');
+export function oneOf<const Choice extends string>(...choices: readonly Choice[]): Field<Choice> {
+  const type = choices.map(choice => `"${choice}"`).join(' or ');
   return {
     type,
-    check: (input, name) => (words.includes(input as Word) ? (input as Word) : wrong(name, type, input)),
+    check: (input, name) =>
+      choices.includes(input as Choice) ? (input as Choice) : rejectFieldType(name, type, input),
   };
 }
 
@@ -110,20 +112,20 @@ export const value: Field<string> = {
   type: 'a string',
   check: (input, name) => {
     const checked = text(input, name, value.type, LIMITS.value);
-    if (isLongAsJson(checked)) {
-      const words = `"${name}" takes more than ${MOST_JSON} bytes as JSON, escapes included`;
-      refuse('TOO_LARGE', words, { field: name, limit: MOST_JSON });
+    if (isTooLongAsJson(checked)) {
+      const errorMessage = `"${name}" takes more than ${MAX_VALUE_JSON_BYTES} bytes as JSON, escapes included`;
+      rejectRequest('TOO_LARGE', errorMessage, { field: name, limit: MAX_VALUE_JSON_BYTES });
     }
     return checked;
   },
 };
 
 /** Bytes that a value may have as JSON, so that it fits on a line together with its key and its revisions. */
-const MOST_JSON = LIMITS.line - 16_384;
+const MAX_VALUE_JSON_BYTES = LIMITS.line - 16_384;
 
 /** Whether a value is too long for the line of a reply, although it is short enough as text: JSON writes some characters as six. */
-export function isLongAsJson(text: string): boolean {
-  return text.length * 6 > MOST_JSON && jsonBytes(text) > MOST_JSON;
+export function isTooLongAsJson(text: string): boolean {
+  return text.length * 6 > MAX_VALUE_JSON_BYTES && jsonStringBytes(text) > MAX_VALUE_JSON_BYTES;
 }
 
 /** The name of a user or of a role: also what a certificate and an address can hold. */
@@ -132,19 +134,22 @@ export const accountName: Field<string> = {
   check: (input, name) =>
     typeof input === 'string' && input.length <= LIMITS.name && /^[A-Za-z0-9][\w.@-]*$/.test(input)
       ? input
-      : wrong(name, accountName.type, input),
+      : rejectFieldType(name, accountName.type, input),
 };
 
 /** A list of fields of one kind. */
-function listOf<T>(item: Field<T>, type: string, most: number = LIMITS.conditions): Field<readonly T[]> {
+function listOf<T>(item: Field<T>, type: string, maxItems: number = LIMITS.conditions): Field<readonly T[]> {
   const list: Field<readonly T[]> = {
     type,
     check: (input, name, stage) => {
-      if (!Array.isArray(input)) wrong(name, type, input);
-      if (input.length > most) {
-        refuse('BAD_REQUEST', `"${name}" has more than ${most} items`, { field: name, limit: most });
+      if (!Array.isArray(input)) rejectFieldType(name, type, input);
+      if (input.length > maxItems) {
+        rejectRequest('BAD_REQUEST', `"${name}" has more than ${maxItems} items`, {
+          field: name,
+          limit: maxItems,
+        });
       }
-      return input.map((each, at) => item.check(each, `${name}[${at}]`, stage));
+      return input.map((element, index) => item.check(element, `${name}[${index}]`, stage));
     },
   };
   return list;
@@ -168,27 +173,27 @@ export interface RoleLimits {
   readonly rate?: number;
 }
 
-const count = integer('an integer from 0', 0, LIMITS.integer);
+const nonNegative = integer('an integer from 0', 0, LIMITS.integer);
 
 /** The fields of `limits`. 0 removes a limit. */
 export const ROLE_LIMITS: Readonly<Record<keyof RoleLimits, LoggedField<number>>> = {
-  keys: logged(4, count),
-  bytes: logged(4, count),
-  leases: logged(4, count),
-  sessions: logged(4, count),
-  watches: logged(4, count),
-  rate: logged(4, count),
+  keys: fromLevel(4, nonNegative),
+  bytes: fromLevel(4, nonNegative),
+  leases: fromLevel(4, nonNegative),
+  sessions: fromLevel(4, nonNegative),
+  watches: fromLevel(4, nonNegative),
+  rate: fromLevel(4, nonNegative),
 };
 
 export const roleLimits: Field<RoleLimits> = {
   type: 'an object with limits, as {"keys":1000,"rate":200}',
   check: (input, name, stage) => {
     if (typeof input !== 'object' || input === null || Array.isArray(input))
-      wrong(name, roleLimits.type, input);
+      rejectFieldType(name, roleLimits.type, input);
     for (const [limit, number] of Object.entries(input)) {
       if (!Object.hasOwn(ROLE_LIMITS, limit)) {
-        const words = `"${name}" has no limit ${excerpt(limit)}: use ${Object.keys(ROLE_LIMITS).join(', ')}`;
-        refuse('BAD_REQUEST', words, { field: name });
+        const errorMessage = `"${name}" has no limit ${excerpt(limit)}: use ${Object.keys(ROLE_LIMITS).join(', ')}`;
+        rejectRequest('BAD_REQUEST', errorMessage, { field: name });
       }
       ROLE_LIMITS[limit as keyof RoleLimits].check(number, `${name}.${limit}`, stage);
     }
@@ -202,7 +207,7 @@ export const password: Field<string> = {
   check: (input, name) => {
     const isPassword = typeof input === 'string' && input !== '' && input.isWellFormed();
     if (isPassword && !isLongerThan(input, LIMITS.password)) return input;
-    refuse('BAD_REQUEST', `"${name}" must be ${password.type}`, { field: name });
+    rejectRequest('BAD_REQUEST', `"${name}" must be ${password.type}`, { field: name });
   },
 };
 
@@ -214,13 +219,13 @@ export const passwordHash: Field<string> = {
       typeof input === 'string' &&
       /^\$scrypt\$ln=1[0-7],r=8,p=[1-9]\$[A-Za-z0-9+/]{16,64}\$[A-Za-z0-9+/]{43}$/.test(input);
     if (isHash) return input;
-    refuse('BAD_REQUEST', `"${name}" must be ${passwordHash.type}`, { field: name });
+    rejectRequest('BAD_REQUEST', `"${name}" must be ${passwordHash.type}`, { field: name });
   },
 };
 
 export const flag: Field<boolean> = {
   type: 'true or false',
-  check: (input, name) => (typeof input === 'boolean' ? input : wrong(name, flag.type, input)),
+  check: (input, name) => (typeof input === 'boolean' ? input : rejectFieldType(name, flag.type, input)),
 };
 
 export const positive = integer('a positive integer', 1, LIMITS.integer);
@@ -231,17 +236,17 @@ export const positive = integer('a positive integer', 1, LIMITS.integer);
 export type LeaseId = number | string;
 
 /** Lease numbers in their order: those that are text are the largest. */
-export function compareLeases(one: LeaseId, other: LeaseId): number {
-  if (typeof one === 'number' && typeof other === 'number') return one - other;
-  if (typeof one === 'number' || typeof other === 'number') return typeof one === 'number' ? -1 : 1;
-  return one.length - other.length || (one < other ? -1 : one === other ? 0 : 1);
+export function compareLeases(a: LeaseId, b: LeaseId): number {
+  if (typeof a === 'number' && typeof b === 'number') return a - b;
+  if (typeof a === 'number' || typeof b === 'number') return typeof a === 'number' ? -1 : 1;
+  return a.length - b.length || (a < b ? -1 : a === b ? 0 : 1);
 }
 
-const LARGEST_LEASE = 2n ** 63n - 1n;
+const MAX_LEASE_ID = 2n ** 63n - 1n;
 
 /** The number of a lease from its digits; undefined if they are none. */
-export function leaseIn(digits: string): LeaseId | undefined {
-  if (!/^[1-9]\d{0,18}$/.test(digits) || BigInt(digits) > LARGEST_LEASE) return undefined;
+export function parseLeaseId(digits: string): LeaseId | undefined {
+  if (!/^[1-9]\d{0,18}$/.test(digits) || BigInt(digits) > MAX_LEASE_ID) return undefined;
   const number = Number(digits);
   return Number.isSafeInteger(number) ? number : digits;
 }
@@ -251,14 +256,14 @@ export const leaseId: Field<LeaseId> = {
   check: (input, name) => {
     const isNumber = typeof input === 'number' && input > 0 && Number.isSafeInteger(input);
     // Each lease has only one form, so that equal ones are equal everywhere.
-    if (isNumber || (typeof input === 'string' && leaseIn(input) === input)) return input;
-    return wrong(name, leaseId.type, input);
+    if (isNumber || (typeof input === 'string' && parseLeaseId(input) === input)) return input;
+    return rejectFieldType(name, leaseId.type, input);
   },
 };
 
 /** The leases that one `renew` can renew. More would hold up other requests. */
-const MOST_RENEWED = 1_000;
-export const leaseIds = listOf(leaseId, 'a list of leases', MOST_RENEWED);
+const MAX_LEASES_PER_RENEW = 1_000;
+export const leaseIds = listOf(leaseId, 'a list of leases', MAX_LEASES_PER_RENEW);
 
 /** The lease that a key must have; 0 stands for none. */
 export const leaseOrNone: Field<LeaseId> = {
@@ -276,29 +281,31 @@ export const pageSize = integer(`an integer from 1 to ${LIMITS.list}`, 1, LIMITS
 export const time: Field<string> = {
   type: 'a time with its zone, as 2026-12-22T18:00:00Z',
   check: (input, name) =>
-    typeof input === 'string' && input.length <= 64 && millisecondsIn(input) !== undefined
+    typeof input === 'string' && input.length <= 64 && parseIsoTime(input) !== undefined
       ? input
-      : wrong(name, time.type, input),
+      : rejectFieldType(name, time.type, input),
 };
 
 /** A place in the list of changes. */
-export const place: Field<string> = {
+export const changesCursor: Field<string> = {
   type: 'the "next" of the page before',
   check: (input, name) =>
-    typeof input === 'string' && /^\d{1,16}\.\d{1,16}$/.test(input) ? input : wrong(name, place.type, input),
+    typeof input === 'string' && /^\d{1,16}\.\d{1,16}$/.test(input)
+      ? input
+      : rejectFieldType(name, changesCursor.type, input),
 };
 
 export type ReadMode = 'linearizable' | 'stale';
 export const readMode: Field<ReadMode> = {
   type: '"linearizable" or "stale"',
   check: (input, name) =>
-    input === 'linearizable' || input === 'stale' ? input : wrong(name, readMode.type, input),
+    input === 'linearizable' || input === 'stale' ? input : rejectFieldType(name, readMode.type, input),
 };
 
 export const nodeId: Field<string> = {
   type: `a node id (${NODE_ID_RULE})`,
   check: (input, name) =>
-    typeof input === 'string' && isNodeId(input) ? input : wrong(name, nodeId.type, input),
+    typeof input === 'string' && isNodeId(input) ? input : rejectFieldType(name, nodeId.type, input),
 };
 
 /** Nodes as `{id: address}`. The checked value is a list with canonical addresses. */
@@ -306,10 +313,10 @@ export const nodeAddresses: Field<readonly NodeAddress[]> = {
   type: 'an object that gives the address of each node, as {"n1":"127.0.0.1:7001"}',
   check: (input, name, stage) => {
     const isObject = typeof input === 'object' && input !== null && !Array.isArray(input);
-    if (!isObject || Object.keys(input).length === 0) wrong(name, nodeAddresses.type, input);
+    if (!isObject || Object.keys(input).length === 0) rejectFieldType(name, nodeAddresses.type, input);
     const nodes = Object.entries(input).map(([id, address]) => {
-      nodeId.check(id, `${name}: ${shortened(id)}`, stage);
-      if (typeof address !== 'string') wrong(`${name}.${id}`, 'an address as host:port', address);
+      nodeId.check(id, `${name}: ${truncateText(id)}`, stage);
+      if (typeof address !== 'string') rejectFieldType(`${name}.${id}`, 'an address as host:port', address);
       return { id, address: formatAddress(parseAddress(address)) };
     });
     checkNodes(nodes);
@@ -324,11 +331,11 @@ export const nodeInstances: Field<Readonly<Record<string, string>>> = {
   type: 'an object that gives the "instance" from the status of each node',
   check: (input, name, stage) => {
     if (typeof input !== 'object' || input === null || Array.isArray(input))
-      wrong(name, nodeInstances.type, input);
+      rejectFieldType(name, nodeInstances.type, input);
     for (const [id, instance] of Object.entries(input)) {
-      nodeId.check(id, `${name}: ${shortened(id)}`, stage);
+      nodeId.check(id, `${name}: ${truncateText(id)}`, stage);
       if (typeof instance !== 'string' || instance === '' || instance.length > MAX_INSTANCE_LENGTH)
-        wrong(`${name}.${id}`, `a string of 1 to ${MAX_INSTANCE_LENGTH} characters`, instance);
+        rejectFieldType(`${name}.${id}`, `a string of 1 to ${MAX_INSTANCE_LENGTH} characters`, instance);
     }
     return input as Record<string, string>;
   },
@@ -339,16 +346,16 @@ export const nodeAddress: Field<NodeAddress> = {
   type: 'an object with the id and the address of a node, as {"id":"n4","address":"127.0.0.1:7004"}',
   check: (input, name, stage) => {
     if (typeof input !== 'object' || input === null || Array.isArray(input)) {
-      wrong(name, nodeAddress.type, input);
+      rejectFieldType(name, nodeAddress.type, input);
     }
-    const { id, address, ...others } = input as Record<string, unknown>;
-    const [other] = Object.keys(others);
-    if (other !== undefined) {
-      refuse('BAD_REQUEST', `"${name}" has no part ${excerpt(other)}: use id and address`, {
+    const { id, address, ...extraFields } = input as Record<string, unknown>;
+    const [extraField] = Object.keys(extraFields);
+    if (extraField !== undefined) {
+      rejectRequest('BAD_REQUEST', `"${name}" has no part ${excerpt(extraField)}: use id and address`, {
         field: name,
       });
     }
-    if (typeof address !== 'string') wrong(`${name}.address`, 'an address as host:port', address);
+    if (typeof address !== 'string') rejectFieldType(`${name}.address`, 'an address as host:port', address);
     const node = {
       id: nodeId.check(id, `${name}.id`, stage),
       address: formatAddress(parseAddress(address)),
@@ -362,17 +369,18 @@ export const nodeAddress: Field<NodeAddress> = {
 export const nodeIds: Field<readonly string[]> = {
   type: 'a list of node ids that is not empty',
   check: (input, name, stage) => {
-    if (!Array.isArray(input) || input.length === 0) wrong(name, nodeIds.type, input);
-    const ids = input.map((id, at) => nodeId.check(id, `${name}[${at}]`, stage));
-    const twice = ids.find((id, at) => ids.indexOf(id) !== at);
-    if (twice !== undefined) refuse('BAD_REQUEST', `"${name}" names ${twice} twice`, { field: name });
+    if (!Array.isArray(input) || input.length === 0) rejectFieldType(name, nodeIds.type, input);
+    const ids = input.map((id, index) => nodeId.check(id, `${name}[${index}]`, stage));
+    const duplicate = ids.find((id, index) => ids.indexOf(id) !== index);
+    if (duplicate !== undefined)
+      rejectRequest('BAD_REQUEST', `"${name}" names ${duplicate} twice`, { field: name });
     return ids;
   },
 };
 
-export const yes: Field<true> = {
+export const literalTrue: Field<true> = {
   type: 'true',
-  check: (input, name) => (input === true ? input : wrong(name, 'true', input)),
+  check: (input, name) => (input === true ? input : rejectFieldType(name, 'true', input)),
 };
 
 /** The same field, available from a stage on. */
@@ -381,17 +389,19 @@ export function fromStage<F extends Field<unknown>>(stage: number, field: F): F 
 }
 
 /** The same field, for the log, from a level of the cluster on. */
-export function logged<T>(level: number, field: Field<T>): LoggedField<T> {
-  return { ...field, level };
+export function fromLevel<T>(featureLevel: number, field: Field<T>): LoggedField<T> {
+  return { ...field, level: featureLevel };
 }
 
 /** Refuses a field that a later stage adds. */
-export function refuseStage(name: string, from: number, stage: number): never {
-  refuse('WRONG_STAGE', `"${name}" comes with stage ${from}; this node runs stage ${stage}`, { stage: from });
+export function rejectWrongStage(name: string, firstStage: number, stage: number): never {
+  rejectRequest('WRONG_STAGE', `"${name}" comes with stage ${firstStage}; this node runs stage ${stage}`, {
+    stage: firstStage,
+  });
 }
 
 /** What can be said of an operation that the log may carry. */
-export interface Logged {
+export interface LoggedOp {
   /** The level of the cluster from which the log may carry it (see `kv/command-levels.ts`). */
   readonly level: number;
   /** Whether it may add data. While memory is full, only changes that add none are taken. */

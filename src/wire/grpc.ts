@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { join } from 'node:path';
 import { loadSync, type MethodDefinition, type PackageDefinition } from '@grpc/proto-loader';
-import { type ErrorCode, type Failure, failure, refuse } from './errors.ts';
+import { type ErrorCode, type Failure, failure, rejectRequest } from './errors.ts';
 import { GRPC_STATUS } from './grpc-status.ts';
 import type { OpName } from './ops.ts';
 import { PACKAGE } from './version.ts';
@@ -9,13 +9,13 @@ import { PACKAGE } from './version.ts';
 /** The package of gRPC that the services and messages belong to. */
 const PROTO_PACKAGE = 'raftline.v1';
 
-const path = join(PACKAGE.folder, 'proto', 'raftline.proto');
+const protoPath = join(PACKAGE.folder, 'proto', 'raftline.proto');
 
 /**
  * The definitions in `proto/raftline.proto`. Only code that uses gRPC loads this module, which reads the file at
  * once.
  */
-export const schema: PackageDefinition = loadSync(path, {
+export const schema: PackageDefinition = loadSync(protoPath, {
   keepCase: true,
   enums: String,
   oneofs: true,
@@ -25,7 +25,7 @@ export const schema: PackageDefinition = loadSync(path, {
 interface SchemaField {
   readonly name: string;
   /** Its name in JSON: `prevIndex` for `prev_index`. */
-  readonly key: string;
+  readonly jsonName: string;
   readonly number: number;
   readonly type: 'string' | 'bytes' | 'number' | 'boolean' | 'enum' | 'message';
   readonly isRepeated: boolean;
@@ -34,17 +34,17 @@ interface SchemaField {
   /** For an enum: the prefix of its value names, such as `READ_`. */
   readonly enumPrefix: string;
   /** For a message: its type. */
-  readonly shape: Shape | undefined;
+  readonly messageType: MessageType | undefined;
 }
 
 /** A message type. */
-export interface Shape {
+export interface MessageType {
   readonly name: string;
   readonly fields: readonly SchemaField[];
-  readonly byKey: ReadonlyMap<string, SchemaField>;
+  readonly byJsonName: ReadonlyMap<string, SchemaField>;
   readonly byNumber: ReadonlyMap<number, SchemaField>;
   /** For a message with variants: the JSON field that names the variant, `op` or `type`. */
-  readonly choice: string | undefined;
+  readonly discriminator: string | undefined;
   /** The variants by the value of that field, such as `transfer-leader`. */
   readonly variants: ReadonlyMap<string, SchemaField>;
 }
@@ -64,7 +64,7 @@ interface Descriptor {
   readonly oneofDecl: readonly { readonly name: string }[];
 }
 
-const TYPES: Readonly<Record<string, SchemaField['type']>> = {
+const FIELD_TYPES: Readonly<Record<string, SchemaField['type']>> = {
   TYPE_STRING: 'string',
   TYPE_BYTES: 'bytes',
   TYPE_INT64: 'number',
@@ -74,44 +74,44 @@ const TYPES: Readonly<Record<string, SchemaField['type']>> = {
   TYPE_MESSAGE: 'message',
 };
 
-const shapes = new Map<string, Shape>();
+const messageTypes = new Map<string, MessageType>();
 
 /** The message type with this short name. */
-export function shapeOf(name: string): Shape {
-  const known = shapes.get(name);
-  if (known !== undefined) return known;
+export function messageTypeOf(name: string): MessageType {
+  const cached = messageTypes.get(name);
+  if (cached !== undefined) return cached;
   const definition = schema[`${PROTO_PACKAGE}.${name}`];
   if (definition === undefined || !('type' in definition)) throw new Error(`there is no message ${name}`);
   const { field, oneofDecl } = definition.type as Descriptor;
-  const choice = oneofDecl.find(oneof => !oneof.name.startsWith('_'))?.name;
-  const optional = new Set(oneofDecl.map(oneof => oneof.name));
+  const discriminator = oneofDecl.find(oneof => !oneof.name.startsWith('_'))?.name;
+  const oneofNames = new Set(oneofDecl.map(oneof => oneof.name));
   const fields: SchemaField[] = [];
-  const byKey = new Map<string, SchemaField>();
+  const byJsonName = new Map<string, SchemaField>();
   const byNumber = new Map<number, SchemaField>();
   const variants = new Map<string, SchemaField>();
-  const shape: Shape = { name, fields, byKey, byNumber, choice, variants };
+  const messageType: MessageType = { name, fields, byJsonName, byNumber, discriminator, variants };
   // A message can hold messages of its own type.
-  shapes.set(name, shape);
-  for (const { name: own, number, label, type, typeName } of field) {
-    const kind = TYPES[type];
+  messageTypes.set(name, messageType);
+  for (const { name: fieldName, number, label, type, typeName } of field) {
+    const kind = FIELD_TYPES[type];
     if (kind === undefined)
-      throw new Error(`${name}.${own} has the type ${type}, which has no place in JSON`);
-    const each: SchemaField = {
-      name: own,
-      key: own.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()),
+      throw new Error(`${name}.${fieldName} has the type ${type}, which has no place in JSON`);
+    const schemaField: SchemaField = {
+      name: fieldName,
+      jsonName: fieldName.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()),
       number,
       type: kind,
       isRepeated: label === 'LABEL_REPEATED',
-      isOptional: optional.has(`_${own}`),
+      isOptional: oneofNames.has(`_${fieldName}`),
       enumPrefix: kind === 'enum' ? `${typeName.replace(/(?<=[a-z])(?=[A-Z])/g, '_').toUpperCase()}_` : '',
-      shape: kind === 'message' ? shapeOf(typeName) : undefined,
+      messageType: kind === 'message' ? messageTypeOf(typeName) : undefined,
     };
-    fields.push(each);
-    byKey.set(each.key, each);
-    byNumber.set(number, each);
-    if (choice !== undefined) variants.set(own.replaceAll('_', '-'), each);
+    fields.push(schemaField);
+    byJsonName.set(schemaField.jsonName, schemaField);
+    byNumber.set(number, schemaField);
+    if (discriminator !== undefined) variants.set(fieldName.replaceAll('_', '-'), schemaField);
   }
-  return shape;
+  return messageType;
 }
 
 /** A method of a gRPC service, and its operation. */
@@ -121,10 +121,10 @@ export interface Method {
   readonly service: string;
   readonly name: string;
   /** Fields that the line has in addition to those of the message. */
-  readonly fixed: Readonly<Record<string, unknown>>;
+  readonly impliedFields: Readonly<Record<string, unknown>>;
   readonly definition: MethodDefinition<object, object>;
-  readonly request: Shape;
-  readonly reply: Shape;
+  readonly request: MessageType;
+  readonly reply: MessageType;
 }
 
 /** The gRPC services for clients. */
@@ -147,17 +147,17 @@ export function serviceOf(name: string): Readonly<Record<string, MethodDefinitio
  */
 export const METHODS: readonly Method[] = CLIENT_SERVICES.flatMap(service =>
   Object.entries(serviceOf(service)).map(([name, definition]): Method => {
-    const words = name.replace(/(?<=[a-z])(?=[A-Z])/g, '-').toLowerCase();
-    const isOfCluster = words === 'watch-cluster';
+    const opName = name.replace(/(?<=[a-z])(?=[A-Z])/g, '-').toLowerCase();
+    const isClusterWatch = opName === 'watch-cluster';
     const typeName = (type: object) => (type as { name: string }).name;
     return {
-      op: isOfCluster ? 'watch' : (words as OpName),
+      op: isClusterWatch ? 'watch' : (opName as OpName),
       service,
       name,
-      fixed: isOfCluster ? { cluster: true } : {},
+      impliedFields: isClusterWatch ? { cluster: true } : {},
       definition,
-      request: shapeOf(typeName(definition.requestType.type)),
-      reply: shapeOf(typeName(definition.responseType.type)),
+      request: messageTypeOf(typeName(definition.requestType.type)),
+      reply: messageTypeOf(typeName(definition.responseType.type)),
     };
   }),
 );
@@ -169,7 +169,7 @@ interface Long {
 }
 
 /** An integer of a decoded message as JSON has it: a number, or its digits if a number is not precise enough. */
-export function integerOf(content: unknown): unknown {
+export function decodeInt64(content: unknown): unknown {
   if (typeof content !== 'object' || content === null || !('low' in content)) return content;
   const { low, high } = content as Long;
   const number = high * 2 ** 32 + (low >>> 0);
@@ -204,9 +204,9 @@ const NULL_WHEN_UNSET: ReadonlySet<string> = new Set([
 /** Messages that mean null when they are empty. In a request, an empty message stays an empty object. */
 const NULL_WHEN_EMPTY: ReadonlySet<string> = new Set(['Previous', 'Node']);
 /** Lists that a request line must have, even if they are empty. */
-const LISTS_WANTED: ReadonlySet<string> = new Set(['TxnRequest.then', 'TxnStep.then']);
+const REQUIRED_LISTS: ReadonlySet<string> = new Set(['TxnRequest.then', 'TxnStep.then']);
 /** Fields that a reply line has only if there is something in them. */
-const MISSING_WHEN_UNSET: ReadonlySet<string> = new Set([
+const OMITTED_WHEN_UNSET: ReadonlySet<string> = new Set([
   'InitRequest.instances',
   'RemoveReply.entries',
   'RemoveResult.entries',
@@ -217,23 +217,24 @@ const MISSING_WHEN_UNSET: ReadonlySet<string> = new Set([
   'StatusReply.stalled',
 ]);
 /** Messages with several variants. A line has no field for the variant: each variant has a field that the others lack. */
-const UNTAGGED: ReadonlyMap<string, readonly (readonly [field: string, variant: string])[]> = new Map([
-  [
-    'TxnResult',
+const UNTAGGED_VARIANTS: ReadonlyMap<string, readonly (readonly [field: string, variant: string])[]> =
+  new Map([
     [
-      ['removed', 'remove'],
-      ['succeeded', 'txn'],
-      ['count', 'range'],
-      ['keys', 'keys'],
-      ['entries', 'entries'],
-      ['key', 'get'],
-      ['value', 'add'],
-      ['mod', 'set'],
+      'TxnResult',
+      [
+        ['removed', 'remove'],
+        ['succeeded', 'txn'],
+        ['count', 'range'],
+        ['keys', 'keys'],
+        ['entries', 'entries'],
+        ['key', 'get'],
+        ['value', 'add'],
+        ['mod', 'set'],
+      ],
     ],
-  ],
-]);
+  ]);
 /** Lists of pairs that are objects in JSON, with names that the user chooses. */
-const PAIRS: ReadonlyMap<string, readonly [name: string, content: string]> = new Map([
+const MAP_FIELDS: ReadonlyMap<string, readonly [name: string, content: string]> = new Map([
   ['InitRequest.nodes', ['id', 'address']],
   ['InitRequest.instances', ['id', 'instance']],
   ['HelpReply.ops', ['op', 'usage']],
@@ -243,25 +244,27 @@ const PAIRS: ReadonlyMap<string, readonly [name: string, content: string]> = new
  * Converts the fields of a line to a message. Throws when the schema lacks a field, so that no field is lost
  * silently.
  */
-export function toMessage(shape: Shape, fields: Readonly<Fields>): Message {
-  if (shape.choice !== undefined) {
-    const { [shape.choice]: tag, ...rest } = fields;
-    const which = UNTAGGED.get(shape.name)?.find(([field]) => field in fields)?.[1] ?? tag;
-    const variant = shape.variants.get(String(which));
-    if (variant?.shape === undefined) throw new Error(`${shape.name} has no ${shape.choice} ${which}`);
-    return { [variant.name]: toMessage(variant.shape, rest) };
+export function toMessage(messageType: MessageType, fields: Readonly<Fields>): Message {
+  if (messageType.discriminator !== undefined) {
+    const { [messageType.discriminator]: tag, ...rest } = fields;
+    const variantName =
+      UNTAGGED_VARIANTS.get(messageType.name)?.find(([field]) => field in fields)?.[1] ?? tag;
+    const variant = messageType.variants.get(String(variantName));
+    if (variant?.messageType === undefined)
+      throw new Error(`${messageType.name} has no ${messageType.discriminator} ${variantName}`);
+    return { [variant.name]: toMessage(variant.messageType, rest) };
   }
   const message: Message = {};
   for (const key in fields) {
     const content = fields[key];
     if (content === undefined) continue;
-    const field = shape.byKey.get(key);
-    if (field === undefined) throw new Error(`${shape.name} has no field ${key}`);
-    const pairs = PAIRS.get(`${shape.name}.${field.name}`);
+    const field = messageType.byJsonName.get(key);
+    if (field === undefined) throw new Error(`${messageType.name} has no field ${key}`);
+    const pairs = MAP_FIELDS.get(`${messageType.name}.${field.name}`);
     if (pairs !== undefined) message[field.name] = toPairs(pairs, content);
     else if (field.isRepeated) message[field.name] = (content as unknown[]).map(item => toValue(field, item));
     else if (content !== null) message[field.name] = toValue(field, content);
-    else if (field.shape !== undefined) message[field.name] = {};
+    else if (field.messageType !== undefined) message[field.name] = {};
   }
   return message;
 }
@@ -272,42 +275,42 @@ function toPairs([name, content]: readonly [string, string], pairs: unknown): Me
 }
 
 function toValue(field: SchemaField, content: unknown): unknown {
-  if (field.shape !== undefined) return toMessage(field.shape, content as Fields);
+  if (field.messageType !== undefined) return toMessage(field.messageType, content as Fields);
   if (field.type === 'bytes') return Buffer.from(content as string);
   if (field.type !== 'enum') return content;
   return field.enumPrefix + String(content).toUpperCase().replaceAll('-', '_');
 }
 
 /** Converts a message to the fields of a line. */
-export function fromMessage(shape: Shape, message: Readonly<Message>): Fields {
-  if (shape.choice !== undefined) {
-    const variant = shape.fields.find(field => message[field.name] !== undefined);
-    if (variant?.shape === undefined) return {};
-    const content = fromMessage(variant.shape, message[variant.name] as Message);
-    if (UNTAGGED.has(shape.name)) return content;
-    return { [shape.choice]: variant.name.replaceAll('_', '-'), ...content };
+export function fromMessage(messageType: MessageType, message: Readonly<Message>): Fields {
+  if (messageType.discriminator !== undefined) {
+    const variant = messageType.fields.find(field => message[field.name] !== undefined);
+    if (variant?.messageType === undefined) return {};
+    const content = fromMessage(variant.messageType, message[variant.name] as Message);
+    if (UNTAGGED_VARIANTS.has(messageType.name)) return content;
+    return { [messageType.discriminator]: variant.name.replaceAll('_', '-'), ...content };
   }
-  const isRequest = /(?:Request|Step)$/.test(shape.name);
+  const isRequest = /(?:Request|Step)$/.test(messageType.name);
   const fields: Fields = {};
-  for (const field of shape.fields) {
+  for (const field of messageType.fields) {
     const content = message[field.name];
-    const name = `${shape.name}.${field.name}`;
+    const name = `${messageType.name}.${field.name}`;
     if (content === undefined) {
-      const missing = isRequest && !LISTS_WANTED.has(name) ? undefined : whenUnset(field, name);
-      if (missing !== undefined) fields[field.key] = missing;
+      const defaultValue = isRequest && !REQUIRED_LISTS.has(name) ? undefined : unsetValueOf(field, name);
+      if (defaultValue !== undefined) fields[field.jsonName] = defaultValue;
       continue;
     }
-    const pairs = PAIRS.get(name);
-    if (pairs !== undefined) fields[field.key] = fromPairs(pairs, content as Message[]);
+    const pairs = MAP_FIELDS.get(name);
+    if (pairs !== undefined) fields[field.jsonName] = fromPairs(pairs, content as Message[]);
     else if (field.isRepeated)
-      fields[field.key] = (content as unknown[]).map(item => fromValue(field, item, isRequest));
-    else fields[field.key] = fromValue(field, content, isRequest);
+      fields[field.jsonName] = (content as unknown[]).map(item => fromValue(field, item, isRequest));
+    else fields[field.jsonName] = fromValue(field, content, isRequest);
   }
   return fields;
 }
 
-function whenUnset(field: SchemaField, name: string): unknown {
-  if (MISSING_WHEN_UNSET.has(name)) return undefined;
+function unsetValueOf(field: SchemaField, name: string): unknown {
+  if (OMITTED_WHEN_UNSET.has(name)) return undefined;
   if (field.isRepeated) return [];
   if (field.isOptional) return NULL_WHEN_UNSET.has(name) ? null : undefined;
   return { string: '', bytes: '', number: 0, boolean: false, enum: undefined, message: null }[field.type];
@@ -318,13 +321,13 @@ function fromPairs([name, content]: readonly [string, string], pairs: readonly M
 }
 
 function fromValue(field: SchemaField, content: unknown, isRequest: boolean): unknown {
-  const { shape, type, enumPrefix } = field;
-  if (shape !== undefined) {
-    const fields = fromMessage(shape, content as Message);
-    const isNull = !isRequest && NULL_WHEN_EMPTY.has(shape.name) && Object.keys(fields).length === 0;
+  const { messageType, type, enumPrefix } = field;
+  if (messageType !== undefined) {
+    const fields = fromMessage(messageType, content as Message);
+    const isNull = !isRequest && NULL_WHEN_EMPTY.has(messageType.name) && Object.keys(fields).length === 0;
     return isNull ? null : fields;
   }
-  if (type === 'number') return integerOf(content);
+  if (type === 'number') return decodeInt64(content);
   if (type === 'bytes') return (content as Buffer).toString();
   if (type !== 'enum') return content;
   // An enum value that the schema does not know comes as a number. It is refused later.
@@ -333,22 +336,24 @@ function fromValue(field: SchemaField, content: unknown, isRequest: boolean): un
 }
 
 /** The fields of an encoded message that has only messages, texts and bytes. */
-export function* partsOf(bytes: Buffer): Generator<{ readonly number: number; readonly content: Buffer }> {
-  for (let at = 0; at < bytes.length; ) {
-    const [tag, from] = varintAt(bytes, at);
-    const [size, begin] = varintAt(bytes, from);
-    at = begin + size;
-    yield { number: tag >>> 3, content: bytes.subarray(begin, at) };
+export function* lengthDelimitedFields(
+  bytes: Buffer,
+): Generator<{ readonly number: number; readonly content: Buffer }> {
+  for (let offset = 0; offset < bytes.length; ) {
+    const [tag, from] = readVarint(bytes, offset);
+    const [size, contentStart] = readVarint(bytes, from);
+    offset = contentStart + size;
+    yield { number: tag >>> 3, content: bytes.subarray(contentStart, offset) };
   }
 }
 
 /** Reads a number of up to 32 bits. `end` is the byte after it. */
-function varintAt(bytes: Buffer, from: number): readonly [value: number, end: number] {
+function readVarint(bytes: Buffer, from: number): readonly [value: number, end: number] {
   let value = 0;
-  for (let at = from, scale = 1; ; at += 1, scale *= 128) {
-    const byte = bytes[at] ?? 0;
+  for (let offset = from, scale = 1; ; offset += 1, scale *= 128) {
+    const byte = bytes[offset] ?? 0;
     value += (byte & 0x7f) * scale;
-    if (byte < 0x80) return [value, at + 1];
+    if (byte < 0x80) return [value, offset + 1];
   }
 }
 
@@ -357,63 +362,66 @@ function varintAt(bytes: Buffer, from: number): readonly [value: number, end: nu
  * different keys into the same one. An unknown field: it may be a condition that a newer client relies on. And a message
  * that is cut off or invalid.
  */
-export function checkBytes(shape: Shape, bytes: Buffer): void {
-  let at = 0;
-  const broken = (): never =>
-    refuse(
+export function validateEncoding(messageType: MessageType, bytes: Buffer): void {
+  let offset = 0;
+  const rejectMalformed = (): never =>
+    rejectRequest(
       'BAD_REQUEST',
-      `the bytes are not a valid ${shape.name}: they are cut off, or belong to another type`,
+      `the bytes are not a valid ${messageType.name}: they are cut off, or belong to another type`,
     );
-  const varint = (): number => {
+  const nextVarint = (): number => {
     let result = 0;
     for (let shift = 0; shift < 70; shift += 7) {
-      const byte = bytes[at];
-      if (byte === undefined) broken();
-      at += 1;
+      const byte = bytes[offset];
+      if (byte === undefined) rejectMalformed();
+      offset += 1;
       // Bits beyond the 32nd are ignored: no tag and no size is that large.
       if (shift < 35) result += ((byte as number) & 0x7f) * 2 ** shift;
       if ((byte as number) < 0x80) return result;
     }
-    return broken();
+    return rejectMalformed();
   };
-  while (at < bytes.length) {
-    const tag = varint();
+  while (offset < bytes.length) {
+    const tag = nextVarint();
     const number = Math.floor(tag / 8);
-    const field = shape.byNumber.get(number);
+    const field = messageType.byNumber.get(number);
     if (field === undefined) {
-      const names = shape.fields.map(each => each.name).join(', ');
-      refuse('BAD_REQUEST', `${shape.name} has no field number ${number}: its fields are ${names}`);
+      const names = messageType.fields.map(candidate => candidate.name).join(', ');
+      rejectRequest(
+        'BAD_REQUEST',
+        `${messageType.name} has no field number ${number}: its fields are ${names}`,
+      );
     }
     switch (tag % 8) {
       case 0:
-        varint();
+        nextVarint();
         break;
       case 1:
-        at += 8;
+        offset += 8;
         break;
       case 5:
-        at += 4;
+        offset += 4;
         break;
       case 2: {
-        const size = varint();
-        const content = bytes.subarray(at, at + size);
-        at += size;
-        if (at > bytes.length) broken();
+        const size = nextVarint();
+        const content = bytes.subarray(offset, offset + size);
+        offset += size;
+        if (offset > bytes.length) rejectMalformed();
         if (field.type === 'string' && !isUtf8(content)) {
-          refuse('BAD_ENCODING', `"${field.key}" is not UTF-8`, { field: field.key });
+          rejectRequest('BAD_ENCODING', `"${field.jsonName}" is not UTF-8`, { field: field.jsonName });
         }
-        if (field.shape !== undefined) checkBytes(field.shape, content);
+        if (field.messageType !== undefined) validateEncoding(field.messageType, content);
         break;
       }
       default:
-        broken();
+        rejectMalformed();
     }
   }
-  if (at > bytes.length) broken();
+  if (offset > bytes.length) rejectMalformed();
 }
 
 /** The gRPC status for each error. A client that knows only gRPC can rely on what the status says about retries. */
-const STATUS_OF: Readonly<Record<ErrorCode, keyof typeof GRPC_STATUS>> = {
+const GRPC_STATUS_BY_CODE: Readonly<Record<ErrorCode, keyof typeof GRPC_STATUS>> = {
   BAD_JSON: 'INVALID_ARGUMENT',
   BAD_ENCODING: 'INVALID_ARGUMENT',
   BAD_REQUEST: 'INVALID_ARGUMENT',
@@ -459,22 +467,22 @@ export interface CallStatus {
   readonly trailers: Readonly<Record<string, string>>;
 }
 
-export function statusOf(failed: Failure): CallStatus {
-  const { code, message, definite, retry, ...details } = failed;
+export function statusOf(error: Failure): CallStatus {
+  const { code, message, definite, retry, ...details } = error;
   return {
-    code: GRPC_STATUS[STATUS_OF[code]],
+    code: GRPC_STATUS[GRPC_STATUS_BY_CODE[code]],
     details: message.toWellFormed(),
     trailers: {
       'raftline-code': code,
       'raftline-definite': String(definite),
       'raftline-retry': String(retry),
-      'raftline-details': ascii(JSON.stringify(details)),
+      'raftline-details': escapeNonAscii(JSON.stringify(details)),
     },
   };
 }
 
 /** The failure in the status of a call; undefined when the status does not come from raftline. */
-export function failureIn(
+export function failureFromTrailers(
   message: string,
   trailer: (name: string) => string | undefined,
 ): Failure | undefined {
@@ -496,7 +504,7 @@ export function failureIn(
 }
 
 /** The failure for a call that gRPC itself ended; undefined when the connection broke. */
-export function foreignFailure(status: number, details: string): Failure | undefined {
+export function failureFromGrpcStatus(status: number, details: string): Failure | undefined {
   if (status === GRPC_STATUS.RESOURCE_EXHAUSTED) return failure('LINE_TOO_LONG', details);
   if (status === GRPC_STATUS.UNIMPLEMENTED) return failure('UNKNOWN_OP', details);
   if (status === GRPC_STATUS.INVALID_ARGUMENT) return failure('BAD_REQUEST', details);
@@ -504,6 +512,6 @@ export function foreignFailure(status: number, details: string): Failure | undef
 }
 
 /** Escapes all characters that are not printable ASCII, since gRPC metadata cannot contain them. */
-function ascii(json: string): string {
+function escapeNonAscii(json: string): string {
   return json.replace(/[\x7f-\uffff]/g, unit => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }

@@ -1,5 +1,5 @@
 /** The number of empty places at the front after which the array may be shortened. */
-const MOST_GIVEN_UP = 4_096;
+const MIN_EMPTY_SLOTS_TO_COMPACT = 4_096;
 
 /**
  * A map for consecutive numbers that are deleted in nearly the same order, and a queue. A `Map` would be rebuilt again
@@ -10,7 +10,7 @@ export class IndexedQueue<Item> {
   #items: (Item | undefined)[] = [];
   /** The place of the first item, and the number of place 0. */
   #head = 0;
-  #first = 0;
+  #baseIndex = 0;
   #size = 0;
 
   get size(): number {
@@ -24,32 +24,32 @@ export class IndexedQueue<Item> {
 
   /** The lowest number that has an item, if there is one. */
   get firstIndex(): number {
-    return this.#first + this.#head;
+    return this.#baseIndex + this.#head;
   }
 
   get(index: number): Item | undefined {
-    return this.#items[index - this.#first];
+    return this.#items[index - this.#baseIndex];
   }
 
   set(index: number, item: Item): void {
-    if (this.#size === 0) this.#restart(index);
-    const place = index - this.#first;
-    if (place === this.#items.length) {
+    if (this.#size === 0) this.#reset(index);
+    const slot = index - this.#baseIndex;
+    if (slot === this.#items.length) {
       this.#items.push(item);
       this.#size += 1;
     } else this.#insert(index, item);
   }
 
   #insert(index: number, item: Item): void {
-    const place = index - this.#first;
-    if (place < this.#head) {
-      this.#items = [...new Array<undefined>(Math.max(0, -place)), ...this.#items];
-      this.#first = Math.min(this.#first, index);
-      this.#head = index - this.#first;
+    const slot = index - this.#baseIndex;
+    if (slot < this.#head) {
+      this.#items = [...new Array<undefined>(Math.max(0, -slot)), ...this.#items];
+      this.#baseIndex = Math.min(this.#baseIndex, index);
+      this.#head = index - this.#baseIndex;
     }
-    while (this.#items.length < index - this.#first) this.#items.push(undefined);
+    while (this.#items.length < index - this.#baseIndex) this.#items.push(undefined);
     if (this.get(index) === undefined) this.#size += 1;
-    this.#items[index - this.#first] = item;
+    this.#items[index - this.#baseIndex] = item;
   }
 
   /** Adds an item with the next number. */
@@ -60,19 +60,19 @@ export class IndexedQueue<Item> {
 
   delete(index: number): void {
     const items = this.#items;
-    const place = index - this.#first;
-    if (items[place] === undefined) return;
-    items[place] = undefined;
+    const slot = index - this.#baseIndex;
+    if (items[slot] === undefined) return;
+    items[slot] = undefined;
     this.#size -= 1;
     if (this.#size === 0) {
-      this.#restart(index + 1);
+      this.#reset(index + 1);
       return;
     }
     while (items[this.#head] === undefined) this.#head += 1;
     // Each item moves at most once, so that a long queue takes no longer.
-    if (this.#head < MOST_GIVEN_UP || this.#head * 2 < items.length) return;
+    if (this.#head < MIN_EMPTY_SLOTS_TO_COMPACT || this.#head * 2 < items.length) return;
     items.splice(0, this.#head);
-    this.#first += this.#head;
+    this.#baseIndex += this.#head;
     this.#head = 0;
   }
 
@@ -85,12 +85,12 @@ export class IndexedQueue<Item> {
 
   clear(): void {
     this.#size = 0;
-    this.#restart(0);
+    this.#reset(0);
   }
 
   /** The numbers and their items, in order, without those that are deleted meanwhile. */
   *[Symbol.iterator](): Generator<[number, Item], void, void> {
-    const end = this.#first + this.#items.length;
+    const end = this.#baseIndex + this.#items.length;
     for (let index = this.firstIndex; index < end; index += 1) {
       const item = this.get(index);
       if (item !== undefined) yield [index, item];
@@ -101,9 +101,9 @@ export class IndexedQueue<Item> {
     for (const [, item] of this) yield item;
   }
 
-  #restart(first: number): void {
+  #reset(baseIndex: number): void {
     this.#items.length = 0;
     this.#head = 0;
-    this.#first = first;
+    this.#baseIndex = baseIndex;
   }
 }

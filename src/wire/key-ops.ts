@@ -1,32 +1,32 @@
-import { refuse } from './errors.ts';
+import { rejectRequest } from './errors.ts';
 import {
   amount,
-  bound,
-  type Checked,
+  type CheckedFields,
   type Field,
   flag,
+  fromLevel,
   fromStage,
   key,
   type LeaseId,
-  type Logged,
   type LoggedField,
+  type LoggedOp,
   leaseId,
   leaseOrNone,
-  logged,
+  literalTrue,
   oneOf,
   pageSize,
   positive,
   prefix,
-  refuseStage,
+  rangeEnd,
+  rangeStart,
+  rejectFieldType,
+  rejectWrongStage,
   revision,
   seconds,
-  start,
   value,
-  wrong,
-  yes,
 } from './fields.ts';
 import { LIMITS } from './limits.ts';
-import { excerpt, shortened } from './text.ts';
+import { excerpt, truncateText } from './text.ts';
 
 /** How a condition compares what the key has with its own operand. */
 export type Comparison = '=' | '!=' | '<' | '>';
@@ -51,102 +51,110 @@ export interface Condition {
 }
 
 /** The fields of a condition. */
-export const CONDITION: Readonly<Record<keyof Condition, LoggedField<unknown>>> = {
-  key: logged(1, key),
-  mod: logged(1, revision),
-  create: logged(1, revision),
-  version: logged(1, revision),
-  value: logged(1, value),
-  absent: logged(1, yes),
-  exists: logged(1, yes),
-  to: logged(5, bound),
-  is: logged(5, oneOf('=', '!=', '<', '>')),
-  lease: logged(5, leaseOrNone),
+export const CONDITION_FIELDS: Readonly<Record<keyof Condition, LoggedField<unknown>>> = {
+  key: fromLevel(1, key),
+  mod: fromLevel(1, revision),
+  create: fromLevel(1, revision),
+  version: fromLevel(1, revision),
+  value: fromLevel(1, value),
+  absent: fromLevel(1, literalTrue),
+  exists: fromLevel(1, literalTrue),
+  to: fromLevel(5, rangeEnd),
+  is: fromLevel(5, oneOf('=', '!=', '<', '>')),
+  lease: fromLevel(5, leaseOrNone),
 };
 /** The fields of a condition that are no tests. */
-const NO_TESTS: ReadonlySet<string> = new Set(['key', 'to', 'is']);
+const NON_TEST_FIELDS: ReadonlySet<string> = new Set(['key', 'to', 'is']);
 
 function condition(input: unknown, name: string, stage: number): Condition {
   if (typeof input !== 'object' || input === null || Array.isArray(input)) {
-    wrong(name, 'a condition or a list of them', input);
+    rejectFieldType(name, 'a condition or a list of them', input);
   }
-  let tests = 0;
-  for (const [part, operand] of Object.entries(input)) {
-    if (!Object.hasOwn(CONDITION, part)) {
-      refuse('BAD_REQUEST', `"${name}" has no condition ${excerpt(part)}: ${conditionNames}`, {
-        field: name,
-      });
+  let testCount = 0;
+  for (const [fieldName, operand] of Object.entries(input)) {
+    if (!Object.hasOwn(CONDITION_FIELDS, fieldName)) {
+      rejectRequest(
+        'BAD_REQUEST',
+        `"${name}" has no condition ${excerpt(fieldName)}: ${conditionFieldsHint}`,
+        {
+          field: name,
+        },
+      );
     }
-    CONDITION[part as keyof Condition].check(operand, `${name}.${part}`, stage);
-    if (!NO_TESTS.has(part)) tests += 1;
+    CONDITION_FIELDS[fieldName as keyof Condition].check(operand, `${name}.${fieldName}`, stage);
+    if (!NON_TEST_FIELDS.has(fieldName)) testCount += 1;
   }
-  if (tests === 0)
-    refuse('BAD_REQUEST', `"${name}" has an empty condition: ${conditionNames}`, { field: name });
+  if (testCount === 0)
+    rejectRequest('BAD_REQUEST', `"${name}" has an empty condition: ${conditionFieldsHint}`, { field: name });
   return input;
 }
 
-const conditionNames = `use ${Object.keys(CONDITION).join(', ')}`;
+const conditionFieldsHint = `use ${Object.keys(CONDITION_FIELDS).join(', ')}`;
 
 /** One condition, or a list of them. The checked value is always a list. */
-function conditionsOf(check: (input: unknown, name: string, stage: number) => Condition) {
+function conditionListField(check: (input: unknown, name: string, stage: number) => Condition) {
   const type = 'a condition or a list of them';
   return {
     type,
     check: (input, name, stage) => {
       if (!Array.isArray(input)) return [check(input, name, stage)];
       // A list that is empty by mistake must not let a change pass.
-      if (input.length === 0) wrong(name, type, input);
+      if (input.length === 0) rejectFieldType(name, type, input);
       if (input.length > LIMITS.conditions) {
-        refuse('BAD_REQUEST', `"${name}" has more than ${LIMITS.conditions} conditions`, {
+        rejectRequest('BAD_REQUEST', `"${name}" has more than ${LIMITS.conditions} conditions`, {
           field: name,
           limit: LIMITS.conditions,
         });
       }
-      return input.map((item, at) => check(item, `${name}[${at}]`, stage));
+      return input.map((item, index) => check(item, `${name}[${index}]`, stage));
     },
   } satisfies Field<readonly Condition[]>;
 }
 
 /** The conditions of an operation on keys. */
-export const conditions: Field<readonly Condition[]> = conditionsOf((input, name, stage) => {
+export const conditions: Field<readonly Condition[]> = conditionListField((input, name, stage) => {
   const checked = condition(input, name, stage);
   if (checked.to === undefined) return checked;
-  refuse('BAD_REQUEST', `"${name}" has "to", and only the "if" of a txn can be about a range of keys`, {
-    field: `${name}.to`,
-  });
+  rejectRequest(
+    'BAD_REQUEST',
+    `"${name}" has "to", and only the "if" of a txn can be about a range of keys`,
+    {
+      field: `${name}.to`,
+    },
+  );
 });
 
 /** The conditions of a transaction. They decide between `then` and `else`. */
-export const txnConditions: Field<readonly Condition[]> = conditionsOf((input, name, stage) => {
+export const txnConditions: Field<readonly Condition[]> = conditionListField((input, name, stage) => {
   const checked = condition(input, name, stage);
   if (checked.key !== undefined) return checked;
-  refuse('BAD_REQUEST', 'in a txn, each condition of "if" needs a "key" of its own', { field: 'if' });
+  rejectRequest('BAD_REQUEST', 'in a txn, each condition of "if" needs a "key" of its own', { field: 'if' });
 });
 
 /** The operations on keys, with the fields that they have in a transaction. */
-const OPS_ON_KEYS = {
-  get: { right: 'read', level: 1, addsData: false, required: { key: logged(1, key) }, optional: {} },
+const SINGLE_OPS = {
+  get: { right: 'read', level: 1, addsData: false, required: { key: fromLevel(1, key) }, optional: {} },
   set: {
     right: 'write',
     level: 1,
     addsData: true,
-    required: { key: logged(1, key), value: logged(1, value) },
+    required: { key: fromLevel(1, key), value: fromLevel(1, value) },
     optional: {
-      if: logged(1, conditions),
-      prev: logged(1, flag),
-      lease: fromStage(6, logged(1, leaseId)),
-      keep: fromStage(4, logged(5, oneOf('value', 'lease', 'both'))),
+      if: fromLevel(1, conditions),
+      prev: fromLevel(1, flag),
+      lease: fromStage(6, fromLevel(1, leaseId)),
+      keep: fromStage(4, fromLevel(5, oneOf('value', 'lease', 'both'))),
     },
   },
   add: {
     right: 'write',
     level: 4,
     addsData: true,
-    required: { key: logged(4, key), by: logged(4, amount) },
+    required: { key: fromLevel(4, key), by: fromLevel(4, amount) },
     optional: {
-      if: logged(4, conditions),
-      prev: logged(4, flag),
-      ttl: fromStage(6, logged(4, seconds)),
+      if: fromLevel(4, conditions),
+      prev: fromLevel(4, flag),
+      ttl: fromStage(6, fromLevel(4, seconds)),
     },
   },
   remove: {
@@ -155,11 +163,11 @@ const OPS_ON_KEYS = {
     addsData: false,
     required: {},
     optional: {
-      key: logged(1, key),
-      prefix: logged(1, prefix),
-      if: logged(1, conditions),
-      to: fromStage(4, logged(5, bound)),
-      prev: fromStage(4, logged(5, flag)),
+      key: fromLevel(1, key),
+      prefix: fromLevel(1, prefix),
+      if: fromLevel(1, conditions),
+      to: fromStage(4, fromLevel(5, rangeEnd)),
+      prev: fromStage(4, fromLevel(5, flag)),
     },
   },
   list: {
@@ -168,62 +176,62 @@ const OPS_ON_KEYS = {
     addsData: false,
     required: {},
     optional: {
-      prefix: logged(1, prefix),
-      depth: logged(1, positive),
-      values: logged(1, flag),
-      limit: logged(1, pageSize),
-      after: logged(1, prefix),
+      prefix: fromLevel(1, prefix),
+      depth: fromLevel(1, positive),
+      values: fromLevel(1, flag),
+      limit: fromLevel(1, pageSize),
+      after: fromLevel(1, prefix),
     },
   },
   range: {
     right: 'read',
     level: 5,
     addsData: false,
-    required: { key: logged(5, start) },
+    required: { key: fromLevel(5, rangeStart) },
     optional: {
-      to: logged(5, bound),
-      limit: logged(5, positive),
-      by: logged(5, oneOf('key', 'version', 'create', 'mod', 'value')),
-      desc: logged(5, flag),
-      only: logged(5, oneOf('keys', 'count')),
-      minMod: logged(5, revision),
-      maxMod: logged(5, revision),
-      minCreate: logged(5, revision),
-      maxCreate: logged(5, revision),
+      to: fromLevel(5, rangeEnd),
+      limit: fromLevel(5, positive),
+      by: fromLevel(5, oneOf('key', 'version', 'create', 'mod', 'value')),
+      desc: fromLevel(5, flag),
+      only: fromLevel(5, oneOf('keys', 'count')),
+      minMod: fromLevel(5, revision),
+      maxMod: fromLevel(5, revision),
+      minCreate: fromLevel(5, revision),
+      maxCreate: fromLevel(5, revision),
     },
   },
-} as const satisfies Record<string, Logged & { readonly right: 'read' | 'write' }>;
+} as const satisfies Record<string, LoggedOp & { readonly right: 'read' | 'write' }>;
 
 /** An operation on keys in a transaction, other than a transaction. */
 export type SingleOp = {
-  [Name in keyof typeof OPS_ON_KEYS]: { readonly op: Name } & Checked<(typeof OPS_ON_KEYS)[Name]>;
-}[keyof typeof OPS_ON_KEYS];
+  [Name in keyof typeof SINGLE_OPS]: { readonly op: Name } & CheckedFields<(typeof SINGLE_OPS)[Name]>;
+}[keyof typeof SINGLE_OPS];
 
 /** The conditions and operations of a transaction. */
-export interface Branches {
+export interface TxnBranches {
   readonly if?: readonly Condition[];
   readonly then: readonly KeyOp[];
   readonly else?: readonly KeyOp[];
 }
 
 /** A transaction as an operation of another one. */
-export interface InnerTxn extends Branches {
+export interface NestedTxn extends TxnBranches {
   readonly op: 'txn';
 }
 
 /** An operation of a transaction. */
-export type KeyOp = SingleOp | InnerTxn;
+export type KeyOp = SingleOp | NestedTxn;
 
 /** The operations of a transaction, in their order. */
 export const keyOps: Field<readonly KeyOp[]> = {
   type: 'a list of operations, as [{"op":"set","key":"/a","value":"1"}]',
   check: (input, name, stage) => {
-    if (!Array.isArray(input)) wrong(name, keyOps.type, input);
+    if (!Array.isArray(input)) rejectFieldType(name, keyOps.type, input);
     if (input.length > LIMITS.operations) {
-      const words = `"${name}" has more than ${LIMITS.operations} operations`;
-      refuse('BAD_REQUEST', words, { field: name, limit: LIMITS.operations });
+      const message = `"${name}" has more than ${LIMITS.operations} operations`;
+      rejectRequest('BAD_REQUEST', message, { field: name, limit: LIMITS.operations });
     }
-    return input.map((item, at) => keyOp(item, `${name}[${at}]`, stage));
+    return input.map((item, index) => checkKeyOp(item, `${name}[${index}]`, stage));
   },
 };
 
@@ -232,86 +240,96 @@ export const keyOps: Field<readonly KeyOp[]> = {
  * fields, and some more.
  */
 export const KEY_OPS = {
-  ...OPS_ON_KEYS,
+  ...SINGLE_OPS,
   txn: {
     right: 'parts',
     level: 5,
     // Its operations say so themselves.
     addsData: false,
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    required: { then: logged(5, keyOps) },
-    optional: { if: logged(5, txnConditions), else: logged(5, keyOps) },
+    required: { then: fromLevel(5, keyOps) },
+    optional: { if: fromLevel(5, txnConditions), else: fromLevel(5, keyOps) },
   },
 } as const;
 
-const NAMES = Object.keys(KEY_OPS).join(', ');
+const KEY_OP_NAMES = Object.keys(KEY_OPS).join(', ');
 
 /** Each operation with all fields that it may have in a transaction. */
-const KNOWN: ReadonlyMap<unknown, Logged & { readonly fields: ReadonlyMap<string, Field<unknown>> }> =
-  new Map(
-    Object.entries(KEY_OPS).map(([op, spec]: [string, Logged]) => {
-      const fields = new Map(Object.entries({ ...spec.optional, ...spec.required }));
-      return [op, { ...spec, fields }];
-    }),
-  );
+const KEY_OP_SCHEMAS: ReadonlyMap<
+  unknown,
+  LoggedOp & { readonly fields: ReadonlyMap<string, Field<unknown>> }
+> = new Map(
+  Object.entries(KEY_OPS).map(([op, spec]: [string, LoggedOp]) => {
+    const fields = new Map(Object.entries({ ...spec.optional, ...spec.required }));
+    return [op, { ...spec, fields }];
+  }),
+);
 
-function keyOp(input: unknown, name: string, stage: number): KeyOp {
+function checkKeyOp(input: unknown, name: string, stage: number): KeyOp {
   if (typeof input !== 'object' || input === null || Array.isArray(input)) {
-    wrong(name, 'an operation, as {"op":"set","key":"/a","value":"1"}', input);
+    rejectFieldType(name, 'an operation, as {"op":"set","key":"/a","value":"1"}', input);
   }
   const content = input as Readonly<Record<string, unknown>>;
   const { op } = content;
-  const spec = KNOWN.get(op);
-  if (spec === undefined) wrong(`${name}.op`, `one of ${NAMES}`, op);
+  const spec = KEY_OP_SCHEMAS.get(op);
+  if (spec === undefined) rejectFieldType(`${name}.op`, `one of ${KEY_OP_NAMES}`, op);
   const checked: Record<string, unknown> = { op };
-  for (const part in content) {
-    if (part === 'op') continue;
-    const field = spec.fields.get(part);
+  for (const fieldName in content) {
+    if (fieldName === 'op') continue;
+    const field = spec.fields.get(fieldName);
     if (field === undefined) {
-      const has = [spec.required, spec.optional].flatMap(Object.keys).join(', ');
-      const words = `"${name}": ${op} has no field ${excerpt(part)} in a txn: its fields are ${has}`;
-      refuse('BAD_REQUEST', words, { field: `${name}.${shortened(part)}` });
+      const fieldNames = [spec.required, spec.optional].flatMap(Object.keys).join(', ');
+      const message = `"${name}": ${op} has no field ${excerpt(fieldName)} in a txn: its fields are ${fieldNames}`;
+      rejectRequest('BAD_REQUEST', message, { field: `${name}.${truncateText(fieldName)}` });
     }
-    if (field.stage !== undefined && field.stage > stage) refuseStage(`${name}.${part}`, field.stage, stage);
-    checked[part] = field.check(content[part], `${name}.${part}`, stage);
+    if (field.stage !== undefined && field.stage > stage)
+      rejectWrongStage(`${name}.${fieldName}`, field.stage, stage);
+    checked[fieldName] = field.check(content[fieldName], `${name}.${fieldName}`, stage);
   }
-  for (const part in spec.required) {
-    if (checked[part] === undefined) {
-      refuse('BAD_REQUEST', `"${name}": ${op} needs "${part}"`, { field: `${name}.${part}` });
+  for (const fieldName in spec.required) {
+    if (checked[fieldName] === undefined) {
+      rejectRequest('BAD_REQUEST', `"${name}": ${op} needs "${fieldName}"`, {
+        field: `${name}.${fieldName}`,
+      });
     }
   }
   if (op === 'remove') checkRemove(checked as { readonly op: 'remove' }, name);
-  if (op === 'set') checkSet(checked as Checked<typeof KEY_OPS.set>, name);
+  if (op === 'set') checkSet(checked as CheckedFields<typeof KEY_OPS.set>, name);
   return checked as unknown as KeyOp;
 }
 
 /** What a `remove` has to name; `name` says where it stands. */
-export function checkRemove(op: Checked<typeof KEY_OPS.remove>, name: string): void {
+export function checkRemove(op: CheckedFields<typeof KEY_OPS.remove>, name: string): void {
   if ((op.key === undefined) === (op.prefix === undefined)) {
-    refuse('BAD_REQUEST', `${name} needs either "key" or "prefix", and not both`, { field: 'key' });
+    rejectRequest('BAD_REQUEST', `${name} needs either "key" or "prefix", and not both`, { field: 'key' });
   }
   if (op.to !== undefined && op.key === undefined) {
-    refuse('BAD_REQUEST', `${name} has "to" without "key", where the range begins`, { field: 'to' });
+    rejectRequest('BAD_REQUEST', `${name} has "to" without "key", where the range begins`, { field: 'to' });
   }
-  const isOne = op.prefix === undefined && op.to === undefined;
-  if (!isOne && op.if?.some(condition => condition.key === undefined)) {
-    const many = op.prefix === undefined ? '"to"' : 'a prefix';
-    refuse('BAD_REQUEST', `${name}: with ${many}, each condition needs a "key" of its own`, { field: 'if' });
+  const isSingleKey = op.prefix === undefined && op.to === undefined;
+  if (!isSingleKey && op.if?.some(condition => condition.key === undefined)) {
+    const rangeKind = op.prefix === undefined ? '"to"' : 'a prefix';
+    rejectRequest('BAD_REQUEST', `${name}: with ${rangeKind}, each condition needs a "key" of its own`, {
+      field: 'if',
+    });
   }
 }
 
 /** What a `set` keeps cannot be given, too. */
-export function checkSet({ keep, value: given, lease }: Checked<typeof KEY_OPS.set>, name: string): void {
+export function checkSet(
+  { keep, value: newValue, lease }: CheckedFields<typeof KEY_OPS.set>,
+  name: string,
+): void {
   if (keep === undefined) return;
-  if (keep !== 'lease' && given !== '')
-    refuse('BAD_REQUEST', `${name} keeps the value, so its "value" must be ""`, { field: 'value' });
+  if (keep !== 'lease' && newValue !== '')
+    rejectRequest('BAD_REQUEST', `${name} keeps the value, so its "value" must be ""`, { field: 'value' });
   if (keep !== 'value' && lease !== undefined)
-    refuse('BAD_REQUEST', `${name} keeps the lease, so it has no "lease"`, { field: 'lease' });
+    rejectRequest('BAD_REQUEST', `${name} keeps the lease, so it has no "lease"`, { field: 'lease' });
 }
 
 /** All operations of a transaction, those of both branches, and behind each inner transaction its own. */
-export function operationsOf({ then, else: others }: Branches): readonly KeyOp[] {
-  const ops = others === undefined ? then : [...then, ...others];
+export function operationsOf({ then, else: elseOps }: TxnBranches): readonly KeyOp[] {
+  const ops = elseOps === undefined ? then : [...then, ...elseOps];
   return ops.some(({ op }) => op === 'txn')
     ? ops.flatMap(op => (op.op === 'txn' ? [op, ...operationsOf(op)] : op))
     : ops;

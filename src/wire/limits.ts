@@ -31,25 +31,25 @@ export const LIMITS = {
 } as const;
 
 /** Milliseconds that a request may take if nobody has said how long. A busy node needs long to hash a password. */
-export const TIMEOUT = 5_000;
-const PASSWORD_TIMEOUT = 60_000;
+export const DEFAULT_REQUEST_TIMEOUT_MS = 5_000;
+const PASSWORD_TIMEOUT_MS = 60_000;
 
 /** Milliseconds that a request may take if it has no `timeout`. */
-export function usualTimeout(op: string): number {
-  return op === 'auth' || op === 'set-user' ? PASSWORD_TIMEOUT : TIMEOUT;
+export function defaultTimeoutMs(op: string): number {
+  return op === 'auth' || op === 'set-user' ? PASSWORD_TIMEOUT_MS : DEFAULT_REQUEST_TIMEOUT_MS;
 }
 
 /** Milliseconds that a timer of Node.js can wait at most. A longer one would fire at once. */
-export const LONGEST_TIMER = 2_147_483_647;
+export const MAX_TIMER_MS = 2_147_483_647;
 
 /**
  * A new cluster that begins with the state of an earlier one (`restore`, `recover`) adds this to its revisions, leases
  * and sessions. So it never gives a number that the earlier cluster gave after that state. The last twelve digits stay
  * readable, and 2^53 has room for 9,000 such steps.
  */
-export const NEW_CLUSTER = 1_000_000_000_000;
+export const NEW_CLUSTER_OFFSET = 1_000_000_000_000;
 
 /** Whether a revision stands for the empty store before the first change, perhaps of an earlier cluster. */
-export function isBeginning(rev: number): boolean {
-  return rev % NEW_CLUSTER === 0;
+export function isInitialRevision(rev: number): boolean {
+  return rev % NEW_CLUSTER_OFFSET === 0;
 }

@@ -1,16 +1,18 @@
 import {
   accountName,
   accountNames,
-  type Checked,
+  type CheckedFields,
+  changesCursor,
   type Fields,
+  type FieldValue,
   flag,
+  fromLevel,
   fromStage,
-  type Held,
   key,
-  type Logged,
+  type LoggedOp,
   leaseId,
   leaseIds,
-  logged,
+  literalTrue,
   nodeAddress,
   nodeAddresses,
   nodeId,
@@ -19,7 +21,6 @@ import {
   pageSize,
   password,
   passwordHash,
-  place,
   positive,
   prefix,
   prefixes,
@@ -28,7 +29,6 @@ import {
   roleLimits,
   seconds,
   time,
-  yes,
 } from './fields.ts';
 import { KEY_OPS, keyOps, operationsOf, txnConditions } from './key-ops.ts';
 
@@ -45,12 +45,12 @@ export type OpKind = 'node' | 'read' | 'change' | 'watch' | 'backup' | 'cluster'
  * without either is about all keys. `parts`: the rights of its operations and conditions. `cluster`: the right to manage
  * nodes and members. `backup`: the right to make backups. `all`: every right there is.
  */
-export type Right = 'none' | 'login' | 'read' | 'write' | 'parts' | 'cluster' | 'backup' | 'all';
+export type Permission = 'none' | 'login' | 'read' | 'write' | 'parts' | 'cluster' | 'backup' | 'all';
 
-interface Described {
+interface OpBase {
   /** The first stage that has it. */
   readonly stage: number;
-  readonly right: Right;
+  readonly right: Permission;
   /** What it does, in one line. */
   readonly about: string;
   /** A line to paste. */
@@ -58,19 +58,19 @@ interface Described {
 }
 
 /** A change of the store. */
-interface ChangeOp extends Described, Logged {
+interface WriteOp extends OpBase, LoggedOp {
   readonly kind: 'change';
   /** Whether it always starts a time to live. Then the leader adds the time to the log entry. */
   readonly needsTime: boolean;
 }
 
-interface OtherOp extends Described {
+interface NonWriteOp extends OpBase {
   readonly kind: Exclude<OpKind, 'change'>;
   readonly required: Fields;
   readonly optional: Fields;
 }
 
-export type Op = ChangeOp | OtherOp;
+export type Op = WriteOp | NonWriteOp;
 
 /** Fields that any request may carry, beside `op` and `id`. `timeout` is in milliseconds. */
 export const COMMON_FIELDS = { timeout: positive, forward: flag };
@@ -79,10 +79,10 @@ export const COMMON_FIELDS = { timeout: positive, forward: flag };
  * Fields that any change may have. With `session` and `seq` a change is applied once, even if it is sent again. `answered`
  * says that the client has the answers to all changes up to this `seq`, so that the cluster forgets them (thesis §6.3).
  */
-export const ONCE_FIELDS = {
-  session: fromStage(6, logged(1, positive)),
-  seq: fromStage(6, logged(1, positive)),
-  answered: fromStage(6, logged(4, positive)),
+export const SESSION_FIELDS = {
+  session: fromStage(6, fromLevel(1, positive)),
+  seq: fromStage(6, fromLevel(1, positive)),
+  answered: fromStage(6, fromLevel(4, positive)),
 };
 
 /**
@@ -174,7 +174,7 @@ export const OPS = {
       'set key value [if, lease, prev, keep]: writes one key, when all conditions hold; keep leaves its value or its lease',
     example: '{"op":"set","key":"/app/db","value":"pg","if":{"absent":true}}',
     required: KEY_OPS.set.required,
-    optional: { ...KEY_OPS.set.optional, ...ONCE_FIELDS },
+    optional: { ...KEY_OPS.set.optional, ...SESSION_FIELDS },
   },
   add: {
     kind: 'change',
@@ -187,7 +187,7 @@ export const OPS = {
       'add key by [ttl, if, prev]: adds to the number in a key; an absent key is 0, and ttl ends a new one after that time',
     example: '{"op":"add","key":"/limits/ann","by":1}',
     required: KEY_OPS.add.required,
-    optional: { ...KEY_OPS.add.optional, ...ONCE_FIELDS },
+    optional: { ...KEY_OPS.add.optional, ...SESSION_FIELDS },
   },
   remove: {
     kind: 'change',
@@ -200,7 +200,7 @@ export const OPS = {
       'remove key or prefix [to, if, prev]: removes one key, all from key up to (but without) to, or all that begin with the prefix',
     example: '{"op":"remove","key":"/app/db"}',
     required: KEY_OPS.remove.required,
-    optional: { ...KEY_OPS.remove.optional, ...ONCE_FIELDS },
+    optional: { ...KEY_OPS.remove.optional, ...SESSION_FIELDS },
   },
   list: {
     kind: 'read',
@@ -236,8 +236,8 @@ export const OPS = {
     example:
       '{"op":"txn","if":{"key":"/app/db","exists":true},"then":[{"op":"set","key":"/app/ready","value":"yes"}]}',
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    required: { then: logged(1, keyOps) },
-    optional: { if: logged(1, txnConditions), else: logged(1, keyOps), ...ONCE_FIELDS },
+    required: { then: fromLevel(1, keyOps) },
+    optional: { if: fromLevel(1, txnConditions), else: fromLevel(1, keyOps), ...SESSION_FIELDS },
   },
   watch: {
     kind: 'watch',
@@ -247,7 +247,7 @@ export const OPS = {
       'watch key or prefix [from, prev, who], or cluster: pushes each change of these keys, or of the leader and the members',
     example: '{"op":"watch","prefix":"/app/","from":1}',
     required: {},
-    optional: { key, prefix, from: revision, prev: flag, who: flag, cluster: yes },
+    optional: { key, prefix, from: revision, prev: flag, who: flag, cluster: literalTrue },
   },
   changes: {
     kind: 'read',
@@ -257,7 +257,15 @@ export const OPS = {
       'changes [key or prefix, since, from, limit, after, read]: what has happened to keys, when, and who did it, page by page (after = next)',
     example: '{"op":"changes","prefix":"/app/","since":"2026-12-22T18:00:00Z"}',
     required: {},
-    optional: { key, prefix, since: time, from: revision, limit: pageSize, after: place, read: readMode },
+    optional: {
+      key,
+      prefix,
+      since: time,
+      from: revision,
+      limit: pageSize,
+      after: changesCursor,
+      read: readMode,
+    },
   },
   compact: {
     kind: 'change',
@@ -268,8 +276,8 @@ export const OPS = {
     needsTime: false,
     about: 'compact rev: forgets what has happened up to a revision, before the limits of the history say so',
     example: '{"op":"compact","rev":1}',
-    required: { rev: logged(5, revision) },
-    optional: ONCE_FIELDS,
+    required: { rev: fromLevel(5, revision) },
+    optional: SESSION_FIELDS,
   },
   unwatch: {
     kind: 'watch',
@@ -300,8 +308,8 @@ export const OPS = {
     about:
       'grant ttl [lease]: makes a lease for ttl seconds, with this number or the next one; keys that are set with it are removed when it ends',
     example: '{"op":"grant","ttl":10}',
-    required: { ttl: logged(1, seconds) },
-    optional: { lease: logged(5, leaseId), ...ONCE_FIELDS },
+    required: { ttl: fromLevel(1, seconds) },
+    optional: { lease: fromLevel(5, leaseId), ...SESSION_FIELDS },
   },
   renew: {
     kind: 'change',
@@ -313,7 +321,7 @@ export const OPS = {
     about: 'renew lease or leases: restarts the time of a lease, or of several',
     example: '{"op":"renew","lease":1}',
     required: {},
-    optional: { lease: logged(1, leaseId), leases: logged(5, leaseIds), ...ONCE_FIELDS },
+    optional: { lease: fromLevel(1, leaseId), leases: fromLevel(5, leaseIds), ...SESSION_FIELDS },
   },
   revoke: {
     kind: 'change',
@@ -324,8 +332,8 @@ export const OPS = {
     needsTime: false,
     about: 'revoke lease: ends a lease now, and removes its keys',
     example: '{"op":"revoke","lease":1}',
-    required: { lease: logged(1, leaseId) },
-    optional: ONCE_FIELDS,
+    required: { lease: fromLevel(1, leaseId) },
+    optional: SESSION_FIELDS,
   },
   leases: {
     kind: 'read',
@@ -349,7 +357,7 @@ export const OPS = {
       'session [ttl]: opens a session; a change with its session and seq is applied once, however often it is sent',
     example: '{"op":"session"}',
     required: {},
-    optional: { ttl: logged(1, seconds), ...ONCE_FIELDS },
+    optional: { ttl: fromLevel(1, seconds), ...SESSION_FIELDS },
   },
   auth: {
     kind: 'node',
@@ -380,15 +388,15 @@ export const OPS = {
     about:
       'set-user user [password, roles, all, seen]: makes or changes a user; omitted fields stay unchanged; with seen, only if no user or role has changed after that revision',
     example: '{"op":"set-user","user":"app","password":"…","roles":["web"]}',
-    required: { user: logged(3, accountName) },
+    required: { user: fromLevel(3, accountName) },
     optional: {
       // Never in the log: the node that gets the request replaces it with the hash.
-      password: logged(3, password),
-      hash: logged(3, passwordHash),
-      roles: logged(3, accountNames),
-      all: logged(3, flag),
-      seen: logged(6, revision),
-      ...ONCE_FIELDS,
+      password: fromLevel(3, password),
+      hash: fromLevel(3, passwordHash),
+      roles: fromLevel(3, accountNames),
+      all: fromLevel(3, flag),
+      seen: fromLevel(6, revision),
+      ...SESSION_FIELDS,
     },
   },
   'remove-user': {
@@ -400,8 +408,8 @@ export const OPS = {
     needsTime: false,
     about: 'remove-user user: removes a user, and ends the logins of that user on every node',
     example: '{"op":"remove-user","user":"app"}',
-    required: { user: logged(3, accountName) },
-    optional: ONCE_FIELDS,
+    required: { user: fromLevel(3, accountName) },
+    optional: SESSION_FIELDS,
   },
   'set-role': {
     kind: 'change',
@@ -413,16 +421,16 @@ export const OPS = {
     about:
       'set-role role [read, write, cluster, backup, all, limits, seen]: sets the rights of a role: to keys by prefix, to nodes and members, to backups, or all; and what each of its users may hold and do at most; seen as in set-user',
     example: '{"op":"set-role","role":"web","read":["/app/"],"write":["/app/web/"]}',
-    required: { role: logged(3, accountName) },
+    required: { role: fromLevel(3, accountName) },
     optional: {
-      read: logged(3, prefixes),
-      write: logged(3, prefixes),
-      cluster: logged(3, flag),
-      backup: logged(4, flag),
-      all: logged(3, flag),
-      limits: logged(4, roleLimits),
-      seen: logged(6, revision),
-      ...ONCE_FIELDS,
+      read: fromLevel(3, prefixes),
+      write: fromLevel(3, prefixes),
+      cluster: fromLevel(3, flag),
+      backup: fromLevel(4, flag),
+      all: fromLevel(3, flag),
+      limits: fromLevel(4, roleLimits),
+      seen: fromLevel(6, revision),
+      ...SESSION_FIELDS,
     },
   },
   'remove-role': {
@@ -434,8 +442,8 @@ export const OPS = {
     needsTime: false,
     about: 'remove-role role: removes a role, and takes it from its users',
     example: '{"op":"remove-role","role":"web"}',
-    required: { role: logged(3, accountName) },
-    optional: ONCE_FIELDS,
+    required: { role: fromLevel(3, accountName) },
+    optional: SESSION_FIELDS,
   },
   access: {
     kind: 'change',
@@ -446,8 +454,8 @@ export const OPS = {
     needsTime: false,
     about: 'access on: turns access control on or off; this needs a user with all rights',
     example: '{"op":"access","on":true}',
-    required: { on: logged(3, flag) },
-    optional: ONCE_FIELDS,
+    required: { on: fromLevel(3, flag) },
+    optional: SESSION_FIELDS,
   },
   users: {
     kind: 'read',
@@ -526,7 +534,7 @@ export const OPS = {
     about: 'note-backup: tells the cluster that a backup was stored completely, so that metrics show its age',
     example: '{"op":"note-backup"}',
     required: {},
-    optional: ONCE_FIELDS,
+    optional: SESSION_FIELDS,
   },
   snapshot: {
     kind: 'cluster',
@@ -572,7 +580,7 @@ export const OPS = {
 export type OpName = keyof typeof OPS;
 
 /** Names by which people know some operations from other stores. The command line accepts them, and errors explain them. */
-export const OTHER_NAMES: ReadonlyMap<string, OpName> = new Map<string, OpName>([
+export const OP_ALIASES: ReadonlyMap<string, OpName> = new Map<string, OpName>([
   ['put', 'set'],
   ['rm', 'remove'],
   ['del', 'remove'],
@@ -581,7 +589,7 @@ export const OTHER_NAMES: ReadonlyMap<string, OpName> = new Map<string, OpName>(
 ]);
 
 /** Whether an operation may change something. Then its outcome is unknown if the answer is lost. */
-export function mayChange(op: OpName): boolean {
+export function isMutating(op: OpName): boolean {
   const { kind } = OPS[op];
   return kind === 'change' || kind === 'cluster';
 }
@@ -591,14 +599,14 @@ export function opsOfStage(stage: number): OpName[] {
   return (Object.keys(OPS) as OpName[]).filter(name => OPS[name].stage <= stage);
 }
 
-type Common = { readonly [K in keyof typeof COMMON_FIELDS]?: Held<(typeof COMMON_FIELDS)[K]> };
+type CommonFields = { readonly [K in keyof typeof COMMON_FIELDS]?: FieldValue<(typeof COMMON_FIELDS)[K]> };
 
 /** What identifies a request to the client that sent it. */
 export type RequestId = string | number;
 
 /** A checked request of one operation. */
-export type RequestOf<Name extends OpName> = { readonly op: Name; readonly id?: RequestId } & Common &
-  Checked<(typeof OPS)[Name]>;
+export type RequestOf<Name extends OpName> = { readonly op: Name; readonly id?: RequestId } & CommonFields &
+  CheckedFields<(typeof OPS)[Name]>;
 
 /** A checked request. */
 export type Request = { [Name in OpName]: RequestOf<Name> }[OpName];
@@ -609,9 +617,9 @@ type RequestOfKind<Kind extends OpKind> = {
 }[OpName];
 
 export type ReadRequest = RequestOfKind<'read'>;
-export type ChangeRequest = RequestOfKind<'change'>;
+export type WriteRequest = RequestOfKind<'change'>;
 /** A change that the stages before the log have, too. */
-export type KeyChange = {
+export type KeyWrite = {
   [Name in OpName]: (typeof OPS)[Name] extends { kind: 'change'; stage: 0 | 1 | 2 | 3 }
     ? RequestOf<Name>
     : never;
@@ -623,13 +631,13 @@ export function isOfKind<Kind extends OpKind>(request: Request, kind: Kind): req
   return OPS[request.op].kind === kind;
 }
 
-export function isKeyChange(request: Request): request is KeyChange {
+export function isKeyWrite(request: Request): request is KeyWrite {
   const { kind, stage } = OPS[request.op];
   return kind === 'change' && stage < 4;
 }
 
 /** Whether a change may add data: a transaction does when one of its operations does. */
-export function addsData(request: ChangeRequest): boolean {
+export function addsData(request: WriteRequest): boolean {
   if (request.op !== 'txn') return OPS[request.op].addsData;
   return operationsOf(request).some(({ op }) => KEY_OPS[op].addsData);
 }

@@ -1,6 +1,6 @@
 import type { KeyObject, X509Certificate } from 'node:crypto';
 import type { SecureContext, SecureContextOptions } from 'node:tls';
-import { refuse } from './errors.ts';
+import { rejectRequest } from './errors.ts';
 import { decodeTextFile } from './text-file.ts';
 
 /** The content of a file, and its path or another name for error messages. */
@@ -20,7 +20,7 @@ export interface KeyPair {
 }
 
 /** A certificate or a key in a PEM file (RFC 7468). */
-interface Block {
+interface PemBlock {
   readonly label: string;
   /** The text as it is in the file, from its first line to its last. */
   readonly text: string;
@@ -28,41 +28,41 @@ interface Block {
   readonly line: number;
 }
 
-const CERTIFICATE = /^(?:X509 |TRUSTED )?CERTIFICATE$/;
-const KEY = /PRIVATE KEY$/;
+const CERTIFICATE_LABEL = /^(?:X509 |TRUSTED )?CERTIFICATE$/;
+const PRIVATE_KEY_LABEL = /PRIVATE KEY$/;
 
 /**
  * The certificates in a PEM file. Text around them is allowed, and a newline between them is not necessary. Throws
  * BAD_REQUEST that names the file if it has no certificate, or a damaged one.
  */
-export function certificatesIn({ name, content }: NamedFile): X509Certificate[] {
+export function parseCertificates({ name, content }: NamedFile): X509Certificate[] {
   const { X509Certificate } = process.getBuiltinModule('node:crypto');
-  const blocks = blocksIn({ name, content });
-  const found = blocks.filter(({ label }) => CERTIFICATE.test(label));
-  if (found.length === 0) refuseOther(name, blocks, 'certificate');
-  return found.map(({ text, line }) => {
+  const blocks = parsePemBlocks({ name, content });
+  const certificateBlocks = blocks.filter(({ label }) => CERTIFICATE_LABEL.test(label));
+  if (certificateBlocks.length === 0) rejectWrongBlockType(name, blocks, 'certificate');
+  return certificateBlocks.map(({ text, line }) => {
     try {
-      return new X509Certificate(tidy(text));
+      return new X509Certificate(normalizePem(text));
     } catch {
-      return refuseFile(name, `its certificate at line ${line} is damaged; copy the file again`);
+      return rejectFile(name, `its certificate at line ${line} is damaged; copy the file again`);
     }
   });
 }
 
 /** The private key in a PEM file. Throws BAD_REQUEST that names the file if it has none, or if a password protects it. */
-export function privateKeyIn({ name, content }: NamedFile): KeyObject {
-  const blocks = blocksIn({ name, content });
-  const block = blocks.find(({ label }) => KEY.test(label));
-  if (block === undefined) return refuseOther(name, blocks, 'private key');
+export function parsePrivateKey({ name, content }: NamedFile): KeyObject {
+  const blocks = parsePemBlocks({ name, content });
+  const block = blocks.find(({ label }) => PRIVATE_KEY_LABEL.test(label));
+  if (block === undefined) return rejectWrongBlockType(name, blocks, 'private key');
   const { label, text, line } = block;
   if (label.startsWith('ENCRYPTED') || text.includes('Proc-Type: 4,ENCRYPTED')) {
-    const remedy = `decrypt it with openssl pkey -in ${name} -out NEW.key`;
-    refuseFile(name, `its key is encrypted with a password; ${remedy}`);
+    const hint = `decrypt it with openssl pkey -in ${name} -out NEW.key`;
+    rejectFile(name, `its key is encrypted with a password; ${hint}`);
   }
   try {
-    return process.getBuiltinModule('node:crypto').createPrivateKey(tidy(text));
+    return process.getBuiltinModule('node:crypto').createPrivateKey(normalizePem(text));
   } catch {
-    return refuseFile(name, `its key at line ${line} is damaged, or of a kind that TLS does not use`);
+    return rejectFile(name, `its key at line ${line} is damaged, or of a kind that TLS does not use`);
   }
 }
 
@@ -70,23 +70,23 @@ export function privateKeyIn({ name, content }: NamedFile): KeyObject {
  * A certificate file and a key file as one pair. The certificate that belongs to the key may be anywhere in its file.
  * Throws BAD_REQUEST if there is none.
  */
-export function keyPairIn(certFile: NamedFile, keyFile: NamedFile): KeyPair {
-  const certificates = certificatesIn(certFile);
-  const key = privateKeyIn(keyFile);
-  const certificate = certificates.find(each => each.checkPrivateKey(key));
+export function parseKeyPair(certFile: NamedFile, keyFile: NamedFile): KeyPair {
+  const certificates = parseCertificates(certFile);
+  const key = parsePrivateKey(keyFile);
+  const certificate = certificates.find(candidate => candidate.checkPrivateKey(key));
   if (certificate === undefined)
-    refuseFile(keyFile.name, `its key does not belong to the certificate in ${certFile.name}`);
-  const intermediates = certificates.filter(each => each !== certificate);
+    rejectFile(keyFile.name, `its key does not belong to the certificate in ${certFile.name}`);
+  const intermediates = certificates.filter(candidate => candidate !== certificate);
   return {
     certificate,
     intermediates,
-    cert: pemOf([certificate, ...intermediates]),
+    cert: toPem([certificate, ...intermediates]),
     key: key.export({ type: 'pkcs8', format: 'pem' }).toString(),
   };
 }
 
-export function pemOf(certificates: readonly X509Certificate[]): string {
-  return certificates.map(each => each.toString()).join('');
+export function toPem(certificates: readonly X509Certificate[]): string {
+  return certificates.map(candidate => candidate.toString()).join('');
 }
 
 /**
@@ -100,13 +100,15 @@ export function trustChain(
 ): readonly X509Certificate[] | undefined {
   const last = chain.at(-1);
   // An authority may have renewed its own certificate with the same key. The certificate that ends last counts.
-  const known = [...authorities, ...intermediates].sort((one, other) => endOf(other) - endOf(one));
-  for (const issuer of known) {
+  const issuers = [...authorities, ...intermediates].sort(
+    (a, b) => certificateExpiry(b) - certificateExpiry(a),
+  );
+  for (const issuer of issuers) {
     if (last === undefined || chain.includes(issuer) || !isSignedBy(last, issuer)) continue;
-    const longer = [...chain, issuer];
-    if (authorities.includes(issuer) && isSignedBy(issuer, issuer)) return longer;
-    const whole = trustChain(longer, intermediates, authorities);
-    if (whole !== undefined) return whole;
+    const extended = [...chain, issuer];
+    if (authorities.includes(issuer) && isSignedBy(issuer, issuer)) return extended;
+    const fullChain = trustChain(extended, intermediates, authorities);
+    if (fullChain !== undefined) return fullChain;
   }
   return undefined;
 }
@@ -120,7 +122,7 @@ export function secureContext(options: SecureContextOptions, certName: string): 
     return process.getBuiltinModule('node:tls').createSecureContext(options);
   } catch (error) {
     const { reason, message } = error as Error & { readonly reason?: string };
-    return refuseFile(
+    return rejectFile(
       certName,
       `OpenSSL refuses it (${reason ?? message}); create a new one with raftline certs`,
     );
@@ -133,43 +135,44 @@ export function isSignedBy(certificate: X509Certificate, issuer: X509Certificate
 }
 
 /** Why a certificate is not valid now, as text that follows its name; undefined if it is valid. */
-export function untimely(certificate: X509Certificate): string | undefined {
-  const begin = Date.parse(certificate.validFrom);
-  if (endOf(certificate) < Date.now()) return `ended on ${dayOf(endOf(certificate))}`;
-  return begin > Date.now() ? `is valid only from ${dayOf(begin)} on` : undefined;
+export function describeInvalidPeriod(certificate: X509Certificate): string | undefined {
+  const validFromMs = Date.parse(certificate.validFrom);
+  if (certificateExpiry(certificate) < Date.now())
+    return `ended on ${formatDay(certificateExpiry(certificate))}`;
+  return validFromMs > Date.now() ? `is valid only from ${formatDay(validFromMs)} on` : undefined;
 }
 
-export function endOf({ validTo }: X509Certificate): number {
+export function certificateExpiry({ validTo }: X509Certificate): number {
   return Date.parse(validTo);
 }
 
 /** The day of a time, as in 2030-12-31. */
-export function dayOf(time: number): string {
+export function formatDay(time: number): string {
   return new Date(time).toISOString().slice(0, 10);
 }
 
 /** Refuses a file with a message that names it. `why` says what is wrong with it, and what to do. */
-export function refuseFile(name: string, why: string): never {
-  refuse('BAD_REQUEST', `${name} cannot be used: ${why}`, { why });
+export function rejectFile(name: string, reason: string): never {
+  rejectRequest('BAD_REQUEST', `${name} cannot be used: ${reason}`, { why: reason });
 }
 
-function blocksIn({ name, content }: NamedFile): Block[] {
-  if (content.length === 0) refuseFile(name, 'it is empty');
-  refuseBinary(name, content);
+function parsePemBlocks({ name, content }: NamedFile): PemBlock[] {
+  if (content.length === 0) rejectFile(name, 'it is empty');
+  rejectBinaryFormat(name, content);
   const bytes = Buffer.from(content.buffer, content.byteOffset, content.length);
   // PEM is ASCII. The text around it is for people, and may have any encoding.
   const text = bytes.includes('-----BEGIN ') ? bytes.toString('latin1') : decodeTextFile(bytes, name);
-  const blocks: Block[] = [];
-  for (const begun of text.matchAll(/-----BEGIN ([^\r\n]*?)-----/g)) {
-    const [beginning, label = ''] = begun;
-    const ending = `-----END ${label}-----`;
-    const from = begun.index + beginning.length;
-    const end = text.indexOf(ending, from);
-    const line = text.slice(0, begun.index).split(/\r\n?|\n/).length;
-    const next = text.indexOf('-----BEGIN ', from);
-    if (end === -1 || (next !== -1 && next < end))
-      refuseFile(name, `its ${nounOf(label)} at line ${line} has no end; copy the whole file again`);
-    blocks.push({ label, line, text: text.slice(begun.index, end + ending.length) });
+  const blocks: PemBlock[] = [];
+  for (const beginMatch of text.matchAll(/-----BEGIN ([^\r\n]*?)-----/g)) {
+    const [beginLine, label = ''] = beginMatch;
+    const endLine = `-----END ${label}-----`;
+    const from = beginMatch.index + beginLine.length;
+    const end = text.indexOf(endLine, from);
+    const line = text.slice(0, beginMatch.index).split(/\r\n?|\n/).length;
+    const nextBegin = text.indexOf('-----BEGIN ', from);
+    if (end === -1 || (nextBegin !== -1 && nextBegin < end))
+      rejectFile(name, `its ${describeLabel(label)} at line ${line} has no end; copy the whole file again`);
+    blocks.push({ label, line, text: text.slice(beginMatch.index, end + endLine.length) });
   }
   return blocks;
 }
@@ -178,26 +181,26 @@ function blocksIn({ name, content }: NamedFile): Block[] {
  * A block with its usual line ends, since OpenSSL reads no other form. Spaces come from files that were cut out of YAML,
  * and the two characters `\n` from JSON.
  */
-function tidy(text: string): string {
+function normalizePem(text: string): string {
   const [, first, base64 = '', last] = /^(-----[^-]*-----)(.*)(-----[^-]*-----)$/s.exec(text) ?? [];
   const lines = base64.replace(/\\[rn]|\s/g, '').match(/.{1,64}/g) ?? [];
   return [first, ...lines, last, ''].join('\n');
 }
 
 /** Says what a file has instead of what was expected. */
-function refuseOther(name: string, [first]: readonly Block[], expected: string): never {
+function rejectWrongBlockType(name: string, [first]: readonly PemBlock[], expected: string): never {
   if (first === undefined)
-    refuseFile(name, `it has no line such as -----BEGIN ${expected.toUpperCase()}-----`);
-  refuseFile(name, `it has a ${nounOf(first.label)}, and no ${expected}; name the file that has one`);
+    rejectFile(name, `it has no line such as -----BEGIN ${expected.toUpperCase()}-----`);
+  rejectFile(name, `it has a ${describeLabel(first.label)}, and no ${expected}; name the file that has one`);
 }
 
-function nounOf(label: string): string {
-  if (KEY.test(label)) return 'private key';
-  return CERTIFICATE.test(label) ? 'certificate' : label.toLowerCase();
+function describeLabel(label: string): string {
+  if (PRIVATE_KEY_LABEL.test(label)) return 'private key';
+  return CERTIFICATE_LABEL.test(label) ? 'certificate' : label.toLowerCase();
 }
 
 /** Binary formats by the hex digits of their first element, and the command of openssl that converts each to PEM. */
-const BINARY: readonly (readonly [beginning: string, what: string, command: string])[] = [
+const BINARY_FORMATS: readonly (readonly [beginning: string, what: string, command: string])[] = [
   ['020103', 'a PKCS#12 file', 'pkcs12 -nodes'],
   ['02', 'a key in DER format', 'pkey -inform DER'],
   ['06', 'a PKCS#7 file', 'pkcs7 -inform DER -print_certs'],
@@ -205,12 +208,13 @@ const BINARY: readonly (readonly [beginning: string, what: string, command: stri
 ];
 
 /** Refuses a file that is an ASN.1 sequence: 0x30, and then its length in one byte or in several. */
-function refuseBinary(name: string, content: Uint8Array): void {
+function rejectBinaryFormat(name: string, content: Uint8Array): void {
   const [type, length = 0] = content;
-  const isLong = length >= 0x80;
-  if (type !== 0x30 || (!isLong && content.length !== length + 2)) return;
-  const start = isLong ? 2 + (length & 0x7f) : 2;
-  const beginning = Buffer.from(content.subarray(start, start + 3)).toString('hex');
-  const [, what, command] = BINARY.find(([each]) => beginning.startsWith(each)) ?? [];
-  refuseFile(name, `it is ${what}; convert it to PEM with openssl ${command} -in ${name} -out NEW.pem`);
+  const isLongForm = length >= 0x80;
+  if (type !== 0x30 || (!isLongForm && content.length !== length + 2)) return;
+  const start = isLongForm ? 2 + (length & 0x7f) : 2;
+  const leadingHex = Buffer.from(content.subarray(start, start + 3)).toString('hex');
+  const [, formatName, command] =
+    BINARY_FORMATS.find(([candidate]) => leadingHex.startsWith(candidate)) ?? [];
+  rejectFile(name, `it is ${formatName}; convert it to PEM with openssl ${command} -in ${name} -out NEW.pem`);
 }

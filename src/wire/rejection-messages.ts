@@ -1,13 +1,13 @@
 import { type Failure, failure } from './errors.ts';
 import type { RoleLimits } from './fields.ts';
 import type { Comparison } from './key-ops.ts';
-import type { Messages, Reason, Rejection } from './rejection.ts';
+import type { Rejection, RejectionMessages, RejectionReason } from './rejection.ts';
 import { failed, type Outcome } from './reply.ts';
-import { shortened } from './text.ts';
+import { truncateText } from './text.ts';
 
 const FIELD_NAMES = { mod: 'mod revision', create: 'create revision', version: 'version', lease: 'lease' };
 
-const EXPECTED: Readonly<Record<Comparison, string>> = {
+const EXPECTED_PREFIXES: Readonly<Record<Comparison, string>> = {
   '=': '',
   '!=': 'anything but ',
   '<': 'less than ',
@@ -21,7 +21,7 @@ const VALUE_MISMATCHES: Readonly<Record<Comparison, string>> = {
   '>': 'is not greater than',
 };
 
-const QUOTAS: Readonly<Record<keyof RoleLimits, readonly [unit: string, hint: string]>> = {
+const QUOTA_DESCRIPTIONS: Readonly<Record<keyof RoleLimits, readonly [unit: string, hint: string]>> = {
   keys: ['keys', 'remove some keys'],
   bytes: ['bytes of keys and values', 'remove some keys'],
   leases: ['leases', 'revoke some leases'],
@@ -38,17 +38,17 @@ const CLUSTER_FULL_HINTS = {
 };
 
 /** The messages for the rejections of the state machine. They are not replicated state, and may be reworded freely. */
-export const MESSAGES: Messages = {
-  comparisonFailed: ({ key, field, actual, is, expected }) =>
-    `condition failed: ${shortened(key)} has ${FIELD_NAMES[field]} ${actual}, expected ${EXPECTED[is]}${expected}`,
-  valueMismatch: ({ key, is }) =>
-    `condition failed: the value of ${shortened(key)} ${VALUE_MISMATCHES[is]} the given value`,
-  keyExists: ({ key, mod }) => `condition failed: ${shortened(key)} already exists (mod revision ${mod})`,
-  keyAbsent: ({ key }) => `condition failed: ${shortened(key)} does not exist`,
+export const REJECTION_MESSAGES: RejectionMessages = {
+  comparisonFailed: ({ key, field, actual, is: comparison, expected }) =>
+    `condition failed: ${truncateText(key)} has ${FIELD_NAMES[field]} ${actual}, expected ${EXPECTED_PREFIXES[comparison]}${expected}`,
+  valueMismatch: ({ key, is: comparison }) =>
+    `condition failed: the value of ${truncateText(key)} ${VALUE_MISMATCHES[comparison]} the given value`,
+  keyExists: ({ key, mod }) => `condition failed: ${truncateText(key)} already exists (mod revision ${mod})`,
+  keyAbsent: ({ key }) => `condition failed: ${truncateText(key)} does not exist`,
   nothingToKeep: ({ key, keep }) =>
-    `cannot keep the ${keep === 'both' ? 'value and lease' : keep} of ${shortened(key)}: the key does not exist; set it without "keep"`,
-  notAnInteger: ({ key }) => `cannot add to ${shortened(key)}: its value is not an integer`,
-  integerOverflow: ({ key }) => `cannot add to ${shortened(key)}: the sum would be outside ±(2^53-1)`,
+    `cannot keep the ${keep === 'both' ? 'value and lease' : keep} of ${truncateText(key)}: the key does not exist; set it without "keep"`,
+  notAnInteger: ({ key }) => `cannot add to ${truncateText(key)}: its value is not an integer`,
+  integerOverflow: ({ key }) => `cannot add to ${truncateText(key)}: the sum would be outside ±(2^53-1)`,
   removedKeysTooLarge: ({ limit }) =>
     `nothing was removed: the previous values exceed the ${limit} bytes available in the reply; remove fewer keys at a time, or omit "prev"`,
   rangeTooLarge: ({ limit }) =>
@@ -73,7 +73,7 @@ export const MESSAGES: Messages = {
   noAdministrator: () =>
     'access control requires a user with all permissions and a password; create one with raftline user set NAME --all, or disable access control with raftline access off',
   quotaExceeded: ({ user, role, resource, limit }) => {
-    const [unit, hint] = QUOTAS[resource];
+    const [unit, hint] = QUOTA_DESCRIPTIONS[resource];
     const command = `raftline role set ${role} --max-${resource} …`;
     return `quota exceeded: role ${role} limits ${user} to ${limit} ${unit}; ${hint}, or ask an administrator to raise the limit (${command})`;
   },
@@ -84,11 +84,16 @@ export const MESSAGES: Messages = {
 };
 
 /** The `error` of the reply for a rejection. */
-export function failureOf<R extends Reason>({ code, reason, facts, details }: Rejection<R>): Failure {
-  return failure(code, MESSAGES[reason](facts), details);
+export function failureOf<R extends RejectionReason>({
+  code,
+  reason,
+  facts,
+  details,
+}: Rejection<R>): Failure {
+  return failure(code, REJECTION_MESSAGES[reason](facts), details);
 }
 
 /** The reply for a result of the state machine. */
-export function render(result: Outcome | Rejection): Outcome {
+export function renderOutcome(result: Outcome | Rejection): Outcome {
   return result.ok || 'error' in result ? result : failed(failureOf(result));
 }

@@ -4,7 +4,7 @@ import type { Comparison } from './key-ops.ts';
 import type { Success } from './reply.ts';
 
 /** The facts about each reason for which the state machine rejects a request. A message is rendered from them. */
-export interface Facts {
+export interface RejectionFacts {
   comparisonFailed: {
     key: string;
     field: 'mod' | 'create' | 'version' | 'lease';
@@ -36,31 +36,33 @@ export interface Facts {
   resultEvicted: { session: number; seq: number; rev: number };
 }
 
-export type Reason = keyof Facts;
+export type RejectionReason = keyof RejectionFacts;
 
 /**
  * An error of the state machine, without a message. From `FEATURE_LEVEL.errorCodes` on, client sessions retain and hash
  * this form. So the names and the order of its fields, reasons and facts are replicated state, and its wording is not.
  */
-export interface Rejection<R extends Reason = Reason> {
+export interface Rejection<R extends RejectionReason = RejectionReason> {
   readonly ok: false;
   readonly code: ErrorCode;
   readonly reason: R;
-  readonly facts: Readonly<Facts[R]>;
+  readonly facts: Readonly<RejectionFacts[R]>;
   /** The fields that the reply's `error` has besides its code and message. */
   readonly details: Readonly<Record<string, unknown>>;
 }
 
 /** What the state machine returns for a command. */
-export type Applied = Success | Rejection;
+export type ApplyResult = Success | Rejection;
 
 /** A function for each reason that writes its message. */
-export type Messages<R extends Reason = Reason> = { [Name in R]: (facts: Readonly<Facts[Name]>) => string };
+export type RejectionMessages<R extends RejectionReason = RejectionReason> = {
+  [Name in R]: (facts: Readonly<RejectionFacts[Name]>) => string;
+};
 
-export function rejection<R extends Reason>(
+export function rejection<R extends RejectionReason>(
   code: ErrorCode,
   reason: R,
-  facts: Facts[R],
+  facts: RejectionFacts[R],
   details: Rejection['details'] = {},
 ): Rejection<R> {
   return { ok: false, code, reason, facts, details };

@@ -1,6 +1,6 @@
 import { type Failure, failure, RaftlineError } from './errors.ts';
 import type { RequestId } from './ops.ts';
-import { quoted } from './text.ts';
+import { quoteJson } from './text.ts';
 
 /** The result of a request. `rev` is the revision of the store. */
 export type Outcome = Success | { readonly ok: false; readonly error: Failure };
@@ -16,7 +16,7 @@ export function failed(error: Failure): Outcome {
 }
 
 /** The outcome for an error that was thrown. Errors that are not raftline's own become INTERNAL. */
-export function outcomeOf(error: unknown): Outcome {
+export function outcomeOfError(error: unknown): Outcome {
   if (error instanceof RaftlineError) return failed(error.failure);
   const message = error instanceof Error ? error.message : String(error);
   return failed(failure('INTERNAL', `a fault in this node: ${message}`));
@@ -27,26 +27,26 @@ export function outcomeOf(error: unknown): Outcome {
  * written one by one, which takes half the time of `JSON.stringify`, since most of them are numbers.
  */
 export function encodeReply(id: RequestId | null | undefined, outcome: Outcome): string {
-  let line = id === undefined ? '{"ok":' : `{"id":${typeof id === 'string' ? quoted(id) : id},"ok":`;
+  let line = id === undefined ? '{"ok":' : `{"id":${typeof id === 'string' ? quoteJson(id) : id},"ok":`;
   line += outcome.ok;
   for (const name in outcome) {
     const value: unknown = outcome[name as keyof Outcome];
     if (name === 'ok' || value === undefined) continue;
-    line += label(name);
-    if (typeof value === 'string') line += quoted(value);
+    line += fieldPrefix(name);
+    if (typeof value === 'string') line += quoteJson(value);
     else line += Number.isSafeInteger(value) ? value : JSON.stringify(value);
   }
   return `${line}}`;
 }
 
 /** The text before the value of each field, by its name. The map stays small, since replies have few names. */
-const labels = new Map<string, string>();
+const fieldPrefixes = new Map<string, string>();
 
-function label(name: string): string {
-  let text = labels.get(name);
-  if (text === undefined) {
-    text = `,${JSON.stringify(name)}:`;
-    labels.set(name, text);
+function fieldPrefix(name: string): string {
+  let prefix = fieldPrefixes.get(name);
+  if (prefix === undefined) {
+    prefix = `,${JSON.stringify(name)}:`;
+    fieldPrefixes.set(name, prefix);
   }
-  return text;
+  return prefix;
 }

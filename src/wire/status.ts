@@ -84,11 +84,11 @@ export interface Status {
 }
 
 /** Every field must be given. A field that is `undefined` is left out of the reply. */
-export type Given<Fields> = { readonly [Name in keyof Required<Fields>]: Fields[Name] };
+export type AllFields<Fields> = { readonly [Name in keyof Required<Fields>]: Fields[Name] };
 
 /** The fields of `status` that are about the log. */
 export type LogStatus = Pick<
-  Given<Status>,
+  AllFields<Status>,
   'term' | 'commit' | 'applied' | 'log' | 'silence' | 'hash' | 'snapshot'
 >;
 
@@ -106,15 +106,15 @@ export const EMPTY_LOG: LogStatus = {
 /** At the leader: how many voters it can lose, of those that it hears. Below 0 it hears no majority. */
 export function tolerableFailures(members: readonly MemberStatus[]): number {
   const voters = members.filter(({ role }) => role === 'voter');
-  const heard = voters.filter(({ active }) => active !== false).length;
-  return heard - (Math.floor(voters.length / 2) + 1);
+  const activeVoters = voters.filter(({ active }) => active !== false).length;
+  return activeVoters - (Math.floor(voters.length / 2) + 1);
 }
 
 /**
  * The lab asks a node for regular reports, from which it draws the picture. The interval is in milliseconds; 0: no
  * reports. `Look` and `Report` use the channel between a process and its child, and are not part of the line protocol.
  */
-export interface Look {
+export interface ReportRequest {
   readonly raftline: 'look';
   readonly every: number;
   /** Whether to report each message, and not only their number. */
@@ -124,7 +124,7 @@ export interface Look {
 }
 
 /** What is new since the last report of a node. */
-export interface Report {
+export interface NodeReport {
   readonly raftline: 'report';
   /** A `NodeView`, if it has changed. */
   readonly view?: unknown;

@@ -8,11 +8,15 @@ export const PACKAGE = findPackage();
 export const VERSION: string = PACKAGE.version;
 
 function findPackage(): { readonly folder: string; readonly version: string } {
-  let folder = dirname(fileURLToPath(import.meta.url));
-  for (let above = dirname(folder); above !== folder; folder = above, above = dirname(folder)) {
+  let directory = dirname(fileURLToPath(import.meta.url));
+  for (
+    let parent = dirname(directory);
+    parent !== directory;
+    directory = parent, parent = dirname(directory)
+  ) {
     try {
-      const { name, version } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));
-      if (name === 'raftline' || name === 'raftline-client') return { folder, version };
+      const { name, version } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'));
+      if (name === 'raftline' || name === 'raftline-client') return { folder: directory, version };
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
     }

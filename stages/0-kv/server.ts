@@ -1,12 +1,12 @@
+import { LineServer } from '../../src/api/lines/server.ts';
+import { handleNodeRequest, type NodeStatus, STATUS_WITHOUT_LOG } from '../../src/api/lines/status.ts';
+import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
+import { listen } from '../../src/node/transports.ts';
+import type { Responder, Service } from '../../src/ports/requests.ts';
 import { apply } from '../../src/state/commands.ts';
 import { NO_HISTORY } from '../../src/state/history.ts';
 import { readStore } from '../../src/state/queries.ts';
 import { Store } from '../../src/state/store.ts';
-import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
-import { listen } from '../../src/node/transports.ts';
-import type { Responder, Service } from '../../src/ports/requests.ts';
-import { LineServer } from '../../src/api/lines/server.ts';
-import { answerAboutNode, type NodeStatus, WITHOUT_LOG } from '../../src/api/lines/status.ts';
 import { isOfKind, type Request } from '../../src/wire/ops.ts';
 
 /** One server with one store. The data is lost when the server stops. */
@@ -24,15 +24,15 @@ class SingleNode implements Service {
   }
 
   async start(options: NodeOptions): Promise<RunningNode> {
-    const opened = await listen(this.#server, options);
-    this.#address = opened.address;
-    return { ...opened, close: () => this.#server.close() };
+    const addresses = await listen(this.#server, options);
+    this.#address = addresses.address;
+    return { ...addresses, close: () => this.#server.close() };
   }
 
   execute(request: Request, responder: Responder): void {
-    if (isOfKind(request, 'read')) responder.answer(readStore(this.#store, request));
-    else if (isOfKind(request, 'change')) responder.answer(apply(this.#store, request));
-    else responder.answer(answerAboutNode(request, this.#status(), this.#server));
+    if (isOfKind(request, 'read')) responder.reply(readStore(this.#store, request));
+    else if (isOfKind(request, 'change')) responder.reply(apply(this.#store, request));
+    else responder.reply(handleNodeRequest(request, this.#status(), this.#server));
   }
 
   #status(): NodeStatus {
@@ -45,7 +45,7 @@ class SingleNode implements Service {
       stage: this.stage,
       role: 'single',
       leader: self,
-      ...WITHOUT_LOG,
+      ...STATUS_WITHOUT_LOG,
       keys: this.#store.size,
       bytes: this.#store.bytes,
       members: [{ ...self, role: 'voter' }],

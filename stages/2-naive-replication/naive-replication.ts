@@ -1,14 +1,14 @@
 import { apply } from '../../src/state/commands.ts';
-import { conflict } from '../../src/state/conditions.ts';
+import { checkConditions } from '../../src/state/conditions.ts';
 import type { Store } from '../../src/state/store.ts';
 import { failure } from '../../src/wire/errors.ts';
-import type { KeyChange } from '../../src/wire/ops.ts';
-import { render } from '../../src/wire/rejection-messages.ts';
+import type { KeyWrite } from '../../src/wire/ops.ts';
+import { renderOutcome } from '../../src/wire/rejection-messages.ts';
 import { failed, type Outcome } from '../../src/wire/reply.ts';
 
 /** A change from the leader, and the answer of a follower that has written it. */
 export type NaiveMessage =
-  | { readonly type: 'replicate'; readonly number: number; readonly command: KeyChange }
+  | { readonly type: 'replicate'; readonly number: number; readonly command: KeyWrite }
   | { readonly type: 'replicated'; readonly number: number };
 
 export interface NaiveOptions {
@@ -21,7 +21,7 @@ export interface NaiveOptions {
 
 /** A pending change: the followers that have written it, and those that cannot be reached. */
 interface Proposal {
-  readonly command: KeyChange;
+  readonly command: KeyWrite;
   readonly answer: (outcome: Outcome) => void;
   readonly written: Set<string>;
   readonly missing: Set<string>;
@@ -42,7 +42,7 @@ export class NaiveReplication {
   readonly #followers: readonly string[];
   readonly #send: NaiveOptions['send'];
   readonly #proposals = new Map<number, Proposal>();
-  #number = 0;
+  #lastProposalId = 0;
 
   constructor({ store, followers, send }: NaiveOptions) {
     this.#store = store;
@@ -50,19 +50,19 @@ export class NaiveReplication {
     this.#send = send;
   }
 
-  /** At the leader: sends a change to the followers. Returns its number for `giveUp`; undefined if it is already answered. */
-  propose(command: KeyChange, answer: (outcome: Outcome) => void): number | undefined {
-    const conflicting = conflict(this.#store, command.if, command.key);
-    if (conflicting) {
-      answer(render(conflicting));
+  /** At the leader: sends a change to the followers. Returns its number for `onTimeout`; undefined if it is already answered. */
+  propose(command: KeyWrite, reply: (outcome: Outcome) => void): number | undefined {
+    const conflictRejection = checkConditions(this.#store, command.if, command.key);
+    if (conflictRejection) {
+      reply(renderOutcome(conflictRejection));
       return undefined;
     }
-    const { if: checked, ...unconditional } = command;
-    this.#number += 1;
-    const number = this.#number;
+    const { if: checkedConditions, ...unconditional } = command;
+    this.#lastProposalId += 1;
+    const number = this.#lastProposalId;
     const proposal = {
       command: unconditional,
-      answer,
+      answer: reply,
       written: new Set<string>(),
       missing: new Set<string>(),
     };
@@ -72,7 +72,7 @@ export class NaiveReplication {
         proposal.missing.add(follower);
       }
     }
-    this.#decide(number, proposal);
+    this.#resolveIfDecided(number, proposal);
     return this.#proposals.has(number) ? number : undefined;
   }
 
@@ -86,43 +86,43 @@ export class NaiveReplication {
         const proposal = this.#proposals.get(message.number);
         if (proposal === undefined) return;
         proposal.written.add(from);
-        this.#decide(message.number, proposal);
+        this.#resolveIfDecided(message.number, proposal);
       }
     }
   }
 
   /** Called when the connection to a follower is lost: it will not answer. */
-  lose(follower: string): void {
+  onFollowerDown(follower: string): void {
     for (const [number, proposal] of this.#proposals) {
       if (proposal.written.has(follower)) continue;
       proposal.missing.add(follower);
-      this.#decide(number, proposal);
+      this.#resolveIfDecided(number, proposal);
     }
   }
 
   /** Called when a change has waited too long: it fails. */
-  giveUp(number: number): void {
+  onTimeout(number: number): void {
     const proposal = this.#proposals.get(number);
     if (proposal === undefined) return;
-    const silent = this.#followers.filter(id => !proposal.written.has(id));
-    this.#fail(number, proposal, silent);
+    const unresponsive = this.#followers.filter(id => !proposal.written.has(id));
+    this.#failProposal(number, proposal, unresponsive);
   }
 
-  #decide(number: number, proposal: Proposal): void {
-    const nodes = this.#followers.length + 1;
-    const majority = Math.floor(nodes / 2) + 1;
+  #resolveIfDecided(number: number, proposal: Proposal): void {
+    const clusterSize = this.#followers.length + 1;
+    const majority = Math.floor(clusterSize / 2) + 1;
     if (proposal.written.size + 1 >= majority) {
       this.#proposals.delete(number);
       proposal.answer(apply(this.#store, proposal.command));
-    } else if (nodes - proposal.missing.size < majority) {
-      this.#fail(number, proposal, [...proposal.missing]);
+    } else if (clusterSize - proposal.missing.size < majority) {
+      this.#failProposal(number, proposal, [...proposal.missing]);
     }
   }
 
-  #fail(number: number, { answer }: Proposal, silent: readonly string[]): void {
+  #failProposal(number: number, { answer: reply }: Proposal, unresponsive: readonly string[]): void {
     this.#proposals.delete(number);
-    const advice = 'restart or reconnect them. A node that has written the change keeps it';
-    const words = `no majority has the change: ${silent.join(', ')} did not answer; ${advice}`;
-    answer(failed(failure('NO_QUORUM', words, { definite: false })));
+    const hint = 'restart or reconnect them. A node that has written the change keeps it';
+    const message = `no majority has the change: ${unresponsive.join(', ')} did not answer; ${hint}`;
+    reply(failed(failure('NO_QUORUM', message, { definite: false })));
   }
 }

@@ -1,22 +1,22 @@
 import { randomInt } from 'node:crypto';
-import { clusterOf } from '../../src/disk/data-directory.ts';
-import { NO_HISTORY } from '../../src/state/history.ts';
-import { readLocally } from '../../src/state/queries.ts';
-import { Store } from '../../src/state/store.ts';
-import type { Inside, NodeOptions, RunningNode } from '../../src/node/options.ts';
-import { dialOf, listen } from '../../src/node/transports.ts';
-import { Forwarding, type ForwardMessage, isForwardMessage } from '../../src/peers/forwarding.ts';
+import { LineServer } from '../../src/api/lines/server.ts';
+import { handleNodeRequest, type NodeStatus, STATUS_WITHOUT_LOG } from '../../src/api/lines/status.ts';
+import { deriveClusterId } from '../../src/disk/data-directory.ts';
+import type { NodeInspector, NodeOptions, RunningNode } from '../../src/node/options.ts';
+import { createDialer, listen } from '../../src/node/transports.ts';
+import { type ForwardMessage, isForwardMessage, RequestForwarder } from '../../src/peers/forwarding.ts';
 import { type Dial, Peers } from '../../src/peers/peers.ts';
 import { systemClock } from '../../src/ports/clock.ts';
 import type { Responder, Service } from '../../src/ports/requests.ts';
 import type { Codec, TransportListener } from '../../src/ports/transport.ts';
 import { notLeader } from '../../src/replica/leadership.ts';
 import { keysView } from '../../src/replica/view.ts';
-import { LineServer } from '../../src/api/lines/server.ts';
-import { answerAboutNode, type NodeStatus, WITHOUT_LOG } from '../../src/api/lines/status.ts';
+import { NO_HISTORY } from '../../src/state/history.ts';
+import { readLocally } from '../../src/state/queries.ts';
+import { Store } from '../../src/state/store.ts';
 import type { NodeAddress } from '../../src/wire/address.ts';
-import { refuse } from '../../src/wire/errors.ts';
-import { isKeyChange, isOfKind, type KeyChange, type Request } from '../../src/wire/ops.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
+import { isKeyWrite, isOfKind, type KeyWrite, type Request } from '../../src/wire/ops.ts';
 import { failed } from '../../src/wire/reply.ts';
 import { checkRequest } from '../../src/wire/request.ts';
 import { type NaiveMessage, NaiveReplication } from './naive-replication.ts';
@@ -24,7 +24,7 @@ import { type NaiveMessage, NaiveReplication } from './naive-replication.ts';
 type Message = NaiveMessage | ForwardMessage;
 
 /** Milliseconds that the leader waits for a majority. */
-const MAJORITY_TIMEOUT = 2_000;
+const MAJORITY_TIMEOUT_MS = 2_000;
 
 const codec: Codec<Message> = {
   encode: message => ({ header: { ...message }, lines: [] }),
@@ -34,9 +34,9 @@ const codec: Codec<Message> = {
     if (!Number.isSafeInteger(number)) throw new Error('a message has a number');
     if (type === 'replicated') return { type, number: number as number };
     if (type !== 'replicate' || typeof command !== 'object') throw new Error('there is no such message');
-    const checked = checkRequest({ ...command }, 2);
-    if (!isKeyChange(checked)) throw new Error(`${checked.op} changes nothing`);
-    return { type, number: number as number, command: checked };
+    const request = checkRequest({ ...command }, 2);
+    if (!isKeyWrite(request)) throw new Error(`${request.op} changes nothing`);
+    return { type, number: number as number, command: request };
   },
 };
 
@@ -50,9 +50,9 @@ class NaiveNode implements Service, TransportListener<Message> {
   readonly #store = new Store(undefined, NO_HISTORY);
   readonly #server: LineServer;
   readonly #peers: Peers<Message>;
-  readonly #forwarding: Forwarding;
+  readonly #forwarding: RequestForwarder;
   readonly #replication: NaiveReplication;
-  #sweeper: NodeJS.Timeout | undefined;
+  #sweepTimer: NodeJS.Timeout | undefined;
 
   constructor(
     options: NodeOptions,
@@ -65,33 +65,33 @@ class NaiveNode implements Service, TransportListener<Message> {
     this.#self = self;
     this.#nodes = nodes;
     this.#leader = nodes[0] ?? self;
-    this.#cluster = clusterOf(nodes);
+    this.#cluster = deriveClusterId(nodes);
     this.#server = new LineServer(this, options);
     this.#peers = new Peers<Message>({ id: self.id, cluster: this.#cluster, dial }, codec, this);
     this.#server.peers = this.#peers;
-    this.#forwarding = new Forwarding(this.#peers, this, systemClock, randomInt(2 ** 47));
-    const others = nodes.filter(node => node.id !== self.id).map(node => node.id);
+    this.#forwarding = new RequestForwarder(this.#peers, this, systemClock, randomInt(2 ** 47));
+    const peerIds = nodes.filter(node => node.id !== self.id).map(node => node.id);
     this.#replication = new NaiveReplication({
       store: this.#store,
-      followers: this.#leads ? others : [],
+      followers: this.#isLeader ? peerIds : [],
       send: (to, message) => this.#peers.send(to, message),
     });
   }
 
-  get #leads(): boolean {
+  get #isLeader(): boolean {
     return this.#leader.id === this.#self.id;
   }
 
   async start(options: NodeOptions): Promise<RunningNode> {
-    const opened = await listen(this.#server, options);
-    for (const node of this.#nodes) if (node.id !== this.#self.id) this.#peers.open(node);
-    this.#sweeper = setInterval(() => this.#forwarding.sweep(this.#leader.id), 1_000).unref();
-    return { ...opened, inside: this.#inside, close: () => this.#close() };
+    const addresses = await listen(this.#server, options);
+    for (const node of this.#nodes) if (node.id !== this.#self.id) this.#peers.addContact(node);
+    this.#sweepTimer = setInterval(() => this.#forwarding.sweep(this.#leader.id), 1_000).unref();
+    return { ...addresses, inside: this.#inspector, close: () => this.#close() };
   }
 
   /** What the page of the lab shows. `setPace` does nothing, since this stage has no timers to slow down. */
-  get #inside(): Inside {
-    const role = this.#leads ? 'leader' : 'follower';
+  get #inspector(): NodeInspector {
+    const role = this.#isLeader ? 'leader' : 'follower';
     return {
       view: () => ({ role, term: 0, votedFor: null, leader: this.#leader.id, ...keysView(this.#store) }),
       onSend: listener => {
@@ -102,15 +102,15 @@ class NaiveNode implements Service, TransportListener<Message> {
   }
 
   async #close(): Promise<void> {
-    clearInterval(this.#sweeper);
+    clearInterval(this.#sweepTimer);
     await this.#server.close();
     this.#peers.close();
   }
 
   execute(request: Request, responder: Responder): void {
-    if (isOfKind(request, 'read')) responder.answer(readLocally(this.#store, request));
-    else if (isKeyChange(request)) this.#change(request, responder);
-    else responder.answer(answerAboutNode(request, this.#status(), this.#server));
+    if (isOfKind(request, 'read')) responder.reply(readLocally(this.#store, request));
+    else if (isKeyWrite(request)) this.#handleWrite(request, responder);
+    else responder.reply(handleNodeRequest(request, this.#status(), this.#server));
   }
 
   onMessage(from: string, message: Message): void {
@@ -129,19 +129,19 @@ class NaiveNode implements Service, TransportListener<Message> {
   onLinkUp(_to: string): void {}
 
   onLinkDown(to: string, wasUp: boolean): void {
-    this.#replication.lose(to);
-    this.#forwarding.linkDown(to, wasUp);
+    this.#replication.onFollowerDown(to);
+    this.#forwarding.onLinkDown(to, wasUp);
   }
 
-  #change(request: KeyChange, responder: Responder): void {
-    if (this.#leads) {
+  #handleWrite(request: KeyWrite, responder: Responder): void {
+    if (this.#isLeader) {
       const { id, timeout, forward, ...command } = request;
-      const number = this.#replication.propose(command, outcome => responder.answer(outcome));
+      const number = this.#replication.propose(command, outcome => responder.reply(outcome));
       if (number === undefined) return;
-      const timeLeft = Math.min(MAJORITY_TIMEOUT, responder.deadline - performance.now());
-      setTimeout(() => this.#replication.giveUp(number), timeLeft).unref();
+      const remainingMs = Math.min(MAJORITY_TIMEOUT_MS, responder.deadline - performance.now());
+      setTimeout(() => this.#replication.onTimeout(number), remainingMs).unref();
     } else if (request.forward === false) {
-      responder.answer(failed(notLeader(this.#leader)));
+      responder.reply(failed(notLeader(this.#leader)));
     } else {
       this.#forwarding.forward(request, responder, this.#leader);
     }
@@ -154,14 +154,14 @@ class NaiveNode implements Service, TransportListener<Message> {
       address: this.#self.address,
       cluster: this.#cluster,
       stage: this.stage,
-      role: this.#leads ? 'leader' : 'follower',
+      role: this.#isLeader ? 'leader' : 'follower',
       leader: this.#leader,
-      ...WITHOUT_LOG,
+      ...STATUS_WITHOUT_LOG,
       keys: this.#store.size,
       bytes: this.#store.bytes,
       members: this.#nodes.map(node => {
         const active = node.id === this.#self.id || this.#peers.isUp(node.id);
-        return { ...node, role: 'voter', ...(this.#leads ? { active } : {}) };
+        return { ...node, role: 'voter', ...(this.#isLeader ? { active } : {}) };
       }),
     };
   }
@@ -171,9 +171,9 @@ class NaiveNode implements Service, TransportListener<Message> {
 export async function start(options: NodeOptions, stage = 2): Promise<RunningNode> {
   const { id, nodes } = options;
   if (nodes === undefined)
-    refuse('BAD_REQUEST', `stage ${stage} needs --nodes: every node of the cluster, the leader first`);
+    rejectRequest('BAD_REQUEST', `stage ${stage} needs --nodes: every node of the cluster, the leader first`);
   const self = nodes.find(node => node.id === id);
   if (self === undefined)
-    refuse('BAD_REQUEST', `${id} is not in --nodes ${nodes.map(node => node.id).join(', ')}`);
-  return new NaiveNode(options, nodes, self, await dialOf(options), stage).start(options);
+    rejectRequest('BAD_REQUEST', `${id} is not in --nodes ${nodes.map(node => node.id).join(', ')}`);
+  return new NaiveNode(options, nodes, self, await createDialer(options), stage).start(options);
 }

@@ -1,6 +1,6 @@
 import type { Proposal } from '../../src/raft/log.ts';
 import type { Message, Ready } from '../../src/raft/messages.ts';
-import { type Beginning, State } from '../../src/raft/state.ts';
+import { type InitialState, State } from '../../src/raft/state.ts';
 import { Replication } from './replication.ts';
 
 /** The only term, since the leader never changes. */
@@ -11,18 +11,18 @@ export class Raft {
   readonly state: State;
   readonly #replication: Replication;
 
-  constructor(beginning: Beginning, leader: string) {
-    this.state = new State(beginning);
-    this.#replication = new Replication(this.state, { isLeaderGiven: true });
+  constructor(initialState: InitialState, leader: string) {
+    this.state = new State(initialState);
+    this.#replication = new Replication(this.state, { hasFixedLeader: true });
     // The leader is stored as a vote. So this node refuses another leader after a restart, too.
-    if (this.state.votedFor !== leader) this.state.cast(ONLY_TERM, leader);
+    if (this.state.votedFor !== leader) this.state.setTermAndVote(ONLY_TERM, leader);
     this.state.leader = leader;
-    if (leader === this.state.id) this.#lead();
+    if (leader === this.state.id) this.#becomeLeader();
   }
 
-  #lead(): void {
+  #becomeLeader(): void {
     this.state.role = 'leader';
-    this.#replication.lead();
+    this.#replication.becomeLeader();
   }
 
   step(from: string, message: Message): void {
@@ -37,13 +37,13 @@ export class Raft {
     return this.#replication.propose(proposals);
   }
 
-  linkUp(peer: string): void {
-    this.#replication.probeAgain(peer);
+  onLinkUp(peer: string): void {
+    this.#replication.restartProbe(peer);
   }
 
-  stored(mark: number): void {
-    this.state.stored(mark);
-    if (this.state.role === 'leader') this.#replication.commit();
+  onDurable(mark: number): void {
+    this.state.onDurable(mark);
+    if (this.state.role === 'leader') this.#replication.advanceCommitIndex();
   }
 
   ready(): Ready {

@@ -1,17 +1,22 @@
 import type { Entry, Proposal } from '../../src/raft/log.ts';
-import type { Append, Appended, AppendRefused, Message } from '../../src/raft/messages.ts';
+import type {
+  AppendEntries,
+  AppendEntriesAccepted,
+  AppendEntriesRejected,
+  Message,
+} from '../../src/raft/messages.ts';
 import { Progress } from '../../src/raft/progress.ts';
 import type { State } from '../../src/raft/state.ts';
 
 /** Bytes of entries in one message. */
-const BATCH_BYTES = 262_144;
+const MAX_BATCH_BYTES = 262_144;
 /** Messages, and bytes of entries, that may be sent to one node without an answer. */
-const WINDOW = 128;
-const WINDOW_BYTES = 4 * 1_048_576;
+const MAX_INFLIGHT_MESSAGES = 128;
+const MAX_INFLIGHT_BYTES = 4 * 1_048_576;
 /** Bytes of entries in a message that will perhaps be refused. */
-const PROBE_BYTES = 4_096;
+const MAX_PROBE_BYTES = 4_096;
 /** Entries that are read from the disk for one message. */
-const STORED_ENTRIES = 4_096;
+const MAX_ENTRIES_PER_DISK_READ = 4_096;
 
 export interface ReplicationOptions {
   /**
@@ -19,9 +24,9 @@ export interface ReplicationOptions {
    * and then lost it, another entry could get the same index and term. So it sends entries only when they are durable on its
    * own disk. An elected leader comes back as a follower, and need not wait.
    */
-  readonly isLeaderGiven: boolean;
+  readonly hasFixedLeader: boolean;
   /** Called for a node that needs entries which this log does not have. By default that is a broken invariant. */
-  readonly onBehind?: (progress: Progress) => void;
+  readonly onSnapshotNeeded?: (progress: Progress) => void;
 }
 
 /**
@@ -41,36 +46,36 @@ export interface ReplicationOptions {
  */
 export class Replication {
   readonly #state: State;
-  readonly #isLeaderGiven: boolean;
-  readonly #onBehind: (progress: Progress) => void;
+  readonly #hasFixedLeader: boolean;
+  readonly #onSnapshotNeeded: (progress: Progress) => void;
 
-  constructor(state: State, { isLeaderGiven, onBehind = tooFarBehind }: ReplicationOptions) {
+  constructor(state: State, { hasFixedLeader, onSnapshotNeeded = throwTooFarBehind }: ReplicationOptions) {
     this.#state = state;
-    this.#isLeaderGiven = isLeaderGiven;
-    this.#onBehind = onBehind;
+    this.#hasFixedLeader = hasFixedLeader;
+    this.#onSnapshotNeeded = onSnapshotNeeded;
   }
 
   /** Begins to lead. The other logs are unknown, so the search for the last common entry starts at the end of this log. */
-  lead(): void {
+  becomeLeader(): void {
     const { log, progress, peers } = this.#state;
-    this.#state.leadsFrom = log.last.index;
+    this.#state.termStartIndex = log.last.index;
     progress.clear();
     for (const id of peers) progress.set(id, new Progress(log.last.index + 1));
     // A cluster of one node: what is on the disk is committed, and no answer will come that says so.
-    this.commit();
+    this.advanceCommitIndex();
   }
 
   /** Handles the messages of this chapter, and ignores all others. */
   step(from: string, message: Message): void {
     switch (message.type) {
       case 'append':
-        this.#onAppend(from, message);
+        this.#onAppendEntries(from, message);
         return;
       case 'appended':
-        this.#onAppended(from, message);
+        this.#onAppendAccepted(from, message);
         return;
       case 'append-refused':
-        this.#onRefused(from, message);
+        this.#onAppendRejected(from, message);
     }
   }
 
@@ -78,10 +83,10 @@ export class Replication {
   propose(proposals: readonly Proposal[]): number {
     const { log, term, role } = this.#state;
     if (role !== 'leader') throw new Error(`broken invariant: ${this.#state.id} proposes and does not lead`);
-    const first = log.last.index + 1;
+    const firstIndex = log.last.index + 1;
     const entries = proposals.map(
-      ({ command, size, line, bytes }, at): Entry => ({
-        index: first + at,
+      ({ command, size, line, bytes }, offset): Entry => ({
+        index: firstIndex + offset,
         term,
         command,
         size,
@@ -90,7 +95,7 @@ export class Replication {
       }),
     );
     this.#state.append(entries);
-    return first;
+    return firstIndex;
   }
 
   /** Sends new entries to all nodes. Called once a turn, so all commands of the turn travel in one message. */
@@ -102,10 +107,10 @@ export class Replication {
   }
 
   /** The connection to a node is open again, or messages to it may be lost: compares the logs again. */
-  probeAgain(id: string): void {
+  restartProbe(id: string): void {
     const progress = this.#state.progress.get(id);
     // While the search goes on, `match` is 0. Starting there would send the whole log to a node that was away for a moment.
-    progress?.probe(progress.mode === 'probe' ? progress.next : progress.match + 1);
+    progress?.becomeProbe(progress.mode === 'probe' ? progress.nextIndex : progress.matchIndex + 1);
   }
 
   /** Searches for the last common entry, with one message at a time. */
@@ -116,18 +121,18 @@ export class Replication {
   }
 
   /** The last entry that this leader may send. */
-  get #sendable(): number {
-    const { log, durable } = this.#state;
-    return this.#isLeaderGiven ? durable : log.last.index;
+  get #lastSendableIndex(): number {
+    const { log, durableIndex } = this.#state;
+    return this.#hasFixedLeader ? durableIndex : log.last.index;
   }
 
   #stream(id: string, progress: Progress): void {
-    const { commit } = this.#state;
+    const { commitIndex } = this.#state;
     while (
       progress.mode === 'stream' &&
-      progress.next <= this.#sendable &&
-      progress.inFlight < WINDOW &&
-      progress.inFlightBytes < WINDOW_BYTES &&
+      progress.nextIndex <= this.#lastSendableIndex &&
+      progress.inFlight < MAX_INFLIGHT_MESSAGES &&
+      progress.inFlightBytes < MAX_INFLIGHT_BYTES &&
       !progress.isWaiting
     ) {
       this.#sendEntries(id, progress);
@@ -136,7 +141,7 @@ export class Replication {
     if (
       progress.mode === 'stream' &&
       progress.inFlight === 0 &&
-      progress.toldCommit < Math.min(commit, progress.match)
+      progress.sentCommitIndex < Math.min(commitIndex, progress.matchIndex)
     ) {
       this.#sendEntries(id, progress);
     }
@@ -144,101 +149,118 @@ export class Replication {
 
   /** Sends the next entries. Without any, the message still compares the logs, and brings the commit index. */
   #sendEntries(id: string, progress: Progress): void {
-    const { log, term, commit } = this.#state;
-    const { next } = progress;
-    const prevIndex = next - 1;
+    const { log, term, commitIndex } = this.#state;
+    const { nextIndex } = progress;
+    const prevIndex = nextIndex - 1;
     const prevTerm = log.termAt(prevIndex);
     if (prevTerm === undefined) {
-      this.#onBehind(progress);
+      this.#onSnapshotNeeded(progress);
       return;
     }
-    progress.toldCommit = commit;
-    if (progress.mode === 'stream' && next <= log.last.index && next < log.firstCached) {
+    progress.sentCommitIndex = commitIndex;
+    if (progress.mode === 'stream' && nextIndex <= log.last.index && nextIndex < log.firstCachedIndex) {
       // The entries are no longer in memory: the host reads a batch from the disk, and tells `progress` how much it sent.
       progress.isWaiting = true;
-      const to = Math.min(log.firstCached - 1, next + STORED_ENTRIES - 1);
-      const stored = { from: next, to };
-      this.#state.send(id, { type: 'append', term, prevIndex, prevTerm, commit, entries: [], stored });
+      const to = Math.min(log.firstCachedIndex - 1, nextIndex + MAX_ENTRIES_PER_DISK_READ - 1);
+      const stored = { from: nextIndex, to };
+      this.#state.send(id, {
+        type: 'append',
+        term,
+        prevIndex,
+        prevTerm,
+        commit: commitIndex,
+        entries: [],
+        stored,
+      });
       return;
     }
     const isProbe = progress.mode === 'probe';
-    const entries = log.cached(next, this.#sendable, isProbe ? PROBE_BYTES : BATCH_BYTES);
-    const last = entries.at(-1);
-    if (last !== undefined && !isProbe) {
-      progress.sent(
-        last.index,
+    const entries = log.cachedEntries(
+      nextIndex,
+      this.#lastSendableIndex,
+      isProbe ? MAX_PROBE_BYTES : MAX_BATCH_BYTES,
+    );
+    const lastEntry = entries.at(-1);
+    if (lastEntry !== undefined && !isProbe) {
+      progress.onEntriesSent(
+        lastEntry.index,
         entries.reduce((sum, entry) => sum + entry.size, 0),
       );
     }
-    this.#state.send(id, { type: 'append', term, prevIndex, prevTerm, commit, entries });
+    this.#state.send(id, { type: 'append', term, prevIndex, prevTerm, commit: commitIndex, entries });
   }
 
   /** At a follower: receives entries (Figure 2, "AppendEntries RPC, receiver implementation"). */
-  #onAppend(from: string, { prevIndex, prevTerm, entries, commit }: Append): void {
+  #onAppendEntries(
+    from: string,
+    { prevIndex, prevTerm, entries, commit: leaderCommit }: AppendEntries,
+  ): void {
     const state = this.#state;
     const { log, term } = state;
     // In a correct cluster no leader contradicts what is committed here. This node would rather stop than overwrite it.
     state.checkCommitted(from, { index: prevIndex, term: prevTerm });
     for (const entry of entries) {
-      if (entry.index > state.commit) break;
+      if (entry.index > state.commitIndex) break;
       state.checkCommitted(from, entry);
     }
     // An old message. Everything up to the commit index is equal in this log and in the leader's.
     if (prevIndex < log.base.index) {
-      state.sendDurable(from, { type: 'appended', term, match: state.commit });
+      state.sendWhenDurable(from, { type: 'appended', term, match: state.commitIndex });
       return;
     }
     if (log.termAt(prevIndex) !== prevTerm) {
-      const hint = log.lastWithin(prevIndex, prevTerm);
+      const hint = log.findConflictByTerm(prevIndex, prevTerm);
       const hintTerm = log.termAt(hint) ?? 0;
-      state.sendDurable(from, { type: 'append-refused', term, prevIndex, hint, hintTerm });
+      state.sendWhenDurable(from, { type: 'append-refused', term, prevIndex, hint, hintTerm });
       return;
     }
     // Entries that match stay. If they were truncated, an old message could remove newer entries (§5.3).
-    const fresh = entries.findIndex(entry => log.termAt(entry.index) !== entry.term);
-    if (fresh !== -1) {
-      state.truncate(prevIndex + 1 + fresh);
-      state.append(entries.slice(fresh));
+    const firstNewOffset = entries.findIndex(entry => log.termAt(entry.index) !== entry.term);
+    if (firstNewOffset !== -1) {
+      state.truncate(prevIndex + 1 + firstNewOffset);
+      state.append(entries.slice(firstNewOffset));
     }
-    const match = prevIndex + entries.length;
+    const matchIndex = prevIndex + entries.length;
     // Not beyond the entries of this message: later ones may come from another leader.
-    state.commitTo(Math.min(commit, match));
-    state.sendDurable(from, { type: 'appended', term, match });
+    state.commitTo(Math.min(leaderCommit, matchIndex));
+    state.sendWhenDurable(from, { type: 'appended', term, match: matchIndex });
   }
 
-  #onAppended(from: string, { match }: Appended): void {
+  #onAppendAccepted(from: string, { match: matchIndex }: AppendEntriesAccepted): void {
     const progress = this.#state.progress.get(from);
     if (progress === undefined) return;
     // No node confirms entries that its leader does not have, unless a disk has forgotten some (see `Contradiction`).
-    if (match > this.#state.log.last.index) return;
-    progress.arrived(match);
+    if (matchIndex > this.#state.log.last.index) return;
+    progress.acknowledge(matchIndex);
     progress.mode = 'stream';
-    this.commit();
+    this.advanceCommitIndex();
   }
 
-  #onRefused(from: string, { prevIndex, hint, hintTerm }: AppendRefused): void {
+  #onAppendRejected(from: string, { prevIndex, hint, hintTerm }: AppendEntriesRejected): void {
     const progress = this.#state.progress.get(from);
-    if (progress === undefined || prevIndex <= progress.match) return; // an old answer
-    if (progress.mode === 'probe' && prevIndex !== progress.next - 1) return; // an old answer
+    if (progress === undefined || prevIndex <= progress.matchIndex) return; // an old answer
+    if (progress.mode === 'probe' && prevIndex !== progress.nextIndex - 1) return; // an old answer
     const { log } = this.#state;
     // The last common entry lies before this log.
-    if (hint < log.base.index || prevIndex <= log.base.index) this.#onBehind(progress);
-    else progress.probe(log.lastWithin(hint, hintTerm) + 1);
+    if (hint < log.base.index || prevIndex <= log.base.index) this.#onSnapshotNeeded(progress);
+    else progress.becomeProbe(log.findConflictByTerm(hint, hintTerm) + 1);
   }
 
   /** Commits what is durable on a majority, this node included. */
-  commit(): void {
+  advanceCommitIndex(): void {
     const state = this.#state;
     const { log } = state;
-    const index = state.quorum.reached(id =>
-      id === state.id ? state.durable : (state.progress.get(id)?.match ?? 0),
+    const index = state.quorum.majorityValue(id =>
+      id === state.id ? state.durableIndex : (state.progress.get(id)?.matchIndex ?? 0),
     );
     // Only an entry of the leader's own term is committed by counting. It commits all entries before it (§5.4.2, Figure 8).
-    if (index <= state.commit || log.termAt(index) !== state.term) return;
+    if (index <= state.commitIndex || log.termAt(index) !== state.term) return;
     state.commitTo(index);
   }
 }
 
-function tooFarBehind({ match }: Progress): never {
-  throw new Error(`broken invariant: a node needs entry ${match + 1}, and the leader's log begins later`);
+function throwTooFarBehind({ matchIndex }: Progress): never {
+  throw new Error(
+    `broken invariant: a node needs entry ${matchIndex + 1}, and the leader's log begins later`,
+  );
 }

@@ -1,12 +1,12 @@
-import { LostEntries } from '../../src/raft/contradictions.ts';
 import type { Timing } from '../../src/raft/core.ts';
 import type {
   Heartbeat,
-  HeartbeatAnswer,
+  HeartbeatResponse,
   Message,
   ReadIndex,
-  ReadIndexAnswer,
+  ReadIndexResponse,
 } from '../../src/raft/messages.ts';
+import { LostEntriesError } from '../../src/raft/safety-errors.ts';
 import type { State } from '../../src/raft/state.ts';
 import type { Replication } from '../4-log-replication/replication.ts';
 
@@ -14,14 +14,14 @@ import type { Replication } from '../4-log-replication/replication.ts';
  * The latest question of each node that has reads, by the node that asked; undefined stands for this node. Its answer counts
  * for the earlier questions of that node, too. So they do not pile up while the leader cannot answer.
  */
-type Asked = Map<string | undefined, number>;
+type PendingReads = Map<string | undefined, number>;
 
 /** A round of heartbeats, and the reads that it confirms. */
-interface Round {
+interface HeartbeatRound {
   readonly number: number;
   /** The commit index when the round began. Everything that any client was told before is at or below it. */
   readonly index: number;
-  readonly reads: Asked;
+  readonly reads: PendingReads;
 }
 
 /**
@@ -40,13 +40,13 @@ export class Heartbeats {
   readonly #state: State;
   readonly #replication: Replication;
   readonly #timing: Timing;
-  #sinceRound = 0;
-  #sinceCount = 0;
+  #ticksSinceRound = 0;
+  #ticksSinceQuorumCheck = 0;
   /** Ticks since the leader last sent something. */
-  #silence = 0;
+  #ticksSinceLeader = 0;
   #round = 0;
-  #asked: Asked = new Map();
-  #rounds: Round[] = [];
+  #pendingReads: PendingReads = new Map();
+  #unconfirmedRounds: HeartbeatRound[] = [];
 
   constructor(state: State, replication: Replication, timing: Timing) {
     this.#state = state;
@@ -55,22 +55,22 @@ export class Heartbeats {
   }
 
   /** At a follower: ticks since its leader last sent something. */
-  get silence(): number | undefined {
-    return this.#state.role === 'leader' ? undefined : this.#silence;
+  get ticksSinceLeader(): number | undefined {
+    return this.#state.role === 'leader' ? undefined : this.#ticksSinceLeader;
   }
 
   /** Begins to lead. Drops the reads from an earlier term of this leader. The nodes that still wait for them ask again. */
-  lead(): void {
-    this.#sinceRound = this.#timing.heartbeatTicks;
-    this.#sinceCount = 0;
-    this.#silence = 0;
-    this.#asked = new Map();
-    this.#rounds = [];
+  becomeLeader(): void {
+    this.#ticksSinceRound = this.#timing.heartbeatTicks;
+    this.#ticksSinceQuorumCheck = 0;
+    this.#ticksSinceLeader = 0;
+    this.#pendingReads = new Map();
+    this.#unconfirmedRounds = [];
   }
 
   /** Called for every message of another node. */
-  heard(from: string): void {
-    if (from === this.#state.leader) this.#silence = 0;
+  recordActivity(from: string): void {
+    if (from === this.#state.leader) this.#ticksSinceLeader = 0;
     const progress = this.#state.progress.get(from);
     if (progress !== undefined) progress.isActive = true;
   }
@@ -82,50 +82,52 @@ export class Heartbeats {
         this.#onHeartbeat(from, message);
         return;
       case 'heartbeat-answer':
-        this.#onAnswer(from, message);
+        this.#onHeartbeatResponse(from, message);
         return;
       case 'read-index':
         this.#onReadIndex(from, message);
         return;
       case 'read-index-answer':
-        this.#onReadIndexAnswer(message);
+        this.#onReadIndexResponse(message);
     }
   }
 
   tick(): void {
     if (this.#state.role !== 'leader') {
-      this.#silence += 1;
+      this.#ticksSinceLeader += 1;
       return;
     }
-    this.#sinceRound += 1;
-    this.#sinceCount += 1;
-    if (this.#sinceCount >= this.#timing.electionTicks) this.#count();
+    this.#ticksSinceRound += 1;
+    this.#ticksSinceQuorumCheck += 1;
+    if (this.#ticksSinceQuorumCheck >= this.#timing.electionTicks) this.#checkQuorum();
     for (const [id, progress] of this.#state.progress) {
       if (!progress.isWaiting && progress.inFlight === 0) continue;
-      progress.silence += 1;
-      if (progress.silence >= this.#timing.electionTicks) this.#replication.probeAgain(id);
+      progress.ticksWithoutProgress += 1;
+      if (progress.ticksWithoutProgress >= this.#timing.electionTicks) this.#replication.restartProbe(id);
     }
   }
 
   /** Counts the nodes that have sent something since the last count. */
-  #count(): void {
+  #checkQuorum(): void {
     const { id, quorum, progress } = this.#state;
-    this.#sinceCount = 0;
-    this.#state.hasQuorum = quorum.agrees(voter => voter === id || progress.get(voter)?.isActive === true);
+    this.#ticksSinceQuorumCheck = 0;
+    this.#state.hasQuorum = quorum.hasMajority(
+      voter => voter === id || progress.get(voter)?.isActive === true,
+    );
     for (const peer of progress.values()) {
       peer.wasActive = peer.isActive;
       peer.isActive = false;
     }
     if (this.#state.hasQuorum) return;
     // This may last long, and reads must not pile up. The nodes that still wait for them ask again.
-    this.#asked = new Map();
-    this.#rounds = [];
+    this.#pendingReads = new Map();
+    this.#unconfirmedRounds = [];
   }
 
   /** Asks for the index that new reads have to wait for. Called once a turn, for all reads of the turn. */
-  read(number: number): void {
+  requestReadIndex(number: number): void {
     const { role, leader, term } = this.#state;
-    if (role === 'leader') this.#asked.set(undefined, number);
+    if (role === 'leader') this.#pendingReads.set(undefined, number);
     else if (leader !== null) this.#state.send(leader, { type: 'read-index', term, number });
   }
 
@@ -133,55 +135,60 @@ export class Heartbeats {
   broadcast(): void {
     const state = this.#state;
     // A new leader does not know yet which entries of its log are committed, and `commit` may be too low (§8).
-    const canRead = this.#asked.size > 0 && state.commit >= state.leadsFrom;
-    if (!canRead && this.#sinceRound < this.#timing.heartbeatTicks) return;
-    this.#sinceRound = 0;
+    const shouldConfirmReads = this.#pendingReads.size > 0 && state.commitIndex >= state.termStartIndex;
+    if (!shouldConfirmReads && this.#ticksSinceRound < this.#timing.heartbeatTicks) return;
+    this.#ticksSinceRound = 0;
     this.#round += 1;
     for (const [id, progress] of state.progress) {
-      const commit = Math.min(state.commit, progress.match);
-      progress.toldCommit = Math.max(progress.toldCommit, commit);
+      const commit = Math.min(state.commitIndex, progress.matchIndex);
+      progress.sentCommitIndex = Math.max(progress.sentCommitIndex, commit);
       state.send(id, { type: 'heartbeat', term: state.term, commit, round: this.#round });
     }
-    if (!canRead) return;
-    this.#rounds.push({ number: this.#round, index: state.commit, reads: this.#asked });
-    this.#asked = new Map();
-    this.#confirm();
+    if (!shouldConfirmReads) return;
+    this.#unconfirmedRounds.push({
+      number: this.#round,
+      index: state.commitIndex,
+      reads: this.#pendingReads,
+    });
+    this.#pendingReads = new Map();
+    this.#confirmReads();
   }
 
-  #onHeartbeat(from: string, { commit, round }: Heartbeat): void {
+  #onHeartbeat(from: string, { commit: leaderCommit, round }: Heartbeat): void {
     const { id, log } = this.#state;
     // The leader never sends a commit index beyond the entries that this node has acknowledged.
-    if (commit > log.last.index) throw new LostEntries(id, commit, log.last.index);
+    if (leaderCommit > log.last.index) throw new LostEntriesError(id, leaderCommit, log.last.index);
     const { term, isFull } = this.#state;
-    this.#state.commitTo(commit);
+    this.#state.commitTo(leaderCommit);
     this.#state.send(from, { type: 'heartbeat-answer', term, round, ...(isFull && { full: true }) });
   }
 
-  #onAnswer(from: string, { round, full = false }: HeartbeatAnswer): void {
+  #onHeartbeatResponse(from: string, { round, full = false }: HeartbeatResponse): void {
     const progress = this.#state.progress.get(from);
     if (progress === undefined) return;
-    progress.round = Math.max(progress.round, round);
+    progress.ackedRound = Math.max(progress.ackedRound, round);
     progress.isFull = full;
-    this.#confirm();
+    this.#confirmReads();
   }
 
   #onReadIndex(from: string, { number }: ReadIndex): void {
-    if (this.#state.role === 'leader') this.#asked.set(from, number);
+    if (this.#state.role === 'leader') this.#pendingReads.set(from, number);
   }
 
-  #onReadIndexAnswer({ number, index }: ReadIndexAnswer): void {
-    this.#state.grant({ number, index });
+  #onReadIndexResponse({ number, index }: ReadIndexResponse): void {
+    this.#state.grantRead({ number, index });
   }
 
   /** Grants the reads of each round that a majority has answered. An answer to a later round counts for earlier ones, too. */
-  #confirm(): void {
+  #confirmReads(): void {
     const { id, quorum, progress, term } = this.#state;
-    for (let round = this.#rounds[0]; round !== undefined; round = this.#rounds[0]) {
-      const { number: reached, index, reads } = round;
-      if (!quorum.agrees(voter => voter === id || (progress.get(voter)?.round ?? 0) >= reached)) return;
-      this.#rounds.shift();
+    for (let round = this.#unconfirmedRounds[0]; round !== undefined; round = this.#unconfirmedRounds[0]) {
+      const { number: roundNumber, index, reads } = round;
+      if (!quorum.hasMajority(voter => voter === id || (progress.get(voter)?.ackedRound ?? 0) >= roundNumber))
+        return;
+      this.#unconfirmedRounds.shift();
       for (const [from, number] of reads) {
-        if (from === undefined) this.#state.grant({ number, index });
+        if (from === undefined) this.#state.grantRead({ number, index });
         else this.#state.send(from, { type: 'read-index-answer', term, number, index });
       }
     }

@@ -1,7 +1,7 @@
 import type { Timing } from '../../src/raft/core.ts';
 import type { Proposal } from '../../src/raft/log.ts';
 import type { Message, Ready } from '../../src/raft/messages.ts';
-import { type Beginning, State } from '../../src/raft/state.ts';
+import { type InitialState, State } from '../../src/raft/state.ts';
 import { Replication } from '../4-log-replication/replication.ts';
 import { Heartbeats } from './heartbeats.ts';
 
@@ -14,25 +14,25 @@ export class Raft {
   readonly #replication: Replication;
   readonly heartbeats: Heartbeats;
 
-  constructor(beginning: Beginning, timing: Timing, leader: string) {
-    this.state = new State(beginning);
-    this.#replication = new Replication(this.state, { isLeaderGiven: true });
+  constructor(initialState: InitialState, timing: Timing, leader: string) {
+    this.state = new State(initialState);
+    this.#replication = new Replication(this.state, { hasFixedLeader: true });
     this.heartbeats = new Heartbeats(this.state, this.#replication, timing);
     // The leader is stored as a vote. So this node refuses another leader after a restart, too.
-    if (this.state.votedFor !== leader) this.state.cast(ONLY_TERM, leader);
+    if (this.state.votedFor !== leader) this.state.setTermAndVote(ONLY_TERM, leader);
     this.state.leader = leader;
-    if (leader === this.state.id) this.#lead();
+    if (leader === this.state.id) this.#becomeLeader();
   }
 
-  #lead(): void {
+  #becomeLeader(): void {
     this.state.role = 'leader';
-    this.#replication.lead();
-    this.heartbeats.lead();
+    this.#replication.becomeLeader();
+    this.heartbeats.becomeLeader();
   }
 
   step(from: string, message: Message): void {
     if (message.term !== ONLY_TERM) return;
-    this.heartbeats.heard(from);
+    this.heartbeats.recordActivity(from);
     this.#replication.step(from, message);
     this.heartbeats.step(from, message);
   }
@@ -45,13 +45,13 @@ export class Raft {
     return this.#replication.propose(proposals);
   }
 
-  linkUp(peer: string): void {
-    this.#replication.probeAgain(peer);
+  onLinkUp(peer: string): void {
+    this.#replication.restartProbe(peer);
   }
 
-  stored(mark: number): void {
-    this.state.stored(mark);
-    if (this.state.role === 'leader') this.#replication.commit();
+  onDurable(mark: number): void {
+    this.state.onDurable(mark);
+    if (this.state.role === 'leader') this.#replication.advanceCommitIndex();
   }
 
   ready(): Ready {

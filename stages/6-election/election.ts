@@ -1,6 +1,6 @@
-import { TwoLeaders } from '../../src/raft/contradictions.ts';
 import type { Timing } from '../../src/raft/core.ts';
-import type { Message, RequestVote, VoteAnswer } from '../../src/raft/messages.ts';
+import type { Message, RequestVote, RequestVoteResponse } from '../../src/raft/messages.ts';
+import { TwoLeadersError } from '../../src/raft/safety-errors.ts';
 import type { State } from '../../src/raft/state.ts';
 
 export interface ElectionOptions {
@@ -38,8 +38,8 @@ export class Election {
   readonly #onElected: () => void;
   readonly #mayCampaign: () => boolean;
   /** Ticks since this node last heard from a leader, gave its vote, or asked for votes. */
-  #elapsed = 0;
-  #timeout = 0;
+  #electionElapsed = 0;
+  #electionTimeout = 0;
   /** The answers to this node's current request for votes. */
   readonly #votes = new Map<string, boolean>();
 
@@ -57,7 +57,7 @@ export class Election {
 
   /** Ticks since this node last heard a leader, and after how many it asks to be elected. */
   get timer(): { readonly elapsed: number; readonly timeout: number } {
-    return { elapsed: this.#elapsed, timeout: this.#timeout };
+    return { elapsed: this.#electionElapsed, timeout: this.#electionTimeout };
   }
 
   tick(): void {
@@ -65,42 +65,42 @@ export class Election {
       this.#tickTransfer();
       return;
     }
-    this.#elapsed += 1;
-    if (this.#elapsed < this.#timeout && !this.#isAlone) return;
+    this.#electionElapsed += 1;
+    if (this.#electionElapsed < this.#electionTimeout && !this.#isSoleVoter) return;
     if (this.#mayCampaign()) this.#campaign(true, false);
     // It cannot be elected. But it must not send clients to a leader that has been silent for so long.
     else this.#state.leader = null;
   }
 
   /** Whether there is nobody to wait for: this node is a majority by itself, and follows no leader. */
-  get #isAlone(): boolean {
+  get #isSoleVoter(): boolean {
     const { role, leader, quorum, id } = this.#state;
-    return role === 'follower' && leader === null && quorum.agrees(voter => voter === id);
+    return role === 'follower' && leader === null && quorum.hasMajority(voter => voter === id);
   }
 
   /**
    * Compares the term of a message with this node's own (§5.1), before the message is handled. Returns false when it must be
    * ignored.
    */
-  admit(from: string, message: Message): boolean {
+  checkTerm(from: string, message: Message): boolean {
     const { term } = this.#state;
     if (message.term < term) {
-      this.#tellTerm(from, message);
+      this.#rejectStaleTerm(from, message);
       return false;
     }
     if (message.term > term) {
-      if (message.type === 'request-vote' && !message.transfer && this.#hearsLeader()) return false;
+      if (message.type === 'request-vote' && !message.transfer && this.#hasRecentLeader()) return false;
       // A pre-vote and its grant are about a term that has not begun (thesis §9.6).
       if (message.type === 'request-vote' && message.pre) return true;
       if (message.type === 'vote' && message.pre && message.granted) return true;
-      this.#follow(message.term);
+      this.#becomeFollower(message.term);
     }
     if (isFromLeader(message)) this.#acceptLeader(from);
     return true;
   }
 
   /** Answers a message of an old term, so that its sender learns the current one. */
-  #tellTerm(from: string, message: Message): void {
+  #rejectStaleTerm(from: string, message: Message): void {
     const { term } = this.#state;
     switch (message.type) {
       case 'append':
@@ -137,20 +137,20 @@ export class Election {
     }
   }
 
-  #hearsLeader(): boolean {
-    return this.#state.leader !== null && this.#elapsed < this.#timing.electionTicks;
+  #hasRecentLeader(): boolean {
+    return this.#state.leader !== null && this.#electionElapsed < this.#timing.electionTicks;
   }
 
   #acceptLeader(leader: string): void {
-    if (this.#state.role === 'leader') throw new TwoLeaders(this.#state.id, leader, this.#state.term);
+    if (this.#state.role === 'leader') throw new TwoLeadersError(this.#state.id, leader, this.#state.term);
     this.#state.role = 'follower';
     this.#state.leader = leader;
-    this.#elapsed = 0;
+    this.#electionElapsed = 0;
   }
 
   /** Becomes a follower that does not know its leader yet. */
-  #follow(term: number): void {
-    if (term > this.#state.term) this.#state.cast(term, null);
+  #becomeFollower(term: number): void {
+    if (term > this.#state.term) this.#state.setTermAndVote(term, null);
     if (this.#state.role === 'leader') this.#restartTimer();
     this.#state.role = 'follower';
     this.#state.leader = null;
@@ -161,13 +161,13 @@ export class Election {
 
   /** Stops leading, since a majority no longer answers (CheckQuorum, thesis §6.2). */
   stepDown(): void {
-    this.#follow(this.#state.term);
+    this.#becomeFollower(this.#state.term);
   }
 
   #restartTimer(): void {
     const { electionTicks } = this.#timing;
-    this.#elapsed = 0;
-    this.#timeout = electionTicks + Math.floor(this.#random() * (electionTicks + 1));
+    this.#electionElapsed = 0;
+    this.#electionTimeout = electionTicks + Math.floor(this.#random() * (electionTicks + 1));
   }
 
   /** Asks for votes. `pre`: only asks whether this node would get them. */
@@ -176,34 +176,35 @@ export class Election {
     this.#restartTimer();
     state.role = pre ? 'pre-candidate' : 'candidate';
     state.leader = null;
-    if (!pre) state.cast(state.term + 1, state.id);
+    if (!pre) state.setTermAndVote(state.term + 1, state.id);
     const term = pre ? state.term + 1 : state.term;
     const { index: lastIndex, term: lastTerm } = state.log.last;
     const request: RequestVote = { type: 'request-vote', term, pre, transfer, lastIndex, lastTerm };
     this.#votes.clear();
     for (const voter of state.quorum.voters) {
       // The candidate votes for itself, and must not forget that: the request leaves when its own vote is durable.
-      if (voter !== state.id) state.sendDurable(voter, request);
+      if (voter !== state.id) state.sendWhenDurable(voter, request);
     }
-    if (pre) this.#count(state.id, true);
+    if (pre) this.#recordVote(state.id, true);
   }
 
   /** The candidate's own vote counts when it is durable. Otherwise it could lead a term, crash, and not remember it. */
-  onStored(): void {
+  onDurable(): void {
     const { role, id, isVoteDurable } = this.#state;
-    if (role === 'candidate' && isVoteDurable && !this.#votes.has(id)) this.#count(id, true);
+    if (role === 'candidate' && isVoteDurable && !this.#votes.has(id)) this.#recordVote(id, true);
   }
 
   #onRequestVote(from: string, { term, pre, lastIndex, lastTerm }: RequestVote): void {
     const state = this.#state;
-    const { last } = state.log;
+    const { last: lastEntry } = state.log;
     // One vote in a term (§5.2), and none when the term has a leader.
-    const isFree = pre
+    const canVote = pre
       ? term > state.term
       : state.votedFor === from || (state.votedFor === null && state.leader === null);
     // The log whose last entry has the later term is more up to date. With equal terms it is the longer log (§5.4.1).
-    const isUpToDate = lastTerm > last.term || (lastTerm === last.term && lastIndex >= last.index);
-    const granted = isFree && isUpToDate;
+    const isUpToDate =
+      lastTerm > lastEntry.term || (lastTerm === lastEntry.term && lastIndex >= lastEntry.index);
+    const granted = canVote && isUpToDate;
     if (!granted) {
       state.send(from, { type: 'vote', term: state.term, pre, granted });
       return;
@@ -212,55 +213,55 @@ export class Election {
       state.send(from, { type: 'vote', term, pre, granted });
       return;
     }
-    state.cast(term, from);
-    this.#elapsed = 0;
-    state.sendDurable(from, { type: 'vote', term, pre, granted });
+    state.setTermAndVote(term, from);
+    this.#electionElapsed = 0;
+    state.sendWhenDurable(from, { type: 'vote', term, pre, granted });
   }
 
-  #onVote(from: string, { term, pre, granted }: VoteAnswer): void {
-    const { role, term: own } = this.#state;
-    const isAsked = pre ? role === 'pre-candidate' : role === 'candidate';
-    if (!isAsked || (pre && granted && term !== own + 1)) return;
-    this.#count(from, granted);
+  #onVote(from: string, { term, pre, granted }: RequestVoteResponse): void {
+    const { role, term: currentTerm } = this.#state;
+    const isCampaigning = pre ? role === 'pre-candidate' : role === 'candidate';
+    if (!isCampaigning || (pre && granted && term !== currentTerm + 1)) return;
+    this.#recordVote(from, granted);
   }
 
-  #count(voter: string, granted: boolean): void {
+  #recordVote(voter: string, granted: boolean): void {
     const { role, quorum } = this.#state;
     this.#votes.set(voter, granted);
-    if (quorum.agrees(id => this.#votes.get(id) === true)) {
+    if (quorum.hasMajority(id => this.#votes.get(id) === true)) {
       if (role === 'pre-candidate') this.#campaign(false, false);
-      else this.#win();
-    } else if (quorum.isLost(id => this.#votes.get(id) === false)) {
+      else this.#becomeLeader();
+    } else if (quorum.isMajorityImpossible(id => this.#votes.get(id) === false)) {
       this.#state.role = 'follower';
     }
   }
 
-  #win(): void {
+  #becomeLeader(): void {
     this.#state.role = 'leader';
     this.#state.leader = this.#state.id;
     this.#state.transfer = undefined;
-    this.#elapsed = 0;
+    this.#electionElapsed = 0;
     this.#onElected();
   }
 
   /** Begins to transfer leadership (thesis §3.10). When the other node has the whole log, it is told to ask for votes. */
-  transfer(to: string): void {
+  transferLeadership(to: string): void {
     const { role, quorum, id } = this.#state;
     if (role !== 'leader' || to === id || !quorum.has(to)) return;
     // A second request for the same node does not extend the time. Otherwise repeated requests would stop all writes.
     if (this.#state.transfer?.to === to) return;
-    this.#state.transfer = { to, ticks: 0, isAsked: false };
+    this.#state.transfer = { to, ticks: 0, isTimeoutNowSent: false };
   }
 
   /**
    * Tells the other node to ask for votes, as soon as it has the whole log and all of it is committed. So every client that
    * waits here for a change has its answer before the new leader begins.
    */
-  pursueTransfer(): void {
-    const { transfer, progress, log, term, commit } = this.#state;
-    if (transfer === undefined || transfer.isAsked || commit < log.last.index) return;
-    if (progress.get(transfer.to)?.match !== log.last.index) return;
-    transfer.isAsked = true;
+  advanceTransfer(): void {
+    const { transfer, progress, log, term, commitIndex } = this.#state;
+    if (transfer === undefined || transfer.isTimeoutNowSent || commitIndex < log.last.index) return;
+    if (progress.get(transfer.to)?.matchIndex !== log.last.index) return;
+    transfer.isTimeoutNowSent = true;
     this.#state.send(transfer.to, { type: 'timeout-now', term });
   }
 

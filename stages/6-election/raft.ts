@@ -1,7 +1,7 @@
 import type { Timing } from '../../src/raft/core.ts';
 import { NO_OP, type Proposal } from '../../src/raft/log.ts';
 import type { Message, Ready } from '../../src/raft/messages.ts';
-import { type Beginning, State } from '../../src/raft/state.ts';
+import { type InitialState, State } from '../../src/raft/state.ts';
 import { Replication } from '../4-log-replication/replication.ts';
 import { Heartbeats } from '../5-heartbeats/heartbeats.ts';
 import { Election } from './election.ts';
@@ -13,22 +13,22 @@ export class Raft {
   readonly heartbeats: Heartbeats;
   readonly election: Election;
 
-  constructor(beginning: Beginning, timing: Timing, random: () => number) {
-    this.state = new State(beginning);
-    this.#replication = new Replication(this.state, { isLeaderGiven: false });
+  constructor(initialState: InitialState, timing: Timing, random: () => number) {
+    this.state = new State(initialState);
+    this.#replication = new Replication(this.state, { hasFixedLeader: false });
     this.heartbeats = new Heartbeats(this.state, this.#replication, timing);
-    this.election = new Election(this.state, { timing, random, onElected: () => this.#lead() });
+    this.election = new Election(this.state, { timing, random, onElected: () => this.#becomeLeader() });
   }
 
-  #lead(): void {
-    this.#replication.lead();
-    this.heartbeats.lead();
-    this.state.leadsFrom = this.#replication.propose([NO_OP]);
+  #becomeLeader(): void {
+    this.#replication.becomeLeader();
+    this.heartbeats.becomeLeader();
+    this.state.termStartIndex = this.#replication.propose([NO_OP]);
   }
 
   step(from: string, message: Message): void {
-    if (!this.election.admit(from, message)) return;
-    this.heartbeats.heard(from);
+    if (!this.election.checkTerm(from, message)) return;
+    this.heartbeats.recordActivity(from);
     this.#replication.step(from, message);
     this.heartbeats.step(from, message);
     this.election.step(from, message);
@@ -44,21 +44,21 @@ export class Raft {
     return this.#replication.propose(proposals);
   }
 
-  linkUp(peer: string): void {
-    this.#replication.probeAgain(peer);
+  onLinkUp(peer: string): void {
+    this.#replication.restartProbe(peer);
   }
 
-  stored(mark: number): void {
-    this.state.stored(mark);
-    this.election.onStored();
-    if (this.state.role === 'leader') this.#replication.commit();
+  onDurable(mark: number): void {
+    this.state.onDurable(mark);
+    this.election.onDurable();
+    if (this.state.role === 'leader') this.#replication.advanceCommitIndex();
   }
 
   ready(): Ready {
     if (this.state.role === 'leader') {
       this.#replication.broadcast();
       this.heartbeats.broadcast();
-      this.election.pursueTransfer();
+      this.election.advanceTransfer();
     }
     return this.state.ready();
   }

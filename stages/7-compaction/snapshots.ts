@@ -1,13 +1,18 @@
 import type { Configuration } from '../../src/raft/configuration.ts';
 import type { Position } from '../../src/raft/log.ts';
-import type { Appended, Install, Installed, Message } from '../../src/raft/messages.ts';
-import type { LogHold, Progress } from '../../src/raft/progress.ts';
+import type {
+  AppendEntriesAccepted,
+  InstallSnapshot,
+  InstallSnapshotResponse,
+  Message,
+} from '../../src/raft/messages.ts';
+import type { LogRetention, Progress } from '../../src/raft/progress.ts';
 import type { State } from '../../src/raft/state.ts';
 
 /** How many election timeouts may pass without progress before the leader sends a newer snapshot instead. */
-const MOST_RETRIES = 20;
+const MAX_SNAPSHOT_RETRIES = 20;
 /** Bytes of a snapshot that may be sent to one node without an answer. The last turn may exceed it. */
-const WINDOW_BYTES = 4 * 1_048_576;
+const MAX_INFLIGHT_BYTES = 4 * 1_048_576;
 
 /**
  * Log compaction (§7).
@@ -39,29 +44,30 @@ export class Snapshots {
   }
 
   /** At the leader: a node needs entries that the log no longer has, so it gets the snapshot. */
-  begin(progress: Progress): void {
+  startSending(progress: Progress): void {
     const { snapshot } = this.#state;
     const { pendingSnapshot: pending } = progress;
     // A snapshot that is being sent is finished, even if there is a newer one. Otherwise, where snapshots are made faster than
     // they can be sent, none would ever arrive.
-    const goesOn =
-      pending !== undefined && (pending.snapshot.index === snapshot.index || pending.retries < MOST_RETRIES);
-    progress.install(
-      goesOn && pending.snapshot.index > progress.match
+    const shouldResume =
+      pending !== undefined &&
+      (pending.snapshot.index === snapshot.index || pending.retries < MAX_SNAPSHOT_RETRIES);
+    progress.becomeSnapshot(
+      shouldResume && pending.snapshot.index > progress.matchIndex
         ? { ...pending, next: pending.offset, retries: pending.retries + 1 }
         : { snapshot, offset: 0, next: 0, retries: 0 },
     );
   }
 
   /** At the leader: the snapshots that are being sent. Their files must stay. */
-  get underWay(): readonly Position[] {
+  get inFlight(): readonly Position[] {
     return [...this.#state.progress.values()].flatMap(({ mode, pendingSnapshot: pending }) =>
       mode === 'snapshot' && pending !== undefined ? [pending.snapshot] : [],
     );
   }
 
   /** At the leader: the file of a snapshot is damaged. The nodes that were to get it get another one. */
-  damaged({ index }: Position): void {
+  onSnapshotCorrupt({ index }: Position): void {
     for (const progress of this.#state.progress.values()) {
       if (progress.pendingSnapshot?.snapshot.index === index) progress.pendingSnapshot = undefined;
     }
@@ -69,28 +75,28 @@ export class Snapshots {
 
   /** Sends the next piece to each node that gets a snapshot, if there is room in its window. */
   broadcast(): void {
-    const { progress: nodes, term } = this.#state;
-    for (const [id, progress] of nodes) {
+    const { progress: progressByNode, term } = this.#state;
+    for (const [id, progress] of progressByNode) {
       if (progress.mode !== 'snapshot') continue;
       const { pendingSnapshot: pending } = progress;
       if (pending === undefined) {
-        this.begin(progress);
+        this.startSending(progress);
         continue;
       }
-      const { next, offset, snapshot } = pending;
-      if (next === undefined || next - offset >= WINDOW_BYTES) continue;
+      const { next: nextOffset, offset, snapshot } = pending;
+      if (nextOffset === undefined || nextOffset - offset >= MAX_INFLIGHT_BYTES) continue;
       pending.next = undefined;
       progress.isWaiting = true;
       const { index: lastIndex, term: lastTerm } = snapshot;
-      const piece = { lastIndex, lastTerm, offset: next, piece: [], bytes: 0, hash: '' };
-      this.#state.send(id, { type: 'install', term, ...piece });
+      const chunk = { lastIndex, lastTerm, offset: nextOffset, piece: [], bytes: 0, hash: '' };
+      this.#state.send(id, { type: 'install', term, ...chunk });
     }
   }
 
   /** At the leader: the host has sent some pieces. `next` is the byte after them; undefined at the end of the file. */
-  sent(to: string, snapshot: number, next: number | undefined): void {
+  onChunksSent(to: string, snapshotIndex: number, nextOffset: number | undefined): void {
     const pending = this.#state.progress.get(to)?.pendingSnapshot;
-    if (pending?.snapshot.index === snapshot) pending.next = next;
+    if (pending?.snapshot.index === snapshotIndex) pending.next = nextOffset;
   }
 
   /**
@@ -100,13 +106,13 @@ export class Snapshots {
   step(from: string, message: Message): boolean {
     switch (message.type) {
       case 'install':
-        this.#onInstall(from, message);
+        this.#onInstallSnapshot(from, message);
         return true;
       case 'installed':
-        this.#onInstalled(from, message);
+        this.#onInstallSnapshotResponse(from, message);
         return true;
       case 'appended':
-        return this.#onAppended(from, message);
+        return this.#onAppendAccepted(from, message);
       case 'append-refused':
         // An old answer must not stop the snapshot that is being sent.
         return this.#state.progress.get(from)?.mode === 'snapshot';
@@ -116,50 +122,51 @@ export class Snapshots {
   }
 
   /** Returns false for a node that can go on with the entries of the log. */
-  #onAppended(from: string, { match }: Appended): boolean {
+  #onAppendAccepted(from: string, { match: matchIndex }: AppendEntriesAccepted): boolean {
     const progress = this.#state.progress.get(from);
-    if (progress?.mode !== 'snapshot' || match >= this.#state.log.base.index) return false;
+    if (progress?.mode !== 'snapshot' || matchIndex >= this.#state.log.base.index) return false;
     // The node has the whole snapshot, but the log no longer has the entry after it. So the node needs the next snapshot.
     // A lower `match` is an old answer.
-    if (match >= (progress.pendingSnapshot?.snapshot.index ?? Number.POSITIVE_INFINITY)) {
-      progress.arrived(match);
-      this.begin(progress);
+    if (matchIndex >= (progress.pendingSnapshot?.snapshot.index ?? Number.POSITIVE_INFINITY)) {
+      progress.acknowledge(matchIndex);
+      this.startSending(progress);
     }
     return true;
   }
 
-  #onInstall(from: string, message: Install): void {
-    const { commit, term } = this.#state;
+  #onInstallSnapshot(from: string, message: InstallSnapshot): void {
+    const { commitIndex, term } = this.#state;
     this.#state.checkCommitted(from, { index: message.lastIndex, term: message.lastTerm });
     // This node has committed everything that the snapshot has.
-    if (message.lastIndex <= commit) this.#state.sendDurable(from, { type: 'appended', term, match: commit });
-    else this.#state.receive(message);
+    if (message.lastIndex <= commitIndex)
+      this.#state.sendWhenDurable(from, { type: 'appended', term, match: commitIndex });
+    else this.#state.receiveChunk(message);
   }
 
-  #onInstalled(from: string, { lastIndex, offset }: Installed): void {
+  #onInstallSnapshotResponse(from: string, { lastIndex, offset }: InstallSnapshotResponse): void {
     const progress = this.#state.progress.get(from);
     const pending = progress?.pendingSnapshot;
     if (progress?.mode !== 'snapshot' || pending?.snapshot.index !== lastIndex) return;
     // No progress: the answer is old, a piece was lost, or the node cannot take more yet.
     if (offset === pending.offset) return;
     // The node has more than this leader sent, from an earlier leader, or it has lost what it had.
-    const isElsewhere = offset < pending.offset || offset > (pending.next ?? offset);
-    if (isElsewhere) pending.next = offset;
+    const isOutsideWindow = offset < pending.offset || offset > (pending.next ?? offset);
+    if (isOutsideWindow) pending.next = offset;
     pending.offset = offset;
     pending.retries = 0;
-    progress.silence = 0;
+    progress.ticksWithoutProgress = 0;
   }
 
   /** At a follower: it has the first `offset` bytes of a snapshot. */
-  received({ index: lastIndex, term: lastTerm }: Position, offset: number): void {
+  acknowledgeChunks({ index: lastIndex, term: lastTerm }: Position, offset: number): void {
     const { leader, role, term } = this.#state;
     if (leader === null || role !== 'follower') return;
     this.#state.send(leader, { type: 'installed', term, lastIndex, lastTerm, offset });
   }
 
   /** Whether a snapshot has more than this node. */
-  wants({ index }: Position): boolean {
-    return this.#state.role !== 'leader' && index > this.#state.commit;
+  needsSnapshot({ index }: Position): boolean {
+    return this.#state.role !== 'leader' && index > this.#state.commitIndex;
   }
 
   /**
@@ -167,10 +174,11 @@ export class Snapshots {
    * the snapshot. If not, the log has to restart after the snapshot.
    */
   restore(snapshot: Position, configuration: Configuration): boolean {
-    const isContinued = this.#state.restore(snapshot, configuration);
+    const logContinues = this.#state.restore(snapshot, configuration);
     const { leader, term } = this.#state;
-    if (leader !== null) this.#state.sendDurable(leader, { type: 'appended', term, match: snapshot.index });
-    return isContinued;
+    if (leader !== null)
+      this.#state.sendWhenDurable(leader, { type: 'appended', term, match: snapshot.index });
+    return logContinues;
   }
 
   /** This node has made a snapshot, and it is durable. */
@@ -182,15 +190,15 @@ export class Snapshots {
    * Removes entries from the log, and returns the position after which it then begins. This node no longer needs the entries
    * up to `through`. The leader keeps more for nodes that are catching up, but no entries up to `least`.
    */
-  cut(through: number, { least, isHeldFor }: LogHold): Position {
+  compactLog(throughIndex: number, { least: minIndex, isHeldFor }: LogRetention): Position {
     const { progress, log } = this.#state;
-    const needed = [...progress].flatMap(([id, { mode, pendingSnapshot: pending, match }]) => {
+    const neededIndexes = [...progress].flatMap(([id, { mode, pendingSnapshot: pending, matchIndex }]) => {
       if (mode === 'snapshot' && pending !== undefined) return [pending.snapshot.index];
-      return isHeldFor(id) ? [match] : [];
+      return isHeldFor(id) ? [matchIndex] : [];
     });
     // If the log cannot reach back far enough for a node, the rest is of no use to that node.
-    const held = needed.filter(index => index >= Math.max(least, log.base.index));
-    this.#state.cut(Math.min(through, ...held));
+    const retainedIndexes = neededIndexes.filter(index => index >= Math.max(minIndex, log.base.index));
+    this.#state.compactLog(Math.min(throughIndex, ...retainedIndexes));
     return log.base;
   }
 }

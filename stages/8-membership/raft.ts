@@ -1,7 +1,7 @@
 import type { Timing } from '../../src/raft/core.ts';
 import { NO_OP, type Proposal } from '../../src/raft/log.ts';
 import type { Message, Ready } from '../../src/raft/messages.ts';
-import { type Beginning, State } from '../../src/raft/state.ts';
+import { type InitialState, State } from '../../src/raft/state.ts';
 import { Replication } from '../4-log-replication/replication.ts';
 import { Heartbeats } from '../5-heartbeats/heartbeats.ts';
 import { Election } from '../6-election/election.ts';
@@ -17,34 +17,34 @@ export class Raft {
   readonly snapshots: Snapshots;
   readonly membership: Membership;
 
-  constructor(beginning: Beginning, timing: Timing, random: () => number) {
-    this.state = new State(beginning);
+  constructor(initialState: InitialState, timing: Timing, random: () => number) {
+    this.state = new State(initialState);
     this.snapshots = new Snapshots(this.state);
     this.#replication = new Replication(this.state, {
-      isLeaderGiven: false,
-      onBehind: progress => this.snapshots.begin(progress),
+      hasFixedLeader: false,
+      onSnapshotNeeded: progress => this.snapshots.startSending(progress),
     });
     this.heartbeats = new Heartbeats(this.state, this.#replication, timing);
     this.election = new Election(this.state, {
       timing,
       random,
-      onElected: () => this.#lead(),
+      onElected: () => this.#becomeLeader(),
       mayCampaign: () => this.membership.mayCampaign,
     });
     this.membership = new Membership(this.state, this.#replication, this.election, timing);
   }
 
-  #lead(): void {
-    this.#replication.lead();
-    this.heartbeats.lead();
-    this.membership.lead();
-    this.state.leadsFrom = this.#replication.propose([NO_OP]);
+  #becomeLeader(): void {
+    this.#replication.becomeLeader();
+    this.heartbeats.becomeLeader();
+    this.membership.becomeLeader();
+    this.state.termStartIndex = this.#replication.propose([NO_OP]);
   }
 
   step(from: string, message: Message): void {
-    if (!this.election.admit(from, message)) return;
-    this.heartbeats.heard(from);
-    this.membership.heard(message);
+    if (!this.election.checkTerm(from, message)) return;
+    this.heartbeats.recordActivity(from);
+    this.membership.onMessage(message);
     if (this.snapshots.step(from, message)) return;
     this.#replication.step(from, message);
     this.heartbeats.step(from, message);
@@ -62,14 +62,14 @@ export class Raft {
     return this.#replication.propose(proposals);
   }
 
-  linkUp(peer: string): void {
-    this.#replication.probeAgain(peer);
+  onLinkUp(peer: string): void {
+    this.#replication.restartProbe(peer);
   }
 
-  stored(mark: number): void {
-    this.state.stored(mark);
-    this.election.onStored();
-    if (this.state.role === 'leader') this.#replication.commit();
+  onDurable(mark: number): void {
+    this.state.onDurable(mark);
+    this.election.onDurable();
+    if (this.state.role === 'leader') this.#replication.advanceCommitIndex();
   }
 
   ready(): Ready {
@@ -78,8 +78,8 @@ export class Raft {
       this.#replication.broadcast();
       this.snapshots.broadcast();
       this.heartbeats.broadcast();
-      this.election.pursueTransfer();
-      this.membership.retire();
+      this.election.advanceTransfer();
+      this.membership.stepDownIfRemoved();
     }
     return this.state.ready();
   }

@@ -6,16 +6,16 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
-import { VERBS } from '../../bin/verbs.ts';
+import { STANDALONE_COMMANDS } from '../../bin/commands.ts';
 import { get } from '../../cli/keys/keys.ts';
-import { SHELL_VERBS } from '../../cli/program/arguments.ts';
-import { promptHelp, verbHelp } from '../../cli/program/help.ts';
-import { noteLab, usualAddresses } from '../../cli/program/lab-addresses.ts';
-import { allVerbs } from '../../cli/program/program.ts';
-import { DEFAULT_ADDRESS } from '../../cli/program/verb.ts';
-import { CLIENT_VERBS, loadClientVerbs } from '../../cli/program/verbs.ts';
+import { SHELL_ONLY_COMMANDS } from '../../cli/program/arguments.ts';
+import { CLIENT_COMMANDS, loadClientCommands } from '../../cli/program/client-commands.ts';
+import { DEFAULT_ADDRESS } from '../../cli/program/command-spec.ts';
+import { commandHelp, promptHelp } from '../../cli/program/help.ts';
+import { defaultAddresses, saveLabAddresses } from '../../cli/program/lab-addresses.ts';
+import { loadAllCommands } from '../../cli/program/program.ts';
 import { connect } from '../../client/client.ts';
-import { slowness } from '../../sim/patience.ts';
+import { slowdownFactor } from '../../sim/deadline.ts';
 import type { RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { VERSION } from '../../src/wire/version.ts';
@@ -24,13 +24,13 @@ import { startNode } from '../shared/nodes.ts';
 import {
   PROGRAM,
   Program,
-  type Ran,
   type RunOptions,
+  type RunResult,
   raftline,
-  runHere,
+  runInProcess,
   startProgram,
 } from '../shared/program.ts';
-import { refusal, reply, type Scripted, scripted } from '../shared/scripted-server.ts';
+import { rejection, reply, type ScriptedServer, startScriptedServer } from '../shared/scripted-server.ts';
 
 describe('the command line', () => {
   let node: RunningNode;
@@ -42,9 +42,9 @@ describe('the command line', () => {
   after(() => node.close());
 
   /** Runs a command against the node, in a process of its own where that has something to read. */
-  const run = (args: readonly string[], { input }: RunOptions = {}): Promise<Ran> => {
+  const run = (args: readonly string[], { input }: RunOptions = {}): Promise<RunResult> => {
     const env = { RAFTLINE_ADDRESS: node.address };
-    return input === undefined ? runHere(args, env) : raftline(args, { input, env });
+    return input === undefined ? runInProcess(args, env) : raftline(args, { input, env });
   };
 
   /** What the node answers to a line without the client between. */
@@ -120,19 +120,19 @@ describe('the command line', () => {
     const before = process.env.XDG_STATE_HOME;
     process.env.XDG_STATE_HOME = home;
     try {
-      const remove = noteLab([await freeAddress(), node.address, DEFAULT_ADDRESS]);
-      expect(usualAddresses()).to.include(`,${node.address},`);
+      const remove = saveLabAddresses([await freeAddress(), node.address, DEFAULT_ADDRESS]);
+      expect(defaultAddresses()).to.include(`,${node.address},`);
       expect((await raftline(['set', '/lab', 'found'], { env })).err).to.equal('');
       expect((await run(['get', '/lab'])).out).to.equal('found\n');
       remove();
-      expect(usualAddresses()).to.equal(DEFAULT_ADDRESS);
+      expect(defaultAddresses()).to.equal(DEFAULT_ADDRESS);
       // Neither what a killed lab has left, nor what names other machines.
       const note = (pid: number, addresses: string[]) =>
         writeFileSync(join(home, 'raftline', 'lab.json'), JSON.stringify({ pid, addresses }));
       note(2 ** 22 + 1, [DEFAULT_ADDRESS, node.address]);
-      expect(usualAddresses()).to.equal(DEFAULT_ADDRESS);
+      expect(defaultAddresses()).to.equal(DEFAULT_ADDRESS);
       note(process.pid, [DEFAULT_ADDRESS, '10.0.0.1:7001']);
-      expect(usualAddresses()).to.equal(DEFAULT_ADDRESS);
+      expect(defaultAddresses()).to.equal(DEFAULT_ADDRESS);
     } finally {
       if (before === undefined) delete process.env.XDG_STATE_HOME;
       else process.env.XDG_STATE_HOME = before;
@@ -368,32 +368,32 @@ describe('the command line', () => {
 
   it('every verb has a help page', async function () {
     this.timeout(20_000);
-    const clientVerbs = await loadClientVerbs();
-    expect(clientVerbs.map(verb => verb.name)).to.deep.equal(Object.keys(CLIENT_VERBS));
-    const verbs = await allVerbs(VERBS);
+    const clientVerbs = await loadClientCommands();
+    expect(clientVerbs.map(verb => verb.name)).to.deep.equal(Object.keys(CLIENT_COMMANDS));
+    const verbs = await loadAllCommands(STANDALONE_COMMANDS);
     const { out, status } = await raftline(['--help']);
     expect(status).to.equal(0);
     expect(out, 'each verb has its place').not.to.include('\nMore\n');
     for (const verb of verbs) {
       expect(out).to.match(new RegExp(`^  ${verb.name}\\b`, 'm'));
-      expect(verbHelp(verb)).to.match(new RegExp(`^usage: raftline ${verb.name}\\b`));
+      expect(commandHelp(verb)).to.match(new RegExp(`^usage: raftline ${verb.name}\\b`));
     }
-    const pages = [out, promptHelp(clientVerbs), ...verbs.map(verbHelp)];
+    const pages = [out, promptHelp(clientVerbs), ...verbs.map(commandHelp)];
     for (const line of pages.join('\n').split('\n')) expect(line.length, line).to.be.at.most(100);
-    const shell = verbs.map(({ name }) => name).filter(name => !Object.hasOwn(CLIENT_VERBS, name));
-    expect(SHELL_VERBS).to.have.members(shell);
+    const shell = verbs.map(({ name }) => name).filter(name => !Object.hasOwn(CLIENT_COMMANDS, name));
+    expect(SHELL_ONLY_COMMANDS).to.have.members(shell);
     for (const args of [
       ['help', 'get'],
       ['get', '--help'],
     ]) {
-      expect(await raftline(args)).to.deep.equal({ status: 0, out: `${verbHelp(get)}\n`, err: '' });
+      expect(await raftline(args)).to.deep.equal({ status: 0, out: `${commandHelp(get)}\n`, err: '' });
     }
     for (const word of ['--version', 'version'])
       expect(await raftline([word])).to.deep.equal({ status: 0, out: `${VERSION}\n`, err: '' });
   });
 
   it('help describes a common flag as each verb uses it', async () => {
-    const verbs = await loadClientVerbs();
+    const verbs = await loadClientCommands();
     const flagOf = (name: string, flag: string) => verbs.find(verb => verb.name === name)?.flags[flag]?.about;
     expect(flagOf('get', 'timeout')).to.include('(5000)');
     expect(flagOf('change-membership', 'timeout')).to.include('(60000)');
@@ -440,7 +440,9 @@ describe('the command line', () => {
 
   it('the exit status follows from the error code', async () => {
     let answer: object = {};
-    const server: Scripted = await scripted((request, socket) => reply(socket, request.id, answer));
+    const server: ScriptedServer = await startScriptedServer((request, socket) =>
+      reply(socket, request.id, answer),
+    );
     for (const [code, retry, expected] of [
       ['NO_LEADER', true, 3],
       ['INTERNAL', false, 3],
@@ -450,8 +452,8 @@ describe('the command line', () => {
       ['CONFLICT', false, 1],
       ['A_CODE_OF_TOMORROW', false, 3],
     ] as const) {
-      answer = refusal(code, true, retry);
-      const timeout = String(Math.ceil(150 * slowness()));
+      answer = rejection(code, true, retry);
+      const timeout = String(Math.ceil(150 * slowdownFactor()));
       const { status, err } = await run(['get', '/k', '--address', server.address, '--timeout', timeout]);
       expect(status, code).to.equal(expected);
       expect(err).to.include(`get /k at ${server.address}: ${code} it is (${code})`);
@@ -460,8 +462,8 @@ describe('the command line', () => {
   });
 
   it('--timeout limits how long a command waits', async () => {
-    const silent = await scripted(() => {});
-    const timeout = String(Math.ceil(100 * slowness()));
+    const silent = await startScriptedServer(() => {});
+    const timeout = String(Math.ceil(100 * slowdownFactor()));
     const { status, err } = await run(['set', '/k', 'v', '--address', silent.address, '--timeout', timeout]);
     expect(status).to.equal(3);
     expect(err).to.include(`did not answer within ${timeout} ms`).and.include('may or may not have happened');

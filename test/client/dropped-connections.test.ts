@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { type Client, type ClientOptions, connect } from '../../client/client.ts';
 import { TRANSPORTS } from '../../src/node/options.ts';
-import { eventually, leniency } from '../shared/cluster.ts';
+import { eventually, timeoutFactor } from '../shared/cluster.ts';
 import { LoadBalancer } from '../shared/load-balancer.ts';
 import { long } from '../shared/long.ts';
 import { RealCluster } from './recipes/real-cluster.ts';
@@ -40,7 +40,7 @@ for (const transport of TRANSPORTS)
         const user = client();
         await user.set('/forgotten/count', '0');
         const { version } = await user.get('/forgotten/count');
-        balancer.forget();
+        balancer.blackholeConnections();
         await user.set('/forgotten/count', '1');
         const after = await user.get('/forgotten/count');
         expect(after).to.include({ value: '1', version: version + 1 });
@@ -49,9 +49,9 @@ for (const transport of TRANSPORTS)
 
       it('a dropped connection causes no error, even for a request with a short timeout', async () => {
         const user = client();
-        for (const timeout of [5_000, 2_000].map(quiet => Math.ceil(quiet * leniency()))) {
+        for (const timeout of [5_000, 2_000].map(quiet => Math.ceil(quiet * timeoutFactor()))) {
           await user.get('/forgotten/any');
-          balancer.forget();
+          balancer.blackholeConnections();
           await user.get('/forgotten/any', { timeout });
         }
       });
@@ -59,7 +59,7 @@ for (const transport of TRANSPORTS)
       it('a change without a session is not sent over a connection that was idle for long', async () => {
         const user = client({ session: false });
         await user.set('/forgotten/alone', '0');
-        balancer.forget();
+        balancer.blackholeConnections();
         await new Promise(resolve => setTimeout(resolve, 5_100)); // idle for longer than the client trusts it
         const { version } = await real.client().get('/forgotten/alone');
         await user.set('/forgotten/alone', '1');
@@ -82,7 +82,7 @@ for (const transport of TRANSPORTS)
           await writer.set('/forgotten/watched/key', 'first');
           return seen.length > 0;
         });
-        balancer.forget();
+        balancer.blackholeConnections();
         await writer.set('/forgotten/watched/key', 'last');
         await writer.set('/forgotten/cached/key', 'new');
         await writer.register('forgotten', { id: 'one', address: '127.0.0.1:80' });
@@ -96,10 +96,10 @@ for (const transport of TRANSPORTS)
 
       it('leases and locks with a short ttl survive a dropped connection', async () => {
         const user = client();
-        const times = leniency();
+        const times = timeoutFactor();
         const lease = await user.lease(Math.ceil(2 * times));
         const lock = await user.lock('forgotten', { ttl: Math.ceil(3 * times) });
-        balancer.forget();
+        balancer.blackholeConnections();
         const { accepted } = balancer;
         await eventually('there is another connection', () => balancer.accepted > accepted);
         await new Promise(resolve => setTimeout(resolve, 4_000 * times)); // longer than both last without a renewal

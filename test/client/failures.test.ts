@@ -3,13 +3,20 @@ import { getEventListeners, once } from 'node:events';
 import type { Socket } from 'node:net';
 import { expect } from 'chai';
 import { type Client, type ClientError, type ClientOptions, connect } from '../../client/client.ts';
-import { slowness } from '../../sim/patience.ts';
+import { slowdownFactor } from '../../sim/deadline.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
-import { failureOf, type Heard, refusal, reply, type Scripted, scripted } from '../shared/scripted-server.ts';
+import {
+  failureOf,
+  type ReceivedRequest,
+  rejection,
+  reply,
+  type ScriptedServer,
+  startScriptedServer,
+} from '../shared/scripted-server.ts';
 
 describe('the client during failures', () => {
   const open: { close(): Promise<void> }[] = [];
@@ -24,8 +31,8 @@ describe('the client during failures', () => {
     for (const one of open.splice(0).reverse()) await one.close();
   });
 
-  const server = async (...args: Parameters<typeof scripted>): Promise<Scripted> =>
-    closing(await scripted(...args));
+  const server = async (...args: Parameters<typeof startScriptedServer>): Promise<ScriptedServer> =>
+    closing(await startScriptedServer(...args));
   /** A client that asks the first address first, unless the options say otherwise. */
   const client = (addresses: string | readonly string[], options: ClientOptions = {}): Client =>
     closing(connect(addresses, { shuffle: false, ...options }));
@@ -63,7 +70,7 @@ describe('the client during failures', () => {
 
   it('with failFast, a client still waits for a node that waits for a leader', async () => {
     const waits = await server((request, socket) => {
-      const told = () => reply(socket, request.id, refusal('NO_LEADER', true, true));
+      const told = () => reply(socket, request.id, rejection('NO_LEADER', true, true));
       setTimeout(told, Number(request.timeout) - 250);
     });
     const user = client([await freeAddress(), waits.address], { failFast: true });
@@ -73,8 +80,8 @@ describe('the client during failures', () => {
   });
 
   it('with failFast, an error that needs an operator ends a request once no other node can help', async () => {
-    const refuse = (request: Heard, socket: Socket) =>
-      reply(socket, request.id, refusal('NOT_INITIALISED', true, true));
+    const refuse = (request: ReceivedRequest, socket: Socket) =>
+      reply(socket, request.id, rejection('NOT_INITIALISED', true, true));
     const waits = await server(refuse, { hasSessions: true });
     const user = client(waits.address, { failFast: true });
     const errors = await Promise.all([
@@ -82,7 +89,7 @@ describe('the client during failures', () => {
       failureOf<ClientError>(user.set('/k', 'v')),
     ]);
     for (const error of errors) expect(error).to.include({ code: 'NOT_INITIALISED', definite: true });
-    expect(waits.heard.map(({ op }) => op)).to.have.members(['get', 'session']);
+    expect(waits.received.map(({ op }) => op)).to.have.members(['get', 'session']);
     const works = closing(await startNode(0));
     expect((await client([waits.address, works.address], { failFast: true }).get('/k')).mod).to.equal(0);
   });
@@ -99,7 +106,7 @@ describe('the client during failures', () => {
 
   it('a request ends at its deadline when the node never answers', async () => {
     const silent = await server(() => {});
-    const timeout = Math.ceil(100 * slowness());
+    const timeout = Math.ceil(100 * slowdownFactor());
     const user = client(silent.address, { timeout });
     const began = performance.now();
     const [read, change] = await Promise.all([
@@ -110,7 +117,7 @@ describe('the client during failures', () => {
     expect(change).to.include({ code: 'TIMEOUT', definite: false, retry: true });
     expect(change.message).to.include(`within ${timeout} ms`).and.include('read before you repeat it');
     expect(performance.now() - began).to.be.at.least(timeout - 5);
-    expect(silent.heard[0]?.timeout, 'the node is told the time that is left').to.be.within(1, timeout);
+    expect(silent.received[0]?.timeout, 'the node is told the time that is left').to.be.within(1, timeout);
   });
 
   it('a request with a password has a minute, unless the program has chosen a timeout', async () => {
@@ -120,7 +127,7 @@ describe('the client during failures', () => {
     await user.request('set-user', fields);
     await user.request('set-user', fields, { timeout: 2_000 });
     await user.get('/k');
-    const [long = 0, chosen, usual] = node.heard.map(({ timeout }) => timeout);
+    const [long = 0, chosen, usual] = node.received.map(({ timeout }) => timeout);
     expect(long).to.be.within(50_000, 60_000);
     expect(chosen).to.be.at.most(2_000);
     expect(usual).to.be.at.most(5_000);
@@ -141,8 +148,8 @@ describe('the client during failures', () => {
 
   it('a timeout error names the timeout of the caller and the previous refusal', async () => {
     const node = await server((request, socket, nth) => {
-      const late = refusal('TIMEOUT', false, true, { timeout: request.timeout });
-      reply(socket, request.id, nth < 3 ? refusal('NO_LEADER', true, true) : late);
+      const late = rejection('TIMEOUT', false, true, { timeout: request.timeout });
+      reply(socket, request.id, nth < 3 ? rejection('NO_LEADER', true, true) : late);
     });
     const user = client(node.address);
     const error = await failureOf<ClientError>(user.set('/k', 'v', { timeout: 3_000 }));
@@ -168,7 +175,7 @@ describe('the client during failures', () => {
     const node = closing(await startNode(0));
     const user = client([silent.address, node.address], { session: false });
     expect(await user.set('/k', 'v')).to.include({ rev: 1 });
-    expect(silent.heard.map(({ op }) => op)).to.deep.equal(['status']);
+    expect(silent.received.map(({ op }) => op)).to.deep.equal(['status']);
   });
 
   it('a change that was not sent, since the node is silent, fails with an error that says so', async () => {
@@ -190,20 +197,20 @@ describe('the client during failures', () => {
     const user = client(slow.address);
     const abort = new AbortController();
     const first = user.get('/1', { signal: abort.signal });
-    await slow.hears(1);
+    await slow.waitForRequests(1);
     abort.abort();
     await failureOf(first);
     expect((await user.get('/2')).value).to.equal('of the second');
   });
 
   it('a slow node can still answer a request that was also sent to another node', async () => {
-    const slowly = (request: Heard, socket: Socket) =>
+    const slowly = (request: ReceivedRequest, socket: Socket) =>
       void setTimeout(() => reply(socket, request.id), 2_700);
     const [one, two] = [await server(slowly), await server(slowly)];
     const user = client([one.address, two.address]);
     expect(await user.get('/k', { timeout: 4_000 })).to.include({ ok: true });
     expect(
-      two.heard.filter(({ op }) => op === 'get'),
+      two.received.filter(({ op }) => op === 'get'),
       'another was asked',
     ).to.have.length(1);
   });
@@ -213,11 +220,11 @@ describe('the client during failures', () => {
     const user = client(silent.address);
     const raised = await failureOf<ClientError>(user.set('/k', 'v', { signal: AbortSignal.abort('enough') }));
     expect(raised).to.include({ name: 'AbortError', definite: true, cause: 'enough' });
-    expect(silent.heard).to.deep.equal([]);
+    expect(silent.received).to.deep.equal([]);
 
     const abort = new AbortController();
     const sent = user.set('/k', 'v', { signal: abort.signal });
-    await silent.hears(1);
+    await silent.waitForRequests(1);
     const unsent = user.set('/k', 'v', { signal: abort.signal });
     abort.abort();
     expect(await failureOf<ClientError>(sent)).to.include({ name: 'AbortError', definite: false });
@@ -264,7 +271,7 @@ describe('the client during failures', () => {
           }),
         ),
       );
-      const done = live.heard.filter(({ op }) => op === 'set').map(({ key }) => key);
+      const done = live.received.filter(({ op }) => op === 'set').map(({ key }) => key);
       expect(lost).to.not.deep.equal([]);
       expect(done).to.not.deep.equal([]);
       expect([...lost, ...done].sort(), 'each once, here or there').to.deep.equal(names.sort());
@@ -276,7 +283,7 @@ describe('the client during failures', () => {
         else reply(socket, request.id);
       });
       expect((await client(node.address).get('/k')).value).to.equal('v');
-      expect(node.heard).to.have.length(2);
+      expect(node.received).to.have.length(2);
     });
 
     it('a change that was sent is not retried when its connection is lost', async () => {
@@ -284,7 +291,7 @@ describe('the client during failures', () => {
       const error = await failureOf<ClientError>(client(node.address).set('/k', 'v'));
       expect(error).to.include({ code: 'LEADER_LOST', definite: false, retry: true });
       expect(error.message).to.include(node.address).and.include('may or may not have happened');
-      expect(node.heard, 'sent once').to.have.length(1);
+      expect(node.received, 'sent once').to.have.length(1);
     });
 
     for (const [code, definite, retry, times] of [
@@ -297,7 +304,7 @@ describe('the client during failures', () => {
     ] as const) {
       it(`a change refused with ${code} is sent ${times === 1 ? 'once' : 'again'}`, async () => {
         const node = await server((request, socket, nth) => {
-          reply(socket, request.id, nth < 3 ? refusal(code, definite, retry) : undefined);
+          reply(socket, request.id, nth < 3 ? rejection(code, definite, retry) : undefined);
         });
         const outcome = client(node.address).set('/k', 'v');
         if (times === 1) {
@@ -305,8 +312,8 @@ describe('the client during failures', () => {
         } else {
           expect((await outcome).ok).to.equal(true);
         }
-        expect(node.heard).to.have.length(times);
-        expect(new Set(node.heard.map(({ id }) => id)), 'an id for each attempt').to.have.property(
+        expect(node.received).to.have.length(times);
+        expect(new Set(node.received.map(({ id }) => id)), 'an id for each attempt').to.have.property(
           'size',
           times,
         );
@@ -315,7 +322,7 @@ describe('the client during failures', () => {
 
     it('a read is retried after a refusal with an unknown outcome, since it changes nothing', async () => {
       const node = await server((request, socket, nth) => {
-        reply(socket, request.id, nth === 1 ? refusal('LEADER_LOST', false, true) : undefined);
+        reply(socket, request.id, nth === 1 ? rejection('LEADER_LOST', false, true) : undefined);
       });
       expect((await client(node.address).get('/k')).value).to.equal('v');
     });
@@ -324,22 +331,24 @@ describe('the client during failures', () => {
       const node = await server((_, socket) => socket.destroy());
       const error = await failureOf<ClientError>(client(node.address).request('transfer-leader'));
       expect(error).to.include({ code: 'LEADER_LOST', definite: false });
-      expect(node.heard).to.have.length(1);
+      expect(node.received).to.have.length(1);
     });
 
     it('an unknown operation is treated as a change, and not retried when its connection is lost', async () => {
       const node = await server((_, socket) => socket.destroy());
       const error = await failureOf<ClientError>(client(node.address).request('future-op'));
       expect(error).to.include({ code: 'LEADER_LOST', definite: false });
-      expect(node.heard).to.have.length(1);
+      expect(node.received).to.have.length(1);
     });
 
     it('retries end at the deadline with the last refusal', async () => {
-      const node = await server((request, socket) => reply(socket, request.id, refusal('BUSY', true, true)));
-      const timeout = Math.ceil(300 * slowness());
+      const node = await server((request, socket) =>
+        reply(socket, request.id, rejection('BUSY', true, true)),
+      );
+      const timeout = Math.ceil(300 * slowdownFactor());
       const error = await failureOf<ClientError>(client(node.address).set('/k', 'v', { timeout }));
       expect(error).to.include({ code: 'BUSY', definite: true });
-      expect(node.heard.length).to.be.within(2, 100);
+      expect(node.received.length).to.be.within(2, 100);
     });
   });
 
@@ -347,21 +356,21 @@ describe('the client during failures', () => {
     const leader = await server((request, socket) => reply(socket, request.id));
     const follower = await server((request, socket) => {
       const at = { leader: { id: 'n2', address: leader.address } };
-      reply(socket, request.id, refusal('NOT_LEADER', true, true, at));
+      reply(socket, request.id, rejection('NOT_LEADER', true, true, at));
     });
     const user = client(follower.address, { session: false });
     const found = await Promise.all([user.set('/k', 'v'), user.set('/k', 'v'), user.get('/k')]);
     expect(found.every(({ ok }) => ok)).to.equal(true);
     expect(user.address).to.equal(leader.address);
-    expect(follower.heard).to.have.length(3);
-    expect(leader.heard).to.have.length(3);
+    expect(follower.received).to.have.length(3);
+    expect(leader.received).to.have.length(3);
     await user.set('/k', 'v');
-    expect(leader.heard).to.have.length(4);
+    expect(leader.received).to.have.length(4);
   });
 
   it('a client tries another node when one has no leader', async () => {
     const lost = await server((request, socket) =>
-      reply(socket, request.id, refusal('NO_LEADER', true, true)),
+      reply(socket, request.id, rejection('NO_LEADER', true, true)),
     );
     const node = closing(await startNode(0));
     const user = client([lost.address, node.address]);
@@ -370,8 +379,8 @@ describe('the client during failures', () => {
   });
 
   it('a client tries another node when one has reached its connection limit', async () => {
-    const node = closing(await startNode(0, { mostConnections: 1 }));
-    await closing(await LineClient.connect(node.address)).ask('ping');
+    const node = closing(await startNode(0, { maxConnections: 1 }));
+    await closing(await LineClient.connect(node.address)).request('ping');
     const other = closing(await startNode(0));
     const user = client([node.address, other.address]);
     await user.set('/k', 'v');
@@ -383,7 +392,7 @@ describe('the client during failures', () => {
     const held: (() => void)[] = [];
     const shutting = await server((request, socket, nth) => {
       if (nth === 1) held.push(() => reply(socket, request.id, { ok: true, rev: 9, mod: 9 }));
-      else reply(socket, request.id, refusal('SHUTTING_DOWN', true, true));
+      else reply(socket, request.id, rejection('SHUTTING_DOWN', true, true));
     });
     const user = client([shutting.address, other.address]);
     const slow = user.set('/slow', '1');
@@ -473,7 +482,7 @@ describe('the client during failures', () => {
       const [change, read] = [user.set('/k', 'v'), user.get('/k')].map(promise =>
         failureOf<ClientError>(promise),
       );
-      await silent.hears(2);
+      await silent.waitForRequests(2);
       const unsent = failureOf<ClientError>(user.set('/k', 'v'));
       await user.close();
       expect(await change).to.include({ code: 'LEADER_LOST', definite: false });
@@ -494,7 +503,7 @@ describe('the client during failures', () => {
         console.log(process.getActiveResourcesInfo().filter(name => /TCP|Time/.test(name)).join());`;
       const child = spawn(process.execPath, ['--input-type=module', '-e', program], {
         stdio: ['ignore', 'pipe', 'inherit'],
-        timeout: Math.ceil(10_000 * slowness()),
+        timeout: Math.ceil(10_000 * slowdownFactor()),
       });
       let output = '';
       child.stdout.on('data', chunk => (output += chunk));

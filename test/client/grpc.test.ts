@@ -8,11 +8,11 @@ import { ClientError, connect } from '../../client/client.ts';
 import type { RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { STAGES } from '../../stages/stages.ts';
-import { eventually } from '../shared/cluster.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
+import { eventually } from '../shared/cluster.ts';
 import { startNode } from '../shared/nodes.ts';
-import { type Ran, raftline } from '../shared/program.ts';
+import { type RunResult, raftline } from '../shared/program.ts';
 
 const LAST = STAGES.at(-1)?.number ?? 0;
 
@@ -29,7 +29,7 @@ describe('the client over gRPC', function () {
     node = await start('127.0.0.1:0');
     address = `grpc://${node.grpcAddress}`;
     const lines = await LineClient.connect(node.address);
-    await eventually('it leads', async () => (await lines.ask({ op: 'hello' })).role === 'leader');
+    await eventually('it leads', async () => (await lines.request({ op: 'hello' })).role === 'leader');
     await lines.close();
   });
   after(async () => {
@@ -43,7 +43,7 @@ describe('the client over gRPC', function () {
     return startNode(LAST, { nodes, data, listen, grpcListen: parseAddress(grpc) });
   }
 
-  const run = (...args: string[]): Promise<Ran> => raftline([...args, '--address', address]);
+  const run = (...args: string[]): Promise<RunResult> => raftline([...args, '--address', address]);
 
   it('a timeout may be longer than the longest timer of Node.js', async () => {
     const client = connect(address);

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import type { Call } from '../../client/call.ts';
-import { InFlight } from '../../client/link.ts';
+import { InFlightCalls } from '../../client/link.ts';
 import { withSeed } from '../../tools/shared/random.ts';
 
 /** Something to find again; nothing here asks a call for anything. */
@@ -11,7 +11,7 @@ function callOf(id: number): Call {
 describe('the table of pending requests', () => {
   it('the table behaves like a map under random inserts and deletes', () =>
     withSeed(random => {
-      const calls = new InFlight();
+      const calls = new InFlightCalls();
       const model = new Map<number, Call>();
       const set = (id: number) => {
         const call = callOf(id);
@@ -46,7 +46,7 @@ describe('the table of pending requests', () => {
     }));
 
   it('entries may be added and deleted during an iteration', () => {
-    const calls = new InFlight();
+    const calls = new InFlightCalls();
     for (let id = 5; id < 10; id += 1) calls.set(id, callOf(id));
     const seen: number[] = [];
     for (const [id] of calls) {
@@ -60,7 +60,7 @@ describe('the table of pending requests', () => {
   });
 
   it('gaps between ids use no memory', () => {
-    const calls = new InFlight();
+    const calls = new InFlightCalls();
     for (const id of [1, 1_000_000_000_000, 2_000_000_000_000]) calls.set(id, callOf(id));
     expect([...calls].map(([id]) => id)).to.have.members([1, 1_000_000_000_000, 2_000_000_000_000]);
     expect(calls.get(1_000_000_000_000)?.id).to.equal(1_000_000_000_000);

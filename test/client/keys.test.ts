@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { type ClientError, connect } from '../../client/client.ts';
-import { eventually, leniency } from '../shared/cluster.ts';
-import { all, failureOf } from '../shared/scripted-server.ts';
+import { eventually, timeoutFactor } from '../shared/cluster.ts';
+import { collect, failureOf } from '../shared/scripted-server.ts';
 import { RealCluster } from './recipes/real-cluster.ts';
 
 describe('the short ways to a key', function () {
@@ -10,12 +10,12 @@ describe('the short ways to a key', function () {
 
   it('a key can be written for a time, and a refused write leaves no lease behind', async () => {
     const client = real.client();
-    await client.set('/short/ttl', '1', { ttl: Math.ceil(leniency()) });
+    await client.set('/short/ttl', '1', { ttl: Math.ceil(timeoutFactor()) });
     expect((await client.get('/short/ttl')).lease).to.be.a('number');
     await eventually('it is gone', async () => (await client.get('/short/ttl')).value === null);
     const refused = client.set('/short/ttl', '1', { ttl: 60, if: { exists: true } });
     expect(await failureOf<ClientError>(refused)).to.include({ code: 'CONFLICT' });
-    await eventually('its lease is gone', async () => (await all(client.leases())).length === 0);
+    await eventually('its lease is gone', async () => (await collect(client.leases())).length === 0);
     const both = client.set('/short/ttl', '1', { ttl: 60, lease: 1 });
     expect(await failureOf<ClientError>(both)).to.include({ code: 'BAD_REQUEST' });
   });
@@ -74,10 +74,10 @@ describe('a namespace of the client', function () {
     await client.set('/other', '1');
     await app.set('a', '1');
     await app.set('/b/c', '2');
-    expect(await all(client.list('/app'))).to.deep.equal(['/app/a', '/app/b/c']);
-    expect(await all(app.list())).to.deep.equal(['a', 'b/c']);
-    expect(await all(app.list('/', { limit: 1 }))).to.deep.equal(['/a', '/b/c']);
-    expect(await all(app.list('', { values: true, limit: 1 }))).to.have.length(2);
+    expect(await collect(client.list('/app'))).to.deep.equal(['/app/a', '/app/b/c']);
+    expect(await collect(app.list())).to.deep.equal(['a', 'b/c']);
+    expect(await collect(app.list('/', { limit: 1 }))).to.deep.equal(['/a', '/b/c']);
+    expect(await collect(app.list('', { values: true, limit: 1 }))).to.have.length(2);
     expect(await app.get('b/c')).to.include({ key: 'b/c', value: '2' });
     expect((await app.history('a')).events.map(({ key }) => key)).to.deep.equal(['a']);
     expect(JSON.parse(await app.requestLine('get', { key: 'a' }))).to.include({ key: 'a', value: '1' });
@@ -91,7 +91,7 @@ describe('a namespace of the client', function () {
     const names = ['/odd//a', '/odd//b', '/odd/a', '/odd/b'];
     for (const name of names) await client.set(name, name);
     const odd = client.namespace('/odd');
-    const listed = await all(odd.list('', { limit: 1 }));
+    const listed = await collect(odd.list('', { limit: 1 }));
     expect(listed).to.have.length(names.length);
     expect(await Promise.all(listed.map(async name => (await odd.get(name)).value))).to.deep.equal(names);
   });
@@ -145,7 +145,7 @@ describe('a namespace of the client', function () {
     const outer = await client.lock('job');
     const inner = await app.lock('job', { wait: 0 });
     await app.set('job', 'done', { if: inner.guard });
-    expect(await all(client.list('/apart/locks/job/'))).to.have.length(1);
+    expect(await collect(client.list('/apart/locks/job/'))).to.have.length(1);
     await app.register('web', { id: 'a', address: '10.0.0.1:80' });
     expect([...(await app.serviceCounts())]).to.deep.equal([['web', 1]]);
     expect([...(await client.serviceCounts())]).to.deep.equal([]);

@@ -2,8 +2,8 @@ import { execFile, spawnSync } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
-import { eventually } from '../shared/cluster.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
+import { eventually } from '../shared/cluster.ts';
 import { RealCluster } from './recipes/real-cluster.ts';
 
 const CLIENT = new URL('../../client/client.js', import.meta.url).href;

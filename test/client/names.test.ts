@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { type ClientError, connect } from '../../client/client.ts';
-import { slowness } from '../../sim/patience.ts';
+import { slowdownFactor } from '../../sim/deadline.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';
 import { startNode } from '../shared/nodes.ts';
 import { failureOf } from '../shared/scripted-server.ts';
@@ -55,7 +55,9 @@ describe('a host name with several addresses', function () {
   it('the name is resolved again for each round, and the error lists all its addresses', async () => {
     let hosts: readonly string[] = [FIRST, SECOND];
     const user = named(() => hosts);
-    const error = await failureOf<ClientError>(user.get('/a', { timeout: Math.ceil(200 * slowness()) }));
+    const error = await failureOf<ClientError>(
+      user.get('/a', { timeout: Math.ceil(200 * slowdownFactor()) }),
+    );
     expect(error.message)
       .to.include(`${FIRST}:${port} (nodes.test:${port}) refused the connection`)
       .and.include(`${SECOND}:${port} (nodes.test:${port}) refused the connection`);

@@ -1,9 +1,15 @@
 import { expect } from 'chai';
 import { type Client, type ClientError, connect } from '../../client/client.ts';
-import { slowness } from '../../sim/patience.ts';
-import { eventually } from '../shared/cluster.ts';
+import { slowdownFactor } from '../../sim/deadline.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
-import { failureOf, refusal, reply, type Scripted, scripted } from '../shared/scripted-server.ts';
+import { eventually } from '../shared/cluster.ts';
+import {
+  failureOf,
+  rejection,
+  reply,
+  type ScriptedServer,
+  startScriptedServer,
+} from '../shared/scripted-server.ts';
 
 describe('the session of a client', () => {
   const open: { close(): Promise<void> }[] = [];
@@ -22,13 +28,13 @@ describe('the session of a client', () => {
 
   /** A server that gives out the sessions 1, 2, …; `act` hears everything else, and how much of it there was before. */
   async function server(
-    act: (...args: [...Parameters<NonNullable<Parameters<typeof scripted>[0]>>]) => void,
+    act: (...args: [...Parameters<NonNullable<Parameters<typeof startScriptedServer>[0]>>]) => void,
     level?: () => number,
-  ): Promise<Scripted> {
+  ): Promise<ScriptedServer> {
     let sessions = 0;
     let others = 0;
     return closing(
-      await scripted(
+      await startScriptedServer(
         (request, socket) => {
           if (request.op === 'session') {
             sessions += 1;
@@ -43,37 +49,37 @@ describe('the session of a client', () => {
     );
   }
 
-  const numbers = ({ heard }: Scripted) =>
+  const numbers = ({ received: heard }: ScriptedServer) =>
     heard.flatMap(({ op, session, seq }) => (op === 'session' ? [] : [[session, seq]]));
 
   it('the first change opens a session, and every change has a number in it', async () => {
     const node = await server((request, socket) => reply(socket, request.id, { ...DONE, value: null }));
     const user = client(node.address);
     await user.get('/k');
-    expect(node.heard.map(({ op }) => op)).to.deep.equal(['get']);
+    expect(node.received.map(({ op }) => op)).to.deep.equal(['get']);
     await Promise.all([user.set('/a', '1'), user.set('/b', '2'), user.remove('/c'), user.get('/k')]);
-    expect(node.heard.filter(({ op }) => op === 'session')).to.have.length(1);
-    const changes = node.heard.filter(({ op }) => op === 'set' || op === 'remove');
+    expect(node.received.filter(({ op }) => op === 'session')).to.have.length(1);
+    const changes = node.received.filter(({ op }) => op === 'set' || op === 'remove');
     expect(changes.map(({ session, seq }) => [session, seq])).to.deep.equal([
       [1, 1],
       [1, 2],
       [1, 3],
     ]);
-    for (const { op, session } of node.heard) if (op === 'get') expect(session).to.equal(undefined);
+    for (const { op, session } of node.received) if (op === 'get') expect(session).to.equal(undefined);
   });
 
   it('session: false sends changes without a session, and ttl sets how long a session lasts', async () => {
     const node = await server((request, socket) => reply(socket, request.id, DONE));
     await client(node.address, { session: false }).set('/k', 'v');
-    expect(node.heard.map(({ op }) => op)).to.deep.equal(['set']);
+    expect(node.received.map(({ op }) => op)).to.deep.equal(['set']);
     await client(node.address, { session: { ttl: 60 } }).set('/k', 'v');
-    expect(node.heard[1]).to.include({ op: 'session', ttl: 60 });
+    expect(node.received[1]).to.include({ op: 'session', ttl: 60 });
   });
 
   it('a session and number given by the caller are sent unchanged', async () => {
     const node = await server((request, socket) => reply(socket, request.id, DONE));
     await client(node.address).request('set', { key: '/k', value: 'v', session: 9, seq: 4 });
-    expect(node.heard.map(({ op, session, seq }) => [op, session, seq])).to.deep.equal([['set', 9, 4]]);
+    expect(node.received.map(({ op, session, seq }) => [op, session, seq])).to.deep.equal([['set', 9, 4]]);
   });
 
   it('a change whose connection is lost is repeated with the same number', async () => {
@@ -90,7 +96,7 @@ describe('the session of a client', () => {
 
   it('a change with an unknown outcome is repeated with the same number', async () => {
     const node = await server((request, socket, nth) =>
-      reply(socket, request.id, nth === 1 ? refusal('LEADER_LOST', false, true) : DONE),
+      reply(socket, request.id, nth === 1 ? rejection('LEADER_LOST', false, true) : DONE),
     );
     await client(node.address).set('/k', 'v');
     expect(numbers(node)).to.deep.equal([
@@ -101,7 +107,7 @@ describe('the session of a client', () => {
 
   it('a change moves to another node if the first one has lost the leadership', async () => {
     const deposed = await server((request, socket) =>
-      reply(socket, request.id, refusal('LEADER_LOST', false, true, { leader: null })),
+      reply(socket, request.id, rejection('LEADER_LOST', false, true, { leader: null })),
     );
     const other = await server((request, socket) => reply(socket, request.id, DONE));
     await client([deposed.address, other.address], { shuffle: false }).set('/k', 'v');
@@ -118,21 +124,21 @@ describe('the session of a client', () => {
     const changes = [silent, fallingSilent].map(async node => {
       const user = client([node.address, other.address], { shuffle: false });
       const change = user.set('/k', node.address);
-      await node.hears(2);
+      await node.waitForRequests(2);
       if (node === fallingSilent) await user.get('/k');
       await change;
     });
     await Promise.all(changes);
     for (const node of [silent, fallingSilent]) {
-      const [seq] = node.heard.flatMap(({ op, session, seq }) => (op === 'set' ? [[session, seq]] : []));
+      const [seq] = node.received.flatMap(({ op, session, seq }) => (op === 'set' ? [[session, seq]] : []));
       expect(seq).to.deep.equal([1, 1]);
-      const moved = other.heard.filter(({ op, value }) => op === 'set' && value === node.address);
+      const moved = other.received.filter(({ op, value }) => op === 'set' && value === node.address);
       expect(moved.map(({ session, seq }) => [session, seq])).to.deep.equal([[1, 1]]);
     }
   });
 
   it('a change that times out after an unanswered attempt has an unknown outcome', async () => {
-    const timeout = Math.ceil(300 * slowness());
+    const timeout = Math.ceil(300 * slowdownFactor());
     const node = await server((_, socket) => socket.destroy());
     const cut = await failureOf<ClientError>(client(node.address).set('/k', 'v', { timeout }));
     expect(cut).to.include({ definite: false });
@@ -140,14 +146,14 @@ describe('the session of a client', () => {
 
     const busy = await server((request, socket, nth) => {
       if (nth === 1) socket.destroy();
-      else reply(socket, request.id, refusal('BUSY', true, true));
+      else reply(socket, request.id, rejection('BUSY', true, true));
     });
     const refused = await failureOf<ClientError>(client(busy.address).set('/k', 'v', { timeout }));
     expect(refused, 'the refusal is of the last attempt alone').to.include({ code: 'BUSY', definite: false });
 
     const conflict = await server((request, socket, nth) => {
       if (nth === 1) socket.destroy();
-      else reply(socket, request.id, refusal('CONFLICT', true, false));
+      else reply(socket, request.id, rejection('CONFLICT', true, false));
     });
     const settled = await failureOf<ClientError>(client(conflict.address).set('/k', 'v'));
     expect(settled, 'a conflict is the result itself').to.include({ code: 'CONFLICT', definite: true });
@@ -155,7 +161,7 @@ describe('the session of a client', () => {
 
   it('a change that was refused with an expired session is repeated in a new one', async () => {
     const node = await server((request, socket) =>
-      reply(socket, request.id, request.session === 1 ? refusal('SESSION_EXPIRED', true, false) : DONE),
+      reply(socket, request.id, request.session === 1 ? rejection('SESSION_EXPIRED', true, false) : DONE),
     );
     const user = client(node.address);
     await Promise.all([user.set('/a', '1'), user.set('/b', '2')]);
@@ -165,13 +171,13 @@ describe('the session of a client', () => {
       [2, 1],
       [2, 2],
     ]);
-    expect(node.heard.filter(({ op }) => op === 'session')).to.have.length(2);
+    expect(node.received.filter(({ op }) => op === 'session')).to.have.length(2);
   });
 
   it('a change that may have been applied in an expired session is not repeated', async () => {
     const node = await server((request, socket, nth) => {
       if (nth === 1) socket.destroy();
-      else if (request.session === 1) reply(socket, request.id, refusal('SESSION_EXPIRED', true, false));
+      else if (request.session === 1) reply(socket, request.id, rejection('SESSION_EXPIRED', true, false));
       else reply(socket, request.id, DONE);
     });
     const user = client(node.address);
@@ -191,7 +197,7 @@ describe('the session of a client', () => {
     let connections = 0;
     const origins = new WeakMap<object, string>();
     const node = closing(
-      await scripted(
+      await startScriptedServer(
         (request, socket) => {
           if (!origins.has(socket)) {
             connections += 1;
@@ -247,7 +253,7 @@ describe('the session of a client', () => {
       () => 4,
     );
     const user = client(node.address);
-    const told = () => Math.max(...node.heard.map(({ answered }) => Number(answered ?? 0)));
+    const told = () => Math.max(...node.received.map(({ answered }) => Number(answered ?? 0)));
     for (let seq = 1; seq < 20; seq += 1) await user.set('/k', `${seq}`);
     expect(told()).to.be.within(10, 18);
     const pending = user.set('/k', 'late');
@@ -257,7 +263,7 @@ describe('the session of a client', () => {
     await pending;
     for (let seq = 60; seq < 70; seq += 1) await user.set('/k', `${seq}`);
     expect(told()).to.be.within(59, 68);
-    for (const { answered, seq } of node.heard)
+    for (const { answered, seq } of node.received)
       expect(Number(answered ?? 0)).to.be.lessThan(Number(seq ?? 1));
   });
 
@@ -268,7 +274,7 @@ describe('the session of a client', () => {
     );
     const user = client(node.address);
     for (let seq = 1; seq < 40; seq += 1) await user.set('/k', `${seq}`);
-    expect(node.heard.filter(({ answered }) => answered !== undefined)).to.deep.equal([]);
+    expect(node.received.filter(({ answered }) => answered !== undefined)).to.deep.equal([]);
   });
 
   it('a client that began before its cluster was upgraded learns of the new level by itself', async () => {
@@ -279,19 +285,19 @@ describe('the session of a client', () => {
     );
     const user = client(node.address);
     for (let seq = 1; seq < 20; seq += 1) await user.set('/k', `${seq}`);
-    expect(node.heard.some(({ answered }) => answered !== undefined)).to.equal(false);
+    expect(node.received.some(({ answered }) => answered !== undefined)).to.equal(false);
     level = 4;
     await eventually('it says what it has received', async () => {
       await user.set('/k', 'v');
-      return node.heard.some(({ answered }) => answered !== undefined);
+      return node.received.some(({ answered }) => answered !== undefined);
     });
   });
 
   it('changes are sent without numbers to a node without sessions', async () => {
-    const old = closing(await scripted((request, socket) => reply(socket, request.id, DONE)));
+    const old = closing(await startScriptedServer((request, socket) => reply(socket, request.id, DONE)));
     const user = client(old.address);
     await Promise.all([user.set('/a', '1'), user.set('/b', '2')]);
-    expect(old.heard.map(({ op, seq }) => [op, seq])).to.deep.equal([
+    expect(old.received.map(({ op, seq }) => [op, seq])).to.deep.equal([
       ['set', undefined],
       ['set', undefined],
     ]);
@@ -299,10 +305,10 @@ describe('the session of a client', () => {
 
   it('changes are sent without a session while the cluster has no room for another one', async () => {
     const node = closing(
-      await scripted(
+      await startScriptedServer(
         (request, socket, nth) => {
           if (request.op === 'session') {
-            reply(socket, request.id, refusal('BUSY', true, true, { limit: 100_000 }));
+            reply(socket, request.id, rejection('BUSY', true, true, { limit: 100_000 }));
           } else if (nth < 4) reply(socket, request.id, DONE);
           else socket.destroy();
         },
@@ -313,7 +319,7 @@ describe('the session of a client', () => {
     await Promise.all([user.set('/a', '1'), user.set('/b', '2')]);
     const lost = await failureOf<ClientError>(user.set('/c', '3'));
     expect(lost, 'not repeated').to.include({ code: 'LEADER_LOST', definite: false });
-    expect(node.heard.map(({ op, session, seq }) => [op, session, seq])).to.deep.equal([
+    expect(node.received.map(({ op, session, seq }) => [op, session, seq])).to.deep.equal([
       ['session', undefined, undefined],
       ['set', undefined, undefined],
       ['set', undefined, undefined],
@@ -323,15 +329,18 @@ describe('the session of a client', () => {
 
   it('a change that gets no session fails with the error of the node and a definite outcome', async () => {
     const node = closing(
-      await scripted((request, socket) => reply(socket, request.id, refusal('NO_LEADER', true, true)), {
-        hasSessions: true,
-      }),
+      await startScriptedServer(
+        (request, socket) => reply(socket, request.id, rejection('NO_LEADER', true, true)),
+        {
+          hasSessions: true,
+        },
+      ),
     );
-    const timeout = Math.ceil(300 * slowness());
+    const timeout = Math.ceil(300 * slowdownFactor());
     const error = await failureOf<ClientError>(client(node.address).set('/k', 'v', { timeout }));
     expect(error).to.include({ code: 'NO_LEADER', definite: true, op: 'set' });
 
-    const silent = closing(await scripted(() => {}, { hasSessions: true }));
+    const silent = closing(await startScriptedServer(() => {}, { hasSessions: true }));
     const overdue = await failureOf<ClientError>(client(silent.address).set('/k', 'v', { timeout }));
     expect(overdue).to.include({ code: 'TIMEOUT', definite: true, op: 'set' });
 
@@ -345,12 +354,12 @@ describe('the session of a client', () => {
   });
 
   it('a change that waits for a session ends when it is aborted or the client is closed', async () => {
-    const silent = closing(await scripted(() => {}, { hasSessions: true }));
+    const silent = closing(await startScriptedServer(() => {}, { hasSessions: true }));
     const user = client(silent.address);
     const abort = new AbortController();
     const raised = failureOf<ClientError>(user.set('/k', 'v', { signal: abort.signal }));
     const left = failureOf<ClientError>(user.set('/k', 'v'));
-    await silent.hears(1);
+    await silent.waitForRequests(1);
     abort.abort();
     expect(await raised).to.include({ name: 'AbortError', definite: true });
     await user.close();

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { type Client, connect } from '../../client/client.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
-import { failureOf, refusal, reply, scripted } from '../shared/scripted-server.ts';
+import { failureOf, rejection, reply, startScriptedServer } from '../shared/scripted-server.ts';
 import { closingAfterEach } from './recipes/closing.ts';
 
 /** The lines of a stack without those of Node.js itself, which may begin it. */
@@ -12,7 +12,9 @@ describe('the stack of a client error', () => {
 
   async function refusedClient(): Promise<Client> {
     const node = closing(
-      await scripted((request, socket) => reply(socket, request.id, refusal('DENIED', true, false))),
+      await startScriptedServer((request, socket) =>
+        reply(socket, request.id, rejection('DENIED', true, false)),
+      ),
     );
     return closing(connect(node.address));
   }

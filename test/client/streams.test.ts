@@ -8,7 +8,13 @@ import { LineLink } from '../../client/line-link.ts';
 import type { Push, Stream } from '../../client/link.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import { eventually } from '../shared/cluster.ts';
-import { type Heard, refusal, reply, type Scripted, scripted } from '../shared/scripted-server.ts';
+import {
+  type ReceivedRequest,
+  rejection,
+  reply,
+  type ScriptedServer,
+  startScriptedServer,
+} from '../shared/scripted-server.ts';
 
 /** What a stream has told. */
 interface Told {
@@ -30,8 +36,9 @@ describe('streams of pushes in the client', () => {
     for (const one of open.splice(0).reverse()) await one.close();
   });
 
-  const server = async (act: (request: Heard, socket: Socket, nth: number) => void): Promise<Scripted> =>
-    closing(await scripted(act));
+  const server = async (
+    act: (request: ReceivedRequest, socket: Socket, nth: number) => void,
+  ): Promise<ScriptedServer> => closing(await startScriptedServer(act));
   /** `options`: for a test of the checks, a shorter time between them. Others do not expect one among their requests. */
   const exchange = (addresses: string | string[], options: { readonly checkEvery?: number } = {}): Exchange =>
     closing(
@@ -47,9 +54,9 @@ describe('streams of pushes in the client', () => {
   function follow(user: Exchange): Told {
     const told = { replies: [] as Success[], pushes: [] as Push[], ends: [] as ClientError[] };
     const stream = user.open('watch', { prefix: '/a/' }, 5_000, {
-      opened: answer => told.replies.push(answer),
-      pushed: one => told.pushes.push(one),
-      ended: error => told.ends.push(error),
+      onOpen: answer => told.replies.push(answer),
+      onPush: one => told.pushes.push(one),
+      onEnd: error => told.ends.push(error),
     });
     return { stream, ...told };
   }
@@ -94,7 +101,7 @@ describe('streams of pushes in the client', () => {
 
   it('a refused stream ends with the error', async () => {
     const node = await server((request, socket) =>
-      reply(socket, request.id, refusal('COMPACTED', true, false, { compacted: 9 })),
+      reply(socket, request.id, rejection('COMPACTED', true, false, { compacted: 9 })),
     );
     const { ends, replies } = follow(exchange(node.address));
     await eventually('it has ended', () => ends.length > 0);
@@ -126,7 +133,7 @@ describe('streams of pushes in the client', () => {
     const held: (() => void)[] = [];
     const node = await server((request, socket) => {
       if (request.op === 'watch') {
-        const watch = node.heard.length;
+        const watch = node.received.length;
         const answer = () => reply(socket, request.id, { ok: true, rev: 4, watch });
         if (watch === 1) answer();
         else held.push(answer);
@@ -136,14 +143,14 @@ describe('streams of pushes in the client', () => {
     const first = follow(user);
     await eventually('it is open', () => first.replies.length === 1);
     first.stream.close();
-    await node.hears(2);
-    expect(node.heard[1]).to.include({ op: 'unwatch', watch: 1 });
+    await node.waitForRequests(2);
+    expect(node.received[1]).to.include({ op: 'unwatch', watch: 1 });
     const second = follow(user);
-    await node.hears(3);
+    await node.waitForRequests(3);
     second.stream.close();
     for (const answer of held) answer();
-    await node.hears(4);
-    expect(node.heard[3]).to.include({ op: 'unwatch', watch: 3 });
+    await node.waitForRequests(4);
+    expect(node.received[3]).to.include({ op: 'unwatch', watch: 3 });
     expect([first.ends, second.ends, second.replies]).to.deep.equal([[], [], []]);
   });
 

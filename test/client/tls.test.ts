@@ -1,12 +1,12 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { expect } from 'chai';
-import { RawLine } from '../../cli/prompt/prompt.ts';
+import { RawLineConnection } from '../../cli/prompt/prompt.ts';
 import { connect } from '../../client/client.ts';
 import type { RunningNode } from '../../src/node/options.ts';
 import { TestCertificates } from '../shared/certificates.ts';
 import { startNode } from '../shared/nodes.ts';
-import { raftline, runHere } from '../shared/program.ts';
+import { raftline, runInProcess } from '../shared/program.ts';
 
 describe('a client over TLS', () => {
   let certificates: TestCertificates;
@@ -73,7 +73,7 @@ describe('a client over TLS', () => {
   it('protocol lines typed at the prompt are sent over TLS', async () => {
     const { cert, key, ca } = certificates.files('app');
     Object.assign(process.env, { RAFTLINE_TLS_CA: ca, RAFTLINE_TLS_CERT: cert, RAFTLINE_TLS_KEY: key });
-    const line = new RawLine(`raftlines://${node.address}`, () => {});
+    const line = new RawLineConnection(`raftlines://${node.address}`, () => {});
     expect(await line.send('ping', 5_000, undefined)).to.include('"pong":true');
     line.close();
   });
@@ -135,7 +135,7 @@ describe('a client over TLS', () => {
         `RAFTLINE_TLS_CERT: ${certificates.directory} is a directory (EISDIR)`,
       ],
     ] as const) {
-      const { status, err } = await runHere([
+      const { status, err } = await runInProcess([
         'get',
         '/a',
         '--address',

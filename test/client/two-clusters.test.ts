@@ -5,12 +5,12 @@ import { expect } from 'chai';
 import { joinCluster } from '../../cli/cluster/join.ts';
 import { type ClientError, connect } from '../../client/client.ts';
 import { Security } from '../../src/net/security.ts';
-import { MemberCluster } from '../stages/8-membership/member-cluster.ts';
-import { eventually } from '../shared/cluster.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
+import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
-import { runHere } from '../shared/program.ts';
+import { runInProcess } from '../shared/program.ts';
 import { failureOf } from '../shared/scripted-server.ts';
+import { MemberCluster } from '../stages/8-membership/member-cluster.ts';
 import { closingAfterEach } from './recipes/closing.ts';
 
 describe('a client whose addresses lead to two clusters', function () {
@@ -71,7 +71,11 @@ describe('a client whose addresses lead to two clusters', function () {
       [['backup', file], 2],
     ] as const;
     for (const [args, exitCode] of commands) {
-      const { status, out, err } = await runHere([...args, '--address', addresses(['a', 'b']).join(',')]);
+      const { status, out, err } = await runInProcess([
+        ...args,
+        '--address',
+        addresses(['a', 'b']).join(','),
+      ]);
       expect([status, out], args[0]).to.deep.equal([exitCode, '']);
       expect(err).to.include('the addresses lead to two clusters');
     }
@@ -83,7 +87,7 @@ describe('a client whose addresses lead to two clusters', function () {
     writeFileSync(secretFile, 'a secret that is long enough');
     const security = new Security('c', { secretFile, isInsecure: true });
     const self = { id: 'c', address: await freeAddress() };
-    const options = { self, through: addresses(['a', 'b']), wantsVote: true, say: () => {} };
+    const options = { self, seeds: addresses(['a', 'b']), wantsVote: true, log: () => {} };
     for (const credentials of [{}, { security }]) {
       const joining = joinCluster({ ...options, ...credentials, signal: new AbortController().signal });
       expect((await failureOf<Error>(joining)).message).to.include('the addresses lead to two clusters');

@@ -9,18 +9,18 @@ import {
   connect,
   type WatchUpdate,
 } from '../../client/client.ts';
-import { LEVEL } from '../../src/state/command-levels.ts';
 import type { RunningNode } from '../../src/node/options.ts';
-import { onEvents } from '../../src/ports/events.ts';
+import { addEventsListener } from '../../src/ports/events.ts';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { parseAddress } from '../../src/wire/address.ts';
-import { eventually } from '../shared/cluster.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
+import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { forkNode, startNode } from '../shared/nodes.ts';
 import { cheapHash } from '../shared/passwords.ts';
 import { type RunOptions, raftline } from '../shared/program.ts';
-import { failureOf, refusal, reply, scripted } from '../shared/scripted-server.ts';
+import { failureOf, rejection, reply, startScriptedServer } from '../shared/scripted-server.ts';
 
 /** What the recipes need for a program that is called jobs. */
 const JOBS = {
@@ -47,7 +47,10 @@ describe('the client with a user and password', function () {
     const grpcListen = { host: '127.0.0.1', port: 0 };
     node = await startNode(8, { data, nodes, listen: { host: '127.0.0.1', port }, grpcListen });
     root = await LineClient.connect(node.address);
-    await eventually('users are known', async () => (await root.ask('status')).level === LEVEL);
+    await eventually(
+      'users are known',
+      async () => (await root.request('status')).level === MAX_FEATURE_LEVEL,
+    );
     await must({ op: 'set-role', role: 'jobs', ...JOBS });
     await must({ op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
     await must({ op: 'set-user', user: 'app', hash: cheapHash('first'), roles: ['jobs'] });
@@ -64,7 +67,7 @@ describe('the client with a user and password', function () {
   });
 
   async function must(request: object): Promise<void> {
-    const reply = await root.ask(request);
+    const reply = await root.request(request);
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
   }
 
@@ -136,10 +139,10 @@ describe('the client with a user and password', function () {
 
   it('a request that was refused for an old login is sent again after the new one', async () => {
     const file = join(data, 'next-password');
-    const ended = refusal('UNAUTHENTICATED', true, false);
+    const ended = rejection('UNAUTHENTICATED', true, false);
     let password = '';
     let held: (() => void) | undefined;
-    const server = await scripted(({ op, id, key, password: sent }, socket) => {
+    const server = await startScriptedServer(({ op, id, key, password: sent }, socket) => {
       if (op === 'auth') {
         password = String(sent);
         reply(socket, id);
@@ -236,7 +239,7 @@ describe('the client with a user and password', function () {
       try {
         for (const [at, other] of others.entries())
           other.send({ op: 'auth', user: `user${at}`, password: 'guess' });
-        await LineClient.ask(node.address, 'ping'); // all of them have been read
+        await LineClient.request(node.address, 'ping'); // all of them have been read
         const patient = clientOf({ user: 'patient', password: 'right', timeout: 60_000 });
         expect(await patient.request('whoami')).to.include({ user: 'patient' });
       } finally {
@@ -250,14 +253,14 @@ describe('the client with a user and password', function () {
     const { status } = await raftline(['reset-user', 'rescued', '--data', data], { input: 'again\n' });
     expect(status).to.equal(0);
     const events: string[] = [];
-    const forget = onEvents(({ event }) => events.push(event));
+    const forget = addEventsListener(({ event }) => events.push(event));
     node = await startNode(8, { data, listen: parseAddress(node.address) });
     const stranger = await LineClient.connect(node.address);
     await eventually('the user is there', async () => {
-      const { error } = await stranger.ask({ op: 'auth', user: 'rescued', password: 'again' });
+      const { error } = await stranger.request({ op: 'auth', user: 'rescued', password: 'again' });
       return error === undefined;
     });
-    expect((await stranger.ask({ op: 'whoami' })).all).to.equal(true);
+    expect((await stranger.request({ op: 'whoami' })).all).to.equal(true);
     expect(events).to.include('user-reset');
     forget();
     await stranger.close();
@@ -277,7 +280,7 @@ describe('the client with a user and password', function () {
       const flood = attackers.map(async attacker => {
         while (!isOver) {
           const guess = { user: `user${logins % 5}`, password: `guess ${logins}` };
-          await attacker.ask({ op: 'auth', ...guess, timeout: 500 }).catch(() => {});
+          await attacker.request({ op: 'auth', ...guess, timeout: 500 }).catch(() => {});
           logins += 1;
         }
       });

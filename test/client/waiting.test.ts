@@ -1,14 +1,14 @@
 import { once } from 'node:events';
 import { expect } from 'chai';
 import type { ClientError } from '../../client/client.ts';
-import { slowness } from '../../sim/patience.ts';
+import { slowdownFactor } from '../../sim/deadline.ts';
 import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { RealCluster } from './recipes/real-cluster.ts';
 
 /** Milliseconds that a request may take here, so that a test sees what happens after that. */
-const shortTimeout = () => Math.ceil(200 * slowness());
+const shortTimeout = () => Math.ceil(200 * slowdownFactor());
 
 describe('a client that starts before its cluster', function () {
   this.timeout(90_000).slow(20_000);

@@ -6,15 +6,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { Security } from '../../src/net/security.ts';
+import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { Verdicts } from '../../tools/chaos/verdicts.ts';
 import { World } from '../../tools/chaos/world.ts';
-import { eventually } from '../shared/cluster.ts';
 import { freePorts } from '../../tools/shared/free-ports.ts';
-import { issue } from '../shared/issuer.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
+import { eventually } from '../shared/cluster.ts';
+import { issueCertificate } from '../shared/issuer.ts';
 import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { PROGRAM, raftline } from '../shared/program.ts';
@@ -135,7 +135,7 @@ long.describe('examples/alerts.yaml', function () {
   async function backUp({ address }: { readonly address: string }): Promise<void> {
     await eventually('the cluster notes a backup', async () => {
       const client = await LineClient.connect(address);
-      const { ok } = await client.ask({ op: 'note-backup' });
+      const { ok } = await client.request({ op: 'note-backup' });
       await client.close();
       return ok;
     });
@@ -196,7 +196,7 @@ long.describe('examples/alerts.yaml', function () {
     afterEach(() => world.stop(true));
 
     async function findFollowers(): Promise<[string, string]> {
-      const leader = await world.cluster.leader(60_000);
+      const leader = await world.cluster.waitForLeader(60_000);
       return world.ids.filter(id => id !== leader?.id) as [string, string];
     }
 
@@ -204,8 +204,8 @@ long.describe('examples/alerts.yaml', function () {
     async function expectAlertsOnce(samples: readonly string[], alerts: readonly string[]): Promise<void> {
       const nodes = world.cluster.nodes.filter(({ state }) => state === 'running');
       let texts: string[] = [];
-      const isShown = await world.until(async () => {
-        await world.ask(nodes[0]?.id ?? '', { op: 'set', key: '/probe', value: '', timeout: 300 });
+      const isShown = await world.waitUntil(async () => {
+        await world.request(nodes[0]?.id ?? '', { op: 'set', key: '/probe', value: '', timeout: 300 });
         texts = await Promise.all(nodes.map(({ httpAddress = '' }) => scrape(httpAddress)));
         const lines = texts.join('').split('\n');
         return samples.every(sample => lines.includes(sample));
@@ -229,14 +229,14 @@ long.describe('examples/alerts.yaml', function () {
     it('stalled disks fire the alerts for their nodes, and for commits once no majority is left', async () => {
       const alerts = ['RaftlineNodeStalled', 'RaftlineMemberStuck', 'RaftlineNeedsAttention'];
       const [first, second] = await findFollowers();
-      await world.disks.order(first, { stalled: true });
+      await world.disks.setFaults(first, { stalled: true });
       await expectAlertsOnce(
         [`raftline_member_stuck{member="${first}"} 1`, 'raftline_stalled{kind="disk"} 1'],
         alerts,
       );
-      await world.disks.order(second, { stalled: true });
+      await world.disks.setFaults(second, { stalled: true });
       await expectAlertsOnce(['raftline_stalled{kind="commit"} 1'], [...alerts, 'RaftlineCommitsStalled']);
-      await Promise.all([first, second].map(id => world.disks.order(id, {})));
+      await Promise.all([first, second].map(id => world.disks.setFaults(id, {})));
     });
   });
 
@@ -254,8 +254,8 @@ long.describe('examples/alerts.yaml', function () {
   });
 
   it('a certificate that ends soon fires its alert, and the node needs attention', async () => {
-    const authority = await issue('authority', { isAuthority: true, to: 300 });
-    const own = await issue('n1', { issuer: authority, nodes: ['n1'], to: 5 });
+    const authority = await issueCertificate('authority', { isAuthority: true, to: 300 });
+    const own = await issueCertificate('n1', { issuer: authority, nodes: ['n1'], to: 5 });
     const files = { cert: own.cert, key: own.key, ca: authority.cert };
     for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
     const [cert, key, ca] = ['cert', 'key', 'ca'].map(name => join(folder, name)) as [string, string, string];
@@ -330,7 +330,7 @@ long.describe('examples/alerts.yaml', function () {
     const client = await LineClient.connect(node.address);
     let text = '';
     for (let key = 0, share = 0; share < 0.58; key += 1) {
-      const { ok } = await client.ask({ op: 'set', key: `/large/${key}`, value: 'x'.repeat(500_000) });
+      const { ok } = await client.request({ op: 'set', key: `/large/${key}`, value: 'x'.repeat(500_000) });
       text = await scrape(node.http);
       share =
         Number(metric(text, 'raftline_heap_used_bytes')) / Number(metric(text, 'raftline_heap_limit_bytes'));

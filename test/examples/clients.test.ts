@@ -6,10 +6,10 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { LEVEL } from '../../src/state/command-levels.ts';
-import { TestCertificates } from '../shared/certificates.ts';
-import { askOf, connectedLeader, eventually, startCluster } from '../shared/cluster.ts';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';
+import { TestCertificates } from '../shared/certificates.ts';
+import { connectedLeader, eventually, requesterFor, startCluster } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { cheapHash } from '../shared/passwords.ts';
@@ -84,11 +84,11 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
     it(`the client for ${language} applies every change once, and misses no event, when the leader is killed`, async () => {
       const cluster = await startCluster({ nodes: 3, data: join(folder, 'data') });
       try {
-        const ask = askOf(() => cluster);
+        const ask = requesterFor(() => cluster);
         const leader = await connectedLeader(cluster);
         await eventually(
           'it takes every change',
-          async () => (await ask(leader, { op: 'status' })).level === LEVEL,
+          async () => (await ask(leader, { op: 'status' })).level === MAX_FEATURE_LEVEL,
         );
         const env = { ADDRESSES: cluster.addresses.join(), TOTAL: String(TOTAL) };
         const { said, errors } = await run(program, env, async () => {
@@ -110,12 +110,15 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
       const node = await startNode(8, { data: join(folder, 'secure'), nodes, listen, security });
       const root = await certificates.connect(node.address);
       try {
-        await eventually('it takes every change', async () => (await root.ask('status')).level === LEVEL);
+        await eventually(
+          'it takes every change',
+          async () => (await root.request('status')).level === MAX_FEATURE_LEVEL,
+        );
         for (const request of [
           { op: 'set-user', user: 'app', hash: cheapHash('secret'), all: true },
           { op: 'access', on: true },
         ])
-          expect(await root.ask(request)).to.include({ ok: true });
+          expect(await root.request(request)).to.include({ ok: true });
         const env = { ADDRESSES: node.address, CA: certificates.path('ca.crt'), DB_USER: 'app' };
         const { said, errors } = await run(program, { ...env, DB_PASSWORD: 'secret' });
         expect(said, errors).to.deep.equal(BASICS);

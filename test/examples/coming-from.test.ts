@@ -7,10 +7,10 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { type Client, connect } from '../../client/client.ts';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
-import { connectedLeader, eventually, startCluster } from '../shared/cluster.ts';
 import { freeAddresses } from '../../tools/shared/free-ports.ts';
+import { connectedLeader, eventually, startCluster } from '../shared/cluster.ts';
 import { PROGRAM } from '../shared/program.ts';
-import { all } from '../shared/scripted-server.ts';
+import { collect } from '../shared/scripted-server.ts';
 
 const PAGE = fileURLToPath(new URL('../../../docs/coming-from-etcd-consul-redis.md', import.meta.url));
 
@@ -137,7 +137,7 @@ describe('the page for users of other stores', function () {
     for (const [key, value] of Object.entries(ODD)) await client.set(key, value);
   }
   async function expectAll(): Promise<void> {
-    const found = await all(client.list('/move/', { values: true }));
+    const found = await collect(client.list('/move/', { values: true }));
     expect(Object.fromEntries(found.map(({ key, value }) => [key, value]))).to.deep.equal(ODD);
   }
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { serve } from '../../cli/nodes/serve.ts';
-import { variableOf, withSettings } from '../../cli/nodes/settings.ts';
+import { envVariableFor, withSettings } from '../../cli/nodes/settings.ts';
 
 import { startNode } from '../shared/nodes.ts';
 
@@ -14,7 +14,7 @@ const read = (file: string) => readFileSync(join(folder, file), 'utf8');
 
 describe('the files for deploying a node', () => {
   it('every variable in the files is a flag of serve', () => {
-    const known = Object.keys(serve.flags).map(variableOf);
+    const known = Object.keys(serve.flags).map(envVariableFor);
     for (const file of readdirSync(join(folder, 'deploy'))) {
       const variables = read(`deploy/${file}`).match(/\bRAFTLINE_[A-Z_]+/g) ?? [];
       expect(
@@ -26,13 +26,13 @@ describe('the files for deploying a node', () => {
 
   it('the example settings file is valid', () => {
     const config = join(folder, 'deploy', 'raftline.conf');
-    const { flags } = withSettings(serve, { words: [], flags: { config }, rest: [] }, {});
+    const { flags } = withSettings(serve, { args: [], flags: { config }, childArgv: [] }, {});
     expect(flags).to.include({ id: 'n1', data: '/var/lib/raftline' });
   });
 
   it('the service listens where local commands find it, and its secret can be replaced while it runs', () => {
     const config = join(folder, 'deploy', 'raftline.conf');
-    const { flags } = withSettings(serve, { words: [], flags: { config }, rest: [] }, {});
+    const { flags } = withSettings(serve, { args: [], flags: { config }, childArgv: [] }, {});
     // A systemd credential would stay as it was when the service started.
     expect(flags).to.include({ listen: '0.0.0.0:7001', 'secret-file': '/etc/raftline/secret' });
     expect(read('deploy/raftline.service')).to.not.match(/^(Load|Set)Credential/m);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
-import { slowness } from '../../sim/patience.ts';
+import { slowdownFactor } from '../../sim/deadline.ts';
 import { startCluster } from '../shared/cluster.ts';
 
 const folder = fileURLToPath(new URL('../../../examples/', import.meta.url));
@@ -85,7 +85,7 @@ describe('the examples', function () {
   before(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-examples-'));
     cluster = await startCluster({ nodes: 3, data });
-    await cluster.leader();
+    await cluster.waitForLeader();
   });
 
   after(async () => {
@@ -95,7 +95,7 @@ describe('the examples', function () {
 
   async function outputOf(command: string, args: readonly string[]) {
     const env = { ...process.env, RAFTLINE_ADDRESS: cluster.addresses.join(',') };
-    const child = spawn(command, args, { env, timeout: Math.ceil(40_000 * slowness()) });
+    const child = spawn(command, args, { env, timeout: Math.ceil(40_000 * slowdownFactor()) });
     let output = '';
     let errors = '';
     child.stdout.on('data', chunk => {

@@ -69,7 +69,9 @@ async function recordData(data: string): Promise<void> {
 
 /** Records what the log may contain. Later versions must use a higher level for everything else. */
 async function recordLevels(): Promise<void> {
-  const { COMMAND_LEVELS } = await import(pathToFileURL(join(clone, 'dist/src/state/command-levels.js')).href);
+  const { COMMAND_LEVELS } = await import(
+    pathToFileURL(join(clone, 'dist/src/state/command-levels.js')).href
+  );
   writeFileSync(join(release, 'levels.json'), `${JSON.stringify(COMMAND_LEVELS, null, 1)}\n`);
 }
 

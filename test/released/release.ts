@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, connect } from '../../client/client.ts';
-import { slowness } from '../../sim/patience.ts';
+import { slowdownFactor } from '../../sim/deadline.ts';
 
 /** What a program or script printed on standard output, and its exit status. */
 export interface Output {
@@ -95,7 +95,7 @@ export async function run(file: string, program: string, address: string): Promi
     const child = spawn(file.endsWith('.sh') ? '/bin/sh' : process.execPath, [file], {
       env,
       stdio: ['ignore', 'pipe', 'pipe'],
-      timeout: Math.ceil(120_000 * slowness()),
+      timeout: Math.ceil(120_000 * slowdownFactor()),
     });
     let [out, err] = ['', ''];
     child.stdout.setEncoding('utf8').on('data', text => {

@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { LEVEL } from '../../src/state/command-levels.ts';
-import { eventually } from '../shared/cluster.ts';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
+import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { PROGRAM, raftline } from '../shared/program.ts';
 import { protocolExamples } from '../shared/protocol-examples.ts';
@@ -70,10 +70,13 @@ for (const release of foldersIn(releases))
         const data = join(folder, 'n1');
         await withNode(PROGRAM, data, ['--listen', address, '--nodes', `n1=${address}`], async node => {
           const client = await LineClient.connect(node.address);
-          await eventually('it takes every change', async () => (await client.ask('status')).level === LEVEL);
+          await eventually(
+            'it takes every change',
+            async () => (await client.request('status')).level === MAX_FEATURE_LEVEL,
+          );
           for (const line of protocolExamples(at('PROTOCOL.md'))) {
             if (line.startsWith('> ')) client.send(line.slice(2));
-            else expectShown(await client.line(), line);
+            else expectShown(await client.readLine(), line);
           }
           await client.close();
         });

@@ -16,7 +16,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
 import { startStore } from '../../client/testing.ts';
-import { slowness } from '../../sim/patience.ts';
+import { slowdownFactor } from '../../sim/deadline.ts';
 import { long } from '../shared/long.ts';
 import { LabProgram } from '../shared/program.ts';
 
@@ -37,7 +37,7 @@ const OTHERS = [
 ];
 
 function run(command: string, args: readonly string[], cwd: string) {
-  return spawnSync(command, args, { cwd, encoding: 'utf8', timeout: Math.ceil(120_000 * slowness()) });
+  return spawnSync(command, args, { cwd, encoding: 'utf8', timeout: Math.ceil(120_000 * slowdownFactor()) });
 }
 
 describe('the files of the package', function () {
@@ -193,7 +193,7 @@ long.describe('the package', function () {
       expect(stdout).to.equal('pg\n');
     } finally {
       await lab.end();
-      await lab.nodesAreGone();
+      await lab.waitForNodesToExit();
     }
   });
 

@@ -3,16 +3,23 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { status } from '@grpc/grpc-js';
 import { expect } from 'chai';
-import { LEVEL } from '../../src/state/command-levels.ts';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { ERRORS, type ErrorCode, failure } from '../../src/wire/errors.ts';
-import { METHODS, type Method, type Shape, shapeOf, statusOf, toMessage } from '../../src/wire/grpc.ts';
-import { CONDITION, KEY_OPS } from '../../src/wire/key-ops.ts';
+import {
+  METHODS,
+  type MessageType,
+  type Method,
+  messageTypeOf,
+  statusOf,
+  toMessage,
+} from '../../src/wire/grpc.ts';
+import { CONDITION_FIELDS, KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { COMMON_FIELDS, OPS, type Op } from '../../src/wire/ops.ts';
 import { STAGES } from '../../stages/stages.ts';
-import { eventually } from '../shared/cluster.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
+import { eventually } from '../shared/cluster.ts';
 import { startNode } from '../shared/nodes.ts';
 
 /**
@@ -40,7 +47,7 @@ const NEED_OTHERS = [
 const IN_SCHEMA = 'the methods of the services in proto/raftline.proto';
 const FORWARDED = 'the operations of AnyRequest and AnyReply in proto/raftline.proto';
 
-const fieldsOf = ({ fields }: Shape): string[] => fields.map(field => field.key);
+const fieldsOf = ({ fields }: MessageType): string[] => fields.map(field => field.jsonName);
 
 describe('the gRPC schema and the line protocol', () => {
   it('both transports have the same operations', () => {
@@ -56,13 +63,13 @@ describe('the gRPC schema and the line protocol', () => {
   });
 
   const built = METHODS.filter(({ op }) => Object.hasOwn(OPS, op));
-  for (const { op, service, name, request, fixed } of built) {
+  for (const { op, service, name, request, impliedFields: fixed } of built) {
     it(`${op} has the same fields on lines and in ${service}.${name}`, () => {
       const { required, optional }: Op = OPS[op as keyof typeof OPS];
       const names = Object.keys({ ...required, ...optional, ...COMMON_FIELDS });
       // What a method of its own says needs no field there, and what is of the other method has none here.
       const others = METHODS.filter(method => method.op === op && method.name !== name);
-      const elsewhere = others.flatMap(method => Object.keys(method.fixed));
+      const elsewhere = others.flatMap(method => Object.keys(method.impliedFields));
       const shared = others.length === 0 ? names : names.filter(field => fieldsOf(request).includes(field));
       const wanted = shared.filter(field => !Object.hasOwn(fixed, field) && !elsewhere.includes(field));
       expect(fieldsOf(request).sort()).to.deep.equal(wanted.sort());
@@ -70,7 +77,7 @@ describe('the gRPC schema and the line protocol', () => {
   }
 
   const parts: [what: string, names: readonly string[], shape: string][] = [
-    ['a condition', Object.keys(CONDITION), 'Condition'],
+    ['a condition', Object.keys(CONDITION_FIELDS), 'Condition'],
     ['a set of limits', Object.keys(LIMITS), 'Limits'],
     ...Object.entries(KEY_OPS).map(([op, { required, optional }]): [string, string[], string] => [
       `${op} in a transaction`,
@@ -80,7 +87,7 @@ describe('the gRPC schema and the line protocol', () => {
   ];
   for (const [what, names, shape] of parts) {
     it(`${what} has the same fields on both transports`, () => {
-      expect(fieldsOf(shapeOf(shape)).sort()).to.deep.equal([...names].sort());
+      expect(fieldsOf(messageTypeOf(shape)).sort()).to.deep.equal([...names].sort());
     });
   }
 
@@ -103,20 +110,23 @@ describe('the gRPC schema and the line protocol', () => {
   });
 
   it('transactions have the same operations on both transports', () => {
-    expect([...shapeOf('TxnOp').variants.keys()].sort()).to.deep.equal(Object.keys(KEY_OPS).sort());
+    expect([...messageTypeOf('TxnOp').variants.keys()].sort()).to.deep.equal(Object.keys(KEY_OPS).sort());
   });
 
   it('an operation with two gRPC methods lacks no field', () => {
     for (const [op, { required, optional }] of Object.entries(OPS) as [string, Op][]) {
       const methods: readonly Method[] = METHODS.filter(method => method.op === op);
       if (methods.length < 2) continue;
-      const known = methods.flatMap(method => [...fieldsOf(method.request), ...Object.keys(method.fixed)]);
+      const known = methods.flatMap(method => [
+        ...fieldsOf(method.request),
+        ...Object.keys(method.impliedFields),
+      ]);
       expect(known).to.include.members(Object.keys({ ...required, ...optional, ...COMMON_FIELDS }));
     }
   });
 
   it('every operation that the leader answers can be forwarded', () => {
-    const [requests, replies] = ['AnyRequest', 'AnyReply'].map(name => shapeOf(name).variants);
+    const [requests, replies] = ['AnyRequest', 'AnyReply'].map(name => messageTypeOf(name).variants);
     const ofLeader = (Object.entries(OPS) as [string, Op][]).filter(
       ([op, { kind }]) => ['read', 'change', 'cluster'].includes(kind) && !OPS_OF_ONE_NODE.includes(op),
     );
@@ -124,8 +134,8 @@ describe('the gRPC schema and the line protocol', () => {
     expect([...(requests?.keys() ?? [])], FORWARDED).to.deep.equal([...(replies?.keys() ?? [])]);
     for (const [op, field] of requests ?? []) {
       const method = METHODS.find(each => each.op === op);
-      expect(field.shape, op).to.equal(method?.request);
-      expect(replies?.get(op)?.shape, op).to.equal(method?.reply);
+      expect(field.messageType, op).to.equal(method?.request);
+      expect(replies?.get(op)?.messageType, op).to.equal(method?.reply);
     }
   });
 
@@ -136,13 +146,16 @@ describe('the gRPC schema and the line protocol', () => {
     const node = await startNode(STAGES.at(-1)?.number ?? 0, { data, nodes, listen });
     const client = await LineClient.connect(node.address);
     try {
-      await eventually('it takes every change', async () => (await client.ask('status')).level === LEVEL);
+      await eventually(
+        'it takes every change',
+        async () => (await client.request('status')).level === MAX_FEATURE_LEVEL,
+      );
       const failed: string[] = [];
       const missing: string[] = [];
       for (const { op, reply: shape } of METHODS) {
         const { kind, example }: Op = OPS[op as keyof typeof OPS];
         if (kind === 'watch' || kind === 'backup') continue;
-        const { ok, id, ...fields } = await client.ask(JSON.parse(example));
+        const { ok, id, ...fields } = await client.request(JSON.parse(example));
         if (!ok) failed.push(op);
         try {
           if (ok) toMessage(shape, fields);

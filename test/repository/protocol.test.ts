@@ -2,14 +2,14 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { LEVEL } from '../../src/state/command-levels.ts';
 import type { RunningNode } from '../../src/node/options.ts';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { ERRORS } from '../../src/wire/errors.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { STAGES } from '../../stages/stages.ts';
-import { eventually } from '../shared/cluster.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
+import { eventually } from '../shared/cluster.ts';
 import { startNode } from '../shared/nodes.ts';
 import { protocolExamples } from '../shared/protocol-examples.ts';
 
@@ -34,7 +34,10 @@ describe('PROTOCOL.md', () => {
     const nodes = [{ id: 'n1', address: `127.0.0.1:${port}` }];
     node = await startNode(STAGES.at(-1)?.number ?? 0, { data, nodes, listen: { host: '127.0.0.1', port } });
     client = await LineClient.connect(node.address);
-    await eventually('it takes every change', async () => (await client.ask('status')).level === LEVEL);
+    await eventually(
+      'it takes every change',
+      async () => (await client.request('status')).level === MAX_FEATURE_LEVEL,
+    );
   });
   after(async () => {
     await client.close();
@@ -46,10 +49,10 @@ describe('PROTOCOL.md', () => {
     expect(conversation.filter(line => line.startsWith('> '))).to.have.length.of.at.least(20);
     for (const line of conversation) {
       if (line.startsWith('> ')) client.send(line.slice(2));
-      else expect(await client.line()).to.match(pattern(line));
+      else expect(await client.readLine()).to.match(pattern(line));
     }
     // Nothing came that it does not show.
-    expect((await client.ask('ping')).pong).to.equal(true);
+    expect((await client.request('ping')).pong).to.equal(true);
   });
 
   it('PROTOCOL.md lists every error code with its properties', () => {

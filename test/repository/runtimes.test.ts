@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
 import { expect } from 'chai';
-import { slowness } from '../../sim/patience.ts';
+import { slowdownFactor } from '../../sim/deadline.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 /** Uses what differs most between runtimes: sockets, timers, child processes and the end of the process. */
@@ -29,7 +29,7 @@ describe('other runtimes than Node.js', function () {
     ['Deno', 'deno', 'run', '--allow-all', '-'],
   ] as const) {
     it(`a program in ${name} uses the library and the command line, and ends by itself`, function () {
-      const options = { cwd: root, encoding: 'utf8', timeout: Math.ceil(30_000 * slowness()) } as const;
+      const options = { cwd: root, encoding: 'utf8', timeout: Math.ceil(30_000 * slowdownFactor()) } as const;
       const { status, stdout, stderr, error } = spawnSync(command, args, { ...options, input: PROGRAM });
       if (error !== undefined && 'code' in error && error.code === 'ENOENT') {
         if (this.test !== undefined) this.test.title += ` (${command} is missing here)`;

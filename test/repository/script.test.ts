@@ -81,7 +81,7 @@ long.describe('tools/build/raftline.mjs', function () {
     }
     symlinkSync(join(root, 'node_modules'), join(house, 'node_modules'));
     write('cli/program/npm.ts', readFileSync(join(root, 'cli/program/npm.ts'), 'utf8'));
-    for (const entry of ['bin/raftline', 'bin/client', 'bin/verbs', 'client/client', 'client/testing']) {
+    for (const entry of ['bin/raftline', 'bin/client', 'bin/commands', 'client/client', 'client/testing']) {
       write(`${entry}.ts`, 'export const built: string = process.argv[1] ?? "";\n');
     }
   });
@@ -180,9 +180,12 @@ long.describe('tools/build/raftline.mjs', function () {
 
   it('a test run reports each file and each failure, and its exit status shows the result', async () => {
     const parts = ['reporter', 'timeouts', 'long'].map(name => `test/shared/${name}.ts`);
-    for (const file of ['.mocharc.json', 'sim/patience.ts', ...parts])
+    for (const file of ['.mocharc.json', 'sim/deadline.ts', ...parts])
       cpSync(join(root, file), join(house, file));
-    write('test/stages/2-two/good.test.ts', "it('is well', () => {});\nit.skip('is for another day', () => {});\n");
+    write(
+      'test/stages/2-two/good.test.ts',
+      "it('is well', () => {});\nit.skip('is for another day', () => {});\n",
+    );
     write(
       'test/stages/1-one/bad.test.ts',
       "describe('a', () => {\n  it('is not', () => {\n    throw new Error('why');\n  });\n});\n",

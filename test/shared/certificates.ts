@@ -12,10 +12,10 @@ export class TestCertificates {
   readonly directory = mkdtempSync(join(tmpdir(), 'raftline-certs-'));
 
   static async make(days = 365): Promise<TestCertificates> {
-    const made = new TestCertificates();
+    const certificates = new TestCertificates();
     const nodes = ['n1', 'n2', 'n3', 'n4'].map(id => ({ id, address: '127.0.0.1:7001' }));
-    await makeCertificates(made.directory, { nodes, users: ['admin', 'app'], days });
-    return made;
+    await makeCertificates(certificates.directory, { nodes, users: ['admin', 'app'], days });
+    return certificates;
   }
 
   path(file: string): string {
@@ -28,19 +28,19 @@ export class TestCertificates {
   }
 
   /** The options with which a node uses its certificate. */
-  security(id: string, more: object = {}, others: SecurityOptions = {}): Security {
-    return new Security(id, { tls: { ...this.files(id), ...more }, ...others });
+  security(id: string, tlsOverrides: object = {}, options: SecurityOptions = {}): Security {
+    return new Security(id, { tls: { ...this.files(id), ...tlsOverrides }, ...options });
   }
 
   /** Connects to a node over TLS, with the certificate of a node or a user if one is named. */
   connect(address: string, name?: string, options: ConnectionOptions = {}): Promise<LineClient> {
     const ca = readFileSync(this.path('ca.crt'));
-    const own =
+    const clientCertificate =
       name === undefined
         ? {}
         : { cert: readFileSync(this.path(`${name}.crt`)), key: readFileSync(this.path(`${name}.key`)) };
     return new Promise((resolve, reject) => {
-      const socket = connect({ ...parseAddress(address), ca, ...own, ...options }, () => {
+      const socket = connect({ ...parseAddress(address), ca, ...clientCertificate, ...options }, () => {
         socket.off('error', reject);
         resolve(new LineClient(socket));
       });

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
-import { askOf, eventually, leaderOf, startCluster } from './cluster.ts';
+import { eventually, leaderOf, requesterFor, startCluster } from './cluster.ts';
 import type { Exceptions } from './conformance/subject.ts';
 import { conformance } from './conformance.ts';
 
@@ -12,7 +12,7 @@ const ROLES = {
   'a follower': (leader: string, ids: readonly string[]) => ids.find(id => id !== leader) ?? '',
 } as const;
 
-interface Conforming {
+interface ClusterConformanceOptions {
   readonly stage: number;
   readonly roles: readonly (keyof typeof ROLES)[];
   readonly flags?: readonly string[];
@@ -20,11 +20,16 @@ interface Conforming {
 }
 
 /** Tests nodes of a cluster against PROTOCOL.md, one after the other. */
-export function clusterConformance({ stage, roles, flags = [], exceptions = {} }: Conforming): void {
+export function clusterConformance({
+  stage,
+  roles,
+  flags = [],
+  exceptions = {},
+}: ClusterConformanceOptions): void {
   describe(['a cluster of stage', stage, ...flags].join(' '), () => {
     let cluster: Cluster;
     let data: string;
-    const ask = askOf(() => cluster);
+    const ask = requesterFor(() => cluster);
 
     before(async function () {
       this.timeout(60_000);

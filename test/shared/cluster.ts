@@ -1,11 +1,11 @@
 import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
-import { Patience, slowness } from '../../sim/patience.ts';
+import { Deadline, slowdownFactor } from '../../sim/deadline.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 
 /** The factor for the election timeouts of nodes in tests, from 1 to 4. It grows with the load of the machine. */
-export function leniency(): number {
-  return Math.min(4, slowness());
+export function timeoutFactor(): number {
+  return Math.min(4, slowdownFactor());
 }
 
 /**
@@ -13,8 +13,8 @@ export function leniency(): number {
  */
 export function startCluster(options: ClusterOptions): Promise<Cluster> {
   const { tick, heartbeatTicks, electionTicks } = DEFAULT_TIMING;
-  const times = leniency();
-  const flagOf = (ticks: number) => String(Math.round(times * ticks * tick));
+  const factor = timeoutFactor();
+  const flagOf = (ticks: number) => String(Math.round(factor * ticks * tick));
   const timing = ['--heartbeat', flagOf(heartbeatTicks), '--election-timeout', flagOf(electionTicks)];
   return Cluster.start({ ...options, flags: [...timing, ...(options.flags ?? [])] });
 }
@@ -23,14 +23,14 @@ export function startCluster(options: ClusterOptions): Promise<Cluster> {
 export async function connectedLeader(cluster: Cluster): Promise<string> {
   let leader: string | undefined;
   await eventually('a node leads, and has a connection to every other', async () => {
-    leader = (await cluster.leader())?.id;
+    leader = (await cluster.waitForLeader())?.id;
     return leader !== undefined;
   });
   return leader ?? '';
 }
 
 /** Repairs links, delays, pauses and stopped nodes, so that the tests of a file can share a cluster. */
-export async function mend(cluster: Cluster): Promise<string> {
+export async function healCluster(cluster: Cluster): Promise<string> {
   cluster.heal();
   for (const id of cluster.ids) cluster.delay(id, 0);
   for (const node of cluster.nodes) if (node.state === 'paused') node.resume();
@@ -39,25 +39,25 @@ export async function mend(cluster: Cluster): Promise<string> {
 }
 
 /** Returns a function that sends one request to a node over a new connection. */
-export function askOf(cluster: () => Cluster): (id: string, request: object) => Promise<Reply> {
-  return (id, request) => LineClient.ask(cluster().node(id).address, request);
+export function requesterFor(cluster: () => Cluster): (id: string, request: object) => Promise<Reply> {
+  return (id, request) => LineClient.request(cluster().node(id).address, request);
 }
 
 /** Waits until a condition holds. `quiet`: the most milliseconds on an idle machine. */
 export async function eventually(
   what: string | (() => string),
-  test: () => unknown | Promise<unknown>,
-  quiet = 45_000,
+  condition: () => unknown | Promise<unknown>,
+  timeoutMs = 45_000,
 ): Promise<void> {
-  let between = 10;
-  for (const patience = new Patience(quiet); !(await test()); ) {
-    if (patience.left === 0) {
-      const words = typeof what === 'string' ? what : what();
-      throw new Error(`timed out after ${patience.words}, waiting until ${words}`);
+  let pollIntervalMs = 10;
+  for (const deadline = new Deadline(timeoutMs); !(await condition()); ) {
+    if (deadline.remainingMs === 0) {
+      const description = typeof what === 'string' ? what : what();
+      throw new Error(`timed out after ${deadline.elapsedText}, waiting until ${description}`);
     }
     // Each look costs processor time, often in several processes, and takes it from what is waited for.
-    await new Promise(resolve => setTimeout(resolve, between));
-    between = Math.min(100, between * 1.5);
+    await new Promise(resolve => setTimeout(resolve, pollIntervalMs));
+    pollIntervalMs = Math.min(100, pollIntervalMs * 1.5);
   }
 }
 
@@ -65,7 +65,7 @@ export async function eventually(
  * Sends a request to a node until the answer is final. A leader may have just changed, and then a client would try again, too.
  * If the answer to a change was lost, the change may happen twice.
  */
-export async function finalAnswer(
+export async function retryUntilFinal(
   ask: (id: string, request: object) => Promise<Reply>,
   id: string,
   request: object,

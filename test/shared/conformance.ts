@@ -1,5 +1,5 @@
 import type { RunningNode } from '../../src/node/options.ts';
-import { aboutTheNode } from './conformance/about-the-node.ts';
+import { LineClient } from '../../tools/shared/line-client.ts';
 import { conditions } from './conformance/conditions.ts';
 import { counters } from './conformance/counters.ts';
 import { keys } from './conformance/keys.ts';
@@ -7,17 +7,17 @@ import { leases } from './conformance/leases.ts';
 import { limits } from './conformance/limits.ts';
 import { lines } from './conformance/lines.ts';
 import { lists } from './conformance/lists.ts';
+import { nodeInfo } from './conformance/node-info.ts';
 import { ranges } from './conformance/ranges.ts';
 import { sessions } from './conformance/sessions.ts';
 import { snapshots } from './conformance/snapshots.ts';
 import type { Exceptions, Subject } from './conformance/subject.ts';
-import { text } from './conformance/text.ts';
+import { strings } from './conformance/text.ts';
 import { transactions } from './conformance/transactions.ts';
 import { watches } from './conformance/watches.ts';
-import { LineClient } from '../../tools/shared/line-client.ts';
 
 /** A node to test against PROTOCOL.md. `start` resolves when the node accepts changes. */
-export interface Conforming {
+export interface ConformanceTarget {
   readonly name: string;
   readonly stage: number;
   readonly start: () => Promise<Pick<RunningNode, 'address' | 'close'>>;
@@ -25,13 +25,13 @@ export interface Conforming {
 }
 
 /** Gives each suite its own prefix of keys, since suites may share a cluster. */
-let rooms = 0;
+let prefixCount = 0;
 
 /**
  * Tests everything that the line protocol promises about the operations of a stage, over TCP at one node. The tests do not
  * expect fixed revisions, so they can also run against a node in use.
  */
-export function conformance({ name, stage, start, exceptions = {} }: Conforming): void {
+export function conformance({ name, stage, start, exceptions = {} }: ConformanceTarget): void {
   describe(`${name} follows the protocol`, () => {
     let node: Pick<RunningNode, 'address' | 'close'>;
     const clients: LineClient[] = [];
@@ -43,9 +43,9 @@ export function conformance({ name, stage, start, exceptions = {} }: Conforming)
         clients.push(client);
         return client;
       },
-      room: () => {
-        rooms += 1;
-        return `/room-${rooms}/`;
+      uniquePrefix: () => {
+        prefixCount += 1;
+        return `/room-${prefixCount}/`;
       },
     };
 
@@ -57,11 +57,11 @@ export function conformance({ name, stage, start, exceptions = {} }: Conforming)
     });
     after(() => node.close());
 
-    aboutTheNode(subject);
+    nodeInfo(subject);
     keys(subject);
     conditions(subject);
     lists(subject);
-    text(subject);
+    strings(subject);
     lines(subject);
     limits(subject);
     if (stage >= 4) {

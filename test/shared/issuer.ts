@@ -5,12 +5,12 @@ import {
   SubjectAlternativeNameExtension,
   X509CertificateGenerator,
 } from '@peculiar/x509';
-import { nodeName } from '../../src/wire/address.ts';
+import { nodeDnsName } from '../../src/wire/address.ts';
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
-const DAY = 86_400_000;
+const DAY_MS = 86_400_000;
 
-interface Issued {
+interface IssuedCertificate {
   /** The certificate in PEM format. */
   readonly cert: string;
   /** Its key in PEM format. */
@@ -23,7 +23,7 @@ interface Issued {
  * Creates a certificate that `raftline certs` would not: of an intermediate authority, with another time, or with keys
  * that exist already. Without an issuer it signs itself. `from` and `to` are days from now.
  */
-export async function issue(
+export async function issueCertificate(
   name: string,
   {
     issuer,
@@ -33,7 +33,7 @@ export async function issue(
     from = -1,
     to = 30,
   }: {
-    readonly issuer?: Issued;
+    readonly issuer?: IssuedCertificate;
     readonly keys?: webcrypto.CryptoKeyPair;
     readonly isAuthority?: boolean;
     /** The ids of nodes that the certificate names. */
@@ -41,15 +41,15 @@ export async function issue(
     readonly from?: number;
     readonly to?: number;
   } = {},
-): Promise<Issued> {
+): Promise<IssuedCertificate> {
   const pair =
     keys ??
     ((await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify'])) as webcrypto.CryptoKeyPair);
   const certificate = await X509CertificateGenerator.create({
     subject: `CN=${name}`,
     issuer: issuer === undefined ? `CN=${name}` : issuer.parsed.subject,
-    notBefore: new Date(Date.now() + from * DAY),
-    notAfter: new Date(Date.now() + to * DAY),
+    notBefore: new Date(Date.now() + from * DAY_MS),
+    notAfter: new Date(Date.now() + to * DAY_MS),
     signingAlgorithm: ALGORITHM,
     signingKey: (issuer?.keys ?? pair).privateKey,
     publicKey: pair.publicKey,
@@ -57,7 +57,7 @@ export async function issue(
       new BasicConstraintsExtension(isAuthority, undefined, true),
       new SubjectAlternativeNameExtension([
         { type: 'ip', value: '127.0.0.1' },
-        ...nodes.map(id => ({ type: 'dns', value: nodeName(id) }) as const),
+        ...nodes.map(id => ({ type: 'dns', value: nodeDnsName(id) }) as const),
       ]),
     ],
   });

@@ -29,7 +29,7 @@ export class LoadBalancer {
     return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
   }
 
-  forget(): void {
+  blackholeConnections(): void {
     for (const [client, node] of this.#connections) {
       client.unpipe(node).resume();
       node.unpipe(client).resume();

@@ -1,5 +1,5 @@
 /** Whether the long tests run, too: `npm test -- --all`. */
-export const ALL = process.env.RAFTLINE_TEST === 'all';
+export const RUNS_LONG_TESTS = process.env.RAFTLINE_TEST === 'all';
 
 /**
  * `long.it(…)` and `long.describe(…)` are for long tests, which run only with `npm test -- --all`. Mocha creates a new `it` for
@@ -7,9 +7,9 @@ export const ALL = process.env.RAFTLINE_TEST === 'all';
  */
 export const long = {
   get it(): Mocha.TestFunction | Mocha.PendingTestFunction {
-    return ALL ? it : it.skip;
+    return RUNS_LONG_TESTS ? it : it.skip;
   },
   get describe(): Mocha.SuiteFunction | Mocha.PendingSuiteFunction {
-    return ALL ? describe : describe.skip;
+    return RUNS_LONG_TESTS ? describe : describe.skip;
   },
 };

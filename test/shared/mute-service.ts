@@ -1,5 +1,5 @@
-import type { Responder, Service } from '../../src/ports/requests.ts';
 import { LineServer, type ServerOptions } from '../../src/api/lines/server.ts';
+import type { Responder, Service } from '../../src/ports/requests.ts';
 import { formatAddress } from '../../src/wire/address.ts';
 import type { Request } from '../../src/wire/ops.ts';
 
@@ -7,7 +7,7 @@ import type { Request } from '../../src/wire/ops.ts';
 export class MuteService implements Service {
   readonly stage = 0;
   readonly server: LineServer;
-  readonly asked: { readonly request: Request; readonly responder: Responder }[] = [];
+  readonly pending: { readonly request: Request; readonly responder: Responder }[] = [];
 
   constructor(options: ServerOptions = {}) {
     this.server = new LineServer(this, options);
@@ -21,12 +21,12 @@ export class MuteService implements Service {
 
   execute(request: Request, responder: Responder): void {
     // Health checks read the node's own status synchronously.
-    if (responder.identity?.node === '') responder.answer({ ok: true, rev: 0, role: 'single' });
-    else this.asked.push({ request, responder });
+    if (responder.identity?.node === '') responder.reply({ ok: true, rev: 0, role: 'single' });
+    else this.pending.push({ request, responder });
   }
 
   /** Answers the request of this number, with the number as its revision. */
-  answer(number: number): void {
-    this.asked[number]?.responder.answer({ ok: true, rev: number });
+  reply(number: number): void {
+    this.pending[number]?.responder.reply({ ok: true, rev: number });
   }
 }

@@ -1,13 +1,13 @@
 import { expect } from 'chai';
 import { Cluster } from '../../lab/cluster/cluster.ts';
-import { askOf, eventually } from './cluster.ts';
+import { eventually, requesterFor } from './cluster.ts';
 
 /** Tests what naive replication can do, and what it breaks. Stages 2 and 3 differ only in the transport. */
 export function naiveReplication(stage: number): void {
   describe('naive replication', function () {
     this.timeout(60_000);
     let cluster: Cluster;
-    const ask = askOf(() => cluster);
+    const ask = requesterFor(() => cluster);
     const valueAt = async (id: string, key: string) => (await ask(id, { op: 'get', key })).value;
 
     before(async () => {
@@ -20,11 +20,11 @@ export function naiveReplication(stage: number): void {
       for (const id of cluster.ids) cluster.delay(id, 0);
       const dead = cluster.nodes.filter(({ state }) => state !== 'running');
       await Promise.all(dead.map(node => node.restart()));
-      await allLinked();
+      await waitUntilConnected();
     });
 
     /** A leader that has only just begun knows its followers once it has greeted them. */
-    async function allLinked(): Promise<void> {
+    async function waitUntilConnected(): Promise<void> {
       await eventually('the leader reaches every follower', async () => {
         const { members } = await ask('n1', { op: 'status' });
         return members.every((member: { active: boolean }) => member.active);
@@ -55,7 +55,7 @@ export function naiveReplication(stage: number): void {
         const reply = await ask(id, { op: 'set', key: `/back/${id}`, value: '1', timeout: 30_000 });
         expect(reply, JSON.stringify(reply)).to.include({ ok: true });
         await eventually('n5 has it', async () => (await valueAt('n5', `/back/${id}`)) === '1');
-        await allLinked();
+        await waitUntilConnected();
       }
     });
 
@@ -114,7 +114,7 @@ export function naiveReplication(stage: number): void {
       await eventually('n5 has it', async () => (await valueAt('n5', '/forgotten')) === '1');
       await cluster.node('n5').kill();
       await cluster.node('n5').restart();
-      await allLinked();
+      await waitUntilConnected();
       await ask('n1', { op: 'set', key: '/heard', value: '2' });
       await eventually('n5 has what came after', async () => (await valueAt('n5', '/heard')) === '2');
       expect(await valueAt('n5', '/forgotten')).to.equal(null);
@@ -123,12 +123,12 @@ export function naiveReplication(stage: number): void {
     it('fault: nodes that differ after a partition stay different', async () => {
       const revs = async () =>
         Promise.all(['n1', 'n5'].map(async id => (await ask(id, { op: 'status' })).rev));
-      const [here = 0, there = 0] = await revs();
+      const [leaderRev = 0, followerRev = 0] = await revs();
       cluster.partition([['n5'], ['n1', 'n2', 'n3', 'n4']]);
       cluster.reset('n1', 'n5'); // or what was held back would arrive after all
       await ask('n1', { op: 'set', key: '/missed', value: 'missed' });
       cluster.heal();
-      await allLinked();
+      await waitUntilConnected();
       for (let round = 1; round <= 10; round += 1)
         await ask('n1', { op: 'set', key: `/seen/${round}`, value: 'seen' });
       await eventually(
@@ -137,8 +137,8 @@ export function naiveReplication(stage: number): void {
       );
       expect(await valueAt('n1', '/missed')).to.equal('missed');
       expect(await valueAt('n5', '/missed')).to.equal(null);
-      const by = 'each node counts its own revisions';
-      expect(await revs(), by).to.deep.equal([here + 11, there + 10]);
+      const reason = 'each node counts its own revisions';
+      expect(await revs(), reason).to.deep.equal([leaderRev + 11, followerRev + 10]);
     });
 
     it('fault: two updates with the same condition both succeed, and one is lost', async () => {

@@ -23,7 +23,7 @@ function openFiles(count: number): number {
 }
 
 process.on('disconnect', () => process.exit(0));
-process.on('message', question => {
-  process.send?.(typeof question === 'number' ? openFiles(question) : usage());
+process.on('message', query => {
+  process.send?.(typeof query === 'number' ? openFiles(query) : usage());
 });
 process.send?.(node.address);

@@ -8,14 +8,14 @@ import { STAGES } from '../../stages/stages.ts';
 /** The options of a node in a test. By default, the system chooses the port. */
 export type TestOptions = Partial<NodeOptions>;
 
-const LOCAL = { host: '127.0.0.1', port: 0 };
+const LOOPBACK_ANY_PORT = { host: '127.0.0.1', port: 0 };
 
 /** Starts a stage's server in this process, on a port that the system chooses. */
 export async function startNode(stage: number, options: TestOptions = {}): Promise<RunningNode> {
-  const known = STAGES.find(({ number }) => number === stage);
-  if (known === undefined) throw new Error(`there is no stage ${stage}`);
-  const { start } = await known.load();
-  return start({ id: 'n1', listen: LOCAL, ...options });
+  const definition = STAGES.find(({ number }) => number === stage);
+  if (definition === undefined) throw new Error(`there is no stage ${stage}`);
+  const { start } = await definition.load();
+  return start({ id: 'n1', listen: LOOPBACK_ANY_PORT, ...options });
 }
 
 /** The resources of a process of `forkNode`. Memory is in bytes, after a garbage collection. */
@@ -44,26 +44,26 @@ export class ForkedNode {
   }
 
   async usage(): Promise<Usage> {
-    return (await this.#ask('usage')) as Usage;
+    return (await this.#query('usage')) as Usage;
   }
 
   /** Opens so many files at once in the process, and resolves with how many it could. */
   async openFiles(count: number): Promise<number> {
-    return (await this.#ask(count)) as number;
+    return (await this.#query(count)) as number;
   }
 
-  async #ask(question: string | number): Promise<unknown> {
-    this.#child.send(question);
-    const [answer] = await once(this.#child, 'message');
-    return answer;
+  async #query(query: string | number): Promise<unknown> {
+    this.#child.send(query);
+    const [reply] = await once(this.#child, 'message');
+    return reply;
   }
 
   /** Kills the process as a power cut would, and waits until it is gone. */
   async kill(): Promise<void> {
     if (!this.isAlive) return;
-    const gone = once(this.#child, 'exit');
+    const terminated = once(this.#child, 'exit');
     this.#child.kill('SIGKILL');
-    await gone;
+    await terminated;
   }
 }
 
@@ -79,9 +79,9 @@ export async function serveNode(stage: number): Promise<{ readonly address: stri
   const address = / listens on (\S+)/.exec(line.toString())?.[1];
   const end = async () => {
     if (child.exitCode !== null || child.signalCode !== null) return;
-    const gone = once(child, 'exit');
+    const terminated = once(child, 'exit');
     child.kill('SIGKILL');
-    await gone;
+    await terminated;
   };
   if (address !== undefined) return { address, end };
   await end();
@@ -98,10 +98,10 @@ export async function forkNode(
   descriptors?: number,
 ): Promise<ForkedNode> {
   const script = fileURLToPath(new URL('node-process.js', import.meta.url));
-  const limited =
+  const ulimitPrefix =
     descriptors === undefined ? [] : ['/bin/sh', '-c', `ulimit -n ${descriptors} && exec "$0" "$@"`];
   const command = [process.execPath, '--expose-gc', script, String(stage), JSON.stringify(options)];
-  const [program = '', ...args] = [...limited, ...command];
+  const [program = '', ...args] = [...ulimitPrefix, ...command];
   const child = spawn(program, args, { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
   const ready = once(child, 'message') as Promise<[string]>;
   const exited = once(child, 'exit').then(([code]) => {

@@ -1,9 +1,9 @@
 import { scryptSync } from 'node:crypto';
 
-const SALT = 'c2FsdHNhbHRzYWx0c2FsdA';
+const SALT_BASE64 = 'c2FsdHNhbHRzYWx0c2FsdA';
 
 /** The hash of a password at the least cost that nodes take: in tests many log in. */
 export function cheapHash(password: string): string {
-  const hash = scryptSync(password, Buffer.from(SALT, 'base64'), 32, { N: 1_024, r: 8, p: 1 });
-  return `$scrypt$ln=10,r=8,p=1$${SALT}$${hash.toString('base64').replaceAll('=', '')}`;
+  const hash = scryptSync(password, Buffer.from(SALT_BASE64, 'base64'), 32, { N: 1_024, r: 8, p: 1 });
+  return `$scrypt$ln=10,r=8,p=1$${SALT_BASE64}$${hash.toString('base64').replaceAll('=', '')}`;
 }

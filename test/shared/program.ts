@@ -2,15 +2,15 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { type ChildProcess, type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
-import { VERBS } from '../../bin/verbs.ts';
+import { STANDALONE_COMMANDS } from '../../bin/commands.ts';
 import { runProgram } from '../../cli/program/program.ts';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
-import { slowness } from '../../sim/patience.ts';
+import { slowdownFactor } from '../../sim/deadline.ts';
 import { eventually } from './cluster.ts';
 
 export { PROGRAM };
 
-export interface Ran {
+export interface RunResult {
   readonly status: number | null;
   readonly out: string;
   readonly err: string;
@@ -27,15 +27,15 @@ export function startProgram(
   args: readonly string[],
   env: RunOptions['env'] = {},
 ): ChildProcessWithoutNullStreams {
-  const { RAFTLINE_ADDRESS: _, ...own } = process.env;
+  const { RAFTLINE_ADDRESS: _, ...inheritedEnv } = process.env;
   return spawn(process.execPath, [PROGRAM, ...args], {
-    env: { ...own, ...env },
-    timeout: Math.ceil(15_000 * slowness()),
+    env: { ...inheritedEnv, ...env },
+    timeout: Math.ceil(15_000 * slowdownFactor()),
   });
 }
 
 /** Runs `raftline` to its end. */
-export async function raftline(args: readonly string[], { input, env }: RunOptions = {}): Promise<Ran> {
+export async function raftline(args: readonly string[], { input, env }: RunOptions = {}): Promise<RunResult> {
   const child = startProgram(args, env);
   let out = '';
   let err = '';
@@ -53,13 +53,13 @@ export async function raftline(args: readonly string[], { input, env }: RunOptio
 }
 
 /** The output of a run in this process. */
-const written = new AsyncLocalStorage<{ out: string; err: string }>();
+const capturedOutput = new AsyncLocalStorage<{ out: string; err: string }>();
 
 /** Collects the output of a run. Other output is printed as usual. */
 function capture(stream: NodeJS.WriteStream, name: 'out' | 'err'): void {
   const write = stream.write.bind(stream) as (...args: unknown[]) => boolean;
   stream.write = (...args: unknown[]) => {
-    const run = written.getStore();
+    const run = capturedOutput.getStore();
     if (run === undefined) return write(...args);
     run[name] += String(args[0]);
     const done = args.findLast(arg => typeof arg === 'function');
@@ -72,32 +72,32 @@ let isCaptured = false;
 /**
  * Runs `raftline` in this process, which is a hundred times faster. It has no standard input, no signals and no terminal.
  */
-export async function runHere(args: readonly string[], env: RunOptions['env'] = {}): Promise<Ran> {
+export async function runInProcess(args: readonly string[], env: RunOptions['env'] = {}): Promise<RunResult> {
   if (!isCaptured) {
     isCaptured = true;
     capture(process.stdout, 'out');
     capture(process.stderr, 'err');
   }
   const run = { out: '', err: '' };
-  if (runsHere === 0) before = { ...process.env };
-  runsHere += 1;
+  if (activeRuns === 0) savedEnv = { ...process.env };
+  activeRuns += 1;
   Object.assign(process.env, env);
   try {
-    const status = await written.run(run, () => runProgram(args, VERBS));
+    const status = await capturedOutput.run(run, () => runProgram(args, STANDALONE_COMMANDS));
     return { status, ...run };
   } finally {
-    runsHere -= 1;
-    if (runsHere === 0) restoreEnvironment();
+    activeRuns -= 1;
+    if (activeRuns === 0) restoreEnvironment();
   }
 }
 
 /** Runs in this process that have not ended, and its environment before them: later tests must not find theirs. */
-let runsHere = 0;
-let before: NodeJS.ProcessEnv = {};
+let activeRuns = 0;
+let savedEnv: NodeJS.ProcessEnv = {};
 
 function restoreEnvironment(): void {
-  for (const name in process.env) if (!Object.hasOwn(before, name)) delete process.env[name];
-  Object.assign(process.env, before);
+  for (const name in process.env) if (!Object.hasOwn(savedEnv, name)) delete process.env[name];
+  Object.assign(process.env, savedEnv);
 }
 
 /** Whether a process exists; one that has ended and waits for its parent to take note of it does not count. */
@@ -120,7 +120,7 @@ export class Program {
   readonly exit: Promise<{ status: number | null; signal: NodeJS.Signals | null }>;
   #output = '';
   #errors = '';
-  #read = 0;
+  #readOffset = 0;
 
   /** `stdin` is a pipe unless it is to be empty; `env` adds to our own environment. */
   constructor(args: readonly string[], stdin: 'pipe' | 'ignore' = 'pipe', env: Record<string, string> = {}) {
@@ -151,23 +151,23 @@ export class Program {
   }
 
   /** The match of the pattern in what has been printed since the last call; what comes after it is for the next. */
-  async says(pattern: RegExp): Promise<RegExpExecArray> {
+  async waitForOutput(pattern: RegExp): Promise<RegExpExecArray> {
     let match: RegExpExecArray | null = null;
-    const isThere = () => {
-      match = pattern.exec(this.#output.slice(this.#read));
+    const hasMatch = () => {
+      match = pattern.exec(this.#output.slice(this.#readOffset));
       return match !== null;
     };
-    await eventually(() => `${pattern} in ${JSON.stringify(this.#output)} ${this.#errors}`, isThere);
+    await eventually(() => `${pattern} in ${JSON.stringify(this.#output)} ${this.#errors}`, hasMatch);
     const found = match as unknown as RegExpExecArray;
-    this.#read += found.index + found[0].length;
+    this.#readOffset += found.index + found[0].length;
     return found;
   }
 
   /** Types a line, and resolves with the first match of the pattern in what comes after. */
-  async answers(line: string, pattern: RegExp): Promise<RegExpExecArray> {
-    this.#read = this.#output.length;
+  async sendAndWait(line: string, pattern: RegExp): Promise<RegExpExecArray> {
+    this.#readOffset = this.#output.length;
     this.child.stdin?.write(`${line}\n`);
-    return this.says(pattern);
+    return this.waitForOutput(pattern);
   }
 
   /** Ends it for certain. */
@@ -183,7 +183,7 @@ export class LabProgram extends Program {
 
   static async start(args: readonly string[], stdin?: 'pipe' | 'ignore'): Promise<LabProgram> {
     const lab = new LabProgram(['lab', ...args], stdin);
-    await lab.says(/quit ends it all\n/);
+    await lab.waitForOutput(/quit ends it all\n/);
     for (const [, id = '', address = '', pid] of lab.output.matchAll(/^(n\d+) +(\S+:\d+) +(\d+)$/gm)) {
       lab.nodes.push({ id, address, pid: Number(pid) });
     }
@@ -191,9 +191,9 @@ export class LabProgram extends Program {
   }
 
   /** Resolves when none of its nodes is left. Removes their data, which a lab that was killed leaves behind. */
-  async nodesAreGone(): Promise<void> {
+  async waitForNodesToExit(): Promise<void> {
     await eventually('the nodes are gone', () => this.nodes.every(node => !isAlive(node.pid)));
-    const [, folder] = /^data: (\S+) \(removed at the end\)$/m.exec(this.output) ?? [];
-    if (folder !== undefined) rmSync(folder, { recursive: true, force: true });
+    const [, directory] = /^data: (\S+) \(removed at the end\)$/m.exec(this.output) ?? [];
+    if (directory !== undefined) rmSync(directory, { recursive: true, force: true });
   }
 }

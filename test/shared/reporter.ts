@@ -1,11 +1,11 @@
 import { relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import Mocha, { type Hook, type MochaOptions, type Runner, type Suite, type Test } from 'mocha';
-import { ALL } from './long.ts';
+import { RUNS_LONG_TESTS } from './long.ts';
 
 const { Base } = Mocha.reporters;
 const EVENTS = Mocha.Runner.constants;
-const HOME = fileURLToPath(new URL('..', import.meta.url));
+const TEST_ROOT = fileURLToPath(new URL('..', import.meta.url));
 
 /** What has come of one file of tests so far. */
 class Tally {
@@ -14,20 +14,20 @@ class Tally {
   failed = 0;
   skipped = 0;
   /** Milliseconds that its tests and hooks took. */
-  took = 0;
+  elapsedMs = 0;
 
   constructor(file: string) {
     this.file = file;
   }
 
   get line(): string {
-    const { file, passed, failed, skipped, took } = this;
+    const { file, passed, failed, skipped, elapsedMs } = this;
     const tests = passed + failed;
     const count = failed > 0 ? `${failed} of ${tests} failed` : `${tests} passed`;
-    const rest = skipped > 0 ? `, ${skipped} skipped` : '';
-    const time = took < 1_000 ? '' : `, ${Math.round(took / 1_000)} s`;
+    const skippedNote = skipped > 0 ? `, ${skipped} skipped` : '';
+    const time = elapsedMs < 1_000 ? '' : `, ${Math.round(elapsedMs / 1_000)} s`;
     const mark = failed > 0 ? Base.color('fail', Base.symbols.err) : Base.color('checkmark', Base.symbols.ok);
-    return `  ${mark} ${file}: ${count}${rest}${Base.color('light', time)}`;
+    return `  ${mark} ${file}: ${count}${skippedNote}${Base.color('light', time)}`;
   }
 }
 
@@ -35,51 +35,51 @@ class Tally {
  * Tells of each file in a line when it is done, of each failure as soon as it is known, and of all at the end: files
  * run side by side, and what the tests of one have come to is only known when it has ended.
  */
-class FileByFile extends Base {
+class PerFileReporter extends Base {
   #tally: Tally | undefined;
 
   constructor(runner: Runner, options: MochaOptions) {
     super(runner, options);
     runner.on(EVENTS.EVENT_TEST_PASS, test => {
-      this.#of(test).passed += 1;
+      this.#tallyFor(test).passed += 1;
     });
     runner.on(EVENTS.EVENT_TEST_PENDING, test => {
-      this.#of(test).skipped += 1;
+      this.#tallyFor(test).skipped += 1;
     });
     runner.on(EVENTS.EVENT_TEST_FAIL, (test, error) => {
-      this.#of(test).failed += 1;
-      say(`  ${Base.color('fail', `${Base.symbols.err} ${test.titlePath().join(' › ')}`)}`);
-      say(`      ${firstLine(error)}`);
+      this.#tallyFor(test).failed += 1;
+      print(`  ${Base.color('fail', `${Base.symbols.err} ${test.titlePath().join(' › ')}`)}`);
+      print(`      ${firstLine(error)}`);
     });
     runner.on(EVENTS.EVENT_TEST_END, test => {
-      this.#of(test).took += test.duration ?? 0;
+      this.#tallyFor(test).elapsedMs += test.duration ?? 0;
     });
     runner.on(EVENTS.EVENT_HOOK_END, hook => {
       // One that a helper brings with it does not say whose it is; neither does it come between two files.
-      const tally = hook.file === undefined ? this.#tally : this.#of(hook);
-      if (tally !== undefined) tally.took += hook.duration ?? 0;
+      const tally = hook.file === undefined ? this.#tally : this.#tallyFor(hook);
+      if (tally !== undefined) tally.elapsedMs += hook.duration ?? 0;
     });
     runner.on(EVENTS.EVENT_SUITE_END, (suite: Suite) => {
-      if (suite.root) this.#close();
+      if (suite.root) this.#flushTally();
     });
     runner.once(EVENTS.EVENT_RUN_END, () => {
-      this.#close();
+      this.#flushTally();
       this.epilogue();
-      if (!ALL && this.stats.pending > 0) say('  Long tests run with npm test -- --all\n');
+      if (!RUNS_LONG_TESTS && this.stats.pending > 0) print('  Long tests run with npm test -- --all\n');
     });
   }
 
-  #of({ file }: Test | Hook): Tally {
-    const path = file === undefined ? 'outside any file' : relative(HOME, file);
+  #tallyFor({ file }: Test | Hook): Tally {
+    const path = file === undefined ? 'outside any file' : relative(TEST_ROOT, file);
     const name = path.replace(/\.test\.js$/, '').replaceAll(sep, '/'); // as `npm test` takes it
     if (this.#tally?.file === name) return this.#tally;
-    this.#close();
+    this.#flushTally();
     this.#tally = new Tally(name);
     return this.#tally;
   }
 
-  #close(): void {
-    if (this.#tally !== undefined) say(this.#tally.line);
+  #flushTally(): void {
+    if (this.#tally !== undefined) print(this.#tally.line);
     this.#tally = undefined;
   }
 }
@@ -90,9 +90,9 @@ function firstLine({ stack, message }: Error): string {
   return lines.find(line => !/^(\w*Error:)?\s*$/.test(line)) ?? '';
 }
 
-function say(line: string): void {
+function print(line: string): void {
   process.stdout.write(`${line}\n`);
 }
 
 // biome-ignore lint/style/noDefaultExport: where Mocha looks for a reporter
-export default FileByFile;
+export default PerFileReporter;

@@ -8,17 +8,17 @@ import { Scenario } from '../../sim/core/scenario.ts';
 const SEPARATOR = '\n---\n';
 
 /** A test of every scenario in a folder. With UPDATE_SCENARIOS=1 the traces are written instead of compared. */
-export function scenariosIn(testFile: string, make: MakeCore): void {
+export function testScenarioFiles(testFile: string, makeCore: MakeCore): void {
   // Scenarios are read from the sources: what is compiled lies in dist, as deep as its source.
-  const folder = new URL('scenarios/', testFile.replace('/dist/test/', '/test/'));
-  const files = readdirSync(folder).filter(file => file.endsWith('.txt'));
-  if (files.length === 0) throw new Error(`there are no scenarios in ${fileURLToPath(folder)}`);
+  const directory = new URL('scenarios/', testFile.replace('/dist/test/', '/test/'));
+  const files = readdirSync(directory).filter(file => file.endsWith('.txt'));
+  if (files.length === 0) throw new Error(`there are no scenarios in ${fileURLToPath(directory)}`);
   for (const file of files) {
-    const path = new URL(file, folder);
+    const path = new URL(file, directory);
     const [commands = '', trace = ''] = readFileSync(path, 'utf8').split(SEPARATOR);
     const [title = file, ...lines] = commands.split('\n');
     it(title.replace(/^# /, ''), () => {
-      const scenario = new Scenario(make);
+      const scenario = new Scenario(makeCore);
       const actual = lines.flatMap(line => scenario.run(line)).join('\n');
       if (process.env.UPDATE_SCENARIOS === '1') {
         writeFileSync(path, `${commands.trimEnd()}${SEPARATOR}${actual.trim()}\n`);

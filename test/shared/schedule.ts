@@ -14,15 +14,15 @@ export interface Faults {
 }
 
 /** The number of schedules in a test. SCHEDULES=… changes it. */
-const SCHEDULES = Number(process.env.SCHEDULES ?? 40);
-const STEPS = 600;
+const SCHEDULE_COUNT = Number(process.env.SCHEDULES ?? 40);
+const STEPS_PER_SCHEDULE = 600;
 
 /** Runs schedules one after the other; a failure names the seed that repeats it. */
 export function runSchedules(faults: Faults, options: CoreClusterOptions): void {
-  for (let seed = 1; seed <= SCHEDULES; seed += 1) {
+  for (let seed = 1; seed <= SCHEDULE_COUNT; seed += 1) {
     const schedule = new Schedule(seed, faults, options);
     try {
-      schedule.run(STEPS);
+      schedule.run(STEPS_PER_SCHEDULE);
       schedule.settle();
     } catch (error) {
       throw new Error(`seed ${seed}: ${(error as Error).message}`, { cause: error });
@@ -31,7 +31,7 @@ export function runSchedules(faults: Faults, options: CoreClusterOptions): void 
 }
 
 /** Where in [0, 1) the dice of each kind of step end; what lies above the last disturbs links. */
-interface Shares {
+interface StepThresholds {
   readonly deliver: number;
   readonly round: number;
   readonly tick: number;
@@ -40,17 +40,17 @@ interface Shares {
 }
 
 /** Some schedules have many faults and some few, some much load and some little. Each kind finds other bugs. */
-function sharesFrom(random: Random): Shares {
+function randomThresholds(random: Random): StepThresholds {
   const [deliver, round, tick, ask, disk, links] = [0.9, 0.2, 0.5, 0.2, 0.15, 0.15].map(
-    most => most * (0.1 + random.next()),
+    maxWeight => maxWeight * (0.1 + random.next()),
   ) as [number, number, number, number, number, number];
-  const whole = deliver + round + tick + ask + disk + links;
+  const totalWeight = deliver + round + tick + ask + disk + links;
   return {
-    deliver: deliver / whole,
-    round: (deliver + round) / whole,
-    tick: (deliver + round + tick) / whole,
-    ask: (deliver + round + tick + ask) / whole,
-    disk: (deliver + round + tick + ask + disk) / whole,
+    deliver: deliver / totalWeight,
+    round: (deliver + round) / totalWeight,
+    tick: (deliver + round + tick) / totalWeight,
+    ask: (deliver + round + tick + ask) / totalWeight,
+    disk: (deliver + round + tick + ask + disk) / totalWeight,
   };
 }
 
@@ -62,14 +62,14 @@ class Schedule {
   readonly cluster: CoreCluster;
   readonly #random: Random;
   readonly #faults: Faults;
-  readonly #shares: Shares;
-  #commands = 0;
-  #reads = 0;
+  readonly #thresholds: StepThresholds;
+  #commandCount = 0;
+  #readCount = 0;
 
   constructor(seed: number, faults: Faults, options: CoreClusterOptions) {
     this.#random = new Random(seed);
     this.#faults = faults;
-    this.#shares = sharesFrom(this.#random);
+    this.#thresholds = randomThresholds(this.#random);
     this.cluster = new CoreCluster({
       timing: { ...DEFAULT_TIMING, heartbeatTicks: 1, electionTicks: 3 },
       ...options,
@@ -111,82 +111,82 @@ class Schedule {
     const other = this.#random.pick(
       cluster.ids.length === 1 ? [id] : cluster.ids.filter(node => node !== id),
     );
-    const dice = this.#random.next();
-    const { deliver, round, tick, ask, disk } = this.#shares;
+    const roll = this.#random.next();
+    const { deliver, round, tick, ask, disk } = this.#thresholds;
     if (!cluster.isRunning(id)) {
-      if (dice < 0.3) cluster.restart(id);
-    } else if (dice < deliver) {
+      if (roll < 0.3) cluster.restart(id);
+    } else if (roll < deliver) {
       cluster.deliver(id, other, 1 + this.#random.below(3));
-    } else if (dice < round) {
+    } else if (roll < round) {
       cluster.deliverRound();
-    } else if (dice < tick) {
+    } else if (roll < tick) {
       cluster.tick(id, 1 + this.#random.below(3));
-    } else if (dice < ask) {
-      this.#ask(id, other);
-    } else if (dice < disk) {
+    } else if (roll < ask) {
+      this.#sendRequest(id, other);
+    } else if (roll < disk) {
       this.#disturbDisk(id);
     } else {
       this.#disturbLinks(id, other);
     }
   }
 
-  #ask(id: string, other: string): void {
+  #sendRequest(id: string, other: string): void {
     const { cluster } = this;
-    const dice = this.#random.next();
+    const roll = this.#random.next();
     const { leaders } = cluster;
     const leader = leaders.length > 0 ? this.#random.pick(leaders) : undefined;
-    if (this.#faults.reads && dice < 0.3) {
-      this.#reads += 1;
-      cluster.read(id, this.#reads);
-    } else if (leader !== undefined && this.#faults.transfers && dice < 0.4) {
+    if (this.#faults.reads && roll < 0.3) {
+      this.#readCount += 1;
+      cluster.read(id, this.#readCount);
+    } else if (leader !== undefined && this.#faults.transfers && roll < 0.4) {
       cluster.transfer(leader, leader === id ? other : id);
-    } else if (leader !== undefined && this.#faults.changes === true && dice < 0.7) {
-      this.#change(leader);
+    } else if (leader !== undefined && this.#faults.changes === true && roll < 0.7) {
+      this.#changeMembership(leader);
     } else if (leader !== undefined) {
-      this.#commands += 1;
-      cluster.propose(leader, `${this.#random.chance(0.3) ? 'large' : 'c'}${this.#commands}`);
+      this.#commandCount += 1;
+      cluster.propose(leader, `${this.#random.chance(0.3) ? 'large' : 'c'}${this.#commandCount}`);
     }
   }
 
   /** Some nodes become learners, and some of the members become the voters. */
-  #change(leader: string): void {
+  #changeMembership(leader: string): void {
     const core = this.cluster.core(leader);
-    if (this.#random.chance(0.1)) core.membership?.cancel();
-    if (core.membership?.obstacle !== undefined) return;
+    if (this.#random.chance(0.1)) core.membership?.cancelChange();
+    if (core.membership?.changeBlocker !== undefined) return;
     const { nodes, voters } = core.state.configuration;
     if (this.#random.chance(0.4)) {
       const added = this.cluster.ids.filter(id => Object.hasOwn(nodes, id) || this.#random.chance(0.5));
-      const left = added.filter(id => voters.includes(id) || this.#random.chance(0.8));
-      this.cluster.change(leader, voters, left);
+      const remaining = added.filter(id => voters.includes(id) || this.#random.chance(0.8));
+      this.cluster.changeMembership(leader, voters, remaining);
       return;
     }
     const members = Object.keys(nodes);
     const chosen = members.filter(() => this.#random.chance(0.6));
     const next = chosen.length > 0 ? chosen : [this.#random.pick(members)];
-    this.cluster.change(leader, next, members, this.#random.chance(0.3));
+    this.cluster.changeMembership(leader, next, members, this.#random.chance(0.3));
   }
 
   #disturbDisk(id: string): void {
     const { cluster } = this;
-    const dice = this.#random.next();
+    const roll = this.#random.next();
     if (this.#faults.snapshots === true && this.#random.chance(0.4)) {
       cluster.compact(id, this.#random.below(4));
-    } else if (dice < 0.3) cluster.holdDisk(id);
-    else if (dice < 0.5) cluster.sync(id, 1);
-    else if (dice < 0.7) cluster.releaseDisk(id);
+    } else if (roll < 0.3) cluster.holdDisk(id);
+    else if (roll < 0.5) cluster.sync(id, 1);
+    else if (roll < 0.7) cluster.releaseDisk(id);
     else if (this.#faults.crashes) cluster.crash(id);
   }
 
   #disturbLinks(id: string, other: string): void {
     const { cluster } = this;
-    const dice = this.#random.next();
-    if (dice < 0.2) cluster.cut(id, other);
-    else if (dice < 0.25) cluster.isolate(id);
-    else if (dice < 0.5) cluster.heal();
+    const roll = this.#random.next();
+    if (roll < 0.2) cluster.cut(id, other);
+    else if (roll < 0.25) cluster.isolate(id);
+    else if (roll < 0.5) cluster.heal();
     else if (!this.#faults.losses) return;
-    else if (dice < 0.6) cluster.cutOneWay(id, other);
-    else if (dice < 0.75) cluster.drop(id, other);
-    else if (dice < 0.9) cluster.duplicate(id, other);
+    else if (roll < 0.6) cluster.cutOneWay(id, other);
+    else if (roll < 0.75) cluster.drop(id, other);
+    else if (roll < 0.9) cluster.duplicate(id, other);
     else cluster.reverse(id, other);
   }
 }

@@ -1,7 +1,7 @@
-import { type DiskDetails, diskWith, membersOf } from '../../sim/core/model-disk.ts';
+import { configurationWithVoters, type DiskOptions, diskWith } from '../../sim/core/model-disk.ts';
 import type { LogCore } from '../../src/raft/core.ts';
 import type { Message, ReadGrant } from '../../src/raft/messages.ts';
-import type { Beginning, State } from '../../src/raft/state.ts';
+import type { InitialState, State } from '../../src/raft/state.ts';
 
 /** A message whose term defaults to that of its receiver. */
 type Incoming<M = Message> = M extends Message ? Omit<M, 'term'> & { readonly term?: number } : never;
@@ -10,11 +10,11 @@ type Outgoing<Type> = Extract<Message, { type: Type }>;
 /** The initial state of n1, with a log of these terms. */
 export function initialState(
   terms: readonly number[] = [],
-  { voters = ['n1', 'n2', 'n3'], ...disk }: DiskDetails & { readonly voters?: readonly string[] } = {},
-): Beginning {
+  { voters = ['n1', 'n2', 'n3'], ...disk }: DiskOptions & { readonly voters?: readonly string[] } = {},
+): InitialState {
   return {
     id: 'n1',
-    configuration: membersOf(voters),
+    configuration: configurationWithVoters(voters),
     base: { index: 0, term: 0 },
     ...diskWith(terms, disk),
   };
@@ -41,8 +41,8 @@ export class ScriptedNode<Core extends LogCore> {
   turn(peer?: string): Message[] {
     const { mark, messages, answers, reads } = this.raft.ready();
     this.reads.push(...reads);
-    this.state.applied = this.state.handed;
-    this.raft.stored(mark);
+    this.state.lastApplied = this.state.applyingIndex;
+    this.raft.onDurable(mark);
     return [...messages, ...answers].filter(({ to }) => to === (peer ?? to)).map(({ message }) => message);
   }
 

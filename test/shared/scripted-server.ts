@@ -3,7 +3,7 @@ import { createServer, type Socket } from 'node:net';
 import split2 from 'split2';
 
 /** A request that a scripted server received. */
-export interface Heard {
+export interface ReceivedRequest {
   readonly id: number;
   readonly op: string;
   readonly timeout: number;
@@ -11,12 +11,12 @@ export interface Heard {
 }
 
 /** A server whose replies come from the test. It remembers all requests. */
-export interface Scripted {
+export interface ScriptedServer {
   readonly address: string;
-  readonly heard: Heard[];
+  readonly received: ReceivedRequest[];
   readonly sockets: Set<Socket>;
   /** Resolves when it has received this many requests. */
-  hears(count: number): Promise<void>;
+  waitForRequests(count: number): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -26,7 +26,7 @@ export function reply(socket: Socket, id: number, body: object = OK): void {
   socket.write(`${JSON.stringify({ id, ...body })}\n`);
 }
 
-export function refusal(code: string, definite: boolean, retry: boolean, details: object = {}): object {
+export function rejection(code: string, definite: boolean, retry: boolean, details: object = {}): object {
   return { ok: false, error: { code, message: `${code} it is`, definite, retry, ...details } };
 }
 
@@ -35,20 +35,20 @@ export function refusal(code: string, definite: boolean, retry: boolean, details
  * itself, and does not count, with what a client begins a connection, unless it is to keep quiet (`greets`: false).
  * Unless it `hasSessions`, it says that it has none, as the first stages do, and counts no such request either.
  */
-export async function scripted(
-  act: ((request: Heard, socket: Socket, nth: number) => void) | null,
+export async function startScriptedServer(
+  handler: ((request: ReceivedRequest, socket: Socket, nth: number) => void) | null,
   { hasSessions = false, greets = true, level = (): number => 0 } = {},
-): Promise<Scripted> {
-  const heard: Heard[] = [];
+): Promise<ScriptedServer> {
+  const received: ReceivedRequest[] = [];
   const sockets = new Set<Socket>();
-  const waiting: { count: number; resolve: () => void }[] = [];
-  const server = createServer({ pauseOnConnect: act === null, noDelay: true }, socket => {
+  const waiters: { count: number; resolve: () => void }[] = [];
+  const server = createServer({ pauseOnConnect: handler === null, noDelay: true }, socket => {
     sockets.add(socket);
     socket.on('error', () => {});
     socket.on('close', () => sockets.delete(socket));
-    if (act === null) return;
+    if (handler === null) return;
     socket.pipe(split2('\n')).on('data', (line: string) => {
-      const request = JSON.parse(line) as Heard;
+      const request = JSON.parse(line) as ReceivedRequest;
       if (greets && request.id < 0 && request.op === 'status') {
         reply(socket, request.id, {
           ok: true,
@@ -61,12 +61,12 @@ export async function scripted(
         return;
       }
       if (request.op === 'session' && !hasSessions) {
-        reply(socket, request.id, refusal('WRONG_STAGE', true, false));
+        reply(socket, request.id, rejection('WRONG_STAGE', true, false));
         return;
       }
-      heard.push(request);
-      act(request, socket, heard.length);
-      for (const one of waiting) if (heard.length >= one.count) one.resolve();
+      received.push(request);
+      handler(request, socket, received.length);
+      for (const waiter of waiters) if (received.length >= waiter.count) waiter.resolve();
     });
   });
   server.listen(0, '127.0.0.1');
@@ -75,12 +75,12 @@ export async function scripted(
   const port = typeof bound === 'object' && bound !== null ? bound.port : 0;
   return {
     address: `127.0.0.1:${port}`,
-    heard,
+    received,
     sockets,
-    hears: count =>
+    waitForRequests: count =>
       new Promise(resolve => {
-        if (heard.length >= count) resolve();
-        else waiting.push({ count, resolve });
+        if (received.length >= count) resolve();
+        else waiters.push({ count, resolve });
       }),
     close: () =>
       new Promise(resolve => {
@@ -101,8 +101,8 @@ export async function failureOf<E = Error>(promise: Promise<unknown>): Promise<E
 }
 
 /** All items of an iterator. */
-export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
-  const found: T[] = [];
-  for await (const item of items) found.push(item);
-  return found;
+export async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const collected: T[] = [];
+  for await (const item of items) collected.push(item);
+  return collected;
 }

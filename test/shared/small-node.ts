@@ -11,9 +11,9 @@ import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
-import { eventually } from './cluster.ts';
 import { freePorts } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
+import { eventually } from './cluster.ts';
 
 /** With this heap, the budgets for requests and for unread replies have 32 MiB each. */
 const HEAP_MIB = 256;
@@ -37,7 +37,7 @@ export class SmallNode {
     const nodes = ports.map((own, at) => new SmallNode(`n${at + 1}`, own, members));
     for (const node of nodes) {
       const isReady = async () => {
-        const { level, leader } = await LineClient.ask(node.address('lines'), 'status');
+        const { level, leader } = await LineClient.request(node.address('lines'), 'status');
         return level >= 6 && leader !== null && (await node.get('/readyz')).ok;
       };
       await eventually('the node is ready', () => isReady().catch(() => false), 30_000);

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { type Asked, Director, play } from '../../sim/director.ts';
+import { type RequestHandle, runScenario, ScenarioDriver } from '../../sim/scenario-driver.ts';
 import type { Failure } from '../../src/wire/errors.ts';
 import { long } from '../shared/long.ts';
 
@@ -8,7 +8,7 @@ const MIB = 1_048_576;
 const BOUND = 64 * MIB;
 const VALUE = 'x'.repeat(500_000);
 
-function errorOf({ outcome }: Asked): Failure | undefined {
+function errorOf({ outcome }: RequestHandle): Failure | undefined {
   return outcome?.ok === false ? outcome.error : undefined;
 }
 
@@ -17,14 +17,14 @@ describe('a leader that cannot commit', () => {
     'a leader that cannot commit accepts a limited number of bytes, answers BUSY beyond it, and recovers',
     function () {
       this.timeout(300_000);
-      const director = new Director({ size: 3, segmentBytes: MIB });
-      const violation = play(director, () => {
+      const director = new ScenarioDriver({ size: 3, segmentBytes: MIB });
+      const violation = runScenario(director, () => {
         const leader = director.node(1);
         director.start();
-        director.establish(leader);
+        director.establishLeader(leader);
         director.elapse(300);
         for (const follower of director.nodes.slice(1)) follower.disk.stalls = () => true;
-        const changes: Asked[] = [];
+        const changes: RequestHandle[] = [];
         const isBusy = () => changes.some(change => change.outcome !== undefined);
         while (!isBusy() && changes.length < 200) {
           changes.push(director.set(leader, `/${changes.length}`, VALUE));
@@ -38,8 +38,8 @@ describe('a leader that cannot commit', () => {
         expect(errorOf(refused)).to.include({ code: 'BUSY', definite: true, retry: true });
         expect(small.outcome, 'what still finds room is taken on').to.equal(undefined);
         for (const follower of director.nodes.slice(1)) follower.disk.unstall();
-        for (const change of [...taken, small]) director.done(change, 'a change that was taken on');
-        director.done(director.set(leader, '/more', VALUE), 'a change that found no room before');
+        for (const change of [...taken, small]) director.expectOk(change, 'a change that was taken on');
+        director.expectOk(director.set(leader, '/more', VALUE), 'a change that found no room before');
         director.recover();
       });
       expect(violation?.message).to.equal(undefined);

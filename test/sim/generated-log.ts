@@ -1,12 +1,12 @@
-import { Dice } from '../../sim/core/dice.ts';
+import { Rng } from '../../sim/core/rng.ts';
 import { LogGenerator, type LogOptions } from '../../sim/generator/log.ts';
 import { Model } from '../../sim/model.ts';
-import { type Command, LEVEL } from '../../src/state/command-levels.ts';
-import { apply, applySlowly } from '../../src/state/commands.ts';
+import { type Command, MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import { apply, startLongCommand } from '../../src/state/commands.ts';
 import type { Store } from '../../src/state/store.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 
-export const LEVELS: readonly number[] = Array.from({ length: LEVEL }, (_, at) => at + 1);
+export const LEVELS: readonly number[] = Array.from({ length: MAX_FEATURE_LEVEL }, (_, at) => at + 1);
 
 export interface Workload extends Partial<LogOptions> {
   readonly seed: number;
@@ -17,7 +17,10 @@ export interface Workload extends Partial<LogOptions> {
 export function startLog({ seed, ...options }: Workload): { model: Model; generator: LogGenerator } {
   const model = new Model();
   const root = seed % 2 === 0 ? '/app/' : '';
-  return { model, generator: new LogGenerator(new Dice(seed), model, { root, level: LEVEL, ...options }) };
+  return {
+    model,
+    generator: new LogGenerator(new Rng(seed), model, { root, level: MAX_FEATURE_LEVEL, ...options }),
+  };
 }
 
 export function generateLog(workload: Workload): Command[] {
@@ -31,7 +34,7 @@ export function generateLog(workload: Workload): Command[] {
 
 /** Applies a command as a node does: in steps on a copy of the store, if it touches many keys. */
 export function applyLikeNode(store: Store, command: Command): Outcome {
-  const steps = applySlowly(store, command);
+  const steps = startLongCommand(store, command);
   if (steps === undefined) return apply(store, command);
   for (;;) {
     const { done, value } = steps.next();

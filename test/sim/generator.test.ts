@@ -1,8 +1,8 @@
 import { expect } from 'chai';
 import { abbreviate } from '../../sim/model/replies.ts';
-import { COMMAND_LEVELS, levelOf } from '../../src/state/command-levels.ts';
+import { COMMAND_LEVELS, requiredFeatureLevel } from '../../src/state/command-levels.ts';
 import type { Fields } from '../../src/wire/fields.ts';
-import { CONDITION, KEY_OPS } from '../../src/wire/key-ops.ts';
+import { CONDITION_FIELDS, KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { checkRequest } from '../../src/wire/request.ts';
@@ -50,7 +50,7 @@ describe('the generator of commands', () => {
       ...Object.entries(KEY_OPS).flatMap(([op, spec]) =>
         choicesIn(`txn ${op}`, { ...spec.required, ...spec.optional }),
       ),
-      ...choicesIn('if', CONDITION),
+      ...choicesIn('if', CONDITION_FIELDS),
     ];
     expect(expected).to.include.members(['renew leases', 'txn range by=value', 'if is=<', 'limits bytes']);
     const missing = expected.filter(name => !generated.has(name) && !NOT_FOR_THE_STORE.test(name));
@@ -73,7 +73,9 @@ describe('the generator of commands', () => {
 
   it('a log has no command above its feature level', () => {
     for (const level of LEVELS)
-      expect(Math.max(...generateLog({ seed: 5, length: 200, level }).map(levelOf))).to.equal(level);
+      expect(Math.max(...generateLog({ seed: 5, length: 200, level }).map(requiredFeatureLevel))).to.equal(
+        level,
+      );
   });
 
   it('equal seeds give equal logs', () => {

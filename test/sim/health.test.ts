@@ -1,9 +1,9 @@
 import { expect } from 'chai';
-import { Director, type DirectorOptions, play } from '../../sim/director.ts';
 import { MS } from '../../sim/event-loop.ts';
+import { runScenario, ScenarioDriver, type ScenarioDriverOptions } from '../../sim/scenario-driver.ts';
 import type { SimNode } from '../../sim/sim-node.ts';
-import { onEvents } from '../../src/ports/events.ts';
 import type { NodeStatus } from '../../src/api/lines/status.ts';
+import { addEventsListener } from '../../src/ports/events.ts';
 
 /** A stall must be reported within this time. */
 const REPORT_WITHIN_MS = 8_000;
@@ -22,11 +22,11 @@ function stallDisk({ disk }: SimNode): void {
 
 /** A simulated cluster that n1 leads, and what its nodes log. */
 class Cluster {
-  readonly driver: Director;
+  readonly driver: ScenarioDriver;
   readonly log: string[] = [];
   #writes = 0;
 
-  constructor(driver: Director) {
+  constructor(driver: ScenarioDriver) {
     this.driver = driver;
   }
 
@@ -58,7 +58,7 @@ class Cluster {
     const { driver } = this;
     driver.world.kill(driver.node(3));
     this.write();
-    driver.done(driver.ask(driver.node(1), { op: 'snapshot' }), 'a snapshot');
+    driver.expectOk(driver.request(driver.node(1), { op: 'snapshot' }), 'a snapshot');
     this.log.length = 0;
   }
 }
@@ -66,17 +66,17 @@ class Cluster {
 /** Runs a test, repairs all faults, and checks that every stall is over then. */
 function simulate(
   test: (cluster: Cluster, ...nodes: SimNode[]) => void,
-  options: Partial<DirectorOptions> = {},
+  options: Partial<ScenarioDriverOptions> = {},
 ): Cluster {
-  const cluster = new Cluster(new Director({ size: 3, ...options }));
-  const stopListening = onEvents(({ level, node, message }) =>
+  const cluster = new Cluster(new ScenarioDriver({ size: 3, ...options }));
+  const stopListening = addEventsListener(({ level, node, message }) =>
     cluster.log.push(`${level} ${node}: ${message}`),
   );
   try {
-    const violation = play(cluster.driver, driver => {
+    const violation = runScenario(cluster.driver, driver => {
       driver.start();
-      driver.establish(driver.node(1));
-      driver.level();
+      driver.establishLeader(driver.node(1));
+      driver.waitForConvergence();
       driver.elapse(500);
       test(cluster, ...driver.nodes);
       driver.recover();
@@ -143,34 +143,34 @@ describe('health is derived from progress', () => {
 
   it('a cluster whose disks are all full cannot commit, and says why', () => {
     simulate((cluster, ...nodes) => {
-      for (const { disk } of nodes) disk.room = 0;
+      for (const { disk } of nodes) disk.freeBytes = 0;
       cluster.write();
       expect(Object.keys(cluster.stalls)).to.deep.equal(['n1', 'n2', 'n3']);
       expect(cluster.warnings).to.include(
         'warn n1: the cluster cannot commit writes: the disk of its leader n1 is full',
       );
       expect(cluster.warnings.join()).to.not.contain('fsync');
-      for (const { disk } of nodes) disk.room = Number.POSITIVE_INFINITY;
+      for (const { disk } of nodes) disk.freeBytes = Number.POSITIVE_INFINITY;
     });
   });
 
   it('disks that work, but are too slow for writes to succeed, are reported without flapping', () => {
     simulate((cluster, ...nodes) => {
-      const { latency } = (nodes[0] as SimNode).disk;
-      for (const { disk } of nodes) disk.latency = 8_000 * MS;
+      const { syncLatencyUs: latency } = (nodes[0] as SimNode).disk;
+      for (const { disk } of nodes) disk.syncLatencyUs = 8_000 * MS;
       cluster.write(20_000);
       for (let second = 0; second < 10; second += 1) {
         cluster.write(1_000);
         expect(cluster.stalls.n1).to.include('commit');
       }
-      for (const { disk } of nodes) disk.latency = latency;
+      for (const { disk } of nodes) disk.syncLatencyUs = latency;
       cluster.driver.elapse(20_000);
     });
   });
 
   it('a follower that gets heartbeats but no entries is stuck, and knows it', () => {
     simulate((cluster, _n1, _n2, n3) => {
-      cluster.driver.lose((_from, to, { type }) => to === n3.id && type === 'append');
+      cluster.driver.dropMessages((_from, to, { type }) => to === n3.id && type === 'append');
       cluster.write();
       expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
       expect(cluster.stuckMembers).to.deep.equal(['n3']);
@@ -180,7 +180,7 @@ describe('health is derived from progress', () => {
   it('a follower stays stuck while its connection breaks again and again', () => {
     simulate((cluster, _n1, _n2, n3) => {
       let isBroken = false;
-      cluster.driver.lose(
+      cluster.driver.dropMessages(
         (from, to, { type }) => (to === n3.id && type === 'append') || (isBroken && from === n3.id),
       );
       for (let round = 0; round < 5; round += 1) {
@@ -192,7 +192,7 @@ describe('health is derived from progress', () => {
 
   it('a follower that hears its leader, but is not heard, knows it even in an idle cluster', () => {
     simulate((cluster, _n1, _n2, n3) => {
-      cluster.driver.lose(from => from === n3.id);
+      cluster.driver.dropMessages(from => from === n3.id);
       cluster.driver.elapse(REPORT_WITHIN_MS);
       expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
     });
@@ -200,11 +200,11 @@ describe('health is derived from progress', () => {
 
   it('a follower whose memory is used up is stuck, and does not blame the network', () => {
     simulate((cluster, _n1, _n2, n3) => {
-      n3.memory.isUsedUp = true;
+      n3.memory.isExhausted = true;
       cluster.write();
       expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
       expect(statusOf(n3).notice).to.match(/^the memory of n3 is used up[^;]*$/);
-      n3.memory.isUsedUp = false;
+      n3.memory.isExhausted = false;
     });
   });
 
@@ -212,7 +212,9 @@ describe('health is derived from progress', () => {
     simulate(
       (cluster, _n1, _n2, n3) => {
         cluster.leaveThirdBehind();
-        cluster.driver.lose((_from, _to, message) => message.type === 'install' && message.offset > 1_000);
+        cluster.driver.dropMessages(
+          (_from, _to, message) => message.type === 'install' && message.offset > 1_000,
+        );
         cluster.driver.world.start(n3);
         cluster.driver.elapse(REPORT_WITHIN_MS);
         expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
@@ -227,7 +229,9 @@ describe('health is derived from progress', () => {
         const { driver } = cluster;
         cluster.leaveThirdBehind();
         let allowedBytes = 0;
-        driver.lose((_from, _to, message) => message.type === 'install' && message.offset > allowedBytes);
+        driver.dropMessages(
+          (_from, _to, message) => message.type === 'install' && message.offset > allowedBytes,
+        );
         driver.world.start(n3);
         for (; allowedBytes < 3_000; allowedBytes += 200) driver.elapse(1_000);
         expect(statusOf(n3).applied).to.be.below(statusOf(n1).snapshot.index);
@@ -240,8 +244,8 @@ describe('health is derived from progress', () => {
   it('an idle cluster, slow disks and slow links raise no alarm', () => {
     const { warnings } = simulate((cluster, ...nodes) => {
       cluster.driver.elapse(15_000);
-      for (const { disk } of nodes) disk.latency = 500 * MS;
-      cluster.driver.moveApart(100);
+      for (const { disk } of nodes) disk.syncLatencyUs = 500 * MS;
+      cluster.driver.setLatency(100);
       cluster.write(15_000);
     });
     expect(warnings).to.deep.equal([]);

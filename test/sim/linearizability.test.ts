@@ -1,6 +1,13 @@
 import { expect } from 'chai';
 import { checkLinearizable } from '../../sim/linearizability.ts';
-import { type Action, EMPTY, type Operation, type Register, type Result, step } from '../../sim/register.ts';
+import {
+  type Action,
+  applyOperation,
+  EMPTY_REGISTER,
+  type Operation,
+  type Register,
+  type Result,
+} from '../../sim/register.ts';
 import { Random } from '../../tools/shared/random.ts';
 
 let clients = 0;
@@ -291,14 +298,14 @@ function smallResult(random: Random, action: Action, mod: { readonly mod?: numbe
 }
 
 /** Tries every order of every choice of unknown operations, without memory or cleverness. */
-function isLinearizableSlowly(history: readonly Operation[], register: Register = EMPTY): boolean {
+function isLinearizableSlowly(history: readonly Operation[], register: Register = EMPTY_REGISTER): boolean {
   const isRequired = ({ result }: Operation) => result.kind !== 'unknown' && result.kind !== 'failed';
   if (!history.some(isRequired)) return true;
   return history.some((operation, at) => {
     if (operation.result.kind === 'failed') return false;
     if (history.some(other => isRequired(other) && other.returned < operation.invoked)) return false;
     // The checker's shortcut is not for this search.
-    const after = step({ ...register, isUnseen: false }, operation);
+    const after = applyOperation({ ...register, isUnobserved: false }, operation);
     return after !== undefined && isLinearizableSlowly(history.toSpliced(at, 1), after);
   });
 }

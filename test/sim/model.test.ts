@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
+import { checkState } from '../../sim/check-state.ts';
 import { compareStrings } from '../../sim/model/keys.ts';
 import { abbreviate, type ExpectedReply, matches } from '../../sim/model/replies.ts';
-import { checkState } from '../../sim/same-state.ts';
 import { UNBOUNDED_HISTORY } from '../../src/state/history.ts';
 import { readStore } from '../../src/state/queries.ts';
 import { Store } from '../../src/state/store.ts';

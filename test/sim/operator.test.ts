@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { Dice } from '../../sim/core/dice.ts';
+import { Rng } from '../../sim/core/rng.ts';
 import { Operator } from '../../sim/operator.ts';
 import { World } from '../../sim/world.ts';
 
@@ -7,10 +7,12 @@ describe('the simulated operator', () => {
   it('no node is removed before the cluster has begun', () => {
     for (let seed = 1; seed <= 50; seed += 1) {
       const world = new World({ seed, size: 3 });
-      const operator = new Operator(world, new Dice(seed));
+      const operator = new Operator(world, new Rng(seed));
       expect(world.run(3_000), world.violation?.message).to.equal(true);
-      operator.end();
-      expect(world.nodes.filter(({ isGone, isLost }) => isGone || isLost)).to.deep.equal([]);
+      operator.stop();
+      expect(
+        world.nodes.filter(({ isDecommissioned: isGone, isWiped: isLost }) => isGone || isLost),
+      ).to.deep.equal([]);
     }
   });
 
@@ -18,9 +20,9 @@ describe('the simulated operator', () => {
     for (let seed = 1; seed <= 5; seed += 1) {
       const world = new World({ seed, size: 3 });
       for (const node of world.nodes) world.start(node);
-      const operator = new Operator(world, new Dice(seed));
+      const operator = new Operator(world, new Rng(seed));
       expect(world.run(20_000), world.violation?.message).to.equal(true);
-      operator.end();
+      operator.stop();
       const { voters } = world.invariants.configuration;
       const sound = world.members.filter(({ id }) => voters.includes(id));
       expect(sound.length * 2).to.be.greaterThan(voters.length);

@@ -1,10 +1,15 @@
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
-import { Dice } from '../../sim/core/dice.ts';
+import { Rng } from '../../sim/core/rng.ts';
 import { abbreviate } from '../../sim/model/replies.ts';
 import { apply } from '../../src/state/commands.ts';
-import { DEFAULT_HISTORY, type HistoryBounds, NO_HISTORY, UNBOUNDED_HISTORY } from '../../src/state/history.ts';
-import { ImageReader, imageOf } from '../../src/state/image.ts';
+import {
+  DEFAULT_HISTORY,
+  type HistoryBounds,
+  NO_HISTORY,
+  UNBOUNDED_HISTORY,
+} from '../../src/state/history.ts';
+import { ImageReader, serializeStore } from '../../src/state/image.ts';
 import { Store } from '../../src/state/store.ts';
 import { long } from '../shared/long.ts';
 import { applyLikeNode, generateLog, LEVELS, type Workload } from './generated-log.ts';
@@ -20,22 +25,22 @@ const HISTORY_SETTINGS: readonly HistoryBounds[] = [
 /** Writes a snapshot as JSON and reads it back. */
 function reload(store: Store, isBackup: boolean): Store {
   const reader = new ImageReader();
-  for (const record of isBackup ? imageOf(store, true) : imageOf(store))
-    reader.take(JSON.parse(JSON.stringify(record)));
+  for (const record of isBackup ? serializeStore(store, true) : serializeStore(store))
+    reader.addRecord(JSON.parse(JSON.stringify(record)));
   return reader.finish();
 }
 
 /** The replicated state, with the quota usage, which is derived from it and is in neither the hash nor a snapshot. */
 function stateOf(store: Store): unknown {
-  const records = [...imageOf(store)];
+  const records = [...serializeStore(store)];
   const history = records.findIndex(record => Object.hasOwn(record as object, 'history'));
-  const usage = [...store.access.users()].map(([, { id }]) => ({ ...store.holdings.of(id) }));
+  const usage = [...store.access.users()].map(([, { id }]) => ({ ...store.quotaUsage.forUser(id) }));
   return { records: records.slice(0, history), usage };
 }
 
 /** Applies a log to one store straight through, and to another that often restarts or installs a snapshot. */
 function compareReplays(workload: Workload): void {
-  const rng = new Dice(workload.seed).fork();
+  const rng = new Rng(workload.seed).fork();
   const straight = new Store(undefined, UNBOUNDED_HISTORY);
   let interrupted = new Store(undefined, rng.pick(HISTORY_SETTINGS));
   for (const [index, command] of generateLog(workload).entries()) {
@@ -52,13 +57,15 @@ function compareReplays(workload: Workload): void {
     if (index === Math.floor(workload.length * 0.9)) {
       // A backup starts a new cluster.
       interrupted = reload(interrupted, true);
-      for (const store of [interrupted, straight]) store.succeed();
+      for (const store of [interrupted, straight]) store.rebaseForNewCluster();
     } else if (roll < 0.02) {
       interrupted = new Store(undefined, rng.pick(HISTORY_SETTINGS));
-      interrupted.become(reload(straight.history.characters < 20_000 ? straight : trimmed(straight), false));
+      interrupted.replaceWith(
+        reload(straight.history.characters < 20_000 ? straight : trimmed(straight), false),
+      );
     } else if (roll < 0.05) {
       interrupted = reload(interrupted, rng.chance(0.3));
-      interrupted.history.limit(rng.pick(HISTORY_SETTINGS));
+      interrupted.history.setBounds(rng.pick(HISTORY_SETTINGS));
     } else if (roll < 0.07) {
       // A snapshot is written from a copy, which shares memory with a store that goes on.
       const original = interrupted;
@@ -73,7 +80,7 @@ function compareReplays(workload: Workload): void {
 /** A copy with a short history, whose snapshot is quick to write. */
 function trimmed(store: Store): Store {
   const copy = new Store(store);
-  copy.history.limit({ revisions: 20, characters: 20_000 });
+  copy.history.setBounds({ revisions: 20, characters: 20_000 });
   return copy;
 }
 

@@ -1,18 +1,18 @@
 import { expect } from 'chai';
 import { runSeeds } from '../../sim/pool.ts';
 import { describeFinding, Summary } from '../../sim/summary.ts';
-import type { Result } from '../../sim/worker.ts';
-import { ALL } from '../shared/long.ts';
+import type { TaskResult } from '../../sim/worker.ts';
+import { RUNS_LONG_TESTS } from '../shared/long.ts';
 
 /** How many worlds are simulated, and the seconds of storms in each. They are the same worlds on every machine. */
-const SEEDS = ALL ? 60 : 2;
-const STORMS = ALL ? 60 : 20;
+const SEEDS = RUNS_LONG_TESTS ? 60 : 2;
+const STORMS = RUNS_LONG_TESTS ? 60 : 20;
 
 describe('random simulations', () => {
   it('simulated clusters keep every invariant through random faults, and recover', async function () {
-    this.timeout(ALL ? 1_500_000 : 300_000).slow(60_000);
+    this.timeout(RUNS_LONG_TESTS ? 1_500_000 : 300_000).slow(60_000);
     const summary = new Summary();
-    const onResult = (result: Result) => {
+    const onResult = (result: TaskResult) => {
       summary.add(result);
       return summary.findings.length > 0 ? 'stop' : 'go on';
     };

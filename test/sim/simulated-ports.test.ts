@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { Dice } from '../../sim/core/dice.ts';
+import { Rng } from '../../sim/core/rng.ts';
 import { Timeline } from '../../sim/core/timeline.ts';
 import { EventLoop, MS } from '../../sim/event-loop.ts';
 import { SimDisk } from '../../sim/sim-disk.ts';
@@ -14,7 +14,7 @@ interface Machine {
 function machine(seed: number): Machine {
   const timeline = new Timeline();
   const disk = new SimDisk({
-    dice: new Dice(seed),
+    rng: new Rng(seed),
     after: (delay, run) => void timeline.after(delay, run),
     onDurable: () => {},
   });
@@ -104,7 +104,7 @@ describe('the simulated disk', () => {
   it('a full disk writes a part of the bytes, and then fails with ENOSPC', () => {
     const { disk, files } = machine(1);
     const fd = files.open('/a', 'a');
-    disk.room = 3;
+    disk.freeBytes = 3;
     expect(write(files, fd, 'abcde', 0)).to.equal(3);
     expect(() => write(files, fd, 'de', 3)).to.throw('ENOSPC');
     files.truncate(fd, 0);
@@ -119,7 +119,7 @@ describe('the simulated process', () => {
       throw error;
     };
     return {
-      loop: new EventLoop({ timeline, dice: new Dice(1), rate, onThrow, onRan: () => {} }),
+      loop: new EventLoop({ timeline, rng: new Rng(1), rate, onThrow, afterCallback: () => {} }),
       timeline,
       seen: [],
     };
@@ -134,7 +134,7 @@ describe('the simulated process', () => {
     const { loop: process, timeline, seen } = loop(1);
     process.clock.every(10, () => seen.push('tick'));
     process.pause();
-    process.arrive(() => seen.push('message'));
+    process.runIoCallback(() => seen.push('message'));
     pass(timeline, 100);
     expect(seen).to.deep.equal([]);
     process.resume();
@@ -146,7 +146,7 @@ describe('the simulated process', () => {
     process.clock.after(10, () => seen.push('timer'));
     process.clock.soon(() => seen.push('soon'));
     process.end();
-    process.arrive(() => seen.push('message'));
+    process.runIoCallback(() => seen.push('message'));
     pass(timeline, 100);
     expect(seen).to.deep.equal([]);
   });

@@ -7,9 +7,9 @@ import { openJournal } from '../../src/disk/journal-open.ts';
 import { restore } from '../../src/disk/restore.ts';
 import type { Status } from '../../src/wire/status.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
-import { eventually } from '../shared/cluster.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
-import { patientClient } from '../shared/patient-client.ts';
+import { eventually } from '../shared/cluster.ts';
+import { connectWithLongTimeout } from '../shared/patient-client.ts';
 
 // A cluster on Windows, in processes of its own. Ends with an error if it does not keep a promise. The arguments are an empty
 // directory, and an address for each node.
@@ -46,14 +46,14 @@ async function endOf(child: ChildProcess): Promise<number | null> {
 }
 
 const statusOf = async ({ address }: Member) =>
-  (await LineClient.ask(address, { op: 'status' })) as unknown as Status;
+  (await LineClient.request(address, { op: 'status' })) as unknown as Status;
 
 const members: Member[] = addresses.map((address, at) => {
   const id = `n${at + 1}`;
   const data = join(directory, id);
   return { id, address, data, process: start(id, data) };
 });
-const client = patientClient(addresses);
+const client = connectWithLongTimeout(addresses);
 let written = 0;
 
 /** Gives all keys a new value. */

@@ -1,10 +1,10 @@
 import { closeSync, fdatasync, openSync, writeSync } from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
 import { crc32 } from 'node:zlib';
-import { forbidPretenuring } from '../../src/net/heap.ts';
+import { disablePretenuring } from '../../src/net/heap.ts';
 
 // A node sets the same flag.
-forbidPretenuring();
+disablePretenuring();
 
 /**
  * The least that a replicated write takes on this platform. A leader sends each line to two followers, and answers when two of

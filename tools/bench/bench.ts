@@ -7,20 +7,20 @@ import { findEtcd } from './etcd.ts';
 import { FIGURES, type Figure, type MeasuredFigure } from './figures.ts';
 import { type Measurement, measureTable, type Plan } from './measure.ts';
 
-import { type Measured, markdown, printFigure, printLoad, printRemarks } from './report.ts';
+import { type MeasuredTable, printFigure, printLoad, printRemarks, toMarkdown } from './report.ts';
 import { scale } from './scale.ts';
 
-import { allTables, besideTable, besideValuesTable, type Table } from './tables.ts';
+import { allTables, comparisonTable, comparisonValuesTable, type Table } from './tables.ts';
 import { transports } from './transports.ts';
 
-const FULL: Plan = { rounds: 5, warmUp: 150, duration: 600, isQuick: false };
-const QUICK: Plan = { rounds: 3, warmUp: 50, duration: 150, isQuick: true };
+const FULL_PLAN: Plan = { rounds: 5, warmUp: 150, duration: 600, isQuick: false };
+const QUICK_PLAN: Plan = { rounds: 3, warmUp: 50, duration: 150, isQuick: true };
 /** For the forecast: milliseconds that each measurement takes in addition, and that a subject takes to start and stop. */
-const OVERHEAD = 60;
-const START = 2_500;
+const MEASUREMENT_OVERHEAD_MS = 60;
+const SUBJECT_START_MS = 2_500;
 
 /** Tables that compare with etcd. */
-const BESIDE_ETCD = ['etcd', 'bound', 'open', 'values'];
+const ETCD_TABLES = ['etcd', 'bound', 'open', 'values'];
 
 const USAGE = `usage: npm run bench -- [--quick] [--table NAME,…] [--only WORD,…] [--etcd PATH] [--directory DIR]
                             [--json FILE] [--markdown FILE]
@@ -56,7 +56,7 @@ interface Flags {
 }
 
 /** The tables and rows that were asked for. */
-function chosen(all: readonly Table[], { tables, only }: Flags): Table[] {
+function selectTables(all: readonly Table[], { tables, only }: Flags): Table[] {
   const names = [...all, ...FIGURES].map(({ name }) => name);
   for (const name of tables ?? []) {
     if (!names.includes(name))
@@ -64,24 +64,24 @@ function chosen(all: readonly Table[], { tables, only }: Flags): Table[] {
   }
   return all
     .filter(({ name }) => tables === undefined || tables.includes(name))
-    .map(table => ({ ...table, rows: rowsWith(table, only) }))
+    .map(table => ({ ...table, rows: selectRows(table, only) }))
     .filter(({ rows }) => rows.length > 0);
 }
 
-function rowsWith({ rows }: Table, only: readonly string[] | undefined): Table['rows'] {
+function selectRows({ rows }: Table, only: readonly string[] | undefined): Table['rows'] {
   if (only === undefined) return rows;
-  const named = rows.filter(({ name }) => only.some(word => name.includes(word)));
-  const needed = new Set(named.flatMap(row => [row.name, row.against, row.rateOf]));
+  const matching = rows.filter(({ name }) => only.some(word => name.includes(word)));
+  const needed = new Set(matching.flatMap(row => [row.name, row.against, row.rateOf]));
   return rows.filter(({ name }) => needed.has(name));
 }
 
 /** The figures that were asked for. They have no rows, so `--only` leaves them out. */
-function chosenFigures({ tables, only }: Flags): readonly Figure[] {
+function selectFigures({ tables, only }: Flags): readonly Figure[] {
   return only === undefined ? FIGURES.filter(({ name }) => tables?.includes(name) ?? true) : [];
 }
 
 /** The seconds that the whole run will take. */
-function forecast(
+function estimateSeconds(
   tables: readonly Table[],
   figures: readonly Figure[],
   { rounds, warmUp, duration, isQuick }: Plan,
@@ -92,9 +92,9 @@ function forecast(
       0,
     );
     const subjects = new Set(rows.map(({ subject }) => subject.name)).size;
-    return measurements * (warmUp + duration + OVERHEAD) + subjects * START;
+    return measurements * (warmUp + duration + MEASUREMENT_OVERHEAD_MS) + subjects * SUBJECT_START_MS;
   });
-  const others = figures.map(({ takes }) => takes(isQuick));
+  const others = figures.map(({ estimateMs }) => estimateMs(isQuick));
   return [...times, ...others].reduce((sum, time) => sum + time, 0) / 1_000;
 }
 
@@ -129,19 +129,21 @@ async function main(): Promise<void> {
   }
   const flags = { tables: values.table?.split(','), only: values.only?.split(',') };
   const needsEtcd =
-    values.beside === undefined && (flags.tables?.some(name => BESIDE_ETCD.includes(name)) ?? true);
+    values.beside === undefined && (flags.tables?.some(name => ETCD_TABLES.includes(name)) ?? true);
   const etcd = needsEtcd ? findEtcd(values.etcd) : undefined;
   if (needsEtcd && etcd === undefined && values.etcd !== undefined)
     throw new Error(`--etcd ${values.etcd}: this program is not etcd`);
-  const other = values.beside;
-  const besideTables =
-    other === undefined ? [] : [besideTable, besideValuesTable].map(make => make(resolve(other)));
-  const tables = chosen(other === undefined ? allTables(etcd) : besideTables, flags);
-  const figures = other === undefined ? chosenFigures(flags) : [];
-  const plan = values.quick ? QUICK : FULL;
+  const baselineProgram = values.beside;
+  const comparisonTables =
+    baselineProgram === undefined
+      ? []
+      : [comparisonTable, comparisonValuesTable].map(make => make(resolve(baselineProgram)));
+  const tables = selectTables(baselineProgram === undefined ? allTables(etcd) : comparisonTables, flags);
+  const figures = baselineProgram === undefined ? selectFigures(flags) : [];
+  const plan = values.quick ? QUICK_PLAN : FULL_PLAN;
   const directory = makeDirectory(values.directory);
-  const clean = () => rmSync(directory, { recursive: true, force: true });
-  process.on('exit', clean);
+  const cleanUp = () => rmSync(directory, { recursive: true, force: true });
+  process.on('exit', cleanUp);
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => process.exit(130));
 
   const processors = cpus();
@@ -154,10 +156,10 @@ async function main(): Promise<void> {
     `medians of ${plan.rounds} rounds of ${plan.duration} ms`,
   ];
   console.log(machine.join('\n'));
-  const minutes = forecast(tables, figures, plan) / 60;
+  const minutes = estimateSeconds(tables, figures, plan) / 60;
   console.log(`about ${minutes < 1 ? '1 minute' : `${Math.ceil(minutes)} minutes`}`);
 
-  const all: Measured[] = [];
+  const all: MeasuredTable[] = [];
   for (const table of tables) {
     console.log(`\n\n${table.title}\n${table.about}`);
     const measurements: Measurement[] = [];
@@ -177,12 +179,12 @@ async function main(): Promise<void> {
   printRemarks(all);
   if (values.json !== undefined) {
     const results = all.map(({ table: { name, title }, measurements }) => ({ name, title, measurements }));
-    const figuresToo = measured.map(({ figure: { name, title }, lines }) => ({ name, title, lines }));
-    const everything = { machine, plan, tables: results, figures: figuresToo };
-    writeFileSync(values.json, `${JSON.stringify(everything, null, 2)}\n`);
+    const figureResults = measured.map(({ figure: { name, title }, lines }) => ({ name, title, lines }));
+    const report = { machine, plan, tables: results, figures: figureResults };
+    writeFileSync(values.json, `${JSON.stringify(report, null, 2)}\n`);
   }
   if (values.markdown !== undefined) {
-    writeFileSync(values.markdown, markdown(all, measured, `${machine.join('; ')}.`));
+    writeFileSync(values.markdown, toMarkdown(all, measured, `${machine.join('; ')}.`));
   }
 }
 

@@ -15,7 +15,7 @@ export class ByteCounter {
     this.#server = createServer();
     this.#server.on('connect', (request: IncomingMessage, socket: Socket, head: Buffer) => {
       socket.write('HTTP/1.1 200 Connected\r\n\r\n');
-      this.#join(socket, request.url ?? '', head);
+      this.#relay(socket, request.url ?? '', head);
     });
   }
 
@@ -27,11 +27,11 @@ export class ByteCounter {
   }
 
   /** Opens a port that leads to a server through the proxy. */
-  async wayTo(target: string): Promise<{ readonly address: string; close(): void }> {
-    const way = createWay(socket => this.#join(socket, target, Buffer.alloc(0)));
-    await new Promise<void>(resolve => way.listen(0, '127.0.0.1', resolve));
-    const { port } = way.address() as AddressInfo;
-    return { address: formatAddress({ host: '127.0.0.1', port }), close: () => way.close() };
+  async proxyTo(target: string): Promise<{ readonly address: string; close(): void }> {
+    const proxy = createWay(socket => this.#relay(socket, target, Buffer.alloc(0)));
+    await new Promise<void>(resolve => proxy.listen(0, '127.0.0.1', resolve));
+    const { port } = proxy.address() as AddressInfo;
+    return { address: formatAddress({ host: '127.0.0.1', port }), close: () => proxy.close() };
   }
 
   close(): void {
@@ -39,14 +39,14 @@ export class ByteCounter {
     for (const socket of this.#sockets) socket.destroy();
   }
 
-  #join(near: Socket, target: string, head: Buffer): void {
-    const far = connect({ ...parseAddress(target), noDelay: true });
-    near.setNoDelay(true);
+  #relay(downstream: Socket, target: string, head: Buffer): void {
+    const upstream = connect({ ...parseAddress(target), noDelay: true });
+    downstream.setNoDelay(true);
     this.bytes += head.length;
-    far.write(head);
+    upstream.write(head);
     for (const [from, to] of [
-      [near, far],
-      [far, near],
+      [downstream, upstream],
+      [upstream, downstream],
     ] as const) {
       this.#sockets.add(from);
       from.on('data', chunk => {

@@ -1,39 +1,40 @@
 import { connect as openSocket, type Socket } from 'node:net';
 import { type Client, connect } from '../../client/client.ts';
-import { descriptorsLeft } from '../../src/net/client-limits.ts';
+import { availableDescriptors } from '../../src/net/client-limits.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { ByteCounter } from './byte-counter.ts';
 import { withNode } from './one-node.ts';
 import { echo } from './subjects.ts';
 
 /** Requests at the same time, while a store is prepared. */
-const AT_ONCE = 500;
+const SETUP_CONCURRENCY = 500;
 /** File descriptors that a process needs besides those of its clients. */
-const OTHER_DESCRIPTORS = 1_000;
+const RESERVED_DESCRIPTORS = 1_000;
 
 /**
  * The bytes that a node keeps for each client that overwrites a few keys. The history has one revision, so that it does not
  * count.
  */
-export function measureSessions(directory: string, clients: number, changes: number): Promise<number> {
+export function measureSessions(directory: string, clients: number, writes: number): Promise<number> {
   return withNode(directory, ['--history-revisions', '1'], async (client, { address }) => {
     await client.set('/k/0', 'v');
     const { bytes: before = 0 } = await client.status();
-    const crowd = Array.from({ length: clients }, () => connect(address, { timeout: 60_000 }));
+    const connections = Array.from({ length: clients }, () => connect(address, { timeout: 60_000 }));
     await Promise.all(
-      crowd.map(async (each, at) => {
-        for (let change = 0; change < changes; change += 1) await each.set(`/k/${(at + change) % 16}`, 'v');
+      connections.map(async (connection, index) => {
+        for (let write = 0; write < writes; write += 1)
+          await connection.set(`/k/${(index + write) % 16}`, 'v');
       }),
     );
     const { bytes: after = 0 } = await client.status();
-    await Promise.all(crowd.map(each => each.close()));
+    await Promise.all(connections.map(connection => connection.close()));
     return (after - before) / clients;
   });
 }
 
 /** The number of connections that the processes of this machine can open, at most `most`. */
-export function possibleConnections(most: number): number {
-  return Math.min(most, (descriptorsLeft() ?? Number.POSITIVE_INFINITY) - OTHER_DESCRIPTORS);
+export function possibleConnections(max: number): number {
+  return Math.min(max, (availableDescriptors() ?? Number.POSITIVE_INFINITY) - RESERVED_DESCRIPTORS);
 }
 
 /** The seconds until so many clients have an answer that connect at the same time: to a node, and to a bare server. */
@@ -50,11 +51,11 @@ export async function measureConnections(
   }
 }
 
-async function connectAll(where: string, count: number): Promise<number> {
-  const address = parseAddress(where);
+async function connectAll(serverAddress: string, count: number): Promise<number> {
+  const address = parseAddress(serverAddress);
   const sockets: Socket[] = [];
-  const began = performance.now();
-  const answered = () =>
+  const startedAt = performance.now();
+  const connectAndPing = () =>
     new Promise<void>((resolve, reject) => {
       const socket = openSocket(address, () => socket.write('{"op":"ping"}\n'));
       sockets.push(socket);
@@ -62,8 +63,8 @@ async function connectAll(where: string, count: number): Promise<number> {
       socket.on('close', () => reject(new Error('the server has closed a connection')));
     });
   try {
-    await Promise.all(Array.from({ length: count }, answered));
-    return (performance.now() - began) / 1_000;
+    await Promise.all(Array.from({ length: count }, connectAndPing));
+    return (performance.now() - startedAt) / 1_000;
   } finally {
     for (const socket of sockets) socket.destroy();
   }
@@ -77,61 +78,63 @@ export function measureLeases(directory: string, count: number): Promise<number>
       await client.set(`/l/${lease}`, '', { lease });
     };
     const batch = async (ttl: number) => {
-      const began = performance.now();
-      await Promise.all(Array.from({ length: AT_ONCE }, () => grant(ttl)));
-      return (performance.now() - began) / 1_000;
+      const startedAt = performance.now();
+      await Promise.all(Array.from({ length: SETUP_CONCURRENCY }, () => grant(ttl)));
+      return (performance.now() - startedAt) / 1_000;
     };
     await batch(1);
     // All leases end at the same time, so the last must be granted long before that.
-    const life = 10 + (2 * (await batch(1)) * count) / AT_ONCE;
-    const end = performance.now() + life * 1_000;
-    for (let granted = 0; granted < count; granted += AT_ONCE)
+    const ttlSeconds = 10 + (2 * (await batch(1)) * count) / SETUP_CONCURRENCY;
+    const end = performance.now() + ttlSeconds * 1_000;
+    for (let granted = 0; granted < count; granted += SETUP_CONCURRENCY)
       await batch(Math.max(1, Math.round((end - performance.now()) / 1_000)));
-    const { keys: most } = await client.status();
-    let longest = 0;
-    for (let keys = most; keys > 1; ) {
-      const sent = performance.now();
+    const { keys: initialKeys } = await client.status();
+    let maxLatencyMs = 0;
+    for (let keys = initialKeys; keys > 1; ) {
+      const sentAt = performance.now();
       await client.set('/other', 'v');
-      const took = performance.now() - sent;
+      const elapsedMs = performance.now() - sentAt;
       const before = keys;
       ({ keys } = await client.status());
-      if (keys < before) longest = Math.max(longest, took);
+      if (keys < before) maxLatencyMs = Math.max(maxLatencyMs, elapsedMs);
       else await new Promise(resolve => setTimeout(resolve, 2));
     }
-    return longest;
+    return maxLatencyMs;
   });
 }
 
 /** The bytes between the next client and its node when it gets a lock for which so many wait. */
-export function measureHandover(directory: string, waiting: number): Promise<number> {
+export function measureHandover(directory: string, waiterCount: number): Promise<number> {
   return withNode(directory, [], async (client, node) => {
     const counter = new ByteCounter();
-    const way = await counter.wayTo(node.address);
-    const next = connect(way.address);
+    const proxy = await counter.proxyTo(node.address);
+    const next = connect(proxy.address);
     try {
       const held = await client.lock('bench', { ttl: 600 });
       let isWaiting = false;
       const onWait = () => {
         isWaiting = true;
       };
-      const following = next.lock('bench', { ttl: 600, onWait });
+      const nextLock = next.lock('bench', { ttl: 600, onWait });
       while (!isWaiting) await new Promise(resolve => setTimeout(resolve, 5));
-      await queueUp(client, waiting);
+      await enqueueWaiters(client, waiterCount);
       const before = counter.bytes;
       await held.release();
-      await following;
+      await nextLock;
       return counter.bytes - before;
     } finally {
       await next.close();
-      way.close();
+      proxy.close();
       counter.close();
     }
   });
 }
 
 /** Adds places to the queue of the lock, as clients that wait have them. */
-async function queueUp(client: Client, count: number): Promise<void> {
+async function enqueueWaiters(client: Client, count: number): Promise<void> {
   const { lease } = await client.grant(600);
-  const places = Array.from({ length: count }, (_, at) => client.set(`/locks/bench/${at}`, 'x', { lease }));
-  await Promise.all(places);
+  const queueEntries = Array.from({ length: count }, (_, index) =>
+    client.set(`/locks/bench/${index}`, 'x', { lease }),
+  );
+  await Promise.all(queueEntries);
 }

@@ -14,7 +14,7 @@ import { fileURLToPath } from 'node:url';
 import { spread } from './measure.ts';
 
 /** Names of file systems, by the number that statfs(2) gives them. */
-const NAMES: ReadonlyMap<number, string> = new Map([
+const FILE_SYSTEM_NAMES: ReadonlyMap<number, string> = new Map([
   [0xef53, 'ext4'],
   [0x58465342, 'xfs'],
   [0x9123683e, 'btrfs'],
@@ -26,43 +26,45 @@ const NAMES: ReadonlyMap<number, string> = new Map([
   [0x858458f6, 'ramfs'],
 ]);
 /** File systems in memory. An fsync costs nothing there, so a measurement would prove nothing. */
-const IN_MEMORY: ReadonlySet<string> = new Set(['tmpfs', 'ramfs']);
-const SYNCS = 50;
+const IN_MEMORY_FILE_SYSTEMS: ReadonlySet<string> = new Set(['tmpfs', 'ramfs']);
+const SYNC_SAMPLES = 50;
 
 /** Creates a directory for the data, beside the build by default: the system's temporary folder may be in memory. */
 export function makeDirectory(parent: string | undefined): string {
-  const above = parent ?? fileURLToPath(new URL('../../../.raftline', import.meta.url));
-  mkdirSync(above, { recursive: true });
-  return mkdtempSync(join(above, 'bench-'));
+  const parentDir = parent ?? fileURLToPath(new URL('../../../.raftline', import.meta.url));
+  mkdirSync(parentDir, { recursive: true });
+  return mkdtempSync(join(parentDir, 'bench-'));
 }
 
 function fileSystemOf(path: string): string {
   const { type } = statfsSync(path);
-  return NAMES.get(type) ?? `file system 0x${type.toString(16)}`;
+  return FILE_SYSTEM_NAMES.get(type) ?? `file system 0x${type.toString(16)}`;
 }
 
 /** Describes the file system of the data, and how long an `fdatasync` takes on it. */
 export function describeDisk(directory: string): string {
   const name = fileSystemOf(directory);
-  const warning = IN_MEMORY.has(name)
+  const warning = IN_MEMORY_FILE_SYSTEMS.has(name)
     ? ' ! this is in memory, where fsync costs nothing; choose another --directory'
     : '';
   const temporary = fileSystemOf(tmpdir());
-  const words = IN_MEMORY.has(temporary) ? ` (${tmpdir()} is ${temporary}, in memory, and not used)` : '';
-  return `data on ${name}, where an fdatasync takes ${syncTime(directory).toFixed(2)} ms${words}${warning}`;
+  const tmpNote = IN_MEMORY_FILE_SYSTEMS.has(temporary)
+    ? ` (${tmpdir()} is ${temporary}, in memory, and not used)`
+    : '';
+  return `data on ${name}, where an fdatasync takes ${medianSyncMs(directory).toFixed(2)} ms${tmpNote}${warning}`;
 }
 
 /** The median time of an `fdatasync` after a small write, in milliseconds. */
-function syncTime(directory: string): number {
+function medianSyncMs(directory: string): number {
   const path = join(directory, 'sync');
   const fd = openSync(path, 'w');
   try {
     const bytes = Buffer.alloc(200);
-    const times = Array.from({ length: SYNCS }, () => {
+    const times = Array.from({ length: SYNC_SAMPLES }, () => {
       writeSync(fd, bytes);
-      const began = performance.now();
+      const startedAt = performance.now();
       fdatasyncSync(fd);
-      return performance.now() - began;
+      return performance.now() - startedAt;
     });
     return spread(times).median;
   } finally {

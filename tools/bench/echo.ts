@@ -1,10 +1,10 @@
 import { createServer } from 'node:net';
-import { MOST_UNACCEPTED } from '../../src/net/client-limits.ts';
-import { forbidPretenuring } from '../../src/net/heap.ts';
-import { textOf } from './requests.ts';
+import { LISTEN_BACKLOG } from '../../src/net/client-limits.ts';
+import { disablePretenuring } from '../../src/net/heap.ts';
+import { valueOfSize } from './requests.ts';
 
 // A node sets the same flag. It keeps V8 from making one of the two servers slow by chance.
-forbidPretenuring();
+disablePretenuring();
 
 /**
  * The bare limit of line-delimited JSON over TCP on this platform. This server parses each line, and answers with the same
@@ -12,7 +12,7 @@ forbidPretenuring();
  * shows what those cost.
  */
 const server = createServer({ noDelay: true }, socket => {
-  let rest = '';
+  let partialLine = '';
   let replies: string[] = [];
   const flush = () => {
     socket.write(replies.join(''));
@@ -21,8 +21,8 @@ const server = createServer({ noDelay: true }, socket => {
   socket.setEncoding('utf8');
   socket.on('error', () => {});
   socket.on('data', (chunk: string) => {
-    const lines = (rest + chunk).split('\n');
-    rest = lines.pop() ?? '';
+    const lines = (partialLine + chunk).split('\n');
+    partialLine = lines.pop() ?? '';
     if (replies.length === 0 && lines.length > 0) setImmediate(flush);
     for (const line of lines) {
       replies.push(`${JSON.stringify(replyTo(JSON.parse(line) as Request))}\n`);
@@ -31,7 +31,7 @@ const server = createServer({ noDelay: true }, socket => {
 });
 
 /** The value that every `get` returns. */
-const VALUE = textOf(Number(process.argv[2]));
+const VALUE = valueOfSize(Number(process.argv[2]));
 
 interface Request {
   readonly op: string;
@@ -47,7 +47,7 @@ function replyTo({ op, id, key }: Request): object {
 // Its standard input closes when the process that started it ends. Then this process ends, too.
 process.stdin.on('end', () => process.exit(0)).resume();
 // Node.js would queue 511 new connections, and a client beyond that tries again only after a second.
-server.listen({ port: 0, host: '127.0.0.1', backlog: MOST_UNACCEPTED }, () => {
+server.listen({ port: 0, host: '127.0.0.1', backlog: LISTEN_BACKLOG }, () => {
   const address = server.address();
   if (typeof address === 'object' && address !== null) console.log(`listens on 127.0.0.1:${address.port}`);
 });

@@ -6,7 +6,7 @@ import { freePorts } from './ports.ts';
 import { Daemon, type RunningSubject } from './processes.ts';
 
 /** Milliseconds that a cluster has to elect a leader. */
-const PATIENCE = 30_000;
+const ELECTION_TIMEOUT_MS = 30_000;
 
 /** An etcd program, and the version that it says it is. */
 export interface Etcd {
@@ -17,17 +17,17 @@ export interface Etcd {
 }
 
 /** The Go module of the load generator, and the package of the etcd server that it requires. */
-const MODULE = 'tools/bench/etcd-load';
-const SERVER = 'go.etcd.io/etcd/server/v3';
+const GO_MODULE = 'tools/bench/etcd-load';
+const ETCD_SERVER_PACKAGE = 'go.etcd.io/etcd/server/v3';
 
 /**
  * Finds the etcd to compare with: the program at this path, or else one that Go builds, or else the one that the shell finds.
  * Returns undefined if there is none. The first build takes minutes, and needs the network.
  */
 export function findEtcd(program?: string): Etcd | undefined {
-  const hasGoClient = buildWithGo(MODULE, '.', 'etcd-load') !== undefined;
+  const hasGoClient = buildWithGo(GO_MODULE, '.', 'etcd-load') !== undefined;
   if (program !== undefined) return etcdAt(program, hasGoClient);
-  const built = buildWithGo(MODULE, SERVER, 'etcd');
+  const built = buildWithGo(GO_MODULE, ETCD_SERVER_PACKAGE, 'etcd');
   const found = built === undefined ? undefined : etcdAt(built, hasGoClient);
   return found ?? etcdAt('etcd', hasGoClient);
 }
@@ -41,17 +41,17 @@ function etcdAt(program: string, hasGoClient: boolean): Etcd | undefined {
 const goOutput = (name: string) => fileURLToPath(new URL(`../../../.raftline/go/${name}`, import.meta.url));
 
 /** The program of the load generator with etcd's own Go client. */
-export const ETCD_LOAD = goOutput('etcd-load');
+export const ETCD_LOAD_PROGRAM = goOutput('etcd-load');
 
 /**
  * Builds a package that is in the Go module in this folder, or that the module requires. Returns the path of the program, or
  * undefined if it cannot be built.
  */
-export function buildWithGo(folder: string, source: string, name: string): string | undefined {
+export function buildWithGo(moduleDir: string, source: string, name: string): string | undefined {
   const program = goOutput(name);
   if (spawnSync('go', ['version']).status !== 0) return undefined;
   if (!existsSync(program)) console.error(`building ${name} with Go, once: this can take minutes`);
-  const cwd = fileURLToPath(new URL(`../../../${folder}`, import.meta.url));
+  const cwd = fileURLToPath(new URL(`../../../${moduleDir}`, import.meta.url));
   const built = spawnSync('go', ['build', '-o', program, source], { cwd, encoding: 'utf8' });
   if (built.status === 0) return program;
   console.error(`Go cannot build ${name}, so this runs without it: ${built.stderr}`);
@@ -81,23 +81,32 @@ export async function startEtcd(
   size: number,
   directory: string,
   moreFlags: readonly string[] = [],
-  encrypted?: string,
+  tlsAddress?: string,
 ): Promise<EtcdCluster> {
   const ports = await freePorts(2 * size);
-  const members = Array.from({ length: size }, (_, at) => ({
-    name: `n${at + 1}`,
-    address: `127.0.0.1:${ports[2 * at]}`,
-    peer: `http://127.0.0.1:${ports[2 * at + 1]}`,
+  const members = Array.from({ length: size }, (_, index) => ({
+    name: `n${index + 1}`,
+    address: `127.0.0.1:${ports[2 * index]}`,
+    peer: `http://127.0.0.1:${ports[2 * index + 1]}`,
   }));
-  const all = members.map(({ name, peer }) => `${name}=${peer}`).join(',');
+  const initialCluster = members.map(({ name, peer }) => `${name}=${peer}`).join(',');
   const nodes = members.map(({ name, address, peer }) => {
     const data = join(directory, name);
     mkdirSync(data, { recursive: true, mode: 0o700 });
     const client = `http://${address}`;
-    const listen = encrypted === undefined ? client : `${client},https://${encrypted}`;
-    const where = ['--listen-client-urls', listen, '--advertise-client-urls', client];
-    const peers = ['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer];
-    const flags = ['--name', name, '--data-dir', data, ...where, ...peers, '--initial-cluster', all];
+    const listen = tlsAddress === undefined ? client : `${client},https://${tlsAddress}`;
+    const clientFlags = ['--listen-client-urls', listen, '--advertise-client-urls', client];
+    const peerFlags = ['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer];
+    const flags = [
+      '--name',
+      name,
+      '--data-dir',
+      data,
+      ...clientFlags,
+      ...peerFlags,
+      '--initial-cluster',
+      initialCluster,
+    ];
     return { address, process: new Daemon(program, [...flags, ...moreFlags]) };
   });
   const stop = async () => {
@@ -105,9 +114,9 @@ export async function startEtcd(
   };
   try {
     for (const node of nodes) await node.process.start();
-    const { address } = await leaderOf(nodes);
+    const { address } = await waitForLeader(nodes);
     const pids = nodes.map(node => node.process.pid);
-    return { address, pids, nodes, leader: () => leaderOf(nodes), stop };
+    return { address, pids, nodes, leader: () => waitForLeader(nodes), stop };
   } catch (error) {
     await stop();
     throw error;
@@ -115,18 +124,19 @@ export async function startEtcd(
 }
 
 /** Waits until all nodes agree on a leader, and returns it. */
-async function leaderOf(nodes: readonly EtcdNode[]): Promise<EtcdNode> {
-  for (const deadline = performance.now() + PATIENCE; performance.now() < deadline; ) {
-    const said = await Promise.all(nodes.map(({ address }) => askStatus(`http://${address}`)));
-    const leader = nodes[said.findIndex(status => status !== undefined && status.leader === status.id)];
-    if (leader !== undefined && said.every(status => status?.leader === said[0]?.leader)) return leader;
+async function waitForLeader(nodes: readonly EtcdNode[]): Promise<EtcdNode> {
+  for (const deadline = performance.now() + ELECTION_TIMEOUT_MS; performance.now() < deadline; ) {
+    const statuses = await Promise.all(nodes.map(({ address }) => fetchStatus(`http://${address}`)));
+    const leader = nodes[statuses.findIndex(status => status !== undefined && status.leader === status.id)];
+    if (leader !== undefined && statuses.every(status => status?.leader === statuses[0]?.leader))
+      return leader;
     await new Promise(resolve => setTimeout(resolve, 100));
   }
   const addresses = nodes.map(({ address }) => address);
-  throw new Error(`etcd at ${addresses.join(', ')} has no leader after ${PATIENCE / 1_000} s`);
+  throw new Error(`etcd at ${addresses.join(', ')} has no leader after ${ELECTION_TIMEOUT_MS / 1_000} s`);
 }
 
-async function askStatus(address: string): Promise<{ id: string; leader: string } | undefined> {
+async function fetchStatus(address: string): Promise<{ id: string; leader: string } | undefined> {
   try {
     const response = await fetch(`${address}/v3/maintenance/status`, { method: 'POST', body: '{}' });
     const { header, leader } = (await response.json()) as { header: { member_id: string }; leader?: string };

@@ -28,7 +28,7 @@ export interface Figure {
   readonly title: string;
   readonly about: string;
   /** Roughly the milliseconds that the measurement takes. */
-  readonly takes: (isQuick: boolean) => number;
+  readonly estimateMs: (isQuick: boolean) => number;
   readonly measure: (directory: string, isQuick: boolean) => Promise<readonly FigureLine[]>;
 }
 
@@ -42,7 +42,7 @@ const start: Figure = {
   title: 'Start',
   about:
     'The time from the start of a process until it listens: a node with an empty directory, beside a bare Node.js server.',
-  takes: isQuick => (isQuick ? 1_500 : 5_000),
+  estimateMs: isQuick => (isQuick ? 1_500 : 5_000),
   async measure(directory, isQuick) {
     const { bare, node, above } = await measureStart(directory, isQuick ? 5 : 15);
     const inMs = { unit: 'ms', digits: 0 };
@@ -59,7 +59,7 @@ const replay: Figure = {
   title: 'Replay',
   about:
     'A new process reads a log, checks the checksum of each entry, and parses it. The values have 100 bytes.',
-  takes: isQuick => (isQuick ? 6_000 : 30_000),
+  estimateMs: isQuick => (isQuick ? 6_000 : 30_000),
   async measure(directory, isQuick) {
     const { entries, entriesPerSecond } = await measureReplay(directory, isQuick ? 100_000 : 1_000_000, 5);
     const goal = isQuick ? {} : { goal: 'at least 600,000' };
@@ -73,7 +73,7 @@ const logins: Figure = {
   title: 'A flood of wrong passwords',
   about:
     'The 99th percentile of the time that a change takes, without and beside 100 connections that guess passwords.',
-  takes: isQuick => (isQuick ? 5_000 : 12_000),
+  estimateMs: isQuick => (isQuick ? 5_000 : 12_000),
   async measure(directory, isQuick) {
     const { quiet, flooded } = await measureLogins(directory, isQuick ? 3 : 9);
     const inMs = { unit: 'ms', digits: 1 };
@@ -90,16 +90,16 @@ const snapshots: Figure = {
   about:
     'One node and 64 callers. The median latency while a snapshot is written, divided by that just before, and the longest ' +
     'time without any answer.',
-  takes: isQuick => (isQuick ? 25_000 : 130_000),
+  estimateMs: isQuick => (isQuick ? 25_000 : 130_000),
   async measure(directory, isQuick) {
     const stores = [
       { keys: isQuick ? 2_000 : 5_000, size: 10_000, words: 'values of 10 KB' },
       { keys: isQuick ? 50_000 : 1_000_000, size: 100, words: 'small values' },
     ];
     const lines: FigureLine[] = [];
-    for (const { words, ...store } of stores) {
+    for (const { words: label, ...store } of stores) {
       const measured = await measureSnapshots(directory, { ...store, rounds: isQuick ? 3 : 5 });
-      const name = `${store.keys.toLocaleString('en')} keys, ${words}`;
+      const name = `${store.keys.toLocaleString('en')} keys, ${label}`;
       const inMs = { unit: 'ms', digits: 1 };
       lines.push(
         { name: `${name}: latency`, value: measured.ratio, unit: '×', digits: 2, goal: 'at most 1.5' },
@@ -109,10 +109,10 @@ const snapshots: Figure = {
     }
     const standstill = spread([await measureStandstill()]);
     lines.push({ name: 'a program that only computes: pause', value: standstill, unit: 'ms', digits: 1 });
-    const small = await measureCompaction(directory, isQuick ? 4_000 : 8_000, 3);
+    const compactionRatio = await measureCompaction(directory, isQuick ? 4_000 : 8_000, 3);
     const goal = 'at least 0.95';
     const name = '1,000 keys of 1 KB: rate, beside a node without snapshots';
-    return [...lines, { name, value: small, unit: '×', digits: 2, goal }];
+    return [...lines, { name, value: compactionRatio, unit: '×', digits: 2, goal }];
   },
 };
 
@@ -122,7 +122,7 @@ const crowds: Figure = {
   about:
     'One node. What it keeps for a client that overwrites a few keys, how long clients take to connect at once, how long a ' +
     'write waits while many leases end, and the bytes with which the next client gets a lock.',
-  takes: isQuick => (isQuick ? 90_000 : 180_000),
+  estimateMs: isQuick => (isQuick ? 90_000 : 180_000),
   async measure(directory, isQuick) {
     const rounds = isQuick ? 1 : 3;
     const measured = async (measure: () => Promise<number>) => {
@@ -130,24 +130,24 @@ const crowds: Figure = {
       for (let round = 0; round < rounds; round += 1) values.push(await measure());
       return spread(values);
     };
-    const inWords = (count: number) => count.toLocaleString('en');
+    const formatCount = (count: number) => count.toLocaleString('en');
     const connections = possibleConnections(isQuick ? 2_000 : 10_000);
     const leases = isQuick ? 20_000 : 100_000;
     const sessions = await measured(() => measureSessions(directory, 20, 1_100));
     const connecting: { node: number; bare: number }[] = [];
     for (let round = 0; round < rounds; round += 1)
       connecting.push(await measureConnections(directory, connections));
-    const ending = await measured(() => measureLeases(directory, leases));
+    const leaseExpiry = await measured(() => measureLeases(directory, leases));
     const handovers: FigureLine[] = [];
-    for (const waiting of [10, 1_000]) {
-      const value = await measured(() => measureHandover(directory, waiting));
-      const name = `a lock with ${inWords(waiting)} clients that wait`;
+    for (const waiterCount of [10, 1_000]) {
+      const value = await measured(() => measureHandover(directory, waiterCount));
+      const name = `a lock with ${formatCount(waiterCount)} clients that wait`;
       handovers.push({ name, value, unit: 'bytes', digits: 0, goal: 'the same for any queue' });
     }
     return [
       { name: 'a session', value: sessions, unit: 'bytes', digits: 0, goal: 'at most 10,000' },
       {
-        name: `${inWords(connections)} connections`,
+        name: `${formatCount(connections)} connections`,
         value: spread(connecting.map(({ node }) => node)),
         unit: 's',
         digits: 2,
@@ -160,8 +160,8 @@ const crowds: Figure = {
         digits: 2,
       },
       {
-        name: `a write while ${inWords(leases)} leases end`,
-        value: ending,
+        name: `a write while ${formatCount(leases)} leases end`,
+        value: leaseExpiry,
         unit: 'ms',
         digits: 1,
         goal: 'at most 50 ms',

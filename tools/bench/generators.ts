@@ -2,61 +2,62 @@ import { type ChildProcess, fork, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
-import { ETCD_LOAD } from './etcd.ts';
-import type { Answer, Order, Seen, Task, Way } from './requests.ts';
+import { ETCD_LOAD_PROGRAM } from './etcd.ts';
+import type { ClientKind, GeneratorCommand, GeneratorReply, LoadResult, Task } from './requests.ts';
 
 /** The load generators. Each kind of client has its own process, so that they do not share garbage and compiled code. */
-export class Generators {
-  readonly #processes = new Map<Way, ChildProcess>();
+export class LoadGenerators {
+  readonly #processes = new Map<ClientKind, ChildProcess>();
 
-  async run(task: Task): Promise<Seen> {
-    const answer = await this.#ask(task.way, { run: task });
-    if (answer === undefined) throw new Error('the load generator returned no measurement');
-    return answer;
+  async run(task: Task): Promise<LoadResult> {
+    const reply = await this.#send(task.way, { run: task });
+    if (reply === undefined) throw new Error('the load generator returned no measurement');
+    return reply;
   }
 
   async prepare(task: Task): Promise<void> {
-    await this.#ask(task.way, { prepare: task });
+    await this.#send(task.way, { prepare: task });
   }
 
   async stop(): Promise<void> {
     for (const child of this.#processes.values()) {
       if (child.exitCode !== null || child.signalCode !== null) continue;
-      const gone = once(child, 'exit');
+      const exited = once(child, 'exit');
       if (child.connected) child.disconnect();
       else child.stdin?.end();
-      await gone;
+      await exited;
     }
   }
 
   /** Sends an order, and resolves with the answer. Rejects if the process ends. */
-  #ask(way: Way, order: Order): Promise<Seen | undefined> {
-    const child = this.#process(way);
+  #send(clientKind: ClientKind, command: GeneratorCommand): Promise<LoadResult | undefined> {
+    const child = this.#processFor(clientKind);
     return new Promise((resolve, reject) => {
-      const ended = (code: number | null) => reject(new Error(`the load generator ended with ${code}`));
-      child.once('exit', ended);
-      child.once('message', (answer: Answer) => {
-        child.off('exit', ended);
-        if ('error' in answer) reject(new Error(answer.error));
-        else resolve(answer.seen);
+      const onExit = (code: number | null) => reject(new Error(`the load generator ended with ${code}`));
+      child.once('exit', onExit);
+      child.once('message', (reply: GeneratorReply) => {
+        child.off('exit', onExit);
+        if ('error' in reply) reject(new Error(reply.error));
+        else resolve(reply.seen);
       });
-      if (child.connected) child.send(order);
-      else child.stdin?.write(`${JSON.stringify(order)}\n`);
+      if (child.connected) child.send(command);
+      else child.stdin?.write(`${JSON.stringify(command)}\n`);
     });
   }
 
-  #process(way: Way): ChildProcess {
-    const known = this.#processes.get(way);
-    if (known !== undefined) return known;
-    const child = way === 'etcd-go' ? startGo() : fork(fileURLToPath(new URL('load.js', import.meta.url)));
-    this.#processes.set(way, child);
+  #processFor(clientKind: ClientKind): ChildProcess {
+    const existing = this.#processes.get(clientKind);
+    if (existing !== undefined) return existing;
+    const child =
+      clientKind === 'etcd-go' ? startGo() : fork(fileURLToPath(new URL('load.js', import.meta.url)));
+    this.#processes.set(clientKind, child);
     return child;
   }
 }
 
 /** Starts the load generator that is written in Go. Its orders and answers are lines of JSON. */
 function startGo(): ChildProcess {
-  const child = spawn(ETCD_LOAD, { stdio: ['pipe', 'pipe', 'inherit'] });
+  const child = spawn(ETCD_LOAD_PROGRAM, { stdio: ['pipe', 'pipe', 'inherit'] });
   createInterface(child.stdout).on('line', line => child.emit('message', JSON.parse(line)));
   return child;
 }

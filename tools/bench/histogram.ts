@@ -1,15 +1,17 @@
 /** Buckets for each doubling of the duration. So the error of a percentile is at most about 1/64. */
-const STEPS = 32;
-const LEAST = 0.001;
+const BUCKETS_PER_DOUBLING = 32;
+const MIN_DURATION_MS = 0.001;
 
 /** A histogram of durations in milliseconds. The buckets grow with the duration. */
 export class Histogram {
-  readonly #counts = new Uint32Array(STEPS * 28);
+  readonly #counts = new Uint32Array(BUCKETS_PER_DOUBLING * 28);
   #total = 0;
 
   add(milliseconds: number, count: number): void {
-    const at = Math.floor(Math.log2(Math.max(milliseconds, LEAST) / LEAST) * STEPS);
-    const bucket = Math.min(at, this.#counts.length - 1);
+    const index = Math.floor(
+      Math.log2(Math.max(milliseconds, MIN_DURATION_MS) / MIN_DURATION_MS) * BUCKETS_PER_DOUBLING,
+    );
+    const bucket = Math.min(index, this.#counts.length - 1);
     this.#counts[bucket] = (this.#counts[bucket] ?? 0) + count;
     this.#total += count;
   }
@@ -24,11 +26,12 @@ export class Histogram {
   }
 
   /** The duration that this share of all durations did not exceed; 0 if there are none. */
-  percentile(share: number): number {
-    let left = Math.ceil(this.#total * share);
+  percentile(fraction: number): number {
+    let remaining = Math.ceil(this.#total * fraction);
     for (const [bucket, count] of this.#counts.entries()) {
-      left -= count;
-      if (left <= 0 && this.#total > 0) return LEAST * 2 ** ((bucket + 0.5) / STEPS);
+      remaining -= count;
+      if (remaining <= 0 && this.#total > 0)
+        return MIN_DURATION_MS * 2 ** ((bucket + 0.5) / BUCKETS_PER_DOUBLING);
     }
     return 0;
   }

@@ -1,47 +1,48 @@
 import { Histogram } from './histogram.ts';
-import { openLines } from './line-callers.ts';
-import { openPromises, writeAll } from './promise-callers.ts';
-import type { Answer, Callers, Order, Seen, Task } from './requests.ts';
+import { openLineCallers } from './line-callers.ts';
+import { openPromiseCallers, writeAll } from './promise-callers.ts';
+import type { Callers, GeneratorCommand, GeneratorReply, LoadResult, Task } from './requests.ts';
 
-async function run(task: Task): Promise<Seen> {
+async function run(task: Task): Promise<LoadResult> {
   const { way, rate, warmUp, duration } = task;
-  const answered = new Histogram();
-  const callers = way === 'lines' ? await openLines(task, answered) : await openPromises(task, answered);
-  if (rate === undefined) callers.begin();
-  const pacer = rate === undefined ? undefined : pace(rate, callers);
+  const latencies = new Histogram();
+  const callers =
+    way === 'lines' ? await openLineCallers(task, latencies) : await openPromiseCallers(task, latencies);
+  if (rate === undefined) callers.start();
+  const pacer = rate === undefined ? undefined : startPacer(rate, callers);
   await pause(warmUp);
 
-  answered.clear();
+  latencies.clear();
   const cpu = process.cpuUsage();
-  const began = performance.now();
+  const startedAt = performance.now();
   await pause(duration);
-  const took = performance.now() - began;
+  const elapsedMs = performance.now() - startedAt;
   const { user, system } = process.cpuUsage(cpu);
-  const seen = {
-    opsPerSecond: (answered.total * 1_000) / took,
-    p50: answered.percentile(0.5),
-    p99: answered.percentile(0.99),
-    p999: answered.percentile(0.999),
-    cpu: (user + system) / 1_000 / took,
+  const result = {
+    opsPerSecond: (latencies.total * 1_000) / elapsedMs,
+    p50: latencies.percentile(0.5),
+    p99: latencies.percentile(0.99),
+    p999: latencies.percentile(0.999),
+    cpu: (user + system) / 1_000 / elapsedMs,
   };
   clearInterval(pacer);
   await callers.stop();
-  if (seen.opsPerSecond === 0) throw new Error(`${task.address} answered nothing in ${duration} ms`);
-  return seen;
+  if (result.opsPerSecond === 0) throw new Error(`${task.address} answered nothing in ${duration} ms`);
+  return result;
 }
 
 /**
  * Sends requests at a fixed rate. All requests of a millisecond are due when it begins, and their latency counts from then,
  * even if this process sends them late. So if a server stalls, all requests that were due meanwhile count as slow.
  */
-function pace(rate: number, callers: Callers): NodeJS.Timeout {
+function startPacer(rate: number, callers: Callers): NodeJS.Timeout {
   const start = Math.ceil(performance.now());
   let sent = 0;
-  let at = start;
+  let dueAt = start;
   return setInterval(() => {
-    for (; at <= performance.now(); at += 1) {
-      const due = Math.floor(((at - start) * rate) / 1_000) - sent;
-      if (due > 0) callers.send(due, at);
+    for (; dueAt <= performance.now(); dueAt += 1) {
+      const due = Math.floor(((dueAt - start) * rate) / 1_000) - sent;
+      if (due > 0) callers.send(due, dueAt);
       sent += due;
     }
   }, 1);
@@ -49,15 +50,15 @@ function pace(rate: number, callers: Callers): NodeJS.Timeout {
 
 const pause = (ms: number) => new Promise(resolve => setTimeout(resolve, ms));
 
-async function carryOut(order: Order): Promise<Answer> {
-  if ('run' in order) return { seen: await run(order.run) };
-  await writeAll(order.prepare);
+async function execute(command: GeneratorCommand): Promise<GeneratorReply> {
+  if ('run' in command) return { seen: await run(command.run) };
+  await writeAll(command.prepare);
   return {};
 }
 
 process.on('disconnect', () => process.exit(0));
-process.on('message', (order: Order) => {
-  carryOut(order)
+process.on('message', (command: GeneratorCommand) => {
+  execute(command)
     .catch((error: unknown) => ({ error: error instanceof Error ? error.message : String(error) }))
-    .then(answer => process.send?.(answer));
+    .then(reply => process.send?.(reply));
 });

@@ -7,10 +7,10 @@ import { type Spread, spread } from './measure.ts';
 import { freePorts } from './ports.ts';
 
 /** Connections that guess passwords, and the users whose passwords they guess. */
-const ATTACKERS = 100;
-const USERS = 5;
+const ATTACKER_COUNT = 100;
+const USER_COUNT = 5;
 /** Changes in one round. */
-const CHANGES = 200;
+const WRITES_PER_ROUND = 200;
 
 /** The 99th percentiles of the time that a change takes, in milliseconds. */
 export interface LoginMeasurement {
@@ -30,19 +30,21 @@ export async function measureLogins(directory: string, rounds: number): Promise<
     await client.request('set-user', { user: 'root', password: 'bench', all: true });
     const p99 = async () => {
       const times: number[] = [];
-      for (let count = 0; count < CHANGES; count += 1) {
-        const began = performance.now();
+      for (let count = 0; count < WRITES_PER_ROUND; count += 1) {
+        const startedAt = performance.now();
         await client.set('/a', `${count}`);
-        times.push(performance.now() - began);
+        times.push(performance.now() - startedAt);
       }
-      return times.sort((a, b) => a - b)[Math.floor(0.99 * CHANGES)] ?? 0;
+      return times.sort((a, b) => a - b)[Math.floor(0.99 * WRITES_PER_ROUND)] ?? 0;
     };
     await p99();
     const quiet: number[] = [];
     const flooded: number[] = [];
     for (let round = 0; round < rounds; round += 1) {
       quiet.push(await p99());
-      const attackers = await Promise.all(Array.from({ length: ATTACKERS }, (_, at) => attack(port, at)));
+      const attackers = await Promise.all(
+        Array.from({ length: ATTACKER_COUNT }, (_, index) => attack(port, index)),
+      );
       flooded.push(await p99());
       for (const attacker of attackers) attacker.destroy();
     }
@@ -57,10 +59,10 @@ export async function measureLogins(directory: string, rounds: number): Promise<
 async function attack(port: number | undefined, number: number): Promise<Socket> {
   const socket = connectSocket({ port: port ?? 0, host: '127.0.0.1' });
   await once(socket, 'connect');
-  let tries = 0;
+  let attempts = 0;
   const guess = () => {
-    tries += 1;
-    const login = { op: 'auth', user: `user${number % USERS}`, password: `${number} ${tries}` };
+    attempts += 1;
+    const login = { op: 'auth', user: `user${number % USER_COUNT}`, password: `${number} ${attempts}` };
     socket.write(`${JSON.stringify(login)}\n`);
   };
   socket.on('data', guess).on('error', () => {});

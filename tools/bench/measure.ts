@@ -1,6 +1,6 @@
-import { Generators } from './generators.ts';
-import { processorTime, type RunningSubject } from './processes.ts';
-import type { Seen, Task } from './requests.ts';
+import { LoadGenerators } from './generators.ts';
+import { cpuTimeMs, type RunningSubject } from './processes.ts';
+import type { LoadResult, Task } from './requests.ts';
 import type { Load, Row, Table } from './tables.ts';
 
 export interface Plan {
@@ -38,13 +38,13 @@ export interface Measurement extends Load {
 }
 
 /** The load of the warm-up: enough that V8 compiles all code, and low enough that some requests arrive alone. */
-const WARM_UP: Load = { callers: 16, depth: 1 };
+const WARM_UP_LOAD: Load = { callers: 16, depth: 1 };
 
 /** With values of this many characters, all callers may wait longer for their first answer than a quick round takes. */
-const LARGE = 65_536;
-const LEAST_FOR_LARGE = 600;
+const LARGE_VALUE_CHARS = 65_536;
+const MIN_LARGE_VALUE_DURATION_MS = 600;
 
-interface Round extends Seen {
+interface Round extends LoadResult {
   readonly serverCpu: number;
 }
 
@@ -59,7 +59,7 @@ export async function measureTable(
   report: (load: Load, measurements: readonly Measurement[]) => void,
 ): Promise<void> {
   const running = new Map<string, RunningSubject>();
-  const generators = new Generators();
+  const generators = new LoadGenerators();
   try {
     for (const { subject } of table.rows) {
       if (running.has(subject.name)) continue;
@@ -67,7 +67,7 @@ export async function measureTable(
     }
     const bench = new Bench(table, plan, running, generators);
     await bench.prepare();
-    for (const [at, load] of table.loads.entries()) report(load, await bench.measure(load, at));
+    for (const [loadIndex, load] of table.loads.entries()) report(load, await bench.measure(load, loadIndex));
   } finally {
     await Promise.all([...running.values()].map(subject => subject.stop()));
     await generators.stop();
@@ -78,13 +78,13 @@ class Bench {
   readonly #table: Table;
   readonly #plan: Plan;
   readonly #running: ReadonlyMap<string, RunningSubject>;
-  readonly #generators: Generators;
+  readonly #generators: LoadGenerators;
 
   constructor(
     table: Table,
     plan: Plan,
     running: ReadonlyMap<string, RunningSubject>,
-    generators: Generators,
+    generators: LoadGenerators,
   ) {
     this.#table = table;
     this.#plan = plan;
@@ -92,48 +92,51 @@ class Bench {
     this.#generators = generators;
   }
 
-  #subject(row: Row): RunningSubject {
+  #subjectFor(row: Row): RunningSubject {
     const subject = this.#running.get(row.subject.name);
     if (subject === undefined) throw new Error(`${row.subject.name} does not run`);
     return subject;
   }
 
-  #task(row: Row, { callers, depth }: Load): Task {
+  #taskFor(row: Row, { callers, depth }: Load): Task {
     const { way, op, size } = row;
-    const { warmUp, duration: usual } = this.#plan;
-    const duration = size < LARGE ? usual : Math.max(usual, LEAST_FOR_LARGE);
-    return { address: this.#subject(row).address, way, op, size, callers, depth, warmUp, duration };
+    const { warmUp, duration: defaultDuration } = this.#plan;
+    const duration =
+      size < LARGE_VALUE_CHARS ? defaultDuration : Math.max(defaultDuration, MIN_LARGE_VALUE_DURATION_MS);
+    return { address: this.#subjectFor(row).address, way, op, size, callers, depth, warmUp, duration };
   }
 
   /** Writes the keys that will be read, and warms up every server. */
   async prepare(): Promise<void> {
     for (const row of this.#table.rows) {
-      const task = this.#task(row, WARM_UP);
+      const task = this.#taskFor(row, WARM_UP_LOAD);
       if (row.op === 'get' && row.subject.name !== 'echo') await this.#generators.prepare(task);
     }
-    for (const row of this.#table.rows) await this.#generators.run(this.#task(row, WARM_UP));
+    for (const row of this.#table.rows) await this.#generators.run(this.#taskFor(row, WARM_UP_LOAD));
   }
 
-  async measure(load: Load, at: number): Promise<Measurement[]> {
+  async measure(load: Load, loadIndex: number): Promise<Measurement[]> {
     const { rows } = this.#table;
     const rates = load.share === undefined ? undefined : await this.#calibrate(load, load.share);
-    const seen = new Map<string, Round[]>(rows.map(({ name }) => [name, []]));
+    const results = new Map<string, Round[]>(rows.map(({ name }) => [name, []]));
     for (let round = 0; round < this.#plan.rounds; round += 1) {
       // Every other round goes backwards, so that a row does not always follow the same neighbour.
       for (const row of round % 2 ? rows.toReversed() : rows) {
         const rate = rates?.get(row.rateOf ?? row.name);
-        seen.get(row.name)?.push(await this.#round({ ...this.#task(row, load), ...(rate && { rate }) }, row));
+        results
+          .get(row.name)
+          ?.push(await this.#measureRound({ ...this.#taskFor(row, load), ...(rate && { rate }) }, row));
       }
     }
-    return rows.map(row => summary(row, load, at, seen));
+    return rows.map(row => summarize(row, load, loadIndex, results));
   }
 
-  async #round(task: Task, row: Row): Promise<Round> {
-    const { pids } = this.#subject(row);
-    const before = processorTime(pids);
-    const began = performance.now();
-    const seen = await this.#generators.run(task);
-    return { ...seen, serverCpu: (processorTime(pids) - before) / (performance.now() - began) };
+  async #measureRound(task: Task, row: Row): Promise<Round> {
+    const { pids } = this.#subjectFor(row);
+    const before = cpuTimeMs(pids);
+    const startedAt = performance.now();
+    const results = await this.#generators.run(task);
+    return { ...results, serverCpu: (cpuTimeMs(pids) - before) / (performance.now() - startedAt) };
   }
 
   /** The request rate of each row in an open loop: this share of the rate that the row reaches in a closed loop. */
@@ -141,24 +144,29 @@ class Bench {
     const rates = new Map<string, number>();
     for (const row of this.#table.rows) {
       if (row.rateOf !== undefined) continue;
-      const tries: number[] = [];
+      const samples: number[] = [];
       for (let count = 0; count < 3; count += 1) {
-        tries.push((await this.#generators.run(this.#task(row, load))).opsPerSecond);
+        samples.push((await this.#generators.run(this.#taskFor(row, load))).opsPerSecond);
       }
-      rates.set(row.name, share * spread(tries).median);
+      rates.set(row.name, share * spread(samples).median);
     }
     return rates;
   }
 }
 
-function summary(row: Row, load: Load, at: number, seen: ReadonlyMap<string, readonly Round[]>): Measurement {
-  const rounds = seen.get(row.name) ?? [];
-  const others = row.against === undefined ? undefined : seen.get(row.against);
+function summarize(
+  row: Row,
+  load: Load,
+  loadIndex: number,
+  results: ReadonlyMap<string, readonly Round[]>,
+): Measurement {
+  const rounds = results.get(row.name) ?? [];
+  const others = row.against === undefined ? undefined : results.get(row.against);
   const median = (pick: (round: Round) => number) => spread(rounds.map(pick)).median;
   const ratios = (pick: (round: Round) => number, other: readonly Round[]) =>
     spread(rounds.flatMap((round, n) => (other[n] === undefined ? [] : [pick(round) / pick(other[n])])));
-  const goal = row.goals?.[at];
-  const latencyGoal = row.latencyGoals?.[at];
+  const goal = row.goals?.[loadIndex];
+  const latencyGoal = row.latencyGoals?.[loadIndex];
   return {
     ...load,
     row: row.name,

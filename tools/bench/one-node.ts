@@ -1,11 +1,11 @@
 import { join } from 'node:path';
 import { type Client, connect } from '../../client/client.ts';
 import { NodeProcess } from '../../lab/cluster/node-process.ts';
-import { LEVEL } from '../../src/state/command-levels.ts';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { freePorts } from './ports.ts';
 
 /** Milliseconds that a request may take on a busy machine. */
-const TIMEOUT = 120_000;
+const REQUEST_TIMEOUT_MS = 120_000;
 
 /** Starts one node and a client of it, and stops both after use. */
 export async function withNode<T>(
@@ -18,10 +18,11 @@ export async function withNode<T>(
   const data = ['--nodes', `n1=${address}`, '--data', join(directory, `node-${port}`)];
   const node = new NodeProcess({ id: 'n1', address }, { flags: [...data, ...flags] });
   await node.start();
-  const client = connect(address, { timeout: TIMEOUT });
+  const client = connect(address, { timeout: REQUEST_TIMEOUT_MS });
   try {
     // A new cluster begins at the lowest level. Clients that connect from here on use all that the nodes can do.
-    while ((await client.status()).level !== LEVEL) await new Promise(resolve => setTimeout(resolve, 20));
+    while ((await client.status()).level !== MAX_FEATURE_LEVEL)
+      await new Promise(resolve => setTimeout(resolve, 20));
     return await use(client, node);
   } finally {
     await client.close();

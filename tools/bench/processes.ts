@@ -11,12 +11,12 @@ export interface RunningSubject {
 }
 
 /** Milliseconds that a process has to start, and to stop. */
-const PATIENCE = 30_000;
+const STOP_TIMEOUT_MS = 30_000;
 /** Linux counts processor time in ticks. This is their number in a second. */
-const TICKS = 100;
+const TICKS_PER_SECOND = 100;
 
 /** The processor time of these processes so far, in milliseconds; NaN if the system does not report it. */
-export function processorTime(pids: readonly number[]): number {
+export function cpuTimeMs(pids: readonly number[]): number {
   try {
     let ticks = 0;
     for (const pid of pids) {
@@ -25,7 +25,7 @@ export function processorTime(pids: readonly number[]): number {
       const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
       ticks += Number(fields[11]) + Number(fields[12]);
     }
-    return (ticks * 1_000) / TICKS;
+    return (ticks * 1_000) / TICKS_PER_SECOND;
   } catch {
     return Number.NaN;
   }
@@ -56,18 +56,18 @@ async function firstLine({ stdout }: ChildProcess): Promise<string> {
 /** Closes the standard input of a process, which stops it. Kills the process if it does not stop. */
 export async function stopProcess(child: ChildProcess): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return;
-  const gone = once(child, 'exit');
-  const patience = setTimeout(() => child.kill('SIGKILL'), PATIENCE);
+  const exited = once(child, 'exit');
+  const killTimer = setTimeout(() => child.kill('SIGKILL'), STOP_TIMEOUT_MS);
   child.stdin?.end();
-  await gone;
-  clearTimeout(patience);
+  await exited;
+  clearTimeout(killTimer);
 }
 
 /**
  * This shell starts a program, and stops it when standard input closes. Otherwise the program would outlive a killed parent.
  * A program that does not stop within 20 seconds is killed.
  */
-const GUARD = `"$0" "$@" >&2 & pid=$!; echo $pid; read -r _; exec >/dev/null 2>&1
+const GUARD_SCRIPT = `"$0" "$@" >&2 & pid=$!; echo $pid; read -r _; exec >/dev/null 2>&1
 kill $pid; (sleep 20; kill -9 $pid) & wait $pid; kill $!`;
 
 /** A server of others, which knows nothing of the process that started it. It ends with this process all the same. */
@@ -92,7 +92,7 @@ export class Daemon {
   async start(): Promise<void> {
     const { log, ...options } = this.#options;
     const output = log === undefined ? 'ignore' : openSync(log, 'a');
-    const args = ['-c', GUARD, this.#command, ...this.#args];
+    const args = ['-c', GUARD_SCRIPT, this.#command, ...this.#args];
     const { child, line } = await startProcess('/bin/sh', args, {
       ...options,
       stdio: ['pipe', 'pipe', output],

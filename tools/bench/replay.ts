@@ -4,12 +4,12 @@ import { fileURLToPath } from 'node:url';
 import { openJournal } from '../../src/disk/journal-open.ts';
 import type { Entry } from '../../src/raft/log.ts';
 import { type Spread, spread } from './measure.ts';
-import { keysOf, textOf } from './requests.ts';
+import { keysOf, valueOfSize } from './requests.ts';
 
 /** Entries that are written to the journal together. */
-const BATCH = 1_000;
+const BATCH_SIZE = 1_000;
 /** Characters of a value. */
-const SIZE = 100;
+const VALUE_CHARS = 100;
 
 /** How fast a node reads, checks and parses its log when it starts. */
 export interface ReplayMeasurement {
@@ -38,20 +38,20 @@ export async function measureReplay(
 }
 
 async function writeLog(path: string, entries: number): Promise<void> {
-  const keys = keysOf(SIZE);
-  const value = textOf(SIZE);
+  const keys = keysOf(VALUE_CHARS);
+  const value = valueOfSize(VALUE_CHARS);
   let mark = 0;
-  let told: (() => void) | undefined;
+  let resolveDurable: (() => void) | undefined;
   const { storage } = await openJournal(path, { node: 'n1' });
-  storage.listener = { onDurable: () => told?.() };
-  for (let first = 1; first <= entries; first += BATCH) {
-    const batch = Array.from({ length: Math.min(BATCH, entries - first + 1) }, (_, at): Entry => {
-      const command = { op: 'set', key: keys[(first + at) % keys.length], value };
-      return { index: first + at, term: 1, command, size: 2 * SIZE };
+  storage.listener = { onDurable: () => resolveDurable?.() };
+  for (let first = 1; first <= entries; first += BATCH_SIZE) {
+    const batch = Array.from({ length: Math.min(BATCH_SIZE, entries - first + 1) }, (_, offset): Entry => {
+      const command = { op: 'set', key: keys[(first + offset) % keys.length], value };
+      return { index: first + offset, term: 1, command, size: 2 * VALUE_CHARS };
     });
     mark += 1;
     const durable = new Promise<void>(resolve => {
-      told = resolve;
+      resolveDurable = resolve;
     });
     storage.write({
       mark,

@@ -3,13 +3,13 @@ import type { Measurement, Spread } from './measure.ts';
 import type { Load, Table } from './tables.ts';
 
 /** A table with its results. */
-export interface Measured {
+export interface MeasuredTable {
   readonly table: Table;
   readonly measurements: readonly Measurement[];
 }
 
 /** If a load generator uses more of a processor than this, it may be the bottleneck itself. */
-const TOO_BUSY = 0.95;
+const MAX_LOAD_CPU_SHARE = 0.95;
 
 const COLUMNS: readonly (readonly [string, number])[] = [
   ['', -30],
@@ -24,20 +24,20 @@ const COLUMNS: readonly (readonly [string, number])[] = [
   ['load', 8],
 ];
 
-const line = (cells: readonly string[]): string =>
-  COLUMNS.map(([, width], at) => {
-    const cell = cells[at] ?? '';
+const formatLine = (cells: readonly string[]): string =>
+  COLUMNS.map(([, width], index) => {
+    const cell = cells[index] ?? '';
     return width < 0 ? cell.padEnd(-width) : cell.padStart(width);
   }).join('');
 
-const percent = (share: number) => (Number.isNaN(share) ? '' : `${Math.round(share * 100)} %`);
-const count = (number: number) => Math.round(number).toLocaleString('en');
+const formatPercent = (share: number) => (Number.isNaN(share) ? '' : `${Math.round(share * 100)} %`);
+const formatCount = (number: number) => Math.round(number).toLocaleString('en');
 
 function ratio(number: number): string {
   return number.toFixed(number < 1 ? 2 : 1);
 }
 
-const range = ({ least, most }: Spread) => `${ratio(least)}…${ratio(most)}`;
+const formatRange = ({ least, most }: Spread) => `${ratio(least)}…${ratio(most)}`;
 
 /** Describes a load. */
 function describeLoad({ callers, depth, share }: Load): string {
@@ -48,8 +48,8 @@ function describeLoad({ callers, depth, share }: Load): string {
 
 /** Prints the results under one load. */
 export function printLoad(load: Load, measurements: readonly Measurement[]): void {
-  console.log(`\n${line([describeLoad(load), ...COLUMNS.slice(1).map(([title]) => title)])}`);
-  for (const measurement of measurements) console.log(line(cells(measurement)));
+  console.log(`\n${formatLine([describeLoad(load), ...COLUMNS.slice(1).map(([title]) => title)])}`);
+  for (const measurement of measurements) console.log(formatLine(cells(measurement)));
 }
 
 function cells(measured: Measurement): string[] {
@@ -58,21 +58,21 @@ function cells(measured: Measurement): string[] {
   return [
     row,
     measured.ratio === undefined ? '' : `${ratio(measured.ratio.median)} ×`,
-    measured.ratio === undefined ? '' : range(measured.ratio),
+    measured.ratio === undefined ? '' : formatRange(measured.ratio),
     goal === undefined ? '' : `${goal}${isMissed ? ' !' : '  '}`,
-    count(opsPerSecond.median),
+    formatCount(opsPerSecond.median),
     p50.toFixed(3),
     p99.toFixed(3),
     p999.toFixed(3),
-    percent(serverCpu),
-    `${percent(loadCpu)}${loadCpu > TOO_BUSY ? ' !' : '  '}`,
+    formatPercent(serverCpu),
+    `${formatPercent(loadCpu)}${loadCpu > MAX_LOAD_CPU_SHARE ? ' !' : '  '}`,
   ];
 }
 
 /** Explains the marks in the tables, if there are any. */
-export function printRemarks(all: readonly Measured[]): void {
-  const measurements = all.flatMap(({ measurements: each }) => each);
-  if (measurements.some(({ loadCpu }) => loadCpu > TOO_BUSY)) {
+export function printRemarks(all: readonly MeasuredTable[]): void {
+  const measurements = all.flatMap(({ measurements: tableMeasurements }) => tableMeasurements);
+  if (measurements.some(({ loadCpu }) => loadCpu > MAX_LOAD_CPU_SHARE)) {
     console.log(
       '\n! in the column "load": the load generator was the bottleneck, so the server may be faster than this',
     );
@@ -94,12 +94,16 @@ function figure({ unit, digits }: FigureLine, value: number): string {
 
 function figureRange(measured: FigureLine): string {
   const { value, goal } = measured;
-  const words = `(${figure(measured, value.least)} … ${figure(measured, value.most)})`;
-  return goal === undefined ? words : `${words}, goal ${goal}`;
+  const rangeText = `(${figure(measured, value.least)} … ${figure(measured, value.most)})`;
+  return goal === undefined ? rangeText : `${rangeText}, goal ${goal}`;
 }
 
 /** All tables and figures as Markdown. */
-export function markdown(all: readonly Measured[], figures: readonly MeasuredFigure[], head: string): string {
+export function toMarkdown(
+  all: readonly MeasuredTable[],
+  figures: readonly MeasuredFigure[],
+  head: string,
+): string {
   return [head, ...all.map(tableInMarkdown), ...figures.map(figureInMarkdown)].join('\n\n').concat('\n');
 }
 
@@ -111,37 +115,39 @@ function figureInMarkdown({ figure: { title, about }, lines }: MeasuredFigure): 
   return [`### ${title}\n\n${about}\n`, '| | |', '|---|---|', ...rows].join('\n');
 }
 
-function tableInMarkdown({ table, measurements }: Measured): string {
+function tableInMarkdown({ table, measurements }: MeasuredTable): string {
   const title = `### ${table.title}\n\n${table.about}`;
   return table.shows === 'latency'
-    ? `${title}\n\n${latencies(measurements)}`
-    : `${title}\n\n${ratios(table, measurements)}`;
+    ? `${title}\n\n${latencyTable(measurements)}`
+    : `${title}\n\n${ratioTable(table, measurements)}`;
 }
 
-function ratios({ rows, loads }: Table, measurements: readonly Measurement[]): string {
-  const of = (row: string, load: Load) =>
+function ratioTable({ rows, loads }: Table, measurements: readonly Measurement[]): string {
+  const findMeasurement = (row: string, load: Load) =>
     measurements.find(m => m.row === row && m.callers === load.callers && m.depth === load.depth);
   return [
     `| | ${loads.map(describeLoad).join(' | ')} |`,
     `|---|${loads.map(() => '---|').join('')}`,
-    ...rows.map(({ name }) => `| ${name} | ${loads.map(load => cell(of(name, load))).join(' | ')} |`),
+    ...rows.map(
+      ({ name }) => `| ${name} | ${loads.map(load => cell(findMeasurement(name, load))).join(' | ')} |`,
+    ),
   ].join('\n');
 }
 
 function cell(measured: Measurement | undefined): string {
   if (measured === undefined) return '';
-  const rate = `${count(measured.opsPerSecond.median)}/s, ${measured.p50.toPrecision(2)} ms`;
+  const rate = `${formatCount(measured.opsPerSecond.median)}/s, ${measured.p50.toPrecision(2)} ms`;
   if (measured.ratio === undefined) return rate;
-  return `**${ratio(measured.ratio.median)} ×** (${range(measured.ratio)})<br>${rate}`;
+  return `**${ratio(measured.ratio.median)} ×** (${formatRange(measured.ratio)})<br>${rate}`;
 }
 
-function latencies(measurements: readonly Measurement[]): string {
+function latencyTable(measurements: readonly Measurement[]): string {
   return [
     '| | requests/s | p50 ms | p99 ms | p99.9 ms |',
     '|---|---|---|---|---|',
     ...measurements.map(({ row, opsPerSecond, p50, p99, p999 }) => {
       const times = [p50, p99, p999].map(time => time.toPrecision(2)).join(' | ');
-      return `| ${row} | ${count(opsPerSecond.median)} | ${times} |`;
+      return `| ${row} | ${formatCount(opsPerSecond.median)} | ${times} |`;
     }),
   ].join('\n');
 }

@@ -1,22 +1,22 @@
 /** The operation that a caller repeats, on one key after the other. */
 export type Operation = 'get' | 'set';
 
-const KEYS = 1_000;
+const KEY_COUNT = 1_000;
 
 /** Keys of equal length. Each size of value has its own keys, so that a `get` finds a value of that size. */
 export function keysOf(size: number): string[] {
-  return Array.from({ length: KEYS }, (_, n) => `/bench/${size}/${String(n).padStart(4, '0')}`);
+  return Array.from({ length: KEY_COUNT }, (_, n) => `/bench/${size}/${String(n).padStart(4, '0')}`);
 }
 
 /** The value that every `set` writes, and every `get` reads. */
-export function textOf(size: number): string {
+export function valueOfSize(size: number): string {
   return 'v'.repeat(size);
 }
 
 /** Request lines of equal length. */
-export function linesOf(op: Operation, size: number): string[] {
+export function requestLines(op: Operation, size: number): string[] {
   return keysOf(size).map((key, n) => {
-    const fields = op === 'set' ? { op, key, value: textOf(size) } : { op, key };
+    const fields = op === 'set' ? { op, key, value: valueOfSize(size) } : { op, key };
     return JSON.stringify({ id: 1_000_000 + n, ...fields });
   });
 }
@@ -25,12 +25,12 @@ export function linesOf(op: Operation, size: number): string[] {
  * How requests reach a server: as prepared lines on sockets, or through a client library. `unnumbered` is our client without a
  * session. `etcd-go` is etcd's own Go client, in the program `etcd-load`.
  */
-export type Way = 'lines' | 'raftline' | 'unnumbered' | 'grpc' | 'etcd3' | 'etcd-go';
+export type ClientKind = 'lines' | 'raftline' | 'unnumbered' | 'grpc' | 'etcd3' | 'etcd-go';
 
 /** A measurement that a load generator carries out. */
 export interface Task {
   readonly address: string;
-  readonly way: Way;
+  readonly way: ClientKind;
   readonly op: Operation;
   /** Characters of a value. */
   readonly size: number;
@@ -45,7 +45,7 @@ export interface Task {
 }
 
 /** The result. Latencies are in milliseconds. `cpu` is the share of one processor that the load generator used. */
-export interface Seen {
+export interface LoadResult {
   readonly opsPerSecond: number;
   readonly p50: number;
   readonly p99: number;
@@ -56,7 +56,7 @@ export interface Seen {
 /** The callers of one server. They add the latency of each request to a histogram. */
 export interface Callers {
   /** Starts a closed loop: each caller sends the next request when it has the reply. */
-  begin(): void;
+  start(): void;
   /** Sends requests without waiting for pending ones. Their latency counts from `due`. */
   send(count: number, due: number): void;
   /** Stops the callers. Throws if a request failed. */
@@ -64,10 +64,10 @@ export interface Callers {
 }
 
 /** An order to a load generator: to measure, or to write all keys for the reads that follow. */
-export type Order = { readonly run: Task } | { readonly prepare: Task };
+export type GeneratorCommand = { readonly run: Task } | { readonly prepare: Task };
 
 /** The answer to an order. */
-export type Answer = { readonly seen?: Seen } | { readonly error: string };
+export type GeneratorReply = { readonly seen?: LoadResult } | { readonly error: string };
 
 /** The environment variable with the path of the CA certificate. Load generators need it for nodes with TLS. */
-export const AUTHORITY = 'BENCH_TLS_CA';
+export const CA_PATH_ENV = 'BENCH_TLS_CA';

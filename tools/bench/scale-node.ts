@@ -5,7 +5,7 @@ import { STAGES } from '../../stages/stages.ts';
 // A node that also reports the stalls of its event loop and its memory, which can only be measured from inside.
 
 /** The report of the node. Times are in milliseconds, sizes in bytes. */
-export interface Inside {
+export interface ProcessStats {
   /** The longest stall of the event loop since the last report. */
   readonly stall: number;
   /** The heap after a garbage collection. */
@@ -13,21 +13,21 @@ export interface Inside {
 }
 
 const [number, options = '{}'] = process.argv.slice(2);
-const stage = STAGES.find(known => known.number === Number(number));
+const stage = STAGES.find(candidate => candidate.number === Number(number));
 if (stage === undefined) throw new Error(`there is no stage ${number}`);
 const { start } = await stage.load();
 const delay = monitorEventLoopDelay({ resolution: 1 });
 delay.enable();
 const node = await start(JSON.parse(options) as NodeOptions);
 process.on('disconnect', () => process.exit());
-process.on('message', question => {
+process.on('message', query => {
   const stall = delay.max / 1e6;
-  if (question === 'memory') globalThis.gc?.();
-  const inside: Inside = { stall, heap: process.memoryUsage().heapUsed };
+  if (query === 'memory') globalThis.gc?.();
+  const stats: ProcessStats = { stall, heap: process.memoryUsage().heapUsed };
   // The time of this report does not count, nor does its garbage collection.
   setTimeout(() => {
     delay.reset();
-    process.send?.(inside);
+    process.send?.(stats);
   }, 10);
 });
 process.send?.(node.address);

@@ -6,16 +6,16 @@ import { fileURLToPath } from 'node:url';
 import split2 from 'split2';
 import { describeDisk, makeDirectory } from './disk.ts';
 import { freePorts } from './ports.ts';
-import type { Inside } from './scale-node.ts';
+import type { ProcessStats } from './scale-node.ts';
 
 /** Bytes of a value. */
-const VALUE = 100;
+const VALUE_BYTES = 100;
 /** Pending requests while the store is filled. */
-const DEPTH = 2_048;
+const FILL_CONCURRENCY = 2_048;
 /** Milliseconds that the bench waits for each condition. */
-const PATIENCE = 180_000;
+const TIMEOUT_MS = 180_000;
 /** A limit so high that no node compacts its log by itself. The bench asks for each snapshot. */
-const NEVER = 1e12;
+const NO_COMPACTION_LIMIT = 1e12;
 
 export interface ScaleOptions {
   readonly keys: number;
@@ -43,7 +43,7 @@ class Node {
   readonly #options: object;
   #child: ChildProcess | undefined;
   #socket: Socket | undefined;
-  #waiting: ((line: string) => void)[] = [];
+  #waiting: ((formatLine: string) => void)[] = [];
 
   constructor(id: string, options: object) {
     this.id = id;
@@ -62,7 +62,7 @@ class Node {
     this.#socket = socket;
     await once(socket, 'connect');
     socket.on('error', () => {});
-    socket.pipe(split2()).on('data', (line: string) => this.#waiting.shift()?.(line));
+    socket.pipe(split2()).on('data', (formatLine: string) => this.#waiting.shift()?.(formatLine));
   }
 
   async stop(): Promise<void> {
@@ -70,9 +70,9 @@ class Node {
     this.#waiting = [];
     const child = this.#child;
     if (child === undefined || child.exitCode !== null || child.signalCode !== null) return;
-    const gone = once(child, 'exit');
+    const exited = once(child, 'exit');
     child.kill('SIGKILL');
-    await gone;
+    await exited;
   }
 
   send(request: object): Promise<string> {
@@ -82,54 +82,54 @@ class Node {
     });
   }
 
-  async ask(request: object): Promise<Record<string, unknown>> {
-    return JSON.parse(await this.send({ timeout: PATIENCE, ...request })) as Record<string, unknown>;
+  async request(request: object): Promise<Record<string, unknown>> {
+    return JSON.parse(await this.send({ timeout: TIMEOUT_MS, ...request })) as Record<string, unknown>;
   }
 
   async status(): Promise<Status> {
-    return (await this.ask({ op: 'status' })) as unknown as Status;
+    return (await this.request({ op: 'status' })) as unknown as Status;
   }
 
-  async inside(question: 'stall' | 'memory' = 'stall'): Promise<Inside> {
-    this.#child?.send(question);
-    const [answer] = (await once(this.#child as ChildProcess, 'message')) as [Inside];
-    return answer;
+  async processStats(query: 'stall' | 'memory' = 'stall'): Promise<ProcessStats> {
+    this.#child?.send(query);
+    const [reply] = (await once(this.#child as ChildProcess, 'message')) as [ProcessStats];
+    return reply;
   }
 }
 
-async function until(what: string, test: () => Promise<boolean>): Promise<void> {
-  const end = performance.now() + PATIENCE;
+async function until(label: string, test: () => Promise<boolean>): Promise<void> {
+  const deadline = performance.now() + TIMEOUT_MS;
   while (!(await test())) {
-    if (performance.now() > end) throw new Error(`timed out after ${PATIENCE / 1_000} s: ${what}`);
+    if (performance.now() > deadline) throw new Error(`timed out after ${TIMEOUT_MS / 1_000} s: ${label}`);
     await new Promise(resolve => setTimeout(resolve, 5));
   }
 }
 
 async function timed(run: () => Promise<unknown>): Promise<number> {
-  const began = performance.now();
+  const startedAt = performance.now();
   await run();
-  return (performance.now() - began) / 1_000;
+  return (performance.now() - startedAt) / 1_000;
 }
 
 async function fill(node: Node, keys: number): Promise<void> {
-  const value = 'v'.repeat(VALUE);
+  const value = 'v'.repeat(VALUE_BYTES);
   let next = 0;
   const writer = async () => {
     while (next < keys) {
       const key = `/scale/${next}`;
       next += 1;
-      const reply = await node.send({ op: 'set', key, value, timeout: PATIENCE });
+      const reply = await node.send({ op: 'set', key, value, timeout: TIMEOUT_MS });
       if (!reply.startsWith('{"ok":true')) throw new Error(`the store could not be filled: ${reply}`);
     }
   };
-  await Promise.all(Array.from({ length: DEPTH }, writer));
+  await Promise.all(Array.from({ length: FILL_CONCURRENCY }, writer));
 }
 
 /**
  * Measures what a large store costs, with three nodes of stage 7. The third node joins when the others have all keys. Each row
  * also has the longest stall of the event loop.
  */
-class Scale {
+class ScaleBench {
   readonly #keys: number;
   readonly #nodes: readonly Node[];
   readonly #addresses: Readonly<Record<string, string>>;
@@ -141,8 +141,8 @@ class Scale {
     this.#addresses = addresses;
   }
 
-  #node(at: number): Node {
-    const node = this.#nodes[at];
+  #node(index: number): Node {
+    const node = this.#nodes[index];
     if (node === undefined) throw new Error('there is no such node');
     return node;
   }
@@ -159,90 +159,96 @@ class Scale {
   async run(): Promise<readonly Row[]> {
     await Promise.all([this.#node(0).start(), this.#node(1).start()]);
     // The third node has no data, and does not run yet.
-    await this.#node(0).ask({ op: 'init', nodes: this.#addresses, force: true });
-    const empty = (await this.#node(0).inside('memory')).heap;
+    await this.#node(0).request({ op: 'init', nodes: this.#addresses, force: true });
+    const emptyHeap = (await this.#node(0).processStats('memory')).heap;
     const seconds = await timed(async () => fill(await this.#leader(), this.#keys));
-    await this.#row('write every key, by one client', seconds, this.#node(0));
-    await this.#replay();
-    await this.#snapshot();
-    await this.#restart();
-    await this.#install();
-    const full = (await this.#node(0).inside('memory')).heap;
+    await this.#recordRow('write every key, by one client', seconds, this.#node(0));
+    await this.#measureReplay();
+    await this.#measureSnapshot();
+    await this.#measureRestart();
+    await this.#measureInstall();
+    const fullHeap = (await this.#node(0).processStats('memory')).heap;
     console.log(
-      `\nmemory: ${Math.round((full - empty) / this.#keys)} bytes of heap for each key of 12 to 14 bytes\n`,
+      `\nmemory: ${Math.round((fullHeap - emptyHeap) / this.#keys)} bytes of heap for each key of 12 to 14 bytes\n`,
     );
     return this.#rows;
   }
 
-  async #row(what: string, seconds: number, node: Node, leader?: Node): Promise<void> {
-    const { stall } = await node.inside();
-    const leaderStall = leader === undefined ? undefined : (await leader.inside()).stall;
-    const row = { what, seconds, rate: this.#keys / seconds, stall, ...(leaderStall && { leaderStall }) };
+  async #recordRow(label: string, seconds: number, node: Node, leader?: Node): Promise<void> {
+    const { stall } = await node.processStats();
+    const leaderStall = leader === undefined ? undefined : (await leader.processStats()).stall;
+    const row = {
+      what: label,
+      seconds,
+      rate: this.#keys / seconds,
+      stall,
+      ...(leaderStall && { leaderStall }),
+    };
     this.#rows.push(row);
-    print(row);
+    printRow(row);
   }
 
   /** Restarts a node that has only its log, and no snapshot. */
-  async #replay(): Promise<void> {
+  async #measureReplay(): Promise<void> {
     const node = this.#node(1);
     await node.stop();
-    await this.#row('restart and replay the log', await this.#serving(node), node);
+    await this.#recordRow('restart and replay the log', await this.#timeUntilServing(node), node);
   }
 
   /** Milliseconds from the start of the process until the node has all keys. */
-  async #serving(node: Node): Promise<number> {
+  async #timeUntilServing(node: Node): Promise<number> {
     return timed(async () => {
       await node.start();
       await until('the node does not have all keys', async () => (await node.status()).keys === this.#keys);
     });
   }
 
-  async #snapshot(): Promise<void> {
+  async #measureSnapshot(): Promise<void> {
     const [first, second] = [this.#node(0), this.#node(1)];
-    await this.#row(
+    await this.#recordRow(
       'nothing, for a second',
-      await timed(() => new Promise(go => setTimeout(go, 1_000))),
+      await timed(() => new Promise(resolve => setTimeout(resolve, 1_000))),
       first,
     );
-    const seconds = await timed(() => first.ask({ op: 'snapshot' }));
-    await this.#row('snapshot', seconds, first);
-    await second.ask({ op: 'snapshot' });
+    const seconds = await timed(() => first.request({ op: 'snapshot' }));
+    await this.#recordRow('snapshot', seconds, first);
+    await second.request({ op: 'snapshot' });
     const { snapshot, log } = await first.status();
     console.log(`${mebibytes(snapshot.bytes)} of snapshot, ${mebibytes(log.bytes)} of log behind it`);
   }
 
-  async #restart(): Promise<void> {
+  async #measureRestart(): Promise<void> {
     const node = this.#node(1);
     await node.stop();
-    await this.#row('restart from the snapshot', await this.#serving(node), node);
+    await this.#recordRow('restart from the snapshot', await this.#timeUntilServing(node), node);
   }
 
   /** Starts an empty node, which gets a snapshot from the leader. */
-  async #install(): Promise<void> {
+  async #measureInstall(): Promise<void> {
     const leader = await this.#leader();
-    await leader.inside();
-    const newcomer = this.#node(2);
-    const seconds = await this.#serving(newcomer);
-    await this.#row('install at an empty node', seconds, newcomer, leader);
-    const hashes = await Promise.all(this.#nodes.map(node => node.ask({ op: 'hash' })));
+    await leader.processStats();
+    const emptyNode = this.#node(2);
+    const seconds = await this.#timeUntilServing(emptyNode);
+    await this.#recordRow('install at an empty node', seconds, emptyNode, leader);
+    const hashes = await Promise.all(this.#nodes.map(node => node.request({ op: 'hash' })));
     const [{ hash } = { hash: undefined }] = hashes;
     if (hashes.some(other => other.hash !== hash)) throw new Error('the nodes differ');
   }
 }
 
-const WIDTHS = [-34, 10, 14, 16, 18] as const;
+const COLUMN_WIDTHS = [-34, 10, 14, 16, 18] as const;
 
-function line(cells: readonly string[]): string {
-  return cells.map((cell, at) => pad(cell, WIDTHS[at] ?? 12)).join('');
+function formatLine(cells: readonly string[]): string {
+  return cells.map((cell, index) => pad(cell, COLUMN_WIDTHS[index] ?? 12)).join('');
 }
 
 function pad(cell: string, width: number): string {
   return width < 0 ? cell.padEnd(-width) : cell.padStart(width);
 }
 
-function print({ what, seconds, rate, stall, leaderStall }: Row): void {
-  const cells = [what, seconds.toFixed(2), Math.round(rate).toLocaleString('en'), stall.toFixed(1)];
-  console.log(line([...cells, leaderStall === undefined ? '' : leaderStall.toFixed(1)]));
+function printRow({ what: label, seconds, rate, stall, leaderStall }: Row): void {
+  const cells = [label, seconds.toFixed(2), Math.round(rate).toLocaleString('en'), stall.toFixed(1)];
+  console.log(formatLine([...cells, leaderStall === undefined ? '' : leaderStall.toFixed(1)]));
 }
 
 function mebibytes(bytes: number): string {
@@ -253,24 +259,24 @@ function mebibytes(bytes: number): string {
 export async function scale({ keys, directory: parent }: ScaleOptions): Promise<void> {
   const directory = makeDirectory(parent);
   const ports = await freePorts(3);
-  const nodes = ports.map((port, at) => ({ id: `n${at + 1}`, address: `127.0.0.1:${port}` }));
-  const made = nodes.map(
-    ({ id }, at) =>
+  const nodes = ports.map((port, index) => ({ id: `n${index + 1}`, address: `127.0.0.1:${port}` }));
+  const processes = nodes.map(
+    ({ id }, index) =>
       new Node(id, {
         id,
         nodes,
-        listen: { host: '127.0.0.1', port: ports[at] },
+        listen: { host: '127.0.0.1', port: ports[index] },
         data: `${directory}/${id}`,
-        limits: { entries: NEVER, bytes: NEVER },
+        limits: { entries: NO_COMPACTION_LIMIT, bytes: NO_COMPACTION_LIMIT },
       }),
   );
-  console.log(`${keys.toLocaleString('en')} keys of ${VALUE} bytes; ${describeDisk(directory)}`);
-  console.log(`\n${line(['', 'seconds', 'keys/s', 'stall ms', 'leader stall'])}`);
+  console.log(`${keys.toLocaleString('en')} keys of ${VALUE_BYTES} bytes; ${describeDisk(directory)}`);
+  console.log(`\n${formatLine(['', 'seconds', 'keys/s', 'stall ms', 'leader stall'])}`);
   try {
     const addresses = Object.fromEntries(nodes.map(({ id, address }) => [id, address]));
-    await new Scale(keys, made, addresses).run();
+    await new ScaleBench(keys, processes, addresses).run();
   } finally {
-    await Promise.all(made.map(node => node.stop()));
+    await Promise.all(processes.map(node => node.stop()));
     rmSync(directory, { recursive: true, force: true });
   }
 }

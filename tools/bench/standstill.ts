@@ -3,7 +3,7 @@ import { availableParallelism } from 'node:os';
 import { isMainThread, parentPort, Worker } from 'node:worker_threads';
 
 /** Milliseconds for which each thread computes. */
-const DURATION = 4_000;
+const DURATION_MS = 4_000;
 
 /**
  * The longest time in milliseconds for which a thread stands still while all processors compute. No server on the same
@@ -16,14 +16,14 @@ export async function measureStandstill(): Promise<number> {
 }
 
 function longestGap(): number {
-  const end = performance.now() + DURATION;
-  let longest = 0;
-  for (let before = performance.now(); before < end; ) {
+  const end = performance.now() + DURATION_MS;
+  let maxGapMs = 0;
+  for (let previous = performance.now(); previous < end; ) {
     const now = performance.now();
-    longest = Math.max(longest, now - before);
-    before = now;
+    maxGapMs = Math.max(maxGapMs, now - previous);
+    previous = now;
   }
-  return longest;
+  return maxGapMs;
 }
 
 if (!isMainThread) parentPort?.postMessage(longestGap());

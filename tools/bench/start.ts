@@ -22,10 +22,10 @@ export async function measureStart(directory: string, rounds: number): Promise<S
     const [port] = await freePorts(1);
     const data = join(directory, `start-${round}`);
     mkdirSync(data, { recursive: true, mode: 0o700 });
-    const where = ['--listen', `127.0.0.1:${port}`, '--nodes', `n1=127.0.0.1:${port}`, '--data', data];
+    const nodeFlags = ['--listen', `127.0.0.1:${port}`, '--nodes', `n1=127.0.0.1:${port}`, '--data', data];
     times.push({
-      bare: await timeOf([bare]),
-      node: await timeOf([PROGRAM, 'serve', '--id', 'n1', ...where, '--stop-with-stdin']),
+      bare: await timeUntilListening([bare]),
+      node: await timeUntilListening([PROGRAM, 'serve', '--id', 'n1', ...nodeFlags, '--stop-with-stdin']),
     });
   }
   return {
@@ -35,10 +35,10 @@ export async function measureStart(directory: string, rounds: number): Promise<S
   };
 }
 
-async function timeOf(args: readonly string[]): Promise<number> {
-  const began = performance.now();
+async function timeUntilListening(args: readonly string[]): Promise<number> {
+  const startedAt = performance.now();
   const { child } = await startProcess(process.execPath, args);
-  const took = performance.now() - began;
+  const elapsedMs = performance.now() - startedAt;
   await stopProcess(child);
-  return took;
+  return elapsedMs;
 }

@@ -10,7 +10,7 @@ import { STAGES } from '../../stages/stages.ts';
 import { type Etcd, startEtcd } from './etcd.ts';
 import { freePorts } from './ports.ts';
 import { type RunningSubject, startProcess, stopProcess } from './processes.ts';
-import { AUTHORITY } from './requests.ts';
+import { CA_PATH_ENV } from './requests.ts';
 
 /** A server or cluster that can be measured. `start` gets an empty directory on a real disk. */
 export interface Subject {
@@ -21,7 +21,7 @@ export interface Subject {
 /** The stage that `raftline serve` runs. */
 const LAST_STAGE = STAGES.at(-1)?.number ?? 0;
 /** Milliseconds that a cluster has to elect a leader. */
-const PATIENCE = 30_000;
+const ELECTION_TIMEOUT_MS = 30_000;
 
 /** The echo server. It answers every `get` with a value of this size. */
 export function echo(size: number): Subject {
@@ -38,8 +38,8 @@ export function echo(size: number): Subject {
 
 /** One node of a stage without a log. */
 export function stage(number: number, flags: readonly string[] = []): Subject {
-  const own = ['--stage', String(number), ...flags];
-  return { name: `stage ${number}`, start: () => startNodes(1, own, undefined) };
+  const stageFlags = ['--stage', String(number), ...flags];
+  return { name: `stage ${number}`, start: () => startNodes(1, stageFlags, undefined) };
 }
 
 /**
@@ -49,12 +49,12 @@ export function stage(number: number, flags: readonly string[] = []): Subject {
 export function cluster(
   size: number,
   flags: readonly string[] = [],
-  how = '',
+  nameSuffix = '',
   program: string | undefined = undefined,
 ): Subject {
   const all = ['--stage', String(LAST_STAGE), ...flags];
   return {
-    name: `${size === 1 ? '1 node' : `${size} nodes`}${how}`,
+    name: `${size === 1 ? '1 node' : `${size} nodes`}${nameSuffix}`,
     start: directory => startNodes(size, all, directory, undefined, program),
   };
 }
@@ -69,7 +69,7 @@ function bare(name: string, flags: readonly string[] = []): Subject {
   const start = async (directory: string): Promise<RunningSubject> => {
     mkdirSync(directory, { recursive: true });
     const script = fileURLToPath(new URL('bare-leader.js', import.meta.url));
-    const begin = async (name: string, ports: readonly string[]) => {
+    const startBareProcess = async (name: string, ports: readonly string[]) => {
       const { child, line } = await startProcess(process.execPath, [
         script,
         ...flags,
@@ -78,9 +78,9 @@ function bare(name: string, flags: readonly string[] = []): Subject {
       ]);
       return { child, address: line.replace('listens on ', '') };
     };
-    const followers = [await begin('follower-1', []), await begin('follower-2', [])];
+    const followers = [await startBareProcess('follower-1', []), await startBareProcess('follower-2', [])];
     const ports = followers.map(({ address }) => address.replace(/.*:/, ''));
-    const leader = await begin('leader', ports);
+    const leader = await startBareProcess('leader', ports);
     const all = [leader, ...followers].map(({ child }) => child);
     return {
       address: leader.address,
@@ -99,7 +99,10 @@ export function encrypted(size: number): Subject {
     name: `${size} nodes with TLS`,
     start: async directory => {
       const certificates = join(directory, 'certificates');
-      const nodes = Array.from({ length: size }, (_, at) => ({ id: `n${at + 1}`, address: '127.0.0.1:1' }));
+      const nodes = Array.from({ length: size }, (_, index) => ({
+        id: `n${index + 1}`,
+        address: '127.0.0.1:1',
+      }));
       await makeCertificates(certificates, { nodes, days: 1 });
       const path = (file: string) => join(certificates, file);
       const flagsOf = (id: string) => [
@@ -108,14 +111,14 @@ export function encrypted(size: number): Subject {
       ];
       const running = await startNodes(size, ['--stage', String(LAST_STAGE)], directory, flagsOf);
       // The load generators, which start later, read the CA certificate from this path.
-      process.env[AUTHORITY] = path('ca.crt');
+      process.env[CA_PATH_ENV] = path('ca.crt');
       return { ...running, address: `raftlines://${running.address}` };
     },
   };
 }
 
 /** The same subject with access control. The load generators log in as a user with a role. */
-export function guarded({ name, start }: Subject): Subject {
+export function withAccessControl({ name, start }: Subject): Subject {
   const user = 'bench';
   return {
     name: `${name} with users`,
@@ -150,10 +153,10 @@ export function lab(size: number, isWatched: boolean): Subject {
       });
       live = new LiveCluster(cluster, () => {});
       if (isWatched) live.watch(() => {});
-      const leader = await cluster.leader(PATIENCE);
+      const leader = await cluster.waitForLeader(ELECTION_TIMEOUT_MS);
       if (leader === undefined) {
         await cluster.stop();
-        throw new Error(`no leader after ${PATIENCE / 1_000} s`);
+        throw new Error(`no leader after ${ELECTION_TIMEOUT_MS / 1_000} s`);
       }
       const pids = cluster.nodes.map(node => node.pid ?? 0);
       return { address: leader.address, pids, stop: () => cluster.stop() };
@@ -190,10 +193,10 @@ async function startNodes(
   program?: string,
 ): Promise<RunningSubject> {
   const ports = await freePorts(size);
-  const addresses = ports.map((port, at) => ({ id: `n${at + 1}`, address: `127.0.0.1:${port}` }));
-  const list = addresses.map(({ id, address }) => `${id}=${address}`).join(',');
+  const addresses = ports.map((port, index) => ({ id: `n${index + 1}`, address: `127.0.0.1:${port}` }));
+  const memberList = addresses.map(({ id, address }) => `${id}=${address}`).join(',');
   const nodes = addresses.map(({ id, address }) => {
-    const data = directory === undefined ? [] : ['--nodes', list, '--data', join(directory, id)];
+    const data = directory === undefined ? [] : ['--nodes', memberList, '--data', join(directory, id)];
     const flags = [...stageFlags, ...data, ...flagsOf(id)];
     return new NodeProcess({ id, address }, { flags, ...(program !== undefined && { program }) });
   });
@@ -202,7 +205,7 @@ async function startNodes(
   };
   try {
     await Promise.all(nodes.map(node => node.start()));
-    const address = await leaderOf(addresses.map(node => node.address));
+    const address = await waitForLeader(addresses.map(node => node.address));
     return { address, pids: nodes.map(node => node.pid ?? 0), stop };
   } catch (error) {
     await stop();
@@ -211,16 +214,16 @@ async function startNodes(
 }
 
 /** Waits until all nodes agree on a leader, and returns its address. */
-async function leaderOf(addresses: readonly string[]): Promise<string> {
+async function waitForLeader(addresses: readonly string[]): Promise<string> {
   const clients = addresses.map(address => connect(address));
   try {
-    for (const deadline = performance.now() + PATIENCE; performance.now() < deadline; ) {
-      const said = await Promise.all(clients.map(client => client.status()));
-      const leader = said[0]?.leader?.address;
-      if (leader !== undefined && said.every(status => status.leader?.address === leader)) return leader;
+    for (const deadline = performance.now() + ELECTION_TIMEOUT_MS; performance.now() < deadline; ) {
+      const statuses = await Promise.all(clients.map(client => client.status()));
+      const leader = statuses[0]?.leader?.address;
+      if (leader !== undefined && statuses.every(status => status.leader?.address === leader)) return leader;
       await new Promise(resolve => setTimeout(resolve, 50));
     }
-    throw new Error(`no leader after ${PATIENCE / 1_000} s`);
+    throw new Error(`no leader after ${ELECTION_TIMEOUT_MS / 1_000} s`);
   } finally {
     await Promise.all(clients.map(client => client.close()));
   }

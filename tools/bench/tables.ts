@@ -1,5 +1,5 @@
 import type { Etcd } from './etcd.ts';
-import type { Operation, Way } from './requests.ts';
+import type { ClientKind, Operation } from './requests.ts';
 import {
   bareLeader,
   bareStore,
@@ -8,10 +8,10 @@ import {
   encrypted,
   etcdCluster,
   etcdPort,
-  guarded,
   lab,
   type Subject,
   stage,
+  withAccessControl,
 } from './subjects.ts';
 
 /** How many requests arrive at the same time. */
@@ -30,7 +30,7 @@ export interface Load {
 export interface Row {
   readonly name: string;
   readonly subject: Subject;
-  readonly way: Way;
+  readonly way: ClientKind;
   readonly op: Operation;
   /** Characters of a value. */
   readonly size: number;
@@ -55,29 +55,29 @@ export interface Table {
 }
 
 /** The default size of a value, in characters. */
-const SIZE = 100;
+const DEFAULT_VALUE_CHARS = 100;
 const KIB = 1_024;
 
-const CLOSED: readonly Load[] = [1, 64, 256].map(callers => ({ callers, depth: 1 }));
-const PIPELINED: Load = { callers: 16, depth: 64 };
-const MANY: Load = { callers: 64, depth: 1 };
+const CLOSED_LOOP_LOADS: readonly Load[] = [1, 64, 256].map(callers => ({ callers, depth: 1 }));
+const PIPELINED_LOAD: Load = { callers: 16, depth: 64 };
+const CONCURRENT_LOAD: Load = { callers: 64, depth: 1 };
 
-const WORDS = { set: 'write', get: 'read' } as const;
+const OP_LABELS = { set: 'write', get: 'read' } as const;
 
 /** A row for each operation on a subject. */
-function rowsOf(subject: Subject, way: Way, size = SIZE): Row[] {
+function rowsOf(subject: Subject, clientKind: ClientKind, size = DEFAULT_VALUE_CHARS): Row[] {
   return (['set', 'get'] as const).map(op => ({
-    name: `${WORDS[op]}, ${subject.name}`,
+    name: `${OP_LABELS[op]}, ${subject.name}`,
     subject,
-    way,
+    way: clientKind,
     op,
     size,
   }));
 }
 
 /** The same rows, each compared with the row of another subject that has the same operation. */
-function against(other: string, rows: readonly Row[]): Row[] {
-  return rows.map(row => ({ ...row, against: `${WORDS[row.op]}, ${other}` }));
+function comparedWith(other: string, rows: readonly Row[]): Row[] {
+  return rows.map(row => ({ ...row, against: `${OP_LABELS[row.op]}, ${other}` }));
 }
 
 /** The same rows, with goals for each operation. */
@@ -86,37 +86,37 @@ function withGoals(goals: Readonly<Record<Operation, readonly number[]>>, rows: 
 }
 
 function limitTable(): Table {
-  const beside = (subject: Subject) => against('echo', rowsOf(subject, 'lines'));
+  const compared = (subject: Subject) => comparedWith('echo', rowsOf(subject, 'lines'));
   return {
     name: 'limit',
     title: 'Beside the bare limit',
     about:
       'Compared with a server on the same platform that only parses each line, and answers with as many bytes. Each ' +
       'caller has its own socket. Values have 100 bytes. Reads are linearizable.',
-    loads: [...CLOSED, PIPELINED],
+    loads: [...CLOSED_LOOP_LOADS, PIPELINED_LOAD],
     shows: 'ratio',
     rows: [
-      ...rowsOf(echo(SIZE), 'lines'),
-      ...withGoals({ set: [0, 0, 0, 0.7], get: [0, 0, 0, 0.7] }, beside(stage(0))),
-      ...beside(cluster(1)),
-      ...withGoals({ set: [0.14, 0.24, 0.4, 0.2], get: [0.7, 0.65, 0.75, 0.7] }, beside(cluster(3))),
-      ...beside(cluster(5)),
+      ...rowsOf(echo(DEFAULT_VALUE_CHARS), 'lines'),
+      ...withGoals({ set: [0, 0, 0, 0.7], get: [0, 0, 0, 0.7] }, compared(stage(0))),
+      ...compared(cluster(1)),
+      ...withGoals({ set: [0.14, 0.24, 0.4, 0.2], get: [0.7, 0.65, 0.75, 0.7] }, compared(cluster(3))),
+      ...compared(cluster(5)),
     ],
   };
 }
 
 /** The client for etcd: its own Go client, or its Node client if Go is not installed. */
-function wayOf({ hasGoClient }: Etcd): Way {
+function etcdClientKind({ hasGoClient }: Etcd): ClientKind {
   return hasGoClient ? 'etcd-go' : 'etcd3';
 }
 
 function etcdTable(etcd: Etcd): Table {
   const other = etcdCluster(etcd, 3);
-  const own = cluster(3);
-  const beside = (rows: readonly Row[]) => against(other.name, rows);
-  const named = (words: string, rows: readonly Row[]) =>
-    rows.map(row => ({ ...row, name: `${row.name}, ${words}` }));
-  const unnumbered = rowsOf(own, 'unnumbered').filter(row => row.op === 'set');
+  const ours = cluster(3);
+  const compared = (rows: readonly Row[]) => comparedWith(other.name, rows);
+  const labelled = (label: string, rows: readonly Row[]) =>
+    rows.map(row => ({ ...row, name: `${row.name}, ${label}` }));
+  const unnumbered = rowsOf(ours, 'unnumbered').filter(row => row.op === 'set');
   return {
     name: 'etcd',
     title: 'Beside etcd',
@@ -131,24 +131,24 @@ function etcdTable(etcd: Etcd): Table {
       'Our client numbers its changes, so that a repeated change is applied only once. ' +
       'The clients of etcd do not. “Unnumbered” is our client without these numbers. “With etcd’s client” is its Go ' +
       'client at the port that `serve --etcd` opens.',
-    loads: CLOSED,
+    loads: CLOSED_LOOP_LOADS,
     shows: 'ratio',
     rows: [
-      ...rowsOf(other, wayOf(etcd)),
-      ...beside(rowsOf(own, 'raftline')),
-      ...beside(named('unnumbered', unnumbered)),
+      ...rowsOf(other, etcdClientKind(etcd)),
+      ...compared(rowsOf(ours, 'raftline')),
+      ...compared(labelled('unnumbered', unnumbered)),
       ...(etcd.hasGoClient
-        ? withGoals({ set: [1, 1, 1], get: [1, 1, 1] }, beside(rowsOf(etcdPort(3), 'etcd-go')))
+        ? withGoals({ set: [1, 1, 1], get: [1, 1, 1] }, compared(rowsOf(etcdPort(3), 'etcd-go')))
         : []),
-      ...(etcd.hasGoClient ? named('Node client', rowsOf(other, 'etcd3')) : []),
+      ...(etcd.hasGoClient ? labelled('Node client', rowsOf(other, 'etcd3')) : []),
     ],
   };
 }
 
 function boundTable(etcd: Etcd | undefined): Table {
   const sizes = [
-    ['', SIZE] as const,
-    ...SIZES.slice(1).map(([words, size]) => [`, ${words}`, size] as const),
+    ['', DEFAULT_VALUE_CHARS] as const,
+    ...VALUE_SIZES.slice(1).map(([label, size]) => [`, ${label}`, size] as const),
   ];
   return {
     name: 'bound',
@@ -157,26 +157,26 @@ function boundTable(etcd: Etcd | undefined): Table {
       'Compared with a leader and two followers on the same platform that only write each line to their disks, and sync ' +
       'it. The bare store also has checksums, keeps the values in memory, and writes snapshots. Each caller of raftline ' +
       'has its own socket. Values have 100 bytes, or as many as the row says.',
-    loads: CLOSED.slice(0, 2),
+    loads: CLOSED_LOOP_LOADS.slice(0, 2),
     shows: 'ratio',
-    rows: sizes.flatMap(([words, size]) => {
-      const writes = (subject: Subject, way: Way) =>
-        rowsOf(subject, way, size)
+    rows: sizes.flatMap(([label, size]) => {
+      const writes = (subject: Subject, clientKind: ClientKind) =>
+        rowsOf(subject, clientKind, size)
           .filter(({ op }) => op === 'set')
-          .map(row => ({ ...row, name: `${row.name}${words}` }));
-      const others = etcd === undefined ? [] : writes(etcdCluster(etcd, 3), wayOf(etcd));
+          .map(row => ({ ...row, name: `${row.name}${label}` }));
+      const others = etcd === undefined ? [] : writes(etcdCluster(etcd, 3), etcdClientKind(etcd));
       const stores = [...writes(bareStore, 'lines'), ...writes(cluster(3), 'lines')];
-      const beside = against(`${bareLeader.name}${words}`, [...stores, ...others]);
-      return [...writes(bareLeader, 'lines'), ...beside];
+      const compared = comparedWith(`${bareLeader.name}${label}`, [...stores, ...others]);
+      return [...writes(bareLeader, 'lines'), ...compared];
     }),
   };
 }
 
 function openTable(etcd: Etcd | undefined): Table {
-  const own = rowsOf(cluster(3), 'lines');
+  const ours = rowsOf(cluster(3), 'lines');
   const paced = (other: string, rows: readonly Row[]): Row[] =>
-    rows.map(row => ({ ...row, name: `${row.name}, same rate`, rateOf: `${WORDS[row.op]}, ${other}` }));
-  const others = etcd === undefined ? [] : rowsOf(etcdCluster(etcd, 3), wayOf(etcd));
+    rows.map(row => ({ ...row, name: `${row.name}, same rate`, rateOf: `${OP_LABELS[row.op]}, ${other}` }));
+  const others = etcd === undefined ? [] : rowsOf(etcdCluster(etcd, 3), etcdClientKind(etcd));
   return {
     name: 'open',
     title: 'Latency at half the maximum',
@@ -184,11 +184,11 @@ function openTable(etcd: Etcd | undefined): Table {
       'Requests come at a fixed rate: half of what 64 callers reach when each waits for its reply. Latency counts from ' +
       'the moment when a request was due. Rows with “same rate” have the rate of the rows above them. The echo shows how ' +
       'much of the latency comes from the load generator. The last rows use a client library, as the rows of etcd do.',
-    loads: [{ ...MANY, share: 0.5 }],
+    loads: [{ ...CONCURRENT_LOAD, share: 0.5 }],
     shows: 'latency',
     rows: [
-      ...own,
-      ...paced('3 nodes', rowsOf(echo(SIZE), 'lines')),
+      ...ours,
+      ...paced('3 nodes', rowsOf(echo(DEFAULT_VALUE_CHARS), 'lines')),
       ...others,
       ...(etcd === undefined ? [] : paced(`etcd × 3`, rowsOf(cluster(3), 'raftline'))),
     ],
@@ -196,7 +196,7 @@ function openTable(etcd: Etcd | undefined): Table {
 }
 
 /** The sizes of larger values, with their names. */
-const SIZES = [
+const VALUE_SIZES = [
   ['1 KiB', KIB],
   ['10 KiB', 10 * KIB],
   ['100 KiB', 100 * KIB],
@@ -207,15 +207,18 @@ function valuesTable(etcd: Etcd | undefined): Table {
     name: 'values',
     title: 'Larger values',
     about: 'As in the table “Beside etcd”, with 64 callers and values of 1, 10 and 100 KiB.',
-    loads: [MANY],
+    loads: [CONCURRENT_LOAD],
     shows: 'ratio',
-    rows: SIZES.flatMap(([words, size]) => {
-      const named = (rows: Row[]) => rows.map(row => ({ ...row, name: `${row.name}, ${words}` }));
-      const own = named(rowsOf(cluster(3), 'raftline', size));
-      if (etcd === undefined) return own;
+    rows: VALUE_SIZES.flatMap(([label, size]) => {
+      const labelled = (rows: Row[]) => rows.map(row => ({ ...row, name: `${row.name}, ${label}` }));
+      const ours = labelled(rowsOf(cluster(3), 'raftline', size));
+      if (etcd === undefined) return ours;
       const other = etcdCluster(etcd, 3);
-      const beside = against(`${other.name}, ${words}`, own);
-      return [...named(rowsOf(other, wayOf(etcd), size)), ...withGoals({ set: [2], get: [2] }, beside)];
+      const compared = comparedWith(`${other.name}, ${label}`, ours);
+      return [
+        ...labelled(rowsOf(other, etcdClientKind(etcd), size)),
+        ...withGoals({ set: [2], get: [2] }, compared),
+      ];
     }),
   };
 }
@@ -226,38 +229,38 @@ function nodesTable(): Table {
     title: 'From one to seven nodes',
     about:
       'All nodes share one machine, so each takes processor time from the others. 64 callers, each with its own socket.',
-    loads: [MANY],
+    loads: [CONCURRENT_LOAD],
     shows: 'ratio',
     rows: [
       ...rowsOf(cluster(1), 'lines'),
-      ...[3, 5, 7].flatMap(size => against('1 node', rowsOf(cluster(size), 'lines'))),
+      ...[3, 5, 7].flatMap(size => comparedWith('1 node', rowsOf(cluster(size), 'lines'))),
     ],
   };
 }
 
 function securityTable(): Table {
-  const open = cluster(3);
+  const plain = cluster(3);
   const goals = { set: [0.95, 0.95], get: [0.95, 0.95] };
   return {
     name: 'security',
     title: 'What security costs',
     about:
       'Three nodes. All callers share one client, which is connected to the leader. Values have 100 bytes.',
-    loads: CLOSED.slice(1),
+    loads: CLOSED_LOOP_LOADS.slice(1),
     shows: 'ratio',
     rows: [
-      ...rowsOf(open, 'raftline'),
-      ...withGoals(goals, against(open.name, rowsOf(guarded(open), 'raftline'))),
+      ...rowsOf(plain, 'raftline'),
+      ...withGoals(goals, comparedWith(plain.name, rowsOf(withAccessControl(plain), 'raftline'))),
       ...withGoals(
         { set: [0.7, 0.7], get: [0.7, 0.7] },
-        against(open.name, rowsOf(encrypted(3), 'raftline')),
+        comparedWith(plain.name, rowsOf(encrypted(3), 'raftline')),
       ),
     ],
   };
 }
 
 function pageTable(): Table {
-  const alone = lab(3, false);
+  const unwatched = lab(3, false);
   const goals = { set: [0.97, 0.97], get: [0.97, 0.97] };
   return {
     name: 'page',
@@ -265,51 +268,54 @@ function pageTable(): Table {
     about:
       'Three nodes of the lab, with and without a page that shows them. All callers share one client, which is ' +
       'connected to the leader. Values have 100 bytes.',
-    loads: CLOSED.slice(0, 2),
+    loads: CLOSED_LOOP_LOADS.slice(0, 2),
     shows: 'ratio',
     rows: [
-      ...rowsOf(alone, 'raftline'),
-      ...withGoals(goals, against(alone.name, rowsOf(lab(3, true), 'raftline'))),
+      ...rowsOf(unwatched, 'raftline'),
+      ...withGoals(goals, comparedWith(unwatched.name, rowsOf(lab(3, true), 'raftline'))),
     ],
   };
 }
 
 /** Compares this version with another one. A new version should not be slower. */
-export function besideTable(program: string): Table {
+export function comparisonTable(program: string): Table {
   return {
     name: 'beside',
     title: 'Beside another version',
     about: `Compared with the nodes of ${program}. Each caller has its own socket. Values have 100 bytes. Reads are linearizable.`,
-    loads: [...CLOSED, PIPELINED],
+    loads: [...CLOSED_LOOP_LOADS, PIPELINED_LOAD],
     shows: 'ratio',
     rows: [1, 3].flatMap(size => {
-      const own = cluster(size);
+      const ours = cluster(size);
       const other = cluster(size, [], ' of the other version', program);
       const goals = [0.97, 0.97, 0.97, 0.97];
       return [
         ...rowsOf(other, 'lines'),
-        ...withGoals({ set: goals, get: goals }, against(other.name, rowsOf(own, 'lines'))),
+        ...withGoals({ set: goals, get: goals }, comparedWith(other.name, rowsOf(ours, 'lines'))),
       ];
     }),
   };
 }
 
 /** The same comparison with larger values. */
-export function besideValuesTable(program: string): Table {
-  const own = cluster(3);
+export function comparisonValuesTable(program: string): Table {
+  const ours = cluster(3);
   const other = cluster(3, [], ' of the other version', program);
   const goals = { set: [0.97], get: [0.97] };
   return {
     name: 'beside-values',
     title: 'Beside another version, with larger values',
     about: `Compared with the nodes of ${program}. 64 callers share one client, which is connected to the leader.`,
-    loads: [MANY],
+    loads: [CONCURRENT_LOAD],
     shows: 'ratio',
-    rows: SIZES.flatMap(([words, size]) => {
-      const named = (rows: Row[]) => rows.map(row => ({ ...row, name: `${row.name}, ${words}` }));
+    rows: VALUE_SIZES.flatMap(([label, size]) => {
+      const labelled = (rows: Row[]) => rows.map(row => ({ ...row, name: `${row.name}, ${label}` }));
       return [
-        ...named(rowsOf(other, 'raftline', size)),
-        ...withGoals(goals, against(`${other.name}, ${words}`, named(rowsOf(own, 'raftline', size)))),
+        ...labelled(rowsOf(other, 'raftline', size)),
+        ...withGoals(
+          goals,
+          comparedWith(`${other.name}, ${label}`, labelled(rowsOf(ours, 'raftline', size))),
+        ),
       ];
     }),
   };

@@ -45,7 +45,7 @@ const stamp = at('dist', '.built');
 const bundles = {
   'bin/raftline.js': 'raftline.cjs',
   'bin/client.js': 'client.cjs',
-  'bin/verbs.js': 'program.cjs',
+  'bin/commands.js': 'program.cjs',
   'client/client.js': 'client/client.cjs',
   'client/testing.js': 'client/testing.cjs',
 };
@@ -332,12 +332,18 @@ function selectSpecs(specs, selector) {
   const selected = specs.filter(spec => new RegExp(`^dist/test/${pattern}(/|\\.test\\.js$)`).test(spec));
   if (selected.length > 0) return selected;
   const suites = new Set(specs.map(spec => /^dist\/test\/(?:stages\/)?([^/]+)/.exec(spec)[1]));
-  fail(`no tests match ${selector}. Name a stage, or a directory or file below test/: ${[...suites].join(', ')}`, 2);
+  fail(
+    `no tests match ${selector}. Name a stage, or a directory or file below test/: ${[...suites].join(', ')}`,
+    2,
+  );
 }
 
 async function test(selectors, flags) {
-  const all = files('dist/test').filter(path => path.endsWith('.test.js')).sort();
-  const specs = selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : slowestFirst(all);
+  const all = files('dist/test')
+    .filter(path => path.endsWith('.test.js'))
+    .sort();
+  const specs =
+    selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : slowestFirst(all);
   leaveCertificatesToNpm();
   const ways = specs.length > 1 ? ['--parallel', '--jobs', String(JOBS)] : [];
   await endWithNpm();
@@ -357,7 +363,7 @@ async function check() {
     'dist/test/repository/parity.test.js',
     'dist/test/released/levels.test.js',
     'dist/test/sim/generator.test.js',
-    'dist/test/sim/planted.test.js',
+    'dist/test/sim/mutants.test.js',
   );
 }
 

@@ -7,19 +7,19 @@ import { pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
 
 /**
- * Writes the page and the simulator into a folder, and returns it. `dist`: the compiled code that is simulated. `film`: the
- * module that has the class `Film` for the page.
+ * Writes the page and the simulator into a folder, and returns it. `dist`: the compiled code that is simulated. `replay`: the
+ * module that has the class `Replay` for the page.
  */
 export async function buildSite(
   root,
   site = join(root, 'site'),
-  { dist = join(root, 'dist'), film = join(dist, 'sim', 'film.js') } = {},
+  { dist = join(root, 'dist'), replay = join(dist, 'sim', 'replay.js') } = {},
 ) {
   rmSync(site, { recursive: true, force: true });
   cpSync(join(root, 'dist', 'page'), site, { recursive: true });
   const temporary = mkdtempSync(join(tmpdir(), 'raftline-site-'));
   try {
-    await bundleSimulator(root, { dist, film, outfile: join(site, 'simulator.js') }, temporary);
+    await bundleSimulator(root, { dist, replay, outfile: join(site, 'simulator.js') }, temporary);
   } finally {
     rmSync(temporary, { recursive: true, force: true });
   }
@@ -27,22 +27,22 @@ export async function buildSite(
 }
 
 /** Bundles the simulator with two versions of the production code, since some seeds upgrade their nodes. */
-async function bundleSimulator(root, { dist, film, outfile }, temporary) {
+async function bundleSimulator(root, { dist, replay, outfile }, temporary) {
   const variants = await import(pathToFileURL(join(dist, 'sim', 'variants.js')));
   const next = variants.makeVariant(temporary, ['src', 'stages'], variants.NEXT_VERSION);
   const program = (tree, name) => `
     import { openLocked as ${name}1 } from ${JSON.stringify(join(tree, 'src/disk/journal-open.js'))};
     import { RaftNode as ${name}2 } from ${JSON.stringify(join(tree, 'src/node/raft-node.js'))};
-    import { mayChange as ${name}3, OPS as ${name}4 } from ${JSON.stringify(join(tree, 'src/wire/ops.js'))};
+    import { isMutating as ${name}3, OPS as ${name}4 } from ${JSON.stringify(join(tree, 'src/wire/ops.js'))};
     import { Raft as ${name}5 } from ${JSON.stringify(join(tree, 'stages/8-membership/raft.js'))};
-    const ${name} = { openLocked: ${name}1, RaftNode: ${name}2, mayChange: ${name}3, OPS: ${name}4, Raft: ${name}5 };`;
+    const ${name} = { openLocked: ${name}1, RaftNode: ${name}2, isMutating: ${name}3, OPS: ${name}4, Raft: ${name}5 };`;
   const programs = `${program(dist, 'own')}${program(next, 'later')}
     export const THIS_VERSION = own;
     export const nextVersion = () => later;`;
   const replaced = [...builtinModules.map(name => `node:${name}`), 'split2'];
   await build({
     absWorkingDir: root,
-    entryPoints: [film],
+    entryPoints: [replay],
     outfile,
     bundle: true,
     format: 'esm',

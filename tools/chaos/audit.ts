@@ -1,18 +1,18 @@
 import { decodeRecord } from '../../src/disk/record.ts';
-import type { TraceEvent } from './disk-orders.ts';
+import type { TraceEvent } from './disk-faults.ts';
 import type { Verdicts } from './verdicts.ts';
 
 /** Identifies a change: the id of its request, which is also the value that it writes. */
-export type Mark = string;
+export type WriteId = string;
 
 /** The times at which changes became durable at a node, and at which the node acknowledged them. */
-export interface Times {
-  readonly durable: ReadonlyMap<Mark, number>;
-  readonly acknowledged: ReadonlyMap<Mark, number>;
+export interface AuditTimes {
+  readonly durable: ReadonlyMap<WriteId, number>;
+  readonly acknowledged: ReadonlyMap<WriteId, number>;
 }
 
 /** The number of a write to a file. A record is durable when a sync covers this write. */
-interface Written {
+interface FileWrite {
   readonly path: string;
   readonly number: number;
 }
@@ -26,71 +26,71 @@ export class Audit {
   readonly #verdicts: Verdicts;
   readonly #writes = new Map<string, number>();
   readonly #durable = new Map<string, number>();
-  readonly #syncs = new Map<number, Written>();
-  readonly #entries = new Map<number, Written>();
-  readonly #marks = new Map<Mark, Written>();
-  readonly #ballots: (Written & { readonly term: number; readonly vote: string | null })[] = [];
-  readonly #durableAt = new Map<Mark, number>();
-  readonly #acknowledgedAt = new Map<Mark, number>();
+  readonly #syncs = new Map<number, FileWrite>();
+  readonly #entries = new Map<number, FileWrite>();
+  readonly #writesById = new Map<WriteId, FileWrite>();
+  readonly #ballots: (FileWrite & { readonly term: number; readonly vote: string | null })[] = [];
+  readonly #durableAt = new Map<WriteId, number>();
+  readonly #acknowledgedAt = new Map<WriteId, number>();
 
   constructor(node: string, verdicts: Verdicts) {
     this.#node = node;
     this.#verdicts = verdicts;
   }
 
-  get times(): Times {
+  get times(): AuditTimes {
     return { durable: this.#durableAt, acknowledged: this.#acknowledgedAt };
   }
 
-  take(event: TraceEvent): void {
+  handleEvent(event: TraceEvent): void {
     switch (event.kind) {
       case 'write':
-        this.#wrote(event.path, event.text);
+        this.#onWrite(event.path, event.text);
         break;
       case 'sync':
         this.#syncs.set(event.call, { path: event.path, number: this.#writes.get(event.path) ?? 0 });
         break;
       case 'synced':
-        this.#synced(event.call, event.at);
+        this.#onSynced(event.call, event.at);
         break;
       case 'send':
-        for (const line of event.text.split('\n')) this.#sent(line, event.at);
+        for (const line of event.text.split('\n')) this.#onSend(line, event.at);
     }
   }
 
-  #wrote(path: string, text: string): void {
+  #onWrite(path: string, text: string): void {
     const number = (this.#writes.get(path) ?? 0) + 1;
     this.#writes.set(path, number);
-    const written = { path, number };
+    const write = { path, number };
     for (const line of text.split('\n')) {
       const content = decodeRecord(line) as Record<string, unknown> | unknown[] | null | undefined;
       if (Array.isArray(content)) {
         const [index, , command] = content;
-        this.#entries.set(Number(index), written);
+        this.#entries.set(Number(index), write);
         const { value } = (command ?? {}) as { value?: unknown };
-        if (typeof value === 'string') this.#marks.set(value, written);
+        if (typeof value === 'string') this.#writesById.set(value, write);
       } else if (content != null && 'term' in content && 'vote' in content) {
         const { term, vote } = content as { term: number; vote: string | null };
-        this.#ballots.push({ ...written, term, vote });
+        this.#ballots.push({ ...write, term, vote });
       }
     }
   }
 
-  #synced(call: number, at: number): void {
+  #onSynced(call: number, timeMs: number): void {
     const sync = this.#syncs.get(call);
     if (sync === undefined) return;
     const { path, number } = sync;
     this.#durable.set(path, Math.max(this.#durable.get(path) ?? 0, number));
-    for (const [mark, written] of this.#marks) {
-      if (!this.#durableAt.has(mark) && this.#isDurable(written)) this.#durableAt.set(mark, at);
+    for (const [writeId, write] of this.#writesById) {
+      if (!this.#durableAt.has(writeId) && this.#isDurable(write)) this.#durableAt.set(writeId, timeMs);
     }
   }
 
-  #isDurable({ path, number }: Written): boolean {
+  #isDurable({ path, number }: FileWrite): boolean {
     return (this.#durable.get(path) ?? 0) >= number;
   }
 
-  #sent(line: string, at: number): void {
+  #onSend(line: string, timeMs: number): void {
     if (!line.startsWith('{')) return;
     let message: Record<string, unknown>;
     try {
@@ -100,32 +100,40 @@ export class Audit {
     }
     const term = Number(message.term);
     if (message.type === 'appended') {
-      this.#promised('an append answer leaves after the fsync of its entries', this.#through(message), line);
-      this.#promised('an append answer leaves after the fsync of its term', this.#ballotsTo(term), line);
+      this.#checkDurableBeforeSend(
+        'an append answer leaves after the fsync of its entries',
+        this.#entriesUpTo(message),
+        line,
+      );
+      this.#checkDurableBeforeSend(
+        'an append answer leaves after the fsync of its term',
+        this.#ballotsUpTo(term),
+        line,
+      );
     } else if (message.type === 'vote' && message.granted === true && message.pre === false) {
       const votes = this.#ballots.filter(ballot => ballot.term === term && ballot.vote !== null);
-      const words = `${this.#node} granted its vote of term ${term}, and never wrote it`;
-      this.#verdicts.check('a vote leaves after its fsync', votes.length > 0, words);
-      this.#promised('a vote leaves after its fsync', votes, line);
+      const detail = `${this.#node} granted its vote of term ${term}, and never wrote it`;
+      this.#verdicts.check('a vote leaves after its fsync', votes.length > 0, detail);
+      this.#checkDurableBeforeSend('a vote leaves after its fsync', votes, line);
     } else if (message.ok === true && message.mod !== undefined && typeof message.id === 'string') {
-      this.#acknowledgedAt.set(message.id, at);
+      this.#acknowledgedAt.set(message.id, timeMs);
     }
   }
 
-  #through({ match }: Record<string, unknown>): Written[] {
-    return [...this.#entries].filter(([index]) => index <= Number(match)).map(([, written]) => written);
+  #entriesUpTo({ match }: Record<string, unknown>): FileWrite[] {
+    return [...this.#entries].filter(([index]) => index <= Number(match)).map(([, write]) => write);
   }
 
-  #ballotsTo(term: number): Written[] {
+  #ballotsUpTo(term: number): FileWrite[] {
     return this.#ballots.filter(ballot => ballot.term <= term);
   }
 
-  #promised(name: string, rests: readonly Written[], line: string): void {
-    const open = rests.find(written => !this.#isDurable(written));
+  #checkDurableBeforeSend(name: string, dependencies: readonly FileWrite[], line: string): void {
+    const unsynced = dependencies.find(write => !this.#isDurable(write));
     this.#verdicts.check(
       name,
-      open === undefined,
-      `${this.#node} sent ${line} before ${open?.path} was durable`,
+      unsynced === undefined,
+      `${this.#node} sent ${line} before ${unsynced?.path} was durable`,
     );
   }
 }
@@ -134,17 +142,21 @@ export class Audit {
  * Checks that every acknowledgement left after the change was durable on a majority. The clocks of the nodes may differ by
  * `blur` milliseconds. Returns the number of acknowledgements.
  */
-export function checkAcknowledgements(nodes: readonly Times[], verdicts: Verdicts, blur: number): number {
+export function checkAcknowledgements(
+  nodes: readonly AuditTimes[],
+  verdicts: Verdicts,
+  clockSkewMs: number,
+): number {
   const majority = Math.floor(nodes.length / 2) + 1;
   let count = 0;
   for (const { acknowledged } of nodes) {
-    for (const [mark, at] of acknowledged) {
+    for (const [writeId, timeMs] of acknowledged) {
       count += 1;
-      const times = nodes.flatMap(({ durable }) => durable.get(mark) ?? []).sort((a, b) => a - b);
+      const times = nodes.flatMap(({ durable }) => durable.get(writeId) ?? []).sort((a, b) => a - b);
       const durable = times[majority - 1];
-      const isSafe = durable !== undefined && durable <= at + blur;
-      const words = `${mark} was acknowledged at ${at}; durable at ${times.join(', ') || 'no node'}`;
-      verdicts.check('an acknowledgement leaves after the fsync of a majority', isSafe, words);
+      const isSafe = durable !== undefined && durable <= timeMs + clockSkewMs;
+      const detail = `${writeId} was acknowledged at ${timeMs}; durable at ${times.join(', ') || 'no node'}`;
+      verdicts.check('an acknowledgement leaves after the fsync of a majority', isSafe, detail);
     }
   }
   return count;

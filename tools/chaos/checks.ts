@@ -1,34 +1,37 @@
 import { checkLinearizable } from '../../sim/linearizability.ts';
 import type { Reply } from '../shared/line-client.ts';
-import { INSERTED } from './clients.ts';
-import type { History, Sight } from './history.ts';
+import { INSERTED_PREFIX } from './clients.ts';
+import type { History, RevisionObservation } from './history.ts';
+import { GARBLED, type LineRequest } from './node-connection.ts';
 import type { Verdicts } from './verdicts.ts';
-import { GARBLED, type Line } from './wire.ts';
 
 /** The events that a watcher received, by revision and key. */
-export interface Watched {
+export interface WatchRecord {
   readonly name: string;
-  readonly told: ReadonlyMap<number, ReadonlyMap<string, { readonly type: string; readonly value: unknown }>>;
+  readonly events: ReadonlyMap<
+    number,
+    ReadonlyMap<string, { readonly type: string; readonly value: unknown }>
+  >;
   /** The revision before the first one, and the last one. */
   readonly range: readonly [after: number, last: number];
 }
 
 /** The most steps of the linearizability check for one key. If they are not enough, the check fails. */
-const MOST_STEPS = 3_000_000;
+const MAX_LINEARIZABILITY_STEPS = 3_000_000;
 
 /** Codes that prove a bug: an internal error, or a valid request that was refused as invalid. */
-const FAULTS = ['INTERNAL', 'BAD_JSON', 'BAD_ENCODING', 'BAD_REQUEST', 'UNKNOWN_OP', 'no code', GARBLED];
+const BUG_CODES = ['INTERNAL', 'BAD_JSON', 'BAD_ENCODING', 'BAD_REQUEST', 'UNKNOWN_OP', 'no code', GARBLED];
 
 /** Whether a node without bugs may answer a valid request with this code. */
-export function isSane(code: string | undefined): boolean {
-  return code !== undefined && !FAULTS.includes(code);
+export function isExpectedCode(code: string | undefined): boolean {
+  return code !== undefined && !BUG_CODES.includes(code);
 }
 
 /** Checks that the faults of the run can explain every error. */
 export function checkOutcomes({ outcomes }: History, verdicts: Verdicts): void {
   for (const [name, count] of Object.entries(outcomes)) {
     const code = name.slice(name.indexOf(' ') + 1);
-    verdicts.check('every error is explained by a fault', isSane(code), `${name}, ${count} times`);
+    verdicts.check('every error is explained by a fault', isExpectedCode(code), `${name}, ${count} times`);
   }
 }
 
@@ -36,12 +39,12 @@ export function checkOutcomes({ outcomes }: History, verdicts: Verdicts): void {
 export function checkHistory(history: History, verdicts: Verdicts): void {
   const keys = new Map<string, typeof history.operations>();
   for (const operation of history.operations) {
-    const same = keys.get(operation.key);
-    if (same === undefined) keys.set(operation.key, [operation]);
-    else same.push(operation);
+    const keyOperations = keys.get(operation.key);
+    if (keyOperations === undefined) keys.set(operation.key, [operation]);
+    else keyOperations.push(operation);
   }
   for (const operations of keys.values()) {
-    const verdict = checkLinearizable(operations, { steps: MOST_STEPS });
+    const verdict = checkLinearizable(operations, { steps: MAX_LINEARIZABILITY_STEPS });
     verdicts.check(
       'the history of each key is linearizable',
       verdict.ok,
@@ -55,61 +58,65 @@ export function checkHistory(history: History, verdicts: Verdicts): void {
  * a client saw before the change began. No read shows a lower revision than a client saw before.
  */
 export function checkRevisions(history: History, verdicts: Verdicts): void {
-  const byReturn = [...history.sights].sort((a, b) => a.returned - b.returned);
-  const seen = new Map<number, Sight>();
-  let at = 0;
-  let highest: Sight | undefined;
-  for (const sight of [...history.sights].sort((a, b) => a.invoked - b.invoked)) {
-    for (let next = byReturn[at]; next !== undefined && next.returned < sight.invoked; next = byReturn[at]) {
+  const byReturn = [...history.observations].sort((a, b) => a.returned - b.returned);
+  const writesByRev = new Map<number, RevisionObservation>();
+  let index = 0;
+  let highest: RevisionObservation | undefined;
+  for (const observation of [...history.observations].sort((a, b) => a.invoked - b.invoked)) {
+    for (
+      let next = byReturn[index];
+      next !== undefined && next.returned < observation.invoked;
+      next = byReturn[index]
+    ) {
       if (next.rev > (highest?.rev ?? 0)) highest = next;
-      at += 1;
+      index += 1;
     }
     const floor = highest?.rev ?? 0;
-    const isInOrder = sight.kind === 'change' ? sight.rev > floor : sight.rev >= floor;
-    const words = `${sight.what}: revision ${sight.rev} after ${floor} (${highest?.what})`;
-    verdicts.check('revisions grow in real time', isInOrder, words);
-    if (sight.kind === 'read') continue;
-    const twin = seen.get(sight.rev);
-    const both = `${sight.what} and ${twin?.what} both have revision ${sight.rev}`;
-    verdicts.check('every change has a revision of its own', twin === undefined, both);
-    seen.set(sight.rev, sight);
+    const isInOrder = observation.kind === 'change' ? observation.rev > floor : observation.rev >= floor;
+    const message = `${observation.what}: revision ${observation.rev} after ${floor} (${highest?.what})`;
+    verdicts.check('revisions grow in real time', isInOrder, message);
+    if (observation.kind === 'read') continue;
+    const duplicate = writesByRev.get(observation.rev);
+    const duplicateMessage = `${observation.what} and ${duplicate?.what} both have revision ${observation.rev}`;
+    verdicts.check('every change has a revision of its own', duplicate === undefined, duplicateMessage);
+    writesByRev.set(observation.rev, observation);
   }
 }
 
 /** Checks that a watcher received all changes that were acknowledged while it watched, and none that were refused. */
-export function checkTold(history: History, verdicts: Verdicts, watcher: Watched): void {
-  const { name, told, range } = watcher;
+export function checkWatchEvents(history: History, verdicts: Verdicts, watcher: WatchRecord): void {
+  const { name, events, range } = watcher;
   const [after, last] = range;
-  const expect = (key: string, value: string, mod: number) => {
+  const expectEvent = (key: string, value: string, mod: number) => {
     if (mod <= after || mod > last) return;
-    const found = told.get(mod)?.get(key);
-    const words = `${name} received ${JSON.stringify(found ?? null)} for ${key} at revision ${mod}`;
-    const isTold = found?.type === 'set' && found.value === value;
-    verdicts.check('a watch receives every acknowledged change', isTold, words);
+    const found = events.get(mod)?.get(key);
+    const message = `${name} received ${JSON.stringify(found ?? null)} for ${key} at revision ${mod}`;
+    const isDelivered = found?.type === 'set' && found.value === value;
+    verdicts.check('a watch receives every acknowledged change', isDelivered, message);
   };
   for (const { key, action, result } of history.operations) {
-    if (action.op === 'set' && result.kind === 'ok') expect(key, action.value, result.mod ?? 0);
+    if (action.op === 'set' && result.kind === 'ok') expectEvent(key, action.value, result.mod ?? 0);
   }
-  const refused = new Set<string>();
+  const rejected = new Set<string>();
   for (const { key, value, outcome, mod } of history.insertions) {
-    if (outcome === 'done') expect(key, value, mod);
-    else if (outcome === 'failed') refused.add(key);
+    if (outcome === 'done') expectEvent(key, value, mod);
+    else if (outcome === 'failed') rejected.add(key);
   }
-  for (const [rev, changes] of told) {
-    const stranger = [...changes.keys()].find(key => refused.has(key));
-    const words = `${name} received ${stranger} at revision ${rev}, but that change was refused`;
-    verdicts.check('a watch receives no refused change', stranger === undefined, words);
+  for (const [rev, changes] of events) {
+    const unexpectedKey = [...changes.keys()].find(key => rejected.has(key));
+    const message = `${name} received ${unexpectedKey} at revision ${rev}, but that change was refused`;
+    verdicts.check('a watch receives no refused change', unexpectedKey === undefined, message);
   }
 }
 
 /** Checks that two watchers received equal events for the revisions that both have seen. */
-export function checkAgreement(a: Watched, b: Watched, verdicts: Verdicts): void {
-  for (const [rev, changes] of a.told) {
-    const others = b.told.get(rev);
+export function checkAgreement(a: WatchRecord, b: WatchRecord, verdicts: Verdicts): void {
+  for (const [rev, changes] of a.events) {
+    const others = b.events.get(rev);
     if (others === undefined) continue;
-    const [mine, theirs] = [changes, others].map(each => JSON.stringify([...each]));
-    const words = `at revision ${rev}, ${a.name} received ${mine}, and ${b.name} received ${theirs}`;
-    verdicts.check('watches at different nodes receive the same', mine === theirs, words);
+    const [mine, theirs] = [changes, others].map(revisionEvents => JSON.stringify([...revisionEvents]));
+    const message = `at revision ${rev}, ${a.name} received ${mine}, and ${b.name} received ${theirs}`;
+    verdicts.check('watches at different nodes receive the same', mine === theirs, message);
   }
 }
 
@@ -118,13 +125,13 @@ export async function checkInsertions(
   history: History,
   verdicts: Verdicts,
   node: string,
-  ask: (request: Line) => Promise<Reply | undefined>,
+  send: (request: LineRequest) => Promise<Reply | undefined>,
 ): Promise<void> {
   const found = new Map<string, { value: string; mod: number; version: number }>();
   for (let after: string | null = ''; after !== null; ) {
-    const page = await ask({
+    const page = await send({
       op: 'list',
-      prefix: INSERTED,
+      prefix: INSERTED_PREFIX,
       values: true,
       limit: 10_000,
       ...(after === '' ? {} : { after }),
@@ -141,9 +148,9 @@ export async function checkInsertions(
   for (const { key, value, outcome, mod } of history.insertions) {
     const entry = found.get(key);
     if (outcome === 'done') {
-      const isThere = entry?.value === value && entry.mod === mod && entry.version === 1;
-      const words = `${key} was acknowledged at revision ${mod}, but ${node} has ${JSON.stringify(entry ?? null)}`;
-      verdicts.check('every acknowledged change is present', isThere, words);
+      const isPresent = entry?.value === value && entry.mod === mod && entry.version === 1;
+      const message = `${key} was acknowledged at revision ${mod}, but ${node} has ${JSON.stringify(entry ?? null)}`;
+      verdicts.check('every acknowledged change is present', isPresent, message);
     } else if (outcome === 'failed') {
       verdicts.check(
         'no refused change is present',
@@ -153,12 +160,16 @@ export async function checkInsertions(
     }
     found.delete(key);
   }
-  const [stranger] = found.keys();
-  verdicts.check('every key was written by a client', stranger === undefined, `${stranger} at ${node}`);
+  const [unexpectedKey] = found.keys();
+  verdicts.check(
+    'every key was written by a client',
+    unexpectedKey === undefined,
+    `${unexpectedKey} at ${node}`,
+  );
 }
 
 /** The state that all nodes agree on: the hash of the store, the index of the last applied entry, and the term. */
-export interface Agreed {
+export interface AgreedState {
   readonly hash: string;
   readonly applied: number;
   readonly term: number;
@@ -169,8 +180,8 @@ export interface Agreed {
  * new term and one new entry, the entry is this no-op. Otherwise there may be other entries, such as the time for leases,
  * which change the hash: a term can also pass without a leader and without a no-op.
  */
-export function checkRestart(before: Agreed, after: Agreed, verdicts: Verdicts): void {
+export function checkRestart(before: AgreedState, after: AgreedState, verdicts: Verdicts): void {
   if (after.term !== before.term + 1 || after.applied !== before.applied + 1) return;
-  const words = `${before.hash} was the hash, now it is ${after.hash}`;
-  verdicts.check('a restart changes nothing', before.hash === after.hash, words);
+  const message = `${before.hash} was the hash, now it is ${after.hash}`;
+  verdicts.check('a restart changes nothing', before.hash === after.hash, message);
 }

@@ -1,125 +1,129 @@
 import type { Action, Condition } from '../../sim/register.ts';
 import type { Random } from '../shared/random.ts';
-import { Caller, type Client, looping, pause } from './caller.ts';
-import { type History, isKnown, resultOf } from './history.ts';
-import type { Keys } from './keys.ts';
-import type { Service } from './service.ts';
+import type { AvailabilityMonitor } from './availability.ts';
+import { FailoverConnection, pause, runInLoop, type WorkloadClient } from './failover-connection.ts';
+import { type History, isOutcomeKnown, resultOf } from './history.ts';
+import type { ContendedKeys } from './keys.ts';
 import type { Verdicts } from './verdicts.ts';
 
 /** What all clients of a run have in common. */
 export interface ClientOptions {
   readonly name: string;
   readonly addresses: () => readonly string[];
-  readonly dice: Random;
-  readonly keys: Keys;
+  readonly rng: Random;
+  readonly keys: ContendedKeys;
   readonly history: History;
-  readonly service: Service;
+  readonly availability: AvailabilityMonitor;
   readonly verdicts: Verdicts;
 }
 
 /** Timeouts of requests, in milliseconds. */
-const TIMEOUTS = [500, 1_000, 2_000, 3_000];
+const REQUEST_TIMEOUTS_MS = [500, 1_000, 2_000, 3_000];
 /** The pending changes of each client that inserts keys. */
-const DEPTH = 4;
+const INSERT_CONCURRENCY = 4;
 /** The most milliseconds between two operations of a client. */
-const BREATH = 12;
+const MAX_THINK_TIME_MS = 12;
 /** The prefix of all inserted keys. */
-export const INSERTED = '/inserted/';
+export const INSERTED_PREFIX = '/inserted/';
 
 /** Reads and changes keys that other clients use at the same time, one operation after the other. */
-export function contender(options: ClientOptions): Client {
-  const { name, dice, keys, history, service } = options;
-  const caller = new Caller(options.addresses, dice);
+export function contender(options: ClientOptions): WorkloadClient {
+  const { name, rng, keys, history, availability } = options;
+  const connection = new FailoverConnection(options.addresses, rng);
   /** The last revision that this client saw of each key, for its conditions. */
   const mods = new Map<string, number>();
   let count = 0;
   const step = async () => {
-    await pause(dice.below(BREATH));
-    const place = keys.take(dice);
-    if (place === undefined) return;
-    const { key, done } = place;
+    await pause(rng.below(MAX_THINK_TIME_MS));
+    const slot = keys.acquire(rng);
+    if (slot === undefined) return;
+    const { key, done } = slot;
     count += 1;
-    const action = actionBy(dice, `${name}.${count}`, mods.get(key) ?? 0);
+    const action = randomAction(rng, `${name}.${count}`, mods.get(key) ?? 0);
     const invoked = history.now();
-    const answer = await caller.ask({ ...action, key, timeout: dice.pick(TIMEOUTS) });
-    const result = resultOf(action, answer);
+    const reply = await connection.request({ ...action, key, timeout: rng.pick(REQUEST_TIMEOUTS_MS) });
+    const result = resultOf(action, reply);
     history.operations.push({ key, client: name, action, invoked, returned: history.now(), result });
-    history.count(action.op, answer);
-    if (action.op === 'get') history.see('read', invoked, answer, `${name} gets ${key}`);
-    if (action.op === 'set') history.see('change', invoked, answer, `${name} sets ${key}`);
-    if (action.op !== 'get' && result.kind === 'ok') service.served();
+    history.countOutcome(action.op, reply);
+    if (action.op === 'get') history.observeRevision('read', invoked, reply, `${name} gets ${key}`);
+    if (action.op === 'set') history.observeRevision('change', invoked, reply, `${name} sets ${key}`);
+    if (action.op !== 'get' && result.kind === 'ok') availability.recordWrite();
     if ('mod' in result && result.mod !== undefined) mods.set(key, result.mod);
-    done(action.op === 'get' || isKnown(answer));
+    done(action.op === 'get' || isOutcomeKnown(reply));
   };
-  return looping(step, 1, () => caller.close());
+  return runInLoop(step, 1, () => connection.close());
 }
 
-function actionBy(dice: Random, value: string, mod: number): Action {
-  const kind = dice.next();
-  if (kind < 0.4) return { op: 'get' };
-  const condition: { if?: Condition } = dice.chance(0.35)
-    ? { if: dice.chance(0.8) ? { mod } : { absent: true } }
+function randomAction(rng: Random, value: string, mod: number): Action {
+  const roll = rng.next();
+  if (roll < 0.4) return { op: 'get' };
+  const condition: { if?: Condition } = rng.chance(0.35)
+    ? { if: rng.chance(0.8) ? { mod } : { absent: true } }
     : {};
-  if (kind > 0.92) return { op: 'remove', ...condition };
+  if (roll > 0.92) return { op: 'remove', ...condition };
   return { op: 'set', value, ...condition };
 }
 
 /** Writes keys that no other client writes, several at a time, and records their outcomes. */
-export function inserter(options: ClientOptions): Client {
-  const { name, dice, history, service } = options;
-  const caller = new Caller(options.addresses, dice);
+export function inserter(options: ClientOptions): WorkloadClient {
+  const { name, rng, history, availability } = options;
+  const connection = new FailoverConnection(options.addresses, rng);
   let count = 0;
   const step = async () => {
-    await pause(dice.below(BREATH));
+    await pause(rng.below(MAX_THINK_TIME_MS));
     count += 1;
-    const key = `${INSERTED}${name}/${String(count).padStart(7, '0')}`;
-    const padding = dice.chance(0.02) ? dice.below(20_000) : dice.below(100);
+    const key = `${INSERTED_PREFIX}${name}/${String(count).padStart(7, '0')}`;
+    const padding = rng.chance(0.02) ? rng.below(20_000) : rng.below(100);
     const value = `${name}.${count} ${'x'.repeat(padding)}`;
     const invoked = history.now();
-    const answer = await caller.ask({ op: 'set', key, value, timeout: dice.pick(TIMEOUTS) });
-    const isDone = typeof answer !== 'string' && answer.ok;
-    const outcome = isDone ? 'done' : isKnown(answer) ? 'failed' : 'unknown';
-    const mod = isDone ? Number(answer.mod) : 0;
+    const reply = await connection.request({ op: 'set', key, value, timeout: rng.pick(REQUEST_TIMEOUTS_MS) });
+    const isDone = typeof reply !== 'string' && reply.ok;
+    const outcome = isDone ? 'done' : isOutcomeKnown(reply) ? 'failed' : 'unknown';
+    const mod = isDone ? Number(reply.mod) : 0;
     history.insertions.push({ key, value, outcome, mod, invoked, returned: history.now() });
-    history.count('insert', answer);
-    history.see('change', invoked, answer, `${name} inserts ${key}`);
-    if (isDone) service.served();
+    history.countOutcome('insert', reply);
+    history.observeRevision('change', invoked, reply, `${name} inserts ${key}`);
+    if (isDone) availability.recordWrite();
   };
-  return looping(step, DEPTH, () => caller.close());
+  return runInLoop(step, INSERT_CONCURRENCY, () => connection.close());
 }
 
 /** Transactions that write a mass of keys, keys in each transaction, and milliseconds until the next mass. */
-const MASS = 40;
-const IN_EACH = 100;
-const MASS_REST = 3_000;
+const TXNS_PER_BULK = 40;
+const KEYS_PER_TXN = 100;
+const MAX_BULK_PAUSE_MS = 3_000;
 
 /** Sets thousands of keys, and removes all of them in one operation. */
-export function remover({ name, addresses, dice, history, verdicts }: ClientOptions): Client {
-  const caller = new Caller(addresses, dice);
+export function bulkRemover({ name, addresses, rng, history, verdicts }: ClientOptions): WorkloadClient {
+  const connection = new FailoverConnection(addresses, rng);
   let count = 0;
   const step = async () => {
     count += 1;
     const prefix = `/mass/${name}/${count}/`;
-    let isSure = true;
-    for (let txn = 0; txn < MASS; txn += 1) {
-      const sets = Array.from({ length: IN_EACH }, (_, at) => ({
+    let areOutcomesKnown = true;
+    for (let txn = 0; txn < TXNS_PER_BULK; txn += 1) {
+      const sets = Array.from({ length: KEYS_PER_TXN }, (_, index) => ({
         op: 'set',
-        key: `${prefix}${txn}/${at}`,
+        key: `${prefix}${txn}/${index}`,
         value: '',
       }));
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-      const answer = await caller.ask({ op: 'txn', then: sets, timeout: 3_000 });
-      history.count('mass', answer);
-      isSure &&= isKnown(answer);
+      const reply = await connection.request({ op: 'txn', then: sets, timeout: 3_000 });
+      history.countOutcome('mass', reply);
+      areOutcomesKnown &&= isOutcomeKnown(reply);
     }
-    const removal = await caller.ask({ op: 'remove', prefix, timeout: 10_000 });
-    history.count('mass-remove', removal);
-    const left = await caller.ask({ op: 'list', prefix, limit: 1 });
+    const removal = await connection.request({ op: 'remove', prefix, timeout: 10_000 });
+    history.countOutcome('mass-remove', removal);
+    const remaining = await connection.request({ op: 'list', prefix, limit: 1 });
     // A transaction with an unknown outcome may be applied after the removal.
-    const isDone = isSure && typeof removal !== 'string' && removal.ok;
-    if (isDone && typeof left !== 'string' && left.ok)
-      verdicts.check('a removal takes every key', left.keys.length === 0, `${prefix}: ${left.keys[0]}`);
-    await pause(dice.below(MASS_REST));
+    const isDone = areOutcomesKnown && typeof removal !== 'string' && removal.ok;
+    if (isDone && typeof remaining !== 'string' && remaining.ok)
+      verdicts.check(
+        'a removal takes every key',
+        remaining.keys.length === 0,
+        `${prefix}: ${remaining.keys[0]}`,
+      );
+    await pause(rng.below(MAX_BULK_PAUSE_MS));
   };
-  return looping(step, 1, () => caller.close());
+  return runInLoop(step, 1, () => connection.close());
 }

@@ -1,26 +1,34 @@
 import type { Random } from '../shared/random.ts';
 
 /** Up to this many equal operations in a row on one file, each is tried. Of more, only the ends and some between. */
-const ROW = 8;
+const MAX_EXHAUSTIVE_RUN = 8;
 
 /** At most `most` of these points, chosen at random, in order. */
-export function drawn(all: readonly number[], dice: Random, most = Number.POSITIVE_INFINITY): number[] {
-  const left = [...all];
+export function samplePoints(
+  all: readonly number[],
+  rng: Random,
+  maxPoints = Number.POSITIVE_INFINITY,
+): number[] {
+  const remaining = [...all];
   const points: number[] = [];
-  while (points.length < most && left.length > 0) points.push(...left.splice(dice.below(left.length), 1));
+  while (points.length < maxPoints && remaining.length > 0)
+    points.push(...remaining.splice(rng.below(remaining.length), 1));
   return points.sort((a, b) => a - b);
 }
 
 /** The numbers of the operations at which a crash is worth trying. */
-export function worthTrying(operations: readonly string[], dice: Random): number[] {
-  const rows: number[][] = [];
-  for (const [at, operation] of operations.entries()) {
-    const row = rows.at(-1);
-    if (row !== undefined && operation === operations[at - 1]) row.push(at + 1);
-    else rows.push([at + 1]);
+export function selectCrashPoints(operations: readonly string[], rng: Random): number[] {
+  const runs: number[][] = [];
+  for (const [index, operation] of operations.entries()) {
+    const run = runs.at(-1);
+    if (run !== undefined && operation === operations[index - 1]) run.push(index + 1);
+    else runs.push([index + 1]);
   }
-  const isEnd = (at: number, { length }: number[]) => at < ROW / 4 || at >= length - ROW / 4;
-  return rows.flatMap(row =>
-    row.length <= ROW ? row : row.filter((_, at) => isEnd(at, row) || dice.chance(ROW / 2 / row.length)),
+  const isEnd = (index: number, { length }: number[]) =>
+    index < MAX_EXHAUSTIVE_RUN / 4 || index >= length - MAX_EXHAUSTIVE_RUN / 4;
+  return runs.flatMap(run =>
+    run.length <= MAX_EXHAUSTIVE_RUN
+      ? run
+      : run.filter((_, index) => isEnd(index, run) || rng.chance(MAX_EXHAUSTIVE_RUN / 2 / run.length)),
   );
 }

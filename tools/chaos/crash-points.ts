@@ -1,14 +1,14 @@
 import { appendFileSync, cpSync, existsSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { NodeProcess, StartFailure } from '../../lab/cluster/node-process.ts';
-import { areFree } from '../../lab/cluster/ports.ts';
+import { arePortsFree } from '../../lab/cluster/ports.ts';
 import { encodeRecord } from '../../src/disk/record.ts';
 import { freePorts } from '../shared/free-ports.ts';
 import type { Random } from '../shared/random.ts';
-import { drawn, worthTrying } from './crash-choice.ts';
-import { type DiskSetup, diskFlag } from './disk-orders.ts';
+import { samplePoints, selectCrashPoints } from './crash-choice.ts';
+import { type DiskSetup, diskFlag } from './disk-faults.ts';
+import { type LineRequest, NodeConnection, type RequestOutcome } from './node-connection.ts';
 import type { Verdicts } from './verdicts.ts';
-import { type Answer, type Line, Wire } from './wire.ts';
 
 export interface CrashOptions {
   readonly stage: number;
@@ -16,7 +16,7 @@ export interface CrashOptions {
   readonly verdicts: Verdicts;
   /** The most points that are tried for each workload and kind of crash. Without it, all points are tried. */
   readonly most?: number;
-  readonly dice: Random;
+  readonly rng: Random;
   readonly say: (line: string) => void;
 }
 
@@ -36,12 +36,12 @@ const CRASH_KINDS: readonly CrashKind[] = [
 /** A single node has no one to wait for, so short timeouts are safe and save time. */
 const FAST_TIMING = ['--tick', '5', '--heartbeat', '10', '--election-timeout', '40'];
 /** The id of the cluster comes from this list. So the list stays the same, although each start uses another port. */
-const NODES = 'n1=127.0.0.1:9';
+const NODE_LIST = 'n1=127.0.0.1:9';
 /** The size at which a node replaces its file of votes. */
-const VOTES_BYTES = 65_536;
+const VOTE_FILE_MAX_BYTES = 65_536;
 /** Bytes of a large value, and how many such values nearly fill a segment of the log. */
-const LARGE = 500_000;
-const NEARLY_FULL = 33;
+const LARGE_VALUE_BYTES = 500_000;
+const VALUES_TO_FILL_SEGMENT = 33;
 
 /** What a node does before it crashes. */
 interface Workload {
@@ -52,33 +52,40 @@ interface Workload {
 }
 
 /** Changes that are sent together, or a snapshot, which needs stage 7. */
-type Step = readonly Change[] | 'snapshot';
+type Step = readonly Write[] | 'snapshot';
 
-interface Change {
+interface Write {
   readonly key: string;
   readonly value: string;
 }
 
-const small = (name: string): Change => ({ key: `/crash/${name}`, value: `value of ${name}` });
-const large = (name: string): Change => ({ key: `/crash/${name}`, value: 'x'.repeat(LARGE) });
+const smallWrite = (name: string): Write => ({ key: `/crash/${name}`, value: `value of ${name}` });
+const largeWrite = (name: string): Write => ({ key: `/crash/${name}`, value: 'x'.repeat(LARGE_VALUE_BYTES) });
 
 const WORKLOADS: readonly Workload[] = [
   {
     name: 'a new node',
     steps: [
-      [small('a')],
-      [small('b'), small('c'), small('d')],
+      [smallWrite('a')],
+      [smallWrite('b'), smallWrite('c'), smallWrite('d')],
       'snapshot',
-      [small('e')],
-      [large('f')],
+      [smallWrite('e')],
+      [largeWrite('f')],
       'snapshot',
-      [small('g')],
+      [smallWrite('g')],
     ],
   },
   {
     name: 'a node whose log segment and file of votes are nearly full',
-    prepare: fillUp,
-    steps: [[large('a'), small('b')], [small('c')], 'snapshot', [small('d')], 'snapshot', [small('e')]],
+    prepare: prepareNearlyFull,
+    steps: [
+      [largeWrite('a'), smallWrite('b')],
+      [smallWrite('c')],
+      'snapshot',
+      [smallWrite('d')],
+      'snapshot',
+      [smallWrite('e')],
+    ],
   },
 ];
 
@@ -86,14 +93,14 @@ const WORKLOADS: readonly Workload[] = [
  * Crashes a node before and after each write, sync, rename and removal of a file, with and without a loss of power. Then it
  * starts the node again, and checks that it has every acknowledged change.
  */
-export async function crashEverywhere(options: CrashOptions): Promise<void> {
+export async function crashAtEveryPoint(options: CrashOptions): Promise<void> {
   for (const workload of WORKLOADS) {
     const template = join(options.folder, 'template');
     rmSync(template, { recursive: true, force: true });
     await workload.prepare?.(options, template);
     const all = await findPoints(options, workload, template);
     const runs = CRASH_KINDS.map(kind =>
-      crashAtPoints(options, workload, kind, template, drawn(all, options.dice, options.most)),
+      crashAtPoints(options, workload, kind, template, samplePoints(all, options.rng, options.most)),
     );
     const counts = await Promise.all(runs);
     options.say(`${workload.name}: ${counts.join(' + ')} crashes, at ${all.length} points`);
@@ -102,22 +109,22 @@ export async function crashEverywhere(options: CrashOptions): Promise<void> {
 
 /** Runs the workload without a crash, and returns the numbers of the file operations at which a crash is worth trying. */
 async function findPoints(
-  { stage, folder, dice }: CrashOptions,
+  { stage, folder, rng }: CrashOptions,
   { steps }: Workload,
   template: string,
 ): Promise<number[]> {
   const path = join(folder, 'whole');
   const points = `${path}.points`;
-  copy(template, path);
-  await runWorkload(await soleNode(stage, path, { points }), stepsAt(stage, steps), []);
+  copyTemplate(template, path);
+  await runWorkload(await createSingleNode(stage, path, { points }), stepsAt(stage, steps), []);
   const operations = readFileSync(points, 'utf8').trimEnd().split('\n');
   rmSync(path, { recursive: true });
   rmSync(points);
   const names = operations.map(line => line.slice(line.indexOf(' ') + 1));
-  return worthTrying(names, dice);
+  return selectCrashPoints(names, rng);
 }
 
-function copy(template: string, path: string): void {
+function copyTemplate(template: string, path: string): void {
   if (existsSync(template)) cpSync(template, path, { recursive: true });
 }
 
@@ -133,9 +140,9 @@ async function crashAtPoints(
   for (const point of points) {
     const name = `${kind.moment}-${kind.isPowerCut ? 'power' : 'kill'}-${point}`;
     const path = join(options.folder, name);
-    copy(template, path);
+    copyTemplate(template, path);
     const hasCrashed = await crashOnce(options, workload, kind, point, path);
-    if (options.verdicts.isSound) rmSync(path, { recursive: true, force: true });
+    if (options.verdicts.allPassed) rmSync(path, { recursive: true, force: true });
     if (!hasCrashed) break;
     count += 1;
   }
@@ -151,39 +158,43 @@ async function crashOnce(
 ): Promise<boolean> {
   const points = `${path}.points`;
   const crash = { crashAt: point, moment, points, ...(isPowerCut && { powerCut: point * 7_919 }) };
-  const node = await soleNode(stage, path, crash);
-  const acknowledged: Change[] = [];
+  const node = await createSingleNode(stage, path, crash);
+  const acknowledged: Write[] = [];
   await runWorkload(node, stepsAt(stage, steps), acknowledged);
-  const where = `${name}: ${moment} ${lastLine(points)}${isPowerCut ? ', the power cut' : ''} (${path})`;
+  const context = `${name}: ${moment} ${lastLine(points)}${isPowerCut ? ', the power cut' : ''} (${path})`;
   rmSync(points, { force: true });
   if (node.exit?.signal !== 'SIGKILL') {
-    const words = `${where}: it ended with ${node.exit?.status}: ${node.stderr.join('\n')}`;
-    verdicts.check('the workload succeeds without a crash', node.exit?.status === 0, words);
+    const message = `${context}: it ended with ${node.exit?.status}: ${node.stderr.join('\n')}`;
+    verdicts.check('the workload succeeds without a crash', node.exit?.status === 0, message);
     return false;
   }
-  const again = await soleNode(stage, path);
+  const restarted = await createSingleNode(stage, path);
   try {
-    await again.start();
+    await restarted.start();
   } catch (error) {
-    verdicts.check('every start after a crash works', false, `${where}: ${(error as Error).message}`);
+    verdicts.check('every start after a crash works', false, `${context}: ${(error as Error).message}`);
     return true;
   }
   verdicts.check('every start after a crash works', true, '');
-  const wire = new Wire(again.address);
-  for (const change of acknowledged) {
-    const answer = await retryUntilAnswered(wire, { op: 'get', key: change.key });
-    const isThere = typeof answer !== 'string' && answer.value === change.value;
-    verdicts.check('no crash loses what was acknowledged', isThere, `${where}: ${change.key} is not there`);
+  const connection = new NodeConnection(restarted.address);
+  for (const write of acknowledged) {
+    const reply = await retryUntilReply(connection, { op: 'get', key: write.key });
+    const isPresent = typeof reply !== 'string' && reply.value === write.value;
+    verdicts.check(
+      'no crash loses what was acknowledged',
+      isPresent,
+      `${context}: ${write.key} is not there`,
+    );
   }
-  const answer = await retryUntilAnswered(wire, { op: 'set', key: '/crash/again', value: 'again' });
-  const isServed = typeof answer !== 'string' && answer.ok;
-  verdicts.check('a node serves after a crash', isServed, `${where}: ${JSON.stringify(answer)}`);
-  wire.close();
-  await again.stop();
+  const reply = await retryUntilReply(connection, { op: 'set', key: '/crash/again', value: 'again' });
+  const isServed = typeof reply !== 'string' && reply.ok;
+  verdicts.check('a node serves after a crash', isServed, `${context}: ${JSON.stringify(reply)}`);
+  connection.close();
+  await restarted.stop();
   verdicts.check(
     'a node stops cleanly after a crash',
-    again.exit?.status === 0,
-    `${where}: ${again.stderr.join('\n')}`,
+    restarted.exit?.status === 0,
+    `${context}: ${restarted.stderr.join('\n')}`,
   );
   return true;
 }
@@ -193,75 +204,79 @@ function stepsAt(stage: number, steps: readonly Step[]): readonly Step[] {
 }
 
 /** Runs the steps on a node until it crashes, or until all steps are done. Collects the acknowledged changes. */
-async function runWorkload(node: NodeProcess, steps: readonly Step[], acknowledged: Change[]): Promise<void> {
+async function runWorkload(node: NodeProcess, steps: readonly Step[], acknowledged: Write[]): Promise<void> {
   try {
     await node.start();
   } catch (error) {
     if (error instanceof StartFailure) return;
     throw error;
   }
-  const wire = new Wire(node.address);
+  const connection = new NodeConnection(node.address);
   for (const step of steps) {
     if (step === 'snapshot') {
-      await retryUntilAnswered(wire, { op: 'snapshot' }, node);
+      await retryUntilReply(connection, { op: 'snapshot' }, node);
       continue;
     }
-    const answers = await Promise.all(
-      step.map(change => retryUntilAnswered(wire, { op: 'set', ...change }, node)),
+    const replies = await Promise.all(
+      step.map(write => retryUntilReply(connection, { op: 'set', ...write }, node)),
     );
-    for (const [at, change] of step.entries()) {
-      const answer = answers[at];
-      if (typeof answer === 'object' && answer.ok) acknowledged.push(change);
+    for (const [index, write] of step.entries()) {
+      const reply = replies[index];
+      if (typeof reply === 'object' && reply.ok) acknowledged.push(write);
     }
   }
-  wire.close();
+  connection.close();
   await node.stop();
 }
 
 /** Repeats a request until the node leads and can answer, or has crashed. */
-async function retryUntilAnswered(wire: Wire, request: Line, node?: NodeProcess): Promise<Answer> {
-  for (const end = performance.now() + 20_000; ; ) {
-    const answer = await wire.ask(request);
-    const isRetry =
-      typeof answer === 'string' ? answer === 'unsent' : !answer.ok && answer.error?.retry === true;
-    if (!isRetry || performance.now() > end || (node !== undefined && node.pid === undefined)) return answer;
+async function retryUntilReply(
+  connection: NodeConnection,
+  request: LineRequest,
+  node?: NodeProcess,
+): Promise<RequestOutcome> {
+  for (const deadline = performance.now() + 20_000; ; ) {
+    const reply = await connection.request(request);
+    const isRetry = typeof reply === 'string' ? reply === 'unsent' : !reply.ok && reply.error?.retry === true;
+    if (!isRetry || performance.now() > deadline || (node !== undefined && node.pid === undefined))
+      return reply;
     await new Promise(resolve => setTimeout(resolve, 10));
   }
 }
 
 /** Ports that no other test takes, and how many times one of them was used. */
-let reserved: Promise<readonly number[]> | undefined;
-let uses = 0;
+let reservedPorts: Promise<readonly number[]> | undefined;
+let portUses = 0;
 
 /** The next reserved port that no node uses now. */
 async function nextPort(): Promise<number> {
-  reserved ??= freePorts(9);
-  const ports = await reserved;
+  reservedPorts ??= freePorts(9);
+  const ports = await reservedPorts;
   for (;;) {
-    uses += 1;
-    const port = ports[uses % ports.length];
-    if (port !== undefined && (await areFree([port]))) return port;
+    portUses += 1;
+    const port = ports[portUses % ports.length];
+    if (port !== undefined && (await arePortsFree([port]))) return port;
   }
 }
 
 /** A cluster of one node, which may crash at a given file operation. */
-export async function soleNode(
+export async function createSingleNode(
   stage: number,
   path: string,
   crash: Partial<DiskSetup> = {},
 ): Promise<NodeProcess> {
   const port = await nextPort();
-  const flags = ['--stage', String(stage), '--data', path, '--nodes', NODES, ...FAST_TIMING];
+  const flags = ['--stage', String(stage), '--data', path, '--nodes', NODE_LIST, ...FAST_TIMING];
   const nodeFlags = [diskFlag({ data: path, ...crash })];
   return new NodeProcess({ id: 'n1', address: `127.0.0.1:${port}` }, { flags, nodeFlags });
 }
 
 /** Creates a data directory whose last log segment and file of votes are nearly full. */
-async function fillUp({ stage }: CrashOptions, path: string): Promise<void> {
-  const node = await soleNode(stage, path);
+async function prepareNearlyFull({ stage }: CrashOptions, path: string): Promise<void> {
+  const node = await createSingleNode(stage, path);
   await runWorkload(
     node,
-    Array.from({ length: NEARLY_FULL }, () => [large('full')]),
+    Array.from({ length: VALUES_TO_FILL_SEGMENT }, () => [largeWrite('full')]),
     [],
   );
   const vote = join(path, 'vote.ndjson');
@@ -271,7 +286,7 @@ async function fillUp({ stage }: CrashOptions, path: string): Promise<void> {
     term += 1;
     const line = `${encodeRecord({ term, vote: 'n1' })}\n`;
     size += line.length;
-    if (size > VOTES_BYTES) break;
+    if (size > VOTE_FILE_MAX_BYTES) break;
     appendFileSync(vote, line);
   }
 }

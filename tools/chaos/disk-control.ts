@@ -1,20 +1,20 @@
 import { createServer, type Server, type Socket } from 'node:net';
 import split2 from 'split2';
-import type { DiskOrders } from './disk-orders.ts';
+import type { DiskFaults } from './disk-faults.ts';
 
 /** Milliseconds that a process has to confirm an order. */
-const PATIENCE = 5_000;
+const CONFIRM_TIMEOUT_MS = 5_000;
 
 /** Controls the simulated disk faults of nodes. `disk-preload.ts`, in the process of each node, receives the orders. */
 export class DiskControl {
   readonly path: string;
   readonly #server: Server;
   readonly #disks = new Map<string, Socket>();
-  readonly #waiting = new Map<Socket, () => void>();
+  readonly #pendingConfirmations = new Map<Socket, () => void>();
 
   constructor(path: string) {
     this.path = path;
-    this.#server = createServer(socket => this.#take(socket));
+    this.#server = createServer(socket => this.#accept(socket));
   }
 
   open(): Promise<void> {
@@ -24,16 +24,16 @@ export class DiskControl {
   }
 
   /** Resolves when the process confirms the order, or when it does not run. */
-  order(node: string, orders: DiskOrders): Promise<void> {
+  setFaults(node: string, faults: DiskFaults): Promise<void> {
     const socket = this.#disks.get(node);
     if (socket === undefined) return Promise.resolve();
     return new Promise(resolve => {
-      const timer = setTimeout(resolve, PATIENCE);
-      this.#waiting.set(socket, () => {
+      const timer = setTimeout(resolve, CONFIRM_TIMEOUT_MS);
+      this.#pendingConfirmations.set(socket, () => {
         clearTimeout(timer);
         resolve();
       });
-      socket.write(`${JSON.stringify(orders)}\n`);
+      socket.write(`${JSON.stringify(faults)}\n`);
     });
   }
 
@@ -43,24 +43,24 @@ export class DiskControl {
     await closed;
   }
 
-  #take(socket: Socket): void {
+  #accept(socket: Socket): void {
     let node: string | undefined;
     socket.on('error', () => {});
     socket.pipe(split2()).on('data', (line: string) => {
       if (node === undefined) {
         node = line;
         this.#disks.set(node, socket);
-      } else this.#followed(socket);
+      } else this.#onConfirmed(socket);
     });
     socket.on('close', () => {
       if (node !== undefined && this.#disks.get(node) === socket) this.#disks.delete(node);
-      this.#followed(socket);
+      this.#onConfirmed(socket);
     });
   }
 
-  #followed(socket: Socket): void {
-    const done = this.#waiting.get(socket);
-    this.#waiting.delete(socket);
+  #onConfirmed(socket: Socket): void {
+    const done = this.#pendingConfirmations.get(socket);
+    this.#pendingConfirmations.delete(socket);
     done?.();
   }
 }

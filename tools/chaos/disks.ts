@@ -1,37 +1,37 @@
 import { cpSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DiskControl } from './disk-control.ts';
-import { type DiskOrders, diskFlag } from './disk-orders.ts';
+import { type DiskFaults, diskFlag } from './disk-faults.ts';
 import { CAN_MOUNT, SmallDisk } from './small-disk.ts';
 
 /** The disks of all nodes of a run, and their faults. */
 export class Disks {
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #control: DiskControl;
-  readonly #small = new Map<string, SmallDisk>();
+  readonly #smallDisks = new Map<string, SmallDisk>();
 
-  private constructor(folder: string, control: DiskControl) {
-    this.#folder = folder;
+  private constructor(directory: string, control: DiskControl) {
+    this.#directory = directory;
     this.#control = control;
   }
 
   /** `small`: a node that gets a disk of its own with this size, if one can be mounted. */
   static async open(
-    folder: string,
+    directory: string,
     small?: { readonly id: string; readonly mebibytes: number },
   ): Promise<Disks> {
-    const control = new DiskControl(join(folder, 'control'));
+    const control = new DiskControl(join(directory, 'control'));
     await control.open();
-    const disks = new Disks(folder, control);
+    const disks = new Disks(directory, control);
     if (CAN_MOUNT && small !== undefined) {
-      disks.#small.set(small.id, new SmallDisk(join(folder, small.id), small.mebibytes));
+      disks.#smallDisks.set(small.id, new SmallDisk(join(directory, small.id), small.mebibytes));
     }
     return disks;
   }
 
   /** The data directory of a node. */
   pathOf(id: string): string {
-    return join(this.#folder, id);
+    return join(this.#directory, id);
   }
 
   /** The flag of Node.js that makes the disk of a node controllable. */
@@ -42,33 +42,33 @@ export class Disks {
 
   /** The file to which a node writes the events for an audit. */
   traceOf(id: string): string {
-    return join(this.#folder, `${id}.trace`);
+    return join(this.#directory, `${id}.trace`);
   }
 
-  order(id: string, orders: DiskOrders): Promise<void> {
-    return this.#control.order(id, orders);
+  setFaults(id: string, faults: DiskFaults): Promise<void> {
+    return this.#control.setFaults(id, faults);
   }
 
   /** Fills the disk of a node. Resolves with a function that frees the space again. */
   async fill(id: string): Promise<() => Promise<void> | void> {
-    const disk = this.#small.get(id);
+    const disk = this.#smallDisks.get(id);
     if (disk === undefined) {
-      await this.order(id, { full: true });
-      return () => this.order(id, {});
+      await this.setFaults(id, { full: true });
+      return () => this.setFaults(id, {});
     }
     disk.fill();
     return () => disk.empty();
   }
 
-  /** Unmounts the small disk. It is in memory, so `isKept` copies its data first. */
-  async close(isKept: boolean): Promise<void> {
+  /** Unmounts the small disk. It is in memory, so `keepData` copies its data first. */
+  async close(keepData: boolean): Promise<void> {
     await this.#control.close();
-    for (const [id, disk] of this.#small) {
+    for (const [id, disk] of this.#smallDisks) {
       const path = this.pathOf(id);
       const copy = `${path}.copy`;
-      if (isKept) cpSync(path, copy, { recursive: true, preserveTimestamps: true });
+      if (keepData) cpSync(path, copy, { recursive: true, preserveTimestamps: true });
       disk.unmount();
-      if (!isKept) continue;
+      if (!keepData) continue;
       rmSync(path, { recursive: true });
       renameSync(copy, path);
     }

@@ -1,19 +1,19 @@
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { StartFailure } from '../../lab/cluster/node-process.ts';
-import { Audit, checkAcknowledgements, type Times } from './audit.ts';
-import { soleNode } from './crash-points.ts';
-import type { TraceEvent } from './disk-orders.ts';
+import { Audit, type AuditTimes, checkAcknowledgements } from './audit.ts';
+import { createSingleNode } from './crash-points.ts';
+import type { TraceEvent } from './disk-faults.ts';
+import { NodeConnection, type RequestOutcome } from './node-connection.ts';
 import { readTrace } from './node-files.ts';
 import { canTrace, Strace } from './strace.ts';
 import type { Verdicts } from './verdicts.ts';
-import { type Answer, Wire } from './wire.ts';
 import { World } from './world.ts';
 
 /** Milliseconds by which every sync is delayed. */
-const SLOW = 200;
+const SYNC_DELAY_MS = 200;
 /** Milliseconds by which two timers may differ. */
-const BLUR = 2;
+const CLOCK_SKEW_MS = 2;
 
 export interface DurabilityOptions {
   readonly stage: number;
@@ -21,17 +21,17 @@ export interface DurabilityOptions {
   readonly verdicts: Verdicts;
   readonly say: (line: string) => void;
   /** Receives what this machine cannot test. */
-  readonly note: (words: string) => void;
+  readonly note: (message: string) => void;
 }
 
 /** Checks that no answer leaves before the fsync that it depends on: with slow syncs, failing syncs, and strace. */
 export async function auditDurability(options: DurabilityOptions): Promise<void> {
   for (const nodes of [1, 3]) {
-    await slowSyncs(options, nodes);
-    await failingSyncs(options, nodes);
+    await checkSlowSyncs(options, nodes);
+    await checkFailingSyncs(options, nodes);
   }
-  await failingFromTheBeginning(options);
-  if (canTrace()) await tracedCalls(options, 3);
+  await checkFailingSyncAtStart(options);
+  if (canTrace()) await checkTracedSyscalls(options, 3);
   else
     options.note(
       'strace does not work here, so the order of writes, syncs and answers was only recorded inside the nodes',
@@ -44,14 +44,14 @@ export async function withWorld(
   nodes: number,
   body: (world: World, leader: string) => Promise<void>,
 ): Promise<void> {
-  const own = join(folder, name);
-  mkdirSync(own, { recursive: true });
-  const world = await World.start({ stage, nodes, folder: own, verdicts, isTraced: true });
+  const runDir = join(folder, name);
+  mkdirSync(runDir, { recursive: true });
+  const world = await World.start({ stage, nodes, folder: runDir, verdicts, isTraced: true });
   try {
-    const leader = await world.cluster.leader(30_000);
+    const leader = await world.cluster.waitForLeader(30_000);
     if (leader === undefined) throw new Error('no leader was elected');
     // The first leader gives the cluster its origin.
-    await untilAtRest(world, own);
+    await waitUntilIdle(world, runDir);
     await body(world, leader.id);
   } finally {
     await world.stop(true);
@@ -62,86 +62,94 @@ export async function withWorld(
  * Waits until every node has the origin of the cluster, and has noted its level, which is the format of `node.json`. After that, a
  * node writes only what a client requests.
  */
-async function untilAtRest(world: World, folder: string): Promise<void> {
-  const notedLevel = (id: string): number =>
+async function waitUntilIdle(world: World, folder: string): Promise<void> {
+  const storedFeatureLevel = (id: string): number =>
     JSON.parse(readFileSync(join(folder, id, 'node.json'), 'utf8').slice(9)).format;
-  const wires = world.ids.map(id => new Wire(world.node(id).address));
-  const isAtRest = await world.until(async () => {
-    const answers = await Promise.all(wires.map(wire => wire.ask({ op: 'status', id: 'at rest' })));
-    return answers.every(
-      (answer, at) =>
-        typeof answer !== 'string' &&
-        answer.origin !== undefined &&
-        answer.level === notedLevel(world.ids[at] ?? ''),
+  const connections = world.ids.map(id => new NodeConnection(world.node(id).address));
+  const isIdle = await world.waitUntil(async () => {
+    const replies = await Promise.all(
+      connections.map(connection => connection.request({ op: 'status', id: 'at rest' })),
+    );
+    return replies.every(
+      (reply, index) =>
+        typeof reply !== 'string' &&
+        reply.origin !== undefined &&
+        reply.level === storedFeatureLevel(world.ids[index] ?? ''),
     );
   }, 30_000);
-  for (const wire of wires) wire.close();
-  if (!isAtRest) throw new Error('the cluster did not come to rest');
+  for (const connection of connections) connection.close();
+  if (!isIdle) throw new Error('the cluster did not come to rest');
 }
 
-const isOk = (answer: Answer) => typeof answer !== 'string' && answer.ok;
+const isOk = (reply: RequestOutcome) => typeof reply !== 'string' && reply.ok;
 
 /** Sets a key. The mark is the id of the request and the value, so the audit can find both. */
-export function change(wire: Wire, mark: string): Promise<Answer> {
-  return wire.ask({ op: 'set', id: mark, key: `/audit/${mark}`, value: mark });
+export function writeWithId(connection: NodeConnection, writeId: string): Promise<RequestOutcome> {
+  return connection.request({ op: 'set', id: writeId, key: `/audit/${writeId}`, value: writeId });
 }
 
 /** Every sync takes 200 ms longer. So every acknowledgement must take that long, too. */
-async function slowSyncs(options: DurabilityOptions, nodes: number): Promise<void> {
-  options.say(`${nodes} nodes: every fsync takes ${SLOW} ms longer`);
+async function checkSlowSyncs(options: DurabilityOptions, nodes: number): Promise<void> {
+  options.say(`${nodes} nodes: every fsync takes ${SYNC_DELAY_MS} ms longer`);
   const { verdicts } = options;
   await withWorld(options, `slow-${nodes}`, nodes, async (world, leader) => {
-    await Promise.all(world.ids.map(id => world.disks.order(id, { delay: SLOW })));
-    const wires = world.ids.map(id => new Wire(world.node(id).address));
+    await Promise.all(world.ids.map(id => world.disks.setFaults(id, { delay: SYNC_DELAY_MS })));
+    const connections = world.ids.map(id => new NodeConnection(world.node(id).address));
     let count = 0;
     for (let round = 0; round < 4; round += 1) {
       await Promise.all(
-        wires.map(async (wire, at) => {
+        connections.map(async (connection, index) => {
           count += 1;
-          const began = performance.now();
-          const answer = await change(wire, `${world.ids[at]}-${count}`);
-          const took = performance.now() - began;
+          const startedAt = performance.now();
+          const reply = await writeWithId(connection, `${world.ids[index]}-${count}`);
+          const elapsedMs = performance.now() - startedAt;
           verdicts.check(
             'changes are acknowledged in spite of slow syncs',
-            isOk(answer),
-            JSON.stringify(answer),
+            isOk(reply),
+            JSON.stringify(reply),
           );
-          const words = `${took.toFixed(1)} ms at ${world.ids[at]}, where ${leader} leads`;
-          verdicts.check(`no answer before a sync that takes ${SLOW} ms`, took >= SLOW - BLUR, words);
+          const message = `${elapsedMs.toFixed(1)} ms at ${world.ids[index]}, where ${leader} leads`;
+          verdicts.check(
+            `no answer before a sync that takes ${SYNC_DELAY_MS} ms`,
+            elapsedMs >= SYNC_DELAY_MS - CLOCK_SKEW_MS,
+            message,
+          );
         }),
       );
     }
-    for (const wire of wires) wire.close();
-    const audits = world.ids.map(id => audited(id, readTrace(world.disks.traceOf(id)), verdicts));
+    for (const connection of connections) connection.close();
+    const audits = world.ids.map(id => auditTrace(id, readTrace(world.disks.traceOf(id)), verdicts));
     verdicts.check(
       'the audit has seen every acknowledgement',
-      checkAcknowledgements(audits, verdicts, BLUR) >= count,
+      checkAcknowledgements(audits, verdicts, CLOCK_SKEW_MS) >= count,
       '',
     );
   });
 }
 
 /** Every sync fails. So no change may be acknowledged, and every node must stop with an error. */
-async function failingSyncs(options: DurabilityOptions, nodes: number): Promise<void> {
+async function checkFailingSyncs(options: DurabilityOptions, nodes: number): Promise<void> {
   options.say(`${nodes} nodes: every fsync fails`);
   const { verdicts } = options;
   await withWorld(options, `failing-${nodes}`, nodes, async world => {
-    const wires = world.ids.map(id => new Wire(world.node(id).address));
-    for (const id of world.ids) world.mayEnd(id);
-    await Promise.all(world.ids.map(id => world.disks.order(id, { failing: true })));
-    const answers = await Promise.all(wires.map((wire, at) => change(wire, `failing-${at}`)));
-    for (const answer of answers) {
-      verdicts.check('nothing is acknowledged when every fsync fails', !isOk(answer), JSON.stringify(answer));
+    const connections = world.ids.map(id => new NodeConnection(world.node(id).address));
+    for (const id of world.ids) world.allowExit(id);
+    await Promise.all(world.ids.map(id => world.disks.setFaults(id, { failing: true })));
+    const replies = await Promise.all(
+      connections.map((connection, index) => writeWithId(connection, `failing-${index}`)),
+    );
+    for (const reply of replies) {
+      verdicts.check('nothing is acknowledged when every fsync fails', !isOk(reply), JSON.stringify(reply));
     }
-    for (const wire of wires) wire.close();
-    for (const id of world.ids) await world.hasStopped(id);
+    for (const connection of connections) connection.close();
+    for (const id of world.ids) await world.checkStopsWithError(id);
   });
 }
 
 /** A node whose first fsync fails must not start to listen. */
-async function failingFromTheBeginning({ stage, folder, verdicts, say }: DurabilityOptions): Promise<void> {
+async function checkFailingSyncAtStart({ stage, folder, verdicts, say }: DurabilityOptions): Promise<void> {
   say('1 node: fsync fails from the start');
-  const node = await soleNode(stage, join(folder, 'never'), { orders: { failing: true } });
+  const node = await createSingleNode(stage, join(folder, 'never'), { orders: { failing: true } });
   const outcome = await node.start().then(
     () => 'it listens',
     (error: StartFailure) => error.message,
@@ -151,7 +159,7 @@ async function failingFromTheBeginning({ stage, folder, verdicts, say }: Durabil
 }
 
 /** Checks the order of the system calls that strace records, during changes and an election. */
-async function tracedCalls(options: DurabilityOptions, nodes: number): Promise<void> {
+async function checkTracedSyscalls(options: DurabilityOptions, nodes: number): Promise<void> {
   options.say(`${nodes} nodes under strace`);
   const { verdicts, folder } = options;
   await withWorld(options, `traced-${nodes}`, nodes, async (world, leader) => {
@@ -161,39 +169,39 @@ async function tracedCalls(options: DurabilityOptions, nodes: number): Promise<v
     let count = 0;
     let acknowledged = 0;
     const load = async (ids: readonly string[], rounds: number) => {
-      const wires = ids.map(id => new Wire(world.node(id).address));
+      const connections = ids.map(id => new NodeConnection(world.node(id).address));
       for (let round = 0; round < rounds; round += 1) {
-        const burst = wires.flatMap(wire =>
+        const burst = connections.flatMap(connection =>
           [1, 2, 3].map(() => {
             count += 1;
-            return change(wire, `traced-${count}`);
+            return writeWithId(connection, `traced-${count}`);
           }),
         );
         acknowledged += (await Promise.all(burst)).filter(isOk).length;
       }
-      for (const wire of wires) wire.close();
+      for (const connection of connections) connection.close();
     };
     await load(world.ids, 15);
     await world.node(leader).kill();
-    const rest = world.ids.filter(id => id !== leader);
-    await world.untilAnotherLeads(leader, 15_000);
-    await load(rest, 15);
+    const survivors = world.ids.filter(id => id !== leader);
+    await world.waitForOtherLeader(leader, 15_000);
+    await load(survivors, 15);
     const events = await Promise.all(traces.map(trace => trace.detach()));
-    const audits = world.ids.map((id, at) => audited(id, events[at] ?? [], verdicts));
-    const seen = checkAcknowledgements(audits, verdicts, 0);
-    const words = `${seen} of ${acknowledged} that the clients had`;
+    const audits = world.ids.map((id, index) => auditTrace(id, events[index] ?? [], verdicts));
+    const auditedCount = checkAcknowledgements(audits, verdicts, 0);
+    const message = `${auditedCount} of ${acknowledged} that the clients had`;
     verdicts.check(
       'the audit has seen every acknowledgement',
-      seen >= acknowledged && acknowledged > 50,
-      words,
+      auditedCount >= acknowledged && acknowledged > 50,
+      message,
     );
     const votes = verdicts.all.find(({ name }) => name === 'a vote leaves after its fsync')?.times ?? 0;
     verdicts.check('the audit has seen a vote', votes > 0, 'none was cast');
   });
 }
 
-export function audited(id: string, events: readonly TraceEvent[], verdicts: Verdicts): Times {
+export function auditTrace(id: string, events: readonly TraceEvent[], verdicts: Verdicts): AuditTimes {
   const audit = new Audit(id, verdicts);
-  for (const event of events) audit.take(event);
+  for (const event of events) audit.handleEvent(event);
   return audit.times;
 }

@@ -6,7 +6,7 @@ import { memberFaults } from './faults/members.ts';
 import { networkFaults } from './faults/network.ts';
 import { processFaults } from './faults/processes.ts';
 
-const ALL = {
+const ALL_FAULTS = {
   ...processFaults,
   ...networkFaults,
   ...diskFaults,
@@ -15,13 +15,14 @@ const ALL = {
   ...lastingFaults,
 };
 
-export type FaultKind = keyof typeof ALL;
+export type FaultKind = keyof typeof ALL_FAULTS;
 
 /** All faults, by their kind. */
-export const FAULTS: Readonly<Record<FaultKind, Fault>> = ALL;
+export const FAULTS: Readonly<Record<FaultKind, Fault>> = ALL_FAULTS;
 
 /** The kinds of faults that are possible at a stage, with this number of nodes. */
 export function kindsFor(stage: number, nodes: number): FaultKind[] {
-  const fits = ({ stage: first = 0, nodes: least = 1 }: Fault) => first <= stage && least <= nodes;
+  const fits = ({ stage: minStage = 0, nodes: minNodes = 1 }: Fault) =>
+    minStage <= stage && minNodes <= nodes;
   return (Object.keys(FAULTS) as FaultKind[]).filter(kind => fits(FAULTS[kind]));
 }

@@ -1,6 +1,6 @@
-import { raftline } from '../../test/shared/program.ts';
-import { longestWait, waitsOf } from './busy.ts';
-import { pause } from './caller.ts';
+import { runCommand } from './command.ts';
+import { maxCpuWait, readCpuWaits } from './cpu-wait.ts';
+import { pause } from './failover-connection.ts';
 import type { World } from './world.ts';
 
 /** Once writes have failed, or a member has made no progress, for this long, the nodes must say why. */
@@ -41,11 +41,11 @@ export async function checkFaultIsReported(
   msSinceLastWrite: () => number,
 ): Promise<void> {
   const startedAt = Date.now();
-  const waits = waitsOf(world.cluster.nodes);
+  const waits = readCpuWaits(world.cluster.nodes);
   const symptom = await awaitSymptom(world, msSinceLastWrite);
   if (symptom === undefined) return;
   // The timers of a node do not count the time for which it waits for a processor.
-  const deadline = performance.now() + longestWait(waits, waitsOf(world.cluster.nodes));
+  const deadline = performance.now() + maxCpuWait(waits, readCpuWaits(world.cluster.nodes));
   for (let attempt = 1; ; attempt += 1) {
     const findings = [
       examineLog(world, symptom, cause, startedAt),
@@ -57,8 +57,10 @@ export async function checkFaultIsReported(
     ];
     const isLast = attempt >= MIN_ATTEMPTS && performance.now() >= deadline;
     if (isLast || findings.every(([, holds]) => holds)) {
-      const what = symptom.kind === 'outage' ? 'writes fail' : `${symptom.ids.join(', ')} made no progress`;
-      for (const [name, holds, found] of findings) world.check(name, holds, `${what}, but found: ${found}`);
+      const description =
+        symptom.kind === 'outage' ? 'writes fail' : `${symptom.ids.join(', ')} made no progress`;
+      for (const [name, holds, found] of findings)
+        world.check(name, holds, `${description}, but found: ${found}`);
       return;
     }
     await pause(POLL_INTERVAL_MS);
@@ -68,8 +70,8 @@ export async function checkFaultIsReported(
 /** Checks that all stalls end once every fault is repaired. This finds false alarms, and members that stay stuck. */
 export async function checkStallsEnd(world: World, faults: string): Promise<void> {
   let notices: string[] = [];
-  const haveEnded = await world.until(async () => {
-    const statuses = await Promise.all(world.ids.map(id => world.ask(id, { op: 'status' })));
+  const haveEnded = await world.waitUntil(async () => {
+    const statuses = await Promise.all(world.ids.map(id => world.request(id, { op: 'status' })));
     notices = statuses
       .filter(status => status?.stalled || status?.members?.some(({ stuck }: { stuck?: boolean }) => stuck))
       .map(status => `${status?.node}: ${status?.notice}`);
@@ -86,7 +88,7 @@ async function awaitSymptom(world: World, msSinceLastWrite: () => number): Promi
   let election = { term: 0, at: startedAt };
   while (performance.now() - startedAt < GIVE_UP_MS) {
     const statuses = await Promise.all(
-      world.ids.map(id => world.ask(id, { op: 'status' }, REQUEST_TIMEOUT_MS)),
+      world.ids.map(id => world.request(id, { op: 'status' }, REQUEST_TIMEOUT_MS)),
     );
     const now = performance.now();
     for (const [at, id] of world.ids.entries()) {
@@ -121,7 +123,7 @@ function explains(lines: readonly string[], symptom: Symptom, cause: RegExp): bo
 
 async function examineStatus(world: World, symptom: Symptom, cause: RegExp): Promise<Finding> {
   const [id = ''] = runningIds(world);
-  const { status, out, err } = await raftline(['status', '--address', world.node(id).address]);
+  const { status, out, err } = await runCommand(['status', '--address', world.node(id).address]);
   const isExitRight = status === (symptom.kind === 'outage' ? 1 : 0);
   const holds = isExitRight && !out.includes('All is well') && explains(out.split('\n'), symptom, cause);
   return [HEALTH_CHECKS.status, holds, `exit status ${status}\n${out}${err}`];
@@ -142,7 +144,7 @@ function examineLog(world: World, symptom: Symptom, cause: RegExp, startedAt: nu
 
 /** The conditions are those of the rules in examples/alerts.yaml, which test/examples/alerts.test.ts evaluates. */
 async function examineMetrics(world: World, symptom: Symptom): Promise<Finding> {
-  const replies = await Promise.all(runningIds(world).map(id => get(world, id, '/metrics')));
+  const replies = await Promise.all(runningIds(world).map(id => httpGet(world, id, '/metrics')));
   const samples = replies.flatMap(({ text }) =>
     text.split('\n').filter(line => /^raftline_(stalled|has_leader|member_(stuck|active))\b/.test(line)),
   );
@@ -159,7 +161,7 @@ async function examineMetrics(world: World, symptom: Symptom): Promise<Finding> 
 async function examineProbes(world: World, symptom: Symptom): Promise<Finding> {
   const results = await Promise.all(
     runningIds(world).map(async id => {
-      const [live, ready] = await Promise.all([get(world, id, '/livez'), get(world, id, '/readyz')]);
+      const [live, ready] = await Promise.all([httpGet(world, id, '/livez'), httpGet(world, id, '/readyz')]);
       const cannotServe = symptom.kind === 'outage' || symptom.ids.includes(id);
       const holds = live.status === 200 && ready.status === (cannotServe ? 503 : 200);
       return { holds, found: `${id}: /livez ${live.status}, /readyz ${ready.status} ${ready.text.trim()}` };
@@ -173,7 +175,7 @@ async function examineProbes(world: World, symptom: Symptom): Promise<Finding> {
 }
 
 /** The status is 0 if the request fails. */
-async function get(world: World, id: string, path: string): Promise<{ status: number; text: string }> {
+async function httpGet(world: World, id: string, path: string): Promise<{ status: number; text: string }> {
   try {
     const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
     const response = await fetch(`http://${world.node(id).httpAddress}${path}`, { signal });

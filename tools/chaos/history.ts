@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Action, Operation, Result } from '../../sim/register.ts';
 import type { Reply } from '../shared/line-client.ts';
-import type { Answer } from './wire.ts';
+import type { RequestOutcome } from './node-connection.ts';
 
 /** A change of a key that no other change writes. */
 export interface Insertion {
@@ -16,7 +16,7 @@ export interface Insertion {
 }
 
 /** A revision that a client saw: that of its change, or that of the store in a linearizable read. */
-export interface Sight {
+export interface RevisionObservation {
   readonly kind: 'change' | 'read';
   readonly invoked: number;
   readonly returned: number;
@@ -28,7 +28,7 @@ export interface Sight {
 export class History {
   readonly operations: Operation[] = [];
   readonly insertions: Insertion[] = [];
-  readonly sights: Sight[] = [];
+  readonly observations: RevisionObservation[] = [];
   readonly #outcomes = new Map<string, number>();
 
   now(): number {
@@ -40,51 +40,56 @@ export class History {
     return Object.fromEntries([...this.#outcomes].sort(([a], [b]) => a.localeCompare(b)));
   }
 
-  count(op: string, answer: Answer): void {
-    const name = `${op} ${outcomeOf(answer)}`;
+  countOutcome(op: string, reply: RequestOutcome): void {
+    const name = `${op} ${outcomeOf(reply)}`;
     this.#outcomes.set(name, (this.#outcomes.get(name) ?? 0) + 1);
   }
 
-  see(kind: Sight['kind'], invoked: number, answer: Answer, what: string): void {
-    if (typeof answer === 'string' || !answer.ok) return;
-    const rev = Number(kind === 'change' ? answer.mod : answer.rev);
-    if (Number.isSafeInteger(rev)) this.sights.push({ kind, invoked, returned: this.now(), rev, what });
+  observeRevision(
+    kind: RevisionObservation['kind'],
+    invoked: number,
+    reply: RequestOutcome,
+    what: string,
+  ): void {
+    if (typeof reply === 'string' || !reply.ok) return;
+    const rev = Number(kind === 'change' ? reply.mod : reply.rev);
+    if (Number.isSafeInteger(rev)) this.observations.push({ kind, invoked, returned: this.now(), rev, what });
   }
 
   /** Writes the operations and the revisions to files in a folder. */
-  save(folder: string): void {
-    saveLines(join(folder, 'history.ndjson'), [...this.operations, ...this.insertions]);
-    saveLines(join(folder, 'revisions.ndjson'), this.sights);
+  save(directory: string): void {
+    saveLines(join(directory, 'history.ndjson'), [...this.operations, ...this.insertions]);
+    saveLines(join(directory, 'revisions.ndjson'), this.observations);
   }
 }
 
 /** Writes each item as a line of JSON. */
-export function saveLines(path: string, all: readonly unknown[]): void {
-  writeFileSync(path, all.map(each => `${JSON.stringify(each)}\n`).join(''));
+export function saveLines(path: string, items: readonly unknown[]): void {
+  writeFileSync(path, items.map(item => `${JSON.stringify(item)}\n`).join(''));
 }
 
 /** The outcome of a request, in a word. */
-function outcomeOf(answer: Answer): string {
-  if (typeof answer === 'string') return answer;
-  return answer.ok ? 'ok' : (answer.error?.code ?? 'no code');
+function outcomeOf(reply: RequestOutcome): string {
+  if (typeof reply === 'string') return reply;
+  return reply.ok ? 'ok' : (reply.error?.code ?? 'no code');
 }
 
 /** Whether it is certain that the request had an effect, or certain that it had none. */
-export function isKnown(answer: Answer): boolean {
-  return answer !== 'unknown' && (answer === 'unsent' || answer.ok || answer.error?.definite === true);
+export function isOutcomeKnown(reply: RequestOutcome): boolean {
+  return reply !== 'unknown' && (reply === 'unsent' || reply.ok || reply.error?.definite === true);
 }
 
 /** What the reply to an operation on one key proves, for the linearizability check. */
-export function resultOf(action: Action, answer: Answer): Result {
-  if (answer === 'unsent') return { kind: 'failed' };
-  if (answer === 'unknown') return { kind: 'unknown' };
-  if (!answer.ok) return refusalOf(answer);
-  if (action.op === 'remove') return { kind: 'ok', removed: Number(answer.removed) };
-  const mod = Number(answer.mod);
-  return action.op === 'get' ? { kind: 'ok', value: answer.value, mod } : { kind: 'ok', mod };
+export function resultOf(action: Action, reply: RequestOutcome): Result {
+  if (reply === 'unsent') return { kind: 'failed' };
+  if (reply === 'unknown') return { kind: 'unknown' };
+  if (!reply.ok) return resultOfRejection(reply);
+  if (action.op === 'remove') return { kind: 'ok', removed: Number(reply.removed) };
+  const mod = Number(reply.mod);
+  return action.op === 'get' ? { kind: 'ok', value: reply.value, mod } : { kind: 'ok', mod };
 }
 
-function refusalOf({ error }: Reply): Result {
+function resultOfRejection({ error }: Reply): Result {
   if (error?.code === 'CONFLICT') return { kind: 'conflict', mod: Number(error.mod) };
   return { kind: error?.definite === true ? 'failed' : 'unknown' };
 }

@@ -1,15 +1,15 @@
 import type { Random } from '../shared/random.ts';
 
 /** The most operations on a key that are pending, or whose outcome is unknown. */
-export const MOST_OPEN = 8;
+export const MAX_OPEN_OPERATIONS = 8;
 /** The number of unknown outcomes after which a key is no longer used. */
-const MOST_UNKNOWN = 4;
+const MAX_UNKNOWN_OUTCOMES = 4;
 /** The most operations on one key. It keeps the linearizability check short. */
-const MOST_OPERATIONS = 500;
+const MAX_OPERATIONS_PER_KEY = 500;
 
-class Place {
+class KeySlot {
   generation = 0;
-  underWay = 0;
+  inFlight = 0;
   unknown = 0;
   operations = 0;
 }
@@ -18,13 +18,13 @@ class Place {
  * The keys that several clients read and change. Each unknown outcome multiplies the possible orders that the
  * linearizability check has to try. So a key with a few of them is replaced by a new key.
  */
-export class Keys {
-  readonly #places: readonly Place[];
+export class ContendedKeys {
+  readonly #slots: readonly KeySlot[];
   readonly #used: string[] = [];
 
   constructor(count: number) {
-    this.#places = Array.from({ length: count }, () => new Place());
-    for (const at of this.#places.keys()) this.#used.push(nameOf(at, 0));
+    this.#slots = Array.from({ length: count }, () => new KeySlot());
+    for (const index of this.#slots.keys()) this.#used.push(keyName(index, 0));
   }
 
   /** All keys that were ever in use. */
@@ -33,31 +33,32 @@ export class Keys {
   }
 
   /** Returns a key for one more operation. The caller calls `done` after it. */
-  take(dice: Random): { readonly key: string; readonly done: (isKnown: boolean) => void } | undefined {
-    const at = dice.below(this.#places.length);
-    const place = this.#places[at] as Place;
-    if (place.unknown >= MOST_UNKNOWN || place.operations >= MOST_OPERATIONS) this.#renew(at, place);
-    const { generation } = place;
-    if (place.underWay + place.unknown >= MOST_OPEN) return undefined;
-    place.underWay += 1;
-    place.operations += 1;
+  acquire(rng: Random): { readonly key: string; readonly done: (isKnown: boolean) => void } | undefined {
+    const index = rng.below(this.#slots.length);
+    const slot = this.#slots[index] as KeySlot;
+    if (slot.unknown >= MAX_UNKNOWN_OUTCOMES || slot.operations >= MAX_OPERATIONS_PER_KEY)
+      this.#rotateKey(index, slot);
+    const { generation } = slot;
+    if (slot.inFlight + slot.unknown >= MAX_OPEN_OPERATIONS) return undefined;
+    slot.inFlight += 1;
+    slot.operations += 1;
     const done = (isKnown: boolean) => {
-      if (place.generation !== generation) return;
-      place.underWay -= 1;
-      if (!isKnown) place.unknown += 1;
+      if (slot.generation !== generation) return;
+      slot.inFlight -= 1;
+      if (!isKnown) slot.unknown += 1;
     };
-    return { key: nameOf(at, generation), done };
+    return { key: keyName(index, generation), done };
   }
 
-  #renew(at: number, place: Place): void {
-    place.generation += 1;
-    place.underWay = 0;
-    place.unknown = 0;
-    place.operations = 0;
-    this.#used.push(nameOf(at, place.generation));
+  #rotateKey(index: number, slot: KeySlot): void {
+    slot.generation += 1;
+    slot.inFlight = 0;
+    slot.unknown = 0;
+    slot.operations = 0;
+    this.#used.push(keyName(index, slot.generation));
   }
 }
 
-function nameOf(place: number, generation: number): string {
-  return `/contended/${place}/${generation}`;
+function keyName(slot: number, generation: number): string {
+  return `/contended/${slot}/${generation}`;
 }

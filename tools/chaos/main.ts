@@ -6,21 +6,21 @@ import { findStage } from '../../lab/cluster/cluster.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { STAGES } from '../../stages/stages.ts';
 import { FAULTS, type FaultKind, kindsFor } from './faults.ts';
-import { reportOf } from './report.ts';
+import { formatReport } from './report.ts';
 import {
-  type Result,
   type RunOptions,
+  type RunResult,
+  runCorruptLines,
   runCrashPoints,
   runDurability,
-  runLines,
-  runStorm,
+  runFaults,
   runSuccessors,
 } from './run.ts';
 import { runWithMounts } from './small-disk.ts';
 
-const LAST = STAGES.at(-1)?.number ?? 0;
+const LAST_STAGE = STAGES.at(-1)?.number ?? 0;
 /** The first stage with elections: before it, a cluster stops when its leader does. */
-const FIRST = OPS['transfer-leader'].stage;
+const FIRST_ELECTION_STAGE = OPS['transfer-leader'].stage;
 
 const USAGE = `usage: npm run chaos -- [FLAGS]
 
@@ -32,11 +32,11 @@ must say why.
   --minutes N        how long faults happen (default 2)
   --seed N           the same faults at the same times as in the run that printed this seed
   --nodes N          the number of nodes (default 5; 3 with --lines or --successors)
-  --stage N          the stage to run, from ${FIRST} on (default ${LAST})
+  --stage N          the stage to run, from ${FIRST_ELECTION_STAGE} on (default ${LAST_STAGE})
   --transport NAME   how nodes talk to each other: lines (default) or grpc
   --only KIND,…      only these kinds of faults:
 ${Object.entries(FAULTS)
-  .map(([kind, { about }]) => `                       ${kind.padEnd(17)}${about}`)
+  .map(([kind, { description }]) => `                       ${kind.padEnd(17)}${description}`)
   .join('\n')}
   --json FILE        also writes the report to this file
   --help             shows this help
@@ -55,18 +55,21 @@ Disk faults are simulated inside each node's process. Only the full disk is a re
 
 const say = (text: string) => process.stdout.write(`${text}\n`);
 
-function numberOf(name: string, text: string | undefined, usual: number): number {
-  if (text === undefined) return usual;
+function parseNumberFlag(name: string, text: string | undefined, fallback: number): number {
+  if (text === undefined) return fallback;
   const number = Number(text);
   if (Number.isFinite(number) && number >= 0 && text !== '') return number;
   throw new Error(`--${name} is a number, not ${JSON.stringify(text)}`);
 }
 
-function kindsOf(text: string | undefined, { stage, nodes }: Omit<RunOptions, 'folder'>): FaultKind[] {
+function parseFaultKinds(
+  text: string | undefined,
+  { stage, nodes }: Omit<RunOptions, 'folder'>,
+): FaultKind[] {
   const all = kindsFor(stage, nodes);
   if (text === undefined) return all;
   return text.split(',').map(name => {
-    const kind = all.find(each => each === name);
+    const kind = all.find(candidate => candidate === name);
     if (kind === undefined)
       throw new Error(`there is no fault ${name} at this stage and size; --only takes ${all.join(', ')}`);
     return kind;
@@ -95,24 +98,28 @@ async function main(): Promise<number> {
     say(USAGE);
     return 0;
   }
-  const lines = flags.lines === undefined ? undefined : numberOf('lines', flags.lines, 0);
+  const lines = flags.lines === undefined ? undefined : parseNumberFlag('lines', flags.lines, 0);
   const plan = {
-    seed: Math.floor(numberOf('seed', flags.seed, Math.random() * 2 ** 32)),
-    nodes: numberOf('nodes', flags.nodes, lines === undefined && flags.successors === undefined ? 5 : 3),
-    stage: numberOf('stage', flags.stage, LAST),
+    seed: Math.floor(parseNumberFlag('seed', flags.seed, Math.random() * 2 ** 32)),
+    nodes: parseNumberFlag(
+      'nodes',
+      flags.nodes,
+      lines === undefined && flags.successors === undefined ? 5 : 3,
+    ),
+    stage: parseNumberFlag('stage', flags.stage, LAST_STAGE),
     ...(flags.transport !== undefined && { transport: flags.transport }),
     say,
   };
   findStage(plan.stage);
-  const isAboutDisks = flags.durability === true || flags['crash-points'] === true;
-  if (!isAboutDisks && plan.stage < FIRST) {
+  const isDiskTest = flags.durability === true || flags['crash-points'] === true;
+  if (!isDiskTest && plan.stage < FIRST_ELECTION_STAGE) {
     throw new Error(
-      `--stage ${plan.stage} has no elections, so no node replaces a lost leader; use ${FIRST} or later`,
+      `--stage ${plan.stage} has no elections, so no node replaces a lost leader; use ${FIRST_ELECTION_STAGE} or later`,
     );
   }
-  const length = numberOf('minutes', flags.minutes, 2) * 60_000;
-  const most = flags.most === undefined ? undefined : numberOf('most', flags.most, 0);
-  const kinds = kindsOf(flags.only, plan);
+  const durationMs = parseNumberFlag('minutes', flags.minutes, 2) * 60_000;
+  const maxPoints = flags.most === undefined ? undefined : parseNumberFlag('most', flags.most, 0);
+  const kinds = parseFaultKinds(flags.only, plan);
   const status = await runWithMounts();
   if (status !== undefined) return status;
   say(`chaos: seed ${plan.seed}`);
@@ -120,15 +127,15 @@ async function main(): Promise<number> {
   const result = await (flags.durability
     ? runDurability(options)
     : flags.successors !== undefined
-      ? runSuccessors(options, numberOf('successors', flags.successors, 0))
+      ? runSuccessors(options, parseNumberFlag('successors', flags.successors, 0))
       : flags['crash-points']
-        ? runCrashPoints(options, most)
+        ? runCrashPoints(options, maxPoints)
         : lines === undefined
-          ? runStorm(options, kinds, length)
-          : runLines(options, lines));
-  say(`\n${reportOf(result, flagsToRepeat(flags, plan.seed))}`);
+          ? runFaults(options, kinds, durationMs)
+          : runCorruptLines(options, lines));
+  say(`\n${formatReport(result, flagsToRepeat(flags, plan.seed))}`);
   if (flags.json !== undefined) writeFileSync(flags.json, `${jsonOf(result)}\n`);
-  return result.verdicts.isSound ? 0 : 1;
+  return result.verdicts.allPassed ? 0 : 1;
 }
 
 /** The flags that repeat the faults of this run. What real processes do never repeats exactly. */
@@ -142,8 +149,8 @@ function flagsToRepeat(
   return [`--seed ${seed}`, ...others].join(' ');
 }
 
-function jsonOf({ verdicts, ...rest }: Result): string {
-  return JSON.stringify({ isSound: verdicts.isSound, ...rest, checks: verdicts.all }, null, 2);
+function jsonOf({ verdicts, ...rest }: RunResult): string {
+  return JSON.stringify({ isSound: verdicts.allPassed, ...rest, checks: verdicts.all }, null, 2);
 }
 
 try {

@@ -1,75 +1,82 @@
 import type { Reply } from '../shared/line-client.ts';
-import { pause } from './caller.ts';
-import type { World } from './world.ts';
+import { pause } from './failover-connection.ts';
+
+/** The cluster whose members change. */
+interface Cluster {
+  readonly ids: readonly string[];
+  node(id: string): { readonly address: string };
+  findLeader(): Promise<string | undefined>;
+  request(id: string, request: Readonly<Record<string, unknown>>): Promise<Reply | undefined>;
+}
 
 /** Milliseconds that one request may take, and between two requests. */
-const TIMEOUT = 2_000;
-const BETWEEN = 100;
+const REQUEST_TIMEOUT_MS = 2_000;
+const RETRY_INTERVAL_MS = 100;
 
 /** Changes the members of a cluster. It repeats each change until it succeeds, because faults may prevent it for a time. */
-export class Members {
-  readonly #world: World;
+export class MembershipDriver {
+  readonly #cluster: Cluster;
 
-  constructor(world: World) {
-    this.#world = world;
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
   }
 
-  /** Makes these nodes the voters. Returns false if `isOver` says so first. */
-  async vote(voters: readonly string[], isOver: () => boolean): Promise<boolean> {
-    while (!isOver()) {
-      const members = await this.#known();
+  /** Makes these nodes the voters. Returns false if `shouldStop` says so first. */
+  async setVoters(voters: readonly string[], shouldStop: () => boolean): Promise<boolean> {
+    while (!shouldStop()) {
+      const members = await this.#fetchMemberIds();
       const missing = voters.filter(id => !members.includes(id));
-      for (const id of missing) await this.#add(id);
-      const answer = await this.#ask({ op: 'change-membership', members: voters });
-      if (answer?.ok) return true;
-      await pause(BETWEEN);
+      for (const id of missing) await this.#addLearner(id);
+      const reply = await this.#requestAtLeader({ op: 'change-membership', members: voters });
+      if (reply?.ok) return true;
+      await pause(RETRY_INTERVAL_MS);
     }
     return false;
   }
 
   /** Makes these nodes the voters, and all others learners. */
-  async settle(voters: readonly string[], patience: number): Promise<boolean> {
-    const end = performance.now() + patience;
-    const isOver = () => performance.now() > end;
-    if (!(await this.vote(voters, isOver))) return false;
-    while (!isOver()) {
-      const members = await this.#known();
-      const missing = this.#world.ids.filter(id => !members.includes(id));
+  async settle(voters: readonly string[], timeoutMs: number): Promise<boolean> {
+    const deadline = performance.now() + timeoutMs;
+    const shouldStop = () => performance.now() > deadline;
+    if (!(await this.setVoters(voters, shouldStop))) return false;
+    while (!shouldStop()) {
+      const members = await this.#fetchMemberIds();
+      const missing = this.#cluster.ids.filter(id => !members.includes(id));
       if (missing.length === 0) return true;
-      for (const id of missing) await this.#add(id);
+      for (const id of missing) await this.#addLearner(id);
     }
     return false;
   }
 
   /** Removes a node. Returns false if it is not certain that the node is removed. */
   async remove(id: string): Promise<boolean> {
-    const answer = await this.#ask({ op: 'remove-node', node: id });
-    return answer?.ok === true;
+    const reply = await this.#requestAtLeader({ op: 'remove-node', node: id });
+    return reply?.ok === true;
   }
 
-  async #add(id: string): Promise<void> {
-    const { address } = this.#world.node(id);
-    const answer = await this.#ask({ op: 'add-learner', node: { id, address } });
+  async #addLearner(id: string): Promise<void> {
+    const { address } = this.#cluster.node(id);
+    const reply = await this.#requestAtLeader({ op: 'add-learner', node: { id, address } });
     // The node is still a member, but has lost its data. It can only come back as a new node.
-    if (answer?.error?.code === 'CLUSTER_MISMATCH') await this.remove(id);
+    if (reply?.error?.code === 'CLUSTER_MISMATCH') await this.remove(id);
   }
 
   /** The ids of the members, from the leader; empty without a leader. */
-  async #known(): Promise<string[]> {
-    const answer = await this.#ask({ op: 'members' });
-    return (answer?.members ?? []).map((member: { id: string }) => member.id);
+  async #fetchMemberIds(): Promise<string[]> {
+    const reply = await this.#requestAtLeader({ op: 'members' });
+    return (reply?.members ?? []).map((member: { id: string }) => member.id);
   }
 
   /** Sends a request to the leader, if there is one. */
-  async #ask(request: {
+  async #requestAtLeader(request: {
     readonly op: string;
     readonly [field: string]: unknown;
   }): Promise<Reply | undefined> {
-    const leader = await this.#world.look();
+    const leader = await this.#cluster.findLeader();
     if (leader === undefined) {
-      await pause(BETWEEN);
+      await pause(RETRY_INTERVAL_MS);
       return undefined;
     }
-    return this.#world.ask(leader, { ...request, timeout: TIMEOUT });
+    return this.#cluster.request(leader, { ...request, timeout: REQUEST_TIMEOUT_MS });
   }
 }

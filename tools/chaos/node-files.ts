@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { TraceEvent } from './disk-orders.ts';
+import type { TraceEvent } from './disk-faults.ts';
 
 /** The last segment of a node's log. */
 export function lastSegment(data: string): string {

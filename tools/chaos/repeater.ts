@@ -1,93 +1,93 @@
-import { Caller, type Client, looping, pause } from './caller.ts';
-import { type ClientOptions, INSERTED } from './clients.ts';
-import { isKnown } from './history.ts';
-import type { Answer, Line } from './wire.ts';
+import { type ClientOptions, INSERTED_PREFIX } from './clients.ts';
+import { FailoverConnection, pause, runInLoop, type WorkloadClient } from './failover-connection.ts';
+import { isOutcomeKnown } from './history.ts';
+import type { LineRequest, RequestOutcome } from './node-connection.ts';
 
 /** Milliseconds for which a change is repeated. */
-const PATIENCE = 60_000;
+const RETRY_TIMEOUT_MS = 60_000;
 /** The most milliseconds between two changes, and between two attempts at one change. */
-const BREATH = 30;
-const TIMEOUT = 1_000;
+const MAX_THINK_TIME_MS = 30;
+const REQUEST_TIMEOUT_MS = 1_000;
 /** The number of latest changes that may be repeated although they were answered. */
-const REMEMBERED = 200;
+const MAX_REPEATABLE_WRITES = 200;
 
 /**
  * Makes changes in a session, and repeats each until it is answered. Sometimes it also repeats a change that was answered
  * long ago. The session must apply each change once, and return the first answer again. The checks at the end find a key
  * that was written twice, because its version is 2.
  */
-export function repeater(options: ClientOptions): Client {
-  const { name, dice, history, service, verdicts } = options;
-  const caller = new Caller(options.addresses, dice);
+export function repeater(options: ClientOptions): WorkloadClient {
+  const { name, rng, history, availability, verdicts } = options;
+  const connection = new FailoverConnection(options.addresses, rng);
   /** The changes that were answered, with their revisions. */
-  const done: { line: Line; mod: number }[] = [];
+  const acknowledged: { line: LineRequest; mod: number }[] = [];
   let session: number | undefined;
   let seq = 0;
-  let isEnding = false;
+  let isStopping = false;
 
   /** Repeats a request until it is answered. When the run ends, it stops early if no attempt can have had an effect. */
-  const retryUntilAnswered = async (line: Line): Promise<Answer> => {
+  const retryUntilReply = async (line: LineRequest): Promise<RequestOutcome> => {
     let mayHaveHappened = false;
-    for (const end = performance.now() + PATIENCE; ; ) {
-      const answer = await caller.ask(line);
-      history.count(line.op === 'session' ? 'session' : 'once', answer);
-      if (typeof answer !== 'string' && (answer.ok || answer.error?.retry !== true)) return answer;
-      mayHaveHappened ||= !isKnown(answer);
-      if (performance.now() > end || (isEnding && !mayHaveHappened))
+    for (const deadline = performance.now() + RETRY_TIMEOUT_MS; ; ) {
+      const reply = await connection.request(line);
+      history.countOutcome(line.op === 'session' ? 'session' : 'once', reply);
+      if (typeof reply !== 'string' && (reply.ok || reply.error?.retry !== true)) return reply;
+      mayHaveHappened ||= !isOutcomeKnown(reply);
+      if (performance.now() > deadline || (isStopping && !mayHaveHappened))
         return mayHaveHappened ? 'unknown' : 'unsent';
-      await pause(dice.below(BREATH));
+      await pause(rng.below(MAX_THINK_TIME_MS));
     }
   };
 
-  const begin = async () => {
-    const answer = await retryUntilAnswered({ op: 'session', timeout: TIMEOUT });
-    if (typeof answer !== 'string' && answer.ok) session = Number(answer.session);
+  const openSession = async () => {
+    const reply = await retryUntilReply({ op: 'session', timeout: REQUEST_TIMEOUT_MS });
+    if (typeof reply !== 'string' && reply.ok) session = Number(reply.session);
   };
 
   const insert = async () => {
     seq += 1;
-    const key = `${INSERTED}${name}/${String(seq).padStart(7, '0')}`;
+    const key = `${INSERTED_PREFIX}${name}/${String(seq).padStart(7, '0')}`;
     const value = `${name}.${seq}`;
-    const condition = dice.chance(0.5) ? { if: { absent: true } } : {};
-    const line = { op: 'set', key, value, ...condition, session, seq, timeout: TIMEOUT };
+    const condition = rng.chance(0.5) ? { if: { absent: true } } : {};
+    const line = { op: 'set', key, value, ...condition, session, seq, timeout: REQUEST_TIMEOUT_MS };
     const invoked = history.now();
-    const answer = await retryUntilAnswered(line);
-    const isDone = typeof answer !== 'string' && answer.ok;
+    const reply = await retryUntilReply(line);
+    const isDone = typeof reply !== 'string' && reply.ok;
     // A conflict would mean that an earlier attempt was applied, and that the session did not recognise this one.
-    const isRight = isDone || typeof answer === 'string';
+    const isExpected = isDone || typeof reply === 'string';
     verdicts.check(
       'a repeated change happens once',
-      isRight,
-      `${JSON.stringify(line)}: ${JSON.stringify(answer)}`,
+      isExpected,
+      `${JSON.stringify(line)}: ${JSON.stringify(reply)}`,
     );
-    const mod = isDone ? Number(answer.mod) : 0;
-    const outcome = isDone ? 'done' : answer === 'unsent' ? 'failed' : 'unknown';
+    const mod = isDone ? Number(reply.mod) : 0;
+    const outcome = isDone ? 'done' : reply === 'unsent' ? 'failed' : 'unknown';
     history.insertions.push({ key, value, outcome, mod, invoked, returned: history.now() });
-    history.see('change', invoked, answer, `${name} inserts ${key}`);
+    history.observeRevision('change', invoked, reply, `${name} inserts ${key}`);
     if (!isDone) return;
-    service.served();
-    done.push({ line, mod });
-    if (done.length > REMEMBERED) done.shift();
+    availability.recordWrite();
+    acknowledged.push({ line, mod });
+    if (acknowledged.length > MAX_REPEATABLE_WRITES) acknowledged.shift();
   };
 
   const repeat = async () => {
-    const { line, mod } = dice.pick(done);
-    const answer = await retryUntilAnswered(line);
-    if (typeof answer === 'string') return;
-    const words = `${JSON.stringify(line)}: ${mod} at first, then ${JSON.stringify(answer)}`;
-    verdicts.check('a repeated change gets its first answer', answer.ok && answer.mod === mod, words);
+    const { line, mod } = rng.pick(acknowledged);
+    const reply = await retryUntilReply(line);
+    if (typeof reply === 'string') return;
+    const message = `${JSON.stringify(line)}: ${mod} at first, then ${JSON.stringify(reply)}`;
+    verdicts.check('a repeated change gets its first answer', reply.ok && reply.mod === mod, message);
   };
 
   const step = async () => {
-    await pause(dice.below(BREATH));
-    if (session === undefined) await begin();
-    else if (done.length > 0 && dice.chance(0.2)) await repeat();
+    await pause(rng.below(MAX_THINK_TIME_MS));
+    if (session === undefined) await openSession();
+    else if (acknowledged.length > 0 && rng.chance(0.2)) await repeat();
     else await insert();
   };
-  const client = looping(step, 1, () => caller.close());
+  const client = runInLoop(step, 1, () => connection.close());
   return {
     stop: () => {
-      isEnding = true;
+      isStopping = true;
       return client.stop();
     },
   };

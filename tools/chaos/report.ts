@@ -1,24 +1,24 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { table } from '../../lab/cluster/commands.ts';
+import { formatTable } from '../../lab/cluster/commands.ts';
+import type { FaultCount } from './fault-runner.ts';
 import { FAULTS, type FaultKind } from './faults.ts';
-import type { Result } from './run.ts';
-import type { FaultCount } from './storm.ts';
+import type { RunResult } from './run.ts';
 import type { Verdict } from './verdicts.ts';
 
-const seconds = (milliseconds: number) => `${(milliseconds / 1_000).toFixed(1)} s`;
+const formatSeconds = (milliseconds: number) => `${(milliseconds / 1_000).toFixed(1)} s`;
 
 /** The report of a run, on one page. `flags` repeat its faults. */
-export function reportOf(result: Result, flags = ''): string {
+export function formatReport(result: RunResult, flags = ''): string {
   const { title, seed, nodes, milliseconds, faults, outcomes, notes, verdicts } = result;
   const parts = [
-    [`chaos: ${title}, ${nodes} nodes, seed ${seed}, ${seconds(milliseconds)}`, ...notes].join('\n'),
-    ...(faults === undefined ? [] : [table(['fault', 'times', 'skipped', ''], faultRows(faults))]),
-    ...(outcomes === undefined ? [] : [table(['operation', ''], outcomeRows(outcomes))]),
-    ...serviceOf(result),
-    table(['check', 'times', 'failed'], verdicts.all.map(checkRow)),
-    ...verdicts.all.flatMap(({ name, failures }) => failures.map(words => `FAILED ${name}: ${words}`)),
-    verdicts.isSound ? 'nothing was violated' : howToLook(result, flags),
+    [`chaos: ${title}, ${nodes} nodes, seed ${seed}, ${formatSeconds(milliseconds)}`, ...notes].join('\n'),
+    ...(faults === undefined ? [] : [formatTable(['fault', 'times', 'skipped', ''], faultRows(faults))]),
+    ...(outcomes === undefined ? [] : [formatTable(['operation', ''], outcomeRows(outcomes))]),
+    ...describeAvailability(result),
+    formatTable(['check', 'times', 'failed'], verdicts.all.map(checkRow)),
+    ...verdicts.all.flatMap(({ name, failures }) => failures.map(message => `FAILED ${name}: ${message}`)),
+    verdicts.allPassed ? 'nothing was violated' : debuggingHints(result, flags),
   ];
   return parts.join('\n\n');
 }
@@ -27,7 +27,7 @@ function faultRows(faults: Readonly<Record<string, FaultCount>>): string[][] {
   const names = Object.keys(faults).sort() as FaultKind[];
   return names.map(name => {
     const { begun, skipped } = faults[name] as FaultCount;
-    return [name, String(begun), skipped === 0 ? '' : String(skipped), FAULTS[name].about];
+    return [name, String(begun), skipped === 0 ? '' : String(skipped), FAULTS[name].description];
   });
 }
 
@@ -41,21 +41,21 @@ function outcomeRows(outcomes: Readonly<Record<string, number>>): string[][] {
   return [...rows].map(([op, counts]) => [op, counts.join(', ')]);
 }
 
-function serviceOf({ recoveries, longestWithout }: Result): string[] {
+function describeAvailability({ recoveries, longestWithout }: RunResult): string[] {
   if (recoveries === undefined || longestWithout === undefined) return [];
-  const slowest = recoveries.length === 0 ? '-' : seconds(Math.max(...recoveries));
-  const longest = `the longest time without service, during a fault or not, was ${seconds(longestWithout)}`;
-  return [`service: after each repair it was back within ${slowest}; ${longest}`];
+  const slowest = recoveries.length === 0 ? '-' : formatSeconds(Math.max(...recoveries));
+  const outageText = `the longest time without service, during a fault or not, was ${formatSeconds(longestWithout)}`;
+  return [`service: after each repair it was back within ${slowest}; ${outageText}`];
 }
 
 function checkRow({ name, times, failures }: Verdict): string[] {
   return [name, String(times), failures.length === 0 ? '' : 'FAILED'];
 }
 
-function howToLook({ folder }: Result, flags: string): string {
-  const words = [`${folder} has a folder with the data of each node.`];
+function debuggingHints({ folder }: RunResult, flags: string): string {
+  const lines = [`${folder} has a folder with the data of each node.`];
   if (existsSync(join(folder, 'history.ndjson'))) {
-    words.push(
+    lines.push(
       'To read the log of a node:',
       `  npx raftline log --data ${folder}/n1`,
       `What a node printed is in ${folder}/n1.log, if it printed anything. history.ndjson has the operations of all`,
@@ -64,6 +64,6 @@ function howToLook({ folder }: Result, flags: string): string {
       `  jq -c 'select(.key == "/contended/0/0")' ${folder}/history.ndjson`,
     );
   }
-  if (flags !== '') words.push(`To repeat these faults: npm run chaos -- ${flags}`);
-  return words.join('\n');
+  if (flags !== '') lines.push(`To repeat these faults: npm run chaos -- ${flags}`);
+  return lines.join('\n');
 }

@@ -1,15 +1,15 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { Random } from '../shared/random.ts';
-import { crashEverywhere } from './crash-points.ts';
+import { crashAtEveryPoint } from './crash-points.ts';
 import { auditDurability } from './durability.ts';
+import { type FaultCount, runFaultSchedule } from './fault-runner.ts';
 import type { FaultKind } from './faults.ts';
 import { sendHostileLines } from './hostile-lines.ts';
 import { drawSchedule, type Episode } from './schedule.ts';
 import { CAN_MOUNT } from './small-disk.ts';
-import { type FaultCount, storm } from './storm.ts';
 import { replaceClusters } from './successors.ts';
-import { Trial } from './trial.ts';
 import { Verdicts } from './verdicts.ts';
+import { Workload } from './workload.ts';
 import { World, type WorldOptions } from './world.ts';
 
 export interface RunOptions {
@@ -24,7 +24,7 @@ export interface RunOptions {
 }
 
 /** The results of a run. The optional fields are missing if the run did not measure them. */
-export interface Result {
+export interface RunResult {
   readonly title: string;
   readonly seed: number;
   readonly nodes: number;
@@ -41,14 +41,14 @@ export interface Result {
   readonly recoveries?: readonly number[];
 }
 
-type Findings = Partial<Omit<Result, 'title' | 'seed' | 'nodes' | 'milliseconds' | 'verdicts' | 'folder'>>;
+type Findings = Partial<Omit<RunResult, 'title' | 'seed' | 'nodes' | 'milliseconds' | 'verdicts' | 'folder'>>;
 
-async function within(
+async function runWithReport(
   title: string,
   { seed, nodes, folder }: RunOptions,
   body: (verdicts: Verdicts) => Promise<Findings>,
-): Promise<Result> {
-  const began = performance.now();
+): Promise<RunResult> {
+  const startedAt = performance.now();
   const verdicts = new Verdicts();
   mkdirSync(folder, { recursive: true });
   let findings: Findings = {};
@@ -58,12 +58,12 @@ async function within(
     // The report must still show what was found before.
     verdicts.check('the run ends without an exception', false, (error as Error).stack ?? String(error));
   }
-  if (verdicts.isSound) rmSync(folder, { recursive: true, force: true });
+  if (verdicts.allPassed) rmSync(folder, { recursive: true, force: true });
   return {
     title,
     seed,
     nodes,
-    milliseconds: performance.now() - began,
+    milliseconds: performance.now() - startedAt,
     verdicts,
     folder,
     notes: [],
@@ -75,13 +75,13 @@ async function within(
  * The number of entries after which a node compacts its log (stage 7). It is low, so that nodes compact all the time. But in
  * a long run the snapshots grow, and a node must not be busy with nothing else.
  */
-function compactEntries(length: number): number {
-  return 1_000 + 500 * Math.floor(length / 60_000);
+function compactEntries(durationMs: number): number {
+  return 1_000 + 500 * Math.floor(durationMs / 60_000);
 }
 
 /** The flags of `serve` for every node, in a run of `length` milliseconds. */
-function flagsOf({ stage, transport }: RunOptions, length = 0): string[] {
-  const compaction = stage >= 7 ? ['--compact-entries', String(compactEntries(length))] : [];
+function flagsOf({ stage, transport }: RunOptions, durationMs = 0): string[] {
+  const compaction = stage >= 7 ? ['--compact-entries', String(compactEntries(durationMs))] : [];
   // A watch that resumes at another node must find the history that it missed, however large the values are.
   const history = stage >= 4 ? ['--history-time', '60s'] : [];
   const flags = [...compaction, ...history];
@@ -89,104 +89,108 @@ function flagsOf({ stage, transport }: RunOptions, length = 0): string[] {
 }
 
 /** Starts a cluster with clients, runs `act` on it, and then checks what the clients saw. */
-async function trial<T>(
+async function runWithWorkload<T>(
   options: WorldOptions,
   seed: number,
-  act: (world: World, trial: Trial) => Promise<T>,
+  action: (world: World, runWithWorkload: Workload) => Promise<T>,
 ) {
   const world = await World.start(options);
   const { verdicts, folder } = options;
-  let clients: Trial | undefined;
-  let isSound = false;
+  let clients: Workload | undefined;
+  let hasPassed = false;
   try {
-    clients = await Trial.begin(world, seed);
-    const outcome = await act(world, clients);
-    await clients.end();
+    clients = await Workload.start(world, seed);
+    const outcome = await action(world, clients);
+    await clients.stop();
     const { longestWithout, recoveries, history } = clients;
-    await clients.judge();
-    isSound = verdicts.isSound;
+    await clients.verify();
+    hasPassed = verdicts.allPassed;
     return { outcome, findings: { longestWithout, recoveries, outcomes: history.outcomes } };
   } finally {
-    if (!isSound) clients?.save(folder);
-    await world.stop(isSound);
+    if (!hasPassed) clients?.save(folder);
+    await world.stop(hasPassed);
   }
 }
 
 /** Makes faults of these kinds happen for `length` milliseconds. */
-export function runStorm(options: RunOptions, kinds: readonly FaultKind[], length: number): Promise<Result> {
+export function runFaults(
+  options: RunOptions,
+  kinds: readonly FaultKind[],
+  durationMs: number,
+): Promise<RunResult> {
   const { seed, nodes, stage, folder, say } = options;
-  return within(`faults at stage ${stage}`, options, async verdicts => {
+  return runWithReport(`faults at stage ${stage}`, options, async verdicts => {
     // The store grows during the whole run. The disk must have room for the log and three snapshots.
-    const smallDisk = 256 + Math.ceil(length / 60_000) * 48;
+    const smallDisk = 256 + Math.ceil(durationMs / 60_000) * 48;
     // A small heap, as in a container.
     const heap = smallDisk;
     // From stage 8 on, spare nodes can be added to the cluster.
     const spares = stage < 8 ? 0 : nodes < 5 ? 1 : 2;
-    const ids = Array.from({ length: nodes + spares }, (_, at) => `n${at + 1}`);
+    const ids = Array.from({ length: nodes + spares }, (_, index) => `n${index + 1}`);
     // The health checks read the probes and the metrics.
-    const flags = [...flagsOf(options, length), '--http', '127.0.0.1:0'];
-    const schedule = drawSchedule({ seed, length, ids, kinds });
-    const { outcome, findings } = await trial(
+    const flags = [...flagsOf(options, durationMs), '--http', '127.0.0.1:0'];
+    const schedule = drawSchedule({ seed, length: durationMs, ids, kinds });
+    const { outcome, findings } = await runWithWorkload(
       { stage, nodes, spares, folder, verdicts, smallDisk, heap, flags },
       seed,
-      (world, clients) => storm(world, clients, schedule, length, say),
+      (world, clients) => runFaultSchedule(world, clients, schedule, durationMs, say),
     );
-    const inMemory =
+    const simulatedDiskNote =
       'this machine cannot mount a small disk, so the full disk was simulated inside the process of the node';
-    return { ...findings, faults: outcome, schedule, notes: CAN_MOUNT ? [] : [inMemory] };
+    return { ...findings, faults: outcome, schedule, notes: CAN_MOUNT ? [] : [simulatedDiskNote] };
   });
 }
 
 /** Sends damaged lines to a cluster while clients use it. */
-export function runLines(options: RunOptions, lines: number): Promise<Result> {
+export function runCorruptLines(options: RunOptions, lines: number): Promise<RunResult> {
   const { seed, nodes, stage, folder } = options;
-  return within(`${lines} damaged lines at stage ${stage}`, options, async verdicts => {
-    const { outcome, findings } = await trial(
+  return runWithReport(`${lines} damaged lines at stage ${stage}`, options, async verdicts => {
+    const { outcome, findings } = await runWithWorkload(
       { stage, nodes, folder, verdicts, flags: flagsOf(options) },
       seed,
       async (world, clients) => {
         const result = await sendHostileLines(world, lines, seed);
-        await clients.recover('the last damaged line');
+        await clients.checkRecovery('the last damaged line');
         return result;
       },
     );
     const { codes, growth } = outcome;
-    const answers = Object.entries(codes).map(([code, count]) => [`line ${code}`, count] as const);
+    const replies = Object.entries(codes).map(([code, count]) => [`line ${code}`, count] as const);
     const grown = Object.entries(growth).map(([id, mebibytes]) => `${id} ${mebibytes} MiB`);
     return {
       ...findings,
-      outcomes: { ...findings.outcomes, ...Object.fromEntries(answers) },
+      outcomes: { ...findings.outcomes, ...Object.fromEntries(replies) },
       notes: [`memory grew by at most ${grown.join(', ')}`],
     };
   });
 }
 
 /** Replaces the cluster `count` times at the same addresses, while applications use it. */
-export function runSuccessors(options: RunOptions, count: number): Promise<Result> {
-  return within(
+export function runSuccessors(options: RunOptions, count: number): Promise<RunResult> {
+  return runWithReport(
     `the cluster is replaced ${count} times at stage ${options.stage}`,
     options,
     async verdicts => {
-      await replaceClusters({ ...options, count, verdicts, dice: new Random(options.seed) });
+      await replaceClusters({ ...options, count, verdicts, rng: new Random(options.seed) });
       return {};
     },
   );
 }
 
 /** Checks that each answer leaves after the fsync that it depends on. */
-export function runDurability(options: RunOptions): Promise<Result> {
+export function runDurability(options: RunOptions): Promise<RunResult> {
   const notes: string[] = [];
-  return within(`durability at stage ${options.stage}`, options, async verdicts => {
-    await auditDurability({ ...options, verdicts, note: words => notes.push(words) });
+  return runWithReport(`durability at stage ${options.stage}`, options, async verdicts => {
+    await auditDurability({ ...options, verdicts, note: message => notes.push(message) });
     return { notes };
   });
 }
 
 /** Crashes a node at every file operation of a fixed workload, or at `most` of them, chosen by the seed. */
-export function runCrashPoints(options: RunOptions, most?: number): Promise<Result> {
-  return within(`crash points at stage ${options.stage}`, options, async verdicts => {
-    const dice = new Random(options.seed);
-    await crashEverywhere({ ...options, verdicts, dice, ...(most !== undefined && { most }) });
+export function runCrashPoints(options: RunOptions, most?: number): Promise<RunResult> {
+  return runWithReport(`crash points at stage ${options.stage}`, options, async verdicts => {
+    const rng = new Random(options.seed);
+    await crashAtEveryPoint({ ...options, verdicts, rng, ...(most !== undefined && { most }) });
     return {};
   });
 }

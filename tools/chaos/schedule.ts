@@ -1,10 +1,10 @@
 import { Random } from '../shared/random.ts';
-import type { Plan } from './faults/fault.ts';
+import type { FaultPlan } from './faults/plan.ts';
 import { FAULTS, type FaultKind } from './faults.ts';
 import { REPORT_WITHIN_MS } from './health.ts';
 
 /** A fault with its times in milliseconds: when it begins in its episode, and how long it lasts. */
-export interface Planned extends Plan {
+export interface ScheduledFault extends FaultPlan {
   readonly kind: FaultKind;
   readonly after: number;
   readonly hold: number;
@@ -12,7 +12,7 @@ export interface Planned extends Plan {
 
 /** Faults that overlap. When all of them have ended, some quiet milliseconds follow. */
 export interface Episode {
-  readonly faults: readonly Planned[];
+  readonly faults: readonly ScheduledFault[];
   readonly quiet: number;
 }
 
@@ -26,31 +26,31 @@ export interface ScheduleOptions {
 
 /** Draws the faults and their times. Equal options give an equal schedule on every machine. */
 export function drawSchedule({ seed, length, ids, kinds }: ScheduleOptions): Episode[] {
-  const dice = new Random(seed);
+  const rng = new Random(seed);
   const episodes: Episode[] = [];
   let deck: FaultKind[] = [];
   // Every kind of fault happens once before any kind happens again.
   const draw = (): FaultKind => {
     if (deck.length === 0) deck = [...kinds];
-    return deck.splice(dice.below(deck.length), 1)[0] as FaultKind;
+    return deck.splice(rng.below(deck.length), 1)[0] as FaultKind;
   };
-  for (let left = length; left > 0; ) {
-    const count = dice.pick([1, 1, 2, 2, 3]);
-    const faults = Array.from({ length: count }, (): Planned => {
+  for (let remainingMs = length; remainingMs > 0; ) {
+    const count = rng.pick([1, 1, 2, 2, 3]);
+    const faults = Array.from({ length: count }, (): ScheduledFault => {
       const kind = draw();
-      if (isLasting(kind)) return { kind, after: 0, hold: REPORT_WITHIN_MS, ...FAULTS[kind].draw(dice, ids) };
+      if (isLasting(kind)) return { kind, after: 0, hold: REPORT_WITHIN_MS, ...FAULTS[kind].draw(rng, ids) };
       const isAlone = count === 1;
-      const after = isAlone ? 0 : dice.below(800);
-      const hold = isAlone ? 1_000 + dice.below(4_000) : 500 + dice.below(2_500);
-      return { kind, after, hold, ...FAULTS[kind].draw(dice, ids) };
+      const after = isAlone ? 0 : rng.below(800);
+      const hold = isAlone ? 1_000 + rng.below(4_000) : 500 + rng.below(2_500);
+      return { kind, after, hold, ...FAULTS[kind].draw(rng, ids) };
     });
     // What the nodes report can only be checked if it has one cause.
     const groups = faults.some(({ kind }) => isLasting(kind)) ? faults.map(fault => [fault]) : [faults];
     for (const group of groups) {
-      if (left <= 0) break;
-      const quiet = 1_500 + dice.below(2_000);
+      if (remainingMs <= 0) break;
+      const quiet = 1_500 + rng.below(2_000);
       episodes.push({ faults: group, quiet });
-      left -= quiet + Math.max(...group.map(({ after, hold }) => after + hold));
+      remainingMs -= quiet + Math.max(...group.map(({ after, hold }) => after + hold));
     }
   }
   return episodes;
@@ -61,12 +61,18 @@ function isLasting(kind: FaultKind): boolean {
 }
 
 /** The most links that are named. Of more links, only the number is shown. */
-const MOST_NAMED = 4;
+const MAX_LINKS_NAMED = 4;
 
 /** A fault in a few words. */
-export function describePlan({ kind, on = [], links = [], swapLeaderWith, sparesLeader }: Planned): string {
+export function describePlan({
+  kind,
+  on = [],
+  links = [],
+  swapLeaderWith,
+  sparesLeader,
+}: ScheduledFault): string {
   const names = links.map(link => link.join('→')).join(' ');
-  const where = links.length > MOST_NAMED ? `(${links.length} links)` : names;
+  const where = links.length > MAX_LINKS_NAMED ? `(${links.length} links)` : names;
   const part = swapLeaderWith === undefined ? '' : `with the leader in place of ${swapLeaderWith}`;
   return [kind, on.length > 1 ? '' : on.join(''), where, part, sparesLeader ? 'except the leader' : '']
     .filter(part => part !== '')

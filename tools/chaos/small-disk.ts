@@ -4,13 +4,13 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 
 /** This variable is set in a process that has its own mount namespace, and so may mount disks. */
-const MARK = 'RAFTLINE_CHAOS_MOUNTS';
+const MOUNT_NAMESPACE_ENV = 'RAFTLINE_CHAOS_MOUNTS';
 
 const isRoot = process.getuid?.() === 0;
-const NAMESPACE = isRoot ? ['--mount'] : ['--user', '--map-root-user', '--mount'];
+const UNSHARE_FLAGS = isRoot ? ['--mount'] : ['--user', '--map-root-user', '--mount'];
 
 /** Whether this process can mount disks. */
-export const CAN_MOUNT = process.env[MARK] === '1';
+export const CAN_MOUNT = process.env[MOUNT_NAMESPACE_ENV] === '1';
 
 /**
  * Runs this program again in its own mount namespace, where it can mount small disks. Resolves with the exit status. Returns
@@ -18,15 +18,18 @@ export const CAN_MOUNT = process.env[MARK] === '1';
  */
 export async function runWithMounts(): Promise<number | undefined> {
   if (CAN_MOUNT) return undefined;
-  const probe = spawnSync('unshare', [...NAMESPACE, 'mount', '-t', 'tmpfs', 'none', '/mnt']);
+  const probe = spawnSync('unshare', [...UNSHARE_FLAGS, 'mount', '-t', 'tmpfs', 'none', '/mnt']);
   if (probe.status !== 0) return undefined;
-  const args = [...NAMESPACE, process.execPath, ...process.execArgv, ...process.argv.slice(1)];
-  const child = spawn('unshare', args, { stdio: 'inherit', env: { ...process.env, [MARK]: '1' } });
+  const args = [...UNSHARE_FLAGS, process.execPath, ...process.execArgv, ...process.argv.slice(1)];
+  const child = spawn('unshare', args, {
+    stdio: 'inherit',
+    env: { ...process.env, [MOUNT_NAMESPACE_ENV]: '1' },
+  });
   // Ctrl-C in a terminal reaches the child, too. Other signals must be passed on.
-  const handOn = (signal: NodeJS.Signals) => {
+  const forwardSignal = (signal: NodeJS.Signals) => {
     if (signal !== 'SIGINT') child.kill(signal);
   };
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, handOn);
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, forwardSignal);
   return new Promise(resolve => {
     child.on('exit', (status, signal) =>
       resolve(status ?? 128 + (constants.signals[signal ?? 'SIGKILL'] ?? 0)),
@@ -45,12 +48,12 @@ export class SmallDisk {
   }
 
   fill(): void {
-    const file = openSync(this.#filler, 'w');
+    const file = openSync(this.#fillerPath, 'w');
     // In large steps first, and then to the last byte.
     for (let size = 1_048_576; size >= 1; size = Math.floor(size / 16)) {
-      const piece = Buffer.alloc(size);
+      const chunk = Buffer.alloc(size);
       try {
-        for (;;) writeSync(file, piece);
+        for (;;) writeSync(file, chunk);
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error;
       }
@@ -59,14 +62,14 @@ export class SmallDisk {
   }
 
   empty(): void {
-    rmSync(this.#filler, { force: true });
+    rmSync(this.#fillerPath, { force: true });
   }
 
   unmount(): void {
     execFileSync('umount', ['--lazy', this.#path]);
   }
 
-  get #filler(): string {
+  get #fillerPath(): string {
     return join(this.#path, 'filler');
   }
 }

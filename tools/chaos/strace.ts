@@ -1,9 +1,9 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import type { TraceEvent } from './disk-orders.ts';
+import type { TraceEvent } from './disk-faults.ts';
 
-const CALLS = 'trace=write,writev,pwrite64,pwritev,sendto,sendmsg,fdatasync,fsync';
+const SYSCALL_FILTER = 'trace=write,writev,pwrite64,pwritev,sendto,sendmsg,fdatasync,fsync';
 
 /** Whether strace can trace processes on this machine. */
 export function canTrace(): boolean {
@@ -23,10 +23,23 @@ export class Strace {
 
   /** Resolves when strace is attached to the process. */
   static async attach(pid: number, path: string): Promise<Strace> {
-    const args = ['-f', '-yy', '-ttt', '-T', '-s', '1000000', '-e', CALLS, '-o', path, '-p', String(pid)];
+    const args = [
+      '-f',
+      '-yy',
+      '-ttt',
+      '-T',
+      '-s',
+      '1000000',
+      '-e',
+      SYSCALL_FILTER,
+      '-o',
+      path,
+      '-p',
+      String(pid),
+    ];
     const child = spawn('strace', args, { stdio: ['ignore', 'ignore', 'pipe'] });
-    const words = await Promise.race([once(child.stderr, 'data'), once(child, 'close')]);
-    if (!/attached/.test(String(words[0]))) throw new Error(`strace: ${words[0]}`);
+    const firstOutput = await Promise.race([once(child.stderr, 'data'), once(child, 'close')]);
+    if (!/attached/.test(String(firstOutput[0]))) throw new Error(`strace: ${firstOutput[0]}`);
     return new Strace(child, path);
   }
 
@@ -45,33 +58,40 @@ export function readStrace(text: string): TraceEvent[] {
   const events: TraceEvent[] = [];
   /** The pending sync of each thread. */
   const syncs = new Map<string, number>();
-  let calls = 0;
+  let syncCount = 0;
   for (const line of text.split('\n')) {
     const [, thread = '', time, rest = ''] = /^(\d+) +([\d.]+) (.*)$/s.exec(line) ?? [];
     const at = Number(time) * 1_000;
     const [, name, path = '', args = ''] = /^(\w+)\(\d+<([^>]*(?:->[^>]*)?)>(.*)$/s.exec(rest) ?? [];
     if (name === 'fdatasync' || name === 'fsync') {
-      calls += 1;
-      events.push({ kind: 'sync', path, call: calls, at });
-      syncs.set(thread, calls);
+      syncCount += 1;
+      events.push({ kind: 'sync', path, call: syncCount, at });
+      syncs.set(thread, syncCount);
     } else if (name !== undefined) {
-      const bytes = [...args.matchAll(/"((?:[^"\\]|\\.)*)"/gs)].map(([, quoted = '']) => unquoted(quoted));
+      const bytes = [...args.matchAll(/"((?:[^"\\]|\\.)*)"/gs)].map(([, quoted = '']) =>
+        decodeCString(quoted),
+      );
       const content = bytes.join('');
       if (path.startsWith('TCP')) events.push({ kind: 'send', text: content, at });
       else if (name.startsWith('pwrite')) events.push({ kind: 'write', path, text: content, at });
     }
     const call = syncs.get(thread);
-    const [, took] = /(?:^f(?:data)?sync\(|^<\.\.\. f(?:data)?sync).* = 0 <([\d.]+)>$/s.exec(rest) ?? [];
-    if (call === undefined || took === undefined) continue;
+    const [, durationSeconds] =
+      /(?:^f(?:data)?sync\(|^<\.\.\. f(?:data)?sync).* = 0 <([\d.]+)>$/s.exec(rest) ?? [];
+    if (call === undefined || durationSeconds === undefined) continue;
     // A line has the time when the call began. But if the call was interrupted, it has a second line with the time of its end.
-    events.push({ kind: 'synced', call, at: rest.startsWith('<') ? at : at + Number(took) * 1_000 });
+    events.push({
+      kind: 'synced',
+      call,
+      at: rest.startsWith('<') ? at : at + Number(durationSeconds) * 1_000,
+    });
     syncs.delete(thread);
   }
   return events;
 }
 
 /** Decodes a string literal of C. */
-function unquoted(text: string): string {
+function decodeCString(text: string): string {
   const escapes: Readonly<Record<string, string>> = {
     n: '\n',
     t: '\t',

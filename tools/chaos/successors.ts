@@ -1,29 +1,28 @@
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Cached, type Client, type ClientError, connect } from '../../client/client.ts';
 import { Cluster } from '../../lab/cluster/cluster.ts';
-import { NodeProcess, PROGRAM } from '../../lab/cluster/node-process.ts';
+import { NodeProcess } from '../../lab/cluster/node-process.ts';
 import { restore } from '../../src/disk/restore.ts';
 import type { Random } from '../shared/random.ts';
-import { looping, pause } from './caller.ts';
+import { runCommand } from './command.ts';
+import { pause, runInLoop } from './failover-connection.ts';
 import type { Verdicts } from './verdicts.ts';
 
 /** How a new cluster can begin at the addresses of the previous one. */
-const WAYS = ['restored', 'recovered', 'started empty'] as const;
+const START_MODES = ['restored', 'recovered', 'started empty'] as const;
 /**
  * The most milliseconds that applications work with each cluster. The first cluster lives only briefly, and an empty one
  * follows. So the revisions of the second cluster soon exceed those that the clients know from the first.
  */
-const WORK = 4_000;
-const SHORT = 300;
+const MAX_WORK_MS = 4_000;
+const SHORT_WORK_MS = 300;
 /** Milliseconds that clients have to reach the state of the cluster. */
-const PATIENCE = 15_000;
+const CONVERGE_TIMEOUT_MS = 15_000;
 /** Keys that are written once in each cluster. If a watch misses such a change, no later change hides the error. */
-const QUIET = 20;
+const QUIET_KEY_COUNT = 20;
 /** Seconds until the lock of a lost holder is free. */
-const TTL = 2;
+const LOCK_TTL_SECONDS = 2;
 
 export interface SuccessorsOptions {
   readonly stage: number;
@@ -32,49 +31,51 @@ export interface SuccessorsOptions {
   readonly count: number;
   readonly folder: string;
   readonly verdicts: Verdicts;
-  readonly dice: Random;
+  readonly rng: Random;
   readonly say: (line: string) => void;
 }
 
 /** The current cluster: its number, and which application wrote under each fence of the lock. */
-interface Era {
+interface Generation {
   number: number;
   readonly holders: Map<number, string>;
 }
 
 /** Replaces the cluster again and again at the same addresses, while applications keep running. */
 export async function replaceClusters(options: SuccessorsOptions): Promise<void> {
-  const { stage, nodes, count, folder, verdicts, dice, say } = options;
+  const { stage, nodes, count, folder, verdicts, rng, say } = options;
   const data = join(folder, 'nodes');
   const cluster = await Cluster.start({ stage, nodes, data });
-  const era: Era = { number: 0, holders: new Map() };
-  const applications = ['a', 'b', 'c'].map(name => new Application(name, cluster.addresses, era, verdicts));
+  const generation: Generation = { number: 0, holders: new Map() };
+  const applications = ['a', 'b', 'c'].map(
+    name => new Application(name, cluster.addresses, generation, verdicts),
+  );
   let survivor: NodeProcess | undefined;
   try {
-    for (; ; era.number += 1, era.holders.clear()) {
-      await writeQuietKeys(cluster.addresses, era.number);
-      await pause(era.number === 0 ? SHORT : dice.below(WORK));
-      for (const application of applications) await application.rest();
-      for (const application of applications) await application.agree();
-      if (era.number === count) return;
+    for (; ; generation.number += 1, generation.holders.clear()) {
+      await writeQuietKeys(cluster.addresses, generation.number);
+      await pause(generation.number === 0 ? SHORT_WORK_MS : rng.below(MAX_WORK_MS));
+      for (const application of applications) await application.stopWork();
+      for (const application of applications) await application.checkConvergence();
+      if (generation.number === count) return;
       // After a recovery only the survivor has the data, so it cannot be recovered again.
-      const ways = survivor === undefined ? WAYS : WAYS.filter(other => other !== 'recovered');
-      const way = era.number === 0 ? 'started empty' : dice.pick(ways);
-      say(`cluster ${era.number + 1} is ${way}`);
-      const backup = join(folder, `${era.number}.ndjson`);
-      await runCommand(['backup', backup, '--address', cluster.addresses.join()]);
+      const modes = survivor === undefined ? START_MODES : START_MODES.filter(other => other !== 'recovered');
+      const mode = generation.number === 0 ? 'started empty' : rng.pick(modes);
+      say(`cluster ${generation.number + 1} is ${mode}`);
+      const backup = join(folder, `${generation.number}.ndjson`);
+      await runOrThrow(['backup', backup, '--address', cluster.addresses.join()]);
       // These changes are not in the backup. The next cluster must not use their revisions and fences for other changes.
-      for (const application of applications) application.work();
-      await pause(dice.below(SHORT));
+      for (const application of applications) application.startWork();
+      await pause(rng.below(SHORT_WORK_MS));
       const running = survivor === undefined ? cluster.nodes : [survivor];
       await Promise.all(running.map(node => node.kill()));
       survivor = undefined;
-      if (way === 'recovered') {
-        survivor = await startSurvivor(cluster, data, dice);
+      if (mode === 'recovered') {
+        survivor = await startSurvivor(cluster, data, rng);
         continue;
       }
       rmSync(data, { recursive: true });
-      for (const { id } of way === 'restored' ? cluster.nodes : [])
+      for (const { id } of mode === 'restored' ? cluster.nodes : [])
         await restore({ backup, data: join(data, id), id, nodes: cluster.nodes });
       await Promise.all(cluster.nodes.map(node => node.start()));
     }
@@ -86,51 +87,52 @@ export async function replaceClusters(options: SuccessorsOptions): Promise<void>
 }
 
 async function writeQuietKeys(addresses: readonly string[], cluster: number): Promise<void> {
-  const client = connect(addresses, { timeout: PATIENCE });
+  const client = connect(addresses, { timeout: CONVERGE_TIMEOUT_MS });
   try {
-    for (let n = 0; n < QUIET; n += 1) await client.set(`/jobs/quiet/${n}`, `cluster ${cluster}`);
+    for (let n = 0; n < QUIET_KEY_COUNT; n += 1) await client.set(`/jobs/quiet/${n}`, `cluster ${cluster}`);
   } finally {
     await client.close();
   }
 }
 
 /** Recovers one node as a cluster of its own, as after the loss of a majority. */
-async function startSurvivor(cluster: Cluster, data: string, dice: Random): Promise<NodeProcess> {
-  const { id, address } = dice.pick(cluster.nodes);
-  const own = ['--data', join(data, id)];
-  await runCommand(['recover', ...own, '--survivor', '--yes']);
-  const node = new NodeProcess({ id, address }, { flags: own });
+async function startSurvivor(cluster: Cluster, data: string, rng: Random): Promise<NodeProcess> {
+  const { id, address } = rng.pick(cluster.nodes);
+  const dataFlags = ['--data', join(data, id)];
+  await runOrThrow(['recover', ...dataFlags, '--survivor', '--yes']);
+  const node = new NodeProcess({ id, address }, { flags: dataFlags });
   await node.start();
   return node;
 }
 
 /** Runs `raftline`, and rejects with its standard error if it fails. */
-async function runCommand(args: readonly string[]): Promise<void> {
-  await promisify(execFile)(process.execPath, [PROGRAM, ...args], { timeout: 60_000 });
+async function runOrThrow(args: readonly string[]): Promise<void> {
+  const { status, err } = await runCommand(args);
+  if (status !== 0) throw new Error(err);
 }
 
 /** A program that writes its own key, competes for a lock, and has a watch and a cache. */
 class Application {
   readonly #name: string;
   readonly #addresses: readonly string[];
-  readonly #era: Era;
+  readonly #generation: Generation;
   readonly #verdicts: Verdicts;
   readonly #client: Client;
   readonly #cached: Cached;
   /** The keys and values that the watch reported. */
   readonly #watched = new Map<string, string>();
-  #work: { stop(): Promise<void> }[] = [];
+  #loops: { stop(): Promise<void> }[] = [];
   #count = 0;
 
-  constructor(name: string, addresses: readonly string[], era: Era, verdicts: Verdicts) {
+  constructor(name: string, addresses: readonly string[], generation: Generation, verdicts: Verdicts) {
     this.#name = name;
     this.#addresses = addresses;
-    this.#era = era;
+    this.#generation = generation;
     this.#verdicts = verdicts;
-    this.#client = connect(addresses, { timeout: PATIENCE });
+    this.#client = connect(addresses, { timeout: CONVERGE_TIMEOUT_MS });
     this.#cached = this.#client.cached('/jobs/');
     void this.#watch().catch(() => {});
-    this.work();
+    this.startWork();
   }
 
   async #watch(): Promise<void> {
@@ -147,12 +149,12 @@ class Application {
     }
   }
 
-  work(): void {
-    this.#work = [looping(() => this.#write()), looping(() => this.#hold())];
+  startWork(): void {
+    this.#loops = [runInLoop(() => this.#write()), runInLoop(() => this.#writeUnderLock())];
   }
 
-  async rest(): Promise<void> {
-    await Promise.all(this.#work.splice(0).map(work => work.stop()));
+  async stopWork(): Promise<void> {
+    await Promise.all(this.#loops.splice(0).map(work => work.stop()));
   }
 
   /** Changes may fail while the cluster is replaced. `agree` checks those that must succeed. */
@@ -171,55 +173,59 @@ class Application {
     }
   }
 
-  async #hold(): Promise<void> {
-    const { number, holders } = this.#era;
+  async #writeUnderLock(): Promise<void> {
+    const { number, holders } = this.#generation;
     const lock = await this.#client
-      .lock('job', { ttl: TTL, signal: AbortSignal.timeout(WORK) })
+      .lock('job', { ttl: LOCK_TTL_SECONDS, signal: AbortSignal.timeout(MAX_WORK_MS) })
       .catch(() => {});
     if (lock === undefined) return;
     const isDone = await this.#client.set('/jobs/job', this.#name, { if: lock.guard }).then(
       () => true,
       () => false,
     );
-    if (isDone && number === this.#era.number) {
+    if (isDone && number === this.#generation.number) {
       const other = holders.get(lock.fence) ?? this.#name;
       holders.set(lock.fence, this.#name);
-      const words = `${other} and ${this.#name} wrote under fence ${lock.fence}`;
-      this.#verdicts.check('no two applications write under one fence', other === this.#name, words);
+      const message = `${other} and ${this.#name} wrote under fence ${lock.fence}`;
+      this.#verdicts.check('no two applications write under one fence', other === this.#name, message);
     }
     await lock.release().catch(() => {});
   }
 
   /** Checks that the watch and the cache of this application have what the current cluster has. */
-  async agree(): Promise<void> {
+  async checkConvergence(): Promise<void> {
     this.#count += 1;
     const [key, value] = [`/jobs/${this.#name}`, `${this.#count}`];
-    const end = performance.now() + PATIENCE;
+    const deadline = performance.now() + CONVERGE_TIMEOUT_MS;
     // An idle application may notice the new cluster only when its first change fails.
     const isSet = () =>
       this.#client.set(key, value).then(
         () => true,
         () => false,
       );
-    while (!(await isSet()) && performance.now() < end) await pause(50);
-    const newcomer = connect(this.#addresses);
+    while (!(await isSet()) && performance.now() < deadline) await pause(50);
+    const freshClient = connect(this.#addresses);
     try {
-      const { value: found } = await newcomer.get(key);
-      const isThere = found === value;
-      this.#verdicts.check('every acknowledged change is there', isThere, `${key} is ${found}, not ${value}`);
-      const now = async () => {
+      const { value: found } = await freshClient.get(key);
+      const isPresent = found === value;
+      this.#verdicts.check(
+        'every acknowledged change is there',
+        isPresent,
+        `${key} is ${found}, not ${value}`,
+      );
+      const readState = async () => {
         const entries: [string, string][] = [];
-        for await (const entry of newcomer.list('/jobs/', { values: true })) {
+        for await (const entry of freshClient.list('/jobs/', { values: true })) {
           entries.push([entry.key, entry.value ?? '']);
         }
         return JSON.stringify(entries);
       };
       const cached = () => JSON.stringify(this.#cached.entries().map(entry => [entry.key, entry.value]));
       const watched = () => JSON.stringify([...this.#watched].sort(([a], [b]) => (a < b ? -1 : 1)));
-      let state = await now();
-      while ((cached() !== state || watched() !== state) && performance.now() < end) {
+      let state = await readState();
+      while ((cached() !== state || watched() !== state) && performance.now() < deadline) {
         await pause(50);
-        state = await now();
+        state = await readState();
       }
       this.#verdicts.check(
         'a cache has what the cluster has',
@@ -232,12 +238,12 @@ class Application {
         `${watched()}, not ${state}`,
       );
     } finally {
-      await newcomer.close();
+      await freshClient.close();
     }
   }
 
   async close(): Promise<void> {
     await this.#client.close();
-    await this.rest();
+    await this.stopWork();
   }
 }

@@ -22,7 +22,7 @@ interface Tail {
 }
 
 /** A rename that may not be on the disk yet, and the file that it replaced. */
-interface Renaming {
+interface PendingRename {
   readonly from: string;
   readonly to: string;
   readonly replaced: Buffer | undefined;
@@ -32,74 +32,74 @@ interface Renaming {
  * Records what a loss of power would destroy: bytes that were written and not synced, and new or changed names in a directory
  * that was not synced. `kill -9` alone loses nothing, since the page cache outlives the process.
  */
-export class Unsynced {
+export class UnsyncedTracker {
   readonly #tails = new Map<string, Tail>();
   readonly #newNames = new Set<string>();
-  #renamings: Renaming[] = [];
+  #pendingRenames: PendingRename[] = [];
 
-  created(path: string): void {
+  onCreate(path: string): void {
     this.#newNames.add(path);
     this.#tails.set(path, { durable: 0, written: 0 });
   }
 
-  wrote(path: string, position: number, length: number): void {
-    const tail = this.#tail(path, position);
+  onWrite(path: string, position: number, length: number): void {
+    const tail = this.#tailOf(path, position);
     tail.durable = Math.min(tail.durable, position);
     tail.written = Math.max(tail.written, position + length);
   }
 
-  truncated(path: string, length: number): void {
-    const tail = this.#tail(path, length);
+  onTruncate(path: string, length: number): void {
+    const tail = this.#tailOf(path, length);
     tail.durable = Math.min(tail.durable, length);
     tail.written = length;
   }
 
   /** The end of what a sync that begins now will cover. */
-  reach(path: string): number {
+  writtenEnd(path: string): number {
     return this.#tails.get(path)?.written ?? 0;
   }
 
-  synced(path: string, reach: number): void {
+  onSync(path: string, syncedUpTo: number): void {
     const tail = this.#tails.get(path);
-    if (tail !== undefined) tail.durable = Math.max(tail.durable, reach);
+    if (tail !== undefined) tail.durable = Math.max(tail.durable, syncedUpTo);
     for (const name of this.#newNames) if (dirname(name) === path) this.#newNames.delete(name);
-    this.#renamings = this.#renamings.filter(({ to }) => dirname(to) !== path);
+    this.#pendingRenames = this.#pendingRenames.filter(({ to }) => dirname(to) !== path);
   }
 
   /** Called before the rename. */
-  renames(from: string, to: string): void {
+  beforeRename(from: string, to: string): void {
     const replaced = existsSync(to) ? readFileSync(to) : undefined;
-    this.#renamings.push({ from, to, replaced });
+    this.#pendingRenames.push({ from, to, replaced });
     const tail = this.#tails.get(from);
     if (tail !== undefined) this.#tails.set(to, tail);
     this.#tails.delete(from);
     this.#newNames.delete(from);
   }
 
-  removed(path: string): void {
+  onRemove(path: string): void {
     this.#tails.delete(path);
     this.#newNames.delete(path);
   }
 
   /** Destroys a random part of what was not synced, or all of it, as a loss of power does. */
-  lose(seed: number, isAllLost = false): void {
-    const dice = new Random(seed);
+  simulatePowerLoss(seed: number, isAllLost = false): void {
+    const rng = new Random(seed);
     for (const [path, { durable, written }] of this.#tails) {
-      const kept = isAllLost ? 0 : dice.below(written - durable + 1);
-      if (written > durable) cutBack(path, durable + kept, written);
+      const kept = isAllLost ? 0 : rng.below(written - durable + 1);
+      if (written > durable) discardTail(path, durable + kept, written);
     }
-    for (const { from, to, replaced } of this.#renamings.reverse()) {
-      if (!isAllLost && dice.chance(0.5)) continue;
+    for (const { from, to, replaced } of this.#pendingRenames.reverse()) {
+      if (!isAllLost && rng.chance(0.5)) continue;
       renameSync(to, from);
       if (replaced !== undefined) write(to, 'w', replaced, 0);
     }
     for (const path of this.#newNames) {
-      if ((isAllLost || dice.chance(0.5)) && existsSync(path)) unlinkSync(path);
+      if ((isAllLost || rng.chance(0.5)) && existsSync(path)) unlinkSync(path);
     }
   }
 
   /** Bytes from before this process count as durable, because a node syncs its files when it starts. */
-  #tail(path: string, position: number): Tail {
+  #tailOf(path: string, position: number): Tail {
     let tail = this.#tails.get(path);
     if (tail === undefined) {
       tail = { durable: position, written: position };
@@ -110,7 +110,7 @@ export class Unsynced {
 }
 
 /** Removes the bytes from `kept` to `written` from a file. If the file was extended in advance, they become zeros. */
-function cutBack(path: string, kept: number, written: number): void {
+function discardTail(path: string, kept: number, written: number): void {
   if (!existsSync(path)) return;
   if (statSync(path).size <= written) truncateSync(path, kept);
   else write(path, 'r+', Buffer.alloc(written - kept), kept);

@@ -6,14 +6,14 @@ export interface Verdict {
 }
 
 /** The most failures of one check that are reported. The first ones say most. */
-const MOST_TOLD = 5;
+const MAX_REPORTED_FAILURES = 5;
 
 /** The results of all checks of a run. */
 export class Verdicts {
   readonly #checks = new Map<string, { times: number; failed: number; failures: string[] }>();
 
   /** Records the result of a check, and returns it. `words` describe the failure. */
-  check(name: string, holds: boolean, words: string): boolean {
+  check(name: string, holds: boolean, message: string): boolean {
     let check = this.#checks.get(name);
     if (check === undefined) {
       check = { times: 0, failed: 0, failures: [] };
@@ -22,8 +22,8 @@ export class Verdicts {
     check.times += 1;
     if (holds) return true;
     check.failed += 1;
-    if (check.failed <= MOST_TOLD) check.failures.push(words);
-    if (check.failed === MOST_TOLD + 1) check.failures.push('and more failures like these');
+    if (check.failed <= MAX_REPORTED_FAILURES) check.failures.push(message);
+    if (check.failed === MAX_REPORTED_FAILURES + 1) check.failures.push('and more failures like these');
     return false;
   }
 
@@ -31,7 +31,7 @@ export class Verdicts {
     return [...this.#checks].map(([name, { times, failures }]) => ({ name, times, failures }));
   }
 
-  get isSound(): boolean {
+  get allPassed(): boolean {
     return this.all.every(({ failures }) => failures.length === 0);
   }
 }

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { makeDirectory } from '../bench/disk.ts';
 import { type Etcd, findEtcd } from '../bench/etcd.ts';
+import { type CompatCase, MissingDependencyError, type PreparedCase } from './compat-case.ts';
 import { coredns } from './coredns.ts';
 import { failover, go } from './go-client.ts';
 import { kubernetes } from './kubernetes.ts';
@@ -10,10 +11,19 @@ import { etcd3 } from './node-client.ts';
 import { patroni } from './patroni.ts';
 import { apisix, etcdctl } from './scripts.ts';
 import { type Server, startEtcdServer, startRaftlineServer } from './servers.ts';
-import { Missing, type Prepared, type Trial } from './trial.ts';
 import { vault } from './vault.ts';
 
-const TRIALS: readonly Trial[] = [etcdctl, go, apisix, etcd3, coredns, patroni, kubernetes, vault, failover];
+const TEST_CASES: readonly CompatCase[] = [
+  etcdctl,
+  go,
+  apisix,
+  etcd3,
+  coredns,
+  patroni,
+  kubernetes,
+  vault,
+  failover,
+];
 
 const USAGE = `usage: npm run compat -- [TRIAL…] [--save DIR] [--etcd PATH] [--checkout DIR]
        npm run compat -- --list
@@ -41,10 +51,14 @@ async function main(): Promise<void> {
   });
   if (values.help) return console.log(USAGE);
   if (values.list)
-    return console.log(TRIALS.map(({ name, about }) => `${name.padEnd(10)}${about}`).join('\n'));
-  const unknown = positionals.find(word => !TRIALS.some(({ name }) => name === word));
+    return console.log(
+      TEST_CASES.map(({ name, description }) => `${name.padEnd(10)}${description}`).join('\n'),
+    );
+  const unknown = positionals.find(arg => !TEST_CASES.some(({ name }) => name === arg));
   if (unknown !== undefined)
-    throw new Error(`there is no trial ${unknown}; there are ${TRIALS.map(({ name }) => name).join(', ')}`);
+    throw new Error(
+      `there is no trial ${unknown}; there are ${TEST_CASES.map(({ name }) => name).join(', ')}`,
+    );
   const etcd = findEtcd(values.etcd);
   if (etcd === undefined)
     throw new Error('there is no etcd: install Go or etcd, or name a program with --etcd');
@@ -54,23 +68,27 @@ async function main(): Promise<void> {
   process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => process.exit(130));
   const counts = { passed: 0, failed: 0, skipped: 0 };
-  for (const trial of TRIALS.filter(({ name }) => positionals.length === 0 || positionals.includes(name))) {
-    const folder = join(directory, trial.name);
+  for (const testCase of TEST_CASES.filter(
+    ({ name }) => positionals.length === 0 || positionals.includes(name),
+  )) {
+    const folder = join(directory, testCase.name);
     try {
-      const prepared = trial.prepare({ checkout: values.checkout });
-      const seen = await runAtBoth(prepared, etcd, folder);
+      const prepared = testCase.prepare({ checkout: values.checkout });
+      const outputs = await runAgainstBoth(prepared, etcd, folder);
       if (values.save !== undefined)
-        writeFileSync(join(values.save, `${trial.name}.txt`), `${seen.etcd.join('\n')}\n`);
-      const lines = differences(seen.etcd, seen.raftline);
+        writeFileSync(join(values.save, `${testCase.name}.txt`), `${outputs.etcd.join('\n')}\n`);
+      const lines = diffLines(outputs.etcd, outputs.raftline);
       counts[lines.length === 0 ? 'passed' : 'failed'] += 1;
-      const same = `${seen.etcd.length} lines are the same at etcd ${etcd.version} and at raftline`;
-      console.log(`${trial.name}: ${lines.length === 0 ? same : 'these lines differ (- etcd, + raftline)'}`);
+      const sameMessage = `${outputs.etcd.length} lines are the same at etcd ${etcd.version} and at raftline`;
+      console.log(
+        `${testCase.name}: ${lines.length === 0 ? sameMessage : 'these lines differ (- etcd, + raftline)'}`,
+      );
       for (const line of lines) console.log(`  ${line}`);
     } catch (error) {
-      const isMissing = error instanceof Missing;
+      const isMissing = error instanceof MissingDependencyError;
       counts[isMissing ? 'skipped' : 'failed'] += 1;
       const text = error instanceof Error ? error.message : String(error);
-      console.log(`${trial.name}: ${isMissing ? `skipped, since it needs ${text}` : text}`);
+      console.log(`${testCase.name}: ${isMissing ? `skipped, since it needs ${text}` : text}`);
     }
   }
   console.log(`${counts.passed} passed, ${counts.failed} failed, ${counts.skipped} skipped`);
@@ -78,30 +96,32 @@ async function main(): Promise<void> {
 }
 
 /** What the clients saw at a new etcd, and at a new raftline. */
-async function runAtBoth(
-  { wish = {}, run }: Prepared,
+async function runAgainstBoth(
+  { requirements = {}, run }: PreparedCase,
   etcd: Etcd,
-  folder: string,
+  directory: string,
 ): Promise<Record<Server['name'], readonly string[]>> {
-  const at = async (name: Server['name']) => {
-    const data = join(folder, name);
-    const own = join(folder, `${name}-clients`);
-    for (const path of [data, own]) mkdirSync(path, { recursive: true, mode: 0o755 });
+  const runAgainst = async (name: Server['name']) => {
+    const data = join(directory, name);
+    const clientDir = join(directory, `${name}-clients`);
+    for (const path of [data, clientDir]) mkdirSync(path, { recursive: true, mode: 0o755 });
     const server =
-      name === 'etcd' ? await startEtcdServer(etcd, data, wish) : await startRaftlineServer(data, wish);
+      name === 'etcd'
+        ? await startEtcdServer(etcd, data, requirements)
+        : await startRaftlineServer(data, requirements);
     try {
-      return await run(server, own);
+      return await run(server, clientDir);
     } catch (error) {
       throw new Error(`at ${name}: ${error instanceof Error ? error.message : error}`);
     } finally {
       await server.stop();
     }
   };
-  return { etcd: await at('etcd'), raftline: await at('raftline') };
+  return { etcd: await runAgainst('etcd'), raftline: await runAgainst('raftline') };
 }
 
 /** The lines that only one of them has, as `diff` marks them, each group after the last line that both have. */
-function differences(before: readonly string[], after: readonly string[]): string[] {
+function diffLines(before: readonly string[], after: readonly string[]): string[] {
   // common[a][b] is the length of the longest common subsequence of the lines from a and from b on.
   const common = Array.from({ length: before.length + 1 }, () => new Uint32Array(after.length + 1));
   const commonAt = (a: number, b: number) => common[a]?.[b] ?? 0;
@@ -114,7 +134,7 @@ function differences(before: readonly string[], after: readonly string[]): strin
       (common[a] as Uint32Array)[b] = longest;
     }
   }
-  const found: string[] = [];
+  const diff: string[] = [];
   let isShown = true;
   for (let a = 0, b = 0; a < before.length || b < after.length; ) {
     if (a < before.length && b < after.length && before[a] === after[b]) {
@@ -123,14 +143,14 @@ function differences(before: readonly string[], after: readonly string[]): strin
       b += 1;
       continue;
     }
-    if (!isShown && a > 0) found.push(`  ${before[a - 1]}`);
+    if (!isShown && a > 0) diff.push(`  ${before[a - 1]}`);
     isShown = true;
     const isRemoved = b === after.length || (a < before.length && commonAt(a + 1, b) >= commonAt(a, b + 1));
-    found.push(isRemoved ? `- ${before[a]}` : `+ ${after[b]}`);
+    diff.push(isRemoved ? `- ${before[a]}` : `+ ${after[b]}`);
     if (isRemoved) a += 1;
     else b += 1;
   }
-  return found;
+  return diff;
 }
 
 try {

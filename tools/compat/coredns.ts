@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePorts } from '../bench/ports.ts';
 import { Daemon } from '../bench/processes.ts';
-import { goProgram, type Trial, until } from './trial.ts';
+import { buildGoProgram, type CompatCase, until } from './compat-case.ts';
 
 /** Service records as SkyDNS defines them, which the plugin `etcd` of CoreDNS reads. */
 const RECORDS: Readonly<Record<string, object>> = {
@@ -14,11 +14,11 @@ const RECORDS: Readonly<Record<string, object>> = {
 };
 
 /** CoreDNS answers from keys that a person wrote. */
-export const coredns: Trial = {
+export const coredns: CompatCase = {
   name: 'coredns',
-  about: 'CoreDNS with its etcd plugin answers from keys that nc has written',
+  description: 'CoreDNS with its etcd plugin answers from keys that nc has written',
   prepare() {
-    const program = goProgram('./coredns', 'coredns');
+    const program = buildGoProgram('./coredns', 'coredns');
     return {
       run: async (server, directory) => {
         const [port] = await freePorts(1);
@@ -33,34 +33,34 @@ export const coredns: Trial = {
         try {
           const resolver = new Resolver({ timeout: 2_000, tries: 3 });
           resolver.setServers([`127.0.0.1:${port}`]);
-          const ask = async (name: string, type: string): Promise<string> => {
-            const answer = await resolver
+          const query = async (name: string, type: string): Promise<string> => {
+            const reply = await resolver
               .resolve(name, type)
               .catch((error: NodeJS.ErrnoException) => error.code ?? error.message);
-            const text = Array.isArray(answer)
-              ? answer
+            const text = Array.isArray(reply)
+              ? reply
                   .map(record => JSON.stringify(record))
                   .sort()
                   .join(' ')
-              : answer;
+              : reply;
             return `${name} ${type}: ${text}`;
           };
           await until(
             'CoreDNS answers',
-            async () => !/REFUSED|TIMEOUT/.test(await ask('db.home.local', 'A')),
+            async () => !/REFUSED|TIMEOUT/.test(await query('db.home.local', 'A')),
           );
-          const found = [
-            await ask('db.home.local', 'A'),
-            await ask('a.db.home.local', 'A'),
-            await ask('db.home.local', 'SRV'),
-            await ask('web.home.local', 'CNAME'),
-            await ask('web.home.local', 'A'),
-            await ask('note.home.local', 'AAAA'),
-            await ask('note.home.local', 'TXT'),
-            await ask('none.home.local', 'A'),
+          const output = [
+            await query('db.home.local', 'A'),
+            await query('a.db.home.local', 'A'),
+            await query('db.home.local', 'SRV'),
+            await query('web.home.local', 'CNAME'),
+            await query('web.home.local', 'A'),
+            await query('note.home.local', 'AAAA'),
+            await query('note.home.local', 'TXT'),
+            await query('none.home.local', 'A'),
           ];
           await server.set('/skydns/local/home/db/c', JSON.stringify({ host: '10.0.0.3' }));
-          return [...found, `after a further set: ${await ask('db.home.local', 'A')}`];
+          return [...output, `after a further set: ${await query('db.home.local', 'A')}`];
         } finally {
           await daemon.stop();
         }

@@ -1,35 +1,36 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { goProgram, linesOf, type Trial, until } from './trial.ts';
+import { buildGoProgram, type CompatCase, runForLines, until } from './compat-case.ts';
 
 /** Our programs with etcd's Go client: the package and the name of the program. */
-const CLIENTS = ['.', 'compat-clients'] as const;
+const GO_CLIENTS = ['.', 'compat-clients'] as const;
 /** Milliseconds that all recipes may take together, and that a cluster has to serve again after a failure. */
-const TIMEOUT = 300_000;
-const PATIENCE = 60_000;
+const RECIPES_TIMEOUT_MS = 300_000;
+const RECOVERY_TIMEOUT_MS = 60_000;
 /** How often the leader is killed, and the puts before and after that. */
-const KILLS = 2;
-const PUTS = 500;
+const LEADER_KILLS = 2;
+const PUTS_PER_PHASE = 500;
 
-export const go: Trial = {
+export const go: CompatCase = {
   name: 'go',
-  about: "etcd's Go client: keys, watches, leases, mutexes, elections, STM, leasing, mirrors",
+  description: "etcd's Go client: keys, watches, leases, mutexes, elections, STM, leasing, mirrors",
   prepare() {
-    const program = goProgram(...CLIENTS);
+    const program = buildGoProgram(...GO_CLIENTS);
     return {
-      run: ({ endpoints }) => linesOf(program, ['recipes', ...endpoints], { timeout: TIMEOUT }),
+      run: ({ endpoints }) =>
+        runForLines(program, ['recipes', ...endpoints], { timeout: RECIPES_TIMEOUT_MS }),
     };
   },
 };
 
-export const failover: Trial = {
+export const failover: CompatCase = {
   name: 'failover',
-  about: "three nodes whose leader is killed, under writers and a watch of etcd's Go client",
+  description: "three nodes whose leader is killed, under writers and a watch of etcd's Go client",
   prepare() {
-    const program = goProgram(...CLIENTS);
+    const program = buildGoProgram(...GO_CLIENTS);
     return {
-      wish: { nodes: 3 },
+      requirements: { nodes: 3 },
       run: async server => {
         const writer = spawn(program, ['writer', ...server.endpoints], {
           stdio: ['pipe', 'pipe', 'inherit'],
@@ -37,27 +38,31 @@ export const failover: Trial = {
         const closed = once(writer, 'close');
         const lines = createInterface(writer.stdout)[Symbol.asyncIterator]();
         /** Waits until the writers have got this many further acknowledgements. */
-        const more = async (wanted: number) => {
+        const waitForPuts = async (additional: number) => {
           const count = async () => {
             writer.stdin.write('count\n');
             return Number((await lines.next()).value);
           };
-          const enough = (await count()) + wanted;
-          await until(`${wanted} further puts`, async () => (await count()) >= enough, PATIENCE);
+          const target = (await count()) + additional;
+          await until(
+            `${additional} further puts`,
+            async () => (await count()) >= target,
+            RECOVERY_TIMEOUT_MS,
+          );
         };
         try {
-          await more(PUTS);
-          for (let kill = 0; kill < KILLS; kill += 1) {
-            const startAgain = await server.killLeader();
-            await more(PUTS);
-            await startAgain();
-            await more(PUTS);
+          await waitForPuts(PUTS_PER_PHASE);
+          for (let kill = 0; kill < LEADER_KILLS; kill += 1) {
+            const restart = await server.killLeader();
+            await waitForPuts(PUTS_PER_PHASE);
+            await restart();
+            await waitForPuts(PUTS_PER_PHASE);
           }
           writer.stdin.end();
-          const found: string[] = [];
-          for (let line = await lines.next(); !line.done; line = await lines.next()) found.push(line.value);
+          const output: string[] = [];
+          for (let line = await lines.next(); !line.done; line = await lines.next()) output.push(line.value);
           const hashes = new Set(await server.hashes());
-          return [...found, `different states at ${server.endpoints.length} nodes: ${hashes.size}`];
+          return [...output, `different states at ${server.endpoints.length} nodes: ${hashes.size}`];
         } finally {
           writer.kill('SIGKILL');
           await closed;

@@ -4,19 +4,19 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { freePorts } from '../bench/ports.ts';
 import { Daemon } from '../bench/processes.ts';
-import { findPrograms, linesOf, type Trial, until } from './trial.ts';
+import { type CompatCase, findPrograms, runForLines, until } from './compat-case.ts';
 
 const PROGRAMS = ['kube-apiserver', 'kube-controller-manager', 'kube-scheduler', 'kubectl'];
 /** The packages of conda-forge that have them. */
 const PACKAGES = ['kubernetes-server=1.34.3', 'kubernetes-client=1.34.3'];
 /** Milliseconds for one command of kubectl, and for what the control plane does by itself. */
-const COMMAND = 30_000;
-const PATIENCE = 90_000;
+const KUBECTL_TIMEOUT_MS = 30_000;
+const CONVERGE_TIMEOUT_MS = 90_000;
 /** The objects that are created while the leader is killed. */
-const MANY = 30;
+const FAILOVER_OBJECT_COUNT = 30;
 
 /** A machine that only exists as an object, so that the scheduler has a place for pods. */
-const MACHINE = {
+const FAKE_NODE = {
   apiVersion: 'v1',
   kind: 'Node',
   metadata: { name: 'one' },
@@ -43,7 +43,7 @@ const DEPLOYMENT = {
 };
 
 /** The nodes of raftline for Kubernetes, as our example has them. */
-const OWN = fileURLToPath(new URL('../../../examples/deploy/kubernetes.yaml', import.meta.url));
+const RAFTLINE_MANIFEST = fileURLToPath(new URL('../../../examples/deploy/kubernetes.yaml', import.meta.url));
 
 /** It ends by itself, since events have a lease. */
 const EVENT = {
@@ -55,62 +55,64 @@ const EVENT = {
 };
 
 /** The control plane of Kubernetes keeps its objects in the server. */
-export const kubernetes: Trial = {
+export const kubernetes: CompatCase = {
   name: 'kubernetes',
-  about: 'the control plane of Kubernetes: objects, pods, events, compaction, and a leader that is killed',
+  description:
+    'the control plane of Kubernetes: objects, pods, events, compaction, and a leader that is killed',
   prepare() {
-    const tools = findPrograms('kubernetes', PROGRAMS, PACKAGES);
+    const binDir = findPrograms('kubernetes', PROGRAMS, PACKAGES);
     return {
-      wish: { nodes: 3 },
+      requirements: { nodes: 3 },
       run: async (server, directory) => {
-        const plane = await ControlPlane.start(tools, server.endpoints, directory);
+        const plane = await ControlPlane.start(binDir, server.endpoints, directory);
         const { kubectl, create } = plane;
-        const found: string[] = [];
-        const tell = async (...args: string[]) => found.push(...(await kubectl(...args)));
+        const output: string[] = [];
+        const record = async (...args: string[]) => output.push(...(await kubectl(...args)));
         const eventually = async (expected: string, ...args: string[]) => {
           const holds = async () => (await kubectl(...args)).join(' ') === expected;
-          await until(`kubectl ${args.join(' ')} prints "${expected}"`, holds, PATIENCE);
-          found.push(`${args.slice(0, 2).join(' ')}: ${expected}`);
+          await until(`kubectl ${args.join(' ')} prints "${expected}"`, holds, CONVERGE_TIMEOUT_MS);
+          output.push(`${args.slice(0, 2).join(' ')}: ${expected}`);
         };
         try {
-          await tell('create', 'namespace', 'shop');
-          await tell('create', 'configmap', 'settings', '-n=shop', '--from-literal=db=pg');
+          await record('create', 'namespace', 'shop');
+          await record('create', 'configmap', 'settings', '-n=shop', '--from-literal=db=pg');
           const file = join(directory, 'bytes');
           writeFileSync(file, Buffer.from(Array.from({ length: 256 }, (_, byte) => byte)));
-          await tell('create', 'secret', 'generic', 'bytes', '-n=shop', `--from-file=${file}`);
-          await tell('get', 'secret', 'bytes', '-n=shop', '-o=jsonpath={.data.bytes}');
+          await record('create', 'secret', 'generic', 'bytes', '-n=shop', `--from-file=${file}`);
+          await record('get', 'secret', 'bytes', '-n=shop', '-o=jsonpath={.data.bytes}');
           await create(EVENT);
-          await tell('get', 'events', '-n=shop', '-o=name');
+          await record('get', 'events', '-n=shop', '-o=name');
 
-          await create(MACHINE);
+          await create(FAKE_NODE);
           await create(DEPLOYMENT);
           const nodes = ['get', 'pods', '-n=shop', '-o=jsonpath={.items[*].spec.nodeName}'];
           await eventually('one one one', ...nodes);
-          await tell('apply', '--validate=strict', '-n=shop', `--filename=${OWN}`);
+          await record('apply', '--validate=strict', '-n=shop', `--filename=${RAFTLINE_MANIFEST}`);
 
-          const startAgain = await server.killLeader();
-          for (let at = 0; at < MANY; at += 1) {
-            const args = ['create', 'configmap', `c${at}`, '-n=shop', `--from-literal=at=${at}`];
+          const restart = await server.killLeader();
+          for (let index = 0; index < FAILOVER_OBJECT_COUNT; index += 1) {
+            const args = ['create', 'configmap', `c${index}`, '-n=shop', `--from-literal=at=${index}`];
             // etcd fails some requests while it has no leader.
-            await until(`c${at} is there`, async () =>
+            await until(`c${index} is there`, async () =>
               /created|exists/.test((await kubectl(...args)).join()),
             );
           }
-          await startAgain();
-          await tell('get', 'configmaps', '-n=shop', '-o=name', '--chunk-size=7');
-          await tell('scale', 'deployment', 'web', '-n=shop', '--replicas=2');
+          await restart();
+          await record('get', 'configmaps', '-n=shop', '-o=name', '--chunk-size=7');
+          await record('scale', 'deployment', 'web', '-n=shop', '--replicas=2');
           await eventually('one one', ...nodes);
 
           await eventually('', 'get', 'event/started', '-n=shop', '--ignore-not-found');
-          const old = '/api/v1/namespaces/shop/configmaps?resourceVersion=1&resourceVersionMatch=Exact';
+          const compactedUrl =
+            '/api/v1/namespaces/shop/configmaps?resourceVersion=1&resourceVersionMatch=Exact';
           await until(
             'the first revisions are forgotten',
-            async () => (await kubectl('get', `--raw=${old}`)).join('').includes('too old'),
-            PATIENCE,
+            async () => (await kubectl('get', `--raw=${compactedUrl}`)).join('').includes('too old'),
+            CONVERGE_TIMEOUT_MS,
           );
-          await tell('delete', 'namespace', 'shop');
-          await tell('get', 'namespaces', '-o=name');
-          return [...found, `different states: ${new Set(await server.hashes()).size}`];
+          await record('delete', 'namespace', 'shop');
+          await record('get', 'namespaces', '-o=name');
+          return [...output, `different states: ${new Set(await server.hashes()).size}`];
         } finally {
           await plane.stop();
         }
@@ -126,14 +128,14 @@ class ControlPlane {
   readonly #directory: string;
   readonly #daemons: readonly Daemon[];
 
-  private constructor(tools: string, config: string, directory: string, daemons: readonly Daemon[]) {
-    this.#kubectl = join(tools, 'kubectl');
+  private constructor(binDir: string, config: string, directory: string, daemons: readonly Daemon[]) {
+    this.#kubectl = join(binDir, 'kubectl');
     this.#config = config;
     this.#directory = directory;
     this.#daemons = daemons;
   }
 
-  static async start(tools: string, endpoints: readonly string[], directory: string): Promise<ControlPlane> {
+  static async start(binDir: string, endpoints: readonly string[], directory: string): Promise<ControlPlane> {
     const [port, controllers, scheduler] = await freePorts(3);
     const path = (name: string) => join(directory, name);
     const key = path('accounts.key');
@@ -154,10 +156,10 @@ class ControlPlane {
         'current-context': 'compat',
       }),
     );
-    const daemon = (name: string, own: number | undefined, flags: readonly string[]) =>
+    const daemon = (name: string, securePort: number | undefined, flags: readonly string[]) =>
       new Daemon(
-        join(tools, name),
-        ['--bind-address=127.0.0.1', `--secure-port=${own}`, `--cert-dir=${path(name)}`, ...flags],
+        join(binDir, name),
+        ['--bind-address=127.0.0.1', `--secure-port=${securePort}`, `--cert-dir=${path(name)}`, ...flags],
         { log: path(`${name}.log`) },
       );
     const daemons = [
@@ -176,12 +178,12 @@ class ControlPlane {
       daemon('kube-controller-manager', controllers, [`--kubeconfig=${config}`]),
       daemon('kube-scheduler', scheduler, [`--kubeconfig=${config}`]),
     ];
-    const plane = new ControlPlane(tools, config, directory, daemons);
+    const plane = new ControlPlane(binDir, config, directory, daemons);
     try {
-      for (const each of daemons) {
-        await each.start();
+      for (const component of daemons) {
+        await component.start();
         const isReady = async () => (await plane.kubectl('get', '--raw=/readyz')).join() === 'ok';
-        await until('the API server is ready', isReady, PATIENCE);
+        await until('the API server is ready', isReady, CONVERGE_TIMEOUT_MS);
       }
     } catch (error) {
       await plane.stop();
@@ -192,8 +194,8 @@ class ControlPlane {
 
   /** Runs a command of kubectl, and resolves with the lines that it prints, also those of an error. */
   readonly kubectl = (...args: string[]): Promise<string[]> =>
-    linesOf('/bin/sh', ['-c', '"$0" "$@" 2>&1', this.#kubectl, `--kubeconfig=${this.#config}`, ...args], {
-      timeout: COMMAND,
+    runForLines('/bin/sh', ['-c', '"$0" "$@" 2>&1', this.#kubectl, `--kubeconfig=${this.#config}`, ...args], {
+      timeout: KUBECTL_TIMEOUT_MS,
       mayFail: true,
     });
 

@@ -1,59 +1,63 @@
 import { copyFileSync, cpSync, existsSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { type CompatCase, MissingDependencyError, runForLines } from './compat-case.ts';
 import type { Certificate } from './servers.ts';
-import { linesOf, Missing, type Trial } from './trial.ts';
 
 /**
  * Elections depend on the order of events most, so their tests run this many times at raftline. On a busy machine, one may
  * fail at etcd, too.
  */
-const ELECTIONS = 20;
+const ELECTION_TEST_RUNS = 20;
 /** Milliseconds that the whole suite may take. */
-const TIMEOUT = 600_000;
+const SUITE_TIMEOUT_MS = 600_000;
 
 /** What mocha writes with its reporter `json`. */
-interface Results {
+interface MochaResults {
   readonly passes: readonly { readonly fullTitle: string }[];
   readonly failures: readonly { readonly fullTitle: string; readonly err: { readonly message?: string } }[];
 }
 
 /** The own tests of the Node client `etcd3`. Its package has no tests, so this needs a checkout. */
-export const etcd3: Trial = {
+export const etcd3: CompatCase = {
   name: 'etcd3',
-  about: 'the own tests of the Node client etcd3; needs --checkout',
+  description: 'the own tests of the Node client etcd3; needs --checkout',
   prepare({ checkout }) {
-    const built = checkout === undefined ? undefined : resolve(checkout);
+    const checkoutDir = checkout === undefined ? undefined : resolve(checkout);
     if (
-      built === undefined ||
-      !['lib/test', 'node_modules/mocha'].every(path => existsSync(join(built, path)))
+      checkoutDir === undefined ||
+      !['lib/test', 'node_modules/mocha'].every(path => existsSync(join(checkoutDir, path)))
     )
-      throw new Missing('a built checkout of the client library etcd3: name its folder with --checkout');
+      throw new MissingDependencyError(
+        'a built checkout of the client library etcd3: name its folder with --checkout',
+      );
     return {
-      wish: { isEncrypted: true },
+      requirements: { isEncrypted: true },
       run: async ({ name, endpoints: [endpoint = ''], certificate }, directory) => {
         if (certificate === undefined) throw new Error('the tests of etcd3 need TLS');
-        copyTests(built, directory, certificate);
-        const runTests = async (...args: string[]): Promise<Results> => {
+        copyTests(checkoutDir, directory, certificate);
+        const runTests = async (...args: string[]): Promise<MochaResults> => {
           const report = join(directory, 'report.json');
-          const mocha = join(built, 'node_modules', 'mocha', 'bin', 'mocha.js');
+          const mocha = join(checkoutDir, 'node_modules', 'mocha', 'bin', 'mocha.js');
           const reporter = ['--reporter', 'json', '--reporter-option', `output=${report}`];
           const env = { ETCD_ADDR: endpoint };
-          const options = { cwd: directory, env, timeout: TIMEOUT, mayFail: true };
-          await linesOf(process.execPath, [mocha, ...args, ...reporter], options);
+          const options = { cwd: directory, env, timeout: SUITE_TIMEOUT_MS, mayFail: true };
+          await runForLines(process.execPath, [mocha, ...args, ...reporter], options);
           return JSON.parse(readFileSync(report, 'utf8'));
         };
         const { passes, failures } = await runTests();
-        const found = new Map(passes.map(({ fullTitle }) => [fullTitle, 'passes']));
-        for (const { fullTitle, err } of failures) found.set(fullTitle, `fails: ${err.message}`);
+        const outcomes = new Map(passes.map(({ fullTitle }) => [fullTitle, 'passes']));
+        for (const { fullTitle, err } of failures) outcomes.set(fullTitle, `fails: ${err.message}`);
 
         const failed = new Map<string, number>();
-        for (let round = 0; name === 'raftline' && round < ELECTIONS; round += 1) {
-          const { failures: again } = await runTests('--grep', '^election');
-          for (const { fullTitle } of again) failed.set(fullTitle, (failed.get(fullTitle) ?? 0) + 1);
+        for (let round = 0; name === 'raftline' && round < ELECTION_TEST_RUNS; round += 1) {
+          const { failures: repeatFailures } = await runTests('--grep', '^election');
+          for (const { fullTitle } of repeatFailures) failed.set(fullTitle, (failed.get(fullTitle) ?? 0) + 1);
         }
         return [
-          ...[...found].map(([title, result]) => `${title}: ${result}`).sort(),
-          ...[...failed].map(([title, times]) => `${title}: fails in ${times} of ${ELECTIONS} further runs`),
+          ...[...outcomes].map(([title, result]) => `${title}: ${result}`).sort(),
+          ...[...failed].map(
+            ([title, times]) => `${title}: fails in ${times} of ${ELECTION_TEST_RUNS} further runs`,
+          ),
         ];
       },
     };
@@ -66,7 +70,8 @@ function copyTests(checkout: string, directory: string, { cert, key, authority }
     cpSync(join(checkout, path), join(directory, path), { recursive: true });
   symlinkSync(join(checkout, 'node_modules'), join(directory, 'node_modules'));
   const certificates = join(directory, 'src', 'test', 'certs');
-  for (const folder of ['certs', 'private']) mkdirSync(join(certificates, folder), { recursive: true });
+  for (const subdirectory of ['certs', 'private'])
+    mkdirSync(join(certificates, subdirectory), { recursive: true });
   copyFileSync(authority, join(certificates, 'certs', 'ca.crt'));
   copyFileSync(cert, join(certificates, 'certs', 'etcd0.localhost.crt'));
   copyFileSync(key, join(certificates, 'private', 'etcd0.localhost.key'));

@@ -4,16 +4,16 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { freePorts } from '../bench/ports.ts';
 import { Daemon } from '../bench/processes.ts';
-import { linesOf, Missing, type Trial, until } from './trial.ts';
+import { type CompatCase, MissingDependencyError, runForLines, until } from './compat-case.ts';
 
 /** The version of Patroni that is installed, with what it needs for etcd. */
 const PACKAGES = ['patroni[etcd3]==4.1.5', 'psycopg[binary]'];
 /** Seconds after which Patroni gives a silent leader up; the least that it takes. */
-const TTL = 20;
+const LEADER_TTL_SECONDS = 20;
 /** Milliseconds for a change of the leader, and for a copy of the database. */
-const PATIENCE = 120_000;
+const FAILOVER_TIMEOUT_MS = 120_000;
 /** Milliseconds for one statement of SQL. */
-const STATEMENT = 20_000;
+const STATEMENT_TIMEOUT_MS = 20_000;
 const PASSWORD = 'compat';
 
 /** What Patroni tells at `GET /cluster`. */
@@ -22,31 +22,38 @@ interface Cluster {
 }
 
 /** Two PostgreSQL servers, whose leader Patroni chooses. */
-export const patroni: Trial = {
+export const patroni: CompatCase = {
   name: 'patroni',
-  about: 'Patroni with two PostgreSQL nodes: bootstrap, switchover, and a leader that is killed',
+  description: 'Patroni with two PostgreSQL nodes: bootstrap, switchover, and a leader that is killed',
   prepare() {
     const binaries = findPostgres();
-    const tools = installPatroni();
+    const binDir = installPatroni();
     const user = unprivilegedUser();
     return {
       run: async (server, directory) => {
-        const own = (path: string) => {
+        const makeOwnedDirectory = (path: string) => {
           mkdirSync(path, { recursive: true, mode: 0o700 });
           if (user !== undefined) chownSync(path, user.uid, user.gid);
           return path;
         };
         const ports = await freePorts(4);
-        const nodes = ['one', 'two'].map((name, at) => {
-          const folder = own(join(directory, name));
-          const [api, database] = [ports[2 * at] ?? 0, ports[2 * at + 1] ?? 0];
-          const settings = settingsOf({ name, folder, api, database, binaries, endpoints: server.endpoints });
-          const file = join(folder, 'patroni.json'); // JSON is YAML, too
+        const nodes = ['one', 'two'].map((name, index) => {
+          const nodeDir = makeOwnedDirectory(join(directory, name));
+          const [api, database] = [ports[2 * index] ?? 0, ports[2 * index + 1] ?? 0];
+          const settings = settingsOf({
+            name,
+            nodeDir,
+            api,
+            database,
+            binaries,
+            endpoints: server.endpoints,
+          });
+          const file = join(nodeDir, 'patroni.json'); // JSON is YAML, too
           writeFileSync(file, JSON.stringify(settings));
           if (user !== undefined) chownSync(file, user.uid, user.gid);
           const log = join(directory, `${name}.log`);
-          const daemon = new Daemon(join(tools, 'patroni'), [file], { ...user, cwd: folder, log });
-          return { name, folder, api, database, file, daemon };
+          const daemon = new Daemon(join(binDir, 'patroni'), [file], { ...user, cwd: nodeDir, log });
+          return { name, folder: nodeDir, api, database, file, daemon };
         });
         type Node = (typeof nodes)[number];
 
@@ -55,7 +62,7 @@ export const patroni: Trial = {
           return (await response.json()) as Cluster;
         };
         /** Waits until this node leads, and the other one follows it. */
-        const leads = (leader: Node, replicas: number) =>
+        const waitUntilLeads = (leader: Node, replicas: number) =>
           until(
             `${leader.name} leads with ${replicas} replicas`,
             async () => {
@@ -68,68 +75,82 @@ export const patroni: Trial = {
               // A new leader takes writes a moment later.
               return (await sql(leader, 'SELECT pg_is_in_recovery()')) === 'f';
             },
-            PATIENCE,
+            FAILOVER_TIMEOUT_MS,
           );
         const sql = async ({ database }: Node, statement: string): Promise<string> => {
-          const where = `host=127.0.0.1 port=${database} user=postgres dbname=postgres connect_timeout=5`;
-          const args = ['-X', '-A', '-t', '-q', '-v', 'ON_ERROR_STOP=1', '-c', statement, where];
+          const connectionString = `host=127.0.0.1 port=${database} user=postgres dbname=postgres connect_timeout=5`;
+          const args = ['-X', '-A', '-t', '-q', '-v', 'ON_ERROR_STOP=1', '-c', statement, connectionString];
           const env = { PGPASSWORD: PASSWORD };
-          return (await linesOf(join(binaries, 'psql'), args, { env, timeout: STATEMENT })).join(' ');
+          return (
+            await runForLines(join(binaries, 'psql'), args, { env, timeout: STATEMENT_TIMEOUT_MS })
+          ).join(' ');
         };
-        const rows = async (node: Node) =>
+        const describeRowCount = async (node: Node) =>
           `${node.name} has ${await sql(node, 'SELECT count(*) FROM t')} rows`;
 
         const [one, two] = nodes as [Node, Node];
-        const found: string[] = [];
+        const result: string[] = [];
         try {
           await one.daemon.start();
-          await leads(one, 0);
+          await waitUntilLeads(one, 0);
           await two.daemon.start();
-          await leads(one, 1);
-          found.push('bootstrap: one leads, two streams from it');
+          await waitUntilLeads(one, 1);
+          result.push('bootstrap: one leads, two streams from it');
           await sql(one, 'CREATE TABLE t AS SELECT generate_series(1, 100) AS n');
 
           const switchover = await fetch(`http://127.0.0.1:${one.api}/switchover`, {
             method: 'POST',
             body: JSON.stringify({ leader: 'one', candidate: 'two' }),
           });
-          found.push(`switchover: ${switchover.status} ${await switchover.text()}`);
-          await leads(two, 1);
-          found.push(await rows(two));
+          result.push(`switchover: ${switchover.status} ${await switchover.text()}`);
+          await waitUntilLeads(two, 1);
+          result.push(await describeRowCount(two));
           await sql(two, 'INSERT INTO t SELECT generate_series(101, 200)');
-          await until('one has all rows', async () => (await rows(one)).includes('200'), PATIENCE);
+          await until(
+            'one has all rows',
+            async () => (await describeRowCount(one)).includes('200'),
+            FAILOVER_TIMEOUT_MS,
+          );
 
           const postmaster = Number(
             readFileSync(join(two.folder, 'data', 'postmaster.pid'), 'utf8').split('\n')[0],
           );
           await two.daemon.kill();
           process.kill(postmaster, 'SIGKILL');
-          await leads(one, 0);
-          found.push(`the leader is killed: one leads, ${await rows(one)}`);
+          await waitUntilLeads(one, 0);
+          result.push(`the leader is killed: one leads, ${await describeRowCount(one)}`);
           await sql(one, 'INSERT INTO t SELECT generate_series(201, 300)');
           await two.daemon.start();
-          await leads(one, 1);
-          await until('two has all rows', async () => (await rows(two)).includes('300'), PATIENCE);
-          found.push(`two is back: ${await rows(two)}`);
+          await waitUntilLeads(one, 1);
+          await until(
+            'two has all rows',
+            async () => (await describeRowCount(two)).includes('300'),
+            FAILOVER_TIMEOUT_MS,
+          );
+          result.push(`two is back: ${await describeRowCount(two)}`);
 
           const control = ['-c', one.file];
-          const list = await linesOf(join(tools, 'patronictl'), [...control, 'list', '--format', 'json'], {
-            timeout: STATEMENT,
-          });
+          const list = await runForLines(
+            join(binDir, 'patronictl'),
+            [...control, 'list', '--format', 'json'],
+            {
+              timeout: STATEMENT_TIMEOUT_MS,
+            },
+          );
           const members = JSON.parse(list.join('')) as { Member: string; Role: string; State: string }[];
-          found.push(
+          result.push(
             ...members.map(({ Member, Role, State }) => `patronictl list: ${Member} ${Role} ${State}`),
           );
-          const history = await linesOf(
-            join(tools, 'patronictl'),
+          const history = await runForLines(
+            join(binDir, 'patronictl'),
             [...control, 'history', '--format', 'json'],
             {
-              timeout: STATEMENT,
+              timeout: STATEMENT_TIMEOUT_MS,
             },
           );
           const changes = JSON.parse(history.join('')) as { 'New Leader': string }[];
-          found.push(`patronictl history: ${changes.map(change => change['New Leader']).join(', ')}`);
-          return found;
+          result.push(`patronictl history: ${changes.map(change => change['New Leader']).join(', ')}`);
+          return result;
         } finally {
           // The replica first, so that no node becomes the leader once more.
           for (const { daemon } of [two, one]) await daemon.stop();
@@ -141,7 +162,7 @@ export const patroni: Trial = {
 
 interface NodeSettings {
   readonly name: string;
-  readonly folder: string;
+  readonly nodeDir: string;
   readonly api: number;
   readonly database: number;
   readonly binaries: string;
@@ -149,7 +170,7 @@ interface NodeSettings {
 }
 
 /** The configuration of Patroni for one node. */
-function settingsOf({ name, folder, api, database, binaries, endpoints }: NodeSettings): object {
+function settingsOf({ name, nodeDir, api, database, binaries, endpoints }: NodeSettings): object {
   const password = { password: PASSWORD };
   return {
     scope: 'compat',
@@ -157,15 +178,15 @@ function settingsOf({ name, folder, api, database, binaries, endpoints }: NodeSe
     restapi: { listen: `127.0.0.1:${api}`, connect_address: `127.0.0.1:${api}` },
     etcd3: { hosts: endpoints },
     bootstrap: {
-      dcs: { ttl: TTL, loop_wait: 1, retry_timeout: 3, postgresql: { use_pg_rewind: true } },
+      dcs: { ttl: LEADER_TTL_SECONDS, loop_wait: 1, retry_timeout: 3, postgresql: { use_pg_rewind: true } },
       initdb: [{ encoding: 'UTF8' }, { locale: 'C' }, 'data-checksums'],
     },
     postgresql: {
       listen: `127.0.0.1:${database}`,
       connect_address: `127.0.0.1:${database}`,
-      data_dir: join(folder, 'data'),
+      data_dir: join(nodeDir, 'data'),
       bin_dir: binaries,
-      pgpass: join(folder, 'pgpass'),
+      pgpass: join(nodeDir, 'pgpass'),
       authentication: {
         superuser: { username: 'postgres', ...password },
         replication: { username: 'replicator', ...password },
@@ -181,35 +202,36 @@ function settingsOf({ name, folder, api, database, binaries, endpoints }: NodeSe
 function findPostgres(): string {
   const debian = '/usr/lib/postgresql';
   const versions = existsSync(debian) ? readdirSync(debian).sort((a, b) => Number(b) - Number(a)) : [];
-  const folders = [
+  const directories = [
     ...versions.map(version => join(debian, version, 'bin')),
     ...(process.env.PATH ?? '').split(':'),
   ];
   const needed = ['postgres', 'initdb', 'pg_ctl', 'pg_basebackup', 'pg_rewind', 'psql'];
-  const found = folders.find(folder => needed.every(name => existsSync(join(folder, name))));
-  if (found === undefined) throw new Missing('PostgreSQL, such as the package postgresql of Debian');
-  return found;
+  const result = directories.find(nodeDir => needed.every(name => existsSync(join(nodeDir, name))));
+  if (result === undefined)
+    throw new MissingDependencyError('PostgreSQL, such as the package postgresql of Debian');
+  return result;
 }
 
 /** Installs Patroni in a folder of its own, once. Returns the folder with its programs. */
 function installPatroni(): string {
   const home = fileURLToPath(new URL('../../../.raftline/patroni', import.meta.url));
-  const tools = join(home, 'bin');
-  if (existsSync(join(tools, 'patroni'))) return tools;
+  const binDir = join(home, 'bin');
+  if (existsSync(join(binDir, 'patroni'))) return binDir;
   console.error('installing Patroni with pip, once: this can take a minute');
   // The Python of the system, since another user has to run it.
   const python = existsSync('/usr/bin/python3') ? '/usr/bin/python3' : 'python3';
   for (const [command, args] of [
     [python, ['-m', 'venv', home]],
-    [join(tools, 'pip'), ['install', '--quiet', ...PACKAGES]],
+    [join(binDir, 'pip'), ['install', '--quiet', ...PACKAGES]],
   ] as const) {
     const { status, stderr, error } = spawnSync(command, args, { encoding: 'utf8' });
     if (status !== 0)
-      throw new Missing(
+      throw new MissingDependencyError(
         `Python 3 with venv, and once the network, to install Patroni: ${error?.message ?? stderr}`,
       );
   }
-  return tools;
+  return binDir;
 }
 
 /** PostgreSQL refuses to run as root. Then this is the user to run it; otherwise undefined. */
@@ -222,5 +244,5 @@ function unprivilegedUser(): { readonly uid: number; readonly gid: number } | un
     });
     if (uid !== undefined && gid !== undefined) return { uid, gid };
   }
-  throw new Missing('a user that is not root, since PostgreSQL refuses to run as root');
+  throw new MissingDependencyError('a user that is not root, since PostgreSQL refuses to run as root');
 }

@@ -1,16 +1,16 @@
 import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { goProgram, linesOf, requireProgram, type Trial } from './trial.ts';
+import { buildGoProgram, type CompatCase, requireProgram, runForLines } from './compat-case.ts';
 
 /** Milliseconds that a script may take. */
-const TIMEOUT = 300_000;
+const SCRIPT_TIMEOUT_MS = 300_000;
 
-export const etcdctl: Trial = {
+export const etcdctl: CompatCase = {
   name: 'etcdctl',
-  about: 'the command line of etcd: a command for each thing that people do',
+  description: 'the command line of etcd: a command for each thing that people do',
   prepare() {
     requireProgram('timeout');
-    const program = goProgram('go.etcd.io/etcd/etcdctl/v3', 'etcdctl');
+    const program = buildGoProgram('go.etcd.io/etcd/etcdctl/v3', 'etcdctl');
     const path = `${dirname(program)}:${process.env.PATH}`;
     return {
       run: ({ endpoints }, directory) =>
@@ -19,9 +19,9 @@ export const etcdctl: Trial = {
   },
 };
 
-export const apisix: Trial = {
+export const apisix: CompatCase = {
   name: 'apisix',
-  about: 'the JSON over HTTP that the gateway APISIX sends, by curl',
+  description: 'the JSON over HTTP that the gateway APISIX sends, by curl',
   prepare() {
     requireProgram('curl');
     return {
@@ -34,11 +34,11 @@ export const apisix: Trial = {
 /** Runs a shell script of this folder, since that is how people write such commands. Resolves with its comparable output. */
 export async function runScript(name: string, env: Readonly<Record<string, string>>): Promise<string[]> {
   const path = fileURLToPath(new URL(`../../../tools/compat/${name}`, import.meta.url));
-  return (await linesOf('sh', [path], { env, timeout: TIMEOUT })).map(comparable);
+  return (await runForLines('sh', [path], { env, timeout: SCRIPT_TIMEOUT_MS })).map(normalizeLine);
 }
 
 /** A line without what must differ: ids, addresses, times and the term of Raft. Of a line of the log, its status code is left. */
-function comparable(line: string): string {
+function normalizeLine(line: string): string {
   const code = /^\{"level":"warn".*"error":"rpc error: code = (\w+)/.exec(line)?.[1];
   if (code !== undefined) return `code ${code}`;
   return (

@@ -1,15 +1,15 @@
 import { join } from 'node:path';
-import { type Etcd, startEtcd } from '../bench/etcd.ts';
-import { freePorts } from '../bench/ports.ts';
 import { makeCertificates } from '../../cli/access/certificates.ts';
 import { Cluster } from '../../lab/cluster/cluster.ts';
-import { ask } from '../../lab/cluster/node-process.ts';
+import { requestOnce } from '../../lab/cluster/node-process.ts';
+import { type Etcd, startEtcd } from '../bench/etcd.ts';
+import { freePorts } from '../bench/ports.ts';
 
 /** Milliseconds that a cluster has to elect a leader, to answer a request, and to bring all nodes to the same state. */
-const PATIENCE = 30_000;
+const TIMEOUT_MS = 30_000;
 
 /** What a trial needs of its server. */
-export interface Wish {
+export interface ServerRequirements {
   /** The number of nodes; by default 1. */
   readonly nodes?: number;
   /** Whether the endpoint speaks TLS. This needs a single node. */
@@ -46,18 +46,22 @@ async function makeCertificate(directory: string): Promise<Certificate> {
   return { cert: path('n1.crt'), key: path('n1.key'), authority: path('ca.crt') };
 }
 
-export async function startEtcdServer(etcd: Etcd, directory: string, wish: Wish): Promise<Server> {
-  const { isEncrypted = false, nodes = 1 } = wish;
+export async function startEtcdServer(
+  etcd: Etcd,
+  directory: string,
+  requirements: ServerRequirements,
+): Promise<Server> {
+  const { isEncrypted = false, nodes = 1 } = requirements;
   const certificate = isEncrypted ? await makeCertificate(join(directory, 'certificates')) : undefined;
   const [port] = await freePorts(1);
-  const encrypted = `127.0.0.1:${port}`;
+  const tlsAddress = `127.0.0.1:${port}`;
   // etcd listens with and without TLS, and this module asks it without.
   const flags = certificate && ['--cert-file', certificate.cert, '--key-file', certificate.key];
-  const cluster = await startEtcd(etcd, nodes, directory, flags, certificate && encrypted);
+  const cluster = await startEtcd(etcd, nodes, directory, flags, certificate && tlsAddress);
   const { address } = cluster;
   return {
     name: 'etcd',
-    endpoints: certificate ? [encrypted] : cluster.nodes.map(node => node.address),
+    endpoints: certificate ? [tlsAddress] : cluster.nodes.map(node => node.address),
     ...(certificate && { certificate }),
     set: async (key, value) => {
       await post(address, 'kv/put', { key: base64(key), value: base64(value) });
@@ -69,7 +73,7 @@ export async function startEtcdServer(etcd: Etcd, directory: string, wish: Wish)
     },
     hashes: async () => {
       await cluster.leader();
-      return sameAtAll(cluster.nodes, async node => {
+      return convergedHashes(cluster.nodes, async node => {
         const { hash, header } = await post(node.address, 'maintenance/hashkv', {});
         return { hash: String(hash), applied: Number(header.revision) };
       });
@@ -91,26 +95,29 @@ async function post(address: string, path: string, body: object) {
   return JSON.parse(text) as { readonly header: { readonly revision: string }; readonly hash?: number };
 }
 
-export async function startRaftlineServer(directory: string, wish: Wish): Promise<Server> {
-  const { isEncrypted = false, nodes = 1 } = wish;
+export async function startRaftlineServer(
+  directory: string,
+  requirements: ServerRequirements,
+): Promise<Server> {
+  const { isEncrypted = false, nodes = 1 } = requirements;
   const certificate = isEncrypted ? await makeCertificate(join(directory, 'certificates')) : undefined;
   const endpoints = (await freePorts(nodes)).map(port => `127.0.0.1:${port}`);
-  const files = certificate && [
+  const tlsFlags = certificate && [
     ...['--tls-cert', certificate.cert, '--tls-key', certificate.key],
     ...['--tls-ca', certificate.authority, '--tls-optional'],
   ];
   const cluster = await Cluster.start({
     nodes,
     data: directory,
-    flagsOf: id => ['--etcd', endpoints[Number(id.slice(1)) - 1] ?? '', ...(files ?? [])],
+    flagsOf: id => ['--etcd', endpoints[Number(id.slice(1)) - 1] ?? '', ...(tlsFlags ?? [])],
   });
   const leader = async () => {
-    const node = await cluster.leader(PATIENCE);
-    if (node === undefined) throw new Error(`raftline has no leader after ${PATIENCE / 1_000} s`);
+    const node = await cluster.waitForLeader(TIMEOUT_MS);
+    if (node === undefined) throw new Error(`raftline has no leader after ${TIMEOUT_MS / 1_000} s`);
     return node;
   };
   const request = async (address: string, line: object) => {
-    const reply = JSON.parse(await ask(address, JSON.stringify(line), PATIENCE));
+    const reply = JSON.parse(await requestOnce(address, JSON.stringify(line), TIMEOUT_MS));
     if (!reply.ok) throw new Error(`raftline refuses ${JSON.stringify(line)}: ${JSON.stringify(reply)}`);
     return reply;
   };
@@ -134,21 +141,21 @@ export async function startRaftlineServer(directory: string, wish: Wish): Promis
     },
     hashes: async () => {
       await leader();
-      return sameAtAll(cluster.nodes, node => request(node.address, { op: 'hash' }));
+      return convergedHashes(cluster.nodes, node => request(node.address, { op: 'hash' }));
     },
     stop: () => cluster.stop(),
   };
 }
 
 /** Asks all nodes for their hash until they have applied the same changes. */
-async function sameAtAll<Node>(
+async function convergedHashes<Node>(
   nodes: readonly Node[],
-  askNode: (node: Node) => Promise<{ readonly hash: string; readonly applied: number }>,
+  fetchHash: (node: Node) => Promise<{ readonly hash: string; readonly applied: number }>,
 ): Promise<readonly string[]> {
-  for (const deadline = performance.now() + PATIENCE; performance.now() < deadline; ) {
-    const states = await Promise.all(nodes.map(askNode));
+  for (const deadline = performance.now() + TIMEOUT_MS; performance.now() < deadline; ) {
+    const states = await Promise.all(nodes.map(fetchHash));
     if (states.every(({ applied }) => applied === states[0]?.applied)) return states.map(({ hash }) => hash);
     await new Promise(resolve => setTimeout(resolve, 50));
   }
-  throw new Error(`the nodes have different states after ${PATIENCE / 1_000} s`);
+  throw new Error(`the nodes have different states after ${TIMEOUT_MS / 1_000} s`);
 }

@@ -2,75 +2,79 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePorts } from '../bench/ports.ts';
 import { Daemon } from '../bench/processes.ts';
-import { findPrograms, type Trial, until } from './trial.ts';
+import { type CompatCase, findPrograms, until } from './compat-case.ts';
 
 /** Milliseconds that Vault has to start, and to take over from an instance that was killed. */
-const PATIENCE = 60_000;
+const TIMEOUT_MS = 60_000;
 
 /** Two instances of Vault keep their encrypted secrets in the server, and one of them is active. */
-export const vault: Trial = {
+export const vault: CompatCase = {
   name: 'vault',
-  about: 'two instances of HashiCorp Vault: secrets, and an active instance that is killed',
+  description: 'two instances of HashiCorp Vault: secrets, and an active instance that is killed',
   prepare() {
     const program = join(findPrograms('vault', ['vault'], ['vault=1.21.2']), 'vault');
     return {
       run: async ({ endpoints }, directory) => {
         const ports = await freePorts(4);
-        const instances = [0, 1].map(at => {
-          const [port, own] = [ports[2 * at], ports[2 * at + 1]];
-          const file = join(directory, `${at}.json`);
+        const instances = [0, 1].map(index => {
+          const [port, clusterPort] = [ports[2 * index], ports[2 * index + 1]];
+          const file = join(directory, `${index}.json`);
           const address = endpoints.map(endpoint => `http://${endpoint}`).join(',');
           const settings = {
             storage: { etcd: { address, etcd_api: 'v3', ha_enabled: 'true' } },
             listener: {
-              tcp: { address: `127.0.0.1:${port}`, cluster_address: `127.0.0.1:${own}`, tls_disable: true },
+              tcp: {
+                address: `127.0.0.1:${port}`,
+                cluster_address: `127.0.0.1:${clusterPort}`,
+                tls_disable: true,
+              },
             },
             api_addr: `http://127.0.0.1:${port}`,
-            cluster_addr: `https://127.0.0.1:${own}`,
+            cluster_addr: `https://127.0.0.1:${clusterPort}`,
             disable_mlock: true,
           };
           writeFileSync(file, JSON.stringify(settings));
-          const log = join(directory, `${at}.log`);
-          return new Instance(port ?? 0, new Daemon(program, ['server', `-config=${file}`], { log }));
+          const log = join(directory, `${index}.log`);
+          return new VaultInstance(port ?? 0, new Daemon(program, ['server', `-config=${file}`], { log }));
         });
-        const [first, second] = instances as [Instance, Instance];
+        const [first, second] = instances as [VaultInstance, VaultInstance];
         try {
           for (const { daemon } of instances) await daemon.start();
           await until(
             'Vault listens',
-            async () => (await first.ask('GET', 'sys/init')).status === 200,
-            PATIENCE,
+            async () => (await first.request('GET', 'sys/init')).status === 200,
+            TIMEOUT_MS,
           );
           const shares = { secret_shares: 1, secret_threshold: 1 };
-          const { content } = await first.ask('PUT', 'sys/init', shares);
+          const { content } = await first.request('PUT', 'sys/init', shares);
           const { keys, root_token: token } = content as { keys: string[]; root_token: string };
-          for (const each of instances) {
-            each.token = token;
-            await each.ask('PUT', 'sys/unseal', { key: keys[0] });
+          for (const vaultInstance of instances) {
+            vaultInstance.token = token;
+            await vaultInstance.request('PUT', 'sys/unseal', { key: keys[0] });
             // The first one becomes active before the second one is there.
             await until(
               'it is ready',
-              async () => (await each.ask('GET', 'sys/leader')).status === 200,
-              PATIENCE,
+              async () => (await vaultInstance.request('GET', 'sys/leader')).status === 200,
+              TIMEOUT_MS,
             );
-            await until('it knows the active one', async () => (await first.isActive()) === true, PATIENCE);
+            await until('it knows the active one', async () => (await first.isActive()) === true, TIMEOUT_MS);
           }
-          const found: string[] = [];
-          const tell = async (instance: Instance, method: string, path: string, body?: object) => {
-            const reply = await instance.ask(method, path, body);
+          const output: string[] = [];
+          const record = async (instance: VaultInstance, method: string, path: string, body?: object) => {
+            const reply = await instance.request(method, path, body);
             const { data } = (reply.content ?? {}) as { data?: object };
-            found.push(`${method} ${path}: ${reply.status} ${JSON.stringify(data ?? null)}`);
+            output.push(`${method} ${path}: ${reply.status} ${JSON.stringify(data ?? null)}`);
           };
-          await tell(first, 'POST', 'sys/mounts/kv', { type: 'kv' });
-          await tell(first, 'PUT', 'kv/app/db', { password: 'größe' });
-          await tell(second, 'PUT', 'kv/app/cache', { password: 'x'.repeat(1_000) });
-          await tell(first, 'LIST', 'kv/app');
+          await record(first, 'POST', 'sys/mounts/kv', { type: 'kv' });
+          await record(first, 'PUT', 'kv/app/db', { password: 'größe' });
+          await record(second, 'PUT', 'kv/app/cache', { password: 'x'.repeat(1_000) });
+          await record(first, 'LIST', 'kv/app');
           await first.daemon.kill();
-          await until('the second one is active', () => second.isActive(), PATIENCE);
-          await tell(second, 'GET', 'kv/app/db');
-          await tell(second, 'DELETE', 'kv/app/cache');
-          await tell(second, 'LIST', 'kv/app');
-          return found;
+          await until('the second one is active', () => second.isActive(), TIMEOUT_MS);
+          await record(second, 'GET', 'kv/app/db');
+          await record(second, 'DELETE', 'kv/app/cache');
+          await record(second, 'LIST', 'kv/app');
+          return output;
         } finally {
           for (const { daemon } of instances) await daemon.stop();
         }
@@ -79,7 +83,7 @@ export const vault: Trial = {
   },
 };
 
-class Instance {
+class VaultInstance {
   readonly daemon: Daemon;
   readonly #address: string;
   token = '';
@@ -89,7 +93,7 @@ class Instance {
     this.daemon = daemon;
   }
 
-  async ask(method: string, path: string, body?: object): Promise<{ status: number; content: unknown }> {
+  async request(method: string, path: string, body?: object): Promise<{ status: number; content: unknown }> {
     const headers = this.token === '' ? {} : { 'x-vault-token': this.token };
     const options = { method, headers, ...(body && { body: JSON.stringify(body) }) };
     const response = await fetch(`${this.#address}/${path}`, options);
@@ -98,7 +102,7 @@ class Instance {
   }
 
   async isActive(): Promise<boolean> {
-    const { content } = await this.ask('GET', 'sys/leader');
+    const { content } = await this.request('GET', 'sys/leader');
     return (content as { is_self?: boolean }).is_self === true;
   }
 }

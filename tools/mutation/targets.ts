@@ -21,14 +21,14 @@ export const TARGETS: readonly Target[] = [
   {
     name: 'raft',
     sources: /^(src\/raft|stages\/[4-8]-[^/]+)\//,
-    testImports: /\/(src\/raft|stages|sim\/core(?!\/dice))\//,
+    testImports: /\/(src\/raft|stages|sim\/core(?!\/rng))\//,
     minPercent: 95,
   },
-  { name: 'state', sources: /^src\/kv\//, testImports: /\/src\/kv\//, minPercent: 85 },
+  { name: 'state', sources: /^src\/(kv|state)\//, testImports: /\/src\/(kv|state)\//, minPercent: 85 },
 ];
 
 const TEST_FILES =
-  /^test\/((\d-[^/]+|kv|replica)\/.+|released\/levels|simulation\/(model|replay))\.test\.ts$/;
+  /^test\/((stages|src\/(kv|state|replica|disk))\/.+|released\/levels|sim\/(model|replay))\.test\.ts$/;
 /** A surviving mutant runs every test that reaches it, so the randomised tests run few seeds, and fixed ones. */
 const TEST_ENV = { SCHEDULES: '3', SEED: '1' };
 const MAX_TEST_STEPS = 5_000_000;

@@ -1,14 +1,14 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { anyPort, areFree, blocks } from '../../lab/cluster/ports.ts';
+import { arePortsFree, portBlocks, randomFirstPort } from '../../lab/cluster/ports.ts';
 
 /**
  * Finds free ports, and reserves them for this process. Like a cluster of the lab, it reserves their whole block. So a node can
  * stop and start again on its port, while other tests run.
  */
 export async function freePorts(count: number): Promise<readonly number[]> {
-  for (const { ports, claim } of blocks(anyPort(), count)) {
-    if ((await hold(claim)) && (await areFree(ports))) return ports;
+  for (const { ports, claim } of portBlocks(randomFirstPort(), count)) {
+    if ((await reservePort(claim)) && (await arePortsFree(ports))) return ports;
   }
   throw new Error(`no ${count} free ports`);
 }
@@ -29,7 +29,7 @@ export async function freeAddress(): Promise<string> {
 }
 
 /** Keeps a port open until this process ends. Returns false if the port is in use. */
-async function hold(port: number): Promise<boolean> {
+async function reservePort(port: number): Promise<boolean> {
   const server = createServer(socket => socket.destroy()).unref();
   try {
     await once(server.listen(port, '127.0.0.1'), 'listening');

@@ -1,5 +1,5 @@
 import { connect, type Socket } from 'node:net';
-import { afterPatience } from '../../sim/patience.ts';
+import { onDeadline } from '../../sim/deadline.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 
 /** A reply as it came. */
@@ -13,10 +13,10 @@ export interface Reply {
 }
 
 /** How a connection ended: the other side closed it, or reset it. */
-export type Ending = 'closed' | 'reset';
+export type CloseReason = 'closed' | 'reset';
 
 /** Milliseconds on an idle machine. All deadlines here are longer on a busy one. */
-const DEADLINE = 5_000;
+const DEFAULT_TIMEOUT_MS = 5_000;
 
 interface Waiter {
   readonly resolve: (line: string) => void;
@@ -31,23 +31,23 @@ export class LineClient {
   readonly socket: Socket;
   readonly #lines: string[] = [];
   readonly #waiters: Waiter[] = [];
-  readonly #ending: Promise<Ending>;
-  #rest: Buffer[] = [];
-  #ended: Ending | undefined;
+  readonly #closed: Promise<CloseReason>;
+  #partialLine: Buffer[] = [];
+  #closeReason: CloseReason | undefined;
 
   constructor(socket: Socket) {
     this.socket = socket;
     socket.setNoDelay(true);
-    socket.on('data', chunk => this.#take(chunk));
-    this.#ending = new Promise(resolve => {
-      let ending: Ending = 'closed';
+    socket.on('data', chunk => this.#onData(chunk));
+    this.#closed = new Promise(resolve => {
+      let reason: CloseReason = 'closed';
       socket.on('error', () => {
-        ending = 'reset';
+        reason = 'reset';
       });
       socket.on('close', () => {
-        this.#ended = ending;
-        for (const waiter of this.#waiters.splice(0)) waiter.reject(this.#gone());
-        resolve(ending);
+        this.#closeReason = reason;
+        for (const waiter of this.#waiters.splice(0)) waiter.reject(this.#closedError());
+        resolve(reason);
       });
     });
   }
@@ -66,10 +66,10 @@ export class LineClient {
   }
 
   /** Sends one request over a connection of its own, and resolves with the reply. */
-  static async ask(address: string, request: string | object, deadline = 20_000): Promise<Reply> {
+  static async request(address: string, request: string | object, timeoutMs = 20_000): Promise<Reply> {
     const client = await LineClient.connect(address);
     try {
-      return await client.ask(request, deadline);
+      return await client.request(request, timeoutMs);
     } finally {
       await client.close();
     }
@@ -82,50 +82,50 @@ export class LineClient {
   }
 
   /** Sends bytes as they are. */
-  bytes(bytes: string | Uint8Array): void {
+  sendBytes(bytes: string | Uint8Array): void {
     this.socket.write(bytes);
   }
 
   /** The next line that comes back, without its newline. */
-  line(deadline = DEADLINE): Promise<string> {
+  readLine(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<string> {
     const line = this.#lines.shift();
     if (line !== undefined) return Promise.resolve(line);
-    if (this.#ended !== undefined) return Promise.reject(this.#gone());
+    if (this.#closeReason !== undefined) return Promise.reject(this.#closedError());
     return new Promise((resolve, reject) => {
       const waiter: Waiter = {
-        resolve: found => {
+        resolve: received => {
           cancel();
-          resolve(found);
+          resolve(received);
         },
         reject: error => {
           cancel();
           reject(error);
         },
       };
-      const cancel = afterPatience(deadline, took => {
+      const cancel = onDeadline(timeoutMs, elapsed => {
         this.#waiters.splice(this.#waiters.indexOf(waiter), 1);
-        reject(new Error(`no line came within ${took}`));
+        reject(new Error(`no line came within ${elapsed}`));
       });
       this.#waiters.push(waiter);
     });
   }
 
   /** The next line, parsed. */
-  async reply(deadline = DEADLINE): Promise<Reply> {
-    return JSON.parse(await this.line(deadline)) as Reply;
+  async readReply(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<Reply> {
+    return JSON.parse(await this.readLine(timeoutMs)) as Reply;
   }
 
   /** The next lines, parsed. */
-  async replies(count: number, deadline = DEADLINE): Promise<Reply[]> {
+  async readReplies(count: number, timeoutMs = DEFAULT_TIMEOUT_MS): Promise<Reply[]> {
     const replies: Reply[] = [];
-    while (replies.length < count) replies.push(await this.reply(deadline));
+    while (replies.length < count) replies.push(await this.readReply(timeoutMs));
     return replies;
   }
 
   /** Sends one request and waits for the next reply. */
-  ask(request: string | object, deadline = DEADLINE): Promise<Reply> {
+  request(request: string | object, timeoutMs = DEFAULT_TIMEOUT_MS): Promise<Reply> {
     this.send(request);
-    return this.reply(deadline);
+    return this.readReply(timeoutMs);
   }
 
   /** Ends this side only, as `nc -N` does at the end of its input. */
@@ -134,18 +134,18 @@ export class LineClient {
   }
 
   /** Every further line until the other side closes; fails on a reset. */
-  async rest(deadline = DEADLINE): Promise<string[]> {
-    if ((await this.ending(deadline)) === 'reset') throw new Error('the connection was reset');
+  async readUntilClosed(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<string[]> {
+    if ((await this.waitForClose(timeoutMs)) === 'reset') throw new Error('the connection was reset');
     return this.#lines.splice(0);
   }
 
   /** How the connection ends, once it has. */
-  ending(deadline = DEADLINE): Promise<Ending> {
+  waitForClose(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<CloseReason> {
     return new Promise((resolve, reject) => {
-      const cancel = afterPatience(deadline, took => reject(new Error(`still open after ${took}`)));
-      void this.#ending.then(ending => {
+      const cancel = onDeadline(timeoutMs, elapsed => reject(new Error(`still open after ${elapsed}`)));
+      void this.#closed.then(reason => {
         cancel();
-        resolve(ending);
+        resolve(reason);
       });
     });
   }
@@ -158,18 +158,18 @@ export class LineClient {
   /** Closes the connection and waits until it is. */
   async close(): Promise<void> {
     this.socket.destroy();
-    await this.#ending;
+    await this.#closed;
   }
 
-  #take(chunk: Buffer): void {
+  #onData(chunk: Buffer): void {
     for (let start = 0; ; ) {
       const newline = chunk.indexOf(0x0a, start);
       if (newline === -1) {
-        this.#rest.push(chunk.subarray(start));
+        this.#partialLine.push(chunk.subarray(start));
         return;
       }
-      const line = Buffer.concat([...this.#rest, chunk.subarray(start, newline)]).toString();
-      this.#rest = [];
+      const line = Buffer.concat([...this.#partialLine, chunk.subarray(start, newline)]).toString();
+      this.#partialLine = [];
       start = newline + 1;
       const waiter = this.#waiters.shift();
       if (waiter) waiter.resolve(line);
@@ -177,7 +177,7 @@ export class LineClient {
     }
   }
 
-  #gone(): Error {
-    return new Error(`the connection was ${this.#ended} before the line came`);
+  #closedError(): Error {
+    return new Error(`the connection was ${this.#closeReason} before the line came`);
   }
 }

@@ -31,8 +31,8 @@ export class Random {
   }
 
   /** A string of up to `most` code points from an alphabet. */
-  text(alphabet: readonly string[], most: number): string {
-    return Array.from({ length: this.below(most + 1) }, () => this.pick(alphabet)).join('');
+  text(alphabet: readonly string[], maxLength: number): string {
+    return Array.from({ length: this.below(maxLength + 1) }, () => this.pick(alphabet)).join('');
   }
 }
 

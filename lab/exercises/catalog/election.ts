@@ -1,10 +1,10 @@
 import type { Exercise } from '../exercise.ts';
 
 /** The rules of the paper, one by one. */
-const PAPER = { file: 'stages/6-election/paper' };
-const ELECTION = 'stages/6-election/election.ts';
+const PAPER_TESTS = { file: 'stages/6-election/paper' };
+const ELECTION_SOURCE = 'stages/6-election/election.ts';
 /** Clusters under random faults. The properties of Figure 3 are checked after every step. */
-const SCHEDULES = { file: 'stages/6-election/schedules' };
+const SCHEDULE_TESTS = { file: 'stages/6-election/schedules' };
 
 /** Stage 6: terms and votes. */
 export const ELECTION_EXERCISES: readonly Exercise[] = [
@@ -15,11 +15,11 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     paper: '§5.1, "Terms act as a logical clock"; Figure 2, All Servers',
     story:
       'Terms are the clock of Raft. Each message carries one, and so every node learns how late it is. A leader that was away learns in this way that its time is over.',
-    file: ELECTION,
-    rule: 'the term of the message is later than that of this node, so the node enters it. It is a follower there. `#follow(term)` does that.',
-    code: 'this.#follow(message.term);',
-    hole: '',
-    trials: [PAPER, SCHEDULES],
+    file: ELECTION_SOURCE,
+    rule: 'the term of the message is later than that of this node, so the node enters it. It is a follower there. `#becomeFollower(term)` does that.',
+    code: 'this.#becomeFollower(message.term);',
+    stub: '',
+    tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       'This must happen before the message is handled: the vote of the new term is still free.',
       'this.#follow(message.term);',
@@ -34,11 +34,11 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     paper: '§5.2, the paragraph on randomized election timeouts',
     story:
       'The leader dies. All followers have heard its last heartbeat at the same moment, so they lose patience at the same moment, too. Each votes for itself, and nobody wins. Then they try again, all at the same moment.',
-    file: ELECTION,
+    file: ELECTION_SOURCE,
     rule: 'a node waits for a random time between one and two election timeouts. `this.#random()` is evenly distributed in [0, 1). Time is counted in whole ticks.',
-    code: 'this.#timeout = electionTicks + Math.floor(this.#random() * (electionTicks + 1));',
-    hole: 'this.#timeout = electionTicks;',
-    trials: [PAPER],
+    code: 'this.#electionTimeout = electionTicks + Math.floor(this.#random() * (electionTicks + 1));',
+    stub: 'this.#electionTimeout = electionTicks;',
+    tests: [PAPER_TESTS],
     hints: [
       'The shortest time stays as it is: a node must not lose patience with a leader that works.',
       'Add a random number of ticks, from 0 to `electionTicks`.',
@@ -54,18 +54,18 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     paper: '§5.2; Figure 2, RequestVote 2',
     story:
       'Two nodes want to lead the same term. Each needs a majority, and two majorities always share a node. Everything depends on that node.',
-    file: ELECTION,
+    file: ELECTION_SOURCE,
     rule: 'this node is free to vote for `from` if it has not voted in this term and knows no leader of it, or if it has voted for the same candidate before: its answer may have been lost.',
     code: ': state.votedFor === from || (state.votedFor === null && state.leader === null);',
-    hole: ': true;',
-    trials: [PAPER, SCHEDULES],
+    stub: ': true;',
+    tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       '`state.votedFor` is the candidate that has the vote of this term, or null.',
       'A candidate asks again when it hears nothing. The second answer has to be the same as the first.',
       'state.votedFor === from || state.votedFor === null, and the second case only without a leader.',
     ],
     production:
-      'The vote is a field of the state that is on the disk. `State.cast` checks the rule once more, and throws when a second vote would be given: a cluster with two leaders in one term loses data, so the node rather stops.',
+      'The vote is a field of the state that is on the disk. `State.setTermAndVote` checks the rule once more, and throws when a second vote would be given: a cluster with two leaders in one term loses data, so the node rather stops.',
   },
   {
     name: '6/up-to-date',
@@ -74,11 +74,12 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     paper: '§5.4.1, last paragraph',
     story:
       'A node was away while others committed entries. Now it is back, and it is the first to lose patience. If it became the leader, it would make all logs equal to its own, and what was committed would be gone.',
-    file: ELECTION,
-    rule: 'vote only for a candidate whose log is at least as up to date as that of this node. The log of the candidate ends with `lastIndex` and `lastTerm`, and this one with `last`.',
-    code: 'const isUpToDate = lastTerm > last.term || (lastTerm === last.term && lastIndex >= last.index);',
-    hole: 'const isUpToDate = true;',
-    trials: [PAPER, SCHEDULES, { scenario: 'a longer log of an older term does not lead' }],
+    file: ELECTION_SOURCE,
+    rule: 'vote only for a candidate whose log is at least as up to date as that of this node. The log of the candidate ends with `lastIndex` and `lastTerm`, and this one with `lastEntry`.',
+    code: `const isUpToDate =
+      lastTerm > lastEntry.term || (lastTerm === lastEntry.term && lastIndex >= lastEntry.index);`,
+    stub: 'const isUpToDate = true;',
+    tests: [PAPER_TESTS, SCHEDULE_TESTS, { scenario: 'a longer log of an older term does not lead' }],
     hints: [
       'The longer log is not always the better one. A leader without a majority can append many entries that nobody will ever commit.',
       'Compare the terms of the last entries first. The later one wins, however short its log is.',
@@ -96,12 +97,12 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
       'A new leader finds an entry of an earlier leader in its log, and copies it to the others. Now a majority has it. Is it committed? Figure 8 has the answer, and it is the most famous trap of Raft.',
     file: 'stages/4-log-replication/replication.ts',
     rule: 'nothing is committed if `index` is not beyond the commit index, or if the entry there is not of the current term of this leader.',
-    code: 'if (index <= state.commit || log.termAt(index) !== state.term) return;',
-    hole: 'if (index <= state.commit) return;',
-    trials: [
+    code: 'if (index <= state.commitIndex || log.termAt(index) !== state.term) return;',
+    stub: 'if (index <= state.commitIndex) return;',
+    tests: [
       { file: 'stages/4-log-replication/paper' },
       { scenario: 'an entry of an earlier term is not committed by counting (Figure 8)' },
-      SCHEDULES,
+      SCHEDULE_TESTS,
     ],
     hints: [
       'In (c) of Figure 8 a majority has entry 2 of term 2. In (d) it is overwritten all the same. Who won that election, and why could it?',
@@ -119,10 +120,10 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     story:
       'All clients are asleep. A leader dies, and a new one is elected. Its log has entries that the old one had committed, and it may not commit them by counting, as you know. Without a new write it would never find out, and no read could be answered.',
     file: 'stages/6-election/raft.ts',
-    rule: 'the new leader appends NO_OP to its log. `this.state.leadsFrom` becomes the index of that entry: reads wait until it is committed. `propose` takes a list, and returns the index of the first entry.',
-    code: 'this.state.leadsFrom = this.#replication.propose([NO_OP]);',
-    hole: '',
-    trials: [PAPER, SCHEDULES],
+    rule: 'the new leader appends NO_OP to its log. `this.state.termStartIndex` becomes the index of that entry: reads wait until it is committed. `propose` takes a list, and returns the index of the first entry.',
+    code: 'this.state.termStartIndex = this.#replication.propose([NO_OP]);',
+    stub: '',
+    tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: ['One statement does both.', 'this.state.leadsFrom = this.#replication.propose([NO_OP]);'],
     production:
       'The entry costs a few bytes in each term. Three rules rest on it: earlier entries are committed with it, reads wait for it, and from stage 8 on no change of the members begins before it.',
@@ -134,8 +135,8 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     paper: 'Figure 2, State: "updated on stable storage before responding to RPCs"',
     story:
       'The rule "one vote in a term" is there, and it is correct. But after a power cut, a node votes a second time in the same term, and two leaders are elected.',
-    plant: 'a vote is sent before it is durable',
-    trials: [PAPER, SCHEDULES],
+    mutant: 'a vote is sent before it is durable',
+    tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       'How can a node forget its vote, if the vote is written to the disk?',
       'It has told the candidate, and then the power failed. Was the vote on the disk at that moment?',
@@ -152,8 +153,8 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
       '§5.2: "if it receives votes from a majority of the servers in the full cluster for the same term"',
     story:
       'A candidate gets one vote, and no more. It tries again in the next term, and gets one vote there, from somebody else. Now it leads.',
-    plant: 'votes of an earlier campaign count',
-    trials: [PAPER, SCHEDULES],
+    mutant: 'votes of an earlier campaign count',
+    tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       'A majority has to vote in the same term.',
       'Where are the votes kept that a candidate has got, and what happens to them when it stands again?',

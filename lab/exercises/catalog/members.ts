@@ -1,10 +1,10 @@
 import type { Exercise } from '../exercise.ts';
 
 /** The rules of the paper, one by one. */
-const PAPER = { file: 'stages/8-membership/paper' };
+const PAPER_TESTS = { file: 'stages/8-membership/paper' };
 /** Clusters under random faults, which compact their logs, and then also change their members. */
-const SNAPSHOTS = { file: 'stages/7-compaction/schedules' };
-const MEMBERS = { file: 'stages/8-membership/schedules' };
+const SNAPSHOT_SCHEDULE_TESTS = { file: 'stages/7-compaction/schedules' };
+const MEMBERSHIP_SCHEDULE_TESTS = { file: 'stages/8-membership/schedules' };
 
 /** Stages 7 and 8: snapshots, and changes of the members. */
 export const MEMBER_EXERCISES: readonly Exercise[] = [
@@ -17,12 +17,12 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
       'A follower has got a snapshot up to entry 80 from its leader. Its own log goes up to 90. Are the last ten entries the continuation of that snapshot, or are they left over from a leader that had lost its majority?',
     file: 'src/raft/state.ts',
     rule: 'the log fits if it has the last entry of the snapshot: the same index, and the same term. Then the entries after it stay. Otherwise the whole log is discarded.',
-    code: 'const fits = this.log.termAt(index) === term;',
-    hole: 'const fits = this.log.last.index >= index;',
-    trials: [
+    code: 'const logMatches = this.log.termAt(index) === term;',
+    stub: 'const logMatches = this.log.last.index >= index;',
+    tests: [
       { file: 'stages/7-compaction/installed' },
       { scenario: 'a snapshot that conflicts with the log replaces the whole log' },
-      SNAPSHOTS,
+      SNAPSHOT_SCHEDULE_TESTS,
     ],
     hints: [
       'You know this comparison from stage 4: a message names the entry before its entries.',
@@ -40,14 +40,14 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
     story:
       'A leader has made a snapshot, and removes the entries that the snapshot replaces. A follower was about to get just these entries. So it gets a snapshot instead. While that is on its way, the leader makes the next snapshot and removes the entries after the first. The follower needs another snapshot, and so on for ever.',
     file: 'stages/7-compaction/snapshots.ts',
-    rule: 'return the indexes that the log must still reach back to for this node: `match`, the last entry that the node is known to have, if the log is held for it (`isHeldFor`); otherwise none.',
-    code: 'return isHeldFor(id) ? [match] : [];',
-    hole: 'return [];',
-    trials: [
+    rule: 'return the indexes that the log must still reach back to for this node: `matchIndex`, the last entry that the node is known to have, if the log is held for it (`isHeldFor`); otherwise none.',
+    code: 'return isHeldFor(id) ? [matchIndex] : [];',
+    stub: 'return [];',
+    tests: [
       { file: 'stages/7-compaction/cutting' },
       { scenario: 'the log is kept for a node that is catching up' },
       { scenario: 'the log is kept for a slow node only up to a limit' },
-      SNAPSHOTS,
+      SNAPSHOT_SCHEDULE_TESTS,
     ],
     hints: [
       'The line before does the same for a node that is getting a snapshot: it names the index of that snapshot.',
@@ -64,11 +64,11 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
     paper: 'Figure 13, step 6; §7, "retransmission or by mistake"',
     story:
       'A follower has applied entry 90. Then a snapshot arrives that was sent a while ago, and it ends at entry 80. The node takes it.',
-    plant: 'a snapshot that is behind the log is installed',
-    trials: [
+    mutant: 'a snapshot that is behind the log is installed',
+    tests: [
       { file: 'stages/7-compaction/installed' },
       { scenario: 'a snapshot that conflicts with the log replaces the whole log' },
-      SNAPSHOTS,
+      SNAPSHOT_SCHEDULE_TESTS,
     ],
     hints: [
       'Somebody has to ask whether the snapshot has anything new. Which method is that?',
@@ -88,12 +88,12 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
     file: 'src/raft/configuration.ts',
     rule: 'a configuration with `old` is joint: the old voters and the new ones must both agree. Without `old` there is one set of voters. `Quorum` takes any number of sets.',
     code: 'return old === undefined ? new Quorum(voters) : new Quorum(voters, old);',
-    hole: 'return new Quorum(voters);',
-    trials: [
-      PAPER,
+    stub: 'return new Quorum(voters);',
+    tests: [
+      PAPER_TESTS,
       { scenario: 'the new voters alone cannot commit a joint configuration' },
       { scenario: 'the old voters alone cannot commit a joint configuration' },
-      MEMBERS,
+      MEMBERSHIP_SCHEDULE_TESTS,
     ],
     hints: [
       'A majority of all voters together is not enough: it may have none of the old ones.',
@@ -112,9 +112,9 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
       'The change from {1,2,3} to {3,4,5} is under way, and somebody asks for {5,6,7}. Two majorities must always share a node. Do those of the first and the last set?',
     file: 'stages/8-membership/membership.ts',
     rule: 'the last change is settled when its configuration is committed, and is not a joint one.',
-    code: 'const isSettled = commit >= configurationIndex && configuration.old === undefined;',
-    hole: 'const isSettled = true;',
-    trials: [PAPER, MEMBERS],
+    code: 'const isStable = commitIndex >= configurationIndex && configuration.old === undefined;',
+    stub: 'const isStable = true;',
+    tests: [PAPER_TESTS, MEMBERSHIP_SCHEDULE_TESTS],
     hints: [
       'A change takes two entries: the joint configuration, and then the final one.',
       '`configurationIndex` is the entry of the latest configuration, and `configuration.old` is set while it is joint.',
@@ -130,8 +130,8 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
     paper: '§6: "a server always uses the latest configuration in its log"',
     story:
       'A leader appends a new configuration, and is cut off before anybody else has it. The next leader replaces that entry. One node still counts majorities by a configuration that no log has any more.',
-    plant: 'a truncated configuration still counts',
-    trials: [PAPER, MEMBERS],
+    mutant: 'a truncated configuration still counts',
+    tests: [PAPER_TESTS, MEMBERSHIP_SCHEDULE_TESTS],
     hints: [
       'A configuration counts from the moment in which it is in the log. For how long?',
       'Which method removes entries from the log? What else has to go with them?',
@@ -148,21 +148,21 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
     story:
       'The new configuration leaves out the leader itself. It leads until that configuration is committed. Your file counts as Figure 2 does, for members that never change: this leader, and every node that it sends to. But now some of these nodes have no vote.',
     file: 'stages/4-log-replication/replication.ts',
-    rule: 'find the highest index that is durable on a majority of the voters. `state.quorum` knows who votes now, and that a joint configuration needs two majorities. Of this node, `state.durable` counts, and of another one its `match` in `state.progress`.',
-    code: `    const index = state.quorum.reached(id =>
-      id === state.id ? state.durable : (state.progress.get(id)?.match ?? 0),
+    rule: 'find the highest index that is durable on a majority of the voters. `state.quorum` knows who votes now, and that a joint configuration needs two majorities. Of this node, `state.durableIndex` counts, and of another one its `matchIndex` in `state.progress`.',
+    code: `    const index = state.quorum.majorityValue(id =>
+      id === state.id ? state.durableIndex : (state.progress.get(id)?.matchIndex ?? 0),
     );`,
-    hole: `    const numbers = [state.durable, ...[...state.progress.values()].map(({ match }) => match)];
+    stub: `    const numbers = [state.durableIndex, ...[...state.progress.values()].map(({ matchIndex }) => matchIndex)];
     const index = numbers.sort((a, b) => b - a)[Math.floor(numbers.length / 2)] ?? 0;`,
-    trials: [
-      PAPER,
+    tests: [
+      PAPER_TESTS,
       { scenario: 'a removed leader does not count itself, and steps down' },
       { scenario: 'a learner does not count for a majority' },
-      MEMBERS,
+      MEMBERSHIP_SCHEDULE_TESTS,
     ],
     hints: [
       'Do not ask who gets the log. Ask who votes.',
-      '`state.quorum.reached(…)` takes a function from the id of a voter to a number, and returns what a majority has reached.',
+      '`state.quorum.majorityValue(…)` takes a function from the id of a voter to a number, and returns what a majority has reached.',
       'It never asks about a node without a vote, this leader included. So the function needs no case for that.',
     ],
     production:

@@ -1,11 +1,11 @@
 import type { Exercise } from '../exercise.ts';
 
-const REPLICATION = 'stages/4-log-replication/replication.ts';
+const REPLICATION_SOURCE = 'stages/4-log-replication/replication.ts';
 /** The rules of the paper, one by one. */
-const PAPER = { file: 'stages/4-log-replication/paper' };
-const TIME = { file: 'stages/5-heartbeats/paper' };
+const PAPER_TESTS = { file: 'stages/4-log-replication/paper' };
+const HEARTBEAT_TESTS = { file: 'stages/5-heartbeats/paper' };
 /** Clusters under random faults, with elections. The properties of Figure 3 are checked after every step. */
-const SCHEDULES = { file: 'stages/6-election/schedules' };
+const SCHEDULE_TESTS = { file: 'stages/6-election/schedules' };
 
 /** Stages 4 and 5: the log, and time. */
 export const REPLICATION_EXERCISES: readonly Exercise[] = [
@@ -16,11 +16,11 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     paper: '§5.3, the paragraph on the consistency check; Figure 2, AppendEntries 2',
     story:
       'A leader sends entries, and names the one just before them by its index and term. The follower was away for a while. Perhaps it lacks that entry, or has one of another leader in its place. If it appended the new entries all the same, its log would have a gap or a false past.',
-    file: REPLICATION,
+    file: REPLICATION_SOURCE,
     rule: 'refuse if this log has no entry at `prevIndex`, or one that is not of the term `prevTerm`.',
     code: 'if (log.termAt(prevIndex) !== prevTerm) {',
-    hole: 'if (prevIndex > log.last.index) {',
-    trials: [PAPER, SCHEDULES],
+    stub: 'if (prevIndex > log.last.index) {',
+    tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       'The condition in your file finds a log that is too short. It does not find a log that is long enough and wrong.',
       'Two entries with the same index and the same term are the same entry. So comparing the two numbers is enough.',
@@ -36,11 +36,11 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     paper: '§5.3; Figure 2, AppendEntries 3 and 4',
     story:
       'Entries arrive, and the follower may have some of them already. The simplest way would be to cut the log off there and to append what came. Your file does that. But messages can be late: an old one brings entries 1 to 3, while the log has been acknowledged up to 9.',
-    file: REPLICATION,
+    file: REPLICATION_SOURCE,
     rule: 'find the first of the new entries that this log lacks, or has in another term. The log is replaced from there on. The result is the place of that entry in `entries`, or -1 when all of them are there already.',
-    code: 'const fresh = entries.findIndex(entry => log.termAt(entry.index) !== entry.term);',
-    hole: 'const fresh = entries.length > 0 ? 0 : -1;',
-    trials: [PAPER, { scenario: 'old messages change nothing' }, SCHEDULES],
+    code: 'const firstNewOffset = entries.findIndex(entry => log.termAt(entry.index) !== entry.term);',
+    stub: 'const firstNewOffset = entries.length > 0 ? 0 : -1;',
+    tests: [PAPER_TESTS, { scenario: 'old messages change nothing' }, SCHEDULE_TESTS],
     hints: [
       'Entries that match must stay, and so must those after them.',
       'Go through `entries`, and compare the term of each with the term at the same index of this log.',
@@ -57,17 +57,17 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     story:
       'The leader knows for each log up to where it agrees with its own, for example 7, 7, 4, 9 and 5. An entry is safe when more than half of the nodes have it. Up to which index is that true?',
     file: 'src/raft/configuration.ts',
-    rule: 'return the highest number N such that more than half of the `numbers` are at least N; 0 if there are none.',
+    rule: 'return the highest number N such that more than half of the `values` are at least N; 0 if there are none.',
     code: `  let highest = 0;
-  for (const candidate of numbers) {
+  for (const candidate of values) {
     if (candidate <= highest) continue;
     let count = 0;
-    for (const number of numbers) if (number >= candidate) count += 1;
-    if (count * 2 > numbers.length) highest = candidate;
+    for (const value of values) if (value >= candidate) count += 1;
+    if (count * 2 > values.length) highest = candidate;
   }
   return highest;`,
-    hole: '  return Math.max(0, ...numbers);',
-    trials: [{ file: 'stages/4-log-replication/log' }, PAPER, SCHEDULES],
+    stub: '  return Math.max(0, ...values);',
+    tests: [{ file: 'stages/4-log-replication/log' }, PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       'In the example it is 7: three of five logs have the entry 7, and only one has 9.',
       'Sort the numbers. Which place has the answer?',
@@ -83,8 +83,8 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     paper: 'Figure 2, AppendEntries 5: "min(leaderCommit, index of last new entry)"',
     story:
       'A follower has some entries that a former leader left there. The new leader has not compared them yet. All messages arrive, no disk fails, and still two nodes apply different commands at the same index.',
-    plant: 'a follower commits entries that no message has verified',
-    trials: [PAPER, SCHEDULES],
+    mutant: 'a follower commits entries that no message has verified',
+    tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       'The bug is at a follower. Read `onAppend` from its beginning to its end, and compare it with the five steps of Figure 2.',
       'A message proves that the two logs are equal up to its own last entry. It says nothing about the entries after that.',
@@ -100,8 +100,8 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     paper: 'Figure 2, State: "updated on stable storage before responding to RPCs"',
     story:
       'A client has got its "ok". Then the power fails, and when all nodes are back, the write does not exist. The leader counted correctly. But some of what it counted was not true any more.',
-    plant: 'entries are acknowledged before they are durable',
-    trials: [PAPER, SCHEDULES],
+    mutant: 'entries are acknowledged before they are durable',
+    tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       'The leader believes what followers say. When may a follower say that it has an entry?',
       '`State` has two ways to send a message. Read what their comments promise.',
@@ -119,11 +119,13 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
       'A leader is cut off together with one follower. It still leads, as far as it knows, and its clients wait for ever. It needs to notice that it cannot commit anything.',
     file: 'stages/5-heartbeats/heartbeats.ts',
     rule: 'the leader has a quorum if a majority of the voters was active since the last count. `progress` knows who was. The leader itself has no `progress`, and counts as active.',
-    code: 'this.#state.hasQuorum = quorum.agrees(voter => voter === id || progress.get(voter)?.isActive === true);',
-    hole: 'this.#state.hasQuorum = true;',
-    trials: [TIME, { file: 'stages/6-election/paper' }],
+    code: `this.#state.hasQuorum = quorum.hasMajority(
+      voter => voter === id || progress.get(voter)?.isActive === true,
+    );`,
+    stub: 'this.#state.hasQuorum = true;',
+    tests: [HEARTBEAT_TESTS, { file: 'stages/6-election/paper' }],
     hints: [
-      '`quorum.agrees(test)` tells whether the voters that pass a test are a majority.',
+      '`quorum.hasMajority(test)` tells whether the voters that pass a test are a majority.',
       '`progress.get(voter)?.isActive` is true when that node has sent something since the last count.',
       'quorum.agrees(voter => voter === id || …)',
     ],
@@ -138,11 +140,12 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     story:
       'A leader was paused for a minute. Meanwhile the others have elected another one, and a client has changed a key there. Now the old leader wakes up, and somebody asks it for that key. It has an answer at hand, and the answer is old.',
     file: 'stages/5-heartbeats/heartbeats.ts',
-    rule: 'go on only if a majority has answered this round of heartbeats, whose number is `reached`, or a later one. `progress.get(voter)?.round` is the latest round that a node has answered. This node itself needs no answer.',
-    code: 'if (!quorum.agrees(voter => voter === id || (progress.get(voter)?.round ?? 0) >= reached)) return;',
-    hole: 'if (!quorum.agrees(voter => voter === id || progress.has(voter))) return;',
-    trials: [
-      TIME,
+    rule: 'go on only if a majority has answered this round of heartbeats, whose number is `roundNumber`, or a later one. `progress.get(voter)?.ackedRound` is the latest round that a node has answered. This node itself needs no answer.',
+    code: `if (!quorum.hasMajority(voter => voter === id || (progress.get(voter)?.ackedRound ?? 0) >= roundNumber))
+        return;`,
+    stub: 'if (!quorum.hasMajority(voter => voter === id || progress.has(voter))) return;',
+    tests: [
+      HEARTBEAT_TESTS,
       { file: 'stages/5-heartbeats/schedules' },
       { scenario: 'a leader that was paused during an election returns no stale reads' },
     ],
@@ -161,8 +164,8 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     paper: '§8, last paragraph; thesis §6.4, step 3',
     story:
       'The rule of the exercise before is there, and it is correct. Still some reads return old values. It happens when a read arrives while the answers to a heartbeat are on their way.',
-    plant: 'a read is confirmed by a round that began before it',
-    trials: [TIME, { file: 'stages/5-heartbeats/schedules' }],
+    mutant: 'a read is confirmed by a round that began before it',
+    tests: [HEARTBEAT_TESTS, { file: 'stages/5-heartbeats/schedules' }],
     hints: [
       'An answer proves something about the moment in which its round began. When was that, and when did the read come?',
       'Follow the number of a round: where it is raised, where it is sent, and where it is noted for the reads.',

@@ -12,15 +12,15 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     file: 'src/state/queries.ts',
     rule: 'the reply has the revision of the store, the key, its value, and its `create`, `mod` and `version`. For a key that does not exist, the value is null and the three numbers are 0. If the key has a lease, the reply has that, too.',
     code: `  const entry = store.get(key);
-  const { value, create, mod, version } = entry ?? ABSENT;
+  const { value, create, mod, version } = entry ?? ABSENT_ENTRY;
   const { rev } = store;
   if (entry?.lease === undefined) return { ok: true, rev, key, value, create, mod, version };
   return { ok: true, rev, key, value, create, mod, version, lease: entry.lease };`,
-    hole: '  return { ok: true, rev: store.rev, key, ...ABSENT };',
-    trials: [{ file: 'stages/0-kv/store', titles: ['behaves like a plain map'] }],
+    stub: '  return { ok: true, rev: store.rev, key, ...ABSENT_ENTRY };',
+    tests: [{ file: 'stages/0-kv/store', titles: ['behaves like a plain map'] }],
     hints: [
       '`store.get(key)` returns the entry of a key, or undefined.',
-      'An entry has `value`, `create`, `mod`, `version`, and perhaps `lease`. `ABSENT` above has the fields of a key that does not exist.',
+      'An entry has `value`, `create`, `mod`, `version`, and perhaps `lease`. `ABSENT_ENTRY` above has the fields of a key that does not exist.',
       'Spread the entry, or ABSENT if there is none: { ok: true, rev: store.rev, key, ...(entry ?? ABSENT) }.',
     ],
     production:
@@ -35,16 +35,16 @@ export const STORE_EXERCISES: readonly Exercise[] = [
       'Two programs read a key at revision 41, and both want to change it. Both send "if":{"mod":41}. The first one succeeds, and the key is at 42 from then on. The second one has to be refused, or the first change is lost and nobody notices.',
     file: 'src/state/conditions.ts',
     rule: '`condition.mod` is the revision at which the writer has read the key, and `mod` the one at which it is now. If they differ, return the name of the test that failed, "mod". A condition without `mod` does not compare them.',
-    code: `  if (condition.mod !== undefined && !passes(mod - condition.mod, is)) return 'mod';`,
-    hole: '',
-    trials: [{ file: 'stages/0-kv/store', titles: ['behaves like a plain map'] }],
+    code: "  if (condition.mod !== undefined && !comparisonHolds(mod - condition.mod, comparison)) return 'mod';",
+    stub: '',
+    tests: [{ file: 'stages/0-kv/store', titles: ['behaves like a plain map'] }],
     hints: [
       'Every write gives the key a new `mod`. So a key with the same `mod` was not written since.',
       'Look at the other conditions below. Whatever is returned makes the write fail.',
       'if (condition.mod !== undefined && mod !== condition.mod) return …',
     ],
     production:
-      'An absent key has `mod` 0, so "if":{"mod":0} creates a key once. With `is`, a transaction can also ask for a lower or a higher number. The condition is checked where the change is applied, and in the same step. In stage 2 the leader checks it when the request arrives, and applies the change later. Between the two, another change can pass the same check: that is the lost update of stage 2. From stage 4 on, every node checks the condition at the same entry of the log, so all of them decide alike.',
+      'An absent key has `mod` 0, so "if":{"mod":0} creates a key once. With `comparison`, a transaction can also ask for a lower or a higher number. The condition is checked where the change is applied, and in the same step. In stage 2 the leader checks it when the request arrives, and applies the change later. Between the two, another change can pass the same check: that is the lost update of stage 2. From stage 4 on, every node checks the condition at the same entry of the log, so all of them decide alike.',
   },
   {
     name: '1/send-again',
@@ -54,11 +54,11 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     story:
       'A connection breaks, and some requests have no answer yet. Perhaps the node has carried them out, and perhaps not: from here both cases look the same. Your file gives up all of them, even those that could simply be sent again.',
     file: 'client/exchange.ts',
-    rule: 'a request that can be repeated without harm is sent again (put it back into `this.#outbox`). Any other one fails with `outcomeUnknown(call, link.name, why)`, because only the caller can decide what to do.',
+    rule: 'a request that can be repeated without harm is sent again (put it back into `this.#outbox`). Any other one fails with `outcomeUnknownError(call, link.name, reason)`, because only the caller can decide what to do.',
     code: `      if (call.isRepeatable) this.#outbox.push(call);
-      else call.fail(outcomeUnknown(call, link.name, why));`,
-    hole: '      call.fail(outcomeUnknown(call, link.name, why));',
-    trials: [
+      else call.fail(outcomeUnknownError(call, link.name, reason));`,
+    stub: '      call.fail(outcomeUnknownError(call, link.name, reason));',
+    tests: [
       {
         file: 'client/failures',
         titles: [
@@ -86,8 +86,8 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     file: 'stages/2-naive-replication/naive-replication.ts',
     rule: 'the change succeeds when a majority of all nodes has it. `written` has the followers that have written it. The leader writes it as soon as this condition holds, so it counts, too.',
     code: 'if (proposal.written.size + 1 >= majority) {',
-    hole: 'if (proposal.written.size === this.#followers.length) {',
-    trials: [{ file: 'stages/2-naive-replication/majority' }],
+    stub: 'if (proposal.written.size === this.#followers.length) {',
+    tests: [{ file: 'stages/2-naive-replication/majority' }],
     hints: [
       '`majority` is computed above: 3 of 5 nodes, and also 3 of 4.',
       'Two followers and the leader are three of five nodes.',
@@ -106,13 +106,13 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     file: 'src/wire/grpc.ts',
     rule: 'the number begins at `from`. Each byte has 7 bits of it, the lowest bits first. If the highest bit of the byte is set, another byte follows. Return the number, and the place after its last byte.',
     code: `  let value = 0;
-  for (let at = from, scale = 1; ; at += 1, scale *= 128) {
-    const byte = bytes[at] ?? 0;
+  for (let offset = from, scale = 1; ; offset += 1, scale *= 128) {
+    const byte = bytes[offset] ?? 0;
     value += (byte & 0x7f) * scale;
-    if (byte < 0x80) return [value, at + 1];
+    if (byte < 0x80) return [value, offset + 1];
   }`,
-    hole: '  return [bytes[from] ?? 0, from + 1];',
-    trials: [{ file: 'stages/3-protobuf/peer-messages' }],
+    stub: '  return [bytes[from] ?? 0, from + 1];',
+    tests: [{ file: 'stages/3-protobuf/peer-messages' }],
     hints: [
       'The bytes 0xAC 0x02 are the number 300: 0x2C (44) and 2 × 128.',
       '`byte & 0x7f` are the 7 bits, and `byte < 0x80` is true for the last byte.',
@@ -129,12 +129,12 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     story:
       'A program writes two keys whose bytes are not valid text. Protobuf decoders repair such bytes silently, and put the same sign in their place. So the two keys become one, and the second write replaces the first. Nobody gets an error.',
     file: 'src/wire/grpc.ts',
-    rule: 'refuse a field of the type `string` whose `content` is not UTF-8, with the error BAD_ENCODING. Its details name the field: `refuse(code, message, { field: field.key })`.',
+    rule: 'refuse a field of the type `string` whose `content` is not UTF-8, with the error BAD_ENCODING. Its details name the field: `rejectRequest(code, message, { field: field.jsonName })`.',
     code: `        if (field.type === 'string' && !isUtf8(content)) {
-          refuse('BAD_ENCODING', \`"\${field.key}" is not UTF-8\`, { field: field.key });
+          rejectRequest('BAD_ENCODING', \`"\${field.jsonName}" is not UTF-8\`, { field: field.jsonName });
         }`,
-    hole: '',
-    trials: [{ file: 'src/api/grpc/services', titles: ['text that is not UTF-8', 'no valid message'] }],
+    stub: '',
+    tests: [{ file: 'src/api/grpc/services', titles: ['text that is not UTF-8', 'no valid message'] }],
     hints: [
       'Node.js can tell whether bytes are valid: the first line of the file imports `isUtf8`.',
       'A field of the type `bytes` may have any content, and so may a message.',

@@ -1,8 +1,8 @@
 import type { Scene } from '../../../sim/core/scene.ts';
 import type { NodeView } from '../../../src/replica/view.ts';
-import { html, part } from './dom.ts';
+import { elementById, html } from './dom.ts';
 
-const WRITTEN = /^set \S+ (.*)$/;
+const SET_COMMAND_PATTERN = /^set \S+ (.*)$/;
 
 /** A new value in a log. */
 interface Change {
@@ -16,12 +16,12 @@ interface Change {
  */
 export class ChangesPane {
   readonly #table = html('table');
-  #drawn = '';
+  #renderedKey = '';
 
   constructor() {
     document.getElementById('changes-card')?.remove();
     const title = html('h2', {}, 'What each computer has written down');
-    part('guide').after(html('section', { class: 'card', id: 'changes-card' }, title, this.#table));
+    elementById('guide').after(html('section', { class: 'card', id: 'changes-card' }, title, this.#table));
   }
 
   draw(scene: Scene): void {
@@ -29,13 +29,13 @@ export class ChangesPane {
     const indexes = [...new Set(logs.flatMap(([, changes = []]) => [...changes.keys()]))].sort(
       (a, b) => a - b,
     );
-    const drawn = JSON.stringify(logs.map(([id, changes]) => [id, changes && [...changes]]));
-    if (drawn === this.#drawn) return;
-    this.#drawn = drawn;
+    const renderKey = JSON.stringify(logs.map(([id, changes]) => [id, changes && [...changes]]));
+    if (renderKey === this.#renderedKey) return;
+    this.#renderedKey = renderKey;
     const rows = logs.map(([id, changes]) => {
       const name = html('th', { scope: 'row' }, id);
-      const silence = html('td', { class: 'silent', colspan: indexes.length || 1 }, 'no answer');
-      if (changes === undefined) return html('tr', {}, name, silence);
+      const noReplyCell = html('td', { class: 'silent', colspan: indexes.length || 1 }, 'no answer');
+      if (changes === undefined) return html('tr', {}, name, noReplyCell);
       const cells = indexes.map(index => {
         const change = changes.get(index);
         const kind = change?.isCommitted ? 'committed' : 'open';
@@ -51,10 +51,11 @@ export class ChangesPane {
 function changesIn(view: NodeView): ReadonlyMap<number, Change> {
   const changes = new Map<number, Change>();
   const { log, keys } = view;
-  if (log === undefined) return new Map(keys.map(([, value], at) => [at, { value, isCommitted: true }]));
-  for (const [at, [, text]] of log.entries.entries()) {
-    const index = log.last - log.entries.length + 1 + at;
-    const value = WRITTEN.exec(text)?.[1];
+  if (log === undefined)
+    return new Map(keys.map(([, value], position) => [position, { value, isCommitted: true }]));
+  for (const [position, [, text]] of log.entries.entries()) {
+    const index = log.last - log.entries.length + 1 + position;
+    const value = SET_COMMAND_PATTERN.exec(text)?.[1];
     if (value !== undefined) changes.set(index, { value, isCommitted: index <= log.commit });
   }
   return changes;

@@ -1,8 +1,8 @@
-import type { Scene, Source } from '../../../sim/core/scene.ts';
-import { button, change, html, part, say, svg } from './dom.ts';
+import type { Scene, SceneSource } from '../../../sim/core/scene.ts';
+import { button, elementById, html, setAttributes, setText, svg } from './dom.ts';
 
 /** The possible speeds: how many times slower than real time, the slowest first. */
-const PACES = [100, 50, 20, 10, 5, 2, 1];
+const SLOWDOWN_FACTORS = [100, 50, 20, 10, 5, 2, 1];
 
 const ICONS = {
   stop: 'M7 5v14M17 5v14',
@@ -22,7 +22,7 @@ function icon(name: keyof typeof ICONS): SVGSVGElement {
 /** The controls for time: stop, step, back, the slider for the history, and slow motion. */
 export class TimeBar {
   isStopped = false;
-  readonly #source: () => Source;
+  readonly #source: () => SceneSource;
   readonly #toggle = button('', () => this.toggle());
   readonly #step = button('', () => this.step(), {
     title: 'to the next event (→)',
@@ -43,18 +43,18 @@ export class TimeBar {
   readonly #pace = html('input', {
     type: 'range',
     min: 0,
-    max: PACES.length - 1,
+    max: SLOWDOWN_FACTORS.length - 1,
     step: 1,
     'aria-label': 'Speed',
   });
   readonly #paceText = html('output', { class: 'pace' });
 
-  constructor(source: () => Source) {
+  constructor(source: () => SceneSource) {
     this.#source = source;
     this.#step.append(icon('step'));
     this.#back.append(icon('back'));
     const speed = html('label', { class: 'speed' }, 'Speed ', this.#pace, this.#paceText);
-    part('time').append(this.#back, this.#toggle, this.#step, this.#track, this.#clock, speed);
+    elementById('time').append(this.#back, this.#toggle, this.#step, this.#track, this.#clock, speed);
     this.#track.addEventListener('input', () => {
       this.isStopped = true;
       this.#source().history?.goTo(Number(this.#track.value));
@@ -64,14 +64,14 @@ export class TimeBar {
     this.#pace.addEventListener('input', () => this.#setPace(Number(this.#pace.value)));
   }
 
-  #setPace(at: number): void {
-    const slower = PACES[Math.max(0, Math.min(PACES.length - 1, at))] ?? 1;
-    this.#source().pace = 1 / slower;
+  #setPace(index: number): void {
+    const slowdown = SLOWDOWN_FACTORS[Math.max(0, Math.min(SLOWDOWN_FACTORS.length - 1, index))] ?? 1;
+    this.#source().pace = 1 / slowdown;
   }
 
   /** Changes the speed by one step. */
-  change(by: number): void {
-    this.#setPace(Number(this.#pace.value) + by);
+  changeSpeed(steps: number): void {
+    this.#setPace(Number(this.#pace.value) + steps);
   }
 
   toggle(): void {
@@ -80,19 +80,23 @@ export class TimeBar {
 
   step(): void {
     this.isStopped = true;
-    this.#source().history?.step();
+    this.#source().history?.stepForward();
   }
 
   back(): void {
     this.isStopped = true;
-    this.#source().history?.back();
+    this.#source().history?.stepBack();
   }
 
   draw({ now }: Scene): void {
     const { pace, history } = this.#source();
     const text = this.isStopped ? 'Go' : 'Stop';
     if (this.#toggle.getAttribute('aria-label') !== text) {
-      change(this.#toggle, { 'aria-label': text, title: `${text.toLowerCase()} (space)`, class: 'main' });
+      setAttributes(this.#toggle, {
+        'aria-label': text,
+        title: `${text.toLowerCase()} (space)`,
+        class: 'main',
+      });
       this.#toggle.replaceChildren(icon(this.isStopped ? 'go' : 'stop'));
     }
     for (const element of [this.#toggle, this.#step, this.#back, this.#track])
@@ -102,79 +106,90 @@ export class TimeBar {
       if (Number(this.#track.max) !== end) this.#track.max = String(end);
       this.#track.value = String(now);
     }
-    say(this.#clock, `${(now / 1_000).toFixed(2)} s`);
-    const slower = Math.round(1 / pace);
-    const at = PACES.indexOf(slower);
-    if (at !== -1 && document.activeElement !== this.#pace) this.#pace.value = String(at);
-    say(this.#paceText, slower === 1 ? 'real' : `1/${slower}`);
+    setText(this.#clock, `${(now / 1_000).toFixed(2)} s`);
+    const slowdown = Math.round(1 / pace);
+    const index = SLOWDOWN_FACTORS.indexOf(slowdown);
+    if (index !== -1 && document.activeElement !== this.#pace) this.#pace.value = String(index);
+    setText(this.#paceText, slowdown === 1 ? 'real' : `1/${slowdown}`);
   }
 }
 
 /** The buttons. Each of them types a command. */
-export class Actions {
-  readonly #bar = part('actions');
+export class ActionBar {
+  readonly #bar = elementById('actions');
   readonly #run: (line: string) => void;
-  #drawn = '';
+  #renderedKey = '';
 
   constructor(run: (line: string) => void) {
     this.#run = run;
   }
 
-  draw(scene: Scene, chosen: string | undefined, mayAct: boolean): void {
-    const node = chosen === undefined ? undefined : scene.nodes.get(chosen);
+  draw(scene: Scene, selectedId: string | undefined, isInteractive: boolean): void {
+    const node = selectedId === undefined ? undefined : scene.nodes.get(selectedId);
     const isLoaded = scene.load > 0;
-    const isAlone = chosen !== undefined && scene.cuts.size > 0;
-    const isSlow = chosen !== undefined && scene.delays.has(chosen);
+    const isAlone = selectedId !== undefined && scene.cuts.size > 0;
+    const isSlow = selectedId !== undefined && scene.delays.has(selectedId);
     const state = [
-      chosen,
+      selectedId,
       isSlow,
       node?.process,
       node?.view?.role,
       scene.cuts.size > 0,
       isLoaded,
-      mayAct,
+      isInteractive,
       scene.stage,
     ];
-    if (this.#drawn === state.join()) return;
-    this.#drawn = state.join();
-    this.#bar.hidden = !mayAct;
-    const act = (text: string, line: string, key?: string) => {
-      const made = button(text, () => this.#run(line), { title: line });
-      if (key !== undefined) made.append(' ', html('kbd', {}, key));
-      return made;
+    if (this.#renderedKey === state.join()) return;
+    this.#renderedKey = state.join();
+    this.#bar.hidden = !isInteractive;
+    const actionButton = (text: string, line: string, key?: string) => {
+      const element = button(text, () => this.#run(line), { title: line });
+      if (key !== undefined) element.append(' ', html('kbd', {}, key));
+      return element;
     };
-    const general = [
-      act('Set a key', SET_KEY, 'w'),
-      act(isLoaded ? 'Stop writing' : 'Keep writing', isLoaded ? 'load off' : 'load on', 'l'),
-      ...(scene.cuts.size > 0 ? [act('Heal links', 'heal', 'h')] : []),
-      ...(scene.stage >= 8 ? [act('Add a node', 'add', 'a')] : []),
+    const clusterButtons = [
+      actionButton('Set a key', SET_KEY_COMMAND, 'w'),
+      actionButton(isLoaded ? 'Stop writing' : 'Keep writing', isLoaded ? 'load off' : 'load on', 'l'),
+      ...(scene.cuts.size > 0 ? [actionButton('Heal links', 'heal', 'h')] : []),
+      ...(scene.stage >= 8 ? [actionButton('Add a node', 'add', 'a')] : []),
     ];
-    if (node === undefined || chosen === undefined) {
+    if (node === undefined || selectedId === undefined) {
       const hint = html(
         'span',
         { class: 'hint' },
         'Click a node or a link, or draw a line across the ring to divide the cluster.',
       );
-      this.#bar.replaceChildren(...general, hint);
+      this.#bar.replaceChildren(...clusterButtons, hint);
       return;
     }
-    const others = [...scene.nodes.keys()].filter(id => id !== chosen).join(',');
+    const others = [...scene.nodes.keys()].filter(id => id !== selectedId).join(',');
     const isUp = node.process === 'running' || node.process === 'paused';
-    const own = [
-      isUp ? act('Kill', `kill ${chosen}`, 'k') : act('Restart', `restart ${chosen}`, 'k'),
-      ...(node.process === 'running' ? [act('Pause', `pause ${chosen}`, 'p')] : []),
-      ...(node.process === 'paused' ? [act('Resume', `resume ${chosen}`, 'p')] : []),
-      ...(isAlone || others === '' ? [] : [act('Cut off', `partition ${chosen} | ${others}`, 'c')]),
-      isSlow ? act('No delay', `delay ${chosen} 0`, 'd') : act('Delay', `delay ${chosen} 200ms`, 'd'),
-      ...(scene.stage >= 8 ? [act('Remove', `remove ${chosen}`, 'r')] : []),
+    const nodeButtons = [
+      isUp
+        ? actionButton('Kill', `kill ${selectedId}`, 'k')
+        : actionButton('Restart', `restart ${selectedId}`, 'k'),
+      ...(node.process === 'running' ? [actionButton('Pause', `pause ${selectedId}`, 'p')] : []),
+      ...(node.process === 'paused' ? [actionButton('Resume', `resume ${selectedId}`, 'p')] : []),
+      ...(isAlone || others === ''
+        ? []
+        : [actionButton('Cut off', `partition ${selectedId} | ${others}`, 'c')]),
+      isSlow
+        ? actionButton('No delay', `delay ${selectedId} 0`, 'd')
+        : actionButton('Delay', `delay ${selectedId} 200ms`, 'd'),
+      ...(scene.stage >= 8 ? [actionButton('Remove', `remove ${selectedId}`, 'r')] : []),
     ];
-    this.#bar.replaceChildren(html('strong', {}, chosen), ...own, html('span', { class: 'gap' }), ...general);
+    this.#bar.replaceChildren(
+      html('strong', {}, selectedId),
+      ...nodeButtons,
+      html('span', { class: 'gap' }),
+      ...clusterButtons,
+    );
   }
 
   /** Presses the button that has this key. */
-  press(key: string): boolean {
+  pressShortcut(key: string): boolean {
     const pressed = [...this.#bar.querySelectorAll('button')].find(
-      each => each.querySelector('kbd')?.textContent === key,
+      candidate => candidate.querySelector('kbd')?.textContent === key,
     );
     pressed?.click();
     return pressed !== undefined;
@@ -182,4 +197,4 @@ export class Actions {
 }
 
 /** The command of the button "Set a key". The page adds a new value each time. */
-export const SET_KEY = 'set /app/db';
+export const SET_KEY_COMMAND = 'set /app/db';

@@ -1,7 +1,7 @@
 type Child = Node | string;
 type Attributes = Readonly<Record<string, string | number | boolean | undefined>>;
 
-const SVG = 'http://www.w3.org/2000/svg';
+const SVG_NAMESPACE = 'http://www.w3.org/2000/svg';
 
 /** An HTML element with attributes and children. A child that is a string becomes text, whatever is in it. */
 export function html<Tag extends keyof HTMLElementTagNameMap>(
@@ -10,7 +10,7 @@ export function html<Tag extends keyof HTMLElementTagNameMap>(
   ...children: readonly Child[]
 ): HTMLElementTagNameMap[Tag] {
   const element = document.createElement(tag);
-  change(element, attributes);
+  setAttributes(element, attributes);
   element.append(...children);
   return element;
 }
@@ -20,14 +20,14 @@ export function svg<Tag extends keyof SVGElementTagNameMap>(
   attributes: Attributes = {},
   ...children: readonly Child[]
 ): SVGElementTagNameMap[Tag] {
-  const element = document.createElementNS(SVG, tag) as SVGElementTagNameMap[Tag];
-  change(element, attributes);
+  const element = document.createElementNS(SVG_NAMESPACE, tag) as SVGElementTagNameMap[Tag];
+  setAttributes(element, attributes);
   element.append(...children);
   return element;
 }
 
 /** Sets the attributes that differ; `undefined` and false remove one. */
-export function change(element: Element, attributes: Attributes): void {
+export function setAttributes(element: Element, attributes: Attributes): void {
   for (const [name, value] of Object.entries(attributes)) {
     if (value === undefined || value === false) element.removeAttribute(name);
     else if (element.getAttribute(name) !== String(value)) element.setAttribute(name, String(value));
@@ -35,7 +35,7 @@ export function change(element: Element, attributes: Attributes): void {
 }
 
 /** Sets the text of an element, if it is another. A text node is reused, because a browser is slow to free those that are replaced. */
-export function say(element: Element, text: string): void {
+export function setText(element: Element, text: string): void {
   if (element.textContent === text) return;
   const { firstChild } = element;
   if (firstChild instanceof Text && firstChild === element.lastChild) firstChild.data = text;
@@ -43,15 +43,15 @@ export function say(element: Element, text: string): void {
 }
 
 /** The element of the page with this id. */
-export function part<Type extends Element = HTMLElement>(id: string): Type {
+export function elementById<Type extends Element = HTMLElement>(id: string): Type {
   const element = document.getElementById(id);
   if (element === null) throw new Error(`the page has no ${id}`);
   return element as unknown as Type;
 }
 
-export function button(text: string, act: () => void, attributes: Attributes = {}): HTMLButtonElement {
+export function button(text: string, onClick: () => void, attributes: Attributes = {}): HTMLButtonElement {
   const element = html('button', { type: 'button', ...attributes }, text);
-  element.addEventListener('click', act);
+  element.addEventListener('click', onClick);
   return element;
 }
 

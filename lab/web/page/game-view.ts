@@ -1,5 +1,5 @@
 import { VoteGame } from '../vote-game.ts';
-import { button, change, html, say } from './dom.ts';
+import { button, html, setAttributes, setText } from './dom.ts';
 import { showGuide } from './guide.ts';
 import { paragraph } from './paragraph.ts';
 import type { Picture } from './picture.ts';
@@ -8,49 +8,49 @@ import type { Picture } from './picture.ts';
 export function startVoteGame(picture: Picture): void {
   const game = new VoteGame();
   const outcome = html('output', { class: 'outcome' });
-  const sums = game.candidates.map(() => html('td', { class: 'sum' }));
+  const tallyCells = game.candidates.map(() => html('td', { class: 'sum' }));
   const votes = game.candidates.flatMap(candidate =>
     game.voters.map(voter => {
-      const give = () => {
+      const toggleVote = () => {
         game.toggle(voter, candidate);
         draw();
       };
       return {
         voter,
         candidate,
-        made: button('', give, { 'aria-label': `${voter} votes for ${candidate}` }),
+        made: button('', toggleVote, { 'aria-label': `${voter} votes for ${candidate}` }),
       };
     }),
   );
   const draw = () => {
     for (const { voter, candidate, made } of votes) {
       const isGiven = game.has(voter, candidate);
-      change(made, {
+      setAttributes(made, {
         'aria-pressed': String(isGiven),
-        class: isGiven && game.twice.includes(voter) ? 'vote wrong' : 'vote',
+        class: isGiven && game.doubleVoters.includes(voter) ? 'vote wrong' : 'vote',
       });
-      say(made, isGiven ? '✓' : '');
+      setText(made, isGiven ? '✓' : '');
     }
-    for (const [at, candidate] of game.candidates.entries()) {
-      const sum = sums[at];
-      if (sum !== undefined) say(sum, `${game.votesOf(candidate)} of ${game.needed}`);
+    for (const [index, candidate] of game.candidates.entries()) {
+      const tallyCell = tallyCells[index];
+      if (tallyCell !== undefined) setText(tallyCell, `${game.votesOf(candidate)} of ${game.quorum}`);
     }
-    say(outcome, game.outcome);
+    setText(outcome, game.outcome);
   };
-  const heads = ['', ...game.voters, ''].map(text =>
+  const headers = ['', ...game.voters, ''].map(text =>
     text === '' ? html('td') : html('th', { scope: 'col' }, text),
   );
-  const rows = game.candidates.map((candidate, at) => {
+  const rows = game.candidates.map((candidate, index) => {
     const cells = votes.filter(vote => vote.candidate === candidate).map(({ made }) => html('td', {}, made));
     return html(
       'tr',
       {},
       html('th', { scope: 'row' }, `for ${candidate}`),
       ...cells,
-      ...sums.slice(at, at + 1),
+      ...tallyCells.slice(index, index + 1),
     );
   });
-  picture.show(game, { tables: ['terms'], isCalm: true });
+  picture.show(game, { tables: ['terms'], isBeginnerMode: true });
   draw();
   showGuide(
     html('header', {}, html('h2', {}, 'Two leaders in one term?')),
@@ -60,7 +60,7 @@ export function startVoteGame(picture: Picture): void {
     html(
       'table',
       { class: 'votes' },
-      html('thead', {}, html('tr', {}, ...heads)),
+      html('thead', {}, html('tr', {}, ...headers)),
       html('tbody', {}, ...rows),
     ),
     outcome,

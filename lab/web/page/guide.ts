@@ -1,6 +1,6 @@
-import { html, part } from './dom.ts';
+import { elementById, html } from './dom.ts';
 
-const guide = part('guide');
+const guide = elementById('guide');
 
 /** Shows something to read in the guide. Who uses the keyboard goes on at its main button. */
 export function showGuide(...content: readonly (Node | string)[]): void {
@@ -8,14 +8,14 @@ export function showGuide(...content: readonly (Node | string)[]): void {
   guide.hidden = content.length === 0;
   guide.replaceChildren(...content);
   const next = ['.main:not(:disabled)', '.ask button', '.button', 'select']
-    .map(wanted => guide.querySelector<HTMLElement>(wanted))
+    .map(selector => guide.querySelector<HTMLElement>(selector))
     .find(element => element !== null);
   if (hadFocus) next?.focus({ preventScroll: true });
 }
 
 /** Says what this is, with one large button. */
-export function greet(isLab: boolean): void {
-  const where = isLab
+export function showWelcome(isLab: boolean): void {
+  const hint = isLab
     ? 'The picture shows the processes of your lab. Click a node, and kill it with the button below.'
     : 'You only need to click. Everything runs in your browser.';
   showGuide(
@@ -29,7 +29,7 @@ export function greet(isLab: boolean): void {
       { class: 'do' },
       html('a', { class: 'button large', href: '#first-tour' }, 'Show me in three minutes'),
     ),
-    html('p', { class: 'aside' }, where),
+    html('p', { class: 'aside' }, hint),
   );
 }
 

@@ -1,7 +1,7 @@
 import { GLOSSARY } from '../glossary.ts';
-import { html, part } from './dom.ts';
+import { elementById, html } from './dom.ts';
 
-const KEYS: readonly (readonly [keys: string, what: string])[] = [
+const SHORTCUTS: readonly (readonly [keys: string, what: string])[] = [
   ['space', 'stop time, or let it continue'],
   ['← →', 'to the previous or next event'],
   ['- +', 'slower, quicker'],
@@ -13,10 +13,10 @@ const KEYS: readonly (readonly [keys: string, what: string])[] = [
 
 /** Shows what the picture means, the words of Raft, and the keys of the keyboard. */
 export function showHelp(): void {
-  const rows = KEYS.map(([keys, what]) =>
-    html('tr', {}, html('th', {}, html('kbd', {}, keys)), html('td', {}, what)),
+  const rows = SHORTCUTS.map(([keys, description]) =>
+    html('tr', {}, html('th', {}, html('kbd', {}, keys)), html('td', {}, description)),
   );
-  part('dialog-text').replaceChildren(
+  elementById('dialog-text').replaceChildren(
     html('h2', {}, 'What you see, and what you can do'),
     html(
       'p',
@@ -31,5 +31,5 @@ export function showHelp(): void {
     html('ul', {}, ...Object.values(GLOSSARY).map(text => html('li', {}, text))),
     html('table', {}, ...rows),
   );
-  part<HTMLDialogElement>('dialog').showModal();
+  elementById<HTMLDialogElement>('dialog').showModal();
 }

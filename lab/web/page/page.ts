@@ -1,28 +1,28 @@
 import './node-globals.ts';
-import type { Source } from '../../../sim/core/scene.ts';
+import type { SceneSource } from '../../../sim/core/scene.ts';
 import { WEB_STAGES } from '../../../sim/core/stages.ts';
-import { type Place, placeOf } from '../address.ts';
+import { parseRoute, type Route } from '../address.ts';
 import type { LiveLab } from '../live.ts';
 import { Sandbox } from '../sandbox.ts';
-import { button, html, part } from './dom.ts';
-import { greet, showNotice } from './guide.ts';
+import { button, elementById, html } from './dom.ts';
+import { showNotice, showWelcome } from './guide.ts';
 import { Picture } from './picture.ts';
 
 /** A new cluster runs for this many milliseconds before it is shown, so that it has just elected its first leader. */
-const HEAD_START = 1_000;
-const SIZE = 5;
+const HEAD_START_MS = 1_000;
+const CLUSTER_SIZE = 5;
 const LAST_STAGE = 8;
 
 /** Creates a cluster. The same seed gives the same cluster. */
-function sandboxOf(stage: number, seed = 1 + Math.floor(Math.random() * 1e6)): Sandbox {
-  const sandbox = new Sandbox({ stage, size: SIZE, seed });
-  sandbox.goTo(HEAD_START);
+function createSandbox(stage: number, seed = 1 + Math.floor(Math.random() * 1e6)): Sandbox {
+  const sandbox = new Sandbox({ stage, size: CLUSTER_SIZE, seed });
+  sandbox.goTo(HEAD_START_MS);
   return sandbox;
 }
 
 const token = new URLSearchParams(location.search).get('token');
-const picture = new Picture(sandboxOf(LAST_STAGE));
-const choice = part<HTMLSelectElement>('stage');
+const picture = new Picture(createSandbox(LAST_STAGE));
+const stageSelect = elementById<HTMLSelectElement>('stage');
 let lab: LiveLab | undefined;
 
 /** Connects to the lab that serves this page. */
@@ -36,37 +36,37 @@ async function connect(secret: string): Promise<void> {
     const event = JSON.parse(data);
     if (lab === undefined && event.type === 'state') {
       lab = new LiveLab(event.stage, { execute });
-      lab.hear(event);
+      lab.handleEvent(event);
       if (['', '#lab'].includes(location.hash)) void route();
-    } else lab?.hear(event);
+    } else lab?.handleEvent(event);
   };
-  events.onerror = () => lab?.lose();
+  events.onerror = () => lab?.onDisconnect();
 }
 
 /** A history of the simulator. Only the static site has the simulator. */
-interface Film extends Source {
+interface Replay extends SceneSource {
   /** What is shown, and how it ends. */
-  readonly about: string;
+  readonly description: string;
 }
 
 /** Shows the history of a seed or of a scenario. With a moment to go to, time stands still there. */
-async function startFilm(shown: number | string, at: number | undefined): Promise<void> {
+async function startReplay(seedOrScenario: number | string, startAtMs: number | undefined): Promise<void> {
   showNotice('The simulation runs. This takes some seconds …');
   await new Promise(resolve => setTimeout(resolve, 50)); // so that the browser shows the notice first
-  let film: Film;
+  let replay: Replay;
   try {
-    const { Film: Simulated } = await import(new URL('simulator.js', document.baseURI).href);
-    film = new Simulated(shown);
+    const { Replay: SimulatorReplay } = await import(new URL('simulator.js', document.baseURI).href);
+    replay = new SimulatorReplay(seedOrScenario);
   } catch {
     showNotice(
       'This page has no simulator. To build a page with the simulator, run npm run site in a clone of the project.',
     );
     return;
   }
-  film.history?.goTo(at ?? 0);
-  picture.show(film);
-  picture.isStopped = at !== undefined;
-  showNotice(film.about);
+  replay.history?.goTo(startAtMs ?? 0);
+  picture.show(replay);
+  picture.isStopped = startAtMs !== undefined;
+  showNotice(replay.description);
 }
 
 const TABS = [
@@ -80,26 +80,26 @@ const TABS = [
 /** Shows what the part of the address after # names. */
 async function route(): Promise<void> {
   const { hash } = location;
-  const named = placeOf(hash);
-  const place = named.show === 'welcome' && lab !== undefined ? ({ show: 'lab' } as const) : named;
+  const parsed = parseRoute(hash);
+  const target = parsed.show === 'welcome' && lab !== undefined ? ({ show: 'lab' } as const) : parsed;
   const tabs = TABS.filter(tab => tab.name !== 'lab' || token !== null).map(tab => {
     const open = () => {
       if (hash === `#${tab.name}`) void route();
       else location.hash = tab.name;
     };
-    return button(tab.text, open, { 'aria-current': tab.opens.includes(place.show) ? 'page' : undefined });
+    return button(tab.text, open, { 'aria-current': tab.opens.includes(target.show) ? 'page' : undefined });
   });
-  part('tabs').replaceChildren(...tabs);
-  part('stage-choice').hidden = place.show !== 'sandbox';
-  switch (place.show) {
+  elementById('tabs').replaceChildren(...tabs);
+  elementById('stage-choice').hidden = target.show !== 'sandbox';
+  switch (target.show) {
     case 'welcome':
-      picture.show(sandboxOf(LAST_STAGE), { tables: [], isCalm: true });
-      greet(false);
+      picture.show(createSandbox(LAST_STAGE), { tables: [], isBeginnerMode: true });
+      showWelcome(false);
       return;
     case 'lab':
       if (lab !== undefined) picture.show(lab);
-      else if (token === null) picture.show(sandboxOf(LAST_STAGE));
-      if (lab !== undefined) greet(true);
+      else if (token === null) picture.show(createSandbox(LAST_STAGE));
+      if (lab !== undefined) showWelcome(true);
       else
         showNotice(
           token === null
@@ -108,18 +108,18 @@ async function route(): Promise<void> {
         );
       return;
     case 'sandbox':
-      choice.value = String(place.stage);
-      picture.show(sandboxOf(place.stage, place.seed));
+      stageSelect.value = String(target.stage);
+      picture.show(createSandbox(target.stage, target.seed));
       showNotice('These nodes run in your browser. Kill the leader, and see which node follows.');
       return;
     case 'film':
-      return startFilm(place.of, place.at);
+      return startReplay(target.of, target.at);
     case 'nothing':
-      showNotice(`There is nothing at #${place.name}. The buttons above lead to everything that there is.`);
+      showNotice(`There is nothing at #${target.name}. The buttons above lead to everything that there is.`);
       return;
   }
   try {
-    const start = await load(place);
+    const start = await loadView(target);
     if (location.hash === hash) await start(); // or the reader has gone on meanwhile
   } catch {
     showNotice(
@@ -129,28 +129,28 @@ async function route(): Promise<void> {
 }
 
 /** Loads what a tour, a game or a scenario needs, and returns what begins it. */
-async function load(
-  place: Extract<Place, { show: 'first-tour' | 'tour' | 'votes' | 'election' | 'story' }>,
+async function loadView(
+  target: Extract<Route, { show: 'first-tour' | 'tour' | 'votes' | 'election' | 'story' }>,
 ): Promise<() => Promise<void> | void> {
-  if (place.show === 'votes') {
+  if (target.show === 'votes') {
     const { startVoteGame } = await import('./game-view.ts');
     return () => startVoteGame(picture);
   }
-  if (place.show === 'story') {
+  if (target.show === 'story') {
     const { startStory } = await import('./story-view.ts');
-    return () => startStory(picture, place.name);
+    return () => startStory(picture, target.name);
   }
   const { startElection, startFirstTour, startStageTour } = await import('./walk-view.ts');
-  if (place.show === 'first-tour') return () => startFirstTour(picture);
-  if (place.show === 'election') return () => startElection(picture, place.name);
-  return () => startStageTour(picture, place.stage);
+  if (target.show === 'first-tour') return () => startFirstTour(picture);
+  if (target.show === 'election') return () => startElection(picture, target.name);
+  return () => startStageTour(picture, target.stage);
 }
 
-choice.append(
+stageSelect.append(
   ...WEB_STAGES.map(({ number, title }) => html('option', { value: number }, `${number} · ${title}`)),
 );
-choice.addEventListener('change', () => {
-  location.hash = `stage-${choice.value}`;
+stageSelect.addEventListener('change', () => {
+  location.hash = `stage-${stageSelect.value}`;
 });
 addEventListener('hashchange', () => void route());
 void route();

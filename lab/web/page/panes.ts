@@ -1,21 +1,21 @@
-import { type Happening, type Scene, termAt } from '../../../sim/core/scene.ts';
+import { type Scene, type SceneEvent, termAt } from '../../../sim/core/scene.ts';
 import type { LogView } from '../../../src/replica/view.ts';
-import { button, change, html, part, say, termClass } from './dom.ts';
+import { button, elementById, html, setAttributes, setText, termClass } from './dom.ts';
 
 /** The width of an entry and of a node's name in the logs, in pixels. */
-const ENTRY = 26;
-const NAME = 44;
+const ENTRY_WIDTH_PX = 26;
+const NAME_WIDTH_PX = 44;
 /** The most events that are shown. */
-const MOST_LINES = 60;
+const MAX_EVENTS_SHOWN = 60;
 
 /** The logs as rows of boxes, one row a node, as in Figure 7 of the paper. */
 export class LogsPane {
-  readonly #pane = part('logs');
+  readonly #pane = elementById('logs');
   /** Cells by row and column; the first row has the indexes. */
   readonly #rows = new Map<string, { readonly row: HTMLElement; readonly cells: HTMLElement[] }>();
   #scene: Scene | undefined;
   /** The index of the entry in the first column. */
-  #first = 1;
+  #firstIndex = 1;
 
   constructor() {
     // An entry is described when somebody points at it. Descriptions of all entries at all times would fill the memory.
@@ -24,7 +24,7 @@ export class LogsPane {
         const at = cells.indexOf(target as HTMLElement);
         const log = this.#scene?.nodes.get(id)?.view?.log;
         if (at !== -1)
-          change(cells[at] ?? this.#pane, { title: log && describeEntry(log, this.#first + at) });
+          setAttributes(cells[at] ?? this.#pane, { title: log && describeEntry(log, this.#firstIndex + at) });
       }
     });
   }
@@ -33,23 +33,23 @@ export class LogsPane {
     this.#scene = scene;
     const nodes = [...scene.nodes.values()];
     const logs = nodes.flatMap(({ view }) => view?.log ?? []);
-    part('logs-card').hidden = scene.stage < 4;
-    const columns = Math.max(6, Math.floor((this.#pane.clientWidth - NAME) / ENTRY));
+    elementById('logs-card').hidden = scene.stage < 4;
+    const columns = Math.max(6, Math.floor((this.#pane.clientWidth - NAME_WIDTH_PX) / ENTRY_WIDTH_PX));
     const last = Math.max(0, ...logs.map(log => log.last));
     const first = Math.max(1, last - columns + 1);
-    this.#first = first;
-    const wanted = ['', ...nodes.map(({ id }) => id)];
+    this.#firstIndex = first;
+    const rowNames = ['', ...nodes.map(({ id }) => id)];
     for (const [name, { row }] of this.#rows) {
-      if (wanted.includes(name)) continue;
+      if (rowNames.includes(name)) continue;
       row.remove();
       this.#rows.delete(name);
     }
-    for (const name of wanted) this.#prepare(name, columns);
+    for (const name of rowNames) this.#ensureRow(name, columns);
     this.#drawIndexes(first);
     for (const { id, view } of nodes) this.#drawLog(id, view?.log, first);
   }
 
-  #prepare(name: string, columns: number): void {
+  #ensureRow(name: string, columns: number): void {
     let line = this.#rows.get(name);
     if (line === undefined) {
       const row = html('div', {
@@ -72,28 +72,30 @@ export class LogsPane {
   #drawIndexes(first: number): void {
     // Long numbers have no room beside each other.
     const step = first + 99 >= 1_000 ? 5 : 1;
-    for (const [at, cell] of this.#rows.get('')?.cells.entries() ?? [])
-      say(cell, (first + at) % step === 0 ? String(first + at) : '');
+    for (const [column, cell] of this.#rows.get('')?.cells.entries() ?? [])
+      setText(cell, (first + column) % step === 0 ? String(first + column) : '');
   }
 
   #drawLog(id: string, log: LogView | undefined, first: number): void {
     const { row, cells } = this.#rows.get(id) ?? { row: undefined, cells: [] };
     if (row === undefined) return;
-    change(row, { 'aria-label': log === undefined ? `${id} is down` : describeLog(id, log) });
-    for (const [at, cell] of cells.entries()) {
-      const index = first + at;
+    setAttributes(row, { 'aria-label': log === undefined ? `${id} is down` : describeLog(id, log) });
+    for (const [column, cell] of cells.entries()) {
+      const index = first + column;
       const term = log === undefined ? undefined : termAt(log, index);
-      const isThere = log !== undefined && index <= log.last;
-      const isTaken = isThere && index <= log.base;
-      const state = isTaken
+      const isInLog = log !== undefined && index <= log.last;
+      const isCompacted = isInLog && index <= log.base;
+      const state = isCompacted
         ? 'taken'
-        : !isThere || term === undefined
+        : !isInLog || term === undefined
           ? 'none'
           : index <= log.commit
             ? 'committed'
             : 'open';
-      change(cell, { class: `${state} ${state === 'none' || isTaken ? '' : termClass(term)}`.trim() });
-      say(cell, isTaken || term === undefined ? '' : String(term));
+      setAttributes(cell, {
+        class: `${state} ${state === 'none' || isCompacted ? '' : termClass(term)}`.trim(),
+      });
+      setText(cell, isCompacted || term === undefined ? '' : String(term));
     }
   }
 }
@@ -112,9 +114,9 @@ function describeLog(id: string, { base, last, commit, entries }: LogView): stri
 }
 
 /** The width of a character in a cell, in pixels. */
-const CHARACTER = 7;
+const CHAR_WIDTH_PX = 7;
 /** The part of the table that the names of the keys take. */
-const KEY_PART = 0.26;
+const KEY_COLUMN_SHARE = 0.26;
 
 interface KeyRow {
   readonly row: HTMLTableRowElement;
@@ -128,9 +130,9 @@ interface KeyRow {
  */
 export class KeysPane {
   readonly #run: (line: string) => void;
-  readonly #heads = html('tr', {}, html('td'));
+  readonly #headerRow = html('tr', {}, html('td'));
   readonly #body = html('tbody');
-  readonly #table = html('table', {}, html('thead', {}, this.#heads), this.#body);
+  readonly #table = html('table', {}, html('thead', {}, this.#headerRow), this.#body);
   readonly #empty = html('p', { class: 'empty' });
   readonly #more = html('p', { class: 'empty' });
   readonly #rows: KeyRow[] = [];
@@ -140,7 +142,7 @@ export class KeysPane {
     this.#run = run;
     const list = button('List them all', () => run('list'), { class: 'quiet' });
     this.#more.append(html('span'), ' ', list);
-    part('keys').append(this.#empty, this.#table, this.#more);
+    elementById('keys').append(this.#empty, this.#table, this.#more);
   }
 
   draw(scene: Scene): void {
@@ -149,8 +151,8 @@ export class KeysPane {
     const keys = [...new Set(stores.flatMap(store => [...store.keys()]))].sort();
     const size = Math.max(0, ...nodes.map(({ view }) => view?.size ?? 0));
     const isDown = nodes.every(({ view }) => view === undefined);
-    say(part('keys-count'), size > 1 ? `${size} keys` : '');
-    say(
+    setText(elementById('keys-count'), size > 1 ? `${size} keys` : '');
+    setText(
       this.#empty,
       isDown ? 'No node runs, so nobody can read a key.' : 'No keys yet. Type: set /app/db pg',
     );
@@ -158,18 +160,19 @@ export class KeysPane {
     this.#table.hidden = keys.length === 0;
     this.#more.hidden = size <= keys.length;
     if (this.#more.firstElementChild)
-      say(this.#more.firstElementChild, `The first ${keys.length} of ${size} keys.`);
-    resize(this.#heads, nodes.length + 1, () => html('th', { scope: 'col' }));
-    for (const [at, { id }] of nodes.entries()) say(this.#heads.children[at + 1] ?? this.#heads, id);
+      setText(this.#more.firstElementChild, `The first ${keys.length} of ${size} keys.`);
+    resize(this.#headerRow, nodes.length + 1, () => html('th', { scope: 'col' }));
+    for (const [position, { id }] of nodes.entries())
+      setText(this.#headerRow.children[position + 1] ?? this.#headerRow, id);
     while (this.#rows.length > keys.length) this.#rows.pop()?.row.remove();
     while (this.#rows.length < keys.length) this.#rows.push(this.#makeRow());
-    const width = (this.#table.clientWidth * (1 - KEY_PART)) / Math.max(1, nodes.length);
-    for (const [at, key] of keys.entries()) {
-      const row = this.#rows[at];
+    const width = (this.#table.clientWidth * (1 - KEY_COLUMN_SHARE)) / Math.max(1, nodes.length);
+    for (const [position, key] of keys.entries()) {
+      const row = this.#rows[position];
       const values = stores.map((store, node) =>
         nodes[node]?.view === undefined ? undefined : (store.get(key) ?? '–'),
       );
-      if (row !== undefined) drawRow(row, key, values, Math.floor(width / CHARACTER));
+      if (row !== undefined) drawRow(row, key, values, Math.floor(width / CHAR_WIDTH_PX));
     }
   }
 
@@ -198,26 +201,26 @@ function drawRow(
   { row, name, cells }: KeyRow,
   key: string,
   values: readonly (string | undefined)[],
-  room: number,
+  maxChars: number,
 ): void {
   resize(row, values.length + 1, () => html('td'));
   cells.splice(0, cells.length, ...row.querySelectorAll('td'));
-  change(name, { title: key });
-  say(name, key);
-  const usual = mostCommon(values.filter(value => value !== undefined));
-  for (const [at, cell] of cells.entries()) {
-    const value = values[at];
-    const isLong = value !== undefined && value.length > room;
-    const isShared = isLong && at > 0 && values[at - 1] === value;
+  setAttributes(name, { title: key });
+  setText(name, key);
+  const commonValue = mostCommon(values.filter(value => value !== undefined));
+  for (const [column, cell] of cells.entries()) {
+    const value = values[column];
+    const isLong = value !== undefined && value.length > maxChars;
+    const isShared = isLong && column > 0 && values[column - 1] === value;
     let span = 1;
-    while (isLong && at + span < values.length && values[at + span] === value) span += 1;
+    while (isLong && column + span < values.length && values[column + span] === value) span += 1;
     cell.hidden = isShared;
-    change(cell, {
-      class: value === undefined ? 'down' : value === usual ? undefined : 'other',
+    setAttributes(cell, {
+      class: value === undefined ? 'down' : value === commonValue ? undefined : 'other',
       colspan: span > 1 && !isShared ? span : undefined,
       title: value,
     });
-    say(cell, value ?? '');
+    setText(cell, value ?? '');
   }
 }
 
@@ -227,38 +230,42 @@ function mostCommon(values: readonly (string | undefined)[]): string | undefined
   return [...counts].sort((a, b) => b[1] - a[1])[0]?.[0];
 }
 
-interface HappeningActs {
+interface EventActions {
   /** Turns time back to a moment; undefined if the source does not support this. */
   readonly goTo: ((at: number) => void) | undefined;
-  show(happening: Happening): void;
+  show(event: SceneEvent): void;
 }
 
 /** The list of events, the latest first. */
-export class HappeningsPane {
-  readonly #list = part('happenings');
-  #drawn: readonly Happening[] = [];
+export class EventsPane {
+  readonly #list = elementById('happenings');
+  #renderedEvents: readonly SceneEvent[] = [];
 
   constructor() {
-    change(this.#list, { tabindex: 0 }); // it scrolls, so the keyboard has to reach it
+    setAttributes(this.#list, { tabindex: 0 }); // it scrolls, so the keyboard has to reach it
   }
 
-  draw({ happenings }: Scene, acts: HappeningActs): void {
-    const latest = happenings.slice(-MOST_LINES).reverse();
-    if (latest.length === this.#drawn.length && latest.every((each, at) => each === this.#drawn[at])) return;
-    const known = new Map(this.#drawn.map((happening, at) => [happening, this.#list.children[at]]));
-    this.#drawn = latest;
-    this.#list.replaceChildren(...latest.map(each => known.get(each) ?? lineOf(each, acts)));
+  draw({ events: happenings }: Scene, actions: EventActions): void {
+    const latest = happenings.slice(-MAX_EVENTS_SHOWN).reverse();
+    if (
+      latest.length === this.#renderedEvents.length &&
+      latest.every((item, position) => item === this.#renderedEvents[position])
+    )
+      return;
+    const existingRows = new Map(this.#renderedEvents.map((event, at) => [event, this.#list.children[at]]));
+    this.#renderedEvents = latest;
+    this.#list.replaceChildren(...latest.map(item => existingRows.get(item) ?? renderEvent(item, actions)));
   }
 }
 
-function lineOf(happening: Happening, { goTo, show }: HappeningActs): HTMLElement {
-  const { at, news, text } = happening;
+function renderEvent(event: SceneEvent, { goTo, show }: EventActions): HTMLElement {
+  const { at, news, text } = event;
   const time = `${(at / 1_000).toFixed(2)} s`;
-  const act = () => {
+  const onClick = () => {
     goTo?.(at);
-    show(happening);
+    show(event);
   };
   const moment =
-    goTo === undefined ? html('time', {}, time) : button(time, act, { title: 'go back to this moment' });
+    goTo === undefined ? html('time', {}, time) : button(time, onClick, { title: 'go back to this moment' });
   return html('li', { class: news }, moment, html('span', {}, text));
 }

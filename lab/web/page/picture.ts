@@ -1,127 +1,138 @@
-import { type Happening, type Scene, type Source, truthOf } from '../../../sim/core/scene.ts';
-import { shortened } from '../../../src/wire/text.ts';
+import {
+  describeLeadership,
+  type Scene,
+  type SceneEvent,
+  type SceneSource,
+} from '../../../sim/core/scene.ts';
+import { truncateText } from '../../../src/wire/text.ts';
 import type { Table } from '../tour.ts';
-import { USUAL_RULES } from '../usual-rules.ts';
-import { Actions, SET_KEY, TimeBar } from './controls.ts';
-import { part, say } from './dom.ts';
-import { HappeningsPane, KeysPane, LogsPane } from './panes.ts';
-import { drawLegend, RATES_FROM, Ring, titleOf } from './ring.ts';
+import { DEFAULT_RULE_LOCATIONS } from '../usual-rules.ts';
+import { ActionBar, SET_KEY_COMMAND, TimeBar } from './controls.ts';
+import { elementById, setText } from './dom.ts';
+import { EventsPane, KeysPane, LogsPane } from './panes.ts';
+import { drawLegend, MIN_PACE_FOR_RATES, Ring, titleOf } from './ring.ts';
 import type { RulePane } from './rule.ts';
 
 /** Milliseconds between two drawings of the panes beside the ring while time passes. */
-const PANES_EVERY = 60;
+const PANE_REDRAW_INTERVAL_MS = 60;
 /** Milliseconds between two frames: when no message moves, and when nobody has touched the page for a while. */
-const STILL_FRAME = 200;
-const QUIET_FRAME = 150;
+const STILL_FRAME_MS = 200;
+const IDLE_FRAME_MS = 150;
 /** Milliseconds without a touch after which fewer frames are drawn, and after which the time of a simulated cluster stops. */
-const QUIET = 20_000;
-const LONELY = 180_000;
+const IDLE_AFTER_MS = 20_000;
+const AUTO_PAUSE_AFTER_MS = 180_000;
 /** An answer with at most this many lines disappears after this many milliseconds. */
-const SHORT = 3;
-const SHORT_STAYS = 6_000;
+const SHORT_REPLY_MAX_LINES = 3;
+const SHORT_REPLY_VISIBLE_MS = 6_000;
 /** Characters of a command that are repeated above its answer. */
-const MOST_REPEATED = 200;
+const MAX_ECHO_CHARS = 200;
 
-const VALUES = ['pg', 'mysql', 'oracle', 'sqlite', 'redis', 'kafka'];
+const SAMPLE_VALUES = ['pg', 'mysql', 'oracle', 'sqlite', 'redis', 'kafka'];
 
 const TABLES: readonly Table[] = ['keys', 'logs', 'changes', 'terms', 'truth'];
 
-interface Showing {
+interface ShowOptions {
   /** Called several times a second. */
-  readonly onLook?: () => void;
+  readonly onRefresh?: () => void;
   /** What the text beside the ring speaks of. A small screen shows it first. */
   readonly tables?: readonly Table[];
   /** Whether nothing else is shown, since the text is for beginners. */
-  readonly isCalm?: boolean;
+  readonly isBeginnerMode?: boolean;
 }
 
 /** The picture of a cluster, with all panes and controls. It shows one source at a time. */
 export class Picture {
-  #source: Source;
-  #onLook = () => {};
+  #source: SceneSource;
+  #onRefresh = () => {};
   readonly #ring: Ring;
-  readonly #time: TimeBar;
-  readonly #actions: Actions;
+  readonly #timeBar: TimeBar;
+  readonly #actions: ActionBar;
   readonly #logs = new LogsPane();
   readonly #keys = new KeysPane(line => void this.run(line));
-  readonly #happenings = new HappeningsPane();
+  readonly #events = new EventsPane();
   /** Loaded when it is needed, since beginners see no code. */
-  #rule: Promise<RulePane> | undefined;
-  #before = performance.now();
-  #touched = performance.now();
+  #rulePane: Promise<RulePane> | undefined;
+  #lastFrameAt = performance.now();
+  #lastInputAt = performance.now();
   /** When the panes were drawn. */
   #drawnAt = 0;
   #version = -1;
   #scene: Scene | undefined;
-  #values = 0;
-  #isCalm = false;
+  #nextValueIndex = 0;
+  #isBeginnerMode = false;
 
-  constructor(source: Source) {
+  constructor(source: SceneSource) {
     this.#source = source;
     this.#ring = new Ring({
       run: line => void this.run(line),
-      choose: id => this.#choose(id),
+      choose: id => this.#selectNode(id),
       explain: flight => {
-        this.#time.isStopped = this.#source.history !== undefined;
+        this.#timeBar.isStopped = this.#source.history !== undefined;
         void this.#showRule({ at: flight.sent, news: 'told', text: titleOf(flight), rule: flight.rule });
       },
     });
-    this.#time = new TimeBar(() => this.#source);
-    this.#actions = new Actions(line => void this.run(line));
-    this.#listen();
+    this.#timeBar = new TimeBar(() => this.#source);
+    this.#actions = new ActionBar(line => void this.run(line));
+    this.#addListeners();
     requestAnimationFrame(this.#draw);
   }
 
-  show(source: Source, { onLook = () => {}, tables, isCalm = false }: Showing = {}): void {
+  show(
+    source: SceneSource,
+    { onRefresh = () => {}, tables, isBeginnerMode = false }: ShowOptions = {},
+  ): void {
     this.#source = source;
-    this.#onLook = onLook;
+    this.#onRefresh = onRefresh;
     // Somebody has asked for it, so its time passes, however long nobody has touched the page before.
-    this.#touched = performance.now();
-    this.#time.isStopped = false;
-    this.#isCalm = isCalm;
+    this.#lastInputAt = performance.now();
+    this.#timeBar.isStopped = false;
+    this.#isBeginnerMode = isBeginnerMode;
     this.showTables(tables);
-    this.#choose(undefined);
-    this.#answer('');
-    part('prompt').hidden = source.execute === undefined;
+    this.#selectNode(undefined);
+    this.#showReply('');
+    elementById('prompt').hidden = source.execute === undefined;
   }
 
   /** Says what the text speaks of now; undefined if there is no text. */
   showTables(tables: readonly Table[] | undefined): void {
     const { classList } = document.body;
     classList.toggle('guided', tables !== undefined);
-    classList.toggle('calm', this.#isCalm);
+    classList.toggle('calm', this.#isBeginnerMode);
     // Beginners act with the buttons of the text. A link that they cut by accident would change the story.
-    part('ring').parentElement?.toggleAttribute('inert', this.#isCalm);
-    classList.toggle('plain', this.#isCalm && this.#source.scene.stage < 4);
+    elementById('ring').parentElement?.toggleAttribute('inert', this.#isBeginnerMode);
+    classList.toggle('plain', this.#isBeginnerMode && this.#source.scene.stage < 4);
     for (const table of TABLES) classList.toggle(`with-${table}`, tables?.includes(table) === true);
     this.#version = -1; // a table that appears has another width
   }
 
   get isStopped(): boolean {
-    return this.#time.isStopped;
+    return this.#timeBar.isStopped;
   }
 
   set isStopped(isStopped: boolean) {
-    this.#time.isStopped = isStopped;
+    this.#timeBar.isStopped = isStopped;
   }
 
-  #choose(id: string | undefined): void {
-    this.#ring.choose(id);
+  #selectNode(id: string | undefined): void {
+    this.#ring.select(id);
     this.#version = -1;
     this.#drawActions();
   }
 
   #drawActions(): void {
     const { scene, execute } = this.#source;
-    this.#actions.draw(scene, this.#ring.chosen, execute !== undefined);
+    this.#actions.draw(scene, this.#ring.selectedId, execute !== undefined);
   }
 
   /** Runs a command, and shows the answer. */
   async run(line: string): Promise<void> {
-    const command = line === SET_KEY ? `${SET_KEY} ${VALUES[this.#values++ % VALUES.length]}` : line;
-    const head = `› ${shortened(command, MOST_REPEATED)}`;
-    const isWaiting = this.#time.isStopped && this.#source.history !== undefined;
-    this.#answer(
+    const command =
+      line === SET_KEY_COMMAND
+        ? `${SET_KEY_COMMAND} ${SAMPLE_VALUES[this.#nextValueIndex++ % SAMPLE_VALUES.length]}`
+        : line;
+    const head = `› ${truncateText(command, MAX_ECHO_CHARS)}`;
+    const isWaiting = this.#timeBar.isStopped && this.#source.history !== undefined;
+    this.#showReply(
       isWaiting
         ? `${head}\nTime stands still. The answer comes when it goes on: space, or → step by step.`
         : head,
@@ -129,39 +140,41 @@ export class Picture {
     const text = await this.#source.execute?.(command);
     if (text === undefined) return;
     const shown = `${head}\n${text}`;
-    this.#answer(shown);
+    this.#showReply(shown);
     // A short answer disappears by itself. A table stays until it is closed.
     const hide = () => {
-      if (part('answer').textContent === shown) this.#answer('');
+      if (elementById('answer').textContent === shown) this.#showReply('');
     };
-    if (shown.length < SHORT * 100 && shown.split('\n').length <= SHORT) setTimeout(hide, SHORT_STAYS);
+    if (shown.length < SHORT_REPLY_MAX_LINES * 100 && shown.split('\n').length <= SHORT_REPLY_MAX_LINES)
+      setTimeout(hide, SHORT_REPLY_VISIBLE_MS);
   }
 
-  #answer(text: string): void {
-    say(part('answer'), text);
-    part('answer-card').hidden = text === '';
+  #showReply(text: string): void {
+    setText(elementById('answer'), text);
+    elementById('answer-card').hidden = text === '';
   }
 
   readonly #draw = (now: number): void => {
-    const passed = now - this.#before;
-    this.#before = now;
+    const elapsedMs = now - this.#lastFrameAt;
+    this.#lastFrameAt = now;
     const { history, isStory = false } = this.#source;
-    if (history !== undefined && now - this.#touched > LONELY) this.#time.isStopped = true;
-    if (!this.#time.isStopped) this.#source.pass(passed);
+    if (history !== undefined && now - this.#lastInputAt > AUTO_PAUSE_AFTER_MS)
+      this.#timeBar.isStopped = true;
+    if (!this.#timeBar.isStopped) this.#source.advance(elapsedMs);
     const { scene, pace } = this.#source;
-    this.#ring.draw(scene, this.#time.isStopped || isStory ? 0 : pace);
+    this.#ring.draw(scene, this.#timeBar.isStopped || isStory ? 0 : pace);
     const isNew = scene !== this.#scene || scene.version !== this.#version;
-    const isMoving = !this.#time.isStopped && (isStory || pace < RATES_FROM);
-    if (this.#time.isStopped || now - this.#drawnAt > PANES_EVERY) {
+    const isMoving = !this.#timeBar.isStopped && (isStory || pace < MIN_PACE_FOR_RATES);
+    if (this.#timeBar.isStopped || now - this.#drawnAt > PANE_REDRAW_INTERVAL_MS) {
       this.#drawnAt = now;
       if (isNew) this.#drawPanes(scene);
-      this.#onLook();
+      this.#onRefresh();
     }
-    this.#time.draw(scene);
+    this.#timeBar.draw(scene);
     const next = () => requestAnimationFrame(this.#draw);
-    const untouched = now - this.#touched;
-    if (untouched < (isMoving ? QUIET : STILL_FRAME)) next();
-    else setTimeout(next, isMoving ? QUIET_FRAME : STILL_FRAME);
+    const idleMs = now - this.#lastInputAt;
+    if (idleMs < (isMoving ? IDLE_AFTER_MS : STILL_FRAME_MS)) next();
+    else setTimeout(next, isMoving ? IDLE_FRAME_MS : STILL_FRAME_MS);
   };
 
   #drawPanes(scene: Scene): void {
@@ -174,80 +187,83 @@ export class Picture {
       this.#source.execute !== undefined || [...scene.nodes.values()].some(({ view }) => view?.size);
     document.body.classList.toggle('keyless', !hasKeys);
     this.#keys.draw(scene);
-    this.#happenings.draw(scene, {
+    this.#events.draw(scene, {
       goTo: history && (at => this.#goTo(at)),
-      show: happening => void this.#showRule(happening),
+      show: event => void this.#showRule(event),
     });
-    const latest = scene.happenings.findLast(({ rule, news }) => rule !== undefined || news in USUAL_RULES);
-    part('rule-card').hidden = latest === undefined;
-    if (latest !== undefined && !this.#isCalm) void this.#showRule(latest);
-    say(part('truth'), truthOf(scene));
+    const latest = scene.events.findLast(
+      ({ rule, news }) => rule !== undefined || news in DEFAULT_RULE_LOCATIONS,
+    );
+    elementById('rule-card').hidden = latest === undefined;
+    if (latest !== undefined && !this.#isBeginnerMode) void this.#showRule(latest);
+    setText(elementById('truth'), describeLeadership(scene));
     this.#drawActions();
   }
 
-  async #showRule(happening: Happening): Promise<void> {
-    this.#rule ??= import('./rule.ts').then(({ RulePane: Pane }) => new Pane());
-    await (await this.#rule).show(happening);
+  async #showRule(event: SceneEvent): Promise<void> {
+    this.#rulePane ??= import('./rule.ts').then(({ RulePane: Pane }) => new Pane());
+    await (await this.#rulePane).show(event);
   }
 
   #goTo(at: number): void {
-    this.#time.isStopped = true;
+    this.#timeBar.isStopped = true;
     this.#source.history?.goTo(at);
   }
 
-  #listen(): void {
-    const line = part<HTMLInputElement>('line');
-    part('prompt').addEventListener('submit', event => {
+  #addListeners(): void {
+    const line = elementById<HTMLInputElement>('line');
+    elementById('prompt').addEventListener('submit', event => {
       event.preventDefault();
       if (line.value.trim() !== '') void this.run(line.value);
       line.value = '';
     });
-    part('answer-close').addEventListener('click', () => this.#answer(''));
-    document.addEventListener('keydown', event => this.#press(event));
-    part('help').addEventListener('click', help);
-    for (const touch of ['pointermove', 'pointerdown', 'keydown', 'input', 'scroll'])
-      addEventListener(touch, () => this.#touch(), { passive: true, capture: true });
+    elementById('answer-close').addEventListener('click', () => this.#showReply(''));
+    document.addEventListener('keydown', event => this.#onKeyDown(event));
+    elementById('help').addEventListener('click', openHelp);
+    for (const eventType of ['pointermove', 'pointerdown', 'keydown', 'input', 'scroll'])
+      addEventListener(eventType, () => this.#recordInput(), { passive: true, capture: true });
   }
 
-  #touch(): void {
-    this.#touched = performance.now();
+  #recordInput(): void {
+    this.#lastInputAt = performance.now();
   }
 
-  #press(event: KeyboardEvent): void {
+  #onKeyDown(event: KeyboardEvent): void {
     const { key, target } = event;
     const isSlider = target instanceof HTMLInputElement && target.type === 'range';
     const isTyping = (target instanceof HTMLInputElement && !isSlider) || target instanceof HTMLSelectElement;
     if (key === 'Escape') {
-      this.#answer('');
-      this.#choose(undefined);
+      this.#showReply('');
+      this.#selectNode(undefined);
     }
     if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
-    if (key === '?') help();
-    else if (this.#isCalm || (isSlider && key.startsWith('Arrow')) || !this.#shortcut(key, target)) return;
+    if (key === '?') openHelp();
+    else if (this.#isBeginnerMode || (isSlider && key.startsWith('Arrow')) || !this.#runShortcut(key, target))
+      return;
     event.preventDefault();
   }
 
   /** Does what a key stands for. Returns false if it stands for nothing. */
-  #shortcut(key: string, target: EventTarget | null): boolean {
-    if (key === ' ' && !(target instanceof HTMLButtonElement)) this.#time.toggle();
-    else if (key === 'ArrowRight') this.#time.step();
-    else if (key === 'ArrowLeft') this.#time.back();
-    else if (key === '-' || key === '+') this.#time.change(key === '+' ? 1 : -1);
-    else if (/^[1-9]$/.test(key)) this.#pick(Number(key) - 1);
-    else if (key === ':' || key === '/') part('line').focus();
-    else return this.#actions.press(key);
+  #runShortcut(key: string, target: EventTarget | null): boolean {
+    if (key === ' ' && !(target instanceof HTMLButtonElement)) this.#timeBar.toggle();
+    else if (key === 'ArrowRight') this.#timeBar.step();
+    else if (key === 'ArrowLeft') this.#timeBar.back();
+    else if (key === '-' || key === '+') this.#timeBar.changeSpeed(key === '+' ? 1 : -1);
+    else if (/^[1-9]$/.test(key)) this.#selectByIndex(Number(key) - 1);
+    else if (key === ':' || key === '/') elementById('line').focus();
+    else return this.#actions.pressShortcut(key);
     return true;
   }
 
-  #pick(at: number): void {
-    const id = [...this.#source.scene.nodes.keys()][at];
+  #selectByIndex(index: number): void {
+    const id = [...this.#source.scene.nodes.keys()][index];
     if (id === undefined) return;
-    this.#choose(id);
+    this.#selectNode(id);
     this.#ring.focus(id);
   }
 }
 
-async function help(): Promise<void> {
+async function openHelp(): Promise<void> {
   const { showHelp } = await import('./help.ts');
   showHelp();
 }

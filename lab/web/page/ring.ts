@@ -1,20 +1,20 @@
-import type { Flight, Scene, SceneNode } from '../../../sim/core/scene.ts';
-import { change, html, part, say, svg, termClass } from './dom.ts';
+import type { InFlightMessage, Scene, SceneNode } from '../../../sim/core/scene.ts';
+import { elementById, html, setAttributes, setText, svg, termClass } from './dom.ts';
 
 /** The area for the centres of the nodes. The rest of the drawing is for their labels. */
 const BOX = { left: 76, right: 444, top: 78, bottom: 372 };
 /** The distance from the centre of a node to the end of its links. */
-const RIM = 46;
+const NODE_RIM_PX = 46;
 /** Each link has a lane for each direction. This is the distance of a lane from the centre line. */
-const LANE = 6;
+const LANE_OFFSET_PX = 6;
 /** The shortest line that divides the cluster. */
-const LEAST_STROKE = 60;
+const MIN_STROKE_PX = 60;
 /** The most ticks by which the arc of a timer continues without a new report of the node. */
-const TICKS_AHEAD = 4;
+const MAX_TICKS_AHEAD = 4;
 /** The part of the way that a message travels on a cut link. */
-const GAP = 0.44;
+const CUT_LINK_FRACTION = 0.44;
 /** At this speed and above, single messages are too fast to see, so the links show rates. */
-export const RATES_FROM = 0.4;
+export const MIN_PACE_FOR_RATES = 0.4;
 
 interface Point {
   readonly x: number;
@@ -22,15 +22,15 @@ interface Point {
 }
 
 /** What the ring can do. */
-interface RingActs {
+interface RingActions {
   run(line: string): void;
   choose(id: string | undefined): void;
   /** Shows the details of a message. */
-  explain(flight: Flight): void;
+  explain(flight: InFlightMessage): void;
 }
 
 /** A node as it is drawn. */
-interface Drawn {
+interface NodeElements {
   readonly group: SVGGElement;
   readonly timer: SVGCircleElement;
   readonly id: SVGTextElement;
@@ -49,94 +49,94 @@ interface Lane {
 /** The nodes in a ring, with their links and messages. */
 export class Ring {
   readonly #svg = svg('svg', { id: 'ring', viewBox: '0 0 520 448', 'aria-label': 'Nodes and their links' });
-  readonly #acts: RingActs;
+  readonly #actions: RingActions;
   readonly #links = svg('g', { class: 'links' });
   readonly #flights = svg('g', { class: 'flights' });
   readonly #nodes = svg('g', { class: 'nodes' });
-  readonly #knife = svg('line', { class: 'knife', visibility: 'hidden' });
-  #places: ReadonlyMap<string, Point> = new Map();
-  readonly #drawn = new Map<string, Drawn>();
+  readonly #partitionLine = svg('line', { class: 'knife', visibility: 'hidden' });
+  #positions: ReadonlyMap<string, Point> = new Map();
+  readonly #nodeElements = new Map<string, NodeElements>();
   readonly #lanes = new Map<string, Lane>();
-  readonly #flying = new Map<Flight, SVGGElement>();
-  readonly #isStill = matchMedia('(prefers-reduced-motion: reduce)');
+  readonly #flightElements = new Map<InFlightMessage, SVGGElement>();
+  readonly #reducedMotion = matchMedia('(prefers-reduced-motion: reduce)');
   #scene: Scene | undefined;
   #version = -1;
-  #chosen: string | undefined;
+  #selectedId: string | undefined;
 
-  constructor(acts: RingActs) {
-    this.#acts = acts;
-    this.#svg.append(this.#links, this.#flights, this.#nodes, this.#knife);
-    part('ring').replaceWith(this.#svg);
-    this.#listenForKnife();
+  constructor(actions: RingActions) {
+    this.#actions = actions;
+    this.#svg.append(this.#links, this.#flights, this.#nodes, this.#partitionLine);
+    elementById('ring').replaceWith(this.#svg);
+    this.#listenForPartitionStroke();
   }
 
-  get chosen(): string | undefined {
-    return this.#chosen;
+  get selectedId(): string | undefined {
+    return this.#selectedId;
   }
 
-  choose(id: string | undefined): void {
-    this.#chosen = id;
+  select(id: string | undefined): void {
+    this.#selectedId = id;
     this.#version = -1;
   }
 
   /** Moves the keyboard's focus to a node. */
   focus(id: string): void {
-    this.#drawn.get(id)?.group.focus();
+    this.#nodeElements.get(id)?.group.focus();
   }
 
   draw(scene: Scene, pace: number): void {
-    const isOther = scene !== this.#scene;
-    if (isOther) this.#forget(scene);
+    const isNewScene = scene !== this.#scene;
+    if (isNewScene) this.#resetScene(scene);
     if (scene.version !== this.#version) {
       this.#version = scene.version;
       this.#arrange(scene);
     }
-    for (const [id, drawn] of this.#drawn)
-      drawTimer(drawn.timer, scene, scene.nodes.get(id), this.#isStill.matches);
+    for (const [id, elements] of this.#nodeElements)
+      drawTimer(elements.timer, scene, scene.nodes.get(id), this.#reducedMotion.matches);
     this.#drawFlights(scene, pace);
-    if (pace >= RATES_FROM || this.#svg.classList.contains('fast')) this.#drawRates(scene, pace);
+    if (pace >= MIN_PACE_FOR_RATES || this.#svg.classList.contains('fast')) this.#drawRates(scene, pace);
   }
 
-  #forget(scene: Scene): void {
+  #resetScene(scene: Scene): void {
     this.#scene = scene;
     this.#version = -1;
-    for (const group of this.#flying.values()) group.remove();
-    this.#flying.clear();
+    for (const group of this.#flightElements.values()) group.remove();
+    this.#flightElements.clear();
   }
 
   // Nodes.
 
-  #place(id: string): Point {
-    return this.#places.get(id) ?? { x: 0, y: 0 };
+  #positionOf(id: string): Point {
+    return this.#positions.get(id) ?? { x: 0, y: 0 };
   }
 
   /** Many nodes are drawn smaller. */
   get #scale(): number {
-    return this.#places.size > 6 ? 0.84 : 1;
+    return this.#positions.size > 6 ? 0.84 : 1;
   }
 
   /** Places the nodes in a ring that fills the area. */
-  #spread(ids: readonly string[]): void {
+  #layOutNodes(ids: readonly string[]): void {
     const angles = ids.map((_, at) => ((at / ids.length) * 2 - 0.5) * Math.PI);
-    const across = (least: number, most: number, ways: readonly number[]) => {
-      const [low, high] = [Math.min(...ways), Math.max(...ways)];
+    const scaleToRange = (min: number, max: number, coordinates: readonly number[]) => {
+      const [low, high] = [Math.min(...coordinates), Math.max(...coordinates)];
       const isFlat = high - low < 0.01;
-      return ways.map(way =>
-        isFlat ? (least + most) / 2 : least + ((way - low) / (high - low)) * (most - least),
+      return coordinates.map(fraction =>
+        isFlat ? (min + max) / 2 : min + ((fraction - low) / (high - low)) * (max - min),
       );
     };
-    const xs = across(BOX.left, BOX.right, angles.map(Math.cos));
-    const ys = across(BOX.top, BOX.bottom, angles.map(Math.sin));
-    this.#places = new Map(ids.map((id, at) => [id, { x: xs[at] ?? 0, y: ys[at] ?? 0 }]));
+    const xs = scaleToRange(BOX.left, BOX.right, angles.map(Math.cos));
+    const ys = scaleToRange(BOX.top, BOX.bottom, angles.map(Math.sin));
+    this.#positions = new Map(ids.map((id, index) => [id, { x: xs[index] ?? 0, y: ys[index] ?? 0 }]));
   }
 
   #arrange(scene: Scene): void {
     const ids = [...scene.nodes.keys()];
-    this.#spread(ids);
-    for (const [id, { group }] of this.#drawn) {
+    this.#layOutNodes(ids);
+    for (const [id, { group }] of this.#nodeElements) {
       if (scene.nodes.has(id)) continue;
       group.remove();
-      this.#drawn.delete(id);
+      this.#nodeElements.delete(id);
     }
     for (const node of scene.nodes.values()) this.#drawNode(scene, node);
     const lanes = new Set(ids.flatMap(from => ids.filter(to => to !== from).map(to => `${from} ${to}`)));
@@ -150,38 +150,38 @@ export class Ring {
 
   #drawNode(scene: Scene, node: SceneNode): void {
     const { id, process, view } = node;
-    let drawn = this.#drawn.get(id);
-    if (drawn === undefined) {
-      drawn = this.#makeNode(id);
-      this.#drawn.set(id, drawn);
+    let elements = this.#nodeElements.get(id);
+    if (elements === undefined) {
+      elements = this.#makeNode(id);
+      this.#nodeElements.set(id, elements);
     }
-    const { x, y } = this.#place(id);
+    const { x, y } = this.#positionOf(id);
     const isLeader = view?.role === 'leader';
     const role = roleOf(node);
     const classes = ['node', process, isLeader ? 'leader' : '', termClass(view?.term)];
-    if (id === this.#chosen) classes.push('chosen');
+    if (id === this.#selectedId) classes.push('chosen');
     if (scene.remarks.has(id)) classes.push('wrong');
     if (view?.members !== undefined && !(view.voters ?? []).includes(id)) classes.push('learner');
     const vote = view?.votedFor && view.votedFor !== id && !isLeader ? `, voted ${view.votedFor}` : '';
-    const away = scene.delays.get(id);
+    const delayMs = scene.delays.get(id);
     const caption =
-      scene.remarks.get(id) ?? (away === undefined ? `${role}${vote}` : `${role}, ${away} ms away`);
+      scene.remarks.get(id) ?? (delayMs === undefined ? `${role}${vote}` : `${role}, ${delayMs} ms away`);
     const term = view?.term ? `term ${view.term}` : '';
-    change(drawn.group, {
+    setAttributes(elements.group, {
       class: classes.filter(name => name !== '').join(' '),
       transform: `translate(${x} ${y}) scale(${this.#scale})`,
-      'aria-pressed': id === this.#chosen ? 'true' : 'false',
+      'aria-pressed': id === this.#selectedId ? 'true' : 'false',
     });
     // These texts are the name of the button, too: the space divides its words.
-    say(drawn.id, `${id} `);
-    say(drawn.term, `${term} `);
-    say(drawn.caption, caption);
-    change(drawn.caption, { y: y === BOX.top && !isLeader ? -52 : 62 });
+    setText(elements.id, `${id} `);
+    setText(elements.term, `${term} `);
+    setText(elements.caption, caption);
+    setAttributes(elements.caption, { y: y === BOX.top && !isLeader ? -52 : 62 });
   }
 
-  #makeNode(id: string): Drawn {
+  #makeNode(id: string): NodeElements {
     const timer = svg('circle', { class: 'timer', r: 42, pathLength: 100 });
-    const drawn = {
+    const elements = {
       timer,
       id: svg('text', { class: 'id', y: -1 }),
       term: svg('text', { class: 'term', y: 15 }),
@@ -195,11 +195,11 @@ export class Ring {
       svg('circle', { class: 'body', r: 34 }),
       svg('path', { class: 'crown', d: 'M-13-36-16-53-7-46 0-57 7-46 16-53 13-36Z' }),
       svg('path', { class: 'pause', d: 'M-7-9V9M7-9V9' }),
-      drawn.id,
-      drawn.term,
-      drawn.caption,
+      elements.id,
+      elements.term,
+      elements.caption,
     );
-    const choose = () => this.#acts.choose(this.#chosen === id ? undefined : id);
+    const choose = () => this.#actions.choose(this.#selectedId === id ? undefined : id);
     group.addEventListener('click', choose);
     group.addEventListener('keydown', event => {
       if (event.key !== 'Enter') return;
@@ -207,20 +207,20 @@ export class Ring {
       choose();
     });
     this.#nodes.append(group);
-    return { ...drawn, group };
+    return { ...elements, group };
   }
 
   // Links.
 
   /** The ends of one direction of a link, between the rims of its nodes. */
-  #ends(from: string, to: string, lane = LANE): readonly [Point, Point] {
-    const a = this.#place(from);
-    const b = this.#place(to);
+  #laneEndpoints(from: string, to: string, lane = LANE_OFFSET_PX): readonly [Point, Point] {
+    const a = this.#positionOf(from);
+    const b = this.#positionOf(to);
     const length = Math.hypot(b.x - a.x, b.y - a.y) || 1;
     const x = (b.x - a.x) / length;
     const y = (b.y - a.y) / length;
     const shift = { x: -y * lane, y: x * lane };
-    const rim = RIM * this.#scale;
+    const rim = NODE_RIM_PX * this.#scale;
     return [
       { x: a.x + x * rim + shift.x, y: a.y + y * rim + shift.y },
       { x: b.x - x * rim + shift.x, y: b.y - y * rim + shift.y },
@@ -236,22 +236,22 @@ export class Ring {
     }
     const isCut = scene.cuts.has(name);
     // Both directions are one line, unless one alone is cut.
-    const isAlike = isCut === scene.cuts.has(`${to} ${from}`);
-    const [a, b] = this.#ends(from, to, isAlike ? 0 : LANE);
-    const at = (part: number) => ({ x: a.x + (b.x - a.x) * part, y: a.y + (b.y - a.y) * part });
+    const isSymmetric = isCut === scene.cuts.has(`${to} ${from}`);
+    const [a, b] = this.#laneEndpoints(from, to, isSymmetric ? 0 : LANE_OFFSET_PX);
+    const pointAt = (part: number) => ({ x: a.x + (b.x - a.x) * part, y: a.y + (b.y - a.y) * part });
     const line = (start: Point, end: Point) => ({ x1: start.x, y1: start.y, x2: end.x, y2: end.y });
     // One of the two directions stands for the whole link.
     const isFirst = from < to;
-    change(lane.group, {
+    setAttributes(lane.group, {
       class: isCut ? 'lane cut' : 'lane',
       role: isFirst ? 'button' : 'presentation',
       tabindex: isFirst ? 0 : undefined,
       'aria-pressed': isFirst ? String(isCut) : undefined,
     });
-    change(lane.whole, line(a, b));
-    change(lane.near, line(a, isCut ? at(GAP) : b));
-    change(lane.far, isCut ? line(at(1 - GAP), b) : line(b, b));
-    change(lane.rate, { x: at(0.27).x, y: at(0.27).y + 3 });
+    setAttributes(lane.whole, line(a, b));
+    setAttributes(lane.near, line(a, isCut ? pointAt(CUT_LINK_FRACTION) : b));
+    setAttributes(lane.far, isCut ? line(pointAt(1 - CUT_LINK_FRACTION), b) : line(b, b));
+    setAttributes(lane.rate, { x: pointAt(0.27).x, y: pointAt(0.27).y + 3 });
   }
 
   #makeLane(from: string, to: string): Lane {
@@ -263,105 +263,113 @@ export class Ring {
     };
     const title = svg('title', {}, `${from} to ${to}: click to cut this link, or to repair it`);
     const group = svg('g', {}, title, lane.near, lane.far, lane.whole, lane.rate);
-    group.addEventListener('click', () => this.#toggle(from, to));
+    group.addEventListener('click', () => this.#toggleLink(from, to));
     group.addEventListener('keydown', event => {
       if (event.key !== 'Enter') return;
       event.preventDefault();
-      this.#toggle(from, to);
+      this.#toggleLink(from, to);
     });
     this.#links.append(group);
     return { ...lane, group };
   }
 
   /** Cuts both directions of a link, or mends both. */
-  #toggle(from: string, to: string): void {
+  #toggleLink(from: string, to: string): void {
     const isCut = this.#scene?.cuts.has(`${from} ${to}`) || this.#scene?.cuts.has(`${to} ${from}`);
-    const verb = isCut ? 'mend' : 'cut';
-    this.#acts.run(`${verb} ${from} ${to}`);
-    this.#acts.run(`${verb} ${to} ${from}`);
+    const command = isCut ? 'mend' : 'cut';
+    this.#actions.run(`${command} ${from} ${to}`);
+    this.#actions.run(`${command} ${to} ${from}`);
   }
 
   #drawRates(scene: Scene, pace: number): void {
-    const isFast = pace >= RATES_FROM;
+    const isFast = pace >= MIN_PACE_FOR_RATES;
     this.#svg.classList.toggle('fast', isFast);
     for (const [name, { near, rate }] of this.#lanes) {
       const [from = '', to = ''] = name.split(' ');
       const count = isFast ? Math.round(scene.rateOf(from, to)) : 0;
-      change(near, { 'stroke-width': isFast ? 1.2 + Math.min(4, Math.log2(1 + count) / 2) : undefined });
-      say(rate, count > 0 ? `${count}/s` : '');
+      setAttributes(near, {
+        'stroke-width': isFast ? 1.2 + Math.min(4, Math.log2(1 + count) / 2) : undefined,
+      });
+      setText(rate, count > 0 ? `${count}/s` : '');
     }
   }
 
   // Messages.
 
   #drawFlights(scene: Scene, pace: number): void {
-    const isFast = pace >= RATES_FROM;
-    const { now, flights } = scene;
-    const seen = new Set(isFast ? [] : flights);
-    for (const [flight, group] of this.#flying) {
-      if (seen.has(flight)) continue;
+    const isFast = pace >= MIN_PACE_FOR_RATES;
+    const { now, inFlight: flights } = scene;
+    const visible = new Set(isFast ? [] : flights);
+    for (const [flight, group] of this.#flightElements) {
+      if (visible.has(flight)) continue;
       group.remove();
-      this.#flying.delete(flight);
+      this.#flightElements.delete(flight);
     }
-    for (const flight of seen) {
+    for (const flight of visible) {
       if (!scene.nodes.has(flight.from) || !scene.nodes.has(flight.to)) continue;
-      let group = this.#flying.get(flight);
+      let group = this.#flightElements.get(flight);
       if (group === undefined) {
         group = drawMessage(flight);
-        group.addEventListener('click', () => this.#acts.explain(flight));
-        this.#flying.set(flight, group);
+        group.addEventListener('click', () => this.#actions.explain(flight));
+        this.#flightElements.set(flight, group);
         this.#flights.append(group);
       }
-      const [a, b] = this.#ends(flight.from, flight.to);
-      const done = Math.min(1, Math.max(0, (now - flight.sent) / (flight.arrives - flight.sent)));
-      const way = this.#isStill.matches ? 0.4 : done;
-      const at = flight.isLost ? Math.min(way, GAP) : way;
-      change(group, {
-        transform: `translate(${(a.x + (b.x - a.x) * at).toFixed(1)} ${(a.y + (b.y - a.y) * at).toFixed(1)})`,
-        opacity: flight.isLost && done > GAP ? (1 - done).toFixed(2) : undefined,
+      const [a, b] = this.#laneEndpoints(flight.from, flight.to);
+      const progress = Math.min(1, Math.max(0, (now - flight.sent) / (flight.arrives - flight.sent)));
+      const fraction = this.#reducedMotion.matches ? 0.4 : progress;
+      const position = flight.isLost ? Math.min(fraction, CUT_LINK_FRACTION) : fraction;
+      setAttributes(group, {
+        transform: `translate(${(a.x + (b.x - a.x) * position).toFixed(1)} ${(a.y + (b.y - a.y) * position).toFixed(1)})`,
+        opacity: flight.isLost && progress > CUT_LINK_FRACTION ? (1 - progress).toFixed(2) : undefined,
       });
     }
   }
 
   // The knife: a line across the ring divides the cluster.
 
-  #listenForKnife(): void {
+  #listenForPartitionStroke(): void {
     let start: Point | undefined;
-    const at = ({ clientX, clientY }: PointerEvent): Point => {
+    const toSvgPoint = ({ clientX, clientY }: PointerEvent): Point => {
       const matrix = this.#svg.getScreenCTM()?.inverse();
       const { x, y } = new DOMPoint(clientX, clientY).matrixTransform(matrix);
       return { x, y };
     };
     this.#svg.addEventListener('pointerdown', event => {
-      if ((event.target as Element).closest('.node, .lane, .message') === null) start = at(event);
+      if ((event.target as Element).closest('.node, .lane, .message') === null) start = toSvgPoint(event);
     });
     this.#svg.addEventListener('pointermove', event => {
       if (start === undefined) return;
-      const end = at(event);
+      const end = toSvgPoint(event);
       if (Math.hypot(end.x - start.x, end.y - start.y) < 8) return;
       this.#svg.setPointerCapture(event.pointerId);
-      change(this.#knife, { x1: start.x, y1: start.y, x2: end.x, y2: end.y, visibility: 'visible' });
+      setAttributes(this.#partitionLine, {
+        x1: start.x,
+        y1: start.y,
+        x2: end.x,
+        y2: end.y,
+        visibility: 'visible',
+      });
     });
-    const release = (event: PointerEvent, isMeant: boolean) => {
+    const release = (event: PointerEvent, isCompleted: boolean) => {
       const from = start;
       start = undefined;
-      change(this.#knife, { visibility: 'hidden' });
-      if (from !== undefined && isMeant) this.#part(from, at(event));
+      setAttributes(this.#partitionLine, { visibility: 'hidden' });
+      if (from !== undefined && isCompleted) this.#partitionAlong(from, toSvgPoint(event));
     };
     this.#svg.addEventListener('pointerup', event => release(event, true));
     this.#svg.addEventListener('pointercancel', event => release(event, false));
   }
 
-  #part(from: Point, to: Point): void {
-    if (Math.hypot(to.x - from.x, to.y - from.y) < LEAST_STROKE) return;
+  #partitionAlong(from: Point, to: Point): void {
+    if (Math.hypot(to.x - from.x, to.y - from.y) < MIN_STROKE_PX) return;
     const isLeft = (id: string) => {
-      const { x, y } = this.#place(id);
+      const { x, y } = this.#positionOf(id);
       return (to.x - from.x) * (y - from.y) - (to.y - from.y) * (x - from.x) > 0;
     };
     const ids = [...(this.#scene?.nodes.keys() ?? [])];
     const sides = [ids.filter(isLeft), ids.filter(id => !isLeft(id))];
     if (sides.every(side => side.length > 0))
-      this.#acts.run(`partition ${sides.map(side => side.join(',')).join(' | ')}`);
+      this.#actions.run(`partition ${sides.map(side => side.join(',')).join(' | ')}`);
   }
 }
 
@@ -380,25 +388,28 @@ function drawTimer(
   timer: SVGCircleElement,
   scene: Scene,
   node: SceneNode | undefined,
-  isStill: boolean,
+  isReducedMotion: boolean,
 ): void {
   const { elapsed = 0, timeout = 0 } = node?.view?.timer ?? {};
   const isOn = timeout > 0 && node?.process === 'running';
-  const since = scene.now - (node?.seenAt ?? 0);
-  const waited = elapsed + Math.min(TICKS_AHEAD, since / scene.tick);
-  const left = isOn ? Math.max(0, 1 - waited / timeout) * 100 : 0;
-  const shown = isStill ? Math.round(left / 10) * 10 : left;
-  change(timer, { 'stroke-dasharray': `${shown.toFixed(1)} 100`, visibility: isOn ? undefined : 'hidden' });
+  const sinceReportMs = scene.now - (node?.seenAt ?? 0);
+  const waited = elapsed + Math.min(MAX_TICKS_AHEAD, sinceReportMs / scene.tick);
+  const remainingPercent = isOn ? Math.max(0, 1 - waited / timeout) * 100 : 0;
+  const shown = isReducedMotion ? Math.round(remainingPercent / 10) * 10 : remainingPercent;
+  setAttributes(timer, {
+    'stroke-dasharray': `${shown.toFixed(1)} 100`,
+    visibility: isOn ? undefined : 'hidden',
+  });
 }
 
 /** Draws a message. The shape shows its type, and the colour its term. */
-function drawMessage(flight: Flight): SVGGElement {
+function drawMessage(flight: InFlightMessage): SVGGElement {
   const group = svg('g', { class: `message ${flight.type} ${termClass(flight.term)}` });
   group.append(...shapeOf(flight), svg('title', {}, titleOf(flight)));
   return group;
 }
 
-function shapeOf({ type, entries = 0, granted, pre }: Flight): SVGElement[] {
+function shapeOf({ type, entries = 0, granted, pre }: InFlightMessage): SVGElement[] {
   const sign = (text: string) => svg('text', { y: 4 }, text);
   switch (type) {
     case 'append':
@@ -428,7 +439,7 @@ function shapeOf({ type, entries = 0, granted, pre }: Flight): SVGElement[] {
   }
 }
 
-const WORDS: Readonly<Record<string, string>> = {
+const MESSAGE_DESCRIPTIONS: Readonly<Record<string, string>> = {
   append: 'entries for the log',
   appended: 'these entries are on my disk',
   'append-refused': 'my log does not match before these entries',
@@ -447,15 +458,20 @@ const WORDS: Readonly<Record<string, string>> = {
   replicated: 'it is written',
 };
 
-export function titleOf({ type, term, entries, granted, pre }: Flight): string {
-  const about = WORDS[type] ?? type;
-  const what = type === 'vote' ? `${granted ? 'yes' : 'no'}${pre ? ', if you asked' : ''}` : about;
-  const question = pre && type === 'request-vote' ? 'would you vote for me?' : what;
+export function titleOf({ type, term, entries, granted, pre }: InFlightMessage): string {
+  const description = MESSAGE_DESCRIPTIONS[type] ?? type;
+  const meaning = type === 'vote' ? `${granted ? 'yes' : 'no'}${pre ? ', if you asked' : ''}` : description;
+  const question = pre && type === 'request-vote' ? 'would you vote for me?' : meaning;
   return `${type}${term ? `, term ${term}` : ''}${entries ? `, ${entries} entries` : ''}: ${question}`;
 }
 
 /** The messages of the legend, each with the first and the last stage that has it. */
-const LEGEND: readonly (readonly [first: number, last: number, flight: Partial<Flight>, text: string])[] = [
+const LEGEND: readonly (readonly [
+  first: number,
+  last: number,
+  flight: Partial<InFlightMessage>,
+  text: string,
+])[] = [
   [5, 8, { type: 'heartbeat' }, 'heartbeat'],
   [2, 3, { type: 'replicate' }, 'change'],
   [2, 3, { type: 'replicated' }, 'written'],
@@ -470,7 +486,7 @@ const LEGEND: readonly (readonly [first: number, last: number, flight: Partial<F
 export function drawLegend(stage: number): void {
   const items = LEGEND.filter(([first, last]) => first <= stage && stage <= last);
   const unsent = { from: '', to: '', sent: 0, arrives: 0, type: 'heartbeat', term: 1 } as const;
-  part('legend').replaceChildren(
+  elementById('legend').replaceChildren(
     ...items.map(([, , flight, text]) => {
       const shape = drawMessage({ ...unsent, ...flight });
       return html('span', {}, svg('svg', { viewBox: '-14 -11 28 22' }, shape), text);

@@ -1,4 +1,4 @@
-import { ScenarioPlay } from '../scenario-play.ts';
+import { ScenarioPlayer } from '../scenario-play.ts';
 import { html } from './dom.ts';
 import { showGuide, showNotice } from './guide.ts';
 import type { Picture } from './picture.ts';
@@ -15,50 +15,50 @@ let stories: readonly Story[] = [];
 /** Opens a scenario of the tests by its name. */
 export async function startStory(picture: Picture, name: string): Promise<void> {
   if (stories.length === 0) stories = await (await fetch('lab/web/scenarios/index.json')).json();
-  const story = stories.find(each => each.name === name);
+  const story = stories.find(candidate => candidate.name === name);
   if (story === undefined) {
     showNotice(`There is nothing at #${name}.`);
     return;
   }
   const response = await fetch(`lab/web/scenarios/${name}.txt`);
-  const play = new ScenarioPlay(story.stage, await response.text());
-  let shown = -1;
-  const onLook = () => {
-    if (play.line === shown) return;
-    shown = play.line;
+  const play = new ScenarioPlayer(story.stage, await response.text());
+  let shownLine = -1;
+  const onRefresh = () => {
+    if (play.line === shownLine) return;
+    shownLine = play.line;
     showStory(play, name);
   };
-  picture.show(play, { onLook });
+  picture.show(play, { onRefresh });
 }
 
 /** Shows a scenario with its current line, and a list of all scenarios. */
-function showStory(play: ScenarioPlay, name: string): void {
-  const choice = html('select', { 'aria-label': 'Scenario' });
+function showStory(play: ScenarioPlayer, name: string): void {
+  const select = html('select', { 'aria-label': 'Scenario' });
   for (const stage of [...new Set(stories.map(story => story.stage))]) {
     const options = stories
       .filter(story => story.stage === stage)
       .map(story => html('option', { value: story.name, selected: story.name === name }, story.title));
-    choice.append(html('optgroup', { label: `Stage ${stage}` }, ...options));
+    select.append(html('optgroup', { label: `Stage ${stage}` }, ...options));
   }
-  choice.addEventListener('change', () => {
-    location.hash = choice.value;
+  select.addEventListener('change', () => {
+    location.hash = select.value;
   });
   // A comment in a scenario comes before the commands that it explains.
   const before = play.lines.slice(0, play.line);
   const last = before.findLastIndex(({ isComment }) => isComment);
   const first = before.findLastIndex(({ isComment }, at) => at < last && !isComment) + 1;
-  const told = before.slice(first, last + 1).map(({ text }) => text);
-  const near = play.lines.map((line, at) => ({ ...line, at })).filter(({ isComment }) => !isComment);
-  const here = near.findIndex(({ at }) => at === play.line);
-  const lines = near
-    .slice(Math.max(0, here - 2), here + 4)
+  const comments = before.slice(first, last + 1).map(({ text }) => text);
+  const commands = play.lines.map((line, at) => ({ ...line, at })).filter(({ isComment }) => !isComment);
+  const currentIndex = commands.findIndex(({ at }) => at === play.line);
+  const lines = commands
+    .slice(Math.max(0, currentIndex - 2), currentIndex + 4)
     .map(({ text, at }) => html('li', { class: at === play.line ? 'it' : undefined }, text));
   showGuide(
-    html('header', {}, choice),
+    html('header', {}, select),
     html(
       'p',
       { class: 'seen' },
-      told.join(' ') || 'This is a scenario of the tests. It runs the production code.',
+      comments.join(' ') || 'This is a scenario of the tests. It runs the production code.',
     ),
     html('ol', { class: 'lines' }, ...lines),
   );

@@ -1,9 +1,9 @@
-import type { Scene, Source } from '../../../sim/core/scene.ts';
+import type { Scene, SceneSource } from '../../../sim/core/scene.ts';
 import type { Election } from '../address.ts';
 import { ELECTION_TOURS, FIRST_TOUR } from '../first-tour.ts';
 import { TOURS } from '../stage-tours.ts';
 import type { Question, Table, Tour, TourStep } from '../tour.ts';
-import { clusterFor, Walk } from '../walk.ts';
+import { clusterFor, TourProgress } from '../walk.ts';
 import { ChangesPane } from './changes.ts';
 import { button, html } from './dom.ts';
 import { showGuide } from './guide.ts';
@@ -11,68 +11,71 @@ import { paragraph } from './paragraph.ts';
 import type { Picture } from './picture.ts';
 
 /** How fast a tour repeats its steps at the next stage. */
-const NEXT_PACE = 0.5;
+const NEXT_STAGE_PACE = 0.5;
 
 /** Creates the button that changes the walk. */
-type Act = (
+type ButtonFactory = (
   text: string,
-  go: () => void,
+  onClick: () => void,
   attributes?: { class?: string; disabled?: boolean },
 ) => HTMLButtonElement;
 
 /** The tour of a stage, or the same steps at the next stage. */
-export function startStageTour(picture: Picture, stage: number, isNext = false): void {
-  const tour = TOURS.find(each => each.stage === stage);
+export function startStageTour(picture: Picture, stage: number, isNextStage = false): void {
+  const tour = TOURS.find(candidate => candidate.stage === stage);
   if (tour === undefined) throw new Error(`stage ${stage} has no tour`);
-  const cluster = clusterFor(tour, isNext ? tour.next?.stage : undefined);
-  if (isNext) cluster.pace = NEXT_PACE;
-  const again = (next: boolean) => startStageTour(picture, stage, next);
+  const cluster = clusterFor(tour, isNextStage ? tour.next?.stage : undefined);
+  if (isNextStage) cluster.pace = NEXT_STAGE_PACE;
+  const restartTour = (next: boolean) => startStageTour(picture, stage, next);
   // The commands of a tour are shown like all others.
-  const begin = () => new Walk(tour, cluster, line => picture.run(line), isNext);
-  show(picture, cluster, begin, (walk, act) => [headOf(tour), ...stagePart(walk, cluster.scene, act, again)]);
+  const createWalk = () => new TourProgress(tour, cluster, line => picture.run(line), isNextStage);
+  showWalk(picture, cluster, createWalk, (walk, makeButton) => [
+    renderHeader(tour),
+    ...renderStageStep(walk, cluster.scene, makeButton, restartTour),
+  ]);
 }
 
 /** Shows a cluster, and beside it what `draw` says whenever the walk has changed. */
-function show(
+function showWalk(
   picture: Picture,
-  source: Source,
-  begin: () => Walk,
-  draw: (walk: Walk, act: Act) => readonly Node[],
-  isCalm = false,
+  source: SceneSource,
+  createWalk: () => TourProgress,
+  draw: (walk: TourProgress, makeButton: ButtonFactory) => readonly Node[],
+  isBeginnerMode = false,
 ): void {
-  let shown = '';
-  const act: Act = (text, go, attributes = {}) => {
+  let renderedState = '';
+  const makeButton: ButtonFactory = (text, onClick, attributes = {}) => {
     const run = () => {
-      go();
-      look();
+      onClick();
+      refresh();
     };
     return button(text, run, attributes);
   };
-  const changes = isCalm ? new ChangesPane() : undefined;
-  const look = () => {
-    walk.look();
+  const changes = isBeginnerMode ? new ChangesPane() : undefined;
+  const refresh = () => {
+    walk.checkOutcome();
     changes?.draw(source.scene);
-    const state = `${walk.at} ${walk.phase} ${walk.guess}`;
-    if (state === shown) return;
-    shown = state;
-    const content = draw(walk, act);
+    const state = `${walk.stepIndex} ${walk.phase} ${walk.guess}`;
+    if (state === renderedState) return;
+    renderedState = state;
+    const content = draw(walk, makeButton);
     if (content.length === 0) return;
     showGuide(...content);
     picture.showTables(tablesOf(walk));
     // Time stands still while beginners read.
-    if (isCalm) picture.isStopped = walk.phase !== 'waiting';
+    if (isBeginnerMode) picture.isStopped = walk.phase !== 'waiting';
   };
-  picture.show(source, { onLook: look, tables: [], isCalm });
-  const walk = begin();
-  look();
+  picture.show(source, { onRefresh: refresh, tables: [], isBeginnerMode });
+  const walk = createWalk();
+  refresh();
 }
 
 /** What the current step speaks of. Before stage 4 there are no logs, and nobody is elected. */
-function tablesOf({ tour, at }: Walk): readonly Table[] {
-  return tour.steps[at]?.look ?? (tour.stage < 4 ? ['keys'] : ['truth', 'logs']);
+function tablesOf({ tour, stepIndex: index }: TourProgress): readonly Table[] {
+  return tour.steps[index]?.tables ?? (tour.stage < 4 ? ['keys'] : ['truth', 'logs']);
 }
 
-function headOf(tour: Tour): HTMLElement {
+function renderHeader(tour: Tour): HTMLElement {
   const stages = TOURS.map(({ stage }) =>
     html(
       'a',
@@ -88,53 +91,67 @@ function headOf(tour: Tour): HTMLElement {
   );
 }
 
-function stagePart(walk: Walk, scene: Scene, act: Act, again: (isNext: boolean) => void): Node[] {
-  const { tour, at, phase, isNext } = walk;
-  const step = tour.steps[at];
-  const restart = button('Once more', () => again(false));
-  if (isNext) {
+function renderStageStep(
+  walk: TourProgress,
+  scene: Scene,
+  makeButton: ButtonFactory,
+  restartTour: (isNextStage: boolean) => void,
+): Node[] {
+  const { tour, stepIndex: index, phase, isNextStage } = walk;
+  const step = tour.steps[index];
+  const restart = button('Once more', () => restartTour(false));
+  if (isNextStage) {
     if (phase !== 'seen')
       return [html('p', {}, `The same steps run at stage ${tour.next?.stage} now. Watch …`)];
     const following = TOURS.find(({ stage }) => stage > tour.stage);
-    const on = following && [link(`#tour-${following.stage}`, `Go on with stage ${following.stage}`)];
-    return [paragraph(tour.next?.seen ?? '', { class: 'seen' }), doing(...(on ?? []), restart)];
+    const continueLinks = following && [
+      link(`#tour-${following.stage}`, `Go on with stage ${following.stage}`),
+    ];
+    return [
+      paragraph(tour.next?.outcome ?? '', { class: 'seen' }),
+      actionRow(...(continueLinks ?? []), restart),
+    ];
   }
   if (step === undefined) {
     const { next } = tour;
     const repeat = next && [
-      button(`Repeat this at stage ${next.stage}`, () => again(true), { class: 'main' }),
+      button(`Repeat this at stage ${next.stage}`, () => restartTour(true), { class: 'main' }),
     ];
     const why = paragraph(tour.why ?? '');
     why.prepend(html('b', {}, 'Why? '));
-    return [why, doing(...(repeat ?? []), restart)];
+    return [why, actionRow(...(repeat ?? []), restart)];
   }
-  const place = html('small', {}, `${at + 1} of ${tour.steps.length}`);
+  const stepCounter = html('small', {}, `${index + 1} of ${tour.steps.length}`);
   if (phase === 'seen') {
-    const text = at + 1 < tour.steps.length ? 'Next' : 'Why?';
+    const text = index + 1 < tour.steps.length ? 'Next' : 'Why?';
     return [
-      seenIn(step, walk),
-      doing(
-        act(text, () => walk.next(), { class: 'main' }),
-        place,
+      renderOutcome(step, walk),
+      actionRow(
+        makeButton(text, () => walk.nextStep(), { class: 'main' }),
+        stepCounter,
       ),
     ];
   }
-  const intro = at === 0 && phase === 'to do' ? `${tour.intro} ` : '';
-  const acts =
+  const intro = index === 0 && phase === 'to do' ? `${tour.intro} ` : '';
+  const actions =
     phase === 'to do'
       ? [
-          act('Do it', () => walk.do(), { class: 'main', disabled: !walk.mayDo }),
+          makeButton('Do it', () => walk.runStep(), { class: 'main', disabled: !walk.canRunStep }),
           ...walk.commands(scene).map(line => html('code', {}, line)),
         ]
       : [
           html('span', { class: 'wait' }, 'Watch …'),
-          act('Do it again', () => walk.do(), { class: 'quiet' }),
-          button('Restart the tour', () => again(false), { class: 'quiet' }),
+          makeButton('Do it again', () => walk.runStep(), { class: 'quiet' }),
+          button('Restart the tour', () => restartTour(false), { class: 'quiet' }),
         ];
-  return [paragraph(`${intro}${step.text}`), questionFor(step.ask, walk, act), doing(...acts, place)];
+  return [
+    paragraph(`${intro}${step.text}`),
+    renderQuestion(step.question, walk, makeButton),
+    actionRow(...actions, stepCounter),
+  ];
 }
 
-const doing = (...content: readonly Node[]) => html('p', { class: 'do' }, ...content);
+const actionRow = (...content: readonly Node[]) => html('p', { class: 'do' }, ...content);
 
 const link = (href: string, text: string, kind = 'button') => html('a', { class: kind, href }, text);
 
@@ -147,9 +164,9 @@ export function startFirstTour(picture: Picture, chapter = 0): void {
     showEnd(picture);
     return;
   }
-  const done = FIRST_TOUR.slice(0, chapter).reduce((sum, { steps }) => sum + steps.length, 0);
-  const all = FIRST_TOUR.reduce((sum, { steps }) => sum + steps.length, 0);
-  startReading(picture, tour, { done, all, onEnd: () => startFirstTour(picture, chapter + 1) });
+  const stepsBefore = FIRST_TOUR.slice(0, chapter).reduce((sum, { steps }) => sum + steps.length, 0);
+  const totalSteps = FIRST_TOUR.reduce((sum, { steps }) => sum + steps.length, 0);
+  startReading(picture, tour, { stepsBefore, totalSteps, onEnd: () => startFirstTour(picture, chapter + 1) });
 }
 
 /** An election that the game refers to. It ends where the game begins. */
@@ -158,54 +175,75 @@ export function startElection(picture: Picture, name: Election): void {
   const toVotes = () => {
     location.hash = 'votes';
   };
-  startReading(picture, tour, { done: 0, all: tour.steps.length, onEnd: toVotes });
+  startReading(picture, tour, { stepsBefore: 0, totalSteps: tour.steps.length, onEnd: toVotes });
 }
 
-interface Reading {
+interface ReadingProgress {
   /** The number of steps before this tour, and of all steps. */
-  readonly done: number;
-  readonly all: number;
+  readonly stepsBefore: number;
+  readonly totalSteps: number;
   readonly onEnd: () => void;
 }
 
-function startReading(picture: Picture, tour: Tour, { done, all, onEnd }: Reading): void {
+function startReading(
+  picture: Picture,
+  tour: Tour,
+  { stepsBefore, totalSteps, onEnd }: ReadingProgress,
+): void {
   const cluster = clusterFor(tour);
-  const begin = () => new Walk(tour, cluster, line => cluster.execute(line));
-  const draw = (walk: Walk, act: Act): Node[] => {
-    const step = tour.steps[walk.at];
+  const createWalk = () => new TourProgress(tour, cluster, line => cluster.execute(line));
+  const draw = (walk: TourProgress, makeButton: ButtonFactory): Node[] => {
+    const step = tour.steps[walk.stepIndex];
     if (step === undefined) {
       onEnd();
       return [];
     }
-    const place = html('small', {}, `${done + walk.at + 1} of ${all}`);
-    const head = html('header', {}, html('h2', {}, tour.title), place);
+    const stepCounter = html('small', {}, `${stepsBefore + walk.stepIndex + 1} of ${totalSteps}`);
+    const head = html('header', {}, html('h2', {}, tour.title), stepCounter);
     if (walk.phase === 'seen')
-      return [head, seenIn(step, walk), doing(act('Next', () => walk.next(), { class: 'main' }))];
-    const intro = walk.at === 0 ? [paragraph(tour.intro)] : [];
-    const acts =
+      return [
+        head,
+        renderOutcome(step, walk),
+        actionRow(makeButton('Next', () => walk.nextStep(), { class: 'main' })),
+      ];
+    const intro = walk.stepIndex === 0 ? [paragraph(tour.intro)] : [];
+    const actions =
       walk.phase === 'waiting'
         ? html('span', { class: 'wait' }, 'Watch the picture …')
-        : act('Do it', () => walk.do(), { class: 'main', disabled: !walk.mayDo });
-    return [head, ...intro, paragraph(step.text), questionFor(step.ask, walk, act), doing(acts)];
+        : makeButton('Do it', () => walk.runStep(), { class: 'main', disabled: !walk.canRunStep });
+    return [
+      head,
+      ...intro,
+      paragraph(step.text),
+      renderQuestion(step.question, walk, makeButton),
+      actionRow(actions),
+    ];
   };
-  show(picture, cluster, begin, draw, true);
+  showWalk(picture, cluster, createWalk, draw, true);
 }
 
-function questionFor({ text, answers }: Question, walk: Walk, act: Act): HTMLElement {
+function renderQuestion(
+  { text, answers }: Question,
+  walk: TourProgress,
+  makeButton: ButtonFactory,
+): HTMLElement {
   const isOpen = walk.phase === 'to do';
-  const choices = answers.map((answer, at) => {
+  const choices = answers.map((choice, index) => {
     const choose = () => {
-      walk.guess = at;
+      walk.guess = index;
     };
-    const made = act(answer, choose, { disabled: !isOpen });
-    made.setAttribute('aria-pressed', String(walk.guess === at));
-    return made;
+    const element = makeButton(choice, choose, { disabled: !isOpen });
+    element.setAttribute('aria-pressed', String(walk.guess === index));
+    return element;
   });
   return html('div', { class: 'ask', role: 'group', 'aria-label': text }, html('p', {}, text), ...choices);
 }
 
 /** What has happened, and whether the reader predicted it. */
-function seenIn({ ask: { answers, right }, seen }: TourStep, { guess }: Walk): HTMLElement {
+function renderOutcome(
+  { question: { answers, correctIndex: right }, outcome: seen }: TourStep,
+  { guess }: TourProgress,
+): HTMLElement {
   const text = paragraph(seen, { class: 'seen' });
   const verdict = guess === right ? 'As you said.' : `Not quite. The answer is: ${answers[right]}.`;
   text.prepend(html('b', { class: 'verdict' }, verdict), ' ');
@@ -224,6 +262,6 @@ function showEnd(picture: Picture): void {
     html('header', {}, html('h2', {}, 'What you have seen')),
     html('ul', {}, ...points.map(point => html('li', {}, ...paragraph(point).childNodes))),
     html('p', {}, 'One question is left. Could two computers lead in the same term?'),
-    doing(link('#votes', 'Try to make it happen', 'button large')),
+    actionRow(link('#votes', 'Try to make it happen', 'button large')),
   );
 }

@@ -1,10 +1,10 @@
 import { setImmediate as turn } from 'node:timers/promises';
-import type { Work } from '../../state/store.ts';
 import type { Client, Identity } from '../../ports/requests.ts';
-import type { Http2Connection, LineServer } from '../lines/server.ts';
+import type { Work } from '../../state/store.ts';
 import type { Request } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
 import type { Status } from '../../wire/status.ts';
+import type { Http2Connection, LineServer } from '../lines/server.ts';
 import type { EtcdError } from './errors.ts';
 import type { ResponseHeader } from './schema.ts';
 
@@ -52,19 +52,19 @@ export interface StreamCall<Request, Reply> extends Call {
   /** Backpressure: true while the client has much unread. */
   readonly isFull: boolean;
   /** Calls the listener each time when `isFull` has become false. */
-  onRoom(listener: () => void): void;
+  onDrain(listener: () => void): void;
   /** Ends the call, with an error if there is one. Messages that were sent before arrive first. */
   end(error?: EtcdError): void;
 }
 
 /** A method with one reply. What it throws, the client gets as an error. */
-export type Unary<Request, Reply> = (request: Request, call: UnaryCall) => Promise<Reply>;
+export type UnaryMethod<Request, Reply> = (request: Request, call: UnaryCall) => Promise<Reply>;
 /** A method whose request or reply is a stream. */
-export type Streaming<Request, Reply> = (call: StreamCall<Request, Reply>) => void;
+export type StreamingMethod<Request, Reply> = (call: StreamCall<Request, Reply>) => void;
 
 /** The methods of a service by their names, such as `Range`. */
 // biome-ignore lint/suspicious/noExplicitAny: each method has messages of its own.
-export type Service = Readonly<Record<string, Unary<any, any> | Streaming<any, any>>>;
+export type Service = Readonly<Record<string, UnaryMethod<any, any> | StreamingMethod<any, any>>>;
 
 /** The node, as the services of etcd see it. */
 export interface EtcdNode {
@@ -80,19 +80,22 @@ export interface EtcdNode {
    * The revision after the latest one, if this node can tell without its leader: it has applied all that clients of this port
    * know of, and needs nobody's rights. Otherwise undefined.
    */
-  readonly next: number | undefined;
+  readonly nextRevision: number | undefined;
   /** The header of a reply at this revision. */
   header(revision: number): ResponseHeader;
 }
 
 /** The same caller, for requests that are finished although the client has cancelled its call. */
-export function detached({ identity, connection }: Call): Call {
+export function withoutCancellation({ identity, connection }: Call): Call {
   return { identity, connection, deadline: Number.POSITIVE_INFINITY, onCancelled: () => () => {} };
 }
 
-/** Does long work step by step, so that others get their turn. Resolves with undefined if `isOver` becomes true before. */
-export async function inSteps<Result>(work: Work<Result>, isOver = () => false): Promise<Result | undefined> {
-  while (!isOver()) {
+/** Does long work step by step, so that others get their turn. Resolves with undefined if `isCancelled` becomes true before. */
+export async function runInSteps<Result>(
+  work: Work<Result>,
+  isCancelled = () => false,
+): Promise<Result | undefined> {
+  while (!isCancelled()) {
     const step = work.next();
     if (step.done === true) return step.value;
     await turn();

@@ -15,14 +15,14 @@ export interface Field {
   readonly kind: 'int64' | 'number' | 'boolean' | 'string' | 'bytes' | 'enum' | 'message';
   readonly isRepeated: boolean;
   /** For a message: its type. */
-  readonly shape: Shape | undefined;
+  readonly shape: MessageType | undefined;
   /** For an enum: its numbers by their names, and the names by their numbers. */
   readonly values: Readonly<Record<string, number>>;
   readonly labels: Readonly<Record<number, string>>;
 }
 
 /** A type of messages. */
-export interface Shape {
+export interface MessageType {
   readonly name: string;
   readonly fields: readonly Field[];
   /** Makes a message in which every field is absent. */
@@ -33,8 +33,8 @@ export interface Shape {
 export interface Method {
   /** The path of its gRPC calls, such as `/etcdserverpb.KV/Range`. */
   readonly path: string;
-  readonly request: Shape;
-  readonly reply: Shape;
+  readonly request: MessageType;
+  readonly reply: MessageType;
   /** Whether the request or the reply is a stream of messages. */
   readonly isStreaming: boolean;
   /** Decodes a request. Throws if the bytes are no such message. */
@@ -50,7 +50,7 @@ export interface Method {
   encodeShared(fields: object): Buffer;
 }
 
-const KINDS: Readonly<Record<string, Exclude<Field['kind'], 'enum' | 'message'>>> = {
+const SCALAR_KINDS: Readonly<Record<string, Exclude<Field['kind'], 'enum' | 'message'>>> = {
   int64: 'int64',
   uint64: 'int64',
   uint32: 'number',
@@ -60,7 +60,7 @@ const KINDS: Readonly<Record<string, Exclude<Field['kind'], 'enum' | 'message'>>
 };
 
 /** What an absent field is in a decoded message. An absent message is null. */
-const ABSENT = {
+const DEFAULT_VALUES = {
   int64: 0,
   number: 0,
   boolean: false,
@@ -71,22 +71,22 @@ const ABSENT = {
 };
 
 /** The names of the fields in the files, such as `range_end`. The types have `rangeEnd` in their place. */
-const names = new Map<protobuf.Field, string>();
+const protoFieldNames = new Map<protobuf.Field, string>();
 
 /** Takes the names from the files, and renames the fields. Reading the files twice would take longer than all the rest. */
-function rename(space: protobuf.NamespaceBase): void {
-  for (const nested of space.nestedArray) {
+function camelCaseFields(namespace: protobuf.NamespaceBase): void {
+  for (const nested of namespace.nestedArray) {
     if (nested instanceof protobuf.Type) {
       for (const field of nested.fieldsArray) {
-        names.set(field, field.name);
+        protoFieldNames.set(field, field.name);
         field.name = protobuf.util.camelCase(field.name);
       }
-      for (const choice of nested.oneofsArray) {
-        choice.name = protobuf.util.camelCase(choice.name);
-        choice.oneof = choice.oneof.map(protobuf.util.camelCase);
+      for (const oneof of nested.oneofsArray) {
+        oneof.name = protobuf.util.camelCase(oneof.name);
+        oneof.oneof = oneof.oneof.map(protobuf.util.camelCase);
       }
     }
-    if (nested instanceof protobuf.Namespace) rename(nested);
+    if (nested instanceof protobuf.Namespace) camelCaseFields(nested);
   }
 }
 
@@ -95,30 +95,30 @@ for (const file of ['kv', 'auth', 'rpc', 'lock', 'election']) {
   const text = readFileSync(join(PACKAGE.folder, 'proto', 'etcd', `${file}.proto`), 'utf8');
   protobuf.parse(text, root, { keepCase: true });
 }
-rename(root);
+camelCaseFields(root);
 root.resolveAll();
 
-const shapes = new Map<string, Shape>();
+const messageTypes = new Map<string, MessageType>();
 
-function shapeOf(type: protobuf.Type): Shape {
-  const known = shapes.get(type.fullName);
-  if (known !== undefined) return known;
+function messageTypeOf(type: protobuf.Type): MessageType {
+  const cached = messageTypes.get(type.fullName);
+  if (cached !== undefined) return cached;
   const fields: Field[] = [];
   const shape = { name: type.name, fields, create: () => type.create() };
-  shapes.set(type.fullName, shape);
+  messageTypes.set(type.fullName, shape);
   for (const field of type.fieldsArray) {
-    const { name, type: word, repeated, resolvedType } = field;
-    const own = resolvedType instanceof protobuf.Enum ? 'enum' : 'message';
-    const kind = resolvedType === null ? KINDS[word] : own;
+    const { name, type: typeName, repeated, resolvedType } = field;
+    const compositeKind = resolvedType instanceof protobuf.Enum ? 'enum' : 'message';
+    const kind = resolvedType === null ? SCALAR_KINDS[typeName] : compositeKind;
     if (kind === undefined)
-      throw new Error(`${type.name}.${name} has the type ${word}, which has no place here`);
-    if (!repeated) Object.assign(type.ctor.prototype, { [name]: ABSENT[kind] });
+      throw new Error(`${type.name}.${name} has the type ${typeName}, which has no place here`);
+    if (!repeated) Object.assign(type.ctor.prototype, { [name]: DEFAULT_VALUES[kind] });
     fields.push({
       key: name,
-      name: names.get(field) ?? name,
+      name: protoFieldNames.get(field) ?? name,
       kind,
       isRepeated: repeated,
-      shape: resolvedType instanceof protobuf.Type ? shapeOf(resolvedType) : undefined,
+      shape: resolvedType instanceof protobuf.Type ? messageTypeOf(resolvedType) : undefined,
       values: resolvedType instanceof protobuf.Enum ? resolvedType.values : {},
       labels: resolvedType instanceof protobuf.Enum ? resolvedType.valuesById : {},
     });
@@ -129,69 +129,70 @@ function shapeOf(type: protobuf.Type): Shape {
 /** The methods of a service, such as `etcdserverpb.KV`, by their names. */
 export function methodsOf(service: string): ReadonlyMap<string, Method> {
   const methods = new Map<string, Method>();
-  for (const each of root.lookupService(service).methodsArray) {
+  for (const method of root.lookupService(service).methodsArray) {
     const { name, requestStream, responseStream, resolvedRequestType, resolvedResponseType } =
-      each.resolve() as protobuf.Method;
+      method.resolve() as protobuf.Method;
     if (resolvedRequestType === null || resolvedResponseType === null)
       throw new Error(`${name} has no messages`);
     methods.set(name, {
       path: `/${service}/${name}`,
-      request: shapeOf(resolvedRequestType),
-      reply: shapeOf(resolvedResponseType),
+      request: messageTypeOf(resolvedRequestType),
+      reply: messageTypeOf(resolvedResponseType),
       isStreaming: requestStream === true || responseStream === true,
       decode: bytes => resolvedRequestType.decode(new MessageReader(bytes) as unknown as protobuf.Reader),
-      encode: (reply, rest = 0) => new MessageWriter().frame(resolvedResponseType, reply, rest),
-      encodeInSteps: reply => partsOf(resolvedResponseType, reply),
-      encodeShared: fields => sharedBytes(resolvedResponseType, fields),
+      encode: (reply, sharedLength = 0) =>
+        new MessageWriter().frame(resolvedResponseType, reply, sharedLength),
+      encodeInSteps: reply => encodeParts(resolvedResponseType, reply),
+      encodeShared: fields => encodeSharedFields(resolvedResponseType, fields),
     });
   }
   return methods;
 }
 
 /** The most items of a list that one step encodes. */
-export const STRIDE = 2_048;
+export const ITEMS_PER_STEP = 2_048;
 
 /** Lists are encoded a few thousand items at a time, and messages with lists after their parts, whose size comes first. */
-function* partsOf(type: protobuf.Type, message: object): Work<Buffer[]> {
+function* encodeParts(type: protobuf.Type, message: object): Work<Buffer[]> {
   const parts: Buffer[] = [];
-  const rest: Record<string, unknown> = { ...message };
+  const remainingFields: Record<string, unknown> = { ...message };
   for (const { name, id, repeated, resolvedType } of type.fieldsArray) {
-    const content = rest[name] ?? [];
+    const content = remainingFields[name] ?? [];
     const items = Array.isArray(content) ? content : [content];
     if (!(resolvedType instanceof protobuf.Type) || items.length === 0) continue;
     if (resolvedType.fieldsArray.some(field => field.resolvedType instanceof protobuf.Type)) {
       for (const item of items) {
-        const inner = yield* partsOf(resolvedType, item);
+        const inner = yield* encodeParts(resolvedType, item);
         const size = inner.reduce((sum, { length }) => sum + length, 0);
         const head = new MessageWriter().uint32((id << 3) | 2).uint32(size);
         parts.push(head.finish() as Buffer, ...inner);
       }
     } else if (repeated) {
-      for (let at = 0; at < items.length; at += STRIDE) {
-        const some = { [name]: items.slice(at, at + STRIDE) };
-        parts.push(type.encode(some, new MessageWriter()).finish() as Buffer);
+      for (let offset = 0; offset < items.length; offset += ITEMS_PER_STEP) {
+        const batch = { [name]: items.slice(offset, offset + ITEMS_PER_STEP) };
+        parts.push(type.encode(batch, new MessageWriter()).finish() as Buffer);
         yield;
       }
     } else continue;
-    delete rest[name];
+    delete remainingFields[name];
   }
-  parts.push(type.encode(rest, new MessageWriter()).finish() as Buffer);
+  parts.push(type.encode(remainingFields, new MessageWriter()).finish() as Buffer);
   return parts;
 }
 
-const shared = new WeakMap<object, Buffer>();
+const sharedEncodings = new WeakMap<object, Buffer>();
 
-function sharedBytes(type: protobuf.Type, fields: object): Buffer {
-  let bytes = shared.get(fields);
+function encodeSharedFields(type: protobuf.Type, fields: object): Buffer {
+  let bytes = sharedEncodings.get(fields);
   if (bytes === undefined) {
     bytes = type.encode(fields, new MessageWriter()).finish() as Buffer;
-    shared.set(fields, bytes);
+    sharedEncodings.set(fields, bytes);
   }
   return bytes;
 }
 
 /** The largest 64-bit number that begins with 49 bits: what seven bytes of a varint hold. */
-const SEVEN_BYTES = 2 ** 49;
+const SEVEN_BYTE_VARINT_LIMIT = 2 ** 49;
 
 /**
  * Reads 64-bit numbers as `Int64`. Text that is not UTF-8 is refused: the reader of protobufjs repairs it, so that
@@ -200,19 +201,19 @@ const SEVEN_BYTES = 2 ** 49;
 class MessageReader extends protobuf.BufferReader {
   // @ts-expect-error: an `Int64` in place of a `Long`
   override int64(): Int64 {
-    const begin = this.pos;
+    const start = this.pos;
     let value = 0;
-    for (let scale = 1; scale < SEVEN_BYTES; scale *= 128) {
-      const byte = this.#byte();
+    for (let scale = 1; scale < SEVEN_BYTE_VARINT_LIMIT; scale *= 128) {
+      const byte = this.#readByte();
       value += (byte & 0x7f) * scale;
       if (byte < 0x80) return value;
     }
-    this.pos = begin;
-    let large = 0n;
+    this.pos = start;
+    let bigValue = 0n;
     for (let shift = 0n; shift < 70n; shift += 7n) {
-      const byte = this.#byte();
-      large |= BigInt(byte & 0x7f) << shift;
-      if (byte < 0x80) return int64Of(BigInt.asIntN(64, large));
+      const byte = this.#readByte();
+      bigValue |= BigInt(byte & 0x7f) << shift;
+      if (byte < 0x80) return int64Of(BigInt.asIntN(64, bigValue));
     }
     throw new RangeError('a number is longer than 64 bits');
   }
@@ -229,7 +230,7 @@ class MessageReader extends protobuf.BufferReader {
     return bytes.toString();
   }
 
-  #byte(): number {
+  #readByte(): number {
     if (this.pos >= this.len) throw new RangeError('a number is cut off');
     const byte = this.buf[this.pos] as number;
     this.pos += 1;
@@ -268,11 +269,11 @@ class MessageWriter extends protobuf.BufferWriter {
   }
 
   /** A message after the prefix of gRPC: one byte for "not compressed", and its length with the `rest` that follows. */
-  frame(type: protobuf.Type, message: object, rest: number): Buffer {
+  frame(type: protobuf.Type, message: object, sharedLength: number): Buffer {
     this.fixed32(0).uint32(0);
     type.encode(message, this);
     const bytes = this.finish() as Buffer;
-    bytes.writeUInt32BE(bytes.length - 5 + rest, 1);
+    bytes.writeUInt32BE(bytes.length - 5 + sharedLength, 1);
     return bytes;
   }
 }

@@ -7,7 +7,7 @@ export interface Endpoint extends Method {
 }
 
 /** The paths of the methods for JSON, below `/v3/`. Some have two. */
-const PATHS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+const JSON_PATHS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   'etcdserverpb.KV': {
     'kv/range': 'Range',
     'kv/put': 'Put',
@@ -76,16 +76,16 @@ const PATHS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
  * The methods of the services by their paths, both those for gRPC (`/etcdserverpb.KV/Range`) and those for JSON
  * (`/v3/kv/range`). `services`: by their full names.
  */
-export function endpointsOf(services: Readonly<Record<string, Service>>): ReadonlyMap<string, Endpoint> {
+export function buildEndpoints(services: Readonly<Record<string, Service>>): ReadonlyMap<string, Endpoint> {
   const endpoints = new Map<string, Endpoint>();
-  for (const [service, functions] of Object.entries(services)) {
+  for (const [service, handlers] of Object.entries(services)) {
     const methods = methodsOf(service);
-    for (const [name, run] of Object.entries(functions)) {
+    for (const [name, run] of Object.entries(handlers)) {
       const method = methods.get(name);
       if (method === undefined) throw new Error(`proto/etcd has no method ${service}/${name}`);
       endpoints.set(method.path, { ...method, run });
     }
-    for (const [path, name] of Object.entries(PATHS[service] ?? {})) {
+    for (const [path, name] of Object.entries(JSON_PATHS[service] ?? {})) {
       const endpoint = endpoints.get(`/${service}/${name}`);
       if (endpoint !== undefined) endpoints.set(`/v3/${path}`, endpoint);
     }

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
-import { bytesOf } from '../../wire/binary-value.ts';
-import { NotText } from './errors.ts';
+import { decodeBinaryValue } from '../../wire/binary-value.ts';
+import { NotUtf8Error } from './errors.ts';
 import type { Int64, KeyValue } from './schema.ts';
 
 /** A key with its value and numbers, as the line protocol has them. */
@@ -15,12 +15,18 @@ export interface Entry {
 
 /** The same as the clients of etcd know it. */
 export function keyValueOf({ key, value, create, mod, version, lease }: Entry): KeyValue {
-  const keyValue = { key, createRevision: create, modRevision: mod, version, value: bytesOf(value ?? '') };
+  const keyValue = {
+    key,
+    createRevision: create,
+    modRevision: mod,
+    version,
+    value: decodeBinaryValue(value ?? ''),
+  };
   return lease === undefined ? keyValue : { ...keyValue, lease };
 }
 
 /** The text in a field of bytes. In etcd, keys can have any bytes, too. */
-export function textOf(bytes: Buffer, what: string): string {
+export function decodeUtf8(bytes: Buffer, fieldName: string): string {
   if (isUtf8(bytes)) return bytes.toString();
-  throw new NotText(what);
+  throw new NotUtf8Error(fieldName);
 }

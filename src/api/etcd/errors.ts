@@ -18,20 +18,20 @@ export class EtcdError extends Error {
 }
 
 /** The error for a request that no state of the store could make valid. */
-export function invalid(message: string): EtcdError {
+export function invalidArgument(message: string): EtcdError {
   return new EtcdError('INVALID_ARGUMENT', message);
 }
 
 /** The error for a key or a value that is not text. In etcd, both can have any bytes. */
-export class NotText extends EtcdError {
+export class NotUtf8Error extends EtcdError {
   constructor(what: string) {
     super('INVALID_ARGUMENT', `the ${what} is not UTF-8, and raftline keeps only text`);
   }
 }
 
 /** The error for a method that raftline does not have. `remedy`: the command to use in its place. */
-export function unimplemented(what: string, remedy: string): EtcdError {
-  return new EtcdError('UNIMPLEMENTED', `raftline has no ${what}: ${remedy}`);
+export function unimplemented(what: string, hint: string): EtcdError {
+  return new EtcdError('UNIMPLEMENTED', `raftline has no ${what}: ${hint}`);
 }
 
 /** The error while a cluster elects a leader. Clients try again. */
@@ -48,7 +48,7 @@ export function invalidToken(): EtcdError {
  * The error for a request with an `Origin`: a web page has made a browser send it. On this machine the browser is let in like
  * any program, so a page could read and change everything. Browsers send the header with each request that changes something.
  */
-export function fromPage(): EtcdError {
+export function crossOriginError(): EtcdError {
   return new EtcdError(
     'PERMISSION_DENIED',
     'raftline answers no web pages here: send the request without an Origin',
@@ -59,7 +59,7 @@ export function fromPage(): EtcdError {
  * The status code for each error, and the text that etcd has for the same. Clients know these texts, and decide by them
  * whether to try again or to log in. Without a text, the message of raftline is sent.
  */
-const ERRORS: Readonly<Record<ErrorCode, readonly [code: CodeName, text?: string]>> = {
+const ETCD_ERRORS: Readonly<Record<ErrorCode, readonly [code: CodeName, text?: string]>> = {
   BAD_JSON: ['INVALID_ARGUMENT'],
   BAD_ENCODING: ['INVALID_ARGUMENT'],
   BAD_REQUEST: ['INVALID_ARGUMENT'],
@@ -97,13 +97,13 @@ const ERRORS: Readonly<Record<ErrorCode, readonly [code: CodeName, text?: string
 };
 
 /** Turns the failure of a request into the error that etcd would have sent. */
-export function errorOf(failure: Failure): EtcdError {
-  const [name, text = failure.message] = ERRORS[failure.code];
+export function errorFromFailure(failure: Failure): EtcdError {
+  const [name, text = failure.message] = ETCD_ERRORS[failure.code];
   return new EtcdError(name, text, failure);
 }
 
 /** The error for a call that has thrown anything. Only a fault in this node throws something else than an `EtcdError`. */
-export function errorFrom(thrown: unknown): EtcdError {
+export function errorFromThrown(thrown: unknown): EtcdError {
   if (thrown instanceof EtcdError) return thrown;
   return new EtcdError(
     'INTERNAL',

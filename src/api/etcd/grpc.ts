@@ -1,106 +1,113 @@
+import type { Headers } from '../../net/hpack.ts';
+import { Http2Session, type Stream, type StreamHandler } from '../../net/http2.ts';
 import type { Release } from '../../net/reply-budget.ts';
 import type { Http2Connection, LineServer } from '../lines/server.ts';
-import type { Callers } from './callers.ts';
+import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
-import { EtcdError, errorFrom, fromPage } from './errors.ts';
-import type { Headers } from '../../net/hpack.ts';
-import { Http2Session, type Receiver, type Stream } from '../../net/http2.ts';
+import { crossOriginError, EtcdError, errorFromThrown } from './errors.ts';
 import { IncomingBytes } from './incoming-bytes.ts';
-import { isLong, ServerCall } from './server-call.ts';
+import { isLargeReply, ServerCall } from './server-call.ts';
 
 /** The most bytes of a message. The largest transaction that the log can take has fewer. */
-export const MOST_REQUEST = 2_097_152;
+export const MAX_REQUEST_BYTES = 2_097_152;
 /** The bytes before each message: whether it is compressed, and its size. */
-const PREFIX = 5;
+const MESSAGE_PREFIX_BYTES = 5;
 /** Milliseconds of silence after which a client is asked whether it is there, and that it has to answer. */
-const KEEP_ALIVE = 60_000;
-const KEEP_ALIVE_TIMEOUT = 20_000;
+const KEEP_ALIVE_INTERVAL_MS = 60_000;
+const KEEP_ALIVE_TIMEOUT_MS = 20_000;
 /** Milliseconds that a client has to send a message, and between two checks of that and of silent clients. */
-const REQUEST_TIMEOUT = 30_000;
-const CHECK = 5_000;
+const REQUEST_TIMEOUT_MS = 30_000;
+const CHECK_INTERVAL_MS = 5_000;
 
 /** Serves the methods of etcd over gRPC. */
 export class GrpcServer {
   readonly #server: LineServer;
   readonly #endpoints: ReadonlyMap<string, Endpoint>;
-  readonly #callers: Callers;
+  readonly #dispatcher: CallDispatcher;
   readonly #sessions = new Map<Http2Connection, Http2Session>();
-  #isEnding = false;
+  #isShuttingDown = false;
   #checkedAt = 0;
 
   /** `endpoints`: by the paths of their calls. */
-  constructor(server: LineServer, endpoints: ReadonlyMap<string, Endpoint>, callers: Callers) {
+  constructor(server: LineServer, endpoints: ReadonlyMap<string, Endpoint>, dispatcher: CallDispatcher) {
     this.#server = server;
     this.#endpoints = endpoints;
-    this.#callers = callers;
+    this.#dispatcher = dispatcher;
   }
 
   /** Begins HTTP/2 on a connection. */
   accept(connection: Http2Connection): void {
     const { socket } = connection;
-    let counted = 0;
+    let countedUnread = 0;
     const session = new Http2Session(
       socket,
-      (stream, headers) => this.#begin(stream, headers, connection),
+      (stream, headers) => this.#startCall(stream, headers, connection),
       unread => {
-        if (unread === counted) return;
-        connection.addUnread(unread - counted);
-        counted = unread;
+        if (unread === countedUnread) return;
+        connection.addUnread(unread - countedUnread);
+        countedUnread = unread;
       },
     );
     this.#sessions.set(connection, session);
     socket.once('close', () => this.#sessions.delete(connection));
   }
 
-  #begin(stream: Stream, headers: Headers, connection: Http2Connection): Receiver {
+  #startCall(stream: Stream, headers: Headers, connection: Http2Connection): StreamHandler {
     const call = new GrpcCall(this.#server, stream, connection, headers);
     const path = headers.get(':path') ?? '';
     const endpoint = this.#endpoints.get(path);
-    if (headers.has('origin')) call.end(fromPage());
+    if (headers.has('origin')) call.end(crossOriginError());
     else if (endpoint === undefined)
       call.end(new EtcdError('UNIMPLEMENTED', `raftline has no method ${path}`));
-    else this.#callers.begin(call, endpoint, headers.get('token') ?? headers.get('authorization'));
+    else this.#dispatcher.dispatch(call, endpoint, headers.get('token') ?? headers.get('authorization'));
     return call;
   }
 
   /** Closes the connections of clients that are gone, and after a shutdown those without calls. */
   sweep(now: number): void {
-    const isDue = now - this.#checkedAt >= CHECK;
+    const isDue = now - this.#checkedAt >= CHECK_INTERVAL_MS;
     if (isDue) this.#checkedAt = now;
     for (const [{ socket }, session] of this.#sessions) {
       if (isDue) session.sweep(now);
-      const silence = now - session.heardAt;
-      if (this.#isEnding && session.size === 0) socket.end();
-      else if (silence > KEEP_ALIVE + KEEP_ALIVE_TIMEOUT) socket.destroy();
-      else if (isDue && silence > KEEP_ALIVE) session.ping();
+      const idleMs = now - session.lastReceivedAt;
+      if (this.#isShuttingDown && session.streamCount === 0) socket.end();
+      else if (idleMs > KEEP_ALIVE_INTERVAL_MS + KEEP_ALIVE_TIMEOUT_MS) socket.destroy();
+      else if (isDue && idleMs > KEEP_ALIVE_INTERVAL_MS) session.ping();
     }
   }
 
   shutDown(): void {
-    this.#isEnding = true;
+    this.#isShuttingDown = true;
     for (const session of this.#sessions.values()) session.goAway();
   }
 }
 
-const UNITS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1, u: 1e-3, n: 1e-6 };
+const TIMEOUT_UNIT_MS: Readonly<Record<string, number>> = {
+  H: 3_600_000,
+  M: 60_000,
+  S: 1_000,
+  m: 1,
+  u: 1e-3,
+  n: 1e-6,
+};
 
 /** The milliseconds of a `grpc-timeout`, such as `5S`. One that is invalid does not count. */
-function timeoutOf(text: string | undefined): number {
+function parseGrpcTimeout(text: string | undefined): number {
   if (text === undefined) return Number.POSITIVE_INFINITY;
-  const timeout = Number.parseInt(text, 10) * (UNITS[text.slice(-1)] ?? Number.NaN);
+  const timeout = Number.parseInt(text, 10) * (TIMEOUT_UNIT_MS[text.slice(-1)] ?? Number.NaN);
   return Number.isNaN(timeout) ? Number.POSITIVE_INFINITY : timeout;
 }
 
 /** One call over gRPC. */
-class GrpcCall extends ServerCall implements Receiver {
+class GrpcCall extends ServerCall implements StreamHandler {
   readonly #stream: Stream;
   readonly #incoming = new IncomingBytes();
   /** When the client was first seen to owe the rest of a message. */
-  #owesSince: number | undefined;
+  #incompleteSince: number | undefined;
   #releaseReply: Release | undefined;
 
   constructor(server: LineServer, stream: Stream, connection: Http2Connection, headers: Headers) {
-    const deadline = server.now() + timeoutOf(headers.get('grpc-timeout'));
+    const deadline = server.now() + parseGrpcTimeout(headers.get('grpc-timeout'));
     super(connection, deadline, headers.get('hasleader') === 'true');
     this.#stream = stream;
     stream.onClosed = () => {
@@ -116,48 +123,52 @@ class GrpcCall extends ServerCall implements Receiver {
 
   override run(endpoint: Endpoint): void {
     super.run(endpoint);
-    this.#read(NOTHING);
-    if (this.#stream.hasEnded) this.ended();
+    this.#readMessages(EMPTY_BUFFER);
+    if (this.#stream.hasEnded) this.handleEnd();
   }
 
-  received(bytes: Buffer): void {
-    if (this.isOver) return;
-    this.reserve(bytes.length);
-    this.#read(bytes);
+  handleData(bytes: Buffer): void {
+    if (this.isFinished) return;
+    this.reserveBytes(bytes.length);
+    this.#readMessages(bytes);
     this.connection.account.check();
   }
 
   /** Takes the messages that are complete, and keeps the rest. */
-  #read(received: Buffer): void {
-    const bytes = this.#incoming.with(received);
-    let at = 0;
+  #readMessages(received: Buffer): void {
+    const bytes = this.#incoming.append(received);
+    let offset = 0;
     try {
-      while (this.endpoint !== undefined && !this.isOver && bytes.length - at >= PREFIX) {
-        const begin = at + PREFIX;
-        const end = begin + sizeOf(bytes, at);
+      while (
+        this.endpoint !== undefined &&
+        !this.isFinished &&
+        bytes.length - offset >= MESSAGE_PREFIX_BYTES
+      ) {
+        const start = offset + MESSAGE_PREFIX_BYTES;
+        const end = start + readMessageSize(bytes, offset);
         if (end > bytes.length) break;
-        at = end;
-        this.#owesSince = undefined;
-        this.deliver(decoded(this.endpoint, bytes.subarray(begin, end)));
+        offset = end;
+        this.#incompleteSince = undefined;
+        this.deliver(decodeRequest(this.endpoint, bytes.subarray(start, end)));
       }
     } catch (error) {
-      this.end(errorFrom(error));
+      this.end(errorFromThrown(error));
     }
-    this.#incoming.keep(bytes, at);
-    this.taken(this.#incoming.size);
+    this.#incoming.keepRemainder(bytes, offset);
+    this.releaseConsumed(this.#incoming.size);
   }
 
   sweep(now: number): void {
-    if (!this.lacksRequest && this.#incoming.size === 0) return;
-    this.#owesSince ??= now;
-    if (now - this.#owesSince > REQUEST_TIMEOUT)
+    if (!this.isAwaitingRequest && this.#incoming.size === 0) return;
+    this.#incompleteSince ??= now;
+    if (now - this.#incompleteSince > REQUEST_TIMEOUT_MS)
       this.end(new EtcdError('DEADLINE_EXCEEDED', 'the request did not arrive in time'));
   }
 
-  ended(): void {
-    if (this.isOver || this.endpoint === undefined) return;
+  handleEnd(): void {
+    if (this.isFinished || this.endpoint === undefined) return;
     if (this.#incoming.size > 0) this.end(new EtcdError('INTERNAL', 'the request is cut off'));
-    else if (this.lacksRequest) this.end(new EtcdError('INTERNAL', 'the call has no request'));
+    else if (this.isAwaitingRequest) this.end(new EtcdError('INTERNAL', 'the call has no request'));
     else this.deliverEnd();
   }
 
@@ -167,7 +178,7 @@ class GrpcCall extends ServerCall implements Receiver {
 
   protected override reply(message: object): void {
     const { endpoint } = this;
-    if (endpoint === undefined || !isLong(message)) {
+    if (endpoint === undefined || !isLargeReply(message)) {
       this.send(message);
       this.end();
       return;
@@ -181,20 +192,20 @@ class GrpcCall extends ServerCall implements Receiver {
   }
 
   send(message: object, shared?: object): void {
-    if (this.isOver || this.endpoint === undefined) return;
-    const rest = shared && this.endpoint.encodeShared(shared);
-    this.#stream.write(this.endpoint.encode(message, rest?.length));
-    if (rest !== undefined) this.#stream.write(rest);
+    if (this.isFinished || this.endpoint === undefined) return;
+    const sharedBytes = shared && this.endpoint.encodeShared(shared);
+    this.#stream.write(this.endpoint.encode(message, sharedBytes?.length));
+    if (sharedBytes !== undefined) this.#stream.write(sharedBytes);
   }
 
   readonly encoding = 'protobuf';
 
   encodeItems(list: string, items: readonly object[]): Buffer {
-    return this.endpoint?.encodeShared({ [list]: items }) ?? NOTHING;
+    return this.endpoint?.encodeShared({ [list]: items }) ?? EMPTY_BUFFER;
   }
 
   sendWithItems(message: object, _list: string, chunks: readonly Buffer[]): void {
-    if (this.isOver || this.endpoint === undefined) return;
+    if (this.isFinished || this.endpoint === undefined) return;
     const size = chunks.reduce((sum, { length }) => sum + length, 0);
     this.#stream.write(this.endpoint.encode(message, size));
     for (const chunk of chunks) this.#stream.write(chunk);
@@ -205,9 +216,9 @@ class GrpcCall extends ServerCall implements Receiver {
   }
 }
 
-const NOTHING = Buffer.alloc(0);
+const EMPTY_BUFFER = Buffer.alloc(0);
 
-function decoded(endpoint: Endpoint, bytes: Buffer): object {
+function decodeRequest(endpoint: Endpoint, bytes: Buffer): object {
   try {
     return endpoint.decode(bytes);
   } catch (error) {
@@ -217,11 +228,11 @@ function decoded(endpoint: Endpoint, bytes: Buffer): object {
 }
 
 /** The size of the message whose prefix is here. */
-function sizeOf(bytes: Buffer, at: number): number {
-  if (bytes[at] !== 0) {
+function readMessageSize(bytes: Buffer, offset: number): number {
+  if (bytes[offset] !== 0) {
     throw new EtcdError('UNIMPLEMENTED', 'raftline reads no compressed messages: send them without gzip');
   }
-  const size = bytes.readUInt32BE(at + 1);
-  if (size > MOST_REQUEST) throw new EtcdError('INVALID_ARGUMENT', 'etcdserver: request is too large');
+  const size = bytes.readUInt32BE(offset + 1);
+  if (size > MAX_REQUEST_BYTES) throw new EtcdError('INVALID_ARGUMENT', 'etcdserver: request is too large');
   return size;
 }

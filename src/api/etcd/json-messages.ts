@@ -1,19 +1,19 @@
 import type { Work } from '../../state/store.ts';
-import { type Field, int64Of, type Shape, STRIDE } from './codec.ts';
+import { type Field, ITEMS_PER_STEP, int64Of, type MessageType } from './codec.ts';
 import { EtcdError } from './errors.ts';
 
 /** A JSON object. */
 type Fields = Record<string, unknown>;
 
-function wrong(field: Field, wanted: string): never {
-  throw new EtcdError('INVALID_ARGUMENT', `"${field.name}" must be ${wanted}`);
+function throwInvalidField(field: Field, expected: string): never {
+  throw new EtcdError('INVALID_ARGUMENT', `"${field.name}" must be ${expected}`);
 }
 
 /**
  * Reads a message from JSON, as protobuf defines it: fields by either of their names, 64-bit numbers as texts or numbers, and
  * bytes as base64. Fields that the message does not have are ignored, as etcd does.
  */
-export function messageFrom(shape: Shape, input: unknown): object {
+export function messageFromJson(shape: MessageType, input: unknown): object {
   if (typeof input !== 'object' || input === null || Array.isArray(input)) {
     throw new EtcdError('INVALID_ARGUMENT', `${shape.name} must be a JSON object`);
   }
@@ -21,58 +21,63 @@ export function messageFrom(shape: Shape, input: unknown): object {
   for (const field of shape.fields) {
     const content = (input as Fields)[field.name] ?? (input as Fields)[field.key];
     if (content === undefined || content === null) continue;
-    if (!field.isRepeated) message[field.key] = valueFrom(field, content);
-    else if (Array.isArray(content)) message[field.key] = content.map(item => valueFrom(field, item));
-    else wrong(field, 'a list');
+    if (!field.isRepeated) message[field.key] = valueFromJson(field, content);
+    else if (Array.isArray(content)) message[field.key] = content.map(item => valueFromJson(field, item));
+    else throwInvalidField(field, 'a list');
   }
   return message;
 }
 
-function valueFrom(field: Field, content: unknown): unknown {
+function valueFromJson(field: Field, content: unknown): unknown {
   switch (field.kind) {
     case 'message':
-      return messageFrom(field.shape as Shape, content);
+      return messageFromJson(field.shape as MessageType, content);
     case 'int64':
     case 'number':
       if (Number.isSafeInteger(content)) return content;
-      if (typeof content !== 'string' || !/^-?\d{1,20}$/.test(content)) return wrong(field, 'an integer');
+      if (typeof content !== 'string' || !/^-?\d{1,20}$/.test(content))
+        return throwInvalidField(field, 'an integer');
       return int64Of(BigInt(content));
     case 'bytes':
       // Both alphabets of base64, with or without its padding.
       if (typeof content !== 'string' || !/^[\w+/-]*=*$/.test(content))
-        return wrong(field, 'a text in base64');
+        return throwInvalidField(field, 'a text in base64');
       return Buffer.from(content, 'base64');
     case 'enum': {
       const number = typeof content === 'string' ? field.values[content] : content;
       return typeof number === 'number'
         ? number
-        : wrong(field, `one of ${Object.keys(field.values).join(', ')}`);
+        : throwInvalidField(field, `one of ${Object.keys(field.values).join(', ')}`);
     }
     case 'string':
-      return typeof content === 'string' && content.isWellFormed() ? content : wrong(field, 'a text');
+      return typeof content === 'string' && content.isWellFormed()
+        ? content
+        : throwInvalidField(field, 'a text');
     case 'boolean':
-      return typeof content === 'boolean' ? content : wrong(field, 'true or false');
+      return typeof content === 'boolean' ? content : throwInvalidField(field, 'true or false');
   }
 }
 
 /** Writes a message as JSON. Fields with 0, false or nothing are left out. */
-export function jsonOf(shape: Shape, message: object): Fields {
+export function messageToJson(shape: MessageType, message: object): Fields {
   const fields: Fields = {};
   for (const field of shape.fields) {
     const content = (message as Fields)[field.key];
     if (content === undefined || content === null) continue;
     if (!field.isRepeated) {
-      const value = jsonValueOf(field, content);
+      const value = valueToJson(field, content);
       if (value !== undefined) fields[field.name] = value;
     } else if ((content as unknown[]).length > 0) {
-      fields[field.name] = (content as unknown[]).map(item => jsonValueOf(field, item) ?? EMPTY[field.kind]);
+      fields[field.name] = (content as unknown[]).map(
+        item => valueToJson(field, item) ?? EMPTY_VALUES[field.kind],
+      );
     }
   }
   return fields;
 }
 
 /** Writes a long message as JSON step by step. The parts make up the text. */
-export function* jsonInSteps(shape: Shape, message: object): Work<string[]> {
+export function* stringifyInSteps(shape: MessageType, message: object): Work<string[]> {
   const parts: string[] = [];
   for (const field of shape.fields) {
     const content = (message as Fields)[field.key] ?? [];
@@ -80,15 +85,17 @@ export function* jsonInSteps(shape: Shape, message: object): Work<string[]> {
     if (items.length === 0) continue;
     const list: string[] = [];
     if (field.shape?.fields.some(({ kind }) => kind === 'message')) {
-      for (const item of items) list.push(',', ...(yield* jsonInSteps(field.shape, item)));
+      for (const item of items) list.push(',', ...(yield* stringifyInSteps(field.shape, item)));
     } else if (field.isRepeated) {
-      for (let at = 0; at < items.length; at += STRIDE) {
-        const some = items.slice(at, at + STRIDE).map(item => jsonValueOf(field, item) ?? EMPTY[field.kind]);
-        list.push(',', JSON.stringify(some).slice(1, -1));
+      for (let offset = 0; offset < items.length; offset += ITEMS_PER_STEP) {
+        const batch = items
+          .slice(offset, offset + ITEMS_PER_STEP)
+          .map(item => valueToJson(field, item) ?? EMPTY_VALUES[field.kind]);
+        list.push(',', JSON.stringify(batch).slice(1, -1));
         yield;
       }
     } else {
-      const value = jsonValueOf(field, content);
+      const value = valueToJson(field, content);
       if (value === undefined) continue;
       list.push(',', JSON.stringify(value));
     }
@@ -99,7 +106,7 @@ export function* jsonInSteps(shape: Shape, message: object): Work<string[]> {
 }
 
 /** What an empty item of a list is. */
-const EMPTY: Readonly<Record<Field['kind'], unknown>> = {
+const EMPTY_VALUES: Readonly<Record<Field['kind'], unknown>> = {
   int64: '0',
   number: 0,
   boolean: false,
@@ -110,10 +117,10 @@ const EMPTY: Readonly<Record<Field['kind'], unknown>> = {
 };
 
 /** Undefined for 0, false and an empty text. */
-function jsonValueOf(field: Field, content: unknown): unknown {
+function valueToJson(field: Field, content: unknown): unknown {
   switch (field.kind) {
     case 'message':
-      return jsonOf(field.shape as Shape, content as object);
+      return messageToJson(field.shape as MessageType, content as object);
     case 'int64':
       return Number(content) === 0 ? undefined : String(content);
     case 'enum':

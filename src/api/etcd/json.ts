@@ -1,20 +1,20 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { refuseOtherProtocols } from '../lines/other-protocols.ts';
-import { unreadyReason } from '../readiness.ts';
-import type { Http2Connection } from '../lines/server.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
-import type { Callers } from './callers.ts';
+import { rejectOtherProtocols } from '../lines/other-protocols.ts';
+import type { Http2Connection } from '../lines/server.ts';
+import { unreadyReason } from '../readiness.ts';
+import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
-import { EtcdError, errorFrom, fromPage, NotText } from './errors.ts';
+import { crossOriginError, EtcdError, errorFromThrown, NotUtf8Error } from './errors.ts';
 import { IncomingBytes } from './incoming-bytes.ts';
-import { jsonInSteps, jsonOf, messageFrom } from './json-messages.ts';
+import { messageFromJson, messageToJson, stringifyInSteps } from './json-messages.ts';
 import { ETCD_VERSION } from './members.ts';
-import type { Requests } from './requests.ts';
-import { isLong, ServerCall } from './server-call.ts';
+import type { RequestBridge } from './requests.ts';
+import { isLargeReply, ServerCall } from './server-call.ts';
 
 /** The HTTP status for each status code of gRPC; 500 for the others. */
-const STATUS: Readonly<Record<number, number>> = {
+const HTTP_STATUS: Readonly<Record<number, number>> = {
   [GRPC_STATUS.CANCELLED]: 499,
   [GRPC_STATUS.INVALID_ARGUMENT]: 400,
   [GRPC_STATUS.DEADLINE_EXCEEDED]: 504,
@@ -32,14 +32,14 @@ const STATUS: Readonly<Record<number, number>> = {
 /** What `/version` answers. */
 const VERSIONS = { etcdserver: ETCD_VERSION, etcdcluster: ETCD_VERSION, storage: ETCD_VERSION };
 
-const statusOf = ({ code }: EtcdError) => STATUS[code] ?? 500;
+const httpStatusOf = ({ code }: EtcdError) => HTTP_STATUS[code] ?? 500;
 
 /** The most bytes of a request. Base64 makes it a third longer. */
-const MOST_REQUEST = 3_145_728;
+const MAX_REQUEST_BYTES = 3_145_728;
 /** Milliseconds that a client has to send the headers, and a request with one reply. */
-const REQUEST_TIMEOUT = 30_000;
+const REQUEST_TIMEOUT_MS = 30_000;
 /** A call is full while its client has this many bytes unread. */
-const MOST_UNREAD = 1_048_576;
+const MAX_UNREAD_BYTES = 1_048_576;
 /** A reply is written in chunks of this size, one after the other, which shows whether its client still reads. */
 const CHUNK_BYTES = 262_144;
 const BASE64_RATIO = 4 / 3;
@@ -49,26 +49,26 @@ const BASE64_RATIO = 4 / 3;
  * nothing else.
  */
 export class JsonServer {
-  readonly #requests: Requests;
+  readonly #requests: RequestBridge;
   readonly #endpoints: ReadonlyMap<string, Endpoint>;
-  readonly #callers: Callers;
+  readonly #dispatcher: CallDispatcher;
   readonly #http: Server;
   readonly #connections = new WeakMap<Socket, Http2Connection>();
-  #isEnding = false;
+  #isShuttingDown = false;
 
   /** `endpoints`: by their paths, such as `/v3/kv/range`. */
-  constructor(requests: Requests, endpoints: ReadonlyMap<string, Endpoint>, callers: Callers) {
+  constructor(requests: RequestBridge, endpoints: ReadonlyMap<string, Endpoint>, dispatcher: CallDispatcher) {
     this.#requests = requests;
     this.#endpoints = endpoints;
-    this.#callers = callers;
+    this.#dispatcher = dispatcher;
     // A watch may send its request for as long as it lasts.
     const timeouts = {
-      headersTimeout: REQUEST_TIMEOUT,
+      headersTimeout: REQUEST_TIMEOUT_MS,
       requestTimeout: 0,
       connectionsCheckingInterval: 5_000,
     };
     this.#http = createServer(timeouts, (request, response) => this.#route(request, response));
-    refuseOtherProtocols(this.#http, 'gRPC, and JSON over HTTP, for clients of etcd', requests.server);
+    rejectOtherProtocols(this.#http, 'gRPC, and JSON over HTTP, for clients of etcd', requests.server);
     // It gets its connections from the port, and never listens. But only then does it enforce its time limits.
     this.#http.emit('listening');
   }
@@ -85,37 +85,37 @@ export class JsonServer {
     let call: JsonCall | undefined;
     connection.trackResponse(response, () => call?.closed());
     if (connection.socket.destroyed) return;
-    if (this.#isEnding) response.setHeader('connection', 'close');
+    if (this.#isShuttingDown) response.setHeader('connection', 'close');
     const [path = ''] = (request.url ?? '').split('?');
     const endpoint = this.#endpoints.get(path.replace(/^\/v3(?:alpha|beta)\//, '/v3/'));
-    if (request.headers.origin !== undefined) refuse(request, response, fromPage());
-    else if (path === '/version') answer(request, response, 200, VERSIONS);
+    if (request.headers.origin !== undefined) sendError(request, response, crossOriginError());
+    else if (path === '/version') sendJson(request, response, 200, VERSIONS);
     else if (path === '/health') {
       const { status } = this.#requests;
       const reason = status.leader === null ? 'this node knows no leader' : unreadyReason(status);
       const isReady = reason === undefined;
-      answer(request, response, isReady ? 200 : 503, { health: String(isReady), reason: reason ?? '' });
-    } else if (endpoint === undefined) refuse(request, response, new EtcdError('NOT_FOUND', 'Not Found'));
+      sendJson(request, response, isReady ? 200 : 503, { health: String(isReady), reason: reason ?? '' });
+    } else if (endpoint === undefined) sendError(request, response, new EtcdError('NOT_FOUND', 'Not Found'));
     else if (request.method !== 'POST') {
-      refuse(request, response, new EtcdError('UNIMPLEMENTED', 'Method Not Allowed'));
+      sendError(request, response, new EtcdError('UNIMPLEMENTED', 'Method Not Allowed'));
     } else {
       call = new JsonCall(request, response, connection);
-      this.#callers.begin(call, endpoint, request.headers.authorization);
+      this.#dispatcher.dispatch(call, endpoint, request.headers.authorization);
     }
   }
 
   sweep(): void {
-    if (this.#isEnding) this.#http.closeIdleConnections();
+    if (this.#isShuttingDown) this.#http.closeIdleConnections();
   }
 
   shutDown(): void {
-    this.#isEnding = true;
+    this.#isShuttingDown = true;
     this.#http.close();
   }
 }
 
 /** Replies at once. The rest of the request is not read. */
-function answer(request: IncomingMessage, response: ServerResponse, status: number, content: object): void {
+function sendJson(request: IncomingMessage, response: ServerResponse, status: number, content: object): void {
   const body = Buffer.from(JSON.stringify(content));
   if (!request.complete && request.headers['content-length'] !== '0') request.resume();
   writeHead(response, status, body.length);
@@ -126,21 +126,21 @@ function writeHead(response: ServerResponse, status: number, size: number): void
   response.writeHead(status, { 'content-type': 'application/json', 'content-length': size });
 }
 
-function refuse(request: IncomingMessage, response: ServerResponse, error: EtcdError): void {
+function sendError(request: IncomingMessage, response: ServerResponse, error: EtcdError): void {
   // A plain key such as /app/db is mostly valid base64 too, for bytes that are no text.
-  const hint = error instanceof NotText ? '; in JSON, write keys and values in base64' : '';
+  const hint = error instanceof NotUtf8Error ? '; in JSON, write keys and values in base64' : '';
   const message = error.message + hint;
-  answer(request, response, statusOf(error), { error: message, code: error.code, message });
+  sendJson(request, response, httpStatusOf(error), { error: message, code: error.code, message });
 }
 
 /** One call over HTTP with JSON. */
 class JsonCall extends ServerCall {
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
-  readonly #input = new JsonObjects();
+  readonly #input = new JsonObjectSplitter();
   /** The text of the only reply of a call, in parts. */
-  #reply: Buffer[] | undefined;
-  #unread = 0;
+  #replyParts: Buffer[] | undefined;
+  #unreadBytes = 0;
 
   constructor(request: IncomingMessage, response: ServerResponse, connection: Http2Connection) {
     super(connection, Number.POSITIVE_INFINITY);
@@ -154,177 +154,180 @@ class JsonCall extends ServerCall {
 
   override run(endpoint: Endpoint): void {
     super.run(endpoint);
-    if (this.lacksRequest) {
-      const late = () => this.end(new EtcdError('DEADLINE_EXCEEDED', 'the request did not arrive in time'));
-      const timer = setTimeout(late, REQUEST_TIMEOUT).unref();
+    if (this.isAwaitingRequest) {
+      const onTimeout = () =>
+        this.end(new EtcdError('DEADLINE_EXCEEDED', 'the request did not arrive in time'));
+      const timer = setTimeout(onTimeout, REQUEST_TIMEOUT_MS).unref();
       this.#request.once('close', () => clearTimeout(timer));
     }
-    this.#request.on('data', (bytes: Buffer) => this.#take(bytes)).on('end', () => this.#ended());
+    this.#request.on('data', (bytes: Buffer) => this.#onData(bytes)).on('end', () => this.#onRequestEnd());
   }
 
-  #take(bytes: Buffer): void {
-    if (this.isOver) return;
-    this.reserve(bytes.length);
+  #onData(bytes: Buffer): void {
+    if (this.isFinished) return;
+    this.reserveBytes(bytes.length);
     try {
-      for (const object of this.#input.read(bytes)) this.#message(object);
-      if (this.#input.size > MOST_REQUEST) {
+      for (const object of this.#input.read(bytes)) this.#handleMessage(object);
+      if (this.#input.size > MAX_REQUEST_BYTES) {
         throw new EtcdError('INVALID_ARGUMENT', 'etcdserver: request is too large');
       }
-      this.taken(this.#input.size);
+      this.releaseConsumed(this.#input.size);
       this.connection.account.check();
     } catch (error) {
-      this.end(errorFrom(error));
+      this.end(errorFromThrown(error));
     }
   }
 
-  #message(text: string): void {
-    if (this.isOver || this.endpoint === undefined) return;
+  #handleMessage(text: string): void {
+    if (this.isFinished || this.endpoint === undefined) return;
     let input: unknown;
     try {
       input = JSON.parse(text);
     } catch (error) {
       throw new EtcdError('INVALID_ARGUMENT', `the request is not JSON: ${(error as Error).message}`);
     }
-    this.deliver(messageFrom(this.endpoint.request, input));
+    this.deliver(messageFromJson(this.endpoint.request, input));
   }
 
-  #ended(): void {
-    if (this.isOver) return;
+  #onRequestEnd(): void {
+    if (this.isFinished) return;
     try {
       const { rest } = this.#input;
       // A request without a body is one without fields.
-      if (rest !== '') this.#message(rest);
-      else if (this.lacksRequest) this.#message('{}');
+      if (rest !== '') this.#handleMessage(rest);
+      else if (this.isAwaitingRequest) this.#handleMessage('{}');
       this.deliverEnd();
     } catch (error) {
-      this.end(errorFrom(error));
+      this.end(errorFromThrown(error));
     }
   }
 
   /** The response is complete, or its connection has closed. */
   closed(): void {
-    this.connection.addUnread(-this.#unread);
-    this.#unread = 0;
-    this.cancelled();
+    this.connection.addUnread(-this.#unreadBytes);
+    this.#unreadBytes = 0;
+    this.handleCancel();
   }
 
   get isFull(): boolean {
-    return this.#unread >= MOST_UNREAD;
+    return this.#unreadBytes >= MAX_UNREAD_BYTES;
   }
 
   protected override reply(message: object): void {
-    if (this.isOver || this.endpoint === undefined) return;
+    if (this.isFinished || this.endpoint === undefined) return;
     const { reply: shape } = this.endpoint;
     const finish = (parts: readonly string[]) => {
-      this.#reply = parts.map(part => Buffer.from(part));
+      this.#replyParts = parts.map(part => Buffer.from(part));
       this.end();
     };
-    if (isLong(message)) void this.encode(jsonInSteps(shape, message), finish);
-    else finish([JSON.stringify(jsonOf(shape, message))]);
+    if (isLargeReply(message)) void this.encode(stringifyInSteps(shape, message), finish);
+    else finish([JSON.stringify(messageToJson(shape, message))]);
   }
 
   send(message: object, shared?: object): void {
-    if (!this.isOver && this.endpoint !== undefined) {
-      this.#write({ result: jsonOf(this.endpoint.reply, { ...message, ...shared }) });
+    if (!this.isFinished && this.endpoint !== undefined) {
+      this.#writeLine({ result: messageToJson(this.endpoint.reply, { ...message, ...shared }) });
     }
   }
 
   readonly encoding = 'json';
 
   encodeItems(list: string, items: readonly object[]): Buffer {
-    const [json = []] = Object.values(this.endpoint ? jsonOf(this.endpoint.reply, { [list]: items }) : {});
+    const [json = []] = Object.values(
+      this.endpoint ? messageToJson(this.endpoint.reply, { [list]: items }) : {},
+    );
     return Buffer.from(JSON.stringify(json).slice(1, -1));
   }
 
   sendWithItems(message: object, list: string, chunks: readonly Buffer[]): void {
-    if (this.isOver || this.endpoint === undefined) return;
+    if (this.isFinished || this.endpoint === undefined) return;
     const { reply } = this.endpoint;
     const name = reply.fields.find(({ key }) => key === list)?.name ?? list;
     // The list comes last, so the chunks go where its empty brackets are.
-    const text = JSON.stringify({ result: { ...jsonOf(reply, message), [name]: [] } });
+    const text = JSON.stringify({ result: { ...messageToJson(reply, message), [name]: [] } });
     const end = text.lastIndexOf(']');
     this.#writeText(text.slice(0, end));
-    for (const [at, chunk] of chunks.entries()) {
-      if (at > 0) this.#writeText(',');
+    for (const [offset, chunk] of chunks.entries()) {
+      if (offset > 0) this.#writeText(',');
       this.#writeText(chunk);
     }
     this.#writeText(`${text.slice(end)}\n`);
   }
 
   /** Writes a line of a stream. */
-  #write(line: object): void {
+  #writeLine(line: object): void {
     this.#writeText(`${JSON.stringify(line)}\n`);
   }
 
   #writeText(text: string | Buffer): void {
     if (!this.#response.headersSent) this.#response.writeHead(200, { 'content-type': 'application/json' });
-    this.#owe(text.length);
-    this.#response.write(text, () => this.#sent(text.length));
+    this.#addUnread(text.length);
+    this.#response.write(text, () => this.#onWritten(text.length));
   }
 
   /** Counts what the client has to read, until it has read it or is gone. */
-  #owe(bytes: number): void {
-    this.#unread += bytes;
+  #addUnread(bytes: number): void {
+    this.#unreadBytes += bytes;
     this.connection.addUnread(bytes);
   }
 
-  #sent(characters: number): void {
-    if (this.#unread === 0) return; // the call is over
+  #onWritten(characters: number): void {
+    if (this.#unreadBytes === 0) return; // the call is over
     const wasFull = this.isFull;
-    this.#unread -= characters;
+    this.#unreadBytes -= characters;
     this.connection.addUnread(-characters);
-    if (wasFull && !this.isFull) this.hasRoom();
+    if (wasFull && !this.isFull) this.handleDrain();
   }
 
   protected override finish(error: EtcdError | undefined): void {
-    if (this.#reply !== undefined) this.#sendReply(this.#reply);
+    if (this.#replyParts !== undefined) this.#sendReply(this.#replyParts);
     else if (error === undefined) this.#response.end();
     else if (this.endpoint?.isStreaming) this.#finishStream(error);
-    else refuse(this.#request, this.#response, error);
+    else sendError(this.#request, this.#response, error);
     this.#request.resume();
   }
 
   #sendReply(parts: Buffer[]): void {
     const size = parts.reduce((sum, { length }) => sum + length, 0);
     writeHead(this.#response, 200, size);
-    this.#owe(size);
+    this.#addUnread(size);
     this.#writeChunk(parts);
   }
 
   /** Writes the next chunk of a reply, and removes it from the parts. */
   #writeChunk(parts: Buffer[]): void {
-    const part = parts.shift() ?? NOTHING;
+    const part = parts.shift() ?? EMPTY_BUFFER;
     const chunk = part.subarray(0, CHUNK_BYTES);
     if (part.length > CHUNK_BYTES) parts.unshift(part.subarray(CHUNK_BYTES));
     if (parts.length === 0) this.#response.end(chunk);
     else
       this.#response.write(chunk, error => {
-        this.#sent(chunk.length);
+        this.#onWritten(chunk.length);
         if (!error) this.#writeChunk(parts);
       });
   }
 
   #finishStream(error: EtcdError): void {
-    const status = statusOf(error);
+    const status = httpStatusOf(error);
     if (!this.#response.headersSent) {
       this.#response.writeHead(status, { 'content-type': 'application/json' });
     }
     const { code, message } = error;
-    this.#write({ error: { grpc_code: code, http_code: status, message, code } });
+    this.#writeLine({ error: { grpc_code: code, http_code: status, message, code } });
     this.#response.end();
   }
 }
 
-const NOTHING = Buffer.alloc(0);
-const [QUOTE, BACKSLASH, OPEN, CLOSE] = Buffer.from('"\\{}');
+const EMPTY_BUFFER = Buffer.alloc(0);
+const [QUOTE, BACKSLASH, OPEN_BRACE, CLOSE_BRACE] = Buffer.from('"\\{}');
 
 /** Finds the objects in JSON texts that follow each other, as they arrive. */
-class JsonObjects {
+class JsonObjectSplitter {
   readonly #incoming = new IncomingBytes();
   /** Up to where the bytes were looked at, and how deep in objects that is. */
-  #at = 0;
+  #scanOffset = 0;
   #depth = 0;
-  #isText = false;
+  #isInString = false;
 
   /** Bytes that belong to no complete object. */
   get size(): number {
@@ -333,29 +336,29 @@ class JsonObjects {
 
   /** The same as text. Many clients end a request with a newline, which means nothing. */
   get rest(): string {
-    return this.#incoming.with(NOTHING).toString().trim();
+    return this.#incoming.append(EMPTY_BUFFER).toString().trim();
   }
 
   *read(received: Buffer): Generator<string> {
-    const bytes = this.#incoming.with(received);
-    let begin = 0;
-    let at = this.#at;
-    for (; at < bytes.length; at += 1) {
-      const byte = bytes[at];
-      if (this.#isText) {
-        if (byte === BACKSLASH) at += 1;
-        else if (byte === QUOTE) this.#isText = false;
-      } else if (byte === QUOTE) this.#isText = true;
-      else if (byte === OPEN) this.#depth += 1;
-      else if (byte === CLOSE) {
+    const bytes = this.#incoming.append(received);
+    let start = 0;
+    let offset = this.#scanOffset;
+    for (; offset < bytes.length; offset += 1) {
+      const byte = bytes[offset];
+      if (this.#isInString) {
+        if (byte === BACKSLASH) offset += 1;
+        else if (byte === QUOTE) this.#isInString = false;
+      } else if (byte === QUOTE) this.#isInString = true;
+      else if (byte === OPEN_BRACE) this.#depth += 1;
+      else if (byte === CLOSE_BRACE) {
         this.#depth -= 1;
         if (this.#depth > 0) continue;
         this.#depth = 0;
-        yield bytes.toString('utf8', begin, at + 1);
-        begin = at + 1;
+        yield bytes.toString('utf8', start, offset + 1);
+        start = offset + 1;
       }
     }
-    this.#incoming.keep(bytes, begin);
-    this.#at = at - begin;
+    this.#incoming.keepRemainder(bytes, start);
+    this.#scanOffset = offset - start;
   }
 }

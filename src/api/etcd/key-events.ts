@@ -1,8 +1,8 @@
 import type { Client, ClientListener, Notification } from '../../ports/requests.ts';
 import type { Failure } from '../../wire/errors.ts';
-import { type Call, detached, type EtcdNode } from './call.ts';
+import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
 import type { Entry } from './entries.ts';
-import { EtcdError, errorOf } from './errors.ts';
+import { EtcdError, errorFromFailure } from './errors.ts';
 
 /** A change of a key, as a watch pushes it. A removed key has only its name. */
 export interface KeyEvent extends Entry {
@@ -10,7 +10,7 @@ export interface KeyEvent extends Entry {
 }
 
 /** Events that may wait before the watches pause. */
-const MOST_WAITING = 64;
+const MAX_BUFFERED_EVENTS = 64;
 
 /** The changes of a few keys, for a call that waits for them. */
 export class KeyEvents implements Client {
@@ -20,11 +20,11 @@ export class KeyEvents implements Client {
   #listener: ClientListener | undefined;
   #error: EtcdError | undefined;
   #wake: (() => void) | undefined;
-  #isGone = false;
+  #isClosed = false;
 
   constructor(node: EtcdNode, call: Call) {
     this.#node = node;
-    this.#call = detached(call);
+    this.#call = withoutCancellation(call);
     call.onCancelled(() => {
       this.#fail(new EtcdError('CANCELLED', 'etcdserver: request canceled'));
       this.end();
@@ -32,22 +32,22 @@ export class KeyEvents implements Client {
   }
 
   /** Also follows these keys, from a revision on. */
-  async follow(keys: { readonly key: string } | { readonly prefix: string }, from: number): Promise<void> {
+  async watch(keys: { readonly key: string } | { readonly prefix: string }, from: number): Promise<void> {
     await this.#node.send({ op: 'watch', ...keys, from }, this.#call, this);
   }
 
   /** Throws if the call was cancelled, or the node cannot go on. */
-  check(): void {
+  throwIfFailed(): void {
     if (this.#error !== undefined) throw this.#error;
   }
 
   /** Resolves with the next change. Rejects when `check` throws. */
   async next(): Promise<KeyEvent> {
     for (;;) {
-      this.check();
+      this.throwIfFailed();
       const wasFull = this.isFull;
       const event = this.#events.shift();
-      if (wasFull) this.#listener?.onRoom();
+      if (wasFull) this.#listener?.onDrain();
       if (event !== undefined) return event;
       await new Promise<void>(resolve => {
         this.#wake = resolve;
@@ -59,7 +59,7 @@ export class KeyEvents implements Client {
     const { events = [], closed } = fields as { events?: readonly KeyEvent[]; closed?: Failure };
     for (const event of events) this.#events.push(event); // too many for the arguments of one call
     if (closed === undefined) this.#wake?.();
-    else this.#fail(errorOf(closed));
+    else this.#fail(errorFromFailure(closed));
   }
 
   #fail(error: EtcdError): void {
@@ -68,21 +68,21 @@ export class KeyEvents implements Client {
   }
 
   get isFull(): boolean {
-    return this.#events.length >= MOST_WAITING;
+    return this.#events.length >= MAX_BUFFERED_EVENTS;
   }
 
-  get isGone(): boolean {
-    return this.#isGone;
+  get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   setListener(listener: ClientListener): void {
-    if (this.#isGone) listener.onGone();
+    if (this.#isClosed) listener.onClose();
     else this.#listener = listener;
   }
 
   /** Ends the watches. */
   end(): void {
-    this.#isGone = true;
-    this.#listener?.onGone();
+    this.#isClosed = true;
+    this.#listener?.onClose();
   }
 }

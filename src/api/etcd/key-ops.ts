@@ -1,8 +1,8 @@
-import { valueFor } from '../../wire/binary-value.ts';
+import { encodeBinaryValue } from '../../wire/binary-value.ts';
 import type { KeyOp } from '../../wire/key-ops.ts';
-import { type Entry, keyValueOf, textOf } from './entries.ts';
-import { invalid } from './errors.ts';
-import { rangeOf, withinStore } from './ranges.ts';
+import { decodeUtf8, type Entry, keyValueOf } from './entries.ts';
+import { invalidArgument } from './errors.ts';
+import { clampToStoreRange, toKeyRange } from './ranges.ts';
 import {
   type DeleteRangeRequest,
   type DeleteRangeResponse,
@@ -18,33 +18,33 @@ type Op<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
 /** For objects that are made step by step. */
 export type Writable<Fields> = { -readonly [Name in keyof Fields]: Fields[Name] };
 
-const ORDERS = [undefined, 'version', 'create', 'mod', 'value'] as const;
+const SORT_TARGETS = [undefined, 'version', 'create', 'mod', 'value'] as const;
 
 /** A Range as an operation on keys. It leaves out whether the read is serializable, and its revision. */
-export function rangeFrom(request: RangeRequest): Op<'range'> {
+export function toRangeOp(request: RangeRequest): Op<'range'> {
   const { limit, sortTarget, sortOrder } = request;
-  const op: Writable<Op<'range'>> = { op: 'range', ...rangeOf(request.key, request.rangeEnd) };
-  if (!(sortTarget in ORDERS) || sortOrder < SORT_ORDER.NONE || sortOrder > SORT_ORDER.DESCEND)
-    throw invalid('etcdserver: invalid sort option');
-  const by = ORDERS[sortTarget];
+  const op: Writable<Op<'range'>> = { op: 'range', ...toKeyRange(request.key, request.rangeEnd) };
+  if (!(sortTarget in SORT_TARGETS) || sortOrder < SORT_ORDER.NONE || sortOrder > SORT_ORDER.DESCEND)
+    throw invalidArgument('etcdserver: invalid sort option');
+  const by = SORT_TARGETS[sortTarget];
   if (by !== undefined) op.by = by;
   if (sortOrder === SORT_ORDER.DESCEND) op.desc = true;
   if (typeof limit === 'number' && limit > 0) op.limit = limit;
   if (request.countOnly) op.only = 'count';
   else if (request.keysOnly) op.only = 'keys';
-  if (request.minModRevision !== 0) op.minMod = withinStore(request.minModRevision);
-  if (request.maxModRevision !== 0) op.maxMod = withinStore(request.maxModRevision);
-  if (request.minCreateRevision !== 0) op.minCreate = withinStore(request.minCreateRevision);
-  if (request.maxCreateRevision !== 0) op.maxCreate = withinStore(request.maxCreateRevision);
+  if (request.minModRevision !== 0) op.minMod = clampToStoreRange(request.minModRevision);
+  if (request.maxModRevision !== 0) op.maxMod = clampToStoreRange(request.maxModRevision);
+  if (request.minCreateRevision !== 0) op.minCreate = clampToStoreRange(request.minCreateRevision);
+  if (request.maxCreateRevision !== 0) op.maxCreate = clampToStoreRange(request.maxCreateRevision);
   return op;
 }
 
 /** A Put as an operation on keys. */
-export function setFrom({ key, value, lease, prevKv, ignoreValue, ignoreLease }: PutRequest): Op<'set'> {
-  if (key.length === 0) throw invalid('etcdserver: key is not provided');
-  if (ignoreValue && value.length > 0) throw invalid('etcdserver: value is provided');
-  if (ignoreLease && lease !== 0) throw invalid('etcdserver: lease is provided');
-  const op: Writable<Op<'set'>> = { op: 'set', key: textOf(key, 'key'), value: valueFor(value) };
+export function toSetOp({ key, value, lease, prevKv, ignoreValue, ignoreLease }: PutRequest): Op<'set'> {
+  if (key.length === 0) throw invalidArgument('etcdserver: key is not provided');
+  if (ignoreValue && value.length > 0) throw invalidArgument('etcdserver: value is provided');
+  if (ignoreLease && lease !== 0) throw invalidArgument('etcdserver: lease is provided');
+  const op: Writable<Op<'set'>> = { op: 'set', key: decodeUtf8(key, 'key'), value: encodeBinaryValue(value) };
   if (lease !== 0) op.lease = lease;
   if (prevKv) op.prev = true;
   if (ignoreValue) op.keep = ignoreLease ? 'both' : 'value';
@@ -53,8 +53,8 @@ export function setFrom({ key, value, lease, prevKv, ignoreValue, ignoreLease }:
 }
 
 /** A DeleteRange as an operation on keys. */
-export function removeFrom({ key, rangeEnd, prevKv }: DeleteRangeRequest): Op<'remove'> {
-  const op: Writable<Op<'remove'>> = { op: 'remove', ...rangeOf(key, rangeEnd) };
+export function toRemoveOp({ key, rangeEnd, prevKv }: DeleteRangeRequest): Op<'remove'> {
+  const op: Writable<Op<'remove'>> = { op: 'remove', ...toKeyRange(key, rangeEnd) };
   if (prevKv) op.prev = true;
   return op;
 }

@@ -1,7 +1,13 @@
 import type { Identity } from '../../ports/requests.ts';
 import { LIMITS } from '../../wire/limits.ts';
-import { type Call, detached, type EtcdNode, type Streaming, type Unary } from './call.ts';
-import { EtcdError, errorFrom } from './errors.ts';
+import {
+  type Call,
+  type EtcdNode,
+  type StreamingMethod,
+  type UnaryMethod,
+  withoutCancellation,
+} from './call.ts';
+import { EtcdError, errorFromThrown } from './errors.ts';
 import type {
   Empty,
   HeaderOnly,
@@ -19,7 +25,7 @@ import type {
  * Seconds. etcd grants no shorter lease, and its clients count on that: they renew a lease of a second so late that it would
  * end on a busy machine.
  */
-const SHORTEST_TTL = 2;
+const MIN_TTL_SECONDS = 2;
 
 /** A lease, as the operation `leases` lists it. */
 interface Lease {
@@ -30,25 +36,28 @@ interface Lease {
 }
 
 /** The service Lease. */
-export function leasesOf(node: EtcdNode) {
-  const renewals = new Renewals(node);
+export function createLeaseService(node: EtcdNode) {
+  const renewals = new RenewalBatcher(node);
 
-  const LeaseGrant: Unary<LeaseGrantRequest, LeaseGrantResponse> = async ({ TTL, ID }, call) => {
+  const LeaseGrant: UnaryMethod<LeaseGrantRequest, LeaseGrantResponse> = async ({ TTL, ID }, call) => {
     if (Number(TTL) > LIMITS.ttl) throw new EtcdError('OUT_OF_RANGE', 'etcdserver: too large lease TTL');
-    const ttl = Math.max(SHORTEST_TTL, Number(TTL));
+    const ttl = Math.max(MIN_TTL_SECONDS, Number(TTL));
     const { rev, lease } = await node.send({ op: 'grant', ttl, ...(ID !== 0 && { lease: ID }) }, call);
     return { header: node.header(rev), ID: lease as Int64, TTL: ttl };
   };
 
-  const LeaseRevoke: Unary<LeaseRequest, HeaderOnly> = async ({ ID }, call) => {
-    if (!canExist(ID)) throw new EtcdError('NOT_FOUND', 'etcdserver: requested lease not found');
+  const LeaseRevoke: UnaryMethod<LeaseRequest, HeaderOnly> = async ({ ID }, call) => {
+    if (!isValidLeaseId(ID)) throw new EtcdError('NOT_FOUND', 'etcdserver: requested lease not found');
     const { rev } = await node.send({ op: 'revoke', lease: ID }, call);
     return { header: node.header(rev) };
   };
 
-  const LeaseTimeToLive: Unary<LeaseTimeToLiveRequest, LeaseTimeToLiveResponse> = async (request, call) => {
+  const LeaseTimeToLive: UnaryMethod<LeaseTimeToLiveRequest, LeaseTimeToLiveResponse> = async (
+    request,
+    call,
+  ) => {
     const { ID } = request;
-    const query = canExist(ID) ? ({ op: 'leases', lease: ID } as const) : ({ op: 'ping' } as const);
+    const query = isValidLeaseId(ID) ? ({ op: 'leases', lease: ID } as const) : ({ op: 'ping' } as const);
     const { rev, leases = [], keys = [] } = await node.send(query, call);
     const [lease] = leases as readonly Lease[];
     const header = node.header(rev);
@@ -57,7 +66,7 @@ export function leasesOf(node: EtcdNode) {
     return request.keys ? { ...reply, keys: keys as readonly string[] } : reply;
   };
 
-  const LeaseLeases: Unary<Empty, LeaseLeasesResponse> = async (_request, call) => {
+  const LeaseLeases: UnaryMethod<Empty, LeaseLeasesResponse> = async (_request, call) => {
     const leases: { ID: Int64 }[] = [];
     for (let from: Int64 | null = 1; ; ) {
       const page = await node.send({ op: 'leases', from, limit: LIMITS.list }, call);
@@ -68,29 +77,29 @@ export function leasesOf(node: EtcdNode) {
   };
 
   /** Answers each renewal in the order of the requests. A lease that has ended gets a TTL of 0. */
-  const LeaseKeepAlive: Streaming<LeaseRequest, LeaseKeepAliveResponse> = call => {
-    let latest: Promise<void> = Promise.resolve();
+  const LeaseKeepAlive: StreamingMethod<LeaseRequest, LeaseKeepAliveResponse> = call => {
+    let lastReply: Promise<void> = Promise.resolve();
     call.onMessage(({ ID }) => {
-      latest = Promise.all([renewals.renew(ID, call), latest]).then(
+      lastReply = Promise.all([renewals.renew(ID, call), lastReply]).then(
         ([{ rev, ttl }]) => call.send({ header: node.header(rev), ID, TTL: ttl }),
-        error => call.end(errorFrom(error)),
+        error => call.end(errorFromThrown(error)),
       );
     });
-    call.onEnd(() => void latest.then(() => call.end()));
+    call.onEnd(() => void lastReply.then(() => call.end()));
   };
 
   return { LeaseGrant, LeaseRevoke, LeaseTimeToLive, LeaseLeases, LeaseKeepAlive };
 }
 
 /** Whether a lease can have this number. In etcd it can also be negative. */
-function canExist(id: Int64): boolean {
+function isValidLeaseId(id: Int64): boolean {
   return typeof id === 'number' ? id > 0 : !id.startsWith('-');
 }
 
 /** Milliseconds for which renewals are collected. */
-const WINDOW = 20;
+const RENEWAL_BATCH_WINDOW_MS = 20;
 /** The most leases that one `renew` takes. */
-const MOST_TOGETHER = 1_000;
+const MAX_RENEWALS_PER_BATCH = 1_000;
 
 interface Renewal {
   readonly rev: number;
@@ -99,7 +108,7 @@ interface Renewal {
 }
 
 /** The leases that one user renews together. */
-interface Batch {
+interface RenewalBatch {
   readonly leases: Map<Int64, number>;
   readonly outcome: Promise<{ readonly rev: number; readonly ttls: readonly number[] }>;
 }
@@ -108,10 +117,10 @@ interface Batch {
  * Renews the leases of many clients with one change. Otherwise thousands of clients, each of which renews a lease every few
  * seconds, would keep the disks of all nodes busy.
  */
-class Renewals {
+class RenewalBatcher {
   readonly #node: EtcdNode;
   /** The batches that are being collected, by their users. */
-  readonly #batches = new Map<string, Batch>();
+  readonly #batches = new Map<string, RenewalBatch>();
 
   constructor(node: EtcdNode) {
     this.#node = node;
@@ -119,29 +128,29 @@ class Renewals {
 
   async renew(lease: Int64, call: Call): Promise<Renewal> {
     // One such number would make the node refuse the whole batch.
-    if (!canExist(lease)) return { rev: (await this.#node.send({ op: 'ping' }, call)).rev, ttl: 0 };
+    if (!isValidLeaseId(lease)) return { rev: (await this.#node.send({ op: 'ping' }, call)).rev, ttl: 0 };
     // It is rejected at once. In a batch, it would hold memory even after its connection is closed.
     if (call.connection.account.isAnonymous) await this.#node.send({ op: 'renew', leases: [lease] }, call);
-    const user = nameOf(call.identity);
+    const user = batchKeyOf(call.identity);
     let batch = this.#batches.get(user);
-    if (batch === undefined || batch.leases.size === MOST_TOGETHER) {
-      batch = this.#begin(user, call);
+    if (batch === undefined || batch.leases.size === MAX_RENEWALS_PER_BATCH) {
+      batch = this.#startBatch(user, call);
       this.#batches.set(user, batch);
     }
     const { leases, outcome } = batch;
-    const at = leases.get(lease) ?? leases.size;
-    leases.set(lease, at);
+    const index = leases.get(lease) ?? leases.size;
+    leases.set(lease, index);
     const { rev, ttls } = await outcome;
-    return { rev, ttl: ttls[at] ?? 0 };
+    return { rev, ttl: ttls[index] ?? 0 };
   }
 
-  #begin(user: string, call: Call): Batch {
+  #startBatch(user: string, call: Call): RenewalBatch {
     const leases = new Map<Int64, number>();
-    const outcome = new Promise(resolve => setTimeout(resolve, WINDOW)).then(async () => {
+    const outcome = new Promise(resolve => setTimeout(resolve, RENEWAL_BATCH_WINDOW_MS)).then(async () => {
       if (this.#batches.get(user)?.leases === leases) this.#batches.delete(user);
       const { rev, ttls } = await this.#node.send(
         { op: 'renew', leases: [...leases.keys()] },
-        detached(call),
+        withoutCancellation(call),
       );
       return { rev, ttls: ttls as readonly number[] };
     });
@@ -150,6 +159,6 @@ class Renewals {
 }
 
 /** Tells callers apart who may renew different leases. */
-function nameOf({ login, user, node, isRemote }: Identity): string {
+function batchKeyOf({ login, user, node, isRemote }: Identity): string {
   return JSON.stringify([login, user, node, isRemote]);
 }

@@ -1,8 +1,8 @@
 import type { Success } from '../../wire/reply.ts';
 import type { MemberStatus, Status } from '../../wire/status.ts';
-import type { Call, EtcdNode, Streaming, Unary } from './call.ts';
-import { EtcdError, errorOf, unimplemented } from './errors.ts';
-import { idOf } from './requests.ts';
+import type { Call, EtcdNode, StreamingMethod, UnaryMethod } from './call.ts';
+import { EtcdError, errorFromFailure, unimplemented } from './errors.ts';
+import { numericIdOf } from './requests.ts';
 import {
   ALARM,
   ALARM_ACTION,
@@ -22,38 +22,41 @@ import {
 export const ETCD_VERSION = '3.6.0';
 
 /** A method that raftline does not have, and what to use in its place. */
-const missing = (what: string, remedy: string) => async () => {
-  throw unimplemented(what, remedy);
+const unimplementedMethod = (what: string, hint: string) => async () => {
+  throw unimplemented(what, hint);
 };
 
 /** The service Cluster: who the members are, and where clients reach them. */
-export function clusterOf(node: EtcdNode) {
-  const MemberList: Unary<MemberListRequest, MemberListResponse> = async ({ linearizable }, call) => {
-    const lag = linearizable ? await node.server.service.catchUp?.() : undefined;
-    if (lag !== undefined) throw errorOf(lag);
+export function createClusterService(node: EtcdNode) {
+  const MemberList: UnaryMethod<MemberListRequest, MemberListResponse> = async ({ linearizable }, call) => {
+    const catchUpFailure = linearizable ? await node.server.service.catchUp?.() : undefined;
+    if (catchUpFailure !== undefined) throw errorFromFailure(catchUpFailure);
     try {
       const { rev, members } = await node.send({ op: 'members' }, call);
-      return { header: node.header(rev), members: (members as MemberStatus[]).map(memberOf) };
+      return { header: node.header(rev), members: (members as MemberStatus[]).map(toEtcdMember) };
     } catch (error) {
-      return { header: node.header(0), members: forStrangers(node, error) };
+      return { header: node.header(0), members: membersForAnonymous(node, error) };
     }
   };
-  const way = 'change the members with raftline';
+  const hintPrefix = 'change the members with raftline';
   return {
     MemberList,
-    MemberAdd: missing(
+    MemberAdd: unimplementedMethod(
       'MemberAdd',
       `start the new node with raftline serve --join, or use raftline add-learner`,
     ),
-    MemberRemove: missing('MemberRemove', `${way} remove-node`),
-    MemberUpdate: missing('MemberUpdate', `${way} add-learner, which also changes the address of a member`),
-    MemberPromote: missing('MemberPromote', `${way} change-membership`),
+    MemberRemove: unimplementedMethod('MemberRemove', `${hintPrefix} remove-node`),
+    MemberUpdate: unimplementedMethod(
+      'MemberUpdate',
+      `${hintPrefix} add-learner, which also changes the address of a member`,
+    ),
+    MemberPromote: unimplementedMethod('MemberPromote', `${hintPrefix} change-membership`),
   };
 }
 
-function memberOf({ id, address, role, etcd }: MemberStatus): Member {
+function toEtcdMember({ id, address, role, etcd }: MemberStatus): Member {
   return {
-    ID: idOf(id),
+    ID: numericIdOf(id),
     name: id,
     peerURLs: [`raftline://${address}`],
     clientURLs: etcd === undefined ? [] : [etcd],
@@ -65,18 +68,18 @@ function memberOf({ id, address, role, etcd }: MemberStatus): Member {
  * The members for a client without a login, while access control is on: only where clients connect. Clients ask for that
  * before they log in. Throws the error if it has another reason.
  */
-function forStrangers(node: EtcdNode, error: unknown): Member[] {
-  const isStranger = error instanceof EtcdError && error.failure?.code === 'UNAUTHENTICATED';
-  if (!isStranger || node.server.service.isGuarded !== true) throw error;
-  return node.status.members.map(member => ({ ...memberOf(member), name: '', peerURLs: [] }));
+function membersForAnonymous(node: EtcdNode, error: unknown): Member[] {
+  const isUnauthenticated = error instanceof EtcdError && error.failure?.code === 'UNAUTHENTICATED';
+  if (!isUnauthenticated || node.server.service.isAccessControlOn !== true) throw error;
+  return node.status.members.map(member => ({ ...toEtcdMember(member), name: '', peerURLs: [] }));
 }
 
 /** The service Maintenance: what a client asks about one node. */
-export function maintenanceOf(node: EtcdNode) {
-  const statusFor = async (call: Call) =>
+export function createMaintenanceService(node: EtcdNode) {
+  const fetchStatus = async (call: Call) =>
     (await node.send({ op: 'status' }, call)) as unknown as Status & Success;
 
-  const Status: Unary<Empty, StatusResponse> = async (_request, call) => {
+  const Status: UnaryMethod<Empty, StatusResponse> = async (_request, call) => {
     const {
       rev,
       bytes = 0,
@@ -87,13 +90,13 @@ export function maintenanceOf(node: EtcdNode) {
       members,
       node: id,
       notice,
-    } = await statusFor(call);
+    } = await fetchStatus(call);
     const errors = [leader === null && 'etcdserver: no leader', notice].filter(Boolean) as string[];
     return {
       header: node.header(rev),
       version: ETCD_VERSION,
       dbSize: bytes,
-      leader: leader === null ? 0 : idOf(leader.id),
+      leader: leader === null ? 0 : numericIdOf(leader.id),
       raftIndex: commit,
       raftTerm: term,
       raftAppliedIndex: applied,
@@ -104,42 +107,42 @@ export function maintenanceOf(node: EtcdNode) {
     };
   };
 
-  const Alarm: Unary<AlarmRequest, AlarmResponse> = async ({ action }, call) => {
+  const Alarm: UnaryMethod<AlarmRequest, AlarmResponse> = async ({ action }, call) => {
     if (action !== ALARM_ACTION.GET)
       throw unimplemented(
         'alarms that clients set or end',
         'an alarm ends by itself when there is space again',
       );
-    const { rev, node: id } = await statusFor(call);
+    const { rev, node: id } = await fetchStatus(call);
     const isFull = node.server.service.vitals?.isFull === true;
     return {
       header: node.header(rev),
-      alarms: isFull ? [{ memberID: idOf(id), alarm: ALARM.NOSPACE }] : [],
+      alarms: isFull ? [{ memberID: numericIdOf(id), alarm: ALARM.NOSPACE }] : [],
     };
   };
 
   /** The checksum that `status` shows, of which etcd's answer has room for 32 bits. */
-  const Hash: Unary<Empty, HashResponse> = async (_request, call) => {
+  const Hash: UnaryMethod<Empty, HashResponse> = async (_request, call) => {
     const { rev, hash } = await node.send({ op: 'hash' }, call);
     return { header: node.header(rev), hash: Number.parseInt(String(hash).slice(0, 8), 16) };
   };
 
   /** raftline has nothing to defragment: its files are written anew with each snapshot. */
-  const Defragment: Unary<Empty, HeaderOnly> = async (_request, call) => {
+  const Defragment: UnaryMethod<Empty, HeaderOnly> = async (_request, call) => {
     const { rev } = await node.send({ op: 'status' }, call);
     return { header: node.header(rev) };
   };
 
-  const MoveLeader: Unary<MoveLeaderRequest, HeaderOnly> = async ({ targetID }, call) => {
-    const { role, members } = await statusFor(call);
+  const MoveLeader: UnaryMethod<MoveLeaderRequest, HeaderOnly> = async ({ targetID }, call) => {
+    const { role, members } = await fetchStatus(call);
     if (role !== 'leader') throw new EtcdError('FAILED_PRECONDITION', 'etcdserver: not leader');
-    const target = members.find(({ id }) => idOf(id) === targetID);
+    const target = members.find(({ id }) => numericIdOf(id) === targetID);
     if (target === undefined) throw new EtcdError('FAILED_PRECONDITION', 'etcdserver: bad leader transferee');
     const { rev } = await node.send({ op: 'transfer-leader', to: target.id }, call);
     return { header: node.header(rev) };
   };
 
-  const Snapshot: Streaming<Empty, never> = call =>
+  const Snapshot: StreamingMethod<Empty, never> = call =>
     call.end(unimplemented('Snapshot', 'make a backup with raftline backup FILE'));
 
   return {
@@ -148,11 +151,11 @@ export function maintenanceOf(node: EtcdNode) {
     Hash,
     Defragment,
     MoveLeader,
-    HashKV: missing(
+    HashKV: unimplementedMethod(
       'HashKV',
       'compare the "hash" of raftline status --json at members with the same "applied"',
     ),
     Snapshot,
-    Downgrade: missing('Downgrade', 'see raftline hold-level --help'),
+    Downgrade: unimplementedMethod('Downgrade', 'see raftline hold-level --help'),
   };
 }

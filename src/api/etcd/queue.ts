@@ -1,20 +1,20 @@
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import type { Request } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
-import { type Call, detached, type EtcdNode } from './call.ts';
+import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
 import type { Entry } from './entries.ts';
 import { EtcdError } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
 import type { Int64 } from './schema.ts';
 
 /** Seconds that a place lasts if its client has no lease of its own. As in etcd, nobody renews that lease. */
-const TTL = 60;
+const DEFAULT_TTL_SECONDS = 60;
 /** The most attempts to leave a queue, and the milliseconds between them. If all fail, the lease ends the place. */
-const MOST_ATTEMPTS = 50;
-const PAUSE = 200;
+const MAX_LEAVE_ATTEMPTS = 50;
+const RETRY_DELAY_MS = 200;
 
 /** Errors of reads while a cluster elects a leader. */
-const LEADERLESS: ReadonlySet<string | undefined> = new Set([
+const LEADERLESS_CODES: ReadonlySet<string | undefined> = new Set([
   'NO_LEADER',
   'NO_QUORUM',
   'LEADER_LOST',
@@ -22,7 +22,7 @@ const LEADERLESS: ReadonlySet<string | undefined> = new Set([
 ]);
 
 /** The place of a client in a queue. */
-export interface Place {
+export interface QueueEntry {
   readonly key: string;
   readonly lease: Int64;
   /** The revision that created the key. Whoever has the lowest is the first. */
@@ -35,17 +35,17 @@ export interface Place {
  * The clients that wait for a lock, or to win an election. Each has a key `NAME/LEASE`, with the number of its lease in
  * hexadecimal digits. They come first in the order in which their keys were created.
  */
-export class Queue {
+export class WaitQueue {
   readonly #node: EtcdNode;
   /** The range of all keys of the queue. The character after a slash is 0. */
   readonly #keys: { readonly key: string; readonly to: string };
-  readonly #lost: string;
+  readonly #keyLostMessage: string;
 
   /** `lost`: the error for a client whose key was removed while it waited, for example since its lease has ended. */
-  constructor(node: EtcdNode, name: string, lost: string) {
+  constructor(node: EtcdNode, name: string, keyLostMessage: string) {
     this.#node = node;
     this.#keys = { key: `${name}/`, to: `${name}0` };
-    this.#lost = lost;
+    this.#keyLostMessage = keyLostMessage;
   }
 
   /** What all its keys begin with. */
@@ -57,19 +57,19 @@ export class Queue {
    * Enters the queue, and resolves when all who came before have left. A client that is in the queue already keeps its place.
    * It leaves the queue if the call is cancelled or fails. A `lease` of 0 stands for a new one.
    */
-  async enter(lease: Int64, value: string, call: Call): Promise<Place> {
+  async enter(lease: Int64, value: string, call: Call): Promise<QueueEntry> {
     const events = new KeyEvents(this.#node, call);
-    const send = (request: Request) => this.#node.send(request, detached(call));
+    const send = (request: Request) => this.#node.send(request, withoutCancellation(call));
     // What leaves the queue. Undefined until it is sure that this call has entered it: a client whose call has failed before
     // may come again with the same lease, and finds its place.
-    let exit: Request | undefined;
+    let leaveRequest: Request | undefined;
     try {
-      let own = lease;
-      if (own === 0) {
-        own = (await send({ op: 'grant', ttl: TTL })).lease as Int64;
-        exit = { op: 'revoke', lease: own };
+      let leaseId = lease;
+      if (leaseId === 0) {
+        leaseId = (await send({ op: 'grant', ttl: DEFAULT_TTL_SECONDS })).lease as Int64;
+        leaveRequest = { op: 'revoke', lease: leaseId };
       }
-      const key = `${this.#keys.key}${BigInt(own).toString(16)}`;
+      const key = `${this.#keys.key}${BigInt(leaseId).toString(16)}`;
       // The key is written even if it is there. So if an earlier call for the same lease is cancelled later, it sees that
       // the key has been taken over, and leaves it.
       const { rev, results } = await send({
@@ -77,12 +77,12 @@ export class Queue {
         // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         then: [
           { op: 'get', key },
-          { op: 'set', key, value, lease: own },
+          { op: 'set', key, value, lease: leaseId },
           { op: 'range', ...this.#keys, by: 'create', limit: 1, only: 'keys' },
         ],
       });
       const [
-        before,
+        existing,
         ,
         {
           entries: [first],
@@ -90,13 +90,13 @@ export class Queue {
       ] = results as [Entry, object, { entries: [Entry] }];
       const isFirst = first.key === key;
       // Who was the first before this call stays the first, whatever becomes of the call.
-      if (!isFirst || before.create === 0) exit ??= { op: 'remove', key, if: [{ mod: rev }] };
-      const place = { key, lease: own, create: before.create || rev };
-      const since = isFirst ? rev : await this.#turn(place, events, send);
-      events.check();
-      return { ...place, rev: since };
+      if (!isFirst || existing.create === 0) leaveRequest ??= { op: 'remove', key, if: [{ mod: rev }] };
+      const queueEntry = { key, lease: leaseId, create: existing.create || rev };
+      const acquiredRev = isFirst ? rev : await this.#waitUntilFirst(queueEntry, events, send);
+      events.throwIfFailed();
+      return { ...queueEntry, rev: acquiredRev };
     } catch (error) {
-      if (exit !== undefined) void leave(() => send(exit as Request));
+      if (leaveRequest !== undefined) void leaveWithRetries(() => send(leaveRequest as Request));
       // The same text as from the service KV, but there is no code of its own for it here.
       const isUnknownLease = error instanceof EtcdError && error.failure?.code === 'LEASE_NOT_FOUND';
       throw isUnknownLease ? new EtcdError('UNKNOWN', error.message) : error;
@@ -109,13 +109,13 @@ export class Queue {
    * Waits until nobody is before a place, and resolves with the revision at that time. The place outlasts an election, and so
    * does the wait.
    */
-  async #turn(
-    { key, create }: Pick<Place, 'key' | 'create'>,
+  async #waitUntilFirst(
+    { key, create }: Pick<QueueEntry, 'key' | 'create'>,
     events: KeyEvents,
     send: (request: Request) => Promise<Success>,
   ): Promise<number> {
-    for (let isFollowed = false; ; isFollowed = true) {
-      const before = {
+    for (let isWatchingOwnKey = false; ; isWatchingOwnKey = true) {
+      const predecessorQuery = {
         ...this.#keys,
         by: 'create',
         desc: true,
@@ -123,14 +123,14 @@ export class Queue {
         only: 'keys',
         maxCreate: create - 1,
       } as const;
-      const [own, { rev, entries }] = await outlasting(events, () =>
-        Promise.all([send({ op: 'get', key }), send({ op: 'range', ...before })]),
+      const [ownKey, { rev, entries }] = await retryWhileLeaderless(events, () =>
+        Promise.all([send({ op: 'get', key }), send({ op: 'range', ...predecessorQuery })]),
       );
-      if (own.create !== create) throw new EtcdError('UNKNOWN', this.#lost);
-      const [next] = entries as readonly Entry[];
-      if (next === undefined) return own.rev;
-      if (!isFollowed) await outlasting(events, () => events.follow({ key }, own.rev + 1));
-      await outlasting(events, () => events.follow({ key: next.key }, rev + 1));
+      if (ownKey.create !== create) throw new EtcdError('UNKNOWN', this.#keyLostMessage);
+      const [predecessor] = entries as readonly Entry[];
+      if (predecessor === undefined) return ownKey.rev;
+      if (!isWatchingOwnKey) await retryWhileLeaderless(events, () => events.watch({ key }, ownKey.rev + 1));
+      await retryWhileLeaderless(events, () => events.watch({ key: predecessor.key }, rev + 1));
       while ((await events.next()).type !== 'remove');
     }
   }
@@ -144,27 +144,27 @@ export class Queue {
 }
 
 /** Repeats reads while no node leads, until the call is cancelled. */
-async function outlasting<Result>(events: KeyEvents, read: () => Promise<Result>): Promise<Result> {
+async function retryWhileLeaderless<Result>(events: KeyEvents, read: () => Promise<Result>): Promise<Result> {
   for (;;) {
     try {
       return await read();
     } catch (error) {
-      if (!(error instanceof EtcdError) || !LEADERLESS.has(error.failure?.code)) throw error;
+      if (!(error instanceof EtcdError) || !LEADERLESS_CODES.has(error.failure?.code)) throw error;
     }
-    await new Promise(resolve => setTimeout(resolve, PAUSE).unref());
-    events.check();
+    await new Promise(resolve => setTimeout(resolve, RETRY_DELAY_MS).unref());
+    events.throwIfFailed();
   }
 }
 
 /** Tries to leave a queue, also while no node leads. */
-async function leave(attempt: () => Promise<unknown>): Promise<void> {
-  for (let count = 1; count <= MOST_ATTEMPTS; count += 1) {
+async function leaveWithRetries(attempt: () => Promise<unknown>): Promise<void> {
+  for (let count = 1; count <= MAX_LEAVE_ATTEMPTS; count += 1) {
     try {
       await attempt();
       return;
     } catch (error) {
       if (!(error instanceof EtcdError) || error.code !== GRPC_STATUS.UNAVAILABLE) return;
     }
-    await new Promise(resolve => setTimeout(resolve, PAUSE).unref());
+    await new Promise(resolve => setTimeout(resolve, RETRY_DELAY_MS).unref());
   }
 }

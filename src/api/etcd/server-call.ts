@@ -1,24 +1,30 @@
-import type { Work } from '../../state/store.ts';
 import type { Identity } from '../../ports/requests.ts';
-import type { Http2Connection } from '../lines/server.ts';
+import type { Work } from '../../state/store.ts';
 import type { Request } from '../../wire/ops.ts';
-import { inSteps, type StreamCall, type Streaming, type Unary, type UnaryCall } from './call.ts';
+import type { Http2Connection } from '../lines/server.ts';
+import {
+  runInSteps,
+  type StreamCall,
+  type StreamingMethod,
+  type UnaryCall,
+  type UnaryMethod,
+} from './call.ts';
 import type { Endpoint } from './endpoints.ts';
-import { EtcdError, errorFrom } from './errors.ts';
-import { MOST_REPLY } from './requests.ts';
+import { EtcdError, errorFromThrown } from './errors.ts';
+import { MAX_REPLY_BYTES } from './requests.ts';
 import type { RangeResponse, TxnResponse } from './schema.ts';
 
 /** The most keys of a reply that is encoded in one go. */
-const MOST_ENCODED = 2_048;
+const MAX_KEYS_ENCODED_AT_ONCE = 2_048;
 /** What an anonymous client is charged for a message of a stream. It is high, since each is rejected, which takes time. */
 const MESSAGE_BYTES = 65_536;
 
 /** Whether a reply has so many keys that it is encoded step by step. */
-export function isLong(reply: object): boolean {
+export function isLargeReply(reply: object): boolean {
   const { kvs = [], responses = [] } = reply as Partial<RangeResponse & TxnResponse>;
-  const keysIn = (sum: number, { responseRange }: (typeof responses)[number]) =>
+  const addKeyCount = (sum: number, { responseRange }: (typeof responses)[number]) =>
     sum + (responseRange?.kvs?.length ?? 0);
-  return kvs.length + responses.reduce(keysIn, 0) > MOST_ENCODED;
+  return kvs.length + responses.reduce(addKeyCount, 0) > MAX_KEYS_ENCODED_AT_ONCE;
 }
 
 /**
@@ -33,14 +39,14 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   readonly needsLeader: boolean;
   /** Set once it is known who calls. */
   protected endpoint: Endpoint | undefined;
-  #isOver = false;
+  #isFinished = false;
   /** The received bytes of this call that count towards the limit of the server. */
-  #reserved = 0;
+  #reservedBytes = 0;
   #hasReplyReservation = false;
   #onMessage: ((message: object) => void) | undefined;
   #onEnd: (() => void) | undefined;
-  #onRoom: (() => void) | undefined;
-  readonly #onCancelled = new Set<() => void>();
+  #onDrain: (() => void) | undefined;
+  readonly #cancelListeners = new Set<() => void>();
 
   constructor(connection: Http2Connection, deadline: number, needsLeader = false) {
     this.connection = connection;
@@ -49,33 +55,33 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     this.needsLeader = needsLeader;
   }
 
-  get isOver(): boolean {
-    return this.#isOver;
+  get isFinished(): boolean {
+    return this.#isFinished;
   }
 
   /** Begins the call. What the client has sent before has waited. */
   run(endpoint: Endpoint): void {
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     this.endpoint = endpoint;
     if (!endpoint.isStreaming) {
-      this.#onMessage = request => void this.#answer(endpoint.run as Unary<object, object>, request);
+      this.#onMessage = request => void this.#runUnary(endpoint.run as UnaryMethod<object, object>, request);
       return;
     }
     try {
-      (endpoint.run as Streaming<object, object>)(this);
+      (endpoint.run as StreamingMethod<object, object>)(this);
     } catch (error) {
-      this.end(errorFrom(error));
+      this.end(errorFromThrown(error));
     }
   }
 
-  async #answer(run: Unary<object, object>, request: object): Promise<void> {
+  async #runUnary(run: UnaryMethod<object, object>, request: object): Promise<void> {
     this.#onMessage = undefined;
     try {
       const reply = await run(request, this);
       // The connection may have been cut off for a reply of this same turn.
       if (!this.connection.socket.destroyed) this.reply(reply);
     } catch (error) {
-      this.end(errorFrom(error));
+      this.end(errorFromThrown(error));
     }
   }
 
@@ -84,13 +90,13 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     steps: Work<readonly Part[]>,
     send: (parts: readonly Part[]) => void,
   ): Promise<void> {
-    const parts = await inSteps(steps, () => this.#isOver);
-    if (parts !== undefined && !this.#isOver) send(parts);
+    const parts = await runInSteps(steps, () => this.#isFinished);
+    if (parts !== undefined && !this.#isFinished) send(parts);
   }
 
   reserveReply(requests: readonly Request[]): Promise<void> | undefined {
-    const bytes = this.#hasReplyReservation ? 0 : this.connection.bytesToReserve(requests, MOST_REPLY);
-    if (bytes === 0 || this.#isOver) return undefined;
+    const bytes = this.#hasReplyReservation ? 0 : this.connection.bytesToReserve(requests, MAX_REPLY_BYTES);
+    if (bytes === 0 || this.#isFinished) return undefined;
     this.#hasReplyReservation = true;
     return new Promise(start => this.reserveOutput(bytes, start));
   }
@@ -110,23 +116,24 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   // ---- For the protocol, which receives the call ----
 
   /** Counts received bytes. If too many are under way at this node, the call ends. */
-  protected reserve(bytes: number): void {
-    if (this.connection.account.reserve(bytes)) this.#reserved += bytes;
+  protected reserveBytes(bytes: number): void {
+    if (this.connection.account.reserve(bytes)) this.#reservedBytes += bytes;
     else this.end(new EtcdError('RESOURCE_EXHAUSTED', 'etcdserver: too many requests'));
   }
 
   /** Messages of a stream count until they were taken, and a single request until it is answered. `rest`: bytes that wait. */
-  protected taken(rest: number): void {
-    if (this.endpoint?.isStreaming && !this.#isOver) this.#release(this.#reserved - rest);
+  protected releaseConsumed(bufferedBytes: number): void {
+    if (this.endpoint?.isStreaming && !this.#isFinished)
+      this.#releaseBytes(this.#reservedBytes - bufferedBytes);
   }
 
-  #release(bytes: number): void {
+  #releaseBytes(bytes: number): void {
     this.connection.account.release(bytes);
-    this.#reserved -= bytes;
+    this.#reservedBytes -= bytes;
   }
 
   /** Whether the method still waits for its only request. */
-  protected get lacksRequest(): boolean {
+  protected get isAwaitingRequest(): boolean {
     return this.endpoint?.isStreaming === false && this.#onMessage !== undefined;
   }
 
@@ -140,27 +147,27 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     this.#onEnd?.();
   }
 
-  hasRoom(): void {
-    this.#onRoom?.();
+  handleDrain(): void {
+    this.#onDrain?.();
   }
 
   /** The client has given up the call, or its connection has closed. */
-  cancelled(): void {
-    if (this.#isOver) return;
-    this.#over();
-    for (const listener of this.#onCancelled) listener();
+  handleCancel(): void {
+    if (this.#isFinished) return;
+    this.#markFinished();
+    for (const listener of this.#cancelListeners) listener();
   }
 
   /** This node cannot serve the call any longer. */
   abort(error: EtcdError): void {
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     this.end(error);
-    for (const listener of this.#onCancelled) listener();
+    for (const listener of this.#cancelListeners) listener();
   }
 
-  #over(): void {
-    this.#isOver = true;
-    this.#release(this.#reserved);
+  #markFinished(): void {
+    this.#isFinished = true;
+    this.#releaseBytes(this.#reservedBytes);
   }
 
   // ---- For the method ----
@@ -173,18 +180,18 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     this.#onEnd = listener;
   }
 
-  onRoom(listener: () => void): void {
-    this.#onRoom = listener;
+  onDrain(listener: () => void): void {
+    this.#onDrain = listener;
   }
 
   onCancelled(listener: () => void): () => void {
-    this.#onCancelled.add(listener);
-    return () => this.#onCancelled.delete(listener);
+    this.#cancelListeners.add(listener);
+    return () => this.#cancelListeners.delete(listener);
   }
 
   end(error?: EtcdError): void {
-    if (this.#isOver) return;
-    this.#over();
+    if (this.#isFinished) return;
+    this.#markFinished();
     this.finish(error);
   }
 }

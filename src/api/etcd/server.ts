@@ -1,29 +1,29 @@
 import { createServer, type Server, type Socket } from 'node:net';
-import type { Protocol } from '../../net/new-connection.ts';
 import { openPort } from '../../net/open-port.ts';
-import type { Gate, Http2Connection, LineServer } from '../lines/server.ts';
+import type { Protocol } from '../../net/protocol-sniffer.ts';
 import type { Address } from '../../wire/address.ts';
-import { authOf } from './auth.ts';
-import { Callers } from './callers.ts';
-import { electionOf } from './election.ts';
-import { endpointsOf } from './endpoints.ts';
+import type { Http2Connection, LineServer, ProtocolListener } from '../lines/server.ts';
+import { createAuthService } from './auth.ts';
+import { CallDispatcher } from './call-dispatcher.ts';
+import { createElectionService } from './election.ts';
+import { buildEndpoints } from './endpoints.ts';
 import { GrpcServer } from './grpc.ts';
 import { JsonServer } from './json.ts';
-import { keysOf } from './keys.ts';
-import { leasesOf } from './leases.ts';
-import { lockOf } from './lock.ts';
-import { clusterOf, maintenanceOf } from './members.ts';
-import { Requests } from './requests.ts';
-import { watchesOf } from './watches.ts';
+import { createKvService } from './keys.ts';
+import { createLeaseService } from './leases.ts';
+import { createLockService } from './lock.ts';
+import { createClusterService, createMaintenanceService } from './members.ts';
+import { RequestBridge } from './requests.ts';
+import { createWatchService } from './watches.ts';
 
 /** Milliseconds of silence after which the system sends a TCP keep-alive. */
-const KEEP_ALIVE = 60_000;
+const TCP_KEEP_ALIVE_MS = 60_000;
 
 /** A port for the clients of etcd. Its services turn their calls into requests of the line protocol. */
-export class EtcdListener implements Gate {
+export class EtcdListener implements ProtocolListener {
   readonly #server: LineServer;
-  readonly #requests: Requests;
-  readonly #callers: Callers;
+  readonly #requests: RequestBridge;
+  readonly #dispatcher: CallDispatcher;
   readonly #grpc: GrpcServer;
   readonly #json: JsonServer;
   readonly #listener: Server;
@@ -31,32 +31,36 @@ export class EtcdListener implements Gate {
   /** `id`: of this node. */
   constructor(server: LineServer, id: string) {
     this.#server = server;
-    const requests = new Requests(server, id);
+    const requests = new RequestBridge(server, id);
     this.#requests = requests;
-    const endpoints = endpointsOf({
-      'etcdserverpb.Auth': authOf(requests),
-      'etcdserverpb.Cluster': clusterOf(requests),
-      'etcdserverpb.KV': keysOf(requests),
-      'etcdserverpb.Lease': leasesOf(requests),
-      'etcdserverpb.Maintenance': maintenanceOf(requests),
-      'etcdserverpb.Watch': watchesOf(requests),
-      'v3electionpb.Election': electionOf(requests),
-      'v3lockpb.Lock': lockOf(requests),
+    const endpoints = buildEndpoints({
+      'etcdserverpb.Auth': createAuthService(requests),
+      'etcdserverpb.Cluster': createClusterService(requests),
+      'etcdserverpb.KV': createKvService(requests),
+      'etcdserverpb.Lease': createLeaseService(requests),
+      'etcdserverpb.Maintenance': createMaintenanceService(requests),
+      'etcdserverpb.Watch': createWatchService(requests),
+      'v3electionpb.Election': createElectionService(requests),
+      'v3lockpb.Lock': createLockService(requests),
     });
-    const callers = new Callers(requests);
-    this.#callers = callers;
-    this.#grpc = new GrpcServer(server, endpoints, callers);
-    this.#json = new JsonServer(requests, endpoints, callers);
-    this.#listener = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE });
+    const dispatcher = new CallDispatcher(requests);
+    this.#dispatcher = dispatcher;
+    this.#grpc = new GrpcServer(server, endpoints, dispatcher);
+    this.#json = new JsonServer(requests, endpoints, dispatcher);
+    this.#listener = createServer({
+      noDelay: true,
+      keepAlive: true,
+      keepAliveInitialDelay: TCP_KEEP_ALIVE_MS,
+    });
     this.#listener.on('connection', socket => {
       socket.on('error', error => server.log('%s', error.message));
-      const start = (ready: Socket, protocol: Protocol, isExtra: boolean) => {
+      const start = (readySocket: Socket, protocol: Protocol, isOverflow: boolean) => {
         const isGrpc = protocol === 'http2';
-        const gate = isGrpc ? this.#grpc : this.#json;
-        const serve = (connection: Http2Connection) => gate.accept(connection);
-        server.addHttp2(ready, isExtra, serve, isGrpc ? 'grpc' : 'http');
+        const protocolServer = isGrpc ? this.#grpc : this.#json;
+        const serve = (connection: Http2Connection) => protocolServer.accept(connection);
+        server.addHttpConnection(readySocket, isOverflow, serve, isGrpc ? 'grpc' : 'http');
       };
-      server.admit(socket, start, { takesHttp2: true, alpn: 'both' });
+      server.admit(socket, start, { acceptsHttp2: true, alpn: 'both' });
     });
   }
 
@@ -67,14 +71,14 @@ export class EtcdListener implements Gate {
 
   sweep(now: number): void {
     this.#requests.sweep(now);
-    this.#callers.sweep(now);
+    this.#dispatcher.sweep(now);
     this.#grpc.sweep(now);
     this.#json.sweep();
   }
 
   shutDown(): void {
     this.#listener.close();
-    this.#callers.shutDown();
+    this.#dispatcher.shutDown();
     this.#grpc.shutDown();
     this.#json.shutDown();
   }

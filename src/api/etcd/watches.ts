@@ -1,13 +1,13 @@
 import { isUtf8 } from 'node:buffer';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Work } from '../../state/store.ts';
 import type { Client, ClientListener, Identity, Notification } from '../../ports/requests.ts';
+import type { Work } from '../../state/store.ts';
 import { ERRORS, type Failure } from '../../wire/errors.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
-import type { EtcdNode, StreamCall, Streaming } from './call.ts';
-import { type Entry, keyValueOf, textOf } from './entries.ts';
-import { EtcdError, errorFrom, errorOf } from './errors.ts';
+import type { EtcdNode, StreamCall, StreamingMethod } from './call.ts';
+import { decodeUtf8, type Entry, keyValueOf } from './entries.ts';
+import { EtcdError, errorFromFailure, errorFromThrown } from './errors.ts';
 import type { KeyEvent } from './key-events.ts';
 import {
   EVENT,
@@ -21,19 +21,19 @@ import {
 } from './schema.ts';
 
 /** The number that stands for no watch, or for all watches of a stream. */
-const NO_WATCH = -1;
+const NO_WATCH_ID = -1;
 /** Bytes from which on the events of a revision are split for clients that want that. */
-const FRAGMENT = 1_572_864;
+const FRAGMENT_BYTES = 1_572_864;
 /** About how many bytes an event takes beside its keys and values. */
-const EVENT_SIZE = 64;
+const EVENT_OVERHEAD_BYTES = 64;
 /** The largest message that a gRPC client accepts with its default settings. */
 const DEFAULT_MAX_MESSAGE_BYTES = 4_194_304;
 /** Revisions without an event after which a client is told its progress, also if it has not asked: a part of the history. */
-const FAR = 2_500;
+const FORCED_PROGRESS_REVISIONS = 2_500;
 
 /** The service Watch. Each stream has any number of watches. */
-export function watchesOf(node: EtcdNode) {
-  const Watch: Streaming<WatchRequest, WatchResponse> = call => {
+export function createWatchService(node: EtcdNode) {
+  const Watch: StreamingMethod<WatchRequest, WatchResponse> = call => {
     new WatchStream(node, call);
   };
   return { Watch };
@@ -47,7 +47,7 @@ interface Watch {
   /** The first revision that the client wants. */
   readonly from: number;
   /** The last revision that the client knows of. */
-  told: number;
+  lastSentRev: number;
   /** Until its first event: the revision of the store when it began. */
   replaysUntil: number;
   /** The events of a large revision between `prepare` and `push`, in encoded chunks. */
@@ -55,11 +55,11 @@ interface Watch {
   readonly wantsProgress: boolean;
   readonly wantsFragments: boolean;
   /** Whether the client wants an event. Undefined if it wants all. */
-  readonly wants: ((event: Event) => boolean) | undefined;
+  readonly filter: ((event: Event) => boolean) | undefined;
 }
 
 /** A notification of the node about a watch of keys. */
-interface News {
+interface WatchNotification {
   readonly rev?: number;
   readonly progress?: boolean;
   readonly events?: readonly NodeEvent[];
@@ -80,20 +80,20 @@ class WatchStream implements Client {
   readonly #byNumber = new Map<number, Watch>();
   #nextId = 0;
   /** Resolves when the requests that have arrived are carried out. */
-  #carriedOut: Promise<void> = Promise.resolve();
+  #requestChain: Promise<void> = Promise.resolve();
   /** Whether the client has asked for its progress, and whether it has asked again meanwhile. */
-  #isAsked = false;
-  #isAskedAgain = false;
+  #isReportingProgress = false;
+  #isProgressRequested = false;
   #listener: ClientListener | undefined;
-  #isOver = false;
+  #isClosed = false;
 
   constructor(node: EtcdNode, call: StreamCall<WatchRequest, WatchResponse>) {
     this.#node = node;
     this.#call = call;
     call.connection.receivers.add(this);
     call.onMessage(request => this.#receive(request));
-    call.onRoom(() => this.#listener?.onRoom());
-    call.onCancelled(() => this.#over());
+    call.onDrain(() => this.#listener?.onDrain());
+    call.onCancelled(() => this.#markClosed());
   }
 
   get identity(): Identity {
@@ -104,67 +104,70 @@ class WatchStream implements Client {
     return this.#call.isFull;
   }
 
-  get isGone(): boolean {
-    return this.#isOver;
+  get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   setListener(listener: ClientListener): void {
-    if (this.#isOver) listener.onGone();
+    if (this.#isClosed) listener.onClose();
     else this.#listener = listener;
   }
 
   #receive(request: WatchRequest): void {
     const { received } = this.#node.server;
     const { key, rangeEnd } = request.createRequest ?? {};
-    const size = EVENT_SIZE + (key?.length ?? 0) + (rangeEnd?.length ?? 0);
+    const size = EVENT_OVERHEAD_BYTES + (key?.length ?? 0) + (rangeEnd?.length ?? 0);
     if (!received.reserve(size)) {
       this.#end(new EtcdError('UNAVAILABLE', 'too much is under way at this node; try again later'));
       return;
     }
-    this.#carriedOut = this.#carriedOut
-      .then(() => this.#carryOut(request))
-      .catch(error => this.#end(errorFrom(error)))
+    this.#requestChain = this.#requestChain
+      .then(() => this.#handleRequest(request))
+      .catch(error => this.#end(errorFromThrown(error)))
       .finally(() => received.release(size));
   }
 
-  async #carryOut({ createRequest, cancelRequest, progressRequest }: WatchRequest): Promise<void> {
-    if (this.#isOver) return;
+  async #handleRequest({ createRequest, cancelRequest, progressRequest }: WatchRequest): Promise<void> {
+    if (this.#isClosed) return;
     if (createRequest !== null) await this.#create(createRequest);
     else if (cancelRequest !== null) await this.#cancel(cancelRequest.watchId);
     else if (progressRequest !== null) {
-      this.#isAskedAgain = true;
-      if (!this.#isAsked) void this.#tellProgress();
+      this.#isProgressRequested = true;
+      if (!this.#isReportingProgress) void this.#reportProgress();
     }
   }
 
   async #create(request: WatchCreateRequest): Promise<void> {
     const { key, rangeEnd, startRevision, prevKv, filters } = request;
-    const id = request.watchId === 0 ? this.#freeId() : request.watchId;
+    const id = request.watchId === 0 ? this.#allocateId() : request.watchId;
     const from = Math.min(Number(startRevision), Number.MAX_SAFE_INTEGER);
     try {
       if (from < 0)
         throw new EtcdError('OUT_OF_RANGE', 'etcdserver: mvcc: required revision has been compacted');
       if (this.#watches.has(id))
         throw new EtcdError('INVALID_ARGUMENT', 'mvcc: duplicate watch ID provided on the WatchStream');
-      const { watched, includes } = rangeOf(key, rangeEnd);
-      const begin = from === 0 ? this.#next : from;
-      const { rev, watch: number } = await this.#begin({ op: 'watch', ...watched, prev: prevKv }, begin);
+      const { watched, includes } = toWatchedRange(key, rangeEnd);
+      const startRev = from === 0 ? this.#defaultStartRev : from;
+      const { rev, watch: number } = await this.#startWatch(
+        { op: 'watch', ...watched, prev: prevKv },
+        startRev,
+      );
       const watch = {
         id,
         number: Number(number),
         from,
-        told: from === 0 ? rev : from - 1,
+        lastSentRev: from === 0 ? rev : from - 1,
         replaysUntil: rev,
         prepared: undefined,
         wantsProgress: request.progressNotify,
         wantsFragments: request.fragment,
-        wants: selectionOf(filters, includes),
+        filter: createEventFilter(filters, includes),
       };
       this.#watches.set(id, watch);
       this.#byNumber.set(watch.number, watch);
       this.#call.send({ header: this.#node.header(rev), watchId: id, created: true });
     } catch (error) {
-      await this.#refuse(id, errorFrom(error));
+      await this.#rejectWatch(id, errorFromThrown(error));
     }
   }
 
@@ -173,22 +176,22 @@ class WatchStream implements Client {
    * at a node that is behind. The others begin with the next revision of this node, as in etcd: clients begin thousands of
    * watches one after the other, and a round through the cluster for each takes seconds.
    */
-  get #next(): number {
-    return this.#watches.size === 0 ? 0 : (this.#node.next ?? 0);
+  get #defaultStartRev(): number {
+    return this.#watches.size === 0 ? 0 : (this.#node.nextRevision ?? 0);
   }
 
-  #freeId(): number {
+  #allocateId(): number {
     while (this.#watches.has(this.#nextId)) this.#nextId += 1;
     this.#nextId += 1;
     return this.#nextId - 1;
   }
 
   /** Begins a watch at the node. The client may have to wait for its first revision, or because of its rate. */
-  async #begin(request: RequestOf<'watch'>, first: number): Promise<Success> {
+  async #startWatch(request: RequestOf<'watch'>, first: number): Promise<Success> {
     for (let from = first; ; ) {
       try {
-        const place = from === 0 ? {} : { from };
-        return await this.#node.send({ ...request, ...place }, this.#call, this);
+        const start = from === 0 ? {} : { from };
+        return await this.#node.send({ ...request, ...start }, this.#call, this);
       } catch (error) {
         const { code, rev, wait }: Partial<Failure> = (error as EtcdError).failure ?? {};
         if (code === 'FUTURE_REV') from = Number(rev) + 1;
@@ -198,25 +201,25 @@ class WatchStream implements Client {
     }
   }
 
-  async #refuse(id: Int64, error: EtcdError): Promise<void> {
-    if (this.#isOver) return;
+  async #rejectWatch(id: Int64, error: EtcdError): Promise<void> {
+    if (this.#isClosed) return;
     const { code, retry, compacted }: Partial<Failure> = error.failure ?? {};
     // Clients try again at another node if the stream ends. They give up a watch that is refused.
     if (retry === true && code !== 'BUSY') {
       this.#end(new EtcdError('UNAVAILABLE', error.failure?.message ?? ''));
       return;
     }
-    const header = await this.#header();
+    const header = await this.#fetchHeader();
     if (code === 'COMPACTED') {
       this.#call.send({ header, watchId: id, created: true });
       this.#call.send({ header, watchId: id, canceled: true, compactRevision: Number(compacted) + 1 });
     } else {
       const reason = { canceled: true, cancelReason: error.message };
-      this.#call.send({ header, watchId: NO_WATCH, created: true, ...reason });
+      this.#call.send({ header, watchId: NO_WATCH_ID, created: true, ...reason });
     }
   }
 
-  async #header(): Promise<ResponseHeader> {
+  async #fetchHeader(): Promise<ResponseHeader> {
     const { rev } = await this.#node.send({ op: 'ping' }, this.#call);
     return this.#node.header(rev);
   }
@@ -224,9 +227,9 @@ class WatchStream implements Client {
   async #cancel(id: Int64): Promise<void> {
     const watch = this.#watches.get(id);
     if (watch === undefined) return;
-    this.#forget(watch);
+    this.#removeWatch(watch);
     this.#unwatch(watch);
-    this.#call.send({ header: await this.#header(), watchId: id, canceled: true });
+    this.#call.send({ header: await this.#fetchHeader(), watchId: id, canceled: true });
   }
 
   #unwatch({ number }: Watch): void {
@@ -234,7 +237,7 @@ class WatchStream implements Client {
     this.#node.send({ op: 'unwatch', watch: number }, this.#call, this).catch(() => {});
   }
 
-  #forget({ id, number }: Watch): void {
+  #removeWatch({ id, number }: Watch): void {
     this.#watches.delete(id);
     this.#byNumber.delete(number);
   }
@@ -243,17 +246,17 @@ class WatchStream implements Client {
    * Tells the client up to which revision all watches of this stream have got everything. A slow reader may have to wait for
    * it. One answer is enough for all requests that come meanwhile.
    */
-  async #tellProgress(): Promise<void> {
-    this.#isAsked = true;
-    while (this.#isAskedAgain && this.#watches.size > 0) {
-      this.#isAskedAgain = false;
+  async #reportProgress(): Promise<void> {
+    this.#isReportingProgress = true;
+    while (this.#isProgressRequested && this.#watches.size > 0) {
+      this.#isProgressRequested = false;
       const reply = await this.#node.send({ op: 'progress' }, this.#call, this).catch(() => undefined);
       if (reply === undefined) continue; // it reads too slowly, and can ask again
       // A client would continue from here, also a watch that waits for a later revision.
       const isReached = [...this.#watches.values()].every(({ from }) => from <= reply.rev);
-      if (isReached) this.#call.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH });
+      if (isReached) this.#call.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH_ID });
     }
-    this.#isAsked = false;
+    this.#isReportingProgress = false;
   }
 
   *prepare(notification: Notification, number: number): Work<void> {
@@ -261,13 +264,17 @@ class WatchStream implements Client {
     const { revision } = notification;
     if (watch === undefined || revision === undefined || revision.rev < watch.from) return;
     // Watches without a filter of their own share the chunks.
-    const cache = watch.wants === undefined ? chunksOf(notification) : undefined;
+    const cache = watch.filter === undefined ? chunksOf(notification) : undefined;
     const { encoding } = this.#call;
     const chunks: Buffer[] = [];
     for (const fields of revision.chunks()) {
       if (cache?.has(encoding)) break;
-      const all = ((fields as News).events ?? []).map(event => eventOf(event, revision.rev));
-      for (const events of fragmentsOf(watch.wants === undefined ? all : all.filter(watch.wants))) {
+      const batch = ((fields as WatchNotification).events ?? []).map(event =>
+        toEtcdEvent(event, revision.rev),
+      );
+      for (const events of splitIntoFragments(
+        watch.filter === undefined ? batch : batch.filter(watch.filter),
+      )) {
         chunks.push(this.#call.encodeItems('events', events));
         yield;
       }
@@ -286,16 +293,16 @@ class WatchStream implements Client {
     if (!wantsFragments && rev <= watch.replaysUntil && bytes > DEFAULT_MAX_MESSAGE_BYTES) {
       // A client that cannot take this message comes back for it, and would do so for ever.
       this.#unwatch(watch);
-      this.#closed(watch, { code: 'COMPACTED', message: '', compacted: rev });
+      this.#onWatchClosed(watch, { code: 'COMPACTED', message: '', compacted: rev });
       return;
     }
-    watch.told = rev;
+    watch.lastSentRev = rev;
     watch.replaysUntil = 0;
     const message = { header: this.#node.header(rev), watchId: id };
     if (!wantsFragments) this.#call.sendWithItems(message, 'events', chunks);
     else {
-      for (const [at, chunk] of chunks.entries())
-        this.#call.sendWithItems({ ...message, fragment: at < chunks.length - 1 }, 'events', [chunk]);
+      for (const [index, chunk] of chunks.entries())
+        this.#call.sendWithItems({ ...message, fragment: index < chunks.length - 1 }, 'events', [chunk]);
     }
   }
 
@@ -308,45 +315,45 @@ class WatchStream implements Client {
       this.#sendPrepared(watch, revision.rev);
       return;
     }
-    const { closed, rev = 0, progress } = notification.fields as News;
-    if (closed !== undefined) this.#closed(watch, closed);
+    const { closed, rev = 0, progress } = notification.fields as WatchNotification;
+    if (closed !== undefined) this.#onWatchClosed(watch, closed);
     else if (rev < watch.from) return;
-    else if (progress === undefined) this.#sendEvents(watch, this.#changesOf(notification, rev));
+    else if (progress === undefined) this.#sendEvents(watch, this.#batchOf(notification, rev));
     // A client continues from the last revision that it was told. The history of a busy store may not reach back that far.
-    else if (watch.wantsProgress || rev - watch.told >= FAR) {
-      watch.told = rev;
+    else if (watch.wantsProgress || rev - watch.lastSentRev >= FORCED_PROGRESS_REVISIONS) {
+      watch.lastSentRev = rev;
       this.#call.send({ header: this.#node.header(rev), watchId: watch.id });
     }
   }
 
-  #changesOf(notification: Notification, rev: number): Changes {
-    let changes = known.get(notification);
-    if (changes === undefined) {
-      const { events = [] } = notification.fields as News;
-      changes = { header: this.#node.header(rev), events: events.map(event => eventOf(event, rev)) };
-      known.set(notification, changes);
+  #batchOf(notification: Notification, rev: number): EventBatch {
+    let batch = batchCache.get(notification);
+    if (batch === undefined) {
+      const { events = [] } = notification.fields as WatchNotification;
+      batch = { header: this.#node.header(rev), events: events.map(event => toEtcdEvent(event, rev)) };
+      batchCache.set(notification, batch);
     }
-    return changes;
+    return batch;
   }
 
-  #sendEvents(watch: Watch, all: Changes): void {
-    const { id, wants, wantsFragments } = watch;
-    const { header } = all;
-    const wanted = wants === undefined ? all : { header, events: all.events.filter(wants) };
-    if (wanted.events.length === 0) return;
-    watch.told = header.revision;
+  #sendEvents(watch: Watch, batch: EventBatch): void {
+    const { id, filter, wantsFragments } = watch;
+    const { header } = batch;
+    const filtered = filter === undefined ? batch : { header, events: batch.events.filter(filter) };
+    if (filtered.events.length === 0) return;
+    watch.lastSentRev = header.revision;
     watch.replaysUntil = 0;
-    const fragments = wantsFragments ? fragmentsOf(wanted.events) : [];
-    if (fragments.length <= 1) this.#call.send({ watchId: id }, wanted);
+    const fragments = wantsFragments ? splitIntoFragments(filtered.events) : [];
+    if (fragments.length <= 1) this.#call.send({ watchId: id }, filtered);
     else {
-      for (const [at, events] of fragments.entries())
-        this.#call.send({ header, watchId: id, fragment: at < fragments.length - 1, events });
+      for (const [index, events] of fragments.entries())
+        this.#call.send({ header, watchId: id, fragment: index < fragments.length - 1, events });
     }
   }
 
   /** The node has ended a watch. */
-  #closed(watch: Watch, { code, message, compacted }: NonNullable<News['closed']>): void {
-    this.#forget(watch);
+  #onWatchClosed(watch: Watch, { code, message, compacted }: NonNullable<WatchNotification['closed']>): void {
+    this.#removeWatch(watch);
     if (ERRORS[code].retry) {
       // Clients begin all watches of the stream again, each after the last revision that it has got.
       this.#end(new EtcdError('UNAVAILABLE', message));
@@ -355,46 +362,46 @@ class WatchStream implements Client {
     const reason =
       code === 'COMPACTED'
         ? { compactRevision: Number(compacted) + 1 }
-        : { cancelReason: errorOf({ code, message, ...ERRORS[code] }).message };
+        : { cancelReason: errorFromFailure({ code, message, ...ERRORS[code] }).message };
     const send = (header: ResponseHeader) =>
       this.#call.send({ header, watchId: watch.id, canceled: true, ...reason });
-    this.#header().then(send, error => this.#end(errorFrom(error)));
+    this.#fetchHeader().then(send, error => this.#end(errorFromThrown(error)));
   }
 
   #end(error: EtcdError): void {
-    if (this.#isOver) return;
-    this.#over();
+    if (this.#isClosed) return;
+    this.#markClosed();
     this.#call.end(error);
   }
 
-  #over(): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+  #markClosed(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#watches.clear();
     this.#byNumber.clear();
     this.#call.connection.receivers.delete(this);
-    this.#listener?.onGone();
+    this.#listener?.onClose();
   }
 }
 
 /** The keys of a range: what the node watches, and which of these keys are in the range, if not all of them. */
-interface KeyRange {
+interface WatchedRange {
   readonly watched: { readonly key: string } | { readonly prefix: string };
   readonly includes?: (key: string) => boolean;
 }
 
-const ZERO = Buffer.of(0);
+const ZERO_BYTE = Buffer.of(0);
 
 /**
  * The keys from `key` up to `end`. Without `end` it is one key, and with one zero byte all keys from there on. The node
  * watches the longest prefix that all keys of the range have.
  */
-function rangeOf(key: Buffer, end: Buffer): KeyRange {
+function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
   if (end.length === 0) {
-    return { watched: { key: key.length === 0 ? '\0' : textOf(key, 'key') } };
+    return { watched: { key: key.length === 0 ? '\0' : decodeUtf8(key, 'key') } };
   }
-  if (end.equals(ZERO)) {
-    if (key.compare(ZERO) <= 0) return { watched: { prefix: '' } };
+  if (end.equals(ZERO_BYTE)) {
+    if (key.compare(ZERO_BYTE) <= 0) return { watched: { prefix: '' } };
     return { watched: { prefix: '' }, includes: text => key.compare(Buffer.from(text)) <= 0 };
   }
   if (key.compare(end) >= 0) throw new EtcdError('INVALID_ARGUMENT', 'mvcc: watcher range is empty');
@@ -404,9 +411,9 @@ function rangeOf(key: Buffer, end: Buffer): KeyRange {
   if (key.equals(stem) && isUtf8(key)) return { watched: { prefix: key.toString() } };
   let length = 0;
   while (length < key.length && key[length] === end[length]) length += 1;
-  const shared = key.subarray(0, stem.length).equals(stem) ? stem : key.subarray(0, length);
+  const commonPrefix = key.subarray(0, stem.length).equals(stem) ? stem : key.subarray(0, length);
   // The text has a replacement character where a character is cut off.
-  const [prefix = ''] = shared.toString().split('\ufffd', 1);
+  const [prefix = ''] = commonPrefix.toString().split('\ufffd', 1);
   return {
     watched: { prefix },
     includes: text => {
@@ -417,17 +424,18 @@ function rangeOf(key: Buffer, end: Buffer): KeyRange {
 }
 
 /** Whether a watch wants an event. Undefined if it wants all. */
-function selectionOf(filters: readonly number[], includes: KeyRange['includes']): Watch['wants'] {
+function createEventFilter(filters: readonly number[], includes: WatchedRange['includes']): Watch['filter'] {
   if (filters.length === 0 && includes === undefined) return undefined;
-  const isOut = (type: number) => filters.includes(type === EVENT.PUT ? FILTER.NOPUT : FILTER.NODELETE);
-  return ({ type = EVENT.PUT, kv }) => !isOut(type) && (includes?.(kv.key as string) ?? true);
+  const isFilteredOut = (type: number) =>
+    filters.includes(type === EVENT.PUT ? FILTER.NOPUT : FILTER.NODELETE);
+  return ({ type = EVENT.PUT, kv }) => !isFilteredOut(type) && (includes?.(kv.key as string) ?? true);
 }
 
 /** What all watches of the same keys are sent for a revision. */
-type Changes = Required<Pick<WatchResponse, 'header' | 'events'>>;
+type EventBatch = Required<Pick<WatchResponse, 'header' | 'events'>>;
 
 /** The changes in notifications, made once for all streams. */
-const known = new WeakMap<Notification, Changes>();
+const batchCache = new WeakMap<Notification, EventBatch>();
 
 /** The encoded chunks of large revisions, by encoding. */
 const encodedChunks = new WeakMap<Notification, Map<string, readonly Buffer[]>>();
@@ -438,7 +446,7 @@ function chunksOf(notification: Notification): Map<string, readonly Buffer[]> {
   return chunks;
 }
 
-function eventOf({ prev, ...event }: NodeEvent, rev: number): Event {
+function toEtcdEvent({ prev, ...event }: NodeEvent, rev: number): Event {
   const { key } = event;
   const before = prev ? { prevKv: keyValueOf({ key, ...prev }) } : {};
   if (event.type === 'set') return { kv: keyValueOf(event), ...before };
@@ -446,22 +454,22 @@ function eventOf({ prev, ...event }: NodeEvent, rev: number): Event {
 }
 
 /** Splits the events of a revision so that each part is small enough for one message, if it has several events. */
-function fragmentsOf(events: readonly Event[]): readonly (readonly Event[])[] {
+function splitIntoFragments(events: readonly Event[]): readonly (readonly Event[])[] {
   const fragments: Event[][] = [];
-  let left = 0;
+  let remainingBytes = 0;
   for (const event of events) {
-    const size = sizeOf(event);
-    if (size > left) {
+    const size = estimateEventBytes(event);
+    if (size > remainingBytes) {
       fragments.push([]);
-      left = FRAGMENT;
+      remainingBytes = FRAGMENT_BYTES;
     }
     fragments.at(-1)?.push(event);
-    left -= size;
+    remainingBytes -= size;
   }
   return fragments;
 }
 
-function sizeOf({ kv, prevKv }: Event): number {
+function estimateEventBytes({ kv, prevKv }: Event): number {
   const texts = [kv.key, kv.value, prevKv?.key, prevKv?.value];
-  return texts.reduce((sum: number, text = '') => sum + Buffer.byteLength(text), EVENT_SIZE);
+  return texts.reduce((sum: number, text = '') => sum + Buffer.byteLength(text), EVENT_OVERHEAD_BYTES);
 }

@@ -5,7 +5,8 @@ import {
   type ServiceError,
   type sendUnaryData,
 } from '@grpc/grpc-js';
-import type { Work } from '../../state/store.ts';
+import type { Reservable } from '../../net/client-limits.ts';
+import type { Release } from '../../net/reply-budget.ts';
 import {
   type Client,
   type ClientListener,
@@ -13,40 +14,42 @@ import {
   type Notification,
   timeoutOf,
 } from '../../ports/requests.ts';
-import type { Reservable } from '../../net/client-limits.ts';
-import { PendingRequest } from '../lines/pending-request.ts';
-import type { Release } from '../../net/reply-budget.ts';
-import type { Http2Connection, LineServer } from '../lines/server.ts';
+import type { Work } from '../../state/store.ts';
 import { type ErrorCode, type Failure, failure, RaftlineError } from '../../wire/errors.ts';
 import {
-  checkBytes,
   type Fields,
   fromMessage,
   type Message,
+  type MessageType,
   type Method,
-  type Shape,
   statusOf,
   toMessage,
+  validateEncoding,
 } from '../../wire/grpc.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import type { Request } from '../../wire/ops.ts';
-import { failed, type Outcome, outcomeOf } from '../../wire/reply.ts';
+import { failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
+import { PendingRequest } from '../lines/pending-request.ts';
+import type { Http2Connection, LineServer } from '../lines/server.ts';
 
 /** A received request: its fields as a request line has them, or why it is invalid. */
-export type Incoming =
+export type IncomingRequest =
   | { readonly size: number; readonly fields: Fields }
   | { readonly size: number; readonly failure: Failure };
 
 /** Decodes a request. Never throws, whatever the bytes are. */
-export function readRequest({ op, fixed, request, definition }: Method, bytes: Buffer): Incoming {
+export function readRequest(
+  { op, impliedFields: fixed, request, definition }: Method,
+  bytes: Buffer,
+): IncomingRequest {
   const size = bytes.length;
   if (size > LIMITS.line) {
-    const words = `the request is longer than ${LIMITS.line} bytes; split it up`;
-    return { size, failure: failure('LINE_TOO_LONG', words, { limit: LIMITS.line }) };
+    const reason = `the request is longer than ${LIMITS.line} bytes; split it up`;
+    return { size, failure: failure('LINE_TOO_LONG', reason, { limit: LIMITS.line }) };
   }
   try {
-    checkBytes(request, bytes);
+    validateEncoding(request, bytes);
     const fields = fromMessage(request, definition.requestDeserialize(bytes) as Message);
     return { size, fields: { op, ...fields, ...fixed } };
   } catch (error) {
@@ -59,7 +62,7 @@ export function readRequest({ op, fixed, request, definition }: Method, bytes: B
  * The client of a call whose connection closed before the call was handled. It counts as remote, since its address is
  * no longer known.
  */
-const DISCONNECTED: Identity = { isRemote: true };
+const DISCONNECTED_IDENTITY: Identity = { isRemote: true };
 
 /** The checks that began before the request of their call was received. */
 const earlyChecks = new WeakMap<Metadata, Promise<Identity | Failure>>();
@@ -79,37 +82,37 @@ export function identifyEarly(metadata: Metadata, connection: Http2Connection): 
  */
 function serveCall(
   server: LineServer,
-  { request: incoming, metadata }: { readonly request: Incoming; readonly metadata: Metadata },
+  { request: incoming, metadata }: { readonly request: IncomingRequest; readonly metadata: Metadata },
   pending: UnaryCall | StreamCall,
   connection: Http2Connection | undefined,
-  patience = Number.POSITIVE_INFINITY,
+  timeoutMs = Number.POSITIVE_INFINITY,
 ): void {
   const { service, log } = server;
   const fail = (error: unknown) => {
     log('%s failed: %O', pending.request.op, error);
-    pending.answer(outcomeOf(error));
+    pending.reply(outcomeOfError(error));
   };
   if ('failure' in incoming) {
-    pending.answer(failed(incoming.failure));
+    pending.reply(failed(incoming.failure));
     return;
   }
   try {
     const request = checkRequest(incoming.fields, service.stage);
     pending.request = request;
-    pending.deadline = server.now() + Math.min(timeoutOf(request), patience);
+    pending.deadline = server.now() + Math.min(timeoutOf(request), timeoutMs);
     const [authorization] = metadata.get('authorization');
     if (authorization === undefined || connection === undefined) {
-      connection?.called(pending.identity);
+      connection?.recordCall(pending.identity);
       pending.execute(request);
       return;
     }
     const identified = earlyChecks.get(metadata) ?? connection.identify(String(authorization));
     void identified
-      .then(found => {
-        if ('code' in found) pending.answer(failed(found));
+      .then(caller => {
+        if ('code' in caller) pending.reply(failed(caller));
         else {
-          pending.identity = found;
-          connection.called(pending.identity);
+          pending.identity = caller;
+          connection.recordCall(pending.identity);
           pending.execute(request);
         }
       })
@@ -129,11 +132,11 @@ export class UnaryCall extends PendingRequest {
   readonly #size: number;
   #releaseReply: Release | undefined;
   identity: Identity;
-  #unread = 0;
+  #unreadBytes = 0;
 
   constructor(
     method: Method,
-    call: ServerUnaryCall<Incoming, Buffer>,
+    call: ServerUnaryCall<IncomingRequest, Buffer>,
     done: sendUnaryData<Buffer>,
     server: LineServer,
     connection: Http2Connection | undefined,
@@ -142,45 +145,45 @@ export class UnaryCall extends PendingRequest {
     this.#method = method;
     this.#server = server;
     this.#connection = connection;
-    this.identity = connection?.identity ?? DISCONNECTED;
+    this.identity = connection?.identity ?? DISCONNECTED_IDENTITY;
     this.#done = done;
     this.#received = connection?.account ?? server.received;
     const { size } = call.request;
     // Also emitted at the end of a successful call, when the client has read the whole reply.
-    call.once('cancelled', () => this.#gone());
+    call.once('cancelled', () => this.#onCancelled());
     if (!this.#received.reserve(size)) {
       this.#size = 0;
-      this.answer(failed(failure('BUSY', 'too much is under way at this node; try again later')));
+      this.reply(failed(failure('BUSY', 'too much is under way at this node; try again later')));
       return;
     }
     this.#size = size;
-    serveCall(server, call, this, connection, untilDeadline(call.getDeadline()));
+    serveCall(server, call, this, connection, msUntilDeadline(call.getDeadline()));
   }
 
   /** Executes the request when there is room for its reply. The default timeout starts after this wait. */
   execute(request: Request): void {
-    if (this.isAnswered) return;
+    if (this.hasReplied) return;
     const bytes = this.#connection?.bytesToReserve([request]) ?? 0;
     if (bytes === 0) {
       this.#server.serve(request, this);
       return;
     }
-    const left = this.deadline - this.#server.now();
+    const remainingMs = this.deadline - this.#server.now();
     // gRPC itself enforces the deadline of the call.
     if (request.timeout === undefined) this.deadline = Number.POSITIVE_INFINITY;
     this.#releaseReply = this.#connection?.reserveReply(bytes, () => {
-      if (this.isAnswered) return;
-      this.deadline = Math.min(this.deadline, this.#server.now() + left);
+      if (this.hasReplied) return;
+      this.deadline = Math.min(this.deadline, this.#server.now() + remainingMs);
       try {
         this.#server.serve(request, this);
       } catch (error) {
         this.#server.log('%s failed: %O', request.op, error);
-        this.answer(outcomeOf(error));
+        this.reply(outcomeOfError(error));
       }
     });
   }
 
-  protected override reply(outcome: Outcome, onSent?: () => void): void {
+  protected override sendReply(outcome: Outcome, onSent?: () => void): void {
     this.#received.release(this.#size);
     if (this.#connection?.socket.destroyed) return;
     if (!outcome.ok) {
@@ -189,49 +192,52 @@ export class UnaryCall extends PendingRequest {
     }
     let bytes: Buffer;
     try {
-      bytes = this.#encoded(outcome);
+      bytes = this.#encodeReply(outcome);
     } catch (error) {
       this.#server.log('%s: its reply has no place in the schema: %O', this.#method.op, error);
       // The request was carried out; only its reply cannot be encoded.
       this.#done(serviceErrorOf(failure('INTERNAL', `a fault in this node: ${error}`)));
       return;
     }
-    this.#unread = bytes.length;
+    this.#unreadBytes = bytes.length;
     this.#connection?.addUnread(bytes.length);
     this.#done(null, bytes);
     onSent?.();
   }
 
-  #encoded(outcome: Outcome): Buffer {
+  #encodeReply(outcome: Outcome): Buffer {
     const { ok, ...reply } = outcome as Outcome & Fields;
     const { reply: shape, definition } = this.#method;
     return definition.responseSerialize(toMessage(shape, reply));
   }
 
-  #gone(): void {
-    this.#connection?.addUnread(-this.#unread);
-    this.#unread = 0;
+  #onCancelled(): void {
+    this.#connection?.addUnread(-this.#unreadBytes);
+    this.#unreadBytes = 0;
     this.#releaseReply?.();
-    if (this.isAnswered) return;
+    if (this.hasReplied) return;
     this.#received.release(this.#size);
     this.abandon();
   }
 }
 
 /** Milliseconds until the deadline of a call. gRPC gives the deadline as a time of day. */
-function untilDeadline(deadline: Date | number): number {
-  const left = Number(deadline) - Date.now();
-  return Number.isFinite(left) ? Math.max(0, left) : Number.POSITIVE_INFINITY;
+function msUntilDeadline(deadline: Date | number): number {
+  const remainingMs = Number(deadline) - Date.now();
+  return Number.isFinite(remainingMs) ? Math.max(0, remainingMs) : Number.POSITIVE_INFINITY;
 }
 
 /** Backpressure: a call is pushed nothing more while this many bytes are unread. */
-const MOST_UNREAD = 1_048_576;
+const MAX_UNREAD_BYTES = 1_048_576;
 
 /** The most bytes of a message that a gRPC client takes with its usual settings. */
-const USUAL_MESSAGE = 4_194_304;
+const DEFAULT_CLIENT_MAX_MESSAGE_BYTES = 4_194_304;
 
 /** Notifications as protobuf, encoded once for all watchers. */
-const encoded = new WeakMap<Notification, { readonly shape: Shape; readonly bytes: Buffer }>();
+const encodedNotifications = new WeakMap<
+  Notification,
+  { readonly shape: MessageType; readonly bytes: Buffer }
+>();
 
 /**
  * A call whose reply is a stream: the events of a watch, or the pieces of a backup. Unread messages count towards the
@@ -239,19 +245,19 @@ const encoded = new WeakMap<Notification, { readonly shape: Shape; readonly byte
  */
 export class StreamCall extends PendingRequest implements Client {
   readonly #method: Method;
-  readonly #call: ServerWritableStream<Incoming, Buffer>;
+  readonly #call: ServerWritableStream<IncomingRequest, Buffer>;
   readonly #server: LineServer;
   readonly #connection: Http2Connection | undefined;
   #listener: ClientListener | undefined;
   identity: Identity;
-  #isOver = false;
-  #unread = 0;
+  #isFinished = false;
+  #unreadBytes = 0;
   /** A watch that began in the past: the revision of the store at that time, until the first event is sent. */
-  #replaysUntil = 0;
+  #replayEndRev = 0;
 
   constructor(
     method: Method,
-    call: ServerWritableStream<Incoming, Buffer>,
+    call: ServerWritableStream<IncomingRequest, Buffer>,
     server: LineServer,
     connection: Http2Connection | undefined,
   ) {
@@ -260,10 +266,10 @@ export class StreamCall extends PendingRequest implements Client {
     this.#call = call;
     this.#server = server;
     this.#connection = connection;
-    this.identity = connection?.identity ?? DISCONNECTED;
+    this.identity = connection?.identity ?? DISCONNECTED_IDENTITY;
     call.once('cancelled', () => {
       this.deadline = server.now();
-      this.#over();
+      this.#markFinished();
     });
     if (method.op === 'watch') connection?.receivers.add(this);
     serveCall(server, call, this, connection);
@@ -278,19 +284,19 @@ export class StreamCall extends PendingRequest implements Client {
   }
 
   /** True when the client or the node has ended the call. */
-  get isOver(): boolean {
-    return this.#isOver;
+  get isFinished(): boolean {
+    return this.#isFinished;
   }
 
-  protected override reply(outcome: Outcome, onSent?: () => void): void {
-    if (this.#isOver) return;
+  protected override sendReply(outcome: Outcome, onSent?: () => void): void {
+    if (this.#isFinished) return;
     if (!outcome.ok) {
-      this.#end(outcome.error.code, outcome.error.message, outcome.error);
+      this.#endWithError(outcome.error.code, outcome.error.message, outcome.error);
       return;
     }
     const { ok, ...reply } = outcome as Outcome & Fields;
-    if (this.#method.op === 'watch') this.#replaysUntil = Number(reply.rev);
-    this.#write(this.#encoded(reply));
+    if (this.#method.op === 'watch') this.#replayEndRev = Number(reply.rev);
+    this.#write(this.#encodeReply(reply));
     onSent?.();
     // A watch goes on after its reply; any other call ends with it.
     if (this.#method.op !== 'watch') this.#close();
@@ -301,58 +307,61 @@ export class StreamCall extends PendingRequest implements Client {
     const shape = this.#method.reply;
     const chunks: Buffer[] = [];
     for (const fields of notification.revision?.chunks() ?? []) {
-      if (encoded.get(notification)?.shape === shape) return; // another call was faster
+      if (encodedNotifications.get(notification)?.shape === shape) return; // another call was faster
       try {
-        chunks.push(this.#encoded(fields));
+        chunks.push(this.#encodeReply(fields));
       } catch {
         return; // `push` meets the same error, and ends the call with it
       }
       yield;
     }
-    encoded.set(notification, { shape, bytes: Buffer.concat(chunks) });
+    encodedNotifications.set(notification, { shape, bytes: Buffer.concat(chunks) });
   }
 
   push(notification: Notification): void {
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     const rev = notification.revision?.rev ?? 0;
     const closed = rev === 0 ? notification.fields.closed : undefined;
     if (closed !== undefined) {
       const { code, message, ...details } = closed as { code: ErrorCode; message: string };
-      this.#end(code, message, details);
+      this.#endWithError(code, message, details);
       return;
     }
     const shape = this.#method.reply;
-    let known = encoded.get(notification);
+    let cached = encodedNotifications.get(notification);
     try {
-      if (known?.shape !== shape) {
-        known = { shape, bytes: this.#encoded(notification.fields) };
-        encoded.set(notification, known);
+      if (cached?.shape !== shape) {
+        cached = { shape, bytes: this.#encodeReply(notification.fields) };
+        encodedNotifications.set(notification, cached);
       }
-      if (known.bytes.length > USUAL_MESSAGE && rev > 0 && rev <= this.#replaysUntil) {
+      if (cached.bytes.length > DEFAULT_CLIENT_MAX_MESSAGE_BYTES && rev > 0 && rev <= this.#replayEndRev) {
         // A client that cannot take this message comes back for it. It would do so for ever.
-        const words = `revision ${rev} takes ${known.bytes.length} bytes, more than most gRPC clients accept`;
-        const remedy = 'list again, then watch from its rev + 1';
-        this.#end('COMPACTED', `${words}; ${remedy}`, { compacted: rev, limit: USUAL_MESSAGE });
+        const reason = `revision ${rev} takes ${cached.bytes.length} bytes, more than most gRPC clients accept`;
+        const hint = 'list again, then watch from its rev + 1';
+        this.#endWithError('COMPACTED', `${reason}; ${hint}`, {
+          compacted: rev,
+          limit: DEFAULT_CLIENT_MAX_MESSAGE_BYTES,
+        });
         return;
       }
-      if (rev > 0) this.#replaysUntil = 0;
-      this.#write(known.bytes);
+      if (rev > 0) this.#replayEndRev = 0;
+      this.#write(cached.bytes);
     } catch (error) {
       // Only this client gets an error, and the node goes on.
-      this.#end('INTERNAL', `this event cannot be sent: ${(error as Error).message}`, {});
+      this.#endWithError('INTERNAL', `this event cannot be sent: ${(error as Error).message}`, {});
     }
   }
 
   get isFull(): boolean {
-    return this.#unread >= MOST_UNREAD;
+    return this.#unreadBytes >= MAX_UNREAD_BYTES;
   }
 
-  get isGone(): boolean {
-    return this.#isOver;
+  get isClosed(): boolean {
+    return this.#isFinished;
   }
 
   setListener(listener: ClientListener): void {
-    if (this.#isOver) listener.onGone();
+    if (this.#isFinished) listener.onClose();
     else this.#listener = listener;
   }
 
@@ -361,48 +370,48 @@ export class StreamCall extends PendingRequest implements Client {
     this.#listener?.onShutDown();
   }
 
-  #encoded(fields: Readonly<Fields>): Buffer {
+  #encodeReply(fields: Readonly<Fields>): Buffer {
     return this.#method.definition.responseSerialize(toMessage(this.#method.reply, fields));
   }
 
   #write(bytes: Buffer): void {
-    this.#unread += bytes.length;
+    this.#unreadBytes += bytes.length;
     this.#connection?.addUnread(bytes.length);
-    this.#call.write(bytes, () => this.#sent(bytes.length));
+    this.#call.write(bytes, () => this.#onWritten(bytes.length));
   }
 
-  #sent(bytes: number): void {
-    if (this.#isOver) return;
+  #onWritten(bytes: number): void {
+    if (this.#isFinished) return;
     const wasFull = this.isFull;
-    this.#unread -= bytes;
+    this.#unreadBytes -= bytes;
     this.#connection?.addUnread(-bytes);
-    if (wasFull && !this.isFull) this.#listener?.onRoom();
+    if (wasFull && !this.isFull) this.#listener?.onDrain();
   }
 
   /** Ends the call with an error, which follows all messages that were pushed before. */
-  #end(code: ErrorCode, message: string, details: Record<string, unknown>): void {
-    this.#over();
+  #endWithError(code: ErrorCode, message: string, details: Record<string, unknown>): void {
+    this.#markFinished();
     this.#call.emit('error', serviceErrorOf(failure(code, message, details)));
   }
 
   #close(): void {
-    this.#over();
+    this.#markFinished();
     this.#call.end();
   }
 
-  #over(): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+  #markFinished(): void {
+    if (this.#isFinished) return;
+    this.#isFinished = true;
     this.#connection?.receivers.delete(this);
-    this.#connection?.addUnread(-this.#unread);
-    this.#unread = 0;
-    this.#listener?.onGone();
+    this.#connection?.addUnread(-this.#unreadBytes);
+    this.#unreadBytes = 0;
+    this.#listener?.onClose();
   }
 }
 
 /** Converts a failure to a gRPC error: a standard status code, and all details in the trailing metadata. */
-export function serviceErrorOf(failed: Failure): ServiceError {
-  const { code, details, trailers } = statusOf(failed);
+export function serviceErrorOf(reason: Failure): ServiceError {
+  const { code, details, trailers } = statusOf(reason);
   const metadata = new Metadata();
   for (const [name, value] of Object.entries(trailers)) metadata.set(name, value);
   return Object.assign(new Error(details), { code, details, metadata });

@@ -9,18 +9,24 @@ import {
   type ServiceError,
   setLogVerbosity,
 } from '@grpc/grpc-js';
+import type { Security } from '../../net/security.ts';
 import type { AddressRotation } from '../../peers/dialling.ts';
-import { type Carrier, type Destination, Link, type Outgoing, type OutgoingEvents } from '../../peers/link.ts';
+import {
+  type Connector,
+  type Destination,
+  Link,
+  type OutgoingConnection,
+  type OutgoingEvents,
+} from '../../peers/link.ts';
 import type { Dial } from '../../peers/peers.ts';
 import type { Frame } from '../../ports/transport.ts';
-import type { Security } from '../../net/security.ts';
-import { formatAddress, nodeName, parseAddress } from '../../wire/address.ts';
-import { failureIn, type Message } from '../../wire/grpc.ts';
+import { formatAddress, nodeDnsName, parseAddress } from '../../wire/address.ts';
+import { failureFromTrailers, type Message } from '../../wire/grpc.ts';
 import {
-  CONVERSE,
+  CONVERSE_METHOD,
   decodeFrame,
   encodeFrame,
-  MOST_MESSAGE,
+  MAX_MESSAGE_BYTES,
   type PeerMessages,
   withIntegers,
 } from './peer-stream.ts';
@@ -28,8 +34,8 @@ import {
 /**
  * Milliseconds of silence after which a keep-alive ping is sent, and milliseconds that the other node has to answer it.
  */
-const KEEP_ALIVE = 2_000;
-const KEEP_ALIVE_TIMEOUT = 2_000;
+const KEEP_ALIVE_INTERVAL_MS = 2_000;
+const KEEP_ALIVE_TIMEOUT_MS = 2_000;
 
 // Connection errors are logged in our own words.
 setLogVerbosity(logVerbosity.NONE);
@@ -37,21 +43,21 @@ setLogVerbosity(logVerbosity.NONE);
 /** The `grpc` transport, optionally through an HTTP proxy. */
 export function dialGrpc(proxy: string | undefined, security: Security, addresses?: AddressRotation): Dial {
   const url = proxy === undefined ? undefined : new URL(proxy);
-  const carrier: Carrier<Message> = {
+  const connector: Connector<Message> = {
     encode: encodeFrame,
     open: (destination, events) => new OutgoingCall(destination, events, url),
   };
-  return (peer, handshake, events) => new Link(peer, handshake, events, security, carrier, addresses);
+  return (peer, handshake, events) => new Link(peer, handshake, events, security, connector, addresses);
 }
 
 /**
  * A connection to another node that carries one gRPC call. Each has a channel of its own: a shared channel would stay
  * with its first address and its first certificate, and would wait by itself before it connects again.
  */
-class OutgoingCall implements Outgoing {
+class OutgoingCall implements OutgoingConnection {
   /** gRPC does not tell whether an attempt failed before TLS or because of it. */
   readonly mayLackTls = true;
-  readonly #to: Destination;
+  readonly #destination: Destination;
   readonly #events: OutgoingEvents<Message>;
   readonly #proxy: URL | undefined;
   #client: Client | undefined;
@@ -59,51 +65,51 @@ class OutgoingCall implements Outgoing {
   #isAccepted = false;
   #isDestroyed = false;
 
-  constructor(to: Destination, events: OutgoingEvents<Message>, proxy: URL | undefined) {
-    this.#to = to;
+  constructor(destination: Destination, events: OutgoingEvents<Message>, proxy: URL | undefined) {
+    this.#destination = destination;
     this.#events = events;
     this.#proxy = proxy;
-    const { host, port } = parseAddress(to.peer.address);
-    if (proxy !== undefined) this.#call(proxy.host);
-    else if (isIP(host) !== 0) this.#call(to.peer.address);
+    const { host, port } = parseAddress(destination.peer.address);
+    if (proxy !== undefined) this.#startCall(proxy.host);
+    else if (isIP(host) !== 0) this.#startCall(destination.peer.address);
     else
-      to.addresses.lookup(host, { all: false }, (error, found) => {
-        if (error !== null) events.broken(error.message);
-        else if (!this.#isDestroyed) this.#call(formatAddress({ host: String(found), port }));
+      destination.addresses.lookup(host, { all: false }, (error, resolvedHost) => {
+        if (error !== null) events.onBroken(error.message);
+        else if (!this.#isDestroyed) this.#startCall(formatAddress({ host: String(resolvedHost), port }));
       });
   }
 
-  get #state(): connectivityState | undefined {
+  get #connectivityState(): connectivityState | undefined {
     return this.#client?.getChannel().getConnectivityState(false);
   }
 
   get isReached(): boolean {
-    return this.#state === connectivityState.READY;
+    return this.#connectivityState === connectivityState.READY;
   }
 
   /** A request to a proxy cannot be cancelled. Only keep-alive ends it. */
   get isStuck(): boolean {
-    return this.#proxy !== undefined && this.#state === connectivityState.CONNECTING;
+    return this.#proxy !== undefined && this.#connectivityState === connectivityState.CONNECTING;
   }
 
-  #call(address: string): void {
+  #startCall(address: string): void {
     this.#client = new Client(`dns:${address}`, this.#credentials, this.#channelOptions);
     const stream = this.#client.makeBidiStreamRequest(
-      CONVERSE.path,
-      CONVERSE.requestSerialize as (messages: PeerMessages) => Buffer,
-      CONVERSE.responseDeserialize as (bytes: Buffer) => PeerMessages,
+      CONVERSE_METHOD.path,
+      CONVERSE_METHOD.requestSerialize as (messages: PeerMessages) => Buffer,
+      CONVERSE_METHOD.responseDeserialize as (bytes: Buffer) => PeerMessages,
     );
     this.#stream = stream;
     stream.on('data', ({ messages = [] }: PeerMessages) => {
       for (const message of messages) this.#receive(message);
     });
-    stream.on('error', (error: ServiceError) => this.#failed(error));
-    stream.on('end', () => this.#events.broken('closed'));
-    this.#events.opened({
-      greet({ op, ...greeting }: { readonly op?: unknown }) {
+    stream.on('error', (error: ServiceError) => this.#onError(error));
+    stream.on('end', () => this.#events.onBroken('closed'));
+    this.#events.onOpen({
+      sendHandshake({ op, ...greeting }: { readonly op?: unknown }) {
         stream.write({ messages: [{ greeting }] });
       },
-      accept: () => {
+      finishHandshake: () => {
         this.#isAccepted = true;
         return (messages, done) => stream.write({ messages }, done);
       },
@@ -111,31 +117,31 @@ class OutgoingCall implements Outgoing {
   }
 
   get #credentials(): ChannelCredentials {
-    const { tls, peer } = this.#to;
+    const { tls, peer } = this.#destination;
     if (tls === undefined) return credentials.createInsecure();
-    const { secureContext, checkServerIdentity: check } = tls.dialling(peer.id);
+    const { secureContext, checkServerIdentity: check } = tls.connectOptions(peer.id);
     const checkServerIdentity: typeof check = (host, certificate) => {
       const error = check(host, certificate);
-      if (error !== undefined) this.#events.distrusted(error.message);
+      if (error !== undefined) this.#events.onUntrusted(error.message);
       return error;
     };
     return credentials.createFromSecureContext(secureContext, { checkServerIdentity });
   }
 
   get #channelOptions(): Record<string, string | number> {
-    const { peer } = this.#to;
+    const { peer } = this.#destination;
     const options = {
-      'grpc.ssl_target_name_override': nodeName(peer.id),
+      'grpc.ssl_target_name_override': nodeDnsName(peer.id),
       'grpc.use_local_subchannel_pool': 1,
       'grpc.enable_http_proxy': 0,
       'grpc.enable_channelz': 0,
       'grpc.enable_retries': 0,
       'grpc.service_config_disable_resolution': 1,
-      'grpc.max_send_message_length': MOST_MESSAGE,
-      'grpc.max_receive_message_length': MOST_MESSAGE,
-      'grpc.keepalive_time_ms': KEEP_ALIVE,
-      'grpc.keepalive_timeout_ms': KEEP_ALIVE_TIMEOUT,
-      'grpc-node.flow_control_window': MOST_MESSAGE,
+      'grpc.max_send_message_length': MAX_MESSAGE_BYTES,
+      'grpc.max_receive_message_length': MAX_MESSAGE_BYTES,
+      'grpc.keepalive_time_ms': KEEP_ALIVE_INTERVAL_MS,
+      'grpc.keepalive_timeout_ms': KEEP_ALIVE_TIMEOUT_MS,
+      'grpc-node.flow_control_window': MAX_MESSAGE_BYTES,
     };
     if (this.#proxy === undefined) return options;
     return {
@@ -147,27 +153,27 @@ class OutgoingCall implements Outgoing {
 
   #receive(message: Message): void {
     if (message.welcome !== undefined) {
-      if (!this.#isAccepted) this.#events.greeted(withIntegers(message.welcome as Message));
+      if (!this.#isAccepted) this.#events.onHandshakeReply(withIntegers(message.welcome as Message));
       return;
     }
     if (!this.#isAccepted) {
-      this.#events.broken('it did not send its handshake');
+      this.#events.onBroken('it did not send its handshake');
       return;
     }
     let frame: Frame;
     try {
       frame = decodeFrame(message);
     } catch (error) {
-      this.#events.broken(`it sent an invalid message (${error})`);
+      this.#events.onBroken(`it sent an invalid message (${error})`);
       return;
     }
-    this.#events.answered(frame);
+    this.#events.onReply(frame);
   }
 
-  #failed({ details, metadata }: ServiceError): void {
-    const error = failureIn(details, name => metadata.get(name)[0]?.toString());
-    if (error === undefined) this.#events.broken(details);
-    else this.#events.refused({ reason: error.message, error: { ...error } });
+  #onError({ details, metadata }: ServiceError): void {
+    const error = failureFromTrailers(details, name => metadata.get(name)[0]?.toString());
+    if (error === undefined) this.#events.onBroken(details);
+    else this.#events.onRejected({ reason: error.message, error: { ...error } });
   }
 
   destroy(): void {

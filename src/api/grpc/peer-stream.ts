@@ -1,31 +1,31 @@
 import type { Socket } from 'node:net';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
+import type { PeerAcceptor, PeerConnection, PeerSession } from '../../net/security.ts';
 import { Outbox } from '../../peers/outbox.ts';
 import { logger } from '../../ports/events.ts';
 import type { Frame } from '../../ports/transport.ts';
-import type { PeerConnection, PeerGate, PeerSession } from '../../net/security.ts';
-import type { Http2Connection } from '../lines/server.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import {
-  checkBytes,
+  decodeInt64,
   type Fields,
   fromMessage,
-  integerOf,
+  lengthDelimitedFields,
   type Message,
-  partsOf,
+  messageTypeOf,
   RAFT_SERVICE,
   serviceOf,
-  shapeOf,
   toMessage,
+  validateEncoding,
 } from '../../wire/grpc.ts';
 import type { Outcome } from '../../wire/reply.ts';
+import type { Http2Connection } from '../lines/server.ts';
 import { serviceErrorOf } from './calls.ts';
 
 /**
  * The most bytes of one gRPC message. This is more than the largest message between nodes. It is also more than the
  * limit for requests, so that a request that is too long is refused with raftline's own error.
  */
-export const MOST_MESSAGE = 4_194_304;
+export const MAX_MESSAGE_BYTES = 4_194_304;
 
 /** One gRPC message between nodes. It holds several messages of Raft. */
 export interface PeerMessages {
@@ -35,17 +35,17 @@ export interface PeerMessages {
 const converse = serviceOf(RAFT_SERVICE).Converse;
 if (converse === undefined) throw new Error('the schema has no method for nodes');
 /** The only method of the service between nodes. */
-export const CONVERSE = converse;
+export const CONVERSE_METHOD = converse;
 
-const PEER_MESSAGE = shapeOf('PeerMessage');
-const FORWARD = PEER_MESSAGE.variants.get('forward');
+const PEER_MESSAGE = messageTypeOf('PeerMessage');
+const FORWARD_VARIANT = PEER_MESSAGE.variants.get('forward');
 /** The key of the error that was found in the bytes of a forwarded request. */
-const FAULT = Symbol('fault');
-const FAILURE = shapeOf('Failure');
-const ANY_REPLY = shapeOf('AnyReply');
+const DECODE_ERROR = Symbol('fault');
+const FAILURE = messageTypeOf('Failure');
+const ANY_REPLY = messageTypeOf('AnyReply');
 
 /** The types of answers. An answer is sent on the stream on which its request came. */
-const ANSWERS: ReadonlySet<unknown> = new Set([
+const REPLY_TYPES: ReadonlySet<unknown> = new Set([
   'appended',
   'append-refused',
   'heartbeat-answer',
@@ -62,29 +62,30 @@ const ANSWERS: ReadonlySet<unknown> = new Set([
  * it is on lines.
  */
 export function readMessages(bytes: Buffer): PeerMessages {
-  const read = CONVERSE.requestDeserialize(bytes) as PeerMessages;
-  if (!read.messages.some(({ forward }) => forward !== undefined)) return read;
-  const parts = [...partsOf(bytes)];
-  const messages = read.messages.map((message, at) => {
-    const fault = message.forward === undefined ? undefined : faultIn(parts[at]?.content);
-    return fault === undefined ? message : { ...message, [FAULT]: fault };
+  const decoded = CONVERSE_METHOD.requestDeserialize(bytes) as PeerMessages;
+  if (!decoded.messages.some(({ forward }) => forward !== undefined)) return decoded;
+  const parts = [...lengthDelimitedFields(bytes)];
+  const messages = decoded.messages.map((message, index) => {
+    const decodeError = message.forward === undefined ? undefined : findDecodeError(parts[index]?.content);
+    return decodeError === undefined ? message : { ...message, [DECODE_ERROR]: decodeError };
   });
   return { messages };
 }
 
 /** Why the bytes of a forwarded request are invalid; undefined if they are valid. */
-function faultIn(bytes: Buffer = Buffer.alloc(0)): string | undefined {
+function findDecodeError(bytes: Buffer = Buffer.alloc(0)): string | undefined {
   try {
-    for (const { number, content } of partsOf(bytes))
-      if (number === FORWARD?.number && FORWARD.shape !== undefined) checkBytes(FORWARD.shape, content);
+    for (const { number, content } of lengthDelimitedFields(bytes))
+      if (number === FORWARD_VARIANT?.number && FORWARD_VARIANT.messageType !== undefined)
+        validateEncoding(FORWARD_VARIANT.messageType, content);
     return undefined;
   } catch (error) {
     return (error as Error).message;
   }
 }
 
-function isAnswer({ header }: Frame): boolean {
-  return ANSWERS.has(header.type);
+function isReply({ header }: Frame): boolean {
+  return REPLY_TYPES.has(header.type);
 }
 
 /** Encodes a frame. Throws when the schema has no field for something in it. */
@@ -97,19 +98,19 @@ export function decodeFrame(message: Message): Frame {
   const { lines, ...header } = fromMessage(PEER_MESSAGE, message);
   if (header.type === 'forwarded')
     return { header: decodeForwarded(message.forwarded as Message), lines: [] };
-  const fault = (message as { readonly [FAULT]?: string })[FAULT];
-  if (fault !== undefined) header.request = { ...(header.request as Fields), [fault]: true };
+  const decodeError = (message as { readonly [DECODE_ERROR]?: string })[DECODE_ERROR];
+  if (decodeError !== undefined) header.request = { ...(header.request as Fields), [decodeError]: true };
   return { header, lines: (lines as string[] | undefined) ?? [] };
 }
 
 /** A reply has a type for each operation. All errors have one type, with the details as JSON. */
 function encodeForwarded({ number, op, outcome }: Readonly<Fields>): Message {
-  const answered = outcome as Outcome;
-  if (answered.ok) {
-    const { ok, ...reply } = answered;
+  const result = outcome as Outcome;
+  if (result.ok) {
+    const { ok, ...reply } = result;
     return { number, reply: toMessage(ANY_REPLY, { ...reply, op }) };
   }
-  const { code, message, definite, retry, ...details } = answered.error;
+  const { code, message, definite, retry, ...details } = result.error;
   const error = { code, message, definite, retry, details: JSON.stringify(details) };
   return { number, error: toMessage(FAILURE, error) };
 }
@@ -118,20 +119,20 @@ function decodeForwarded({ number = 0, reply, error }: Message): Fields {
   const type = 'forwarded';
   if (error !== undefined) {
     const { details, ...rest } = fromMessage(FAILURE, error as Message);
-    const more = JSON.parse(String(details) || '{}') as object;
+    const parsedDetails = JSON.parse(String(details) || '{}') as object;
     return {
       type,
-      number: integerOf(number),
-      outcome: { ok: false, error: { ...more, ...rest } as unknown as Failure },
+      number: decodeInt64(number),
+      outcome: { ok: false, error: { ...parsedDetails, ...rest } as unknown as Failure },
     };
   }
   const { op, ...fields } = fromMessage(ANY_REPLY, (reply ?? {}) as Message);
-  return { type, number: integerOf(number), op, outcome: { ok: true, ...fields } };
+  return { type, number: decodeInt64(number), op, outcome: { ok: true, ...fields } };
 }
 
 /** A greeting or a welcome as JSON. A field that is not set stays away. */
 export function withIntegers(message: Message = {}): Fields {
-  return Object.fromEntries(Object.entries(message).map(([name, content]) => [name, integerOf(content)]));
+  return Object.fromEntries(Object.entries(message).map(([name, content]) => [name, decodeInt64(content)]));
 }
 
 const log = logger('grpc');
@@ -143,21 +144,21 @@ type Stream = ServerDuplexStream<PeerMessages, PeerMessages>;
  */
 export class RaftCall implements PeerConnection {
   readonly #stream: Stream;
-  readonly #gate: PeerGate;
+  readonly #acceptor: PeerAcceptor;
   readonly #connection: Http2Connection | undefined;
   readonly #outbox = new Outbox(encodeFrame);
   #session: PeerSession | undefined;
-  #isOver = false;
+  #isClosed = false;
 
-  constructor(stream: Stream, gate: PeerGate, connection: Http2Connection | undefined) {
+  constructor(stream: Stream, acceptor: PeerAcceptor, connection: Http2Connection | undefined) {
     this.#stream = stream;
-    this.#gate = gate;
+    this.#acceptor = acceptor;
     this.#connection = connection;
     stream.on('data', (messages: PeerMessages) => this.#receiveAll(messages));
     stream.on('error', () => {});
-    stream.once('cancelled', () => this.#over());
+    stream.once('cancelled', () => this.#markClosed());
     stream.once('end', () => {
-      this.#over();
+      this.#markClosed();
       stream.end();
     });
   }
@@ -166,18 +167,18 @@ export class RaftCall implements PeerConnection {
     return this.#connection?.socket;
   }
 
-  sendBack(frame: Frame): boolean {
-    return !this.#isOver && isAnswer(frame) && this.#outbox.send(frame);
+  sendReply(frame: Frame): boolean {
+    return !this.#isClosed && isReply(frame) && this.#outbox.send(frame);
   }
 
   destroy(): void {
-    this.#refuse({ ok: false, error: failure('CLUSTER_MISMATCH', 'this call has ended; call again') });
+    this.#reject({ ok: false, error: failure('CLUSTER_MISMATCH', 'this call has ended; call again') });
   }
 
   #receiveAll({ messages = [] }: PeerMessages): void {
     for (const message of messages) {
-      if (this.#isOver) return;
-      if (this.#session === undefined) this.#greet(message);
+      if (this.#isClosed) return;
+      if (this.#session === undefined) this.#handleHandshake(message);
       else this.#receive(this.#session, message);
     }
   }
@@ -194,15 +195,15 @@ export class RaftCall implements PeerConnection {
     session.receive(frame);
   }
 
-  #greet({ greeting }: Message): void {
-    const hello = { ...withIntegers(greeting as Message | undefined), op: 'peer' };
-    const { outcome, session, isUnfinished } = this.#gate.accept(hello, this);
+  #handleHandshake({ greeting }: Message): void {
+    const handshake = { ...withIntegers(greeting as Message | undefined), op: 'peer' };
+    const { outcome, session, isUnfinished } = this.#acceptor.accept(handshake, this);
     if (outcome.ok && isUnfinished) {
       this.#stream.write({ messages: [{ welcome: { challenge: outcome.challenge } }] });
       return;
     }
     if (session === undefined || !outcome.ok) {
-      this.#refuse(outcome);
+      this.#reject(outcome);
       return;
     }
     const { node, cluster, protocol, statement, mac } = outcome;
@@ -213,16 +214,16 @@ export class RaftCall implements PeerConnection {
     this.#outbox.open((messages, done) => this.#stream.write({ messages }, done));
   }
 
-  #refuse(outcome: Outcome): void {
-    if (this.#isOver) return;
-    this.#over();
+  #reject(outcome: Outcome): void {
+    if (this.#isClosed) return;
+    this.#markClosed();
     if (outcome.ok) this.#stream.end();
     else this.#stream.emit('error', serviceErrorOf(outcome.error));
   }
 
-  #over(): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    this.#session?.closed();
+  #markClosed(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#session?.onClosed();
   }
 }

@@ -20,70 +20,77 @@ import descriptor, {
   type IDescriptorProto,
   type IFileDescriptorProto,
 } from 'protobufjs/ext/descriptor/index.js';
-import { ALWAYS_ANSWERED } from '../../net/client-limits.ts';
+import { ALWAYS_SERVED_OPS } from '../../net/client-limits.ts';
 import { openPort } from '../../net/open-port.ts';
-import { localStatus, unreadyReason } from '../readiness.ts';
-import type { Gate, Http2Connection, LineServer } from '../lines/server.ts';
 import type { Address } from '../../wire/address.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { CLIENT_SERVICES, METHODS, type Method, RAFT_SERVICE, schema, serviceOf } from '../../wire/grpc.ts';
-import { type Incoming, identifyEarly, readRequest, StreamCall, serviceErrorOf, UnaryCall } from './calls.ts';
-import { MOST_MESSAGE, type PeerMessages, RaftCall, readMessages } from './peer-stream.ts';
+import type { Http2Connection, LineServer, ProtocolListener } from '../lines/server.ts';
+import { localStatus, unreadyReason } from '../readiness.ts';
+import {
+  type IncomingRequest,
+  identifyEarly,
+  readRequest,
+  StreamCall,
+  serviceErrorOf,
+  UnaryCall,
+} from './calls.ts';
+import { MAX_MESSAGE_BYTES, type PeerMessages, RaftCall, readMessages } from './peer-stream.ts';
 
 /** The most pending calls of one connection. The client holds back further ones. */
-const MOST_CALLS = 256;
+const MAX_CALLS_PER_CONNECTION = 256;
 /**
  * Milliseconds of silence after which the server sends a keep-alive ping, and milliseconds that the client has to
  * answer it.
  */
-const KEEP_ALIVE = 60_000;
-const KEEP_ALIVE_TIMEOUT = 20_000;
+const KEEP_ALIVE_INTERVAL_MS = 60_000;
+const KEEP_ALIVE_TIMEOUT_MS = 20_000;
 /** Milliseconds that a shutdown waits for pending calls, as for requests on lines. */
-const SHUTDOWN_TIMEOUT = 3_000;
+const SHUTDOWN_TIMEOUT_MS = 3_000;
 /** The methods that are refused beyond the limit for connections. */
-const FOR_CLIENTS: ReadonlySet<string> = new Set(
-  METHODS.filter(({ op }) => !ALWAYS_ANSWERED.has(op)).map(({ definition }) => definition.path),
+const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
+  METHODS.filter(({ op }) => !ALWAYS_SERVED_OPS.has(op)).map(({ definition }) => definition.path),
 );
 /** Milliseconds between two checks of the node's health. */
-const CHECK = 500;
+const HEALTH_CHECK_INTERVAL_MS = 500;
 
 /** A pending call, which ends at its deadline. */
 interface PendingCall {
   readonly deadline: number;
-  readonly isAnswered: boolean;
+  readonly hasReplied: boolean;
   timeOut(): void;
 }
 
 /** Serves gRPC on connections that the `LineServer` hands over, and turns calls into requests of the service. */
-export class GrpcServer implements Gate {
+export class GrpcServer implements ProtocolListener {
   readonly #server: LineServer;
   readonly #grpc: Server;
   readonly #injector: ConnectionInjector;
-  readonly #admission: Admission;
-  readonly #health: Health;
+  readonly #admission: AdmissionControl;
+  readonly #health: HealthService;
   readonly #http2Connections = new Map<string, Http2Connection>();
   readonly #calls = new Set<PendingCall>();
   readonly #streams = new Set<StreamCall>();
-  #checkedAt = 0;
-  #isEnding = false;
-  #isQuiet = false;
+  #healthCheckedAt = 0;
+  #isShuttingDown = false;
+  #isIdle = false;
 
   /** `hasPeers`: the server also accepts other nodes. */
   constructor(server: LineServer, hasPeers: boolean) {
     this.#server = server;
-    this.#admission = new Admission(
+    this.#admission = new AdmissionControl(
       () => server.now(),
-      (path, peer) => this.#refusal(path, peer),
+      (path, peer) => this.#rejectionFor(path, peer),
       peer => this.#http2Connections.get(peer),
     );
-    this.#health = new Health(server);
+    this.#health = new HealthService(server);
     this.#grpc = new Server({
       'grpc.enable_channelz': 0,
-      'grpc.max_receive_message_length': MOST_MESSAGE,
+      'grpc.max_receive_message_length': MAX_MESSAGE_BYTES,
       'grpc.max_send_message_length': -1,
-      'grpc.max_concurrent_streams': MOST_CALLS,
-      'grpc.keepalive_time_ms': KEEP_ALIVE,
-      'grpc.keepalive_timeout_ms': KEEP_ALIVE_TIMEOUT,
+      'grpc.max_concurrent_streams': MAX_CALLS_PER_CONNECTION,
+      'grpc.keepalive_time_ms': KEEP_ALIVE_INTERVAL_MS,
+      'grpc.keepalive_timeout_ms': KEEP_ALIVE_TIMEOUT_MS,
       interceptors: [this.#admission.interceptor],
     });
     for (const method of METHODS) this.#register(method);
@@ -91,32 +98,32 @@ export class GrpcServer implements Gate {
       const { Converse } = serviceOf(RAFT_SERVICE);
       const definition = { Converse: { ...Converse, requestDeserialize: readMessages } };
       this.#grpc.addService(definition as ServiceDefinition, {
-        Converse: (call: ServerDuplexStream<PeerMessages, PeerMessages>) => this.#converse(call),
+        Converse: (call: ServerDuplexStream<PeerMessages, PeerMessages>) => this.#acceptPeerCall(call),
       });
     }
     this.#health.addTo(this.#grpc);
     const services = [...CLIENT_SERVICES, ...(hasPeers ? [RAFT_SERVICE] : []), HEALTH_SERVICE];
-    new ReflectionService(reflected(), { services }).addToServer(this.#grpc);
+    new ReflectionService(reflectionSchema(), { services }).addToServer(this.#grpc);
     this.#injector = this.#grpc.createConnectionInjector(ServerCredentials.createInsecure());
   }
 
   #register(method: Method): void {
     const { path, responseStream } = method.definition;
     const handle: UntypedHandleCall = responseStream
-      ? (call: ServerWritableStream<Incoming, Buffer>) => {
+      ? (call: ServerWritableStream<IncomingRequest, Buffer>) => {
           const stream = new StreamCall(
             method,
             call,
             this.#server,
             this.#http2Connections.get(call.getPeer()),
           );
-          this.#begun(stream);
-          if (stream.isOver) return;
+          this.#trackCall(stream);
+          if (stream.isFinished) return;
           this.#streams.add(stream);
           call.once('close', () => this.#streams.delete(stream));
         }
-      : (call: ServerUnaryCall<Incoming, Buffer>, done: sendUnaryData<Buffer>) => {
-          this.#begun(
+      : (call: ServerUnaryCall<IncomingRequest, Buffer>, done: sendUnaryData<Buffer>) => {
+          this.#trackCall(
             new UnaryCall(method, call, done, this.#server, this.#http2Connections.get(call.getPeer())),
           );
         };
@@ -126,19 +133,21 @@ export class GrpcServer implements Gate {
   }
 
   /** The error for a call on a connection beyond the limit for clients; undefined if the method is allowed there. */
-  #refusal(path: string, peer: string): Failure | undefined {
+  #rejectionFor(path: string, peer: string): Failure | undefined {
     const connection = this.#http2Connections.get(peer);
-    const { extraConnections } = this.#server;
-    return connection !== undefined && extraConnections.has(connection.socket) && FOR_CLIENTS.has(path)
-      ? extraConnections.refusal
+    const { overflowConnections } = this.#server;
+    return connection !== undefined &&
+      overflowConnections.has(connection.socket) &&
+      CONNECTION_LIMITED_PATHS.has(path)
+      ? overflowConnections.rejection
       : undefined;
   }
 
-  #begun(call: PendingCall): void {
-    if (!call.isAnswered) this.#calls.add(call);
+  #trackCall(call: PendingCall): void {
+    if (!call.hasReplied) this.#calls.add(call);
   }
 
-  #converse(call: ServerDuplexStream<PeerMessages, PeerMessages>): void {
+  #acceptPeerCall(call: ServerDuplexStream<PeerMessages, PeerMessages>): void {
     const { peers } = this.#server;
     if (peers === undefined) call.destroy();
     else new RaftCall(call, peers, this.#http2Connections.get(call.getPeer()));
@@ -164,12 +173,12 @@ export class GrpcServer implements Gate {
   sweep(now: number): void {
     for (const call of this.#calls) {
       if (call.deadline <= now) call.timeOut();
-      if (call.isAnswered) this.#calls.delete(call);
+      if (call.hasReplied) this.#calls.delete(call);
     }
     this.#admission.sweep(now);
-    if (this.#isEnding) this.#closeIdleConnections();
-    if (now - this.#checkedAt < CHECK) return;
-    this.#checkedAt = now;
+    if (this.#isShuttingDown) this.#closeIdleConnections();
+    if (now - this.#healthCheckedAt < HEALTH_CHECK_INTERVAL_MS) return;
+    this.#healthCheckedAt = now;
     this.#health.check();
   }
 
@@ -179,19 +188,19 @@ export class GrpcServer implements Gate {
    * two checks in a row have found no call.
    */
   #closeIdleConnections(): void {
-    const wasQuiet = this.#isQuiet;
-    this.#isQuiet = this.#calls.size === 0 && this.#streams.size === 0;
-    if (!wasQuiet || !this.#isQuiet) return;
+    const wasIdle = this.#isIdle;
+    this.#isIdle = this.#calls.size === 0 && this.#streams.size === 0;
+    if (!wasIdle || !this.#isIdle) return;
     for (const { socket, isPeer, hasReadAll } of this.#http2Connections.values()) {
       if (!isPeer && hasReadAll) socket.end();
     }
   }
 
   shutDown(): void {
-    this.#isEnding = true;
+    this.#isShuttingDown = true;
     this.#health.shutDown();
     for (const stream of this.#streams) stream.shutDown();
-    this.#injector.drain(SHUTDOWN_TIMEOUT);
+    this.#injector.drain(SHUTDOWN_TIMEOUT_MS);
   }
 
   close(): void {
@@ -200,7 +209,7 @@ export class GrpcServer implements Gate {
 }
 
 /** Serves clients over gRPC on a port of its own. */
-export class GrpcListener implements Gate {
+export class GrpcListener implements ProtocolListener {
   readonly #server: LineServer;
   readonly #grpc: GrpcServer;
   readonly #listener: NetServer;
@@ -208,11 +217,15 @@ export class GrpcListener implements Gate {
   constructor(server: LineServer) {
     this.#server = server;
     this.#grpc = new GrpcServer(server, false);
-    this.#listener = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE });
+    this.#listener = createServer({
+      noDelay: true,
+      keepAlive: true,
+      keepAliveInitialDelay: KEEP_ALIVE_INTERVAL_MS,
+    });
     this.#listener.on('connection', socket => {
       socket.on('error', error => server.log('%s', error.message));
-      this.#server.admit(socket, (ready, _protocol, isExtra) => {
-        this.#server.addHttp2(ready, isExtra, connection => this.#grpc.accept(connection));
+      this.#server.admit(socket, (readySocket, _protocol, isOverflow) => {
+        this.#server.addHttpConnection(readySocket, isOverflow, connection => this.#grpc.accept(connection));
       });
     });
   }
@@ -237,54 +250,57 @@ export class GrpcListener implements Gate {
 }
 
 /** The most calls whose request is still being received, over all connections. */
-const MOST_COMING = 16_384;
+const MAX_RECEIVING_CALLS = 16_384;
 /**
  * Milliseconds after which a request that is still being received counts as slow, and the most slow ones. Each may be
  * large.
  */
-const SLOW = 1_000;
-const MOST_SLOW = 64;
+const SLOW_REQUEST_MS = 1_000;
+const MAX_SLOW_REQUESTS = 64;
 /** Milliseconds within which a request must be received, the same as for a half-sent line. */
-const REQUEST_TIMEOUT = 30_000;
+const REQUEST_TIMEOUT_MS = 30_000;
 /** What an anonymous client is charged for a message. The reply of the reflection service is about this large. */
 const MESSAGE_BYTES = 32_768;
 
-const BUSY = failure('BUSY', 'too many requests are half-sent to this node; try again later');
-const LATE = failure('TIMEOUT', `the request did not come within ${REQUEST_TIMEOUT} ms`, { definite: true });
+const BUSY_FAILURE = failure('BUSY', 'too many requests are half-sent to this node; try again later');
+const TIMEOUT_FAILURE = failure('TIMEOUT', `the request did not come within ${REQUEST_TIMEOUT_MS} ms`, {
+  definite: true,
+});
 
 /**
  * Limits the number and time of calls whose request is still being received. No handler knows of them yet. The calls of
  * anonymous clients count towards their own budget instead, so that they cannot displace those of users.
  */
-class Admission {
+class AdmissionControl {
   /** The start time of each call, the oldest first. */
-  readonly #coming = new Map<ServerInterceptingCallInterface, number>();
+  readonly #receivingSince = new Map<ServerInterceptingCallInterface, number>();
   readonly #anonymous = new Map<ServerInterceptingCallInterface, number>();
   readonly #connectionOf: (peer: string) => Http2Connection | undefined;
   readonly #now: () => number;
-  readonly #refusal: (path: string, peer: string) => Failure | undefined;
+  readonly #rejectionFor: (path: string, peer: string) => Failure | undefined;
 
   /** `refusal`: the error for a client that may not call a method now; undefined if it may. */
   constructor(
     now: () => number,
-    refusal: (path: string, peer: string) => Failure | undefined,
+    rejection: (path: string, peer: string) => Failure | undefined,
     connectionOf: (peer: string) => Http2Connection | undefined,
   ) {
     this.#connectionOf = connectionOf;
     this.#now = now;
-    this.#refusal = refusal;
+    this.#rejectionFor = rejection;
   }
 
   readonly interceptor: ServerInterceptor = (method, call) => {
-    const refusal =
-      this.#refusal(method.path, call.getPeer()) ?? (this.#coming.size >= MOST_COMING ? BUSY : undefined);
-    if (refusal !== undefined) {
-      setImmediate(() => this.#end(call, refusal));
-      return unhandled(call);
+    const rejection =
+      this.#rejectionFor(method.path, call.getPeer()) ??
+      (this.#receivingSince.size >= MAX_RECEIVING_CALLS ? BUSY_FAILURE : undefined);
+    if (rejection !== undefined) {
+      setImmediate(() => this.#end(call, rejection));
+      return ignoredCall(call);
     }
     const connection = this.#connectionOf(call.getPeer());
     const isAnonymous = connection?.account.isAnonymous === true;
-    const calls = isAnonymous ? this.#anonymous : this.#coming;
+    const calls = isAnonymous ? this.#anonymous : this.#receivingSince;
     calls.set(call, this.#now());
     connection?.beginCall();
     return new ServerInterceptingCall(call, {
@@ -313,47 +329,51 @@ class Admission {
   /** Ends calls that have taken too long, and the oldest slow ones when there are too many. */
   sweep(now: number): void {
     for (const [call, since] of this.#anonymous) {
-      if (now - since <= REQUEST_TIMEOUT) break;
-      this.#end(call, LATE);
+      if (now - since <= REQUEST_TIMEOUT_MS) break;
+      this.#end(call, TIMEOUT_FAILURE);
     }
-    let excess = -MOST_SLOW;
-    for (const since of this.#coming.values()) {
-      if (now - since <= SLOW) break;
+    let excess = -MAX_SLOW_REQUESTS;
+    for (const since of this.#receivingSince.values()) {
+      if (now - since <= SLOW_REQUEST_MS) break;
       excess += 1;
     }
-    for (const [call, since] of this.#coming) {
-      const isLate = now - since > REQUEST_TIMEOUT;
-      if (!isLate && excess <= 0) return;
-      this.#end(call, isLate ? LATE : BUSY);
+    for (const [call, since] of this.#receivingSince) {
+      const isTimedOut = now - since > REQUEST_TIMEOUT_MS;
+      if (!isTimedOut && excess <= 0) return;
+      this.#end(call, isTimedOut ? TIMEOUT_FAILURE : BUSY_FAILURE);
       excess -= 1;
     }
   }
 
   #end(call: ServerInterceptingCallInterface, reason: Failure): void {
-    this.#coming.delete(call);
+    this.#receivingSince.delete(call);
     this.#anonymous.delete(call);
     call.sendStatus(serviceErrorOf(reason));
   }
 }
 
 /** A call whose request is never read. */
-function unhandled(call: ServerInterceptingCallInterface): ServerInterceptingCall {
+function ignoredCall(call: ServerInterceptingCallInterface): ServerInterceptingCall {
   return new ServerInterceptingCall(call, { start: () => {} });
 }
 
 const HEALTH_SERVICE = 'grpc.health.v1.Health';
 
-const [KV, CLUSTER] = CLIENT_SERVICES;
+const [KV_SERVICE, CLUSTER_SERVICE] = CLIENT_SERVICES;
 
 /**
  * The standard health service (grpc.health.v1). The server itself and `Cluster` are healthy as long as they accept
  * calls. `Kv` is healthy while this node is ready, so that a load balancer chooses nodes that can answer.
  */
-class Health {
+class HealthService {
   readonly #server: LineServer;
-  readonly #health = new HealthImplementation({ '': 'SERVING', [CLUSTER]: 'SERVING', [KV]: 'NOT_SERVING' });
+  readonly #health = new HealthImplementation({
+    '': 'SERVING',
+    [CLUSTER_SERVICE]: 'SERVING',
+    [KV_SERVICE]: 'NOT_SERVING',
+  });
   #isServing: boolean | undefined;
-  #isOver = false;
+  #isShutDown = false;
 
   constructor(server: LineServer) {
     this.#server = server;
@@ -365,19 +385,19 @@ class Health {
 
   /** Called regularly. */
   check(): void {
-    if (this.#isOver) return;
-    this.#tell(unreadyReason(localStatus(this.#server.service)) === undefined);
+    if (this.#isShutDown) return;
+    this.#setServing(unreadyReason(localStatus(this.#server.service)) === undefined);
   }
 
-  #tell(isServing: boolean): void {
+  #setServing(isServing: boolean): void {
     if (isServing === this.#isServing) return;
     this.#isServing = isServing;
-    this.#health.setStatus(KV, isServing ? 'SERVING' : 'NOT_SERVING');
+    this.#health.setStatus(KV_SERVICE, isServing ? 'SERVING' : 'NOT_SERVING');
   }
 
   shutDown(): void {
-    this.#isOver = true;
-    for (const service of ['', CLUSTER, KV]) this.#health.setStatus(service, 'NOT_SERVING');
+    this.#isShutDown = true;
+    for (const service of ['', CLUSTER_SERVICE, KV_SERVICE]) this.#health.setStatus(service, 'NOT_SERVING');
   }
 }
 
@@ -387,7 +407,7 @@ const { FileDescriptorProto } = descriptor;
  * The schemas that the reflection service shows: our own, and that of the health service. Strict clients need to know
  * which fields are `optional`, and the names of map entries. protobufjs leaves out both, so they are added here.
  */
-function reflected(): PackageDefinition {
+function reflectionSchema(): PackageDefinition {
   const health = loadSync(protoPath, { keepCase: true });
   const files = [schema, health].flatMap(filesOf);
   return { files: { fileDescriptorProtos: files.map(completeFile) } } as unknown as PackageDefinition;

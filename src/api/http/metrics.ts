@@ -2,17 +2,17 @@ import type { StatsFs } from 'node:fs';
 import { statfs } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
-import { onEvents } from '../../ports/events.ts';
-import type { Meter, Vitals } from '../../ports/requests.ts';
-import type { LineServer } from '../lines/server.ts';
+import { addEventsListener } from '../../ports/events.ts';
+import type { HealthMetrics, MetricsRecorder } from '../../ports/requests.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import { STALLS, type Status } from '../../wire/status.ts';
+import type { LineServer } from '../lines/server.ts';
 
 /**
  * The buckets of the histograms, in seconds. A read from memory takes less than the first. A change takes one or two
  * syncs.
  */
-const LATENCIES = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
+const LATENCY_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
 
 /** A disk that hangs must not hold up the metrics that report it. */
 const STATFS_TIMEOUT_MS = 1_000;
@@ -52,7 +52,7 @@ const GAUGES: Readonly<
   raftline_pending_requests: ['Requests of clients without a reply yet', (_, server) => server.pending],
   raftline_received_bytes: [
     'Bytes of half-sent and unanswered requests',
-    (_, server) => server.received.taken,
+    (_, server) => server.received.reserved,
   ],
   raftline_unread_characters: [
     'Characters of replies that clients have not read yet',
@@ -61,7 +61,9 @@ const GAUGES: Readonly<
 };
 
 /** Values that warn before something goes wrong (see examples/alerts.yaml). A value that is not known is NaN. */
-const WARNINGS: Readonly<Record<string, readonly [help: string, read: (vitals: Vitals) => number]>> = {
+const VITALS_GAUGES: Readonly<
+  Record<string, readonly [help: string, read: (vitals: HealthMetrics) => number]>
+> = {
   raftline_heap_used_bytes: [
     'Bytes of the heap in use, without garbage; the memory counts as full at 65 % of the limit',
     ({ heap }) => heap.used,
@@ -74,19 +76,19 @@ const WARNINGS: Readonly<Record<string, readonly [help: string, read: (vitals: V
 };
 
 /** The metrics of a node for Prometheus. The gauges are updated only when the metrics are requested. */
-export class Metrics implements Meter {
+export class Metrics implements MetricsRecorder {
   readonly #registry = new Registry();
   readonly #gauges: ReadonlyMap<string, Gauge>;
   readonly #info: Gauge;
-  readonly #lag: Gauge;
-  readonly #active: Gauge;
-  readonly #stuck: Gauge;
+  readonly #memberLag: Gauge;
+  readonly #memberActive: Gauge;
+  readonly #memberStuck: Gauge;
   readonly #stalled: Gauge;
-  readonly #connected: Gauge;
-  readonly #certificates: Gauge;
-  readonly #free: Gauge;
-  readonly #size: Gauge;
-  readonly #data: string | undefined;
+  readonly #memberConnected: Gauge;
+  readonly #certificateExpiry: Gauge;
+  readonly #diskFree: Gauge;
+  readonly #diskSize: Gauge;
+  readonly #dataDir: string | undefined;
   /** The call of `statfs` that is under way. Scrapes share it, so that a hung disk blocks only one thread of the pool. */
   #statfs: Promise<StatsFs | undefined> | undefined;
   readonly #requests: Counter;
@@ -94,20 +96,20 @@ export class Metrics implements Meter {
    * The number of replies since the metrics were last requested, by operation and error code. This is ten times as fast
    * as a `Counter`.
    */
-  readonly #answers = new Map<string, number>();
+  readonly #replyCounts = new Map<string, number>();
   readonly #latency: Histogram;
-  readonly #syncs: Histogram;
-  readonly #leave: () => void;
+  readonly #fsyncLatency: Histogram;
+  readonly #unsubscribe: () => void;
 
   /** `data`: the data directory, if the node has one. */
-  constructor(node: string, data?: string) {
-    this.#data = data;
+  constructor(node: string, dataDir?: string) {
+    this.#dataDir = dataDir;
     const registers = [this.#registry];
     collectDefaultMetrics({ register: this.#registry });
     const gauge = (name: string, help: string, labelNames: string[] = []) =>
       new Gauge({ name, help, labelNames, registers });
     this.#gauges = new Map(
-      Object.entries({ ...GAUGES, ...WARNINGS }).map(([name, [help]]) => [name, gauge(name, help)]),
+      Object.entries({ ...GAUGES, ...VITALS_GAUGES }).map(([name, [help]]) => [name, gauge(name, help)]),
     );
     this.#info = gauge('raftline_info', 'Name, version, cluster and stage of this node; always 1', [
       'node',
@@ -115,13 +117,15 @@ export class Metrics implements Meter {
       'cluster',
       'stage',
     ]);
-    this.#lag = gauge(
+    this.#memberLag = gauge(
       'raftline_member_lag_entries',
       'On the leader: entries that a member does not have yet',
       ['member'],
     );
-    this.#active = gauge('raftline_member_active', 'On the leader: 1 if the member answers', ['member']);
-    this.#stuck = gauge(
+    this.#memberActive = gauge('raftline_member_active', 'On the leader: 1 if the member answers', [
+      'member',
+    ]);
+    this.#memberStuck = gauge(
       'raftline_member_stuck',
       'On the leader: 1 if the member responds, but stores none of the entries that it lacks',
       ['member'],
@@ -131,16 +135,18 @@ export class Metrics implements Meter {
       '1 if this has made no progress for several seconds: disk, apply, replication or commit',
       ['kind'],
     );
-    this.#connected = gauge('raftline_member_connected', '1 if this node has a connection to the member', [
-      'member',
-    ]);
-    this.#certificates = gauge(
+    this.#memberConnected = gauge(
+      'raftline_member_connected',
+      '1 if this node has a connection to the member',
+      ['member'],
+    );
+    this.#certificateExpiry = gauge(
       'raftline_certificate_expiry_timestamp_seconds',
       'When a TLS certificate ends: that of the node, or of an authority, which signs those of nodes and clients',
       ['certificate', 'subject'],
     );
-    this.#free = gauge('raftline_disk_free_bytes', 'Free bytes of the disk with the data directory');
-    this.#size = gauge('raftline_disk_size_bytes', 'All bytes of the disk with the data directory');
+    this.#diskFree = gauge('raftline_disk_free_bytes', 'Free bytes of the disk with the data directory');
+    this.#diskSize = gauge('raftline_disk_size_bytes', 'All bytes of the disk with the data directory');
     this.#requests = new Counter({
       name: 'raftline_requests_total',
       help: 'Requests that were answered, by operation and by error code, or OK',
@@ -148,29 +154,29 @@ export class Metrics implements Meter {
       registers,
     });
     const histogram = (name: string, help: string, labelNames: string[] = []) =>
-      new Histogram({ name, help, labelNames, buckets: LATENCIES, registers });
+      new Histogram({ name, help, labelNames, buckets: LATENCY_BUCKETS_SECONDS, registers });
     this.#latency = histogram('raftline_request_duration_seconds', 'Seconds from a request to its reply', [
       'op',
     ]);
-    this.#syncs = histogram('raftline_fsync_duration_seconds', 'Seconds to make the log durable');
-    const changes = new Counter({
+    this.#fsyncLatency = histogram('raftline_fsync_duration_seconds', 'Seconds to make the log durable');
+    const leaderChanges = new Counter({
       name: 'raftline_leader_changes_total',
       help: 'Changes of the leader that this node has seen',
       registers,
     });
-    this.#leave = onEvents(event => {
-      if (event.event === 'leader' && event.node === node) changes.inc();
+    this.#unsubscribe = addEventsListener(event => {
+      if (event.event === 'leader' && event.node === node) leaderChanges.inc();
     });
   }
 
-  answered(op: string, outcome: Outcome, milliseconds: number): void {
+  recordReply(op: string, outcome: Outcome, elapsedMs: number): void {
     const name = outcome.ok ? op : `${op} ${outcome.error.code}`;
-    this.#answers.set(name, (this.#answers.get(name) ?? 0) + 1);
-    this.#latency.observe({ op }, milliseconds / 1_000);
+    this.#replyCounts.set(name, (this.#replyCounts.get(name) ?? 0) + 1);
+    this.#latency.observe({ op }, elapsedMs / 1_000);
   }
 
-  synced(milliseconds: number): void {
-    this.#syncs.observe(milliseconds / 1_000);
+  recordSync(elapsedMs: number): void {
+    this.#fsyncLatency.observe(elapsedMs / 1_000);
   }
 
   get contentType(): string {
@@ -178,43 +184,43 @@ export class Metrics implements Meter {
   }
 
   /** All metrics in the text format of Prometheus. */
-  async text(status: Status, server: LineServer): Promise<string> {
+  async render(status: Status, server: LineServer): Promise<string> {
     for (const [name, [, read]] of Object.entries(GAUGES)) this.#gauges.get(name)?.set(read(status, server));
-    for (const [name, count] of this.#answers) {
+    for (const [name, count] of this.#replyCounts) {
       const [op = '', code = 'OK'] = name.split(' ');
       this.#requests.inc({ op, code }, count);
     }
-    this.#answers.clear();
+    this.#replyCounts.clear();
     const { node, version, cluster, stage, role, members, stalled = [] } = status;
-    for (const each of [this.#info, this.#lag, this.#active, this.#stuck]) each.reset();
+    for (const metric of [this.#info, this.#memberLag, this.#memberActive, this.#memberStuck]) metric.reset();
     this.#info.set({ node, version, cluster: cluster ?? '', stage }, 1);
     for (const kind of STALLS) this.#stalled.set({ kind }, Number(stalled.includes(kind)));
     for (const { id: member, lag, active, stuck = false } of role === 'leader' ? members : []) {
-      if (lag !== undefined) this.#lag.set({ member }, lag);
-      this.#active.set({ member }, Number(active !== false));
-      this.#stuck.set({ member }, Number(stuck));
+      if (lag !== undefined) this.#memberLag.set({ member }, lag);
+      this.#memberActive.set({ member }, Number(active !== false));
+      this.#memberStuck.set({ member }, Number(stuck));
     }
-    this.#warn(server);
-    await this.#lookAtDisk();
+    this.#updateVitals(server);
+    await this.#updateDiskGauges();
     return this.#registry.metrics();
   }
 
-  #warn({ service: { vitals }, security }: LineServer): void {
-    for (const [name, [, read]] of Object.entries(WARNINGS))
+  #updateVitals({ service: { vitals }, security }: LineServer): void {
+    for (const [name, [, read]] of Object.entries(VITALS_GAUGES))
       this.#gauges.get(name)?.set(vitals === undefined ? Number.NaN : read(vitals));
-    for (const each of [this.#connected, this.#certificates]) each.reset();
+    for (const metric of [this.#memberConnected, this.#certificateExpiry]) metric.reset();
     for (const [member, isConnected] of vitals?.connected ?? [])
-      this.#connected.set({ member }, Number(isConnected));
-    for (const { of: certificate, subject, at } of security.tls?.ends ?? [])
-      this.#certificates.set({ certificate, subject }, at / 1_000);
+      this.#memberConnected.set({ member }, Number(isConnected));
+    for (const { of: certificate, subject, at: expiresAt } of security.tls?.expiries ?? [])
+      this.#certificateExpiry.set({ certificate, subject }, expiresAt / 1_000);
   }
 
-  async #lookAtDisk(): Promise<void> {
+  async #updateDiskGauges(): Promise<void> {
     // A stage without data, or a disk that does not answer, has no numbers.
-    const disk = this.#data === undefined ? undefined : await this.#readDiskStats(this.#data);
+    const disk = this.#dataDir === undefined ? undefined : await this.#readDiskStats(this.#dataDir);
     const bytesOf = (blocks = Number.NaN) => blocks * (disk?.bsize ?? 1);
-    this.#free.set(bytesOf(disk?.bavail));
-    this.#size.set(bytesOf(disk?.blocks));
+    this.#diskFree.set(bytesOf(disk?.bavail));
+    this.#diskSize.set(bytesOf(disk?.blocks));
   }
 
   #readDiskStats(path: string): Promise<StatsFs | undefined> {
@@ -227,6 +233,6 @@ export class Metrics implements Meter {
   }
 
   close(): void {
-    this.#leave();
+    this.#unsubscribe();
   }
 }

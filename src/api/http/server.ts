@@ -2,17 +2,17 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { isIP, type Socket } from 'node:net';
 import { openPort } from '../../net/open-port.ts';
-import { refuseOtherProtocols } from '../lines/other-protocols.ts';
-import { localStatus, unreadyReason } from '../readiness.ts';
-import type { Gate, Http2Connection, LineServer } from '../lines/server.ts';
 import { type Address, isLoopback } from '../../wire/address.ts';
-import { type KeyPath, Keys } from './keys.ts';
+import { rejectOtherProtocols } from '../lines/other-protocols.ts';
+import type { Http2Connection, LineServer, ProtocolListener } from '../lines/server.ts';
+import { localStatus, unreadyReason } from '../readiness.ts';
+import { type KeyPath, KeyRoutes } from './keys.ts';
 import { Metrics } from './metrics.ts';
 
 /** Milliseconds that a client has to send a request. */
-const REQUEST_TIMEOUT = 30_000;
+const REQUEST_TIMEOUT_MS = 30_000;
 
-const INDEX = `/livez           200 while this process works
+const INDEX_PAGE = `/livez           200 while this process works
 /readyz          200 while this node can serve requests; otherwise 503 and the reason
 /metrics         metrics for Prometheus
 /keys/app/db     the value of the key /app/db
@@ -27,24 +27,24 @@ const KEY_PATHS: readonly KeyPath[] = ['/keys', '/changes'];
  * Serves HTTP on a separate port: health, metrics, and the keys, which can only be read. Connections count towards
  * the limits of the `LineServer`, and requests are handled like all others.
  */
-export class HttpListener implements Gate {
+export class HttpListener implements ProtocolListener {
   readonly #server: LineServer;
   readonly #http: Server;
-  readonly #keys: Keys;
+  readonly #keyRoutes: KeyRoutes;
   readonly #metrics: Metrics;
   readonly #connections = new WeakMap<Socket, Http2Connection>();
   #isLocal = true;
-  #isEnding = false;
+  #isShuttingDown = false;
 
   /** `node`: its id. `data`: its data directory, if it has one. */
-  constructor(server: LineServer, node: string, data?: string) {
+  constructor(server: LineServer, node: string, dataDir?: string) {
     this.#server = server;
-    this.#keys = new Keys(server);
-    this.#metrics = new Metrics(node, data);
+    this.#keyRoutes = new KeyRoutes(server);
+    this.#metrics = new Metrics(node, dataDir);
     server.meter = this.#metrics;
     const timeouts = {
-      headersTimeout: REQUEST_TIMEOUT,
-      requestTimeout: REQUEST_TIMEOUT,
+      headersTimeout: REQUEST_TIMEOUT_MS,
+      requestTimeout: REQUEST_TIMEOUT_MS,
       connectionsCheckingInterval: 5_000,
     };
     this.#http = createServer({ ...timeouts, noDelay: true, keepAlive: true }, (request, response) => {
@@ -53,17 +53,17 @@ export class HttpListener implements Gate {
         response.destroy();
       });
     });
-    refuseOtherProtocols(this.#http, 'HTTP', server);
+    rejectOtherProtocols(this.#http, 'HTTP', server);
     // The `LineServer` counts each connection and does its TLS handshake. Then HTTP begins.
-    const [begin] = this.#http.listeners('connection');
+    const [startHttp] = this.#http.listeners('connection');
     this.#http.removeAllListeners('connection').on('connection', (socket: Socket) => {
       socket.on('error', error => server.log('%s', error.message));
-      const start = (ready: Socket, _protocol: unknown, isExtra: boolean) => {
+      const start = (readySocket: Socket, _protocol: unknown, isOverflow: boolean) => {
         const serve = (connection: Http2Connection) => {
-          this.#connections.set(ready, connection);
-          begin?.call(this.#http, ready);
+          this.#connections.set(readySocket, connection);
+          startHttp?.call(this.#http, readySocket);
         };
-        server.addHttp2(ready, isExtra, serve, 'http');
+        server.addHttpConnection(readySocket, isOverflow, serve, 'http');
       };
       server.admit(socket, start, { alpn: 'http/1.1' });
     });
@@ -80,47 +80,54 @@ export class HttpListener implements Gate {
     if (connection === undefined) throw new Error('broken invariant: a connection that was not admitted');
     connection.trackResponse(response);
     if (connection.socket.destroyed) return;
-    connection.record.count();
+    connection.record.countRequest();
     request.resume(); // ignores the body
     response.setHeader('x-content-type-options', 'nosniff');
-    if (this.#isEnding) response.setHeader('connection', 'close');
+    if (this.#isShuttingDown) response.setHeader('connection', 'close');
     if (request.method !== 'GET' && request.method !== 'HEAD') {
       response.setHeader('allow', 'GET, HEAD');
-      reply(response, 405, 'HTTP can only read: change keys with raftline, or with lines of JSON\n');
+      sendText(response, 405, 'HTTP can only read: change keys with raftline, or with lines of JSON\n');
       return;
     }
     // A proxy may send the whole URL. It is not normalised: a key may have `..` in it.
     const url = (request.url ?? '/').replace(/^https?:\/\/[^/?]*/i, '');
-    const mark = url.indexOf('?');
-    const path = mark === -1 ? url : url.slice(0, mark);
-    const below = KEY_PATHS.find(each => path === each || path.startsWith(`${each}/`));
-    if (below !== undefined) {
-      if (this.#isMisled(request, connection)) {
-        const words = 'this node does not know this host name, and a web page may have sent the request';
-        reply(response, 421, `${words}: ask for localhost, or for its IP address\n`);
+    const queryStart = url.indexOf('?');
+    const path = queryStart === -1 ? url : url.slice(0, queryStart);
+    const basePath = KEY_PATHS.find(keyPath => path === keyPath || path.startsWith(`${keyPath}/`));
+    if (basePath !== undefined) {
+      if (this.#mayBeDnsRebinding(request, connection)) {
+        const message = 'this node does not know this host name, and a web page may have sent the request';
+        sendText(response, 421, `${message}: ask for localhost, or for its IP address\n`);
         return;
       }
-      const query = mark === -1 ? '' : url.slice(mark + 1);
-      await this.#keys.respond(below, path.slice(below.length), query, request, response, connection);
+      const query = queryStart === -1 ? '' : url.slice(queryStart + 1);
+      await this.#keyRoutes.respond(
+        basePath,
+        path.slice(basePath.length),
+        query,
+        request,
+        response,
+        connection,
+      );
       return;
     }
     // A pipelined response is built only when those before it have been sent.
     if (response.socket === null) await once(response, 'socket');
     switch (path) {
       case '/':
-        return reply(response, 200, INDEX);
+        return sendText(response, 200, INDEX_PAGE);
       case '/livez':
-        return reply(response, 200, 'ok\n');
+        return sendText(response, 200, 'ok\n');
       case '/readyz': {
         const reason = unreadyReason(localStatus(this.#server.service));
-        return reply(response, reason === undefined ? 200 : 503, `${reason ?? 'ok'}\n`);
+        return sendText(response, reason === undefined ? 200 : 503, `${reason ?? 'ok'}\n`);
       }
       case '/metrics': {
-        const text = await this.#metrics.text(localStatus(this.#server.service), this.#server);
-        return reply(response, 200, text, this.#metrics.contentType);
+        const text = await this.#metrics.render(localStatus(this.#server.service), this.#server);
+        return sendText(response, 200, text, this.#metrics.contentType);
       }
       default:
-        return reply(response, 404, `there is nothing at this path. The paths are:\n\n${INDEX}`);
+        return sendText(response, 404, `there is nothing at this path. The paths are:\n\n${INDEX_PAGE}`);
     }
   }
 
@@ -129,22 +136,22 @@ export class HttpListener implements Gate {
    * point to this machine, and so reads data that only the user can reach. Such a request comes from this machine, with
    * a foreign host name. It can have any header, but no valid login, so it only matters while access control is off.
    */
-  #isMisled({ headers }: IncomingMessage, { identity, socket }: Http2Connection): boolean {
+  #mayBeDnsRebinding({ headers }: IncomingMessage, { identity, socket }: Http2Connection): boolean {
     const { security, service } = this.#server;
-    const isFromHere = this.#isLocal || (identity.isRemote !== true && !security.isInsecure);
-    if (!isFromHere || 'encrypted' in socket || service.isGuarded) return false;
+    const isLocalOnly = this.#isLocal || (identity.isRemote !== true && !security.isInsecure);
+    if (!isLocalOnly || 'encrypted' in socket || service.isAccessControlOn) return false;
     const host = (headers.host ?? 'localhost').replace(/:\d+$/, '').replace(/^\[(.*)\]$/, '$1');
     return !isLoopback(host) && isIP(host) === 0;
   }
 
   sweep(): void {
-    if (this.#isEnding) this.#http.closeIdleConnections();
+    if (this.#isShuttingDown) this.#http.closeIdleConnections();
   }
 
   shutDown(): void {
-    this.#isEnding = true;
+    this.#isShuttingDown = true;
     this.#http.close();
-    this.#keys.shutDown();
+    this.#keyRoutes.shutDown();
   }
 
   close(): void {
@@ -153,7 +160,7 @@ export class HttpListener implements Gate {
   }
 }
 
-function reply(
+function sendText(
   response: ServerResponse,
   status: number,
   text: string,

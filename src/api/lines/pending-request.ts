@@ -1,4 +1,4 @@
-import { type Responder, timedOut, timeoutOf } from '../../ports/requests.ts';
+import { type Responder, timeoutOf, timeoutOutcome } from '../../ports/requests.ts';
 import type { Request } from '../../wire/ops.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import type { LineServer } from './server.ts';
@@ -11,43 +11,43 @@ import type { LineServer } from './server.ts';
  */
 export abstract class PendingRequest implements Responder {
   readonly #server: LineServer;
-  readonly #began: number;
+  readonly #startedAt: number;
   /** For a call whose request is invalid, only the operation. */
   request: Pick<Request, 'op' | 'timeout'>;
   /** The time at which the request times out, on the clock of the server. */
   deadline: number;
   login: number | undefined = undefined;
-  #isAnswered = false;
+  #hasReplied = false;
 
   constructor(server: LineServer, request: Pick<Request, 'op' | 'timeout'>) {
     this.#server = server;
-    this.#began = server.now();
+    this.#startedAt = server.now();
     this.request = request;
-    this.deadline = this.#began + timeoutOf(request);
+    this.deadline = this.#startedAt + timeoutOf(request);
   }
 
-  get isAnswered(): boolean {
-    return this.#isAnswered;
+  get hasReplied(): boolean {
+    return this.#hasReplied;
   }
 
-  answer(outcome: Outcome, onSent?: () => void): void {
-    if (this.#isAnswered) return;
-    this.#isAnswered = true;
-    this.#server.meter?.answered(this.request.op, outcome, this.#server.now() - this.#began);
-    this.reply(outcome, onSent);
+  reply(outcome: Outcome, onSent?: () => void): void {
+    if (this.#hasReplied) return;
+    this.#hasReplied = true;
+    this.#server.meter?.recordReply(this.request.op, outcome, this.#server.now() - this.#startedAt);
+    this.sendReply(outcome, onSent);
   }
 
   /** Sends the outcome to the client. */
-  protected abstract reply(outcome: Outcome, onSent?: () => void): void;
+  protected abstract sendReply(outcome: Outcome, onSent?: () => void): void;
 
   /** Answers a request whose deadline has passed. A change may still take effect. */
   timeOut(): void {
-    this.answer(timedOut(this.request, true));
+    this.reply(timeoutOutcome(this.request, true));
   }
 
   /** The client has disconnected. A request that has not begun is not carried out, since its deadline is now. */
   abandon(): void {
-    this.#isAnswered = true;
+    this.#hasReplied = true;
     this.deadline = this.#server.now();
   }
 }

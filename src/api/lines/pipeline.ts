@@ -1,19 +1,19 @@
+import type { Release } from '../../net/reply-budget.ts';
 import { type Client, type Identity, type Responder, routeOf } from '../../ports/requests.ts';
 import { failure } from '../../wire/errors.ts';
-import { mayChange, type Request } from '../../wire/ops.ts';
+import { isMutating, type Request } from '../../wire/ops.ts';
 import { encodeReply, failed, type Outcome } from '../../wire/reply.ts';
-import type { Release } from '../../net/reply-budget.ts';
 
 /** The connection that a request came from. */
-interface Sender extends Client {
+interface RequestSource extends Client {
   identity?: Identity;
   readonly pipeline: Pipeline;
-  answered(pending: LineRequest, outcome: Outcome): void;
+  onReplied(pending: LineRequest, outcome: Outcome): void;
 }
 
 /** A pending request of a connection. */
 export class LineRequest implements Responder {
-  readonly client: Sender;
+  readonly client: RequestSource;
   /** Set if the request has no id. */
   readonly pipeline: Pipeline | undefined;
   readonly request: Request;
@@ -22,16 +22,16 @@ export class LineRequest implements Responder {
   /** Characters of the request line. */
   readonly size: number;
   /** The index in a `PendingSet`; -1 if it is in none. */
-  place = -1;
+  setIndex = -1;
   login: number | undefined = undefined;
   /** The reply line; undefined while the request is pending. */
-  reply: string | undefined = undefined;
+  replyLine: string | undefined = undefined;
   /** The connection calls this when it has sent the reply. */
   onSent: (() => void) | undefined = undefined;
   /** Set if memory is reserved for the reply. */
   release: Release | undefined = undefined;
 
-  constructor(client: Sender, request: Request, size: number, deadline: number) {
+  constructor(client: RequestSource, request: Request, size: number, deadline: number) {
     this.client = client;
     this.pipeline = request.id === undefined ? client.pipeline : undefined;
     this.request = request;
@@ -45,26 +45,26 @@ export class LineRequest implements Responder {
 
   logIn(login: number): void {
     // This login has timed out, and the client was told so.
-    if (this.reply !== undefined) return;
+    if (this.replyLine !== undefined) return;
     this.client.identity = { ...this.client.identity, login };
   }
 
-  answer(outcome: Outcome, onSent?: () => void): void {
-    if (this.reply !== undefined) return;
-    this.pipeline?.learn(outcome);
-    this.reply = this.client.isGone ? '' : this.#encoded(outcome);
+  reply(outcome: Outcome, onSent?: () => void): void {
+    if (this.replyLine !== undefined) return;
+    this.pipeline?.observeRevision(outcome);
+    this.replyLine = this.client.isClosed ? '' : this.#encodeReply(outcome);
     this.onSent = onSent;
-    this.client.answered(this, outcome);
+    this.client.onReplied(this, outcome);
   }
 
   /** A reply can be too long to be written as JSON. The client then gets an error, and the node goes on. */
-  #encoded(outcome: Outcome): string {
+  #encodeReply(outcome: Outcome): string {
     const { id, op } = this.request;
     try {
       return encodeReply(id, outcome);
     } catch (error) {
-      const words = `the reply cannot be written as JSON (${(error as Error).message}); ask for less at a time`;
-      return encodeReply(id, failed(failure('TOO_LARGE', words, { definite: !mayChange(op) })));
+      const message = `the reply cannot be written as JSON (${(error as Error).message}); ask for less at a time`;
+      return encodeReply(id, failed(failure('TOO_LARGE', message, { definite: !isMutating(op) })));
     }
   }
 }
@@ -82,18 +82,18 @@ export class PendingSet {
   }
 
   add(pending: LineRequest): void {
-    pending.place = this.#items.length;
+    pending.setIndex = this.#items.length;
     this.#items.push(pending);
   }
 
   delete(pending: LineRequest): void {
-    if (pending.place === -1) return;
+    if (pending.setIndex === -1) return;
     const last = this.#items.pop();
     if (last !== undefined && last !== pending) {
-      last.place = pending.place;
-      this.#items[last.place] = last;
+      last.setIndex = pending.setIndex;
+      this.#items[last.setIndex] = last;
     }
-    pending.place = -1;
+    pending.setIndex = -1;
   }
 
   [Symbol.iterator](): Iterator<LineRequest> {
@@ -102,14 +102,14 @@ export class PendingSet {
 }
 
 /** A reply that waits for the replies before it. */
-interface Ready {
-  readonly reply: string;
+interface QueuedReply {
+  readonly replyLine: string;
   readonly onSent?: undefined;
 }
 
 /** Carries out the requests of a pipeline, and sends their replies. */
 export interface PipelineOwner {
-  carryOut(pending: LineRequest): void;
+  execute(pending: LineRequest): void;
   send(reply: string): void;
 }
 
@@ -122,9 +122,9 @@ export interface PipelineOwner {
 export class Pipeline {
   readonly #owner: PipelineOwner;
   /** Pending requests, and the replies that wait behind them, in the order of their request lines. */
-  readonly #slots: (LineRequest | Ready)[] = [];
+  readonly #slots: (LineRequest | QueuedReply)[] = [];
   #route: ReturnType<typeof routeOf>;
-  #next: LineRequest | undefined;
+  #blocked: LineRequest | undefined;
   #rev = 0;
 
   constructor(owner: PipelineOwner) {
@@ -142,62 +142,62 @@ export class Pipeline {
   }
 
   /** The request that waits for the requests before it. Until it begins, no other may be added. */
-  get next(): LineRequest | undefined {
-    return this.#next;
+  get blocked(): LineRequest | undefined {
+    return this.#blocked;
   }
 
-  [Symbol.iterator](): Iterator<LineRequest | Ready> {
+  [Symbol.iterator](): Iterator<LineRequest | QueuedReply> {
     return this.#slots[Symbol.iterator]();
   }
 
   add(pending: LineRequest): void {
     const route = routeOf(pending.request);
-    if (this.#slots.length > 0 && (route === undefined || route !== this.#route)) this.#next = pending;
-    else this.#begin(pending, route);
+    if (this.#slots.length > 0 && (route === undefined || route !== this.#route)) this.#blocked = pending;
+    else this.#start(pending, route);
   }
 
-  #begin(pending: LineRequest, route: ReturnType<typeof routeOf>): void {
+  #start(pending: LineRequest, route: ReturnType<typeof routeOf>): void {
     this.#route = route;
     this.#slots.push(pending);
-    this.#owner.carryOut(pending);
+    this.#owner.execute(pending);
   }
 
   /** Sends the reply to a line that is no valid request, after the replies to the lines before it. */
-  reply(reply: string): void {
-    this.#slots.push({ reply });
+  enqueueReply(reply: string): void {
+    this.#slots.push({ replyLine: reply });
     this.advance();
   }
 
   /** Answers the waiting request without carrying it out. */
-  refuseNext(outcome: Outcome): void {
-    const next = this.#next;
-    if (next === undefined) return;
-    this.#next = undefined;
-    this.#slots.push(next);
-    next.answer(outcome);
+  rejectBlocked(outcome: Outcome): void {
+    const blocked = this.#blocked;
+    if (blocked === undefined) return;
+    this.#blocked = undefined;
+    this.#slots.push(blocked);
+    blocked.reply(outcome);
   }
 
   /** Drops the waiting request, since the client has disconnected. */
-  dropNext(): void {
-    this.#next = undefined;
+  dropBlocked(): void {
+    this.#blocked = undefined;
   }
 
   /** Updates `rev` from the outcome of a request. */
-  learn(outcome: Outcome): void {
+  observeRevision(outcome: Outcome): void {
     const rev = outcome.ok ? outcome.rev : Number(outcome.error.mod ?? 0);
     if (rev > this.#rev) this.#rev = rev;
   }
 
   /** Sends the replies that wait for no earlier one. When none is left, begins the waiting request. */
   advance(): void {
-    for (let first = this.#slots[0]; first?.reply !== undefined; first = this.#slots[0]) {
+    for (let first = this.#slots[0]; first?.replyLine !== undefined; first = this.#slots[0]) {
       this.#slots.shift();
-      this.#owner.send(first.reply);
+      this.#owner.send(first.replyLine);
       first.onSent?.();
     }
-    const next = this.#next;
-    if (next === undefined || this.#slots.length > 0) return;
-    this.#next = undefined;
-    this.#begin(next, routeOf(next.request));
+    const blocked = this.#blocked;
+    if (blocked === undefined || this.#slots.length > 0) return;
+    this.#blocked = undefined;
+    this.#start(blocked, routeOf(blocked.request));
   }
 }

@@ -1,26 +1,31 @@
 import type { ServerResponse } from 'node:http';
 import { createServer, type Server, type Socket } from 'node:net';
+import { type Account, AnonymousClients, type MemoryHolder } from '../../net/anonymous-clients.ts';
+import {
+  availableDescriptors,
+  MAX_OVERFLOW_CONNECTIONS,
+  MemoryBudget,
+  OverflowConnections,
+} from '../../net/client-limits.ts';
+import { ClientRecord, type ConnectedClient, RATE_PERIOD_MS } from '../../net/client-list.ts';
+import { boundedByHeap } from '../../net/heap.ts';
+import { openPort } from '../../net/open-port.ts';
+import { FlushThreshold, type Recipient, ReplyBacklog } from '../../net/output.ts';
+import { type Protocol, ProtocolSniffer } from '../../net/protocol-sniffer.ts';
+import { LARGE_REPLY_BYTES, type Release, ReplyBudget, ReplyQueue } from '../../net/reply-budget.ts';
+import { NO_SECURITY, type PeerAcceptor, PeerAuthenticator, type Security } from '../../net/security.ts';
+import type { Alpn } from '../../net/tls.ts';
 import { sendSoon } from '../../ports/clock.ts';
 import { logger } from '../../ports/events.ts';
-import type { Client, Identity, Meter, Responder, Service } from '../../ports/requests.ts';
+import type { Client, Identity, MetricsRecorder, Responder, Service } from '../../ports/requests.ts';
 import type { Address } from '../../wire/address.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { OPS, type Request } from '../../wire/ops.ts';
 import { failed } from '../../wire/reply.ts';
-import { type Account, AnonymousClients, type MemoryHolder } from '../../net/anonymous-clients.ts';
-import { Budget, descriptorsLeft, ExtraConnections, MOST_EXTRA } from '../../net/client-limits.ts';
-import { ClientRecord, type ConnectedClient, PERIOD } from '../../net/client-list.ts';
 import { Connection, type ConnectionHost } from './connection.ts';
-import { boundedByHeap } from '../../net/heap.ts';
-import { NewConnection, type Protocol } from '../../net/new-connection.ts';
-import { openPort } from '../../net/open-port.ts';
-import { Backlog, Pieces, type Recipient } from './output.ts';
-import { LARGE_REPLY_BYTES, type Release, ReplyBudget, ReplyQueue } from '../../net/reply-budget.ts';
-import { OPEN, type PeerGate, ProvenPeers, type Security } from '../../net/security.ts';
-import type { Alpn } from '../../net/tls.ts';
 
 /** A gRPC or HTTP server beside the line protocol. The same limits apply to it. */
-export interface Gate {
+export interface ProtocolListener {
   /** Takes over an HTTP/2 connection to the port of the line protocol. Missing if gRPC has its own port. */
   readonly accept?: (connection: Http2Connection) => void;
   /** Called regularly. Ends calls that have taken too long. */
@@ -34,35 +39,35 @@ export interface ServerOptions {
   /** The certificates and the secret of the node. By default connections have no TLS, and nodes need no secret. */
   readonly security?: Security;
   /** Milliseconds after which a connection with a half-sent line is closed. */
-  readonly idleMidLine?: number;
+  readonly partialLineTimeoutMs?: number;
   /** The limit for clients. Further clients are turned away, so that file descriptors are left for the log. */
-  readonly mostConnections?: number;
+  readonly maxConnections?: number;
   /** The most bytes of half-sent and unanswered request lines, over all connections. */
-  readonly mostReceived?: number;
+  readonly maxReceivedBytes?: number;
   /** The most characters of unread replies, over all connections. */
-  readonly mostUnsent?: number;
+  readonly maxUnsentChars?: number;
 }
 
 /** Milliseconds between two checks of the time limits. */
-const SWEEP = 50;
+const SWEEP_INTERVAL_MS = 50;
 /** Milliseconds of silence after which the system sends a TCP keep-alive. */
-const KEEP_ALIVE = 60_000;
+const TCP_KEEP_ALIVE_MS = 60_000;
 /** Connections reserved for other nodes, so that clients cannot separate a cluster. */
-const PEERS = 32;
+const RESERVED_PEER_CONNECTIONS = 32;
 /** File descriptors reserved for the node's own files. */
-const SPARE_DESCRIPTORS = 64;
+const RESERVED_DESCRIPTORS = 64;
 /** The most connections that are flushed in one turn of the event loop. */
-const MOST_FLUSHED = 1_024;
+const MAX_FLUSHES_PER_TICK = 1_024;
 /** Milliseconds that a shutdown waits for pending requests. */
-const SHUTDOWN_TIMEOUT = 3_000;
-/** The default of `mostReceived`, unless the heap is small. */
-const MOST_RECEIVED = 268_435_456;
+const SHUTDOWN_TIMEOUT_MS = 3_000;
+/** The default of `maxReceivedBytes`, unless the heap is small. */
+const DEFAULT_MAX_RECEIVED_BYTES = 268_435_456;
 /** The most bytes that all TLS connections together may take outside the heap, and the bytes that each one takes. */
-const TLS_MEMORY = 536_870_912;
-const TLS_CONNECTION = 65_536;
-/** The default of `mostUnsent`, unless the heap is small. */
-const MOST_UNSENT = 268_435_456;
-/** The most bytes of all connections that have not logged in, but at most half of `mostReceived`. */
+const MAX_TLS_MEMORY_BYTES = 536_870_912;
+const BYTES_PER_TLS_CONNECTION = 65_536;
+/** The default of `maxUnsentChars`, unless the heap is small. */
+const DEFAULT_MAX_UNSENT_CHARS = 268_435_456;
+/** The most bytes of all connections that have not logged in, but at most half of `maxReceivedBytes`. */
 const MAX_ANONYMOUS_BYTES = 67_108_864;
 /** What an anonymous client is charged for a connection of gRPC or HTTP, and for each open call. */
 const SESSION_BYTES = 16_384;
@@ -73,12 +78,12 @@ const MAX_PIPELINED_REQUESTS = 4_096;
 const MAX_AUTHORIZATION_LENGTH = 4_096;
 const OVERSIZED_CREDENTIALS = failure('UNAUTHENTICATED', 'the user name, password or token is too long');
 
-function refusalOfRemote(stage: number): Failure {
-  const why = 'without access control, this node serves only clients on its own machine';
-  const access =
+function remoteClientRejection(stage: number): Failure {
+  const reason = 'without access control, this node serves only clients on its own machine';
+  const accessHint =
     'there, make a user who may do everything (raftline user set NAME --all) and turn it on (raftline access on), or ';
-  const remedy = `${stage < OPS.access.stage ? '' : access}start the node with --insecure`;
-  return failure('UNAUTHENTICATED', `${why}: ${remedy}`);
+  const hint = `${stage < OPS.access.stage ? '' : accessHint}start the node with --insecure`;
+  return failure('UNAUTHENTICATED', `${reason}: ${hint}`);
 }
 
 /**
@@ -90,53 +95,53 @@ function refusalOfRemote(stage: number): Failure {
 export class LineServer implements ConnectionHost {
   readonly service: Service;
   readonly security: Security;
-  #peers: PeerGate | undefined;
+  #peers: PeerAcceptor | undefined;
   /** The gRPC and HTTP servers of the node; filled before `listen`. */
-  readonly gates: Gate[] = [];
-  meter: Meter | undefined;
+  readonly listeners: ProtocolListener[] = [];
+  meter: MetricsRecorder | undefined;
   readonly log = logger('server');
-  readonly received: Budget;
-  readonly backlog: Backlog;
+  readonly received: MemoryBudget;
+  readonly backlog: ReplyBacklog;
   readonly replies: ReplyBudget;
   readonly #anonymous: AnonymousClients;
   /** The account of each socket that was admitted. */
   readonly #accounts = new WeakMap<Socket, Account>();
-  readonly pieces = new Pieces();
-  extraConnections = new ExtraConnections(Number.POSITIVE_INFINITY);
+  readonly flushThreshold = new FlushThreshold();
+  overflowConnections = new OverflowConnections(Number.POSITIVE_INFINITY);
   readonly #server: Server;
   readonly #connections = new Set<Connection>();
-  readonly #newConnections = new Set<NewConnection>();
+  readonly #sniffingConnections = new Set<ProtocolSniffer>();
   /** Connections that speak HTTP/2. */
   readonly #http2Connections = new Set<Http2Connection>();
-  readonly #idleMidLine: number;
-  readonly #mostConnections: number;
-  #mostClients = 0;
-  #toFlush: Connection[] = [];
-  #whenClientsAreGone: (() => void) | undefined;
-  #sweeper: NodeJS.Timeout | undefined;
+  readonly #partialLineTimeoutMs: number;
+  readonly #maxConnections: number;
+  #maxClients = 0;
+  #flushQueue: Connection[] = [];
+  #onClientsClosed: (() => void) | undefined;
+  #sweepTimer: NodeJS.Timeout | undefined;
   #isClosing = false;
   #port: number | undefined;
   /** When the present period of the clients' rates began. */
-  #turnedAt = 0;
+  #ratePeriodStartedAt = 0;
 
   constructor(service: Service, options: ServerOptions = {}) {
     this.service = service;
-    this.security = options.security ?? OPEN;
-    const { mostReceived = boundedByHeap(MOST_RECEIVED) } = options;
-    this.received = new Budget(mostReceived);
+    this.security = options.security ?? NO_SECURITY;
+    const { maxReceivedBytes: mostReceived = boundedByHeap(DEFAULT_MAX_RECEIVED_BYTES) } = options;
+    this.received = new MemoryBudget(mostReceived);
     this.#anonymous = new AnonymousClients(this, Math.min(MAX_ANONYMOUS_BYTES, mostReceived / 2));
-    this.backlog = new Backlog(options.mostUnsent ?? boundedByHeap(MOST_UNSENT));
+    this.backlog = new ReplyBacklog(options.maxUnsentChars ?? boundedByHeap(DEFAULT_MAX_UNSENT_CHARS));
     this.replies = new ReplyBudget(this.backlog);
-    this.#idleMidLine = options.idleMidLine ?? 30_000;
+    this.#partialLineTimeoutMs = options.partialLineTimeoutMs ?? 30_000;
     // Half-open, since a client may close its side before it has its reply, as `nc` does.
-    const sockets = {
+    const socketOptions = {
       allowHalfOpen: true,
       noDelay: true,
       keepAlive: true,
-      keepAliveInitialDelay: KEEP_ALIVE,
+      keepAliveInitialDelay: TCP_KEEP_ALIVE_MS,
     };
-    this.#server = createServer(sockets, socket => this.#accept(socket));
-    this.#mostConnections = options.mostConnections ?? 16_384;
+    this.#server = createServer(socketOptions, socket => this.#accept(socket));
+    this.#maxConnections = options.maxConnections ?? 16_384;
     this.#server.on('drop', () => this.log('too many connections: one closed'));
   }
 
@@ -147,7 +152,7 @@ export class LineServer implements ConnectionHost {
 
   /** Clients that are connected; other nodes do not count. */
   get connections(): number {
-    let clients = this.#newConnections.size;
+    let clients = this.#sniffingConnections.size;
     for (const connection of this.#connections) if (!connection.isPeer) clients += 1;
     for (const connection of this.#http2Connections) if (!connection.isPeer) clients += 1;
     return clients;
@@ -162,12 +167,12 @@ export class LineServer implements ConnectionHost {
    * Accepts other nodes after they have proved who they are. Set before `listen`; undefined for a node without a
    * cluster.
    */
-  get peers(): PeerGate | undefined {
+  get peers(): PeerAcceptor | undefined {
     return this.#peers;
   }
 
-  set peers(gate: PeerGate) {
-    this.#peers = new ProvenPeers(gate, this.security);
+  set peers(acceptor: PeerAcceptor) {
+    this.#peers = new PeerAuthenticator(acceptor, this.security);
   }
 
   /** What an operator has to do about the certificates or the secret; undefined if nothing. */
@@ -182,18 +187,18 @@ export class LineServer implements ConnectionHost {
     return pending;
   }
 
-  get takesHttp2(): boolean {
-    return this.#http2Gate !== undefined;
+  get acceptsHttp2(): boolean {
+    return this.#http2Listener !== undefined;
   }
 
-  get #http2Gate(): Gate | undefined {
-    return this.gates.find(each => each.accept !== undefined);
+  get #http2Listener(): ProtocolListener | undefined {
+    return this.listeners.find(each => each.accept !== undefined);
   }
 
   /** How many more clients may connect; below 0 when the limit is exceeded. */
-  get #placesLeft(): number {
+  get #freeSlots(): number {
     return (
-      this.#mostClients - this.#connections.size - this.#newConnections.size - this.#http2Connections.size
+      this.#maxClients - this.#connections.size - this.#sniffingConnections.size - this.#http2Connections.size
     );
   }
 
@@ -203,12 +208,13 @@ export class LineServer implements ConnectionHost {
    */
   serve(request: Request, responder: Responder): void {
     const { isRemote = false, node, user } = responder.identity ?? {};
-    const { isGuarded = false } = this.service;
+    const { isAccessControlOn = false } = this.service;
     // A client with a `user` has shown a certificate of the cluster.
-    const isOpen = !isGuarded && !this.security.isInsecure && user === undefined;
+    const isUnprotected = !isAccessControlOn && !this.security.isInsecure && user === undefined;
     // `auth` needs no right, but a login does not help here. The refusal says what does.
-    const isForAll = OPS[request.op].right === 'none' && request.op !== 'auth';
-    if (isRemote && isOpen && node === undefined && !isForAll) this.#refuseRemote(request, responder);
+    const isPublicOp = OPS[request.op].right === 'none' && request.op !== 'auth';
+    if (isRemote && isUnprotected && node === undefined && !isPublicOp)
+      this.#rejectRemote(request, responder);
     else this.service.execute(request, responder);
   }
 
@@ -216,18 +222,19 @@ export class LineServer implements ConnectionHost {
    * Refuses a client on another machine. First this node makes sure that access control is off: it may have lost its data,
    * or may be about to join its cluster. A client must then go on to another node.
    */
-  #refuseRemote(request: Request, responder: Responder): void {
+  #rejectRemote(request: Request, responder: Responder): void {
     const { service } = this;
-    const refuse = () => responder.answer(failed(service.absence ?? refusalOfRemote(service.stage)));
+    const reject = () =>
+      responder.reply(failed(service.notMemberFailure ?? remoteClientRejection(service.stage)));
     const isAboutNode = OPS[request.op].kind === 'node' && request.op !== 'auth';
     if (isAboutNode || service.catchUp === undefined) {
-      refuse();
+      reject();
       return;
     }
-    void service.catchUp().then(lag => {
-      if (lag !== undefined) responder.answer(failed(lag));
-      else if (service.isGuarded) service.execute(request, responder);
-      else refuse();
+    void service.catchUp().then(catchUpFailure => {
+      if (catchUpFailure !== undefined) responder.reply(failed(catchUpFailure));
+      else if (service.isAccessControlOn) service.execute(request, responder);
+      else reject();
     });
   }
 
@@ -244,82 +251,86 @@ export class LineServer implements ConnectionHost {
   async listen(address: Address): Promise<number> {
     const port = await openPort(this.#server, address, this.log);
     this.#port = port;
-    this.#mostClients = this.#connectionLimit();
-    this.extraConnections = new ExtraConnections(this.#mostClients);
+    this.#maxClients = this.#connectionLimit();
+    this.overflowConnections = new OverflowConnections(this.#maxClients);
     // One more, since a new extra connection replaces the oldest.
-    this.#server.maxConnections = this.#mostClients + this.#reservedPlaces + 1;
-    this.#sweeper = setInterval(() => this.#sweep(), SWEEP).unref();
+    this.#server.maxConnections = this.#maxClients + this.#reservedSlots + 1;
+    this.#sweepTimer = setInterval(() => this.#sweep(), SWEEP_INTERVAL_MS).unref();
     return port;
   }
 
   /** The limit for clients: with every connection open, the node must still be able to open its log. */
   #connectionLimit(): number {
-    const left = descriptorsLeft() ?? Number.POSITIVE_INFINITY;
-    const mostSecured =
+    const freeDescriptors = availableDescriptors() ?? Number.POSITIVE_INFINITY;
+    const maxTlsConnections =
       this.security.tls === undefined
         ? Number.POSITIVE_INFINITY
-        : Math.floor(boundedByHeap(TLS_MEMORY) / TLS_CONNECTION);
-    const most = Math.max(
+        : Math.floor(boundedByHeap(MAX_TLS_MEMORY_BYTES) / BYTES_PER_TLS_CONNECTION);
+    const limit = Math.max(
       1,
-      Math.min(this.#mostConnections, mostSecured, left - SPARE_DESCRIPTORS - this.#reservedPlaces),
+      Math.min(
+        this.#maxConnections,
+        maxTlsConnections,
+        freeDescriptors - RESERVED_DESCRIPTORS - this.#reservedSlots,
+      ),
     );
-    this.log('takes up to %d connections', most);
-    return most;
+    this.log('takes up to %d connections', limit);
+    return limit;
   }
 
   /** Connections that may be open beyond the limit for clients. */
-  get #reservedPlaces(): number {
-    return MOST_EXTRA + (this.peers === undefined ? 0 : PEERS);
+  get #reservedSlots(): number {
+    return MAX_OVERFLOW_CONNECTIONS + (this.peers === undefined ? 0 : RESERVED_PEER_CONNECTIONS);
   }
 
   /** A client or another node has connected. */
   #accept(socket: Socket): void {
-    const gate = this.#http2Gate;
-    const start = (ready: Socket, protocol: Protocol, isExtra: boolean) => {
-      if (protocol === 'lines') this.#startLines(ready, isExtra);
-      else if (gate === undefined) ready.destroy();
-      else this.addHttp2(ready, isExtra, connection => gate.accept?.(connection));
+    const listener = this.#http2Listener;
+    const start = (ready: Socket, protocol: Protocol, isOverflow: boolean) => {
+      if (protocol === 'lines') this.#startLines(ready, isOverflow);
+      else if (listener === undefined) ready.destroy();
+      else this.addHttpConnection(ready, isOverflow, connection => listener.accept?.(connection));
     };
-    this.admit(socket, start, { takesHttp2: gate !== undefined });
+    this.admit(socket, start, { acceptsHttp2: listener !== undefined });
   }
 
   /**
    * Counts a new connection to any port of this node, and does the TLS handshake if the node has certificates. Calls
-   * `ready` with the socket to use from then on, unless the client is refused. `isExtra`: the limit for clients is
-   * reached. `takesHttp2`: the client may speak HTTP/2, which the first bytes show. `alpn`: the protocol that a TLS
+   * `ready` with the socket to use from then on, unless the client is refused. `isOverflow`: the limit for clients is
+   * reached. `acceptsHttp2`: the client may speak HTTP/2, which the first bytes show. `alpn`: the protocol that a TLS
    * client can ask for.
    */
   admit(
     socket: Socket,
-    ready: (socket: Socket, protocol: Protocol, isExtra: boolean) => void,
-    { takesHttp2 = false, alpn = 'h2' }: { readonly takesHttp2?: boolean; readonly alpn?: Alpn } = {},
+    onReady: (socket: Socket, protocol: Protocol, isOverflow: boolean) => void,
+    { acceptsHttp2 = false, alpn = 'h2' }: { readonly acceptsHttp2?: boolean; readonly alpn?: Alpn } = {},
   ): void {
-    const { extraConnections } = this;
+    const { overflowConnections } = this;
     const { tls } = this.security;
-    const isOverLimit = this.#placesLeft <= 0 && !this.#anonymous.evictOldest();
+    const isOverLimit = this.#freeSlots <= 0 && !this.#anonymous.evictOldest();
     const account = this.#anonymous.open(socket);
     if (socket.destroyed) return;
     this.#accounts.set(socket, account);
-    if (tls === undefined && !takesHttp2) {
-      ready(socket, 'lines', isOverLimit);
+    if (tls === undefined && !acceptsHttp2) {
+      onReady(socket, 'lines', isOverLimit);
       return;
     }
-    const choice = { extraConnections, takesHttp2, alpn, tls };
-    const newConnection = new NewConnection(
+    const protocolOptions = { overflowConnections, acceptsHttp2, alpn, tls };
+    const sniffer = new ProtocolSniffer(
       socket,
       () => this.now(),
-      choice,
+      protocolOptions,
       (readySocket, protocol) => {
-        this.#newConnections.delete(newConnection);
-        const isExtra = extraConnections.has(socket);
-        if (readySocket !== socket) extraConnections.release(socket);
+        this.#sniffingConnections.delete(sniffer);
+        const isOverflow = overflowConnections.has(socket);
+        if (readySocket !== socket) overflowConnections.release(socket);
         this.#accounts.set(readySocket, account);
-        ready(readySocket, protocol, isExtra);
+        onReady(readySocket, protocol, isOverflow);
       },
     );
-    if (isOverLimit) extraConnections.add(socket, this.now(), newConnection);
-    this.#newConnections.add(newConnection);
-    socket.on('close', () => this.#closed(this.#newConnections, newConnection));
+    if (isOverLimit) overflowConnections.add(socket, this.now(), sniffer);
+    this.#sniffingConnections.add(sniffer);
+    socket.on('close', () => this.#onConnectionClosed(this.#sniffingConnections, sniffer));
   }
 
   #accountOf(socket: Socket): Account {
@@ -328,39 +339,39 @@ export class LineServer implements ConnectionHost {
     return account;
   }
 
-  #startLines(socket: Socket, isExtra: boolean): void {
+  #startLines(socket: Socket, isOverflow: boolean): void {
     const connection = new Connection(this, socket, this.#accountOf(socket));
     this.#anonymous.checkCertificate(this.#accountOf(socket));
-    if (isExtra) this.extraConnections.add(socket, this.now(), connection);
+    if (isOverflow) this.overflowConnections.add(socket, this.now(), connection);
     this.#connections.add(connection);
-    socket.on('close', () => this.#closed(this.#connections, connection));
+    socket.on('close', () => this.#onConnectionClosed(this.#connections, connection));
     if (this.#isClosing) connection.shutDown();
   }
 
-  /** Counts a connection of gRPC or HTTP towards the limits. `isExtra`: the limit for clients is reached. */
-  addHttp2(
+  /** Counts a connection of gRPC or HTTP towards the limits. `isOverflow`: the limit for clients is reached. */
+  addHttpConnection(
     socket: Socket,
-    isExtra: boolean,
+    isOverflow: boolean,
     start: (connection: Http2Connection) => void,
     protocol: 'grpc' | 'http' = 'grpc',
   ): void {
     const connection = new Http2Connection(socket, protocol, this, this.#accountOf(socket));
     this.#anonymous.checkCertificate(this.#accountOf(socket));
-    if (isExtra) this.extraConnections.add(socket, this.now(), connection);
+    if (isOverflow) this.overflowConnections.add(socket, this.now(), connection);
     this.#http2Connections.add(connection);
-    socket.on('close', () => this.#closed(this.#http2Connections, connection));
+    socket.on('close', () => this.#onConnectionClosed(this.#http2Connections, connection));
     if (this.#isClosing) socket.destroy();
     else start(connection);
   }
 
-  #closed<Kind>(all: Set<Kind>, connection: Kind): void {
-    all.delete(connection);
-    if (this.#isClosing && this.connections === 0) this.#whenClientsAreGone?.();
+  #onConnectionClosed<Kind>(openConnections: Set<Kind>, connection: Kind): void {
+    openConnections.delete(connection);
+    if (this.#isClosing && this.connections === 0) this.#onClientsClosed?.();
   }
 
   flushLater(connection: Connection): void {
-    if (this.#toFlush.length === 0) sendSoon(this.#flush);
-    this.#toFlush.push(connection);
+    if (this.#flushQueue.length === 0) sendSoon(this.#flush);
+    this.#flushQueue.push(connection);
   }
 
   /**
@@ -368,26 +379,26 @@ export class LineServer implements ConnectionHost {
    * other clients.
    */
   readonly #flush = (): void => {
-    const connections = this.#toFlush.splice(0, MOST_FLUSHED);
-    if (this.#toFlush.length > 0) sendSoon(this.#flush);
+    const connections = this.#flushQueue.splice(0, MAX_FLUSHES_PER_TICK);
+    if (this.#flushQueue.length > 0) sendSoon(this.#flush);
     for (const connection of connections) connection.flush();
   };
 
   #sweep(): void {
     const now = this.now();
-    for (const connection of this.#connections) connection.sweep(now, this.#idleMidLine);
-    if (now - this.#turnedAt >= PERIOD) {
-      this.#turnedAt = now;
-      for (const { record } of this.clients) record.turn(now);
+    for (const connection of this.#connections) connection.sweep(now, this.#partialLineTimeoutMs);
+    if (now - this.#ratePeriodStartedAt >= RATE_PERIOD_MS) {
+      this.#ratePeriodStartedAt = now;
+      for (const { record } of this.clients) record.startPeriod(now);
     }
-    for (const { socket, beganAt = now } of this.#newConnections) {
-      if (now - beganAt > this.#idleMidLine) socket.destroy();
+    for (const { socket, firstByteAt = now } of this.#sniffingConnections) {
+      if (now - firstByteAt > this.#partialLineTimeoutMs) socket.destroy();
     }
-    this.extraConnections.sweep(now, this.#placesLeft >= 0);
+    this.overflowConnections.sweep(now, this.#freeSlots >= 0);
     this.backlog.sweep();
     this.replies.sweep();
     this.#anonymous.sweep();
-    for (const gate of this.gates) gate.sweep(now);
+    for (const listener of this.listeners) listener.sweep(now);
   }
 
   /**
@@ -397,20 +408,20 @@ export class LineServer implements ConnectionHost {
   async close(): Promise<void> {
     this.#isClosing = true;
     const closed = new Promise<void>(resolve => this.#server.close(() => resolve()));
-    const clientsAreGone = new Promise<void>(resolve => {
-      this.#whenClientsAreGone = resolve;
+    const clientsClosed = new Promise<void>(resolve => {
+      this.#onClientsClosed = resolve;
     });
     for (const connection of this.#connections) if (!connection.isPeer) connection.shutDown();
-    for (const { socket } of this.#newConnections) socket.destroy();
-    for (const gate of this.gates) gate.shutDown();
-    const timer = setTimeout(() => this.#whenClientsAreGone?.(), SHUTDOWN_TIMEOUT);
-    if (this.connections > 0) await clientsAreGone;
+    for (const { socket } of this.#sniffingConnections) socket.destroy();
+    for (const listener of this.listeners) listener.shutDown();
+    const timer = setTimeout(() => this.#onClientsClosed?.(), SHUTDOWN_TIMEOUT_MS);
+    if (this.connections > 0) await clientsClosed;
     clearTimeout(timer);
     for (const connection of this.#connections) connection.destroy();
     for (const { socket } of this.#http2Connections) socket.destroy();
     await closed;
-    for (const gate of this.gates) gate.close();
-    clearInterval(this.#sweeper);
+    for (const listener of this.listeners) listener.close();
+    clearInterval(this.#sweepTimer);
     this.security.close();
   }
 }
@@ -437,12 +448,12 @@ export class Http2Connection implements Recipient, ConnectedClient, MemoryHolder
   /** For an anonymous client: `bytesRead` when no call was open, and what it was charged for messages since. */
   #idleBytesRead: number | undefined;
   #messageBytes = 0;
-  readonly #backlog: Backlog;
-  readonly #extraConnections: ExtraConnections;
+  readonly #backlog: ReplyBacklog;
+  readonly #overflowConnections: OverflowConnections;
   #isPeer = false;
-  #unread = 0;
+  #unreadBytes = 0;
   /** The `authorization` of the latest call, if it was accepted. */
-  #accepted: string | undefined;
+  #acceptedAuthorization: string | undefined;
 
   constructor(socket: Socket, protocol: 'grpc' | 'http', server: LineServer, account: Account) {
     this.account = account;
@@ -454,11 +465,11 @@ export class Http2Connection implements Recipient, ConnectedClient, MemoryHolder
     this.caller = this.identity;
     this.#service = server.service;
     this.#backlog = server.backlog;
-    this.#extraConnections = server.extraConnections;
+    this.#overflowConnections = server.overflowConnections;
     account.holder = this;
     if (account.isAnonymous) this.#idleBytesRead = 0;
     socket.on('close', () => {
-      this.#backlog.count(this, 0);
+      this.#backlog.setUnread(this, 0);
       for (const close of this.#responses) close();
     });
   }
@@ -468,7 +479,7 @@ export class Http2Connection implements Recipient, ConnectedClient, MemoryHolder
     const { bytesRead, writableLength } = this.socket;
     this.#idleBytesRead ??= bytesRead;
     const input = bytesRead - this.#idleBytesRead + this.#messageBytes;
-    return SESSION_BYTES + this.#openCalls * CALL_BYTES + input + Math.max(this.#unread, writableLength);
+    return SESSION_BYTES + this.#openCalls * CALL_BYTES + input + Math.max(this.#unreadBytes, writableLength);
   }
 
   beginCall(): void {
@@ -503,7 +514,7 @@ export class Http2Connection implements Recipient, ConnectedClient, MemoryHolder
     this.#responses.add(close);
     response.once('close', close);
     this.beginCall();
-    if (this.#responses.size > MAX_PIPELINED_REQUESTS) this.cutOff();
+    if (this.#responses.size > MAX_PIPELINED_REQUESTS) this.disconnectSlowClient();
   }
 
   /** The bytes to reserve for the reply to these requests; 0 if it is small. `maxBytes`: the most that it can have. */
@@ -533,23 +544,23 @@ export class Http2Connection implements Recipient, ConnectedClient, MemoryHolder
   /** Checks the `authorization` of a call, and resolves with the identity of its caller, or with the failure. */
   async identify(authorization: string): Promise<Identity | Failure> {
     if (authorization.length > MAX_AUTHORIZATION_LENGTH)
-      return this.#service.isGuarded ? OVERSIZED_CREDENTIALS : this.identity;
-    const isRepeat = authorization === this.#accepted;
+      return this.#service.isAccessControlOn ? OVERSIZED_CREDENTIALS : this.identity;
+    const isRepeat = authorization === this.#acceptedAuthorization;
     // A proxy may send guesses over the connection of a legitimate client. They must not be compared with its password.
-    if (!isRepeat) this.#accepted = undefined;
-    const found =
-      (await this.#service.identify?.(authorization, this.identity.address ?? '', isRepeat)) ?? {};
-    if ('code' in found) return found;
-    if (found.login !== undefined) {
-      this.#accepted = authorization;
+    if (!isRepeat) this.#acceptedAuthorization = undefined;
+    const result =
+      (await this.#service.authenticate?.(authorization, this.identity.address ?? '', isRepeat)) ?? {};
+    if ('code' in result) return result;
+    if (result.login !== undefined) {
+      this.#acceptedAuthorization = authorization;
       this.account.logIn();
     }
-    return { ...this.identity, ...found };
+    return { ...this.identity, ...result };
   }
 
   /** Notes who makes a call, for the list of clients. */
-  called(caller: Identity): void {
-    this.record.count();
+  recordCall(caller: Identity): void {
+    this.record.countRequest();
     this.caller = caller;
   }
 
@@ -566,26 +577,26 @@ export class Http2Connection implements Recipient, ConnectedClient, MemoryHolder
   becomePeer(): void {
     this.#isPeer = true;
     this.account.logIn();
-    this.#extraConnections.release(this.socket);
+    this.#overflowConnections.release(this.socket);
   }
 
   /** Adds to the bytes that the client has not read yet. `bytes` is negative when the client has read some. */
   addUnread(bytes: number): void {
-    this.#unread += bytes;
-    if (!this.socket.destroyed) this.#backlog.count(this, this.#unread);
+    this.#unreadBytes += bytes;
+    if (!this.socket.destroyed) this.#backlog.setUnread(this, this.#unreadBytes);
   }
 
   /** True when the client has read everything. */
   get hasReadAll(): boolean {
-    return this.#unread === 0;
+    return this.#unreadBytes === 0;
   }
 
   /** HTTP/2 has no error message for a whole connection. Calls get their own errors. */
-  turnAway(): void {
+  rejectOverLimit(): void {
     this.socket.destroy();
   }
 
-  cutOff(): void {
+  disconnectSlowClient(): void {
     this.socket.destroy();
   }
 

@@ -2,17 +2,19 @@ import { failure } from '../../wire/errors.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import { isOfKind, OPS, opsOfStage, type Request } from '../../wire/ops.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
-import { EMPTY_LOG, type Given, type Status } from '../../wire/status.ts';
+import { type AllFields, EMPTY_LOG, type Status } from '../../wire/status.ts';
 import { VERSION } from '../../wire/version.ts';
 
 /** The fields of `status` that the server of a node knows. `notice` is about certificates. */
 type ServerStatus = Pick<Status, 'connections' | 'uptime'> & { readonly notice?: string | undefined };
 
 /** All other fields of `status`, in the order of the reply. */
-export type NodeStatus = { readonly rev: number } & Given<Omit<Status, 'version' | 'connections' | 'uptime'>>;
+export type NodeStatus = { readonly rev: number } & AllFields<
+  Omit<Status, 'version' | 'connections' | 'uptime'>
+>;
 
 /** The status fields of nodes in the first stages, which have no log and no watches. */
-export const WITHOUT_LOG: Omit<
+export const STATUS_WITHOUT_LOG: Omit<
   NodeStatus,
   'rev' | 'node' | 'address' | 'cluster' | 'stage' | 'role' | 'leader' | 'keys' | 'bytes' | 'members'
 > = {
@@ -29,7 +31,7 @@ export const WITHOUT_LOG: Omit<
 };
 
 /** The reply to the word `help`: for each operation an example line to paste, and below it what the operation does. */
-export function helpForPeople(stage: number): string {
+export function helpText(stage: number): string {
   return opsOfStage(stage)
     .map(op => `${OPS[op].example}\n    ${OPS[op].about}`)
     .join('\n');
@@ -41,14 +43,14 @@ export function pong(rev: number): Outcome {
 }
 
 /** Answers the operations that are about this node itself. They are the same at every stage. */
-export function answerAboutNode(request: Request, status: NodeStatus, server: ServerStatus): Outcome {
+export function handleNodeRequest(request: Request, status: NodeStatus, server: ServerStatus): Outcome {
   const { op } = request;
   if (!isOfKind(request, 'node') || op === 'auth' || op === 'whoami' || op === 'clients') {
-    const words = `${request.op} needs a node that belongs to a cluster; this one runs stage ${status.stage}`;
-    return failed(failure('WRONG_STAGE', words));
+    const message = `${request.op} needs a node that belongs to a cluster; this one runs stage ${status.stage}`;
+    return failed(failure('WRONG_STAGE', message));
   }
-  const { rev, node, address, keys, bytes, watches, members, ...facts } = status;
-  const { cluster, stage, role, leader, applied, hash = '' } = facts;
+  const { rev, node, address, keys, bytes, watches, members, ...details } = status;
+  const { cluster, stage, role, leader, applied, hash = '' } = details;
   const ops = opsOfStage(stage);
   switch (request.op) {
     case 'help':
@@ -76,9 +78,9 @@ export function answerAboutNode(request: Request, status: NodeStatus, server: Se
       return pong(rev);
     case 'status': {
       const { connections, uptime } = server;
-      const own = { ok: true, rev, node, address, version: VERSION } as const;
-      const notice = [facts.notice, server.notice].filter(Boolean).join('; ') || undefined;
-      return { ...own, ...facts, notice, keys, bytes, connections, watches, uptime, members };
+      const header = { ok: true, rev, node, address, version: VERSION } as const;
+      const notice = [details.notice, server.notice].filter(Boolean).join('; ') || undefined;
+      return { ...header, ...details, notice, keys, bytes, connections, watches, uptime, members };
     }
     case 'members':
       return { ok: true, rev, members };

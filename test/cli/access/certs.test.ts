@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { makeCertificates } from '../../../cli/access/certificates.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { Program } from '../../shared/program.ts';
 
 describe('raftline certs', () => {

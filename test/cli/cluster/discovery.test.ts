@@ -2,8 +2,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { eventually } from '../../shared/cluster.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { Program, raftline as run } from '../../shared/program.ts';
 
 describe('discovery through another cluster', function () {
@@ -21,7 +21,7 @@ describe('discovery through another cluster', function () {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     addresses = await freeAddresses(1);
     registry = start('registry', 0, '--nodes', `registry=${at(0)}`);
-    await registry.says(/ listens on /);
+    await registry.waitForOutput(/ listens on /);
     await eventually('the registry leads', async () => {
       return (await run(['set', '/a', '1', '--address', at(0)])).status === 0;
     });
@@ -55,7 +55,7 @@ describe('discovery through another cluster', function () {
 
   it('a node that has lost its data is not accepted again under its id', async () => {
     const founders = ['a', 'b', 'c'].map((id, index) => discover(id, index + 1));
-    await Promise.all(founders.map(program => program.says(/begins a cluster of/)));
+    await Promise.all(founders.map(program => program.waitForOutput(/begins a cluster of/)));
     await founders[0]?.end();
     rmSync(join(data, `${tokens}`, 'a'), { recursive: true });
     const wiped = discover('a', 1);
@@ -64,7 +64,7 @@ describe('discovery through another cluster', function () {
   });
 
   it('nodes that expect different numbers of founders do not begin a cluster', async () => {
-    await discover('a', 1).says(/1 of 3/);
+    await discover('a', 1).waitForOutput(/1 of 3/);
     const other = discover('b', 2, 5);
     expect((await other.exit).status).to.equal(2);
     expect(other.errors).to.contain('a cluster of 3 nodes, not 5');
@@ -72,7 +72,7 @@ describe('discovery through another cluster', function () {
 
   it('raftline discover lists the registered nodes, and shows which are up', async () => {
     const [a, b] = [discover('a', 1), discover('b', 2)];
-    await Promise.all([a, b].map(program => program.says(/2 of 3/)));
+    await Promise.all([a, b].map(program => program.waitForOutput(/2 of 3/)));
     await eventually('both show themselves', async () => {
       const { status, out } = await run(['discover', token()]);
       return status === 0 && /^a\t\S+\tfounder\tup$/m.test(out) && /^b\t\S+\tfounder\tup$/m.test(out);
@@ -92,14 +92,14 @@ describe('discovery through another cluster', function () {
   // The last one, since it ends the registry.
   it('the first three nodes found the cluster, a fourth becomes a learner, and a restarted node is recognised', async () => {
     const [a, b] = [discover('a', 1), discover('b', 2)];
-    await a.says(/2 of 3 have registered/);
+    await a.waitForOutput(/2 of 3 have registered/);
     const c = discover('c', 3);
-    await Promise.all([a, b, c].map(program => program.says(/begins a cluster of/)));
+    await Promise.all([a, b, c].map(program => program.waitForOutput(/begins a cluster of/)));
     await eventually('it takes changes', async () => {
       return (await run(['set', '/order', '66', '--address', at(1)])).status === 0;
     });
     const d = discover('d', 4);
-    await d.says(/is a learner now/);
+    await d.waitForOutput(/is a learner now/);
     await eventually('the first node knows it, too', async () => (await roles(1)).d !== undefined);
     expect(await roles(1)).to.deep.equal({ a: 'voter', b: 'voter', c: 'voter', d: 'learner' });
     await eventually('the latecomer has everything', async () => {
@@ -109,7 +109,7 @@ describe('discovery through another cluster', function () {
     await a.end();
     await registry.end();
     const again = discover('a', 1);
-    await again.says(/ listens on /);
+    await again.waitForOutput(/ listens on /);
     await eventually('it is back, though the registry is away', async () => {
       const { role } = JSON.parse((await run(['status', '--json', '--address', at(1)])).out);
       return role === 'follower' || role === 'leader';

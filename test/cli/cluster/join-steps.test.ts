@@ -1,15 +1,21 @@
 import { expect } from 'chai';
 import { joinCluster } from '../../../cli/cluster/join.ts';
-import { type Heard, refusal, reply, type Scripted, scripted } from '../../shared/scripted-server.ts';
+import {
+  type ReceivedRequest,
+  rejection,
+  reply,
+  type ScriptedServer,
+  startScriptedServer,
+} from '../../shared/scripted-server.ts';
 
 describe('joining a cluster with --join', () => {
-  let cluster: Scripted;
+  let cluster: ScriptedServer;
   afterEach(() => cluster.close());
 
   it('each completed step of joining is reported once, even if its reply was lost', async () => {
     const self = { id: 'n2', address: '127.0.0.1:7002' };
     let role: 'none' | 'learner' | 'voter' = 'none';
-    cluster = await scripted((request: Heard, socket) => {
+    cluster = await startScriptedServer((request: ReceivedRequest, socket) => {
       if (request.op === 'members') {
         const own = role === 'none' ? [] : [{ ...self, role }];
         const members = [{ id: 'n1', address: cluster.address, role: 'voter' }, ...own];
@@ -22,15 +28,15 @@ describe('joining a cluster with --join', () => {
       }
       role = request.op === 'add-learner' ? 'learner' : 'voter';
       const code = role === 'learner' ? 'LEADER_LOST' : 'CONFLICT';
-      reply(socket, request.id, refusal(code, role === 'voter', role === 'learner'));
+      reply(socket, request.id, rejection(code, role === 'voter', role === 'learner'));
     });
     const said: string[] = [];
     const join = () =>
       joinCluster({
         self,
-        through: cluster.address,
+        seeds: cluster.address,
         wantsVote: true,
-        say: text => said.push(text),
+        log: text => said.push(text),
         signal: AbortSignal.timeout(10_000),
       });
     await join();

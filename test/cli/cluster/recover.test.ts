@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { NodeProcess } from '../../../lab/cluster/node-process.ts';
-import { askOf, eventually, leaderOf, startCluster } from '../../shared/cluster.ts';
-import { patientClient } from '../../shared/patient-client.ts';
+import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { raftline } from '../../shared/program.ts';
 
 describe('raftline recover --survivor', function () {
@@ -14,7 +14,7 @@ describe('raftline recover --survivor', function () {
   let cluster: Cluster;
   let survivor: NodeProcess | undefined;
   let newcomer: NodeProcess | undefined;
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
 
   beforeEach(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
@@ -33,7 +33,7 @@ describe('raftline recover --survivor', function () {
   /** Writes something, waits until n2 has it, and kills every node. */
   async function loseAll(): Promise<void> {
     await leaderOf(cluster.ids, ask);
-    const client = patientClient(cluster.addresses);
+    const client = connectWithLongTimeout(cluster.addresses);
     for (let number = 0; number < 20; number += 1) await client.set(`/kept/${number}`, `${number}`);
     await client.close();
     await eventually('n2 has it all', async () => (await ask('n2', { op: 'status' })).keys === 20);
@@ -81,7 +81,7 @@ describe('raftline recover --survivor', function () {
     await survivor.start();
     await Promise.all(['n1', 'n3'].map(id => cluster.node(id).start()));
     await leaderOf(['n2'], ask);
-    const client = patientClient(address);
+    const client = connectWithLongTimeout(address);
     for (let number = 0; number < 20; number += 1) {
       expect((await client.get(`/kept/${number}`)).value).to.equal(`${number}`);
     }

@@ -1,9 +1,14 @@
 import { expect } from 'chai';
-import { describe as describeStatus, findings, isAtWork, type Seen } from '../../../cli/cluster/status.ts';
+import {
+  collectFindings,
+  formatStatus as describeStatus,
+  isClusterAvailable,
+  type MemberProbe,
+} from '../../../cli/cluster/status.ts';
 import type { MemberStatus, StatusReply } from '../../../client/results.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { raftline } from '../../shared/program.ts';
-import { reply, scripted } from '../../shared/scripted-server.ts';
+import { reply, startScriptedServer } from '../../shared/scripted-server.ts';
 
 const address = (id: string) => `10.0.0.${id.slice(1)}:7001`;
 
@@ -36,7 +41,7 @@ function statusOf(id: string, changes: Partial<StatusReply> = {}): StatusReply {
   };
 }
 
-function seen(statuses: Readonly<Record<string, StatusReply | string>>): Seen[] {
+function seen(statuses: Readonly<Record<string, StatusReply | string>>): MemberProbe[] {
   return Object.entries(statuses).map(([id, status]) => {
     const member: MemberStatus = { id, address: address(id), role: 'voter' };
     return typeof status === 'string' ? { member, why: status } : { member, status };
@@ -51,7 +56,7 @@ const refused = (id: string) => `${address(id)} refused the connection (ECONNREF
 describe('the output of raftline status', () => {
   it('status at a removed node says only to stop it', () => {
     const notice = 'n2 was removed from its cluster: stop it';
-    expect(findings({ ...n2, removed: true, notice }, seen({ n2 }))).to.deep.equal([notice]);
+    expect(collectFindings({ ...n2, removed: true, notice }, seen({ n2 }))).to.deep.equal([notice]);
   });
 
   it('status prints a table with a row for every member', () => {
@@ -72,21 +77,21 @@ describe('the output of raftline status', () => {
   it('status fails when the leader cannot commit, even if the leader hides its status', () => {
     const notice = 'the cluster cannot commit writes';
     const leader = statusOf('n1', { stalled: ['commit'], notice });
-    expect(isAtWork(n2, seen({ n1: leader, n2, n3 }))).to.equal(false);
-    expect(findings(n2, seen({ n1: leader, n2, n3 }))).to.deep.equal([`${notice}.`]);
+    expect(isClusterAvailable(n2, seen({ n1: leader, n2, n3 }))).to.equal(false);
+    expect(collectFindings(n2, seen({ n1: leader, n2, n3 }))).to.deep.equal([`${notice}.`]);
     const follower = statusOf('n2', { stalled: ['commit'], notice });
     const hidden = seen({ n1: 'log in first', n2: follower, n3 }).map(each =>
       each.status === undefined ? { ...each, isUp: true as const } : each,
     );
-    expect(isAtWork(follower, hidden)).to.equal(false);
+    expect(isClusterAvailable(follower, hidden)).to.equal(false);
   });
 
   it('a stuck voter does not count towards the majority', () => {
     const members = n1.members.map(member => (member.id === 'n3' ? { ...member, stuck: true } : member));
     const leader = statusOf('n1', { members });
     const statuses = seen({ n1: leader, n2, n3 });
-    expect(isAtWork(leader, statuses)).to.equal(true);
-    expect(findings(leader, statuses)).to.deep.equal([
+    expect(isClusterAvailable(leader, statuses)).to.equal(true);
+    expect(collectFindings(leader, statuses)).to.deep.equal([
       'n3 does not count towards the majority: one more failure, and writes stop.',
     ]);
   });
@@ -94,8 +99,8 @@ describe('the output of raftline status', () => {
   it('status fails when most disks are stalled, although a leader of an earlier version reports nothing', () => {
     const stalled = (id: string) => statusOf(id, { stalled: ['disk'] });
     const statuses = seen({ n1, n2: stalled('n2'), n3: stalled('n3') });
-    expect(isAtWork(n1, statuses)).to.equal(false);
-    expect(findings(n1, statuses)).to.deep.equal([
+    expect(isClusterAvailable(n1, statuses)).to.equal(false);
+    expect(collectFindings(n1, statuses)).to.deep.equal([
       'n2, n3 do not count towards the majority: the cluster cannot commit writes.',
     ]);
   });
@@ -103,7 +108,7 @@ describe('the output of raftline status', () => {
   it('status names what is refused while the level is held', () => {
     const hold = { since: Date.UTC(2026, 11, 24, 2, 10), refused: ['add', 'set-role limits'] };
     const statuses = seen({ n1, n2: statusOf('n2', { level: 3, hold }), n3 });
-    expect(findings(n1, statuses)).to.deep.equal([
+    expect(collectFindings(n1, statuses)).to.deep.equal([
       'All is well: all 3 members answer, and n1 leads.',
       'The level is held at 3 since 2026-12-24 02:10 UTC, so every node can go back to the earlier version. raftline hold-level off releases it. Refused until then: add, set-role limits.',
     ]);
@@ -113,7 +118,7 @@ describe('the output of raftline status', () => {
     const one = statusOf('n1', { origin: 'o1' });
     const notice = 'n3 has lost its data';
     const statuses = seen({ n1: one, n2: refused('n2'), n3: statusOf('n3', { notice, leader: null }) });
-    const said = findings({ ...one, role: 'candidate', leader: null }, statuses);
+    const said = collectFindings({ ...one, role: 'candidate', leader: null }, statuses);
     expect(said).to.include(`${notice}.`);
     expect(said.join('\n')).to.match(
       /Only 1 of 3 voters answers, and 2 are needed.* raftline recover --help\./,
@@ -124,12 +129,12 @@ describe('the output of raftline status', () => {
     const one = statusOf('n1', { hash: 'a-12' });
     const same = statusOf('n2', { hash: 'a-12' });
     const other = statusOf('n3', { hash: 'b-12' });
-    expect(findings(one, seen({ n1: one, n2: same, n3: other }))).to.deep.equal([
+    expect(collectFindings(one, seen({ n1: one, n2: same, n3: other }))).to.deep.equal([
       'n3 and n1, n2 hold different states after entry 40, as no two members may: keep a copy of each data directory ' +
         'before anything else, and compare them with raftline log --data DIR.',
     ]);
     const behindIt = statusOf('n3', { hash: 'b-11', applied: 39 });
-    expect(findings(one, seen({ n1: one, n2: same, n3: behindIt }))[0]).to.match(/^All is well/);
+    expect(collectFindings(one, seen({ n1: one, n2: same, n3: behindIt }))[0]).to.match(/^All is well/);
   });
 
   const former = statusOf('n2', { role: 'leader', term: 3, leader: { id: 'n2', address: address('n2') } });
@@ -236,7 +241,7 @@ describe('the output of raftline status', () => {
   ] as const) {
     it(`status reports that ${title}`, () => {
       const [asked = n1] = Object.values(statuses).filter(one => typeof one === 'object');
-      expect(findings(asked, seen(statuses))).to.deep.equal(said);
+      expect(collectFindings(asked, seen(statuses))).to.deep.equal(said);
     });
   }
 
@@ -260,30 +265,34 @@ describe('the output of raftline status', () => {
       [{ n1: statusOf('n1', { role: 'single' }) }, true],
     ] as const) {
       const [asked = n1] = Object.values(statuses).filter(one => typeof one === 'object');
-      expect(isAtWork(asked, seen(statuses)), JSON.stringify(Object.keys(statuses))).to.equal(expected);
+      expect(isClusterAvailable(asked, seen(statuses)), JSON.stringify(Object.keys(statuses))).to.equal(
+        expected,
+      );
     }
   });
 
   it('a member that hides its status from remote clients still counts as available', () => {
     const why = 'without access control, this node serves only clients on its own machine';
-    const hidden = (id: string): Seen => {
+    const hidden = (id: string): MemberProbe => {
       return { member: { id, address: address(id), role: 'voter' }, why, isUp: true };
     };
     const statuses = [hidden('n1'), ...seen({ n2 }), hidden('n3')];
-    expect(isAtWork(n2, statuses)).to.equal(true);
-    expect(findings(n2, statuses)).to.deep.equal([
+    expect(isClusterAvailable(n2, statuses)).to.equal(true);
+    expect(collectFindings(n2, statuses)).to.deep.equal([
       'All is well: all 3 members answer, and n1 leads.',
       `n1, n3 show no more from here: ${why}.`,
     ]);
     const leaderless = statusOf('n2', { leader: null, role: 'candidate' });
-    expect(isAtWork(leaderless, [hidden('n1'), ...seen({ n2: leaderless }), hidden('n3')])).to.equal(false);
+    expect(
+      isClusterAvailable(leaderless, [hidden('n1'), ...seen({ n2: leaderless }), hidden('n3')]),
+    ).to.equal(false);
   });
 
   it('status reports two clusters that began with the same list of nodes as a fault', () => {
     const [first, second] = [statusOf('n1', { origin: 'o1' }), statusOf('n2', { origin: 'o2' })];
     const statuses = seen({ n1: first, n2: second, n3: statusOf('n3', { origin: 'o1' }) });
-    expect(isAtWork(first, statuses)).to.equal(false);
-    const said = findings(first, statuses).join('\n');
+    expect(isClusterAvailable(first, statuses)).to.equal(false);
+    const said = collectFindings(first, statuses).join('\n');
     expect(said)
       .to.match(/n1 has revision 12 and 1,234 keys of cluster c1, origin o1/)
       .and.match(/n2 has revision 12 and 1,234 keys of cluster c1, origin o2/)
@@ -298,27 +307,27 @@ describe('the output of raftline status', () => {
         notice: `${id} has lost its data, and so its votes: run raftline remove-node ${id}`,
       });
     const statuses = seen({ n1: alone, n2: wipedAt('n2'), n3: wipedAt('n3') });
-    const said = findings(alone, statuses).join('\n');
+    const said = collectFindings(alone, statuses).join('\n');
     expect(said).to.match(/^n2, n3 have lost their data\. n1 still has it.*recover --data DIR --survivor/);
     expect(said).not.to.include('remove-node');
-    expect(isAtWork(alone, statuses)).to.equal(false);
+    expect(isClusterAvailable(alone, statuses)).to.equal(false);
   });
 
   it('status of a single node does not mention majorities', () => {
     const single = statusOf('n1', { role: 'single' });
-    expect(findings(single, seen({ n1: single }))).to.deep.equal([
+    expect(collectFindings(single, seen({ n1: single }))).to.deep.equal([
       'This is a single node with one copy of the data: no other node can take over when it fails.',
     ]);
     const waiting = statusOf('n1', { role: 'uninitialised', members: [] });
-    expect(findings(waiting, seen({ n1: waiting }))[0]).to.include('belongs to no cluster yet');
+    expect(collectFindings(waiting, seen({ n1: waiting }))[0]).to.include('belongs to no cluster yet');
   });
 
   it('status asks every member, and names one that does not answer', async () => {
     const dead = await freeAddress();
     const members: MemberStatus[] = [];
     const statusHere = (id: string) => statusOf(id, { members, address: '' });
-    const one = await scripted((request, socket) => reply(socket, request.id, statusHere('n1')));
-    const two = await scripted((request, socket) => reply(socket, request.id, statusHere('n2')));
+    const one = await startScriptedServer((request, socket) => reply(socket, request.id, statusHere('n1')));
+    const two = await startScriptedServer((request, socket) => reply(socket, request.id, statusHere('n2')));
     members.push(
       { id: 'n1', address: one.address, role: 'voter', lag: 0 },
       { id: 'n2', address: two.address, role: 'voter', lag: 3 },
@@ -329,7 +338,7 @@ describe('the output of raftline status', () => {
     expect(out).to.match(/^n2 .* 3 {2}yes$/m);
     expect(out).to.match(/^n3 .* 9 {2}NO$/m);
     expect(out).to.include(`n3 does not answer: ${dead} refused the connection (ECONNREFUSED).`);
-    expect(one.heard, 'the node that was asked is not asked twice').to.have.length(1);
+    expect(one.received, 'the node that was asked is not asked twice').to.have.length(1);
     await two.close();
     // A minority is all that is left, and that is what the exit status says.
     expect((await raftline(['status', '--address', one.address])).status).to.equal(1);

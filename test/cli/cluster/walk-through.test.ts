@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
-import { ask } from '../../../lab/cluster/node-process.ts';
+import { requestOnce } from '../../../lab/cluster/node-process.ts';
 import { Switchboard } from '../../../lab/cluster/switchboard.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { Program, raftline as run } from '../../shared/program.ts';
@@ -42,7 +42,7 @@ describe('managing a cluster with processes and the command line', function () {
     const own = ['--id', id, '--listen', at(index), '--data', join(data, id)];
     const program = new Program(['serve', ...own, ...flags], 'pipe', env);
     programs.push(program);
-    await program.says(/ listens on /);
+    await program.waitForOutput(/ listens on /);
     return program;
   }
 
@@ -78,7 +78,7 @@ describe('managing a cluster with processes and the command line', function () {
 
   it('init begins a cluster of two waiting nodes, and a third node becomes a learner and then a voter', async () => {
     const nodes = await Promise.all(['1', '2', '3'].map((id, index) => serve(id, index)));
-    await Promise.all(nodes.map(node => node.says(/ waits for a cluster: add it to one/)));
+    await Promise.all(nodes.map(node => node.waitForOutput(/ waits for a cluster: add it to one/)));
     await raftline('init', '--address', at(0), '--nodes', `1=http://${at(0)},2=http://${at(1)}`);
     await eventually('it takes changes', async () => {
       return (await run(['set', '/app/name', 'confer', '--address', at(0)])).status === 0;
@@ -143,7 +143,7 @@ describe('managing a cluster with processes and the command line', function () {
       serve('n2', 1, '--join', at(0)),
       serve('n3', 2, '--join', `${at(4)},${at(0)}`),
     ]);
-    await Promise.all(joining.map(program => program.says(/is a voter now/)));
+    await Promise.all(joining.map(program => program.waitForOutput(/is a voter now/)));
     await hasRoles(2, { n1: 'voter', n2: 'voter', n3: 'voter' });
     await joining[0]?.end();
     const again = await serve('n2', 1, '--join', at(0), '--stop-with-stdin');
@@ -168,16 +168,16 @@ describe('managing a cluster with processes and the command line', function () {
       board.register('n2', at(1));
       board.register('n3', at(2));
       const second = await serve('n2', 1, '--join', at(0), '--peer-proxy', board.proxyOf('n2'));
-      await second.says(/n2 cannot join yet, and tries again: .*the proxy answered 404/);
+      await second.waitForOutput(/n2 cannot join yet, and tries again: .*the proxy answered 404/);
       expect(await roles()).to.deep.equal({ n1: 'voter' });
       board.register('n1', at(0));
-      await second.says(/n2 is a voter now/);
+      await second.waitForOutput(/n2 is a voter now/);
       const root = { op: 'set-user', user: 'root', hash: cheapHash('secret'), all: true };
       for (const request of [root, { op: 'access', on: true }])
-        expect(await ask(at(0), JSON.stringify(request), 5_000)).to.contain('"ok":true');
+        expect(await requestOnce(at(0), JSON.stringify(request), 5_000)).to.contain('"ok":true');
       const flags = ['--join', at(0), '--peer-proxy', board.proxyOf('n3')];
       const login = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'secret' };
-      await (await serveWith(login, 'n3', 2, ...flags)).says(/n3 is a voter now/);
+      await (await serveWith(login, 'n3', 2, ...flags)).waitForOutput(/n3 is a voter now/);
       const wrong = { ...login, RAFTLINE_PASSWORD: 'wrong' };
       const refused = await serveWith(wrong, 'n4', 3, ...flags);
       expect((await refused.exit).status).to.equal(2);
@@ -194,14 +194,14 @@ describe('managing a cluster with processes and the command line', function () {
       'it leads',
       async () => (await run(['set', '/a', '1', '--address', at(0)])).status === 0,
     );
-    await (await serve('n2', 1, '--join', at(0))).says(/is a voter now/);
+    await (await serve('n2', 1, '--join', at(0))).waitForOutput(/is a voter now/);
     const third = await serve('n3', 2, '--join', at(0));
-    await third.says(/is a voter now/);
+    await third.waitForOutput(/is a voter now/);
     await third.end();
     rmSync(join(data, 'n3'), { recursive: true });
     const words = 'n3 has lost its data, and so its votes: run raftline remove-node n3';
     const waits = await serve('n3', 2);
-    await waits.says(new RegExp(words));
+    await waits.waitForOutput(new RegExp(words));
     await waits.end();
     const own = ['--id', 'n3', '--listen', at(2), '--data', join(data, 'n3')];
     const again = new Program(['serve', ...own, '--join', at(0)]);
@@ -218,9 +218,9 @@ describe('managing a cluster with processes and the command line', function () {
       async () => (await run(['set', '/a', '1', '--address', at(0)])).status === 0,
     );
     const joined = await serve('n2', 1, '--join', at(0));
-    await joined.says(/is a voter now/);
+    await joined.waitForOutput(/is a voter now/);
     await raftline('remove-node', 'n2', '--address', at(0));
-    await joined.says(/n2 was removed from its cluster, and serves no requests/);
+    await joined.waitForOutput(/n2 was removed from its cluster, and serves no requests/);
     expect(joined.output).not.to.include('waits for a cluster');
     expect((await run(['status', '--address', at(1)])).out).to.match(/^n2 .* removed .* yes$/m);
     await joined.end();
@@ -231,16 +231,16 @@ describe('managing a cluster with processes and the command line', function () {
     expect(again.errors).to.contain('n2 was removed from its cluster').and.contain('add-learner');
     expect(await roles()).to.deep.equal({ n1: 'voter' });
     const asked = await serve('n2', 1);
-    await asked.says(/n2 was removed/);
+    await asked.waitForOutput(/n2 was removed/);
     await raftline('add-learner', '--address', at(0), '--node', `n2=${at(1)}`);
-    await asked.says(/n2 is a member of a cluster now/);
+    await asked.waitForOutput(/n2 is a member of a cluster now/);
     expect(await roles()).to.deep.equal({ n1: 'voter', n2: 'learner' });
     // A learner that starts again goes on from where it was.
     await eventually('it has everything', async () => {
       return (await run(['get', '/a', '--address', at(1)])).out === '1\n';
     });
     await asked.end();
-    await (await serve('n2', 1, '--join', at(0))).says(/is a voter now/);
+    await (await serve('n2', 1, '--join', at(0))).waitForOutput(/is a voter now/);
     expect(await roles()).to.deep.equal({ n1: 'voter', n2: 'voter' });
   });
 

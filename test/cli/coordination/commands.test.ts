@@ -4,12 +4,19 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { hostname, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { slowness } from '../../../sim/patience.ts';
-import { eventually } from '../../shared/cluster.ts';
+import { slowdownFactor } from '../../../sim/deadline.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
-import { isAlive, PROGRAM, type Ran, type RunOptions, raftline, runHere } from '../../shared/program.ts';
-import { all } from '../../shared/scripted-server.ts';
 import { RealCluster } from '../../client/recipes/real-cluster.ts';
+import { eventually } from '../../shared/cluster.ts';
+import {
+  isAlive,
+  PROGRAM,
+  type RunOptions,
+  type RunResult,
+  raftline,
+  runInProcess,
+} from '../../shared/program.ts';
+import { collect } from '../../shared/scripted-server.ts';
 
 /** A program that runs on, with what it has printed so far. */
 interface Running {
@@ -30,9 +37,9 @@ describe('the command line of transactions, watches, leases, locks, elections an
 
   const env = () => ({ RAFTLINE_ADDRESS: real.cluster.addresses.join(',') });
   /** In a process of its own where it has something to read, or a command that prints. */
-  const run = (args: readonly string[], options: RunOptions = {}): Promise<Ran> =>
+  const run = (args: readonly string[], options: RunOptions = {}): Promise<RunResult> =>
     options.input === undefined && !args.includes('--')
-      ? runHere(args, env())
+      ? runInProcess(args, env())
       : raftline(args, { ...options, env: env() });
 
   function begin(...args: string[]): Running {
@@ -242,13 +249,13 @@ describe('the command line of transactions, watches, leases, locks, elections an
       const script = 'trap "echo over; exit 5" TERM; echo in; while :; do sleep 0.05; done';
       const first = begin('lock', 'signal', '--', 'sh', '-c', script);
       await eventually('it runs', () => first.out.includes('in'));
-      const wait = String(Math.ceil(slowness()));
+      const wait = String(Math.ceil(slowdownFactor()));
       const refused = await run(['lock', 'signal', '--wait', wait, '--', 'echo', 'never']);
       expect(refused).to.include({ status: 75, out: '' });
       expect(refused.err).to.include(`held by another, ${hostname()} ${first.child.pid}`);
       const second = begin('lock', 'signal', '--', 'echo', 'mine');
       const user = real.client();
-      await eventually('it waits', async () => (await all(user.list('/locks/signal/'))).length === 2);
+      await eventually('it waits', async () => (await collect(user.list('/locks/signal/'))).length === 2);
       first.child.kill('SIGTERM');
       expect(await first.ended).to.deep.equal({ status: 5, signal: null });
       expect(first.out).to.deep.equal(['in', 'over']);
@@ -298,7 +305,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
 
     it('Ctrl-C ends a lock together with its command, and a waiting lock leaves the queue', async () => {
       const user = real.client();
-      const queue = () => all(user.list('/locks/leave/'));
+      const queue = () => collect(user.list('/locks/leave/'));
       const held = begin('lock', 'leave', '--', 'sleep', '60');
       await eventually('it is held', async () => (await queue()).length === 1);
       const [key] = await queue();
@@ -333,7 +340,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       const second = begin(...args('echo mine'));
       const waiting = begin(...args('echo never'));
       const user = real.client();
-      const queue = () => all(user.list('/locks/once/nightly/'));
+      const queue = () => collect(user.list('/locks/once/nightly/'));
       await eventually('the others wait', async () => (await queue()).length === 3);
       waiting.child.kill('SIGTERM');
       expect(await waiting.ended).to.deep.equal({ status: 143, signal: null });
@@ -349,7 +356,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
 
     it('Ctrl-C ends lock --once when its command has succeeded and no node can be told', async () => {
       const command = ['--', 'sh', '-c', 'echo in; read -r _'];
-      const timeout = ['--timeout', String(Math.ceil(500 * slowness()))];
+      const timeout = ['--timeout', String(Math.ceil(500 * slowdownFactor()))];
       const lock = begin('lock', 'untold', '--once', '1', '--ttl', '60', ...timeout, ...command);
       await eventually('it runs', () => lock.out.includes('in'));
       for (const node of real.cluster.nodes) node.pause();
@@ -394,7 +401,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       const back = await run(['import'], { input: whole.out });
       expect(back).to.include({ status: 0, out: '1 key imported\n' });
       expect(back.err).to.match(/^raftline: import: 1 key skipped .*\n$/);
-      expect(await all(user.list('/copy/'))).to.deep.equal(['/copy/config']);
+      expect(await collect(user.list('/copy/'))).to.deep.equal(['/copy/config']);
     });
   });
 
@@ -405,7 +412,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(first.out[0]).to.match(/^one leads cli, fence \d+$/);
       const second = begin('elect', 'cli', 'two', '--json');
       const user = real.client();
-      await eventually('it waits', async () => (await all(user.list('/elections/cli/'))).length === 2);
+      await eventually('it waits', async () => (await collect(user.list('/elections/cli/'))).length === 2);
       expect((await user.leader('cli'))?.value).to.equal('one');
       first.child.kill('SIGINT');
       expect(await first.ended).to.deep.equal({ status: 0, signal: null });

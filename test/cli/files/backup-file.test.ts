@@ -20,19 +20,26 @@ import { join } from 'node:path';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { expect } from 'chai';
 import { SnapshotSource } from '../../../src/disk/snapshot-format.ts';
-import { imageOf } from '../../../src/state/image.ts';
-import { Store } from '../../../src/state/store.ts';
 import { NO_CONFIGURATION } from '../../../src/raft/configuration.ts';
+import { serializeStore } from '../../../src/state/image.ts';
+import { Store } from '../../../src/state/store.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { raftline, runHere, startProgram } from '../../shared/program.ts';
-import { type Heard, OK, refusal, reply, type Scripted, scripted } from '../../shared/scripted-server.ts';
+import { raftline, runInProcess, startProgram } from '../../shared/program.ts';
+import {
+  OK,
+  type ReceivedRequest,
+  rejection,
+  reply,
+  type ScriptedServer,
+  startScriptedServer,
+} from '../../shared/scripted-server.ts';
 
 /** What a backup of an empty store is. */
 const TEXT = (() => {
   const position = { index: 1, term: 1 };
   const head = { ...position, configuration: NO_CONFIGURATION, base: position };
-  return new SnapshotSource(head, imageOf(new Store())).read(() => false);
+  return new SnapshotSource(head, serializeStore(new Store())).read(() => false);
 })();
 const CHUNK = `${JSON.stringify({ chunk: TEXT })}\n`;
 const DONE = `${JSON.stringify({ ok: true, rev: 1, applied: 1, hash: 'abc' })}\n`;
@@ -42,23 +49,23 @@ describe('the file that raftline backup writes', function () {
   this.timeout(30_000);
   let folder: string;
   let file: string;
-  let node: Scripted;
-  const servers: Scripted[] = [];
+  let node: ScriptedServer;
+  const servers: ScriptedServer[] = [];
 
-  async function served(...how: Parameters<typeof scripted>): Promise<Scripted> {
-    const server = await scripted(...how);
+  async function served(...how: Parameters<typeof startScriptedServer>): Promise<ScriptedServer> {
+    const server = await startScriptedServer(...how);
     servers.push(server);
     return server;
   }
-  function act({ op, id }: Heard, socket: Socket): void {
+  function act({ op, id }: ReceivedRequest, socket: Socket): void {
     if (op === 'backup') socket.write(CHUNK + DONE);
     else reply(socket, id, OK);
   }
   const backUp = (path: string, address = node.address) => {
-    const run = path === '-' || path === '/dev/stdout' ? raftline : runHere;
+    const run = path === '-' || path === '/dev/stdout' ? raftline : runInProcess;
     return run(['backup', path, '--address', address]);
   };
-  const asked = () => node.heard.filter(({ op }) => op === 'backup').length;
+  const asked = () => node.received.filter(({ op }) => op === 'backup').length;
 
   beforeEach(async () => {
     folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
@@ -143,7 +150,7 @@ describe('the file that raftline backup writes', function () {
     const args = ['backup', file, '--json', '--address'];
     expect(await raftline([...args, node.address])).to.deep.equal({ status: 0, out: DONE, err: '' });
     const refuses = await served(({ op, id }, socket) => {
-      reply(socket, id, op === 'backup' ? refusal('BUSY', true, true) : OK);
+      reply(socket, id, op === 'backup' ? rejection('BUSY', true, true) : OK);
     });
     const { status, out, err } = await raftline([...args, refuses.address]);
     expect(status).to.equal(3);
@@ -233,7 +240,7 @@ describe('the file that raftline backup writes', function () {
       else if (id !== ('alive' as unknown)) reply(socket, id, OK);
     });
     expect(await backUp(file, `${dead.address},${node.address}`)).to.include({ status: 0, err: '' });
-    expect(dead.heard.map(({ op }) => op)).to.include('ping');
+    expect(dead.received.map(({ op }) => op)).to.include('ping');
   });
 
   long.it('a backup waits for a slow node that still answers other requests', async () => {
@@ -278,7 +285,7 @@ function backupOf(...keys: readonly (readonly [key: string, value: string])[]): 
   }
   const position = { index: 9, term: 2 };
   const head = { ...position, configuration: NO_CONFIGURATION, base: position };
-  return new SnapshotSource(head, imageOf(store)).read(() => false);
+  return new SnapshotSource(head, serializeStore(store)).read(() => false);
 }
 
 describe('raftline backup --check', () => {
@@ -296,20 +303,20 @@ describe('raftline backup --check', () => {
   it('a sound backup is described, compressed or not, from a file or a pipe, without a node or a login', async () => {
     const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
     const content = `revision 2, 2 keys, ${Buffer.byteLength(whole)} bytes`;
-    expect(await runHere(['backup', '--check', file], env)).to.deep.equal({
+    expect(await runInProcess(['backup', '--check', file], env)).to.deep.equal({
       status: 0,
       out: `${file}: ${content}\n`,
       err: '',
     });
     const compressed = `${file}.gz`;
     writeFileSync(compressed, gzipSync(whole));
-    expect((await runHere(['backup', compressed, '--check'], env)).out).to.include(
+    expect((await runInProcess(['backup', compressed, '--check'], env)).out).to.include(
       `${compressed}: ${content}`,
     );
     const input = readFileSync(compressed);
     const piped = await raftline(['backup', '--check', '-'], { input, env });
     expect(piped).to.deep.equal({ status: 0, out: `standard input: ${content}\n`, err: '' });
-    const { out } = await runHere(['backup', '--check', '--json', file], env);
+    const { out } = await runInProcess(['backup', '--check', '--json', file], env);
     const { sha256, ...others } = JSON.parse(out);
     expect(others).to.deep.equal({
       rev: 2,
@@ -331,12 +338,12 @@ describe('raftline backup --check', () => {
       ['{"key":"/a","value":"b"}\n', 'is what raftline export prints: use raftline import'],
     ] as const) {
       writeFileSync(file, content);
-      const { status, out, err } = await runHere(['backup', '--check', file]);
+      const { status, out, err } = await runInProcess(['backup', '--check', file]);
       expect({ status, out }).to.deep.equal({ status: 2, out: '' });
       expect(err).to.include(`backup: ${file} ${words.startsWith('it') ? 'is damaged at byte' : words}`);
       expect(err).to.include(words);
     }
-    const missing = await runHere(['backup', '--check', join(folder, 'none')]);
+    const missing = await runInProcess(['backup', '--check', join(folder, 'none')]);
     expect(missing).to.include({ status: 2, out: '' });
     expect(missing.err).to.include('none is not there (ENOENT)');
   });

@@ -16,13 +16,20 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { expect } from 'chai';
-import { draftOf } from '../../../cli/files/files.ts';
-import { Changes } from '../../../cli/watching/watch.ts';
+import { stageIfChanged } from '../../../cli/files/atomic-file.ts';
+import { ChangeTracker } from '../../../cli/watching/watch.ts';
 import { type Cached, type Client, connect } from '../../../client/client.ts';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { connectedLeader, eventually, leniency, startCluster } from '../../shared/cluster.ts';
-import { PROGRAM, Program, type Ran, raftline, runHere, startProgram } from '../../shared/program.ts';
-import { all } from '../../shared/scripted-server.ts';
+import { connectedLeader, eventually, startCluster, timeoutFactor } from '../../shared/cluster.ts';
+import {
+  PROGRAM,
+  Program,
+  type RunResult,
+  raftline,
+  runInProcess,
+  startProgram,
+} from '../../shared/program.ts';
+import { collect } from '../../shared/scripted-server.ts';
 
 /** Revisions that the node remembers. */
 const REMEMBERED = 400;
@@ -48,8 +55,9 @@ describe('managing configuration from the command line', function () {
     rmSync(folder, { recursive: true });
   });
 
-  const run = (...args: string[]): Promise<Ran> => runHere(args, env);
-  const pipe = (input: string | Buffer, ...args: string[]): Promise<Ran> => raftline(args, { input, env });
+  const run = (...args: string[]): Promise<RunResult> => runInProcess(args, env);
+  const pipe = (input: string | Buffer, ...args: string[]): Promise<RunResult> =>
+    raftline(args, { input, env });
   const revision = async () => (await client.get('/none')).rev;
   const at = (...names: string[]) => join(folder, ...names);
   function write(path: string, content: string | Buffer): string {
@@ -57,7 +65,7 @@ describe('managing configuration from the command line', function () {
     writeFileSync(at(path), content);
     return at(path);
   }
-  const contentOf = (prefix: string) => all(client.list(prefix, { values: true }));
+  const contentOf = (prefix: string) => collect(client.list(prefix, { values: true }));
 
   describe('importing and exporting a directory', () => {
     const FILES = {
@@ -114,10 +122,10 @@ describe('managing configuration from the command line', function () {
       await client.set('/sync/old', '');
       await client.set('/sync/alive', '', { lease: (await client.grant(600)).lease });
       await run('import', at('sync'), '--prefix', '/sync/');
-      expect(await all(client.list('/sync/'))).to.have.length(3);
+      expect(await collect(client.list('/sync/'))).to.have.length(3);
       const pruned = await run('import', at('sync'), '--prefix', '/sync/', '--prune');
       expect(pruned.out).to.equal('0 keys imported, 1 key unchanged, 1 key removed\n');
-      expect(await all(client.list('/sync/'))).to.deep.equal(['/sync/a', '/sync/alive']);
+      expect(await collect(client.list('/sync/'))).to.deep.equal(['/sync/a', '/sync/alive']);
 
       write('sync/deep/stale', '');
       const kept = await run('export', '/sync/', '--to', at('sync'));
@@ -159,7 +167,7 @@ describe('managing configuration from the command line', function () {
         .to.include('logo.png, line 1, has bytes that are not UTF-8')
         .and.include('broken has a name that is not UTF-8, or is a broken link')
         .and.include('disk is not a file');
-      expect(await all(client.list('/pictures/'))).to.deep.equal([]);
+      expect(await collect(client.list('/pictures/'))).to.deep.equal([]);
     });
 
     it('keys that cannot be file names are reported, and nothing is exported', async () => {
@@ -274,7 +282,7 @@ describe('managing configuration from the command line', function () {
         ['{key: a, value: b} # flow style', ['/flow/key', '/flow/value']],
       ] as const) {
         await run('import', write('flow.yaml', text), '--prefix', '/flow/', '--prune');
-        expect(await all(client.list('/flow/'))).to.deep.equal(keys);
+        expect(await collect(client.list('/flow/'))).to.deep.equal(keys);
       }
     });
 
@@ -294,7 +302,7 @@ describe('managing configuration from the command line', function () {
         expect(status, text).to.equal(2);
         expect(err, text).to.include(words).and.include('nothing was written');
       }
-      expect(await all(client.list('/wrong/'))).to.deep.equal([]);
+      expect(await collect(client.list('/wrong/'))).to.deep.equal([]);
     });
 
     it('the error for a configuration file of another name asks for its format', async () => {
@@ -347,7 +355,7 @@ describe('managing configuration from the command line', function () {
         '--allow-empty',
       );
       expect(ran.status).to.equal(2);
-      expect(await all(client.list('/emptied/'))).to.deep.equal(['/emptied/a']);
+      expect(await collect(client.list('/emptied/'))).to.deep.equal(['/emptied/a']);
     });
 
     it('import puts one slash between a prefix and a key, unless the prefix ends in the middle of a name', async () => {
@@ -360,7 +368,7 @@ describe('managing configuration from the command line', function () {
       ] as const) {
         await client.remove({ prefix: '/copy' });
         await run('import', write('keys.ndjson', JSON.stringify({ key, value: '' })), '--prefix', prefix);
-        expect(await all(client.list('/copy'))).to.deep.equal([wanted]);
+        expect(await collect(client.list('/copy'))).to.deep.equal([wanted]);
       }
     });
 
@@ -475,7 +483,7 @@ describe('managing configuration from the command line', function () {
   });
 
   it('set --ttl writes a key that expires', async () => {
-    const ttl = Math.ceil(leniency());
+    const ttl = Math.ceil(timeoutFactor());
     expect((await run('set', '/ttl/a', 'x', '--ttl', String(ttl))).out).to.match(
       new RegExp(`^/ttl/a is set, mod \\d+, for ${ttl} s\n$`),
     );
@@ -492,7 +500,7 @@ describe('managing configuration from the command line', function () {
     chmodSync(editor, 0o755);
     const edit = (script: string) => {
       chmodSync(write('do', `#!/bin/sh\n${script}\n`), 0o755);
-      return runHere(['edit', '/edit/site.conf'], { ...env, VISUAL: editor, DO: at('do') });
+      return runInProcess(['edit', '/edit/site.conf'], { ...env, VISUAL: editor, DO: at('do') });
     };
     expect((await edit('echo "port 80" > "$1"')).out).to.equal('/edit/site.conf is set\n');
     expect((await client.get('/edit/site.conf')).value).to.equal('port 80');
@@ -589,7 +597,7 @@ describe('managing configuration from the command line', function () {
       env,
     );
     try {
-      await running.says(/port 80\n/);
+      await running.waitForOutput(/port 80\n/);
       await client.set('/again/port', '80');
       await client.set('/again/Port', '81');
       await eventually('the fault is reported', () =>
@@ -597,7 +605,7 @@ describe('managing configuration from the command line', function () {
       );
       await client.remove('/again/Port');
       await client.set('/again/port', '82');
-      await running.says(/port 82\n/);
+      await running.waitForOutput(/port 82\n/);
       expect(running.output).to.equal('port 80\nport 82\n');
       expect(running.errors).to.include('sh is restarted, since PORT changed');
       running.child.kill('SIGTERM');
@@ -616,9 +624,9 @@ describe('managing configuration from the command line', function () {
         setInterval(() => {}, 1_000); console.log('port', process.env.PORT);`;
       const command = [process.execPath, '-e', script];
       const running = new Program(['env', '/hangup', '--watch', '--', ...command], 'ignore', env);
-      await running.says(/port \d+\n/);
+      await running.waitForOutput(/port \d+\n/);
       await client.set('/hangup/port', String(port));
-      await running.says(/ends\n/);
+      await running.waitForOutput(/ends\n/);
       running.child.kill('SIGHUP');
       return running;
     };
@@ -634,7 +642,7 @@ describe('managing configuration from the command line', function () {
     // A server that reads its settings again at SIGHUP has the latest ones after the restart.
     const reloaded = await restarted(82, "process.on('SIGHUP', () => process.exit());");
     try {
-      await reloaded.says(/port 82\n/);
+      await reloaded.waitForOutput(/port 82\n/);
       reloaded.child.kill('SIGHUP');
       expect((await reloaded.exit).status).to.equal(0);
     } finally {
@@ -714,7 +722,7 @@ describe('managing configuration from the command line', function () {
       if (spawnSync('mount', ['--bind', file, file]).status !== 0) this.skip();
       process.seteuid?.(12_345);
       try {
-        draftOf(file, 'new', { mayOverwrite: true })?.keep();
+        stageIfChanged(file, 'new', { mayOverwrite: true })?.commit();
       } finally {
         process.seteuid?.(0);
         spawnSync('umount', [file]);
@@ -732,11 +740,11 @@ describe('managing configuration from the command line', function () {
       chmodSync(file, 0o666);
       process.seteuid?.(12_345);
       try {
-        const draft = draftOf(file, 'new', { mayOverwrite: true });
-        expect(readFileSync(draft?.draft ?? '', 'utf8'), 'for --check').to.equal('new');
-        draft?.keep();
-        expect(existsSync(draft?.draft ?? '')).to.equal(false);
-        expect(() => draftOf(file, 'newer')).to.throw('EACCES');
+        const draft = stageIfChanged(file, 'new', { mayOverwrite: true });
+        expect(readFileSync(draft?.tempPath ?? '', 'utf8'), 'for --check').to.equal('new');
+        draft?.commit();
+        expect(existsSync(draft?.tempPath ?? '')).to.equal(false);
+        expect(() => stageIfChanged(file, 'newer')).to.throw('EACCES');
       } finally {
         process.seteuid?.(0);
       }
@@ -801,7 +809,7 @@ describe('managing configuration from the command line', function () {
         'default.liquid',
         '{{ env.RENDER_NONE | default: "y" }}{{ env.RENDER_SET | default: "y" }}{% if env.RENDER_NONE %}1{% endif %}',
       );
-      expect((await runHere(['render', template], { ...env, RENDER_SET: 'x' })).out).to.equal('yx');
+      expect((await runInProcess(['render', template], { ...env, RENDER_SET: 'x' })).out).to.equal('yx');
       expect((await run('render', write('strict.liquid', '{{ env.RENDER_NONE }}'))).err).to.include(
         'undefined variable: env.RENDER_NONE',
       );
@@ -866,11 +874,11 @@ describe('managing configuration from the command line', function () {
   it('waiting for many changes leaves no abort listeners', async () => {
     let tell = () => {};
     const cache = { onChange: (listener: () => void) => (tell = listener), ended: new Promise(() => {}) };
-    const changes = new Changes();
-    changes.follow(cache as unknown as Cached);
+    const changes = new ChangeTracker();
+    changes.track(cache as unknown as Cached);
     const { signal } = new AbortController();
     for (let nth = 0; nth < 20; nth += 1) {
-      const next = changes.next(signal);
+      const next = changes.waitForChange(signal);
       tell();
       await next;
     }

@@ -7,7 +7,7 @@ import { startStore, type TestStore } from '../../../client/testing.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { startNode } from '../../shared/nodes.ts';
-import { raftline, runHere } from '../../shared/program.ts';
+import { raftline, runInProcess } from '../../shared/program.ts';
 
 const KEYS: readonly (readonly [key: string, value: string])[] = [
   ['/app/db', 'pg'],
@@ -29,7 +29,8 @@ describe('raftline export and import', () => {
 
   async function fill(keys: readonly (readonly [string, string])[]): Promise<void> {
     const client = await LineClient.connect(node.address);
-    for (const [key, value] of keys) expect((await client.ask({ op: 'set', key, value })).ok).to.equal(true);
+    for (const [key, value] of keys)
+      expect((await client.request({ op: 'set', key, value })).ok).to.equal(true);
     await client.close();
   }
 
@@ -80,8 +81,8 @@ describe('raftline export and import', () => {
       ['/staging/d', '/copy/', ''],
       ['/staging-', '/new-', '{"key":"/new-old/db","value":"x"}\n'],
     ] as const)
-      expect((await runHere(['export', from, '--as', to, ...address])).out).to.equal(lines);
-    const refused = await runHere(['export', '/staging/', '--as', '/x/', '--to', 'folder', ...address]);
+      expect((await runInProcess(['export', from, '--as', to, ...address])).out).to.equal(lines);
+    const refused = await runInProcess(['export', '/staging/', '--as', '/x/', '--to', 'folder', ...address]);
     expect(refused).to.include({ status: 2, out: '' });
   });
 
@@ -143,14 +144,14 @@ describe('raftline export --from a backup', function () {
     await client.set('/app/leased', 'x', { ttl: 600 });
     await client.close();
     const backup = join(folder, 'all.ndjson.gz');
-    expect(await runHere(['backup', backup, '--address', node.address])).to.include({ status: 0 });
+    expect(await runInProcess(['backup', backup, '--address', node.address])).to.include({ status: 0 });
     const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
     for (const args of [[], ['/app/'], ['--leased'], ['/none/']]) {
       const expected = await raftline(['export', ...args, '--address', node.address]);
       expect(expected.status).to.equal(0);
       expect(await raftline(['export', ...args, '--from', backup], { env })).to.deep.equal(expected);
     }
-    const files = await runHere(['export', '/app/', '--from', backup, '--to', join(folder, 'app')], env);
+    const files = await runInProcess(['export', '/app/', '--from', backup, '--to', join(folder, 'app')], env);
     expect(files).to.include({ status: 0, out: '3 files written\n' });
     expect(readFileSync(join(folder, 'app/db'), 'utf8')).to.equal('pg');
     writeFileSync(backup, readFileSync(backup).subarray(0, 200));

@@ -2,15 +2,15 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { CopiedPrefix } from '../../../cli/files/copied-prefix.ts';
-import { Mirror, type MirrorEvents, MirrorRefused } from '../../../cli/files/mirroring.ts';
+import { Mirror, MirrorConfigError, type MirrorEvents } from '../../../cli/files/mirroring.ts';
+import { PrefixMapping } from '../../../cli/files/prefix-mapping.ts';
 import { type Client, connect } from '../../../client/client.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { freePorts } from '../../../tools/shared/free-ports.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { patientClient } from '../../shared/patient-client.ts';
-import { Program, runHere } from '../../shared/program.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
+import { Program, runInProcess } from '../../shared/program.ts';
 
 /** A node in a process of its own, which can be killed and started again. */
 class Store {
@@ -22,7 +22,7 @@ class Store {
   private constructor(address: string, flags: readonly string[]) {
     this.address = address;
     this.#flags = flags;
-    this.client = patientClient(address, { user: '' });
+    this.client = connectWithLongTimeout(address, { user: '' });
   }
 
   static async start(...flags: string[]): Promise<Store> {
@@ -75,12 +75,12 @@ class Running {
     this.#clients = [source, target].map(({ address }) => connect(address, { user: '', failFast: true }));
     const [one, other] = this.#clients as [Client, Client];
     const events: MirrorEvents = {
-      waits: () => this.told.push('waits'),
-      continues: () => this.told.push('continues'),
-      compared: ({ written, removed }) => this.told.push(`${written} written, ${removed} removed`),
-      interrupted: () => this.told.push('interrupted'),
+      onWaiting: () => this.told.push('waits'),
+      onResumed: () => this.told.push('continues'),
+      onResynced: ({ written, removed }) => this.told.push(`${written} written, ${removed} removed`),
+      onRetry: () => this.told.push('interrupted'),
     };
-    const prefix = new CopiedPrefix(from, to ?? from);
+    const prefix = new PrefixMapping(from, to ?? from);
     this.mirror = new Mirror({ source: one, target: other, prefix, overwrites, events });
     this.ended = this.mirror.run(this.#stop.signal);
     this.ended.catch(() => {});
@@ -123,13 +123,13 @@ describe('raftline mirror', function () {
     );
   }
   const verb = (...args: string[]) =>
-    runHere(['mirror', '/app/', '--address', source.address, '--to', target.address, ...args]);
+    runInProcess(['mirror', '/app/', '--address', source.address, '--to', target.address, ...args]);
 
   it('a copy gets every key without a lease, and then each change in one revision', async () => {
     const { client } = source;
     for (const key of ['/app/a', '/app/b', '/other']) await client.set(key, '1');
     await client.set('/app/leased', 'x', { ttl: 600 });
-    const { done } = mirror(source, target, { to: '/copy/' }).mirror;
+    const { progress: done } = mirror(source, target, { to: '/copy/' }).mirror;
     await copied({ '/copy/a': '1', '/copy/b': '1' });
     const { rev } = await target.client.get('/copy/a');
     // Later versions have to read this.
@@ -212,7 +212,7 @@ describe('raftline mirror', function () {
     await first.stop();
     await source.client.set('/app/a', '2');
     await copied({ '/app/a': '2' });
-    await eventually('the second has written it', () => second.mirror.done.written > 0);
+    await eventually('the second has written it', () => second.mirror.progress.written > 0);
   });
 
   it('other keys under the name of the copy, and a copy of something else, are replaced only when told so', async () => {
@@ -220,7 +220,7 @@ describe('raftline mirror', function () {
     await target.client.set('/app/mine', 'x');
     const refused = async (running: Running) => {
       const error = await running.ended.catch((why: unknown) => why);
-      expect(error).to.be.instanceOf(MirrorRefused);
+      expect(error).to.be.instanceOf(MirrorConfigError);
     };
     await refused(mirror(source, target));
     expect(await target.content()).to.deep.equal({ '/app/mine': 'x' });
@@ -244,7 +244,7 @@ describe('raftline mirror', function () {
     for (const key of ['/app/a', '/web/b']) await client.set(key, '1');
     const refused = async ({ ended }: Running, words: string) => {
       const error = await ended.catch((why: unknown) => why);
-      expect(error).to.be.instanceOf(MirrorRefused).with.property('message').that.includes(words);
+      expect(error).to.be.instanceOf(MirrorConfigError).with.property('message').that.includes(words);
     };
     const outer = mirror(source, target);
     await copied({ '/app/a': '1' });
@@ -311,9 +311,9 @@ describe('raftline mirror', function () {
       };
       const args = ['mirror', '/app', '--as', '/copy', '--to', `raftline://user-1@${other.address}`];
       program = new Program([...args, '--json'], 'ignore', env);
-      await program.says(/"event":"compared","keys":1,/);
-      expect(await runHere([...args, '--compare'], env)).to.include({ status: 0 });
-      const denied = await runHere([...args, '--compare'], { ...env, RAFTLINE_TO_PASSWORD: 'secret-0' });
+      await program.waitForOutput(/"event":"compared","keys":1,/);
+      expect(await runInProcess([...args, '--compare'], env)).to.include({ status: 0 });
+      const denied = await runInProcess([...args, '--compare'], { ...env, RAFTLINE_TO_PASSWORD: 'secret-0' });
       expect(denied.status).to.equal(4);
       expect(denied.err, 'names the cluster that refuses').to.include(`--to ${other.address}: `);
     } finally {
@@ -416,7 +416,10 @@ describe('raftline mirror', function () {
       }
       isOver = true;
       await writing;
-      await eventually('the copy is equal', async () => (await runHere([...args, '--compare'])).status === 0);
+      await eventually(
+        'the copy is equal',
+        async () => (await runInProcess([...args, '--compare'])).status === 0,
+      );
       expect(backwards).to.deep.equal([]);
     } finally {
       isOver = true;
@@ -435,14 +438,21 @@ describe('raftline mirror', function () {
     const one = await Store.start('--data', data);
     try {
       await one.client.set('/app/a', 'old');
-      expect((await runHere(['backup', backup, '--address', one.address])).status).to.equal(0);
+      expect((await runInProcess(['backup', backup, '--address', one.address])).status).to.equal(0);
       await one.client.set('/app/a', 'new');
       await one.client.set('/app/b', 'new');
       const begun = mirror(one, target);
       await copied({ '/app/a': 'new', '/app/b': 'new' });
       await one.kill();
       rmSync(data, { recursive: true });
-      const restored = await runHere(['restore', backup, '--data', data, '--nodes', `n1=${one.address}`]);
+      const restored = await runInProcess([
+        'restore',
+        backup,
+        '--data',
+        data,
+        '--nodes',
+        `n1=${one.address}`,
+      ]);
       expect(restored.status, restored.err).to.equal(0);
       await one.again();
       await copied({ '/app/a': 'old' });

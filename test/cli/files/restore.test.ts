@@ -17,11 +17,11 @@ import { expect } from 'chai';
 import { lockDirectory } from '../../../src/disk/data-directory.ts';
 import { restore } from '../../../src/disk/restore.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
-import { askOf, eventually, leaderOf, startCluster } from '../../shared/cluster.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
 import { startNode } from '../../shared/nodes.ts';
-import { type Ran, raftline, runHere } from '../../shared/program.ts';
+import { type RunResult, raftline, runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { flip } from '../../src/disk/snapshot-kit.ts';
 
@@ -36,7 +36,7 @@ describe('raftline restore', function () {
     folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const data = join(folder, 'original');
     const old = await startCluster({ stage: 7, nodes: 1, data });
-    const ask = askOf(() => old);
+    const ask = requesterFor(() => old);
     const leader = await leaderOf(old.ids, ask);
     for (const key of ['/a', '/ä', '/\u{1f600}', '__proto__'])
       await ask(leader, { op: 'set', key, value: `of ${key}` });
@@ -75,31 +75,31 @@ describe('raftline restore', function () {
       const [{ address = '' } = {}] = nodes;
       await eventually(
         'it takes changes',
-        async () => (await LineClient.ask(address, { op: 'set', key, value: 'x' })).ok,
+        async () => (await LineClient.request(address, { op: 'set', key, value: 'x' })).ok,
       );
-      expect((await LineClient.ask(address, { op: 'get', key: '/\u{1f600}' })).value).to.equal(
+      expect((await LineClient.request(address, { op: 'get', key: '/\u{1f600}' })).value).to.equal(
         'of /\u{1f600}',
       );
-      expect((await LineClient.ask(address, { op: 'get', key: '/a' })).value).to.equal(null);
+      expect((await LineClient.request(address, { op: 'get', key: '/a' })).value).to.equal(null);
       // Whoever has outlived the old cluster may know numbers from after the backup: none of them is given again.
-      expect((await LineClient.ask(address, { op: 'get', key })).mod).to.equal(JUMP + 6 + at);
-      expect((await LineClient.ask(address, { op: 'grant', ttl: 60 })).lease).to.equal(JUMP + 2 + at);
-      expect((await LineClient.ask(address, { op: 'session' })).session).to.equal(JUMP + 2 + at);
-      expect((await LineClient.ask(address, { op: 'watch', prefix: '/', from: 7 })).error?.code).to.equal(
+      expect((await LineClient.request(address, { op: 'get', key })).mod).to.equal(JUMP + 6 + at);
+      expect((await LineClient.request(address, { op: 'grant', ttl: 60 })).lease).to.equal(JUMP + 2 + at);
+      expect((await LineClient.request(address, { op: 'session' })).session).to.equal(JUMP + 2 + at);
+      expect((await LineClient.request(address, { op: 'watch', prefix: '/', from: 7 })).error?.code).to.equal(
         'COMPACTED',
       );
-      const { changes } = await LineClient.ask(address, { op: 'changes', key: '/\u{1f600}' });
+      const { changes } = await LineClient.request(address, { op: 'changes', key: '/\u{1f600}' });
       expect(changes, 'what happened in the old cluster can still be looked up').to.have.length(1);
       expect(
-        (await LineClient.ask(address, { op: 'renew', lease: 1 })).ok,
+        (await LineClient.request(address, { op: 'renew', lease: 1 })).ok,
         'a lease of the backup is kept',
       ).to.equal(true);
       const late = { op: 'set', key, value: 'late', session: 1, seq: 1 };
-      expect((await LineClient.ask(address, late)).error?.code, 'and a session is not').to.equal(
+      expect((await LineClient.request(address, late)).error?.code, 'and a session is not').to.equal(
         'SESSION_EXPIRED',
       );
       const ids = await Promise.all(
-        nodes.map(async node => (await LineClient.ask(node.address, { op: 'hello' })).cluster),
+        nodes.map(async node => (await LineClient.request(node.address, { op: 'hello' })).cluster),
       );
       expect(new Set(ids).size).to.equal(1);
       expect(ids[0]).not.to.equal(cluster);
@@ -119,7 +119,7 @@ describe('raftline restore', function () {
       ['deep/below', 12_345],
     ] as const) {
       const data = join(owned, name);
-      const ran = await runHere(['restore', backup, '--data', `${data}/`, '--nodes', 'a=127.0.0.1:1']);
+      const ran = await runInProcess(['restore', backup, '--data', `${data}/`, '--nodes', 'a=127.0.0.1:1']);
       expect(ran, ran.err).to.include({ status: 0 });
       const files = ['', ...(readdirSync(data, { recursive: true }) as string[])];
       expect(files).to.include('node.json');
@@ -134,7 +134,7 @@ describe('raftline restore', function () {
     mkdirSync(join(data, 'restoring', 'log'), { recursive: true });
     const isMounted = spawnSync('mount', ['--bind', data, data]).status === 0; // otherwise it is a directory like any other
     try {
-      const ran = await runHere(['restore', backup, '--data', data, '--nodes', 'n1=127.0.0.1:1']);
+      const ran = await runInProcess(['restore', backup, '--data', data, '--nodes', 'n1=127.0.0.1:1']);
       expect(ran, ran.err).to.include({ status: 0 });
       expect(readdirSync(data).sort()).to.deep.equal(
         ['lock', 'log', 'lost+found', 'node.json', 'snapshots', 'vote.ndjson'].sort(),
@@ -174,8 +174,8 @@ describe('raftline restore', function () {
     const plain = await raftline(['restore', '-', ...data('plain')], { input: text });
     expect(plain, plain.err).to.include({ status: 0, err: '' });
     const piped = await raftline(['restore', '-', ...data('gzip')], { input: gzipSync(text) });
-    const named = await runHere(['restore', compressed, ...data('named')]);
-    const restored = ({ out }: Ran) => out.replace(/^.*?: /, '');
+    const named = await runInProcess(['restore', compressed, ...data('named')]);
+    const restored = ({ out }: RunResult) => out.replace(/^.*?: /, '');
     expect([piped, named].map(restored)).to.deep.equal([restored(plain), restored(plain)]);
 
     const cut = await raftline(['restore', '-', ...data('cut')], { input: gzipSync(text).subarray(0, -20) });
@@ -192,7 +192,7 @@ describe('raftline restore', function () {
     const restore = async (name: string, content: string | Buffer) => {
       const file = join(folder, name);
       writeFileSync(file, content);
-      const ran = await runHere([
+      const ran = await runInProcess([
         'restore',
         file,
         '--data',

@@ -1,12 +1,12 @@
 import { expect } from 'chai';
-import { type SettingFormat, settingFormatOf, settingsIn } from '../../../cli/files/settings.ts';
+import { parseSettings, type SettingFormat, settingFormatOf } from '../../../cli/files/settings.ts';
 
 async function read(text: string, format: SettingFormat): Promise<Record<string, string>> {
-  return Object.fromEntries(await settingsIn(text, format));
+  return Object.fromEntries(await parseSettings(text, format));
 }
 
 async function refusal(text: string, format: SettingFormat): Promise<string> {
-  return settingsIn(text, format).then(
+  return parseSettings(text, format).then(
     found => `accepted: ${JSON.stringify([...found])}`,
     error => error.message,
   );

@@ -3,8 +3,8 @@ import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { startStore, type TestStore } from '../../../client/testing.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { patientClient } from '../../shared/patient-client.ts';
-import { runHere, startProgram } from '../../shared/program.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
+import { runInProcess, startProgram } from '../../shared/program.ts';
 
 describe('raftline move', function () {
   this.timeout(60_000);
@@ -13,7 +13,7 @@ describe('raftline move', function () {
 
   before(async () => {
     store = await startStore();
-    client = patientClient(store.address);
+    client = connectWithLongTimeout(store.address);
   });
   after(async () => {
     await client.close();
@@ -21,7 +21,7 @@ describe('raftline move', function () {
   });
   beforeEach(() => client.remove({ prefix: '' }));
 
-  const move = (...args: string[]) => runHere(['move', ...args, '--address', store.address]);
+  const move = (...args: string[]) => runInProcess(['move', ...args, '--address', store.address]);
   async function entries(): Promise<Record<string, string | null>> {
     const found: Record<string, string | null> = {};
     for await (const { key, value } of client.list('', { values: true })) found[key] = value;

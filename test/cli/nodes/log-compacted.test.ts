@@ -1,8 +1,8 @@
 import { statSync } from 'node:fs';
 import { expect } from 'chai';
-import { Scratch } from '../../src/disk/journal-kit.ts';
 import { raftline } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
+import { Scratch } from '../../src/disk/journal-kit.ts';
 import { compact, flip, keyedEntries, snapshotsIn, writeSnapshot } from '../../src/disk/snapshot-kit.ts';
 
 const scratch = new Scratch();

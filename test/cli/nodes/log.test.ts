@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { appendFileSync, closeSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs';
 import { expect } from 'chai';
-import { encodeRecord, entryLine } from '../../../src/disk/record.ts';
+import { encodeEntryLine, encodeRecord } from '../../../src/disk/record.ts';
 import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { contents, entries, entry, Scratch, segments } from '../../src/disk/journal-kit.ts';
@@ -52,7 +52,7 @@ async function run(flags: Record<string, unknown>, most = Number.POSITIVE_INFINI
 async function running(): Promise<string> {
   const path = scratch.directory();
   const bench = await scratch.open(path, { segmentBytes: 100 });
-  bench.opened.directory.join('c1');
+  bench.opened.directory.joinCluster('c1');
   bench.write({
     vote: { term: 1, votedFor: null },
     entries: [{ index: 1, term: 1, command: null, size: 10 }],
@@ -111,7 +111,7 @@ describe('raftline log', () => {
     const path = await running();
     const last = segments(path).at(-1) ?? '';
     const size = readFileSync(last).length;
-    appendFileSync(last, entryLine(entry(5, 2)).slice(0, 20));
+    appendFileSync(last, encodeEntryLine(entry(5, 2)).slice(0, 20));
     const { status, out, err } = await run({ data: path });
     expect(status).to.equal(0);
     expect(out).not.to.include('       5  ');
@@ -193,7 +193,8 @@ describe('raftline log', () => {
       await bench.close();
       const fd = openSync(segments(path)[0] ?? '', 'a');
       const text = 'x'.repeat(100_000);
-      for (let index = 1; index <= 2_000; index += 1) writeSync(fd, `${entryLine(entry(index, 1, text))}\n`);
+      for (let index = 1; index <= 2_000; index += 1)
+        writeSync(fd, `${encodeEntryLine(entry(index, 1, text))}\n`);
       closeSync(fd);
       const whole = await run({ data: path, memory: true });
       expect(whole.status).to.equal(0);

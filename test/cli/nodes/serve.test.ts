@@ -6,11 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { expect } from 'chai';
-import { ask, PROGRAM } from '../../../lab/cluster/node-process.ts';
+import { PROGRAM, requestOnce } from '../../../lab/cluster/node-process.ts';
 import { Switchboard } from '../../../lab/cluster/switchboard.ts';
 import { STAGES } from '../../../stages/stages.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { freePorts } from '../../../tools/shared/free-ports.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
 
@@ -36,7 +36,7 @@ describe('raftline serve', () => {
 
   /** The address that the one line names. */
   async function listening(program: Program): Promise<string> {
-    return (await program.says(/^raftline n1 listens on (\S+) \(stage 0, 1 node\)\n/))[1] ?? '';
+    return (await program.waitForOutput(/^raftline n1 listens on (\S+) \(stage 0, 1 node\)\n/))[1] ?? '';
   }
 
   afterEach(async () => {
@@ -46,7 +46,7 @@ describe('raftline serve', () => {
   it('serve prints one line when it listens, and then answers requests', async () => {
     const node = serve();
     const address = await listening(node);
-    expect(await ask(address, 'ping', 30_000)).to.equal('{"ok":true,"rev":0,"pong":true}');
+    expect(await requestOnce(address, 'ping', 30_000)).to.equal('{"ok":true,"rev":0,"pong":true}');
     expect(node.output.match(/\n/g)).to.have.length(1);
   });
 
@@ -72,10 +72,10 @@ describe('raftline serve', () => {
     await once(child, 'message');
     // Its view changes from now on, and so there is something to report.
     child.disconnect();
-    expect(await ask(address, JSON.stringify({ op: 'init', nodes: { n1: address } }), 30_000)).to.contain(
-      '"ok":true',
-    );
-    expect(await ask(address, '{"op":"set","key":"/a","value":"1"}', 10_000)).to.contain('"ok":true');
+    expect(
+      await requestOnce(address, JSON.stringify({ op: 'init', nodes: { n1: address } }), 30_000),
+    ).to.contain('"ok":true');
+    expect(await requestOnce(address, '{"op":"set","key":"/a","value":"1"}', 10_000)).to.contain('"ok":true');
     child.kill();
     expect(await exit).to.deep.equal([0, null]);
     rmSync(data, { recursive: true, force: true });
@@ -85,14 +85,14 @@ describe('raftline serve', () => {
     const node = serve();
     const address = await listening(node);
     node.child.kill('SIGHUP');
-    expect(await ask(address, 'ping', 30_000)).to.contain('pong');
+    expect(await requestOnce(address, 'ping', 30_000)).to.contain('pong');
     node.child.kill('SIGTERM');
     expect((await node.exit).status).to.equal(0);
   });
 
   it('--log-format json writes every message as JSON', async () => {
     const node = serve('--log-format', 'json');
-    await node.says(/ listens on /);
+    await node.waitForOutput(/ listens on /);
     node.child.kill('SIGTERM');
     await node.exit;
     const records = `${node.output}${node.errors}`.trimEnd().split('\n');
@@ -194,8 +194,8 @@ describe('raftline serve', () => {
     node.child.stdin?.end();
     node.child.stdout?.destroy();
     node.child.stderr?.destroy();
-    expect(await ask(address, '{"op":"set","key":"/a","value":"1"}', 30_000)).to.contain('"ok":true');
-    expect(await ask(address, 'ping', 30_000)).to.contain('pong');
+    expect(await requestOnce(address, '{"op":"set","key":"/a","value":"1"}', 30_000)).to.contain('"ok":true');
+    expect(await requestOnce(address, 'ping', 30_000)).to.contain('pong');
     node.child.kill('SIGTERM');
     expect((await node.exit).status).to.equal(0);
   });
@@ -301,9 +301,9 @@ describe('raftline serve', () => {
         const own = ['--id', id, '--data', join(folder, id), '--peer-proxy', board.proxyOf(id)];
         const node = new Program(['serve', '--nodes', `n1=${one},n2=${two}`, ...own]);
         started.push(node);
-        await node.says(/listens on/);
+        await node.waitForOutput(/listens on/);
       };
-      const status = async () => JSON.parse(await ask(one, 'status', 30_000));
+      const status = async () => JSON.parse(await requestOnce(one, 'status', 30_000));
       await start('n2');
       await start('n1');
       await eventually('n1 gets no answer', async () => /waits for n2/.test((await status()).notice));
@@ -321,7 +321,7 @@ describe('raftline serve', () => {
     try {
       const node = new Program(['serve', '--id', 'n1', '--listen', '127.0.0.1:0', '--data', data]);
       started.push(node);
-      await node.says(new RegExp(`\\(stage ${STAGES.at(-1)?.number}\\)`));
+      await node.waitForOutput(new RegExp(`\\(stage ${STAGES.at(-1)?.number}\\)`));
       await node.end();
     } finally {
       rmSync(data, { recursive: true, force: true });

@@ -3,11 +3,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { serve } from '../../../cli/nodes/serve.ts';
-import { variableOf, withSettings } from '../../../cli/nodes/settings.ts';
-import { parseCall } from '../../../cli/program/arguments.ts';
-import { UsageError } from '../../../cli/program/verb.ts';
+import { envVariableFor, withSettings } from '../../../cli/nodes/settings.ts';
+import { parseInvocation } from '../../../cli/program/arguments.ts';
+import { UsageError } from '../../../cli/program/command-spec.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { Program, runHere } from '../../shared/program.ts';
+import { Program, runInProcess } from '../../shared/program.ts';
 
 describe('the settings of serve', () => {
   let folder: string;
@@ -21,7 +21,7 @@ describe('the settings of serve', () => {
   afterEach(() => rmSync(folder, { recursive: true }));
 
   const flags = (args: readonly string[], env: NodeJS.ProcessEnv = {}) =>
-    withSettings(serve, parseCall(serve, args), env).flags;
+    withSettings(serve, parseInvocation(serve, args), env).flags;
 
   it('command line flags override environment variables, which override the settings file', () => {
     writeFileSync(
@@ -119,7 +119,7 @@ describe('the settings of serve', () => {
 
   it('a line without a value in the settings file has no effect, and the operator is told so', () => {
     writeFileSync(file, 'id = n1\netcd =\nhttp = "" # later\ntick =\n');
-    const settled = withSettings(serve, parseCall(serve, ['--config', file]), { RAFTLINE_TICK: '10' });
+    const settled = withSettings(serve, parseInvocation(serve, ['--config', file]), { RAFTLINE_TICK: '10' });
     expect(settled.flags).to.deep.equal({ config: file, id: 'n1', tick: 10 });
     const words = 'has no value, so this line has no effect: add the value, or remove the line';
     expect(settled.notices).to.deep.equal([
@@ -145,7 +145,7 @@ describe('the settings of serve', () => {
     const meant = join(folder, 'data');
     const earlier = `${meant} ; of n1`;
     writeFileSync(file, `data = ${earlier}\n`);
-    const settled = () => withSettings(serve, parseCall(serve, ['--config', file]), {});
+    const settled = () => withSettings(serve, parseInvocation(serve, ['--config', file]), {});
     const store = (path: string) => {
       mkdirSync(path);
       writeFileSync(join(path, 'node.json'), '');
@@ -165,13 +165,13 @@ describe('the settings of serve', () => {
       /^RAFTLINE_TICK: serve: --tick must be milliseconds from 1/,
     );
     expect(() => flags(['--config', file])).to.throw(/--config .*raftline.conf is not there/);
-    for (const flag of Object.keys(serve.flags)) expect(variableOf(flag)).to.match(/^RAFTLINE_[A-Z_]+$/);
+    for (const flag of Object.keys(serve.flags)) expect(envVariableFor(flag)).to.match(/^RAFTLINE_[A-Z_]+$/);
   });
 
   it('a data path with ~ or a shell variable is refused', async () => {
     for (const data of ['~/data', '$HOME/data', `\${HOME}/data`]) {
       writeFileSync(file, `data = ${data}\n`);
-      const { status, err } = await runHere(['serve', '--config', file]);
+      const { status, err } = await runInProcess(['serve', '--config', file]);
       expect([status, err]).to.deep.equal([
         2,
         `raftline: serve: --data ${data}: only a shell replaces ~ and variables: write the whole path\n`,
@@ -194,7 +194,7 @@ describe('the settings of serve', () => {
     };
     const node = new Program(['serve'], 'ignore', env);
     try {
-      await node.says(/stage 0/);
+      await node.waitForOutput(/stage 0/);
       await eventually('systemd is told', () => {
         try {
           return readFileSync(told, 'utf8') === '--ready\n';

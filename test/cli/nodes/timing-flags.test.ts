@@ -4,17 +4,17 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { serve } from '../../../cli/nodes/serve.ts';
 import { readHistory, readTiming } from '../../../cli/nodes/serve-options.ts';
-import { parseCall } from '../../../cli/program/arguments.ts';
+import { parseInvocation } from '../../../cli/program/arguments.ts';
 import { Cluster } from '../../../lab/cluster/cluster.ts';
 import { DEFAULT_HISTORY } from '../../../src/state/history.ts';
-import { askOf } from '../../shared/cluster.ts';
+import { requesterFor } from '../../shared/cluster.ts';
 
-const read = (flags: Record<string, number>) => readTiming({ words: [], flags, rest: [] });
+const read = (flags: Record<string, number>) => readTiming({ args: [], flags, childArgv: [] });
 
 describe('the history flags of serve', () => {
   const history = (flags: Record<string, number | string>) =>
     readHistory(
-      parseCall(
+      parseInvocation(
         serve,
         Object.entries(flags).map(([name, value]) => `--${name}=${value}`),
       ),
@@ -59,7 +59,7 @@ describe('the timing flags of serve', function () {
     const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const flags = ['--election-timeout', '600000'];
     const cluster = await Cluster.start({ stage: 6, nodes: 3, data, flags });
-    const ask = askOf(() => cluster);
+    const ask = requesterFor(() => cluster);
     const { error } = await ask('n1', { op: 'set', key: '/a', value: '1' });
     expect(error).to.include({ code: 'NO_LEADER', definite: true });
     expect(await ask('n1', { op: 'status' })).to.include({ role: 'follower', term: 1 });

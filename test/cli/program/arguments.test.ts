@@ -1,8 +1,8 @@
 import { expect } from 'chai';
 import { get, list, set } from '../../../cli/keys/keys.ts';
-import { parseCall } from '../../../cli/program/arguments.ts';
-import { UsageError, type Verb } from '../../../cli/program/verb.ts';
-import { splitWords } from '../../../cli/program/words.ts';
+import { parseInvocation } from '../../../cli/program/arguments.ts';
+import { type Command, UsageError } from '../../../cli/program/command-spec.ts';
+import { splitWords } from '../../../cli/program/split-words.ts';
 
 describe('parsing the arguments of a verb', () => {
   for (const [args, words, flags] of [
@@ -30,7 +30,7 @@ describe('parsing the arguments of a verb', () => {
     [['__proto__', 'constructor'], ['__proto__', 'constructor'], {}],
   ] as const) {
     it(`set ${args.map(arg => JSON.stringify(arg)).join(' ')} is parsed into its words and flags`, () => {
-      expect(parseCall(set, args)).to.deep.equal({ words, flags, rest: [] });
+      expect(parseInvocation(set, args)).to.deep.equal({ words, flags, childArgv: [] });
     });
   }
 
@@ -56,7 +56,7 @@ describe('parsing the arguments of a verb', () => {
     [list, ['--depth', '0'], 'an integer from 1, not "0"'],
   ] as const) {
     it(`the error for ${verb.name} ${args.join(' ')} says how to write it correctly`, () => {
-      expect(() => parseCall(verb, args))
+      expect(() => parseInvocation(verb, args))
         .to.throw(UsageError)
         .with.property('message')
         .that.includes(words)
@@ -65,20 +65,20 @@ describe('parsing the arguments of a verb', () => {
   }
 
   it('a verb without words does not offer to take an unknown flag as one', () => {
-    const status: Verb = { ...get, name: 'status', words: [0, 0] };
+    const status: Command = { ...get, name: 'status', arity: [0, 0] };
     for (const flag of ['--port', '-p'])
-      expect(() => parseCall(status, [flag]))
+      expect(() => parseInvocation(status, [flag]))
         .to.throw(UsageError)
         .with.property('message')
         .that.does.not.include('put --');
   });
 
   it('arguments behind -- are not parsed for a verb that runs a command', () => {
-    const lock: Verb = { ...get, name: 'lock', takesCommand: true };
-    expect(parseCall(lock, ['name', '--', 'make', '--json', '-5'])).to.deep.equal({
-      words: ['name'],
+    const lock: Command = { ...get, name: 'lock', takesCommand: true };
+    expect(parseInvocation(lock, ['name', '--', 'make', '--json', '-5'])).to.deep.equal({
+      args: ['name'],
       flags: {},
-      rest: ['make', '--json', '-5'],
+      childArgv: ['make', '--json', '-5'],
     });
   });
 });

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { expect } from 'chai';
-import { eventually } from '../../shared/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { PROGRAM } from '../../shared/program.ts';
 
@@ -42,7 +42,7 @@ describe('raftline as process 1 of a container', () => {
 
   it('a warning names the missing init process when a command leaves processes behind', async () => {
     const node = await startNode(0);
-    await LineClient.ask(node.address, { op: 'set', key: '/a', value: '1' });
+    await LineClient.request(node.address, { op: 'set', key: '/a', value: '1' });
     try {
       const verb = [process.execPath, PROGRAM, 'env', '/', '--address', node.address, '--'];
       const errorsOf = async (script: string) => {

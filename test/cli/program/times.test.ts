@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { localTime, parseTime, secondsIn } from '../../../cli/program/times.ts';
+import { formatLocalTime, parseSeconds, parseTime } from '../../../cli/program/times.ts';
 
 /** Noon and a bit, local time. */
 const NOW = new Date(2026, 11, 22, 12, 30, 15);
@@ -24,7 +24,7 @@ describe('times as people type them', () => {
     ['90 s ago', new Date(NOW.getTime() - 90_000)],
     ['7d', new Date(NOW.getTime() - 7 * 24 * HOUR)],
   ] as const) {
-    it(`${JSON.stringify(text)} is ${localTime(expected.getTime())} at ${localTime(NOW.getTime())}`, () => {
+    it(`${JSON.stringify(text)} is ${formatLocalTime(expected.getTime())} at ${formatLocalTime(NOW.getTime())}`, () => {
       expect(parseTime(text, NOW)).to.equal(expected.getTime());
     });
   }
@@ -49,9 +49,17 @@ describe('times as people type them', () => {
 
   it('a number of seconds may have a unit', () => {
     const texts = ['30', '0', '90s', '5m', '12h', '1d', '1.5', '500ms', '-1', 'soon', ''];
-    expect(secondsIn('99999999999999'), 'so long, milliseconds are no exact numbers').to.equal(
+    expect(parseSeconds('99999999999999'), 'so long, milliseconds are no exact numbers').to.equal(
       99_999_999_999_999,
     );
-    expect(texts.map(secondsIn)).to.deep.equal([30, 0, 90, 300, 43_200, 86_400, ...Array(5).fill(undefined)]);
+    expect(texts.map(parseSeconds)).to.deep.equal([
+      30,
+      0,
+      90,
+      300,
+      43_200,
+      86_400,
+      ...Array(5).fill(undefined),
+    ]);
   });
 });

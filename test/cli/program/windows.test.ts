@@ -3,11 +3,16 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { replaceFile } from '../../../cli/files/files.ts';
-import { isFileName } from '../../../cli/files/key-folder.ts';
-import { ownLineEnds } from '../../../cli/keys/edit.ts';
-import { UsageError } from '../../../cli/program/verb.ts';
-import { changedByGitBash, inAscii, lostQuotes, startOf } from '../../../cli/program/windows.ts';
+import { replaceFile } from '../../../cli/files/atomic-file.ts';
+import { isFileName } from '../../../cli/files/key-directory.ts';
+import { restoreLineEndings } from '../../../cli/keys/edit.ts';
+import { UsageError } from '../../../cli/program/command-spec.ts';
+import {
+  escapeNonAscii,
+  findGitBashMangledArg,
+  strippedQuotesHint,
+  toSpawnSpec,
+} from '../../../cli/program/windows.ts';
 
 describe('the command line on Windows', () => {
   let folder: string;
@@ -19,7 +24,7 @@ describe('the command line on Windows', () => {
   });
   afterEach(() => rmSync(folder, { recursive: true }));
 
-  const start = (...words: string[]) => startOf(words, `"/no/folder";${folder}`, 'win32');
+  const start = (...words: string[]) => toSpawnSpec(words, `"/no/folder";${folder}`, 'win32');
 
   it('a program is started as it is, and a batch file by cmd', () => {
     expect(start('node', 'a b')).to.deep.equal({ file: join(folder, 'node.exe'), args: ['a b'] });
@@ -29,7 +34,7 @@ describe('the command line on Windows', () => {
       expect(args.at(-1)).to.equal(`"${join(folder, 'npm.cmd')} run x"`);
       expect(windowsVerbatimArguments).to.equal(true);
     }
-    expect(startOf(['npm.cmd'], folder, 'linux')).to.deep.equal({ file: 'npm.cmd', args: [] });
+    expect(toSpawnSpec(['npm.cmd'], folder, 'linux')).to.deep.equal({ file: 'npm.cmd', args: [] });
   });
 
   for (const [text, written] of [
@@ -54,7 +59,7 @@ describe('the command line on Windows', () => {
     const script = `@"${process.execPath}" -p "JSON.stringify(process.argv.slice(1))" -- %*\r\n`;
     writeFileSync(join(folder, 'args.cmd'), script);
     const words = ['a b', '', 'c"d', '"&echo x', 'a\\', 'a b\\', '\\"', '^&|<>()!', '--a=b', 'ü'];
-    const { file, args, ...how } = startOf(['args', ...words], folder);
+    const { file, args, ...how } = toSpawnSpec(['args', ...words], folder);
     const { stdout } = spawnSync(file, args, { ...how, encoding: 'utf8' });
     expect(JSON.parse(stdout)).to.deep.equal(words);
   });
@@ -91,34 +96,34 @@ describe('the command line on Windows', () => {
   it('a key that Git Bash has turned into a path is noticed, and the path of a command is not', () => {
     const env = { SHELL: 'C:\\Program Files\\Git\\usr\\bin\\bash.exe' };
     const key = 'C:/Program Files/Git/app/db';
-    expect(changedByGitBash(['get', key], env)).to.equal(key);
+    expect(findGitBashMangledArg(['get', key], env)).to.equal(key);
     for (const EXEPATH of ['C:\\Program Files\\Git', 'C:\\Program Files\\Git\\bin'])
-      expect(changedByGitBash(['get', key], { EXEPATH, SHELL: '/usr/bin/bash' })).to.equal(key);
-    expect(changedByGitBash(['import', 'C:/Program Files/x'], env)).to.equal(undefined);
-    expect(changedByGitBash(['import', 'a', `--prefix=${key}`], env)).to.equal(`--prefix=${key}`);
-    expect(changedByGitBash(['lock', 'a', '--', key], env)).to.equal(undefined);
-    expect(changedByGitBash(['get', key], { ...env, MSYS_NO_PATHCONV: '1' })).to.equal(undefined);
-    expect(changedByGitBash(['get', '/usr/bin/x'], { SHELL: '/usr/bin/bash' })).to.equal(undefined);
+      expect(findGitBashMangledArg(['get', key], { EXEPATH, SHELL: '/usr/bin/bash' })).to.equal(key);
+    expect(findGitBashMangledArg(['import', 'C:/Program Files/x'], env)).to.equal(undefined);
+    expect(findGitBashMangledArg(['import', 'a', `--prefix=${key}`], env)).to.equal(`--prefix=${key}`);
+    expect(findGitBashMangledArg(['lock', 'a', '--', key], env)).to.equal(undefined);
+    expect(findGitBashMangledArg(['get', key], { ...env, MSYS_NO_PATHCONV: '1' })).to.equal(undefined);
+    expect(findGitBashMangledArg(['get', '/usr/bin/x'], { SHELL: '/usr/bin/bash' })).to.equal(undefined);
   });
 
   it('JSON without its quotes is explained by the shell of Windows', () => {
     for (const text of ['{a:1}', "'{then:[]}'", '{ a-b : x }']) {
-      expect(lostQuotes(text, 'win32'), text).to.include('write \\" for each');
-      expect(lostQuotes(text, 'linux')).to.equal('');
+      expect(strippedQuotesHint(text, 'win32'), text).to.include('write \\" for each');
+      expect(strippedQuotesHint(text, 'linux')).to.equal('');
     }
     for (const text of ['{"a":1}', '{{ name }}', 'a:b', '{}'])
-      expect(lostQuotes(text, 'win32'), text).to.equal('');
+      expect(strippedQuotesHint(text, 'win32'), text).to.equal('');
   });
 
   it('JSON in ASCII has the same meaning', () => {
     const json = JSON.stringify({ key: '/ü', value: 'a\t😀' });
-    expect(inAscii(json)).to.match(/^[\x20-\x7e]+$/);
-    expect(JSON.parse(inAscii(json))).to.deep.equal(JSON.parse(json));
+    expect(escapeNonAscii(json)).to.match(/^[\x20-\x7e]+$/);
+    expect(JSON.parse(escapeNonAscii(json))).to.deep.equal(JSON.parse(json));
   });
 
   it('a value keeps its line ends when an editor of Windows has changed them', () => {
-    expect(ownLineEnds('a\r\nb\r\n', 'a\n', 'win32')).to.equal('a\nb\n');
-    expect(ownLineEnds('a\r\nb\r\n', 'a\r\n', 'win32')).to.equal('a\r\nb\r\n');
-    expect(ownLineEnds('a\r\nb\r\n', 'a\n', 'linux')).to.equal('a\r\nb\r\n');
+    expect(restoreLineEndings('a\r\nb\r\n', 'a\n', 'win32')).to.equal('a\nb\n');
+    expect(restoreLineEndings('a\r\nb\r\n', 'a\r\n', 'win32')).to.equal('a\r\nb\r\n');
+    expect(restoreLineEndings('a\r\nb\r\n', 'a\n', 'linux')).to.equal('a\r\nb\r\n');
   });
 });

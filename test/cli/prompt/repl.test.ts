@@ -4,15 +4,15 @@ import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { loadClientVerbs } from '../../../cli/program/verbs.ts';
+import { loadClientCommands } from '../../../cli/program/client-commands.ts';
 import { complete, History } from '../../../cli/prompt/repl.ts';
 import { connect } from '../../../client/client.ts';
-import { slowness } from '../../../sim/patience.ts';
+import { slowdownFactor } from '../../../sim/deadline.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { startNode } from '../../shared/nodes.ts';
-import { PROGRAM, type Ran, raftline, startProgram } from '../../shared/program.ts';
-import { failureOf, reply, scripted } from '../../shared/scripted-server.ts';
+import { PROGRAM, type RunResult, raftline, startProgram } from '../../shared/program.ts';
+import { failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 
 describe('the prompt', () => {
   let node: RunningNode;
@@ -28,7 +28,7 @@ describe('the prompt', () => {
     rmSync(folder, { recursive: true });
   });
 
-  const pipe = (...lines: string[]): Promise<Ran> =>
+  const pipe = (...lines: string[]): Promise<RunResult> =>
     raftline(['repl', '--address', node.address], { input: lines.map(line => `${line}\n`).join('') });
 
   it('the prompt executes each line of a pipe, and exits with the status of the last one', async () => {
@@ -91,7 +91,7 @@ describe('the prompt', () => {
   });
 
   it('an incomplete reply is an error, and is not printed', async () => {
-    const server = await scripted(({ op, id }, socket) => {
+    const server = await startScriptedServer(({ op, id }, socket) => {
       if (op === 'get') socket.end('{"ok":true,"rev":1');
       else reply(socket, id);
     });
@@ -133,7 +133,7 @@ describe('the prompt', () => {
 
   it('the prompt completes verbs, flags, and keys one level at a time', async () => {
     const client = connect(node.address);
-    const verbs = await loadClientVerbs();
+    const verbs = await loadClientCommands();
     for (const key of ['/app/db', '/app/dx/1', '/app/dx/2', '/with space']) await client.set(key, 'v');
     expect(await complete(client, verbs, 'g')).to.deep.equal([['get '], 'g']);
     expect(await complete(client, verbs, 'he')).to.deep.equal([['hello ', 'help '], 'he']);
@@ -175,7 +175,7 @@ describe('the prompt', () => {
     const command = `'${process.execPath}' '${PROGRAM}' --address ${node.address}`;
     const terminal = spawn('script', ['--quiet', '--return', '--command', command, '/dev/null'], {
       env: { ...process.env, XDG_STATE_HOME: folder, TERM: 'xterm' },
-      timeout: Math.ceil(30_000 * slowness()),
+      timeout: Math.ceil(30_000 * slowdownFactor()),
     });
     let screen = '';
     terminal.stdout.on('data', chunk => {

@@ -5,7 +5,7 @@ import split2 from 'split2';
 import type { CacheChange, Client, ClientError, WatchUpdate } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { all, failureOf } from '../../shared/scripted-server.ts';
+import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { RealCluster } from './real-cluster.ts';
 
 const READER = fileURLToPath(new URL('watch-reader.js', import.meta.url));
@@ -24,7 +24,7 @@ describe('caches and watches of a real cluster', function () {
     const cache = real.client().cached('/c/');
     expect(cache.get('/c/a'), 'not yet').to.equal(undefined);
     await cache.ready;
-    expect(cache.entries()).to.deep.equal(await all(user.list('/c/', { values: true })));
+    expect(cache.entries()).to.deep.equal(await collect(user.list('/c/', { values: true })));
     const heard: (readonly CacheChange[])[] = [];
     const stop = cache.onChange(changes => heard.push(changes));
     await user.set('/c/a', '10');
@@ -46,7 +46,7 @@ describe('caches and watches of a real cluster', function () {
       ['/c/a', '1', '10'],
     ]);
     expect(heard[1], 'one revision, all at once').to.have.length(2);
-    expect(cache.entries()).to.deep.equal(await all(user.list('/c/', { values: true })));
+    expect(cache.entries()).to.deep.equal(await collect(user.list('/c/', { values: true })));
     expect(cache.size).to.equal(2);
     expect(cache.get('/c/b')).to.equal(undefined);
     stop();

@@ -1,6 +1,6 @@
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { TRANSPORTS, type TransportName } from '../../../src/node/options.ts';
-import { ALL } from '../../shared/long.ts';
+import { RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { RealCluster } from './real-cluster.ts';
 import { TRIALS, TTL } from './trials.ts';
 
@@ -11,7 +11,7 @@ const FAULTS = {
 } as const;
 
 /** Over gRPC, where less is its own, what happens to connections is enough. */
-const STRIKES: Readonly<Record<TransportName, readonly (keyof typeof FAULTS)[]>> = ALL
+const STRIKES: Readonly<Record<TransportName, readonly (keyof typeof FAULTS)[]>> = RUNS_LONG_TESTS
   ? { lines: ['is killed', 'is cut off', 'stands still'], grpc: ['is killed', 'is cut off'] }
   : { lines: ['is killed'], grpc: [] };
 

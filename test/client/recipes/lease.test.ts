@@ -1,8 +1,8 @@
 import { expect } from 'chai';
 import { type ClientError, connect, type LeaseStatus } from '../../../client/client.ts';
-import { slowness } from '../../../sim/patience.ts';
+import { slowdownFactor } from '../../../sim/deadline.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { all, failureOf, refusal, reply, scripted } from '../../shared/scripted-server.ts';
+import { collect, failureOf, rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { RealCluster } from './real-cluster.ts';
 
 describe('leases in the client', function () {
@@ -16,7 +16,7 @@ describe('leases in the client', function () {
     await user.set('/l/a', '1', { lease });
     expect(await user.get('/l/a')).to.include({ lease });
     expect(await user.renew(lease)).to.include({ lease, ttl: 60 });
-    const mine = (await all<LeaseStatus>(user.leases())).find(one => one.lease === lease);
+    const mine = (await collect<LeaseStatus>(user.leases())).find(one => one.lease === lease);
     expect(mine).to.include({ ttl: 60, keys: 1 });
     await user.revoke(lease);
     expect((await user.get('/l/a')).value).to.equal(null);
@@ -26,7 +26,7 @@ describe('leases in the client', function () {
   it('leases() returns the leases of all pages', async () => {
     const user = real.client();
     const granted = await Promise.all(Array.from({ length: 1_100 }, () => user.grant(60)));
-    const found = new Set((await all<LeaseStatus>(user.leases())).map(({ lease }) => lease));
+    const found = new Set((await collect<LeaseStatus>(user.leases())).map(({ lease }) => lease));
     expect(granted.every(({ lease }) => found.has(lease))).to.equal(true);
     await Promise.all(granted.map(({ lease }) => user.revoke(lease)));
   });
@@ -43,17 +43,23 @@ describe('leases in the client', function () {
   it('a lease is renewed at another node if its own node answers the renewal with errors', async () => {
     const closing: { close(): Promise<void> }[] = [];
     try {
-      const useless = await scripted(({ op, id }, socket) =>
-        reply(socket, id, op === 'grant' ? { ok: true, lease: 1, ttl: 3 } : refusal('TIMEOUT', false, true)),
+      const useless = await startScriptedServer(({ op, id }, socket) =>
+        reply(
+          socket,
+          id,
+          op === 'grant' ? { ok: true, lease: 1, ttl: 3 } : rejection('TIMEOUT', false, true),
+        ),
       );
-      const other = await scripted(({ id }, socket) => reply(socket, id, { ok: true, lease: 1, ttl: 3 }));
+      const other = await startScriptedServer(({ id }, socket) =>
+        reply(socket, id, { ok: true, lease: 1, ttl: 3 }),
+      );
       closing.push(useless, other);
       const user = connect([useless.address, other.address], { shuffle: false });
       closing.unshift(user);
       const lease = await user.lease(3);
-      await other.hears(1);
-      expect(other.heard[0]).to.include({ op: 'renew', lease: 1 });
-      expect(useless.heard.map(({ op }) => op)).to.deep.equal(['grant', 'renew']);
+      await other.waitForRequests(1);
+      expect(other.received[0]).to.include({ op: 'renew', lease: 1 });
+      expect(useless.received.map(({ op }) => op)).to.deep.equal(['grant', 'renew']);
       expect(lease.isHeld).to.equal(true);
     } finally {
       for (const one of closing) await one.close();
@@ -69,7 +75,7 @@ describe('leases in the client', function () {
     const paused = performance.now();
     for (const node of real.cluster.nodes) node.pause();
     expect((await lost) - paused, 'from the last renewal on, which was before').to.be.below(
-      3_000 * slowness(),
+      3_000 * slowdownFactor(),
     );
     expect(lease.isHeld).to.equal(false);
     expect(lease.lost.reason).to.include({ code: 'LEASE_NOT_FOUND' });

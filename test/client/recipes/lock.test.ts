@@ -9,10 +9,10 @@ import { type Client, type ClientError, connect, type Entry, type Success } from
 import { Exchange } from '../../../client/exchange.ts';
 import { LineLink } from '../../../client/line-link.ts';
 import type { ClientContext } from '../../../client/recipes/context.ts';
-import { type Place, Queue } from '../../../client/recipes/lock.ts';
-import { slowness } from '../../../sim/patience.ts';
+import { LockQueue, type QueueEntry } from '../../../client/recipes/lock.ts';
+import { slowdownFactor } from '../../../sim/deadline.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { all, failureOf } from '../../shared/scripted-server.ts';
+import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { RealCluster } from './real-cluster.ts';
 
 const HOLDER = fileURLToPath(new URL('lock-holder.js', import.meta.url));
@@ -41,7 +41,7 @@ describe('locks and elections in the client', function () {
     return { child, said, hears };
   }
 
-  const waiting = async (user: Client, name: string) => (await all(user.list(`/locks/${name}/`))).length;
+  const waiting = async (user: Client, name: string) => (await collect(user.list(`/locks/${name}/`))).length;
 
   it('a lock is held by one client at a time, in the order of the requests, with rising fences', async () => {
     const users = Array.from({ length: 6 }, () => real.client());
@@ -99,7 +99,7 @@ describe('locks and elections in the client', function () {
       await Promise.all(real.cluster.nodes.map(node => node.kill()));
       throw failed;
     };
-    const user = real.client(undefined, { timeout: Math.ceil(300 * slowness()) });
+    const user = real.client(undefined, { timeout: Math.ceil(300 * slowdownFactor()) });
     expect(await failureOf(user.withLock('outage', work, { ttl: 2 }))).to.equal(failed);
     await Promise.all(real.cluster.nodes.map(node => node.start()));
     await real.idsFromLeader();
@@ -112,7 +112,7 @@ describe('locks and elections in the client', function () {
 
   it('await using releases locks, leases, registrations and clients at the end of their block', async () => {
     const other = real.client();
-    const keys = async () => (await all(other.list('/'))).filter(key => key.includes('block'));
+    const keys = async () => (await collect(other.list('/'))).filter(key => key.includes('block'));
     {
       await using client = real.client();
       await using lock = await client.lock('block');
@@ -171,7 +171,7 @@ describe('locks and elections in the client', function () {
   });
 
   it('a release that no node receives is retried, and its error says when the lock expires', async () => {
-    const user = real.client(undefined, { timeout: Math.ceil(500 * slowness()) });
+    const user = real.client(undefined, { timeout: Math.ceil(500 * slowdownFactor()) });
     const lock = await user.lock('unheard', { ttl: 60 });
     for (const node of real.cluster.nodes) node.pause();
     const began = Date.now();
@@ -221,7 +221,7 @@ describe('locks and elections in the client', function () {
 
   it('a paused holder loses its lock, and its late write is refused', async function () {
     if (process.platform === 'win32') this.skip(); // it cannot pause a process
-    const still = holder('paused', Math.ceil(2 * slowness()));
+    const still = holder('paused', Math.ceil(2 * slowdownFactor()));
     const { fence } = await still.hears('fence');
     still.child.stdin?.write('before\n');
     expect(await still.hears('wrote')).to.include({ wrote: 'before', isHeld: true });
@@ -269,7 +269,7 @@ describe('locks and elections in the client', function () {
     it(`a waiting client joins the end of the queue again if ${how}`, async () => {
       const users = [real.client(), real.client(), real.client()] as const;
       const [one, two, three] = users;
-      const queue = () => all(one.list('/locks/again/', { values: true }));
+      const queue = () => collect(one.list('/locks/again/', { values: true }));
       const first = await one.lock('again', { ttl: 60 });
       const second = two.lock('again', { ttl: 60 });
       await eventually('it waits', async () => (await queue()).length === 2);
@@ -324,15 +324,15 @@ describe('locks and elections in the client', function () {
       },
       endOnClose: () => () => {},
     };
-    const queue = new Queue(context, '/locks/herd/');
+    const queue = new LockQueue(context, '/locks/herd/');
     // Clients from before version 0.3.0 read the whole queue. They wait in the same one.
-    const earlier = new Queue({ ...context, clusterLevel: 3 }, '/locks/herd/');
-    const held: Place[] = [];
+    const earlier = new LockQueue({ ...context, clusterLevel: 3 }, '/locks/herd/');
+    const held: QueueEntry[] = [];
     /** The places of clients that read no more than their neighbours. */
-    const modest = new Set<Place>();
+    const modest = new Set<QueueEntry>();
     const entering = Array.from({ length: 20 }, async (_, n) => {
       const isEarlier = n % 3 === 0;
-      const place = await (isEarlier ? earlier : queue).enter(String(n), { ttl: 60 });
+      const place = await (isEarlier ? earlier : queue).acquire(String(n), { ttl: 60 });
       if (!isEarlier) modest.add(place);
       held.push(place);
     });

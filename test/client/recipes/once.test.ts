@@ -3,9 +3,9 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import split2 from 'split2';
 import type { Client, ClientError, Turn } from '../../../client/client.ts';
-import { slowness } from '../../../sim/patience.ts';
-import { eventually, leniency } from '../../shared/cluster.ts';
-import { all, failureOf } from '../../shared/scripted-server.ts';
+import { slowdownFactor } from '../../../sim/deadline.ts';
+import { eventually, timeoutFactor } from '../../shared/cluster.ts';
+import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { RealCluster } from './real-cluster.ts';
 
 const WORKER = fileURLToPath(new URL('once-worker.js', import.meta.url));
@@ -36,7 +36,7 @@ describe('once: work that is done by one instance', function () {
   }
 
   const waiting = async (user: Client, name: string) =>
-    (await all(user.list(`/locks/once/${name}/run/`))).length;
+    (await collect(user.list(`/locks/once/${name}/run/`))).length;
 
   it('exactly one of several instances does the work, and later ones skip it', async () => {
     const users = Array.from({ length: 5 }, () => real.client());
@@ -66,7 +66,7 @@ describe('once: work that is done by one instance', function () {
 
   it('the lock is renewed while the work takes longer than its ttl', async () => {
     const user = real.client();
-    const ttl = Math.ceil(leniency());
+    const ttl = Math.ceil(timeoutFactor());
     const began = performance.now();
     const work = ({ signal }: Turn) =>
       eventually('twice the ttl has passed', () => {
@@ -95,7 +95,7 @@ describe('once: work that is done by one instance', function () {
   });
 
   it('work that is completed after its lock was lost is not done again', async () => {
-    const user = real.client(undefined, { timeout: Math.ceil(1_000 * slowness()) });
+    const user = real.client(undefined, { timeout: Math.ceil(1_000 * slowdownFactor()) });
     let runs = 0;
     const work = async ({ signal }: Turn) => {
       runs += 1;
@@ -103,7 +103,7 @@ describe('once: work that is done by one instance', function () {
       await aborted(signal);
       for (const node of real.cluster.nodes) node.resume();
     };
-    expect(await user.once('outage', 'run', work, { ttl: Math.ceil(leniency()) })).to.equal(true);
+    expect(await user.once('outage', 'run', work, { ttl: Math.ceil(timeoutFactor()) })).to.equal(true);
     expect(await user.once('outage', 'run', work)).to.equal(false);
     expect(runs).to.equal(1);
   });
@@ -139,7 +139,7 @@ describe('once: work that is done by one instance', function () {
       'the record is gone',
       async () => (await user.get('/once/forgotten/run')).value === null,
     );
-    expect(await all(user.list('/locks/once/forgotten/'))).to.deep.equal([]);
+    expect(await collect(user.list('/locks/once/forgotten/'))).to.deep.equal([]);
     expect(await user.once('forgotten', 'run', async () => {})).to.equal(true);
   });
 
@@ -201,7 +201,7 @@ describe('lead: work that is done by the leader', function () {
   });
 
   it('the work begins again after an outage that is longer than the timeout of a request', async () => {
-    const user = real.client(undefined, { timeout: Math.ceil(600 * slowness()) });
+    const user = real.client(undefined, { timeout: Math.ceil(600 * slowdownFactor()) });
     let runs = 0;
     const work = async ({ signal }: Turn) => {
       runs += 1;
@@ -212,7 +212,7 @@ describe('lead: work that is done by the leader', function () {
       expect(failed).to.include({ code: 'TIMEOUT' });
       for (const node of real.cluster.nodes) node.resume();
     };
-    await user.lead('outage', 'me', work, { ttl: Math.ceil(leniency()) });
+    await user.lead('outage', 'me', work, { ttl: Math.ceil(timeoutFactor()) });
     expect(runs).to.equal(2);
   });
 
@@ -233,7 +233,7 @@ describe('lead: work that is done by the leader', function () {
     });
     await eventually('the first leads', async () => (await two.leader('closed'))?.value === 'one');
     const waits = two.lead('closed', 'two', () => expect.fail('it leads'));
-    const places = () => all(real.client().list('/elections/closed/'));
+    const places = () => collect(real.client().list('/elections/closed/'));
     await eventually('the second waits', async () => (await places()).length === 2);
     await two.close();
     await one.close();

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { type Client, type ClientOptions, connect } from '../../../client/client.ts';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import type { TransportName } from '../../../src/node/options.ts';
-import { connectedLeader, mend, startCluster } from '../../shared/cluster.ts';
+import { connectedLeader, healCluster, startCluster } from '../../shared/cluster.ts';
 
 export interface RealOptions {
   /** How nodes speak to each other, and clients to them; lines unless told. */
@@ -69,12 +69,12 @@ export class RealCluster {
       data: this.#data,
       flags: ['--transport', transport, ...flags],
     });
-    await mend(this.#cluster);
+    await healCluster(this.#cluster);
   }
 
   /** Makes the cluster whole, and closes all clients. */
   async mend(): Promise<void> {
-    await mend(this.cluster);
+    await healCluster(this.cluster);
     await Promise.all(this.#clients.splice(0).map(client => client.close()));
   }
 

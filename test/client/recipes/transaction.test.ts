@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { type ClientError, connect, type Transaction } from '../../../client/client.ts';
-import { slowness } from '../../../sim/patience.ts';
-import { all, failureOf, reply, scripted } from '../../shared/scripted-server.ts';
+import { slowdownFactor } from '../../../sim/deadline.ts';
+import { collect, failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { RealCluster } from './real-cluster.ts';
 
 describe('transactions in the client', function () {
@@ -24,7 +24,7 @@ describe('transactions in the client', function () {
       return 'done';
     });
     expect(came).to.equal('done');
-    const entries = await all(user.list('/t/', { values: true }));
+    const entries = await collect(user.list('/t/', { values: true }));
     expect(entries.map(({ key, value }) => [key, value])).to.deep.equal([
       ['/t/a', '2'],
       ['/t/c', 'too'],
@@ -125,14 +125,14 @@ describe('transactions in the client', function () {
     };
     await Promise.all(Array.from({ length: 100 }, transfer));
     // 1 goes to b, 2 go to a, 3 to b …: of each pair, a gets one more than it gives.
-    const entries = await all(user.list('/collide/', { values: true }));
+    const entries = await collect(user.list('/collide/', { values: true }));
     expect(entries.map(({ value }) => value)).to.deep.equal(['1050', '950']);
   });
 
   it('no transaction fails for a value that another one has sent, and that never was in the store', async () => {
     let txns = 0;
     let held: (() => void) | undefined;
-    const server = await scripted(({ op, id }, socket) => {
+    const server = await startScriptedServer(({ op, id }, socket) => {
       held?.();
       held = undefined;
       if (op === 'get') reply(socket, id, { ok: true, rev: 1, key: '/stock', value: '1', mod: 1 });
@@ -251,7 +251,7 @@ describe('transactions in the client', function () {
       await user.set('/busy/a', 'again');
       tx.set('/busy/b', '1');
     };
-    const timeout = Math.ceil(400 * slowness());
+    const timeout = Math.ceil(400 * slowdownFactor());
     const late = await failureOf<ClientError>(user.transaction(work, { timeout }));
     expect(late).to.include({ code: 'CONFLICT', definite: true, retry: true });
     const abort = new AbortController();
@@ -262,14 +262,14 @@ describe('transactions in the client', function () {
 
   it('a transaction that conflicted before its timeout ends with CONFLICT', async () => {
     let reads = 0;
-    const server = await scripted(({ op, id }, socket) => {
+    const server = await startScriptedServer(({ op, id }, socket) => {
       reads += Number(op === 'get');
       if (op === 'txn') reply(socket, id, { ok: true, rev: 2, succeeded: false, results: [] });
       else if (reads === 1) reply(socket, id, { ok: true, rev: 1, key: '/a', value: '1', mod: 1 });
     });
     const user = connect(server.address, { session: false });
     const work = async (tx: Transaction) => tx.set('/a', `${await tx.get('/a')}1`);
-    const timeout = Math.ceil(400 * slowness());
+    const timeout = Math.ceil(400 * slowdownFactor());
     const late = await failureOf<ClientError>(user.transaction(work, { timeout }));
     await user.close();
     await server.close();

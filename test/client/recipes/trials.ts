@@ -8,11 +8,11 @@ import type {
   Transaction,
   WatchUpdate,
 } from '../../../client/client.ts';
-import { eventually, leniency } from '../../shared/cluster.ts';
-import { all } from '../../shared/scripted-server.ts';
+import { eventually, timeoutFactor } from '../../shared/cluster.ts';
+import { collect } from '../../shared/scripted-server.ts';
 
 /** Seconds that what is kept alive here lasts by itself: longer than it takes to elect another leader. */
-export const TTL = Math.ceil(5 * leniency());
+export const TTL = Math.ceil(5 * timeoutFactor());
 
 /** Where a recipe is tried. */
 export interface Setting {
@@ -69,7 +69,7 @@ async function keepsItsLock({ near, far, outlasted }: Setting): Promise<() => Pr
     return lock;
   });
   waiter.catch(() => {});
-  await eventually('it waits', async () => (await all(one.list('/locks/trial/'))).length === 2);
+  await eventually('it waits', async () => (await collect(one.list('/locks/trial/'))).length === 2);
   return async () => {
     await one.set('/trial/lock', 'one', { if: first.guard });
     await outlasted();
@@ -147,7 +147,7 @@ async function becomesWhatTheStoreIs({ near, far, struck }: Setting): Promise<()
   return async () => {
     await writing.done;
     const { rev } = await writer.set(`${prefix}last`, 'yes');
-    const entries = await all<Entry>(writer.list(prefix, { values: true }));
+    const entries = await collect<Entry>(writer.list(prefix, { values: true }));
     for (const cache of caches) {
       await eventually('it has come', () => cache.rev >= rev);
       expect(cache.entries()).to.deep.equal(entries);
@@ -180,7 +180,7 @@ async function losesNothingAndMakesNothing({ near, far, struck }: Setting): Prom
   await Promise.all(transfers.map(({ begun }) => begun));
   return async () => {
     await Promise.all(transfers.map(({ done }) => done));
-    const log = await all<Entry>(user.list('/trial/log/', { values: true }));
+    const log = await collect<Entry>(user.list('/trial/log/', { values: true }));
     expect(log).to.have.length(count);
     for (const { key, version } of log) expect(version, key).to.equal(1);
     for (const name of names) {
@@ -212,7 +212,7 @@ async function happensOnce({ near, far, struck }: Setting): Promise<() => Promis
 async function keepsItsLease({ near, far, outlasted }: Setting): Promise<() => Promise<void>> {
   const [one, two] = [far(), near()];
   const users = [one, two];
-  const keys = () => all(one.list('/trial/leased/'));
+  const keys = () => collect(one.list('/trial/leased/'));
   const leases = await Promise.all(users.map(user => user.lease(TTL)));
   await Promise.all(
     leases.map((lease, at) => users[at]?.set(`/trial/leased/${at}`, '', { lease: lease.id })),

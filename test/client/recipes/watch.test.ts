@@ -2,20 +2,28 @@ import type { Socket } from 'node:net';
 import { expect } from 'chai';
 import { type Client, type ClientError, connect, type WatchUpdate } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { failureOf, type Heard, refusal, reply, type Scripted, scripted } from '../../shared/scripted-server.ts';
+import {
+  failureOf,
+  type ReceivedRequest,
+  rejection,
+  reply,
+  type ScriptedServer,
+  startScriptedServer,
+} from '../../shared/scripted-server.ts';
 import { closingAfterEach } from './closing.ts';
 
 describe('watches in the client', () => {
   const closing = closingAfterEach();
   const client = (...args: Parameters<typeof connect>): Client => closing(connect(...args));
-  const server = async (act: (request: Heard, socket: Socket, nth: number) => void): Promise<Scripted> =>
-    closing(await scripted(act));
+  const server = async (
+    act: (request: ReceivedRequest, socket: Socket, nth: number) => void,
+  ): Promise<ScriptedServer> => closing(await startScriptedServer(act));
 
   const event = (key: string, mod: number) => ({ type: 'set', key, value: `of ${mod}`, mod, version: 1 });
   /** A push of one event. */
   const push = (socket: Socket, rev: number, key = '/a/k') =>
     socket.write(`${JSON.stringify({ watch: 1, rev, events: [event(key, rev)] })}\n`);
-  const opened = (socket: Socket, { id }: Heard, rev: number) =>
+  const opened = (socket: Socket, { id }: ReceivedRequest, rev: number) =>
     reply(socket, id, { ok: true, rev, watch: 1 });
 
   /** The next updates of an iterator. */
@@ -34,7 +42,7 @@ describe('watches in the client', () => {
     const user = client(node.address);
     expect(revs(await take(user.watch('/a/'), 1))).to.deep.equal([42]);
     expect(revs(await take(user.watch({ key: '/a/k' }, { from: 7, prev: true }), 1))).to.deep.equal([7]);
-    const asked = node.heard.map(({ op, key, prefix, from, prev }) => ({ op, key, prefix, from, prev }));
+    const asked = node.received.map(({ op, key, prefix, from, prev }) => ({ op, key, prefix, from, prev }));
     expect(asked[0]).to.include({ op: 'watch', prefix: '/a/', from: undefined });
     expect(asked[1]).to.include({ op: 'watch', key: '/a/k', from: 7, prev: true });
   });
@@ -67,7 +75,7 @@ describe('watches in the client', () => {
       }
     });
     expect(revs(await take(client(node.address).watch('/a/'), 3))).to.deep.equal([11, 13, 14]);
-    expect(node.heard.map(({ from }) => from)).to.deep.equal([undefined, 14]);
+    expect(node.received.map(({ from }) => from)).to.deep.equal([undefined, 14]);
   });
 
   it('a watch resumes behind the last progress message, or behind its beginning', async () => {
@@ -78,7 +86,7 @@ describe('watches in the client', () => {
       else push(socket, 501);
     });
     expect(revs(await take(client(node.address).watch('/a/'), 1))).to.deep.equal([501]);
-    expect(node.heard.map(({ from }) => from)).to.deep.equal([undefined, 11, 501]);
+    expect(node.received.map(({ from }) => from)).to.deep.equal([undefined, 11, 501]);
   });
 
   it('a watch resumes at another node when its own has gone', async () => {
@@ -86,14 +94,14 @@ describe('watches in the client', () => {
       opened(socket, request, 20);
       push(socket, 12);
     });
-    const first: Scripted = await server((request, socket) => {
+    const first: ScriptedServer = await server((request, socket) => {
       opened(socket, request, 10);
       push(socket, 11);
       void first.close();
     });
     const updates = client([first.address, other.address], { shuffle: false }).watch('/a/');
     expect(revs(await take(updates, 2))).to.deep.equal([11, 12]);
-    expect(other.heard[0]).to.include({ from: 12 });
+    expect(other.received[0]).to.include({ from: 12 });
   });
 
   it('a watch waits longer after each failed attempt to resume', async () => {
@@ -127,7 +135,7 @@ describe('watches in the client', () => {
       }
     });
     expect(revs(await take(client(node.address).watch('/a/'), 2))).to.deep.equal([11, 12]);
-    expect(node.heard[1]).to.include({ from: 12 });
+    expect(node.received[1]).to.include({ from: 12 });
   });
 
   for (const code of ['SHUTTING_DOWN', 'SLOW_CONSUMER', 'A_CODE_OF_TOMORROW']) {
@@ -139,12 +147,12 @@ describe('watches in the client', () => {
           socket.write(`${JSON.stringify({ watch: 1, closed: { code, message: 'so it is' } })}\n`);
       });
       expect(revs(await take(client(node.address).watch('/a/'), 2))).to.deep.equal([11, 12]);
-      expect(node.heard[1]).to.include({ from: 12 });
+      expect(node.received[1]).to.include({ from: 12 });
     });
   }
 
   it('a watch that was interrupted waits for a place if its user has too many, and a new one is refused', async () => {
-    const full = refusal('LIMIT_REACHED', true, false, { resource: 'watches' });
+    const full = rejection('LIMIT_REACHED', true, false, { resource: 'watches' });
     const node = await server((request, socket, nth) => {
       if (nth === 2 || nth === 3 || request.prefix === '/new/') reply(socket, request.id, full);
       else {
@@ -183,7 +191,7 @@ describe('watches in the client', () => {
       const [reset, after] = await take(client(node.address).watch('/a/', { from: 5 }), 2);
       expect(reset).to.deep.equal({ type: 'reset', rev: 60, entries: [ENTRY] });
       expect(after).to.include({ type: 'events', rev: 61 });
-      expect(node.heard.at(-1)).to.include({ op: 'watch', from: 61 });
+      expect(node.received.at(-1)).to.include({ op: 'watch', from: 61 });
     });
   }
 
@@ -225,7 +233,7 @@ describe('watches in the client', () => {
     });
     const updates = await take(client(node.address).watch('/a/', { initial: true }), 3);
     expect(revs(updates)).to.deep.equal([60, 62, 66]);
-    expect(node.heard.at(-1)).to.include({ from: 61 });
+    expect(node.received.at(-1)).to.include({ from: 61 });
   });
 
   it('a watch waits for a node that is behind, and resets if the whole cluster stays behind', async () => {
@@ -237,7 +245,7 @@ describe('watches in the client', () => {
         push(socket, 11);
         socket.end();
       } else if (Number(request.from) > 3) {
-        reply(socket, request.id, refusal('FUTURE_REV', true, false));
+        reply(socket, request.id, rejection('FUTURE_REV', true, false));
       } else {
         opened(socket, request, 2);
         push(socket, 3);
@@ -250,12 +258,12 @@ describe('watches in the client', () => {
 
   it('a watch throws errors that only the caller can correct', async () => {
     const refusing = await server((request, socket) =>
-      reply(socket, request.id, refusal('WRONG_STAGE', true, false)),
+      reply(socket, request.id, rejection('WRONG_STAGE', true, false)),
     );
     const error = await failureOf<ClientError>(take(client(refusing.address).watch('/a/'), 1));
     expect(error).to.include({ code: 'WRONG_STAGE' });
     const future = await server((request, socket) =>
-      reply(socket, request.id, refusal('FUTURE_REV', true, false)),
+      reply(socket, request.id, rejection('FUTURE_REV', true, false)),
     );
     const user = client(future.address, { timeout: 200 });
     const beyond = await failureOf<ClientError>(take(user.watch('/a/', { from: 9 }), 1));
@@ -268,7 +276,7 @@ describe('watches in the client', () => {
         opened(socket, request, 10);
         push(socket, 11);
         socket.end();
-      } else reply(socket, request.id, refusal('DENIED', true, false));
+      } else reply(socket, request.id, rejection('DENIED', true, false));
     });
     const updates = client(denying.address).watch('/a/');
     await take(updates, 1);
@@ -288,14 +296,14 @@ describe('watches in the client', () => {
     const next = failureOf<ClientError>(take(updates, 1));
     abort.abort('enough');
     expect(await next).to.include({ name: 'AbortError', cause: 'enough', definite: true });
-    await node.hears(2);
-    expect(node.heard[1]).to.include({ op: 'unwatch', watch: 1 });
+    await node.waitForRequests(2);
+    expect(node.received[1]).to.include({ op: 'unwatch', watch: 1 });
     for await (const update of user.watch('/a/')) {
       expect(update.rev).to.equal(11);
       break;
     }
-    await node.hears(4);
-    expect(node.heard[3]).to.include({ op: 'unwatch' });
+    await node.waitForRequests(4);
+    expect(node.received[3]).to.include({ op: 'unwatch' });
     const last = user.watch('/a/');
     await take(last, 1);
     const ended = last.next();
@@ -325,7 +333,7 @@ describe('watches in the client', () => {
     expect((await user.get('/k')).ok, 'while the rest is there and nobody takes it').to.equal(true);
     const others = await take(updates, COUNT - 1);
     expect(revs(others)).to.deep.equal(Array.from({ length: COUNT - 1 }, (_, n) => n + 2));
-    const watches = node.heard.filter(({ op }) => op === 'watch');
+    const watches = node.received.filter(({ op }) => op === 'watch');
     expect(watches.length, 'it was given up and taken up again').to.be.within(2, 20);
     expect(most).to.equal(COUNT);
   });

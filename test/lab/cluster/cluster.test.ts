@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { Cluster, type ClusterOptions } from '../../../lab/cluster/cluster.ts';
-import { ask, type NodeProcess, StartFailure } from '../../../lab/cluster/node-process.ts';
+import { type NodeProcess, requestOnce, StartFailure } from '../../../lab/cluster/node-process.ts';
 import { FIRST_STAGE_WITH_DATA, STAGES } from '../../../stages/stages.ts';
 import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
 import { isAlive } from '../../shared/program.ts';
@@ -25,9 +25,13 @@ describe('a test cluster of real processes', () => {
   });
 
   const value = async (node: NodeProcess): Promise<unknown> =>
-    JSON.parse(await ask(node.address, '{"op":"get","key":"/a","read":"stale"}', 30_000)).value;
+    JSON.parse(await requestOnce(node.address, '{"op":"get","key":"/a","read":"stale"}', 30_000)).value;
   const set = (node: NodeProcess, text: string, timeout = 30_000) =>
-    ask(node.address, JSON.stringify({ op: 'set', key: '/a', value: text, timeout }), timeout + 1_000);
+    requestOnce(
+      node.address,
+      JSON.stringify({ op: 'set', key: '/a', value: text, timeout }),
+      timeout + 1_000,
+    );
 
   it('a node process shows whether it was stopped, was killed or ended by itself', async () => {
     const ends: string[] = [];
@@ -103,9 +107,9 @@ describe('a test cluster of real processes', () => {
 
   it('a cluster without a running node has no leader', async () => {
     const cluster = await start({ stage: 0 });
-    expect((await cluster.leader())?.id).to.equal('n1');
+    expect((await cluster.waitForLeader())?.id).to.equal('n1');
     await cluster.node('n1').kill();
-    expect(await cluster.leader(50)).to.equal(undefined);
+    expect(await cluster.waitForLeader(50)).to.equal(undefined);
   });
 
   it('stopping a cluster also stops paused nodes', async () => {
@@ -124,13 +128,13 @@ describe('a test cluster of real processes', () => {
       const cluster = await start({ stage: 0 });
       const node = cluster.node('n1');
       const isSilent = (timeout: number) =>
-        node.ask('{"op":"ping"}', timeout).then(
+        node.request('{"op":"ping"}', timeout).then(
           () => false,
           () => true,
         );
       node.pause();
       await eventually('it is paused', () => isSilent(300));
-      const reply = node.ask('{"op":"ping"}', 30_000);
+      const reply = node.request('{"op":"ping"}', 30_000);
       node.resume();
       expect(await reply).to.contain('"ok":true');
       node.pause();
@@ -153,7 +157,7 @@ describe('a test cluster of real processes', () => {
         NodeProcess,
         NodeProcess,
       ];
-      expect(await cluster.leader()).to.equal(n1);
+      expect(await cluster.waitForLeader()).to.equal(n1);
       await set(n1, 'old');
       await eventually('all have it', async () => (await value(n2)) === 'old' && (await value(n3)) === 'old');
       cluster.cut('n1', 'n2');
@@ -194,7 +198,11 @@ describe('a test cluster of real processes', () => {
       expect(await set(cluster.node('n2'), 'kept')).to.contain('"ok":true');
       await Promise.all(cluster.nodes.map(node => node.kill()));
       await Promise.all(cluster.nodes.map(node => node.restart()));
-      const reply = await ask(cluster.node('n3').address, '{"op":"get","key":"/a","timeout":30000}', 31_000);
+      const reply = await requestOnce(
+        cluster.node('n3').address,
+        '{"op":"get","key":"/a","timeout":30000}',
+        31_000,
+      );
       expect(JSON.parse(reply).value).to.equal('kept');
       expect(existsSync(join(data, 'n3', 'node.json'))).to.equal(true);
     });
@@ -203,7 +211,8 @@ describe('a test cluster of real processes', () => {
       const cluster = await start({ stage: stage ?? 6, nodes: 3, data }, startCluster);
       const leader = cluster.node(await connectedLeader(cluster));
       await set(leader, 'before');
-      const status = async (id: string) => JSON.parse(await ask(cluster.node(id).address, 'status', 30_000));
+      const status = async (id: string) =>
+        JSON.parse(await requestOnce(cluster.node(id).address, 'status', 30_000));
       const others = cluster.ids.filter(id => id !== leader.id);
       cluster.partition([[leader.id], others]);
       await eventually('there is another', async () => {

@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { LabCluster } from '../../../lab/cluster/commands.ts';
-import { waysIn } from '../../../lab/cluster/lab.ts';
-import { ask } from '../../../lab/cluster/node-process.ts';
-import { blocks } from '../../../lab/cluster/ports.ts';
+import { connectionExamples } from '../../../lab/cluster/lab.ts';
+import { requestOnce } from '../../../lab/cluster/node-process.ts';
+import { portBlocks } from '../../../lab/cluster/ports.ts';
 import { Session } from '../../../lab/cluster/session.ts';
 import { FIRST_STAGE_WITH_DATA, STAGES } from '../../../stages/stages.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -29,7 +29,7 @@ describe('raftline lab', () => {
   afterEach(async () => {
     for (const program of started.splice(0)) {
       await program.end();
-      await program.nodesAreGone();
+      await program.waitForNodesToExit();
     }
   });
 
@@ -65,25 +65,25 @@ describe('raftline lab', () => {
         { ok: true, rev: 2, key: '/a', value: null, create: 0, mod: 0, version: 0 },
         { id: 7, ok: true, rev: 2, pong: true },
       ]);
-      await program.nodesAreGone();
+      await program.waitForNodesToExit();
     });
 
     it('a comment at the end of a command is ignored', async () => {
       const program = await lab(['0']);
-      await program.answers('ping   # whoever can be reached', /n1 .*"pong":true/);
+      await program.sendAndWait('ping   # whoever can be reached', /n1 .*"pong":true/);
       // A reply that a person asks for by a word is laid out for reading.
-      await program.answers(
+      await program.sendAndWait(
         '@n1 status   # this very node',
         /n1 {2}\{\n {2}"ok":true,\n[\s\S]*\n {2}"role":"single",\n/,
       );
-      await program.answers('@n1 set /a "b # c"   # not within quotes', /n1 .*"mod":1/);
-      await program.answers('@n1 {"op":"get","key":"/a # b"}', /n1 .*"key":"\/a # b"/);
+      await program.sendAndWait('@n1 set /a "b # c"   # not within quotes', /n1 .*"mod":1/);
+      await program.sendAndWait('@n1 {"op":"get","key":"/a # b"}', /n1 .*"key":"\/a # b"/);
     });
 
     it('--secure starts nodes that require TLS and a client certificate', async () => {
       const program = await lab(['8', '--nodes', '1', '--secure']);
-      await program.answers('whoami', /admin may do everything/);
-      await program.answers('set /a 1', /"mod":\d/);
+      await program.sendAndWait('whoami', /admin may do everything/);
+      await program.sendAndWait('set /a 1', /"mod":\d/);
       const variables = [...program.output.matchAll(/export (RAFTLINE_TLS_\w+)=(\S+)/g)];
       const env = { ...process.env, ...Object.fromEntries(variables.map(([, name, path]) => [name, path])) };
       const [, address = ''] = /n1 +(127\.0\.0\.1:\d+)/.exec(program.output) ?? [];
@@ -100,14 +100,14 @@ describe('raftline lab', () => {
 
     it('after a login, the lab sends all requests as that user', async () => {
       const program = await lab(['8', '--nodes', '1']);
-      await program.answers('{"op":"set-user","user":"root","password":"a b","all":true}', /"ok":true/);
-      await program.answers('{"op":"access","on":true}', /"ok":true/);
-      await program.answers('get /a', /UNAUTHENTICATED/);
-      await program.answers('status', /n1 .*needs a login[\s\S]*log in with \{"op":"auth"/);
-      await program.answers('{"op":"auth","user":"root","password":"a b"}', /"user":"root"/);
-      await program.answers('get /a', /"value":null/);
+      await program.sendAndWait('{"op":"set-user","user":"root","password":"a b","all":true}', /"ok":true/);
+      await program.sendAndWait('{"op":"access","on":true}', /"ok":true/);
+      await program.sendAndWait('get /a', /UNAUTHENTICATED/);
+      await program.sendAndWait('status', /n1 .*needs a login[\s\S]*log in with \{"op":"auth"/);
+      await program.sendAndWait('{"op":"auth","user":"root","password":"a b"}', /"user":"root"/);
+      await program.sendAndWait('get /a', /"value":null/);
       await status(program, /n1 .*leader/);
-      await program.answers('whoami', /root may do everything/);
+      await program.sendAndWait('whoami', /root may do everything/);
     });
 
     it('the lab does not show passwords', async () => {
@@ -124,7 +124,8 @@ describe('raftline lab', () => {
         /printf '(.*)' \| nc -N (\S+) (\d+)/.exec(program.output) ?? [];
       const lines = text.split('\\n').filter(line => line !== '');
       expect(lines).to.have.length(2);
-      for (const line of lines) expect(await ask(`${host}:${port}`, line, 30_000)).to.contain('"ok":true');
+      for (const line of lines)
+        expect(await requestOnce(`${host}:${port}`, line, 30_000)).to.contain('"ok":true');
     });
 
     it('the lab says where the clients of etcd connect', async () => {
@@ -137,62 +138,62 @@ describe('raftline lab', () => {
     it('kill and restart work on a single node, which loses its data at stage 0', async () => {
       const program = await lab(['0']);
       const [node] = program.nodes;
-      await program.answers('set /a 1', /"ok":true/);
-      await program.answers('kill n1', /n1 is killed/);
+      await program.sendAndWait('set /a 1', /"ok":true/);
+      await program.sendAndWait('kill n1', /n1 is killed/);
       expect(isAlive(node?.pid ?? 0)).to.equal(false);
-      await program.answers('status', /n1 .*killed +-/);
-      await program.answers('get /a', /no node runs/);
-      await program.answers('@n1 get /a', /n1 \(it is killed\): nobody listens there/);
-      const [, pid] = await program.answers('restart n1', /n1 runs again \(pid (\d+)\)/);
+      await program.sendAndWait('status', /n1 .*killed +-/);
+      await program.sendAndWait('get /a', /no node runs/);
+      await program.sendAndWait('@n1 get /a', /n1 \(it is killed\): nobody listens there/);
+      const [, pid] = await program.sendAndWait('restart n1', /n1 runs again \(pid (\d+)\)/);
       expect(Number(pid)).not.to.equal(node?.pid);
-      await program.answers('get /a', /"value":null/);
-      await program.answers('stop n1', /n1 is stopped/);
-      await program.answers('status', /n1 .*stopped +-/);
-      await program.answers('kill n1', /n1 does not run: it is stopped/);
+      await program.sendAndWait('get /a', /"value":null/);
+      await program.sendAndWait('stop n1', /n1 is stopped/);
+      await program.sendAndWait('status', /n1 .*stopped +-/);
+      await program.sendAndWait('kill n1', /n1 does not run: it is stopped/);
     });
 
     it('a paused node does not answer until it is resumed', async () => {
       const program = await lab(['0']);
-      await program.answers('pause n1', /n1 is paused/);
-      await program.answers('@n1 {"op":"ping","timeout":1}', /n1 \(it is paused\): no answer within/);
-      await program.answers('resume n1', /n1 goes on/);
-      await program.answers('ping', /"pong":true/);
+      await program.sendAndWait('pause n1', /n1 is paused/);
+      await program.sendAndWait('@n1 {"op":"ping","timeout":1}', /n1 \(it is paused\): no answer within/);
+      await program.sendAndWait('resume n1', /n1 goes on/);
+      await program.sendAndWait('ping', /"pong":true/);
     });
 
     it('a node that ends by itself is reported with its last output', async () => {
       const program = await lab(['0']);
       process.kill(program.nodes[0]?.pid ?? 0, 'SIGKILL');
-      await program.says(/n1 was ended by SIGKILL, and nobody here stopped it/);
-      await program.answers('status', /n1 .*was ended by SIGKILL/);
-      await program.answers('restart n1', /n1 runs again/);
+      await program.waitForOutput(/n1 was ended by SIGKILL, and nobody here stopped it/);
+      await program.sendAndWait('status', /n1 .*was ended by SIGKILL/);
+      await program.sendAndWait('restart n1', /n1 runs again/);
     });
 
     it('add and remove change the members of the cluster', async () => {
       const program = await lab(['8', '--nodes', '3']);
-      await program.answers('set n2 a key', /"ok":true/);
-      const [, pid] = await program.answers('add', /n4 at \S+ votes now \(pid (\d+)\)/);
+      await program.sendAndWait('set n2 a key', /"ok":true/);
+      const [, pid] = await program.sendAndWait('add', /n4 at \S+ votes now \(pid (\d+)\)/);
       program.nodes.push({ id: 'n4', address: '', pid: Number(pid) });
       // Not on n1's way, which is asked, to n2, which may lead.
-      await program.answers('cut n3 n2', /cut: n3 → n2/);
-      await program.answers('delay n2 1ms', /n2 is 1 ms away/);
-      await program.answers('remove n2', /n2 is no longer a member; members: n1, n3, n4/);
-      await program.answers('restart n2', /n2 was removed from the cluster: add brings a new node/);
-      await program.answers('add n2', /n2 was removed, and its id cannot be used again/);
-      await program.answers('add n3', /n3 is a node already/);
-      await program.answers('add n9 n10', /one at a time/);
-      await program.answers('add /visits', /"value":"1"/);
-      await program.answers('add /visits -3', /"value":"-2"/);
-      await program.answers('get n2', /"value":"a key"/);
-      await program.answers('remove n2', /"removed":1/);
-      await program.answers('add n9', /n9 at \S+ votes now/);
+      await program.sendAndWait('cut n3 n2', /cut: n3 → n2/);
+      await program.sendAndWait('delay n2 1ms', /n2 is 1 ms away/);
+      await program.sendAndWait('remove n2', /n2 is no longer a member; members: n1, n3, n4/);
+      await program.sendAndWait('restart n2', /n2 was removed from the cluster: add brings a new node/);
+      await program.sendAndWait('add n2', /n2 was removed, and its id cannot be used again/);
+      await program.sendAndWait('add n3', /n3 is a node already/);
+      await program.sendAndWait('add n9 n10', /one at a time/);
+      await program.sendAndWait('add /visits', /"value":"1"/);
+      await program.sendAndWait('add /visits -3', /"value":"-2"/);
+      await program.sendAndWait('get n2', /"value":"a key"/);
+      await program.sendAndWait('remove n2', /"removed":1/);
+      await program.sendAndWait('add n9', /n9 at \S+ votes now/);
       const before = program.output.length;
       await status(program, /n9 .*(follower|leader)/);
-      await program.answers('ping', /pong/);
+      await program.sendAndWait('ping', /pong/);
       expect(program.output.slice(before), 'what was said of n2 went with it').not.to.match(/cut|away/);
       // Taken out by someone else, it runs on.
-      await program.answers('@n1 {"op":"remove-node","node":"n9"}', /"ok":true/);
+      await program.sendAndWait('@n1 {"op":"remove-node","node":"n9"}', /"ok":true/);
       await eventually('it knows', async () => {
-        const [row] = await program.answers('status', /n9 .*\n/);
+        const [row] = await program.sendAndWait('status', /n9 .*\n/);
         return / removed /.test(row);
       });
     });
@@ -220,10 +221,10 @@ describe('raftline lab', () => {
     ];
     it('an invalid command is answered with advice, and the lab continues', async () => {
       const program = await lab(['0']);
-      for (const [line, words] of mistakes) await program.answers(line, words);
-      await program.answers('help', /partition n1,n2 \| n3,n4,n5/);
-      await program.answers('use n1', /asks n1/);
-      await program.answers('ping', /pong/);
+      for (const [line, words] of mistakes) await program.sendAndWait(line, words);
+      await program.sendAndWait('help', /partition n1,n2 \| n3,n4,n5/);
+      await program.sendAndWait('use n1', /asks n1/);
+      await program.sendAndWait('ping', /pong/);
     });
 
     for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
@@ -239,10 +240,10 @@ describe('raftline lab', () => {
     long.it('the lab keeps running when standard input ends without quit', async () => {
       const piped = await lab(['0']);
       piped.child.stdin?.end('ping\n');
-      await piped.says(/pong/);
+      await piped.waitForOutput(/pong/);
       const empty = await lab(['0'], 'ignore');
       for (const program of [piped, empty]) {
-        expect(await ask(program.nodes[0]?.address ?? '', 'ping', 30_000)).to.contain('pong');
+        expect(await requestOnce(program.nodes[0]?.address ?? '', 'ping', 30_000)).to.contain('pong');
         program.child.kill('SIGTERM');
         expect((await program.exit).status).to.equal(0);
       }
@@ -250,10 +251,10 @@ describe('raftline lab', () => {
 
     it('killing the lab ends all its nodes, even paused ones', async () => {
       const program = await lab(['0']);
-      await program.answers('pause n1', /n1 is paused/);
+      await program.sendAndWait('pause n1', /n1 is paused/);
       program.child.kill('SIGKILL');
       await program.exit;
-      await program.nodesAreGone();
+      await program.waitForNodesToExit();
     });
 
     it('killing a lab that is still starting ends its nodes', async function () {
@@ -279,12 +280,12 @@ describe('raftline lab', () => {
         });
       // Another lab that has reserved the usual ports may need one again for a node that is down. It may also end at any time, and
       // then only the rest is certain.
-      const [usual] = blocks(7_001, 1);
+      const [usual] = portBlocks(7_001, 1);
       const isOurs = (await canOpen(usual?.claim)) && (await canOpen(7_001));
       const [one, two] = await Promise.all([lab(['0']), lab(['0'])]);
       for (const program of [one, two]) {
         if (isOurs) expect(program.output).to.contain('the usual ports from 7001 are in use');
-        await program.answers('ping', /pong/);
+        await program.sendAndWait('ping', /pong/);
       }
       expect(one.nodes[0]?.address).not.to.equal(two.nodes[0]?.address);
       for (const server of servers) server.close();
@@ -300,7 +301,7 @@ describe('raftline lab', () => {
       const own = await lab(['--nodes', '1']);
       const [, folder = ''] = /^data: (.*) \(removed at the end\)$/m.exec(own.output) ?? [];
       expect(existsSync(join(folder, 'n1', 'node.json'))).to.equal(true);
-      await own.answers('set /a 1', /"ok":true/);
+      await own.sendAndWait('set /a 1', /"ok":true/);
       own.child.stdin?.write('quit\n');
       expect((await own.exit).status).to.equal(0);
       expect(existsSync(folder)).to.equal(false);
@@ -308,7 +309,7 @@ describe('raftline lab', () => {
       const given = mkdtempSync(join(tmpdir(), 'raftline-given-'));
       try {
         const first = await lab(['--nodes', '1', '--data', given]);
-        await first.answers('set /a kept', /"ok":true/);
+        await first.sendAndWait('set /a kept', /"ok":true/);
         first.child.kill('SIGTERM');
         await first.exit;
         expect(existsSync(join(given, 'n1', 'node.json'))).to.equal(true);
@@ -319,7 +320,7 @@ describe('raftline lab', () => {
   });
 
   it('at other ports than the usual ones, the lab says what npx raftline needs', () => {
-    const [setting] = waysIn(['127.0.0.1:7101', '127.0.0.1:7102'], {}, 'linux');
+    const [setting] = connectionExamples(['127.0.0.1:7101', '127.0.0.1:7102'], {}, 'linux');
     expect(setting).to.equal('export RAFTLINE_ADDRESS=127.0.0.1:7101,127.0.0.1:7102    # for npx raftline');
   });
 
@@ -328,7 +329,7 @@ describe('raftline lab', () => {
     const variables = program.output.matchAll(/^ {2}export (RAFTLINE_TLS_\w+)=(.+)$/gm);
     const certificate = Object.fromEntries(Array.from(variables, ([, name, value]) => [name, value]));
     const addresses = program.nodes.map(({ address }) => address);
-    const [command = '', ...lines] = waysIn(addresses, certificate, 'win32');
+    const [command = '', ...lines] = connectionExamples(addresses, certificate, 'win32');
     const words = Array.from(
       command.matchAll(/"([^"]+)"|(\S+)/g),
       ([, quoted, word]) => quoted ?? word ?? '',
@@ -385,21 +386,21 @@ describe('raftline lab', () => {
       const program = await lab(['8', '--nodes', '3', '--secure']);
       const [, leader = ''] = await status(program, /(n\d) .*running +leader/);
       const far = leader === 'n3' ? 'n2' : 'n3';
-      await program.answers(`delay ${far} 200ms`, /is 200 ms away/);
-      await program.answers(`@${leader} {"op":"access","on":false}`, /"ok":true/);
-      await program.answers(`@${leader} {"op":"remove-user","user":"admin"}`, /"ok":true/);
-      await program.answers(`@${far} get /a`, /"value":null/); // now it has removed the user, too
-      await program.answers(`@${leader} {"op":"set-user","user":"admin","all":true}`, /"ok":true/);
-      await program.answers(`@${far} {"op":"access","on":true}`, /"ok":true/);
+      await program.sendAndWait(`delay ${far} 200ms`, /is 200 ms away/);
+      await program.sendAndWait(`@${leader} {"op":"access","on":false}`, /"ok":true/);
+      await program.sendAndWait(`@${leader} {"op":"remove-user","user":"admin"}`, /"ok":true/);
+      await program.sendAndWait(`@${far} get /a`, /"value":null/); // now it has removed the user, too
+      await program.sendAndWait(`@${leader} {"op":"set-user","user":"admin","all":true}`, /"ok":true/);
+      await program.sendAndWait(`@${far} {"op":"access","on":true}`, /"ok":true/);
     });
 
     it('status has a row for each node, and kill and restart take several nodes', async () => {
       const program = await lab(['2', '--nodes', '3']);
       expect(program.nodes.map(node => node.id)).to.deep.equal(['n1', 'n2', 'n3']);
       await status(program, /n1 .*leader[\s\S]*n2 .*follower[\s\S]*n3 .*follower/);
-      await program.answers('kill n2,n3', /n2 is killed\nn3 is killed/);
-      await program.answers('status', /n1 .*running[\s\S]*n2 .*killed[\s\S]*n3 .*killed/);
-      await program.answers('restart n2 n3', /n2 runs again .*\nn3 runs again/);
+      await program.sendAndWait('kill n2,n3', /n2 is killed\nn3 is killed/);
+      await program.sendAndWait('status', /n1 .*running[\s\S]*n2 .*killed[\s\S]*n3 .*killed/);
+      await program.sendAndWait('restart n2 n3', /n2 runs again .*\nn3 runs again/);
     });
 
     it('a partitioned node shows the old value until the partition is healed', async () => {
@@ -407,39 +408,39 @@ describe('raftline lab', () => {
       // A follower that is not connected is never told, at this stage, so it is written until n3 has it.
       const reaches = (text: string) =>
         eventually(`n3 has ${text}`, async () => {
-          await program.answers(`@n1 set /a ${text}`, /"ok":true/);
-          const [reply] = await program.answers('@n3 get /a --stale', /"value":.*\n/);
+          await program.sendAndWait(`@n1 set /a ${text}`, /"ok":true/);
+          const [reply] = await program.sendAndWait('@n3 get /a --stale', /"value":.*\n/);
           return reply.includes(`"${text}"`);
         });
       await reaches('old');
-      await program.answers('partition n1,n2 | n3', /cut: n1,n2 \| n3/);
-      await program.answers('status', /cut: n1,n2 \| n3/);
-      await program.answers('@n1 {"op":"set","key":"/a","value":"new","timeout":500}', /n1.*\n/);
-      await program.answers('@n3 get /a --stale', /"value":"old"/);
-      await program.answers('heal', /no link is cut/);
+      await program.sendAndWait('partition n1,n2 | n3', /cut: n1,n2 \| n3/);
+      await program.sendAndWait('status', /cut: n1,n2 \| n3/);
+      await program.sendAndWait('@n1 {"op":"set","key":"/a","value":"new","timeout":500}', /n1.*\n/);
+      await program.sendAndWait('@n3 get /a --stale', /"value":"old"/);
+      await program.sendAndWait('heal', /no link is cut/);
       await reaches('newest');
     });
 
     it('delay slows down the links of a node', async () => {
       const program = await lab(['2', '--nodes', '3']);
-      await program.answers('set /a 1', /"ok":true/);
-      await program.answers('delay n2 300ms', /n2 is 300 ms away/);
-      await program.answers('delay n3 300ms', /n3 is 300 ms away/);
+      await program.sendAndWait('set /a 1', /"ok":true/);
+      await program.sendAndWait('delay n2 300ms', /n2 is 300 ms away/);
+      await program.sendAndWait('delay n3 300ms', /n3 is 300 ms away/);
       const began = performance.now();
-      await program.answers('@n2 set /a 2', /"ok":true/);
+      await program.sendAndWait('@n2 set /a 2', /"ok":true/);
       expect(performance.now() - began).to.be.at.least(299);
-      await program.answers('heal', /n2 is 300 ms away still: delay n2 0 ends that/);
+      await program.sendAndWait('heal', /n2 is 300 ms away still: delay n2 0 ends that/);
     });
 
     long.it(
       'killing the lab ends all its nodes, even if one of them is paused and another one was killed',
       async () => {
         const program = await lab(['2', '--nodes', '3']);
-        await program.answers('pause n2', /paused/);
-        await program.answers('kill n3', /killed/);
+        await program.sendAndWait('pause n2', /paused/);
+        await program.sendAndWait('kill n3', /killed/);
         program.child.kill('SIGKILL');
         await program.exit;
-        await program.nodesAreGone();
+        await program.waitForNodesToExit();
       },
     );
   });

@@ -3,7 +3,7 @@ import { type ClientRequest, request } from 'node:http';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { expect } from 'chai';
 import { Switchboard } from '../../../lab/cluster/switchboard.ts';
-import { slowness } from '../../../sim/patience.ts';
+import { slowdownFactor } from '../../../sim/deadline.ts';
 import { eventually } from '../../shared/cluster.ts';
 
 /** A node as far as the network knows: it listens, and keeps what it is sent. */
@@ -163,7 +163,7 @@ describe('the switchboard between nodes', () => {
     board.partition([['a'], ['b']]);
     const call = dial('a');
     await aWhile();
-    board.forget('b');
+    board.unregister('b');
     board.heal();
     expect((await call).status).to.equal(404);
   });
@@ -196,7 +196,7 @@ describe('the switchboard between nodes', () => {
 
   it('a delay can affect one direction only', async () => {
     const near = await tunnel();
-    const delay = 200 * slowness();
+    const delay = 200 * slowdownFactor();
     board.delayLink('a', 'b', delay);
     const began = performance.now();
     near.socket.write('slow');

@@ -3,13 +3,13 @@ import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { PROJECT } from '../../../lab/exercises/exercise.ts';
 import { EXERCISES } from '../../../lab/exercises/catalog.ts';
+import { PROJECT_ROOT } from '../../../lab/exercises/exercise.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 
 const FOLDER = `.raftline/exercises-${process.pid}`;
-const FILE = join(PROJECT, FOLDER, '2-majority', 'naive-replication.ts');
+const FILE = join(PROJECT_ROOT, FOLDER, '2-majority', 'naive-replication.ts');
 const ORIGINALS = ['stages/2-naive-replication/naive-replication.ts'].flatMap(file => [
   file,
   `dist/${file.replace('.ts', '.js')}`,
@@ -25,7 +25,9 @@ class Learn {
 
   constructor(...args: readonly string[]) {
     const env = { ...process.env, RAFTLINE_EXERCISES: FOLDER, NO_COLOR: '1' };
-    this.child = spawn(process.execPath, [join(PROJECT, 'dist/lab/exercises/main.js'), ...args], { env });
+    this.child = spawn(process.execPath, [join(PROJECT_ROOT, 'dist/lab/exercises/main.js'), ...args], {
+      env,
+    });
     for (const stream of [this.child.stdout, this.child.stderr])
       stream?.on('data', text => {
         this.output += text;
@@ -62,7 +64,7 @@ long.describe('npm run learn', function () {
     for (const { child } of runs) child.kill();
     await Promise.all(runs.map(({ exit }) => exit));
     runs = [];
-    rmSync(join(PROJECT, FOLDER), { recursive: true, force: true });
+    rmSync(join(PROJECT_ROOT, FOLDER), { recursive: true, force: true });
   });
 
   it('the list has every exercise, and names the next one', async () => {
@@ -73,7 +75,7 @@ long.describe('npm run learn', function () {
   });
 
   it('an exercise is judged each time its file is saved, until every test passes', async () => {
-    const before = ORIGINALS.map(file => readFileSync(join(PROJECT, file), 'utf8'));
+    const before = ORIGINALS.map(file => readFileSync(join(PROJECT_ROOT, file), 'utf8'));
     const run = learn('2/majority');
     await says(run, 'Judging your file');
     await says(run, '3 of 6 tests fail.');
@@ -83,7 +85,7 @@ long.describe('npm run learn', function () {
     expect(await run.exit).to.equal(0);
     expect(run.output).to.include('Done: all 6 tests pass.').and.include('What production does');
     expect(run.output, 'the next one, and not the first').to.include('Next: npm run learn 3/varint');
-    expect(ORIGINALS.map(file => readFileSync(join(PROJECT, file), 'utf8'))).to.deep.equal(before);
+    expect(ORIGINALS.map(file => readFileSync(join(PROJECT_ROOT, file), 'utf8'))).to.deep.equal(before);
     const list = learn();
     await list.exit;
     expect(list.output).to.match(/done +2\/majority/);
@@ -132,6 +134,6 @@ long.describe('npm run learn', function () {
       expect(await run.exit).to.equal(2);
       expect(run.output).to.include('raftline: there is no');
     }
-    expect(existsSync(join(PROJECT, FOLDER))).to.equal(false);
+    expect(existsSync(join(PROJECT_ROOT, FOLDER))).to.equal(false);
   });
 });

@@ -3,36 +3,42 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { basename, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
+import { EXERCISES } from '../../../lab/exercises/catalog.ts';
 import {
   brokenSourceOf,
+  directoryOf,
   type Exercise,
   fileOf,
-  folderOf,
-  MARK,
-  moved,
-  PROJECT,
+  PROJECT_ROOT,
+  RULE_MARKER,
+  rebaseImports,
   scenarioOf,
   sourceOf,
-  trialsOf,
+  testsOf,
 } from '../../../lab/exercises/exercise.ts';
-import { EXERCISES } from '../../../lab/exercises/catalog.ts';
-import { show } from '../../../lab/exercises/film.ts';
-import { COPIES, isPassed, judge, type Verdict, withAttempt } from '../../../lab/exercises/judge.ts';
-import { settingsFor } from '../../../lab/exercises/workplace.ts';
+import {
+  BUILD_COPIES_DIR,
+  isPassed,
+  judge,
+  type Verdict,
+  withAttempt,
+} from '../../../lab/exercises/judge.ts';
+import { serveReplay } from '../../../lab/exercises/replay.ts';
+import { tsconfigFor } from '../../../lab/exercises/workspace.ts';
+import { parseRoute } from '../../../lab/web/address.ts';
 import type { Scene } from '../../../sim/core/scene.ts';
 import { SCENARIOS } from '../../../sim/scenarios.ts';
-import { placeOf } from '../../../lab/web/address.ts';
 import { long } from '../../shared/long.ts';
 
 /** Judges a text as if it were the learner's file. */
 function judged(exercise: Exercise, text: string): Promise<Verdict> {
-  return judge(exercise, { text, folder: folderOf(exercise), path: fileOf(exercise) });
+  return judge(exercise, { text, directory: directoryOf(exercise), path: fileOf(exercise) });
 }
 
 /** The exercise with only the first of its tests. If that one fails, all of them together fail, too. */
 function withFirstTrial(exercise: Exercise): Exercise {
   // The scenario that catches a bug comes before the others.
-  return { ...exercise, trials: exercise.kind === 'find the bug' ? [] : exercise.trials.slice(0, 1) };
+  return { ...exercise, tests: exercise.kind === 'find the bug' ? [] : exercise.tests.slice(0, 1) };
 }
 
 /** Correct solutions that are not those of production: the code of the rule, and what may stand in its place. */
@@ -85,17 +91,17 @@ const MISTAKES: readonly (readonly [name: string, code: string])[] = [
 ];
 
 describe('the exercises', () => {
-  after(() => rmSync(COPIES, { recursive: true, force: true }));
+  after(() => rmSync(BUILD_COPIES_DIR, { recursive: true, force: true }));
 
   it('every exercise has its place in the sources, and its tests exist', () => {
     for (const exercise of EXERCISES) {
       expect(brokenSourceOf(exercise), exercise.name).to.not.equal(sourceOf(exercise));
-      for (const trial of trialsOf(exercise)) {
+      for (const trial of testsOf(exercise)) {
         if ('scenario' in trial) {
           expect(SCENARIOS.map(({ name }) => name)).to.include(trial.scenario);
           continue;
         }
-        const text = readFileSync(join(PROJECT, 'test', `${trial.file}.test.ts`), 'utf8');
+        const text = readFileSync(join(PROJECT_ROOT, 'test', `${trial.file}.test.ts`), 'utf8');
         for (const title of trial.titles ?? []) expect(text, exercise.name).to.include(title);
       }
     }
@@ -105,7 +111,7 @@ describe('the exercises', () => {
     for (const exercise of EXERCISES) {
       const lines = brokenSourceOf(exercise).split('\n');
       expect(lines.filter(line => / ;?$/.test(line))).to.deep.equal([]);
-      const rule = lines.findIndex(line => line.includes(MARK));
+      const rule = lines.findIndex(line => line.includes(RULE_MARKER));
       expect(rule !== -1, exercise.name).to.equal(exercise.kind === 'write the rule');
       if (rule !== -1)
         expect(lines[rule - 1], 'no other comment gives the rule away').to.not.match(/^ *\/\/ /);
@@ -120,10 +126,10 @@ describe('the exercises', () => {
   });
 
   it('the page of each stage leads to its exercises', () => {
-    const stages = readdirSync(join(PROJECT, 'stages'));
+    const stages = readdirSync(join(PROJECT_ROOT, 'stages'));
     for (const { name } of EXERCISES) {
       const stage = stages.find(folder => folder.startsWith(`${name[0]}-`)) ?? '';
-      const page = readFileSync(join(PROJECT, 'stages', stage, 'README.md'), 'utf8');
+      const page = readFileSync(join(PROJECT_ROOT, 'stages', stage, 'README.md'), 'utf8');
       expect(page).to.match(new RegExp(`npm run learn ${name}\\b`));
     }
   });
@@ -131,16 +137,19 @@ describe('the exercises', () => {
   it('every file that a learner gets compiles', function () {
     this.timeout(120_000);
     const folder = `.raftline/learn/types-${process.pid}`;
-    const root = join(PROJECT, folder);
+    const root = join(PROJECT_ROOT, folder);
     try {
       const files = EXERCISES.map(exercise => {
         const name = `${exercise.name.replace('/', '-')}-${basename(fileOf(exercise))}`;
         mkdirSync(root, { recursive: true });
-        writeFileSync(join(root, name), moved(brokenSourceOf(exercise), folderOf(exercise), folder));
+        writeFileSync(
+          join(root, name),
+          rebaseImports(brokenSourceOf(exercise), directoryOf(exercise), folder),
+        );
         return name;
       });
-      writeFileSync(join(root, 'tsconfig.json'), settingsFor(...files));
-      const compiler = join(PROJECT, 'node_modules', 'typescript', 'bin', 'tsc');
+      writeFileSync(join(root, 'tsconfig.json'), tsconfigFor(...files));
+      const compiler = join(PROJECT_ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
       expect(execFileSync(process.execPath, [compiler, '-p', root], { encoding: 'utf8' })).to.equal('');
     } finally {
       rmSync(root, { recursive: true, force: true });
@@ -152,13 +161,17 @@ describe('the exercises', () => {
     async () => {
       const exercise = EXERCISES.find(({ name }) => name === '6/old-votes') as Exercise;
       const text = `${brokenSourceOf(exercise)}// a line of the learner\n`;
-      const shown = await show(exercise, { text, folder: folderOf(exercise), path: fileOf(exercise) });
+      const shown = await serveReplay(exercise, {
+        text,
+        directory: directoryOf(exercise),
+        path: fileOf(exercise),
+      });
       try {
         expect(shown?.violation).to.include('a leader was elected by a majority');
         const map = await fetch(new URL('stages/6-election/election.js.map', shown?.address));
         expect(await map.text()).to.include('a line of the learner');
         const { hash } = new URL(shown?.address ?? '');
-        expect(placeOf(hash)).to.include({ show: 'film', of: scenarioOf(exercise) });
+        expect(parseRoute(hash)).to.include({ show: 'film', of: scenarioOf(exercise) });
       } finally {
         await shown?.close();
       }
@@ -168,10 +181,10 @@ describe('the exercises', () => {
   long.it('the film of a broken rule ends with the violation', async () => {
     const exercise = EXERCISES.find(({ name }) => name === '6/old-votes') as Exercise;
     const text = brokenSourceOf(exercise);
-    const attempt = { text, folder: folderOf(exercise), path: fileOf(exercise) };
-    const { leaders, happenings } = await withAttempt(exercise, attempt, async tree => {
-      const { Film } = await import(pathToFileURL(join(tree, 'sim', 'film.js')).href);
-      const film = new Film(scenarioOf(exercise));
+    const attempt = { text, directory: directoryOf(exercise), path: fileOf(exercise) };
+    const { leaders, events: happenings } = await withAttempt(exercise, attempt, async tree => {
+      const { Replay } = await import(pathToFileURL(join(tree, 'sim', 'replay.js')).href);
+      const film = new Replay(scenarioOf(exercise));
       film.goTo(film.end);
       return film.scene as Scene;
     });
@@ -183,7 +196,7 @@ describe('the exercises', () => {
     for (const exercise of EXERCISES) {
       it(`the file that the learner gets does not pass ${exercise.name}`, async () => {
         const hole = await judged(withFirstTrial(exercise), brokenSourceOf(exercise));
-        expect(hole.trouble).to.equal(undefined);
+        expect(hole.error).to.equal(undefined);
         expect(hole.failures).to.not.deep.equal([]);
       });
     }
@@ -194,10 +207,10 @@ describe('the exercises', () => {
     for (const file of new Set(rest.map(fileOf))) {
       it(`the production code of ${file} passes its exercises`, async () => {
         const exercises = rest.filter(exercise => fileOf(exercise) === file);
-        const trials = new Map(exercises.flatMap(trialsOf).map(trial => [JSON.stringify(trial), trial]));
+        const trials = new Map(exercises.flatMap(testsOf).map(trial => [JSON.stringify(trial), trial]));
         const all = { ...(exercises[0] as Exercise), trials: [...trials.values()] };
         const verdict = await judged(all, sourceOf(all));
-        expect(verdict.trouble).to.equal(undefined);
+        expect(verdict.error).to.equal(undefined);
         expect(verdict.failures).to.deep.equal([]);
         expect(isPassed(verdict)).to.equal(true);
       });
@@ -215,14 +228,14 @@ describe('the exercises', () => {
       const code = `throw Object.assign(new Error('mine'), { stack: ${JSON.stringify(stack)} });`;
       const { exercise, text } = solved('0/get', code);
       const [failure] = (await judged(exercise, text)).failures;
-      expect(failure?.place).to.equal('src/state/queries.ts:7');
+      expect(failure?.location).to.equal('src/state/queries.ts:7');
     });
 
     for (const [name, code] of MISTAKES) {
       it(`a likely mistake does not pass ${name}, and the tests say what is wrong`, async () => {
         const { exercise, text } = solved(name, code);
         const verdict = await judged(withFirstTrial(exercise), text);
-        expect(verdict.trouble).to.equal(undefined);
+        expect(verdict.error).to.equal(undefined);
         expect(verdict.failures).to.not.deep.equal([]);
       });
     }
@@ -231,7 +244,7 @@ describe('the exercises', () => {
       it(`another correct solution passes ${name}`, async () => {
         const { exercise, text } = solved(name, code);
         const verdict = await judged(exercise, text);
-        expect(verdict.trouble).to.equal(undefined);
+        expect(verdict.error).to.equal(undefined);
         expect(verdict.failures).to.deep.equal([]);
         expect(isPassed(verdict)).to.equal(true);
       });

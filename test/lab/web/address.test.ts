@@ -1,8 +1,8 @@
 import { expect } from 'chai';
-import { type Place, placeOf } from '../../../lab/web/address.ts';
+import { parseRoute, type Route } from '../../../lab/web/address.ts';
 
 /** Each form of address that a released page had or this one has. */
-const ADDRESSES: Readonly<Record<string, Place>> = {
+const ADDRESSES: Readonly<Record<string, Route>> = {
   '': { show: 'welcome' },
   '#lab': { show: 'lab' },
   '#first-tour': { show: 'first-tour' },
@@ -22,12 +22,12 @@ const ADDRESSES: Readonly<Record<string, Place>> = {
 describe('addresses within the page', () => {
   for (const [address, place] of Object.entries(ADDRESSES)) {
     it(`the address ${address || 'without #'} still shows the same`, () => {
-      expect(placeOf(address)).to.deep.equal(place);
+      expect(parseRoute(address)).to.deep.equal(place);
     });
   }
 
   it('an unknown address is recognised as such', () => {
     for (const address of ['#tour-9', '#stage-1', '#stage-12', '#seed=x', '#%', '#A b'])
-      expect(placeOf(address).show, address).to.equal('nothing');
+      expect(parseRoute(address).show, address).to.equal('nothing');
   });
 });

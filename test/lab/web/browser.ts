@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { type Browser, chromium, type Page } from 'playwright-core';
-import { slowness } from '../../../sim/patience.ts';
+import { slowdownFactor } from '../../../sim/deadline.ts';
 
 /** Where systems keep a browser of the kind that the tests can drive. */
 const PLACES = [
@@ -39,7 +39,7 @@ export async function openPage(
   page.on('console', message => {
     if (message.type() === 'error') faults.push(message.text());
   });
-  page.setDefaultTimeout(60_000 * slowness());
+  page.setDefaultTimeout(60_000 * slowdownFactor());
   const quicker = `{
     const now = performance.now.bind(performance);
     const nextFrame = requestAnimationFrame;

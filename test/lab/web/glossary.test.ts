@@ -1,10 +1,11 @@
 import { expect } from 'chai';
 import { FIRST_TOUR } from '../../../lab/web/first-tour.ts';
-import { GLOSSARY, piecesOf } from '../../../lab/web/glossary.ts';
+import { GLOSSARY, splitAtGlossaryTerms } from '../../../lab/web/glossary.ts';
 
 describe('explaining the terms of Raft in a text', () => {
   it('each term is explained once, in any of its forms', () => {
-    const found = (text: string) => piecesOf(text).flatMap(({ text: word, entry }) => (entry ? [word] : []));
+    const found = (text: string) =>
+      splitAtGlossaryTerms(text).flatMap(({ text: word, entry }) => (entry ? [word] : []));
     expect(found('A majority commits it. Majorities have committed.')).to.deep.equal(['majority', 'commits']);
     expect(found('It determines votes, and a quorum votes in terms.')).to.deep.equal([
       'votes',
@@ -16,7 +17,7 @@ describe('explaining the terms of Raft in a text', () => {
   it('the explained text has the same words as the original', () => {
     for (const text of ['Term 2', 'No word of it.', 'A vote', ''])
       expect(
-        piecesOf(text)
+        splitAtGlossaryTerms(text)
           .map(piece => piece.text)
           .join(''),
       ).to.equal(text);
@@ -25,9 +26,9 @@ describe('explaining the terms of Raft in a text', () => {
   it('every explained term appears in the first tour', () => {
     const texts = FIRST_TOUR.flatMap(({ intro, steps }) => [
       intro,
-      ...steps.flatMap(({ text, seen }) => [text, seen]),
+      ...steps.flatMap(({ text, outcome: seen }) => [text, seen]),
     ]);
-    const entries = new Set(piecesOf(texts.join(' ')).flatMap(({ entry }) => entry ?? []));
+    const entries = new Set(splitAtGlossaryTerms(texts.join(' ')).flatMap(({ entry }) => entry ?? []));
     expect(entries).to.deep.equal(new Set(Object.values(GLOSSARY)));
   });
 });

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import { truthOf } from '../../../sim/core/scene.ts';
-import type { NodeView } from '../../../src/replica/view.ts';
 import { LiveLab } from '../../../lab/web/live.ts';
+import { describeLeadership } from '../../../sim/core/scene.ts';
+import type { NodeView } from '../../../src/replica/view.ts';
 
 const LEADS: NodeView = {
   role: 'leader',
@@ -17,7 +17,7 @@ const FOLLOWS: NodeView = { ...LEADS, role: 'follower', term: 1, votedFor: null 
 /** A page that watches a lab with these processes. */
 function labWith(processes: Parameters<typeof stateOf>[0]): LiveLab {
   const lab = new LiveLab(8, { execute: async () => '' });
-  lab.hear(stateOf(processes));
+  lab.handleEvent(stateOf(processes));
   return lab;
 }
 
@@ -30,31 +30,31 @@ const view = (node: string, view: NodeView) => ({ type: 'view', node, view }) as
 describe('the page of a lab', () => {
   it('a killed node is not shown as the leader, even if its last report arrives later', () => {
     const lab = labWith({ n1: 'killed', n2: 'running' });
-    lab.hear(view('n1', LEADS));
+    lab.handleEvent(view('n1', LEADS));
     expect(lab.scene.nodes.get('n1')?.view).to.equal(undefined);
     expect(lab.scene.leaders).to.deep.equal([]);
   });
 
   it('the page names no leader while the lab does not answer', () => {
     const lab = labWith({ n1: 'running' });
-    lab.hear(view('n1', LEADS));
-    expect(truthOf(lab.scene)).to.equal('n1 leads term 2.');
-    lab.lose();
-    expect(truthOf(lab.scene)).to.match(/lab does not answer/);
+    lab.handleEvent(view('n1', LEADS));
+    expect(describeLeadership(lab.scene)).to.equal('n1 leads term 2.');
+    lab.onDisconnect();
+    expect(describeLeadership(lab.scene)).to.match(/lab does not answer/);
     expect(lab.scene.leaders).to.deep.equal([]);
-    lab.hear(stateOf({ n1: 'running' }));
-    lab.hear(view('n1', LEADS));
-    expect(truthOf(lab.scene)).to.equal('n1 leads term 2.');
+    lab.handleEvent(stateOf({ n1: 'running' }));
+    lab.handleEvent(view('n1', LEADS));
+    expect(describeLeadership(lab.scene)).to.equal('n1 leads term 2.');
   });
 
   it('the request for votes is listed before the votes, and these before the leader', () => {
     const lab = labWith({ n1: 'running', n2: 'running', n3: 'running' });
-    for (const id of ['n1', 'n2', 'n3']) lab.hear(view(id, FOLLOWS));
-    lab.hear(view('n2', { ...FOLLOWS, term: 2, votedFor: 'n1' }));
-    lab.hear(view('n1', LEADS));
-    lab.pass(100);
-    lab.hear(view('n3', { ...FOLLOWS, term: 2, votedFor: 'n1' }));
-    expect(lab.scene.happenings.map(({ text }) => text)).to.deep.equal([
+    for (const id of ['n1', 'n2', 'n3']) lab.handleEvent(view(id, FOLLOWS));
+    lab.handleEvent(view('n2', { ...FOLLOWS, term: 2, votedFor: 'n1' }));
+    lab.handleEvent(view('n1', LEADS));
+    lab.advance(100);
+    lab.handleEvent(view('n3', { ...FOLLOWS, term: 2, votedFor: 'n1' }));
+    expect(lab.scene.events.map(({ text }) => text)).to.deep.equal([
       'n1 asks for votes in term 2',
       'n2 votes for n1 in term 2',
       'n3 votes for n1 in term 2',

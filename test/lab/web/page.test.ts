@@ -91,7 +91,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     after(async () => {
       await page?.close();
       await lab?.end();
-      await lab?.nodesAreGone();
+      await lab?.waitForNodesToExit();
     });
 
     it('a click kills the leader, another node is elected, and all nodes get later changes', async () => {
@@ -111,10 +111,10 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     });
 
     it('commands typed at the prompt appear on the page, and those of the page at the prompt', async () => {
-      await lab.answers('set /by prompt', /"ok":true/);
+      await lab.sendAndWait('set /by prompt', /"ok":true/);
       await until('the page shows it', () => isEverywhere(page, '/by', 'prompt'));
       await type(page, 'set /by page');
-      await lab.says(/page> set \/by page\n/);
+      await lab.waitForOutput(/page> set \/by page\n/);
     });
 
     it('a line drawn across the ring partitions the cluster, and a click heals it', async () => {
@@ -126,7 +126,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await page.mouse.move(...at(0.94, 0.3), { steps: 4 });
       await page.mouse.up();
       await page.locator('.lane.cut').first().waitFor({ state: 'attached' });
-      await lab.says(/cut: /);
+      await lab.waitForOutput(/cut: /);
       await page.click('#actions button:has-text("Heal links")');
       await page.locator('.lane.cut').first().waitFor({ state: 'detached' });
     });
@@ -250,10 +250,10 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await show('');
       expect(await page.locator('#guide').textContent()).to.match(/^Five computers keep the same data/);
       await page.click('#guide .large');
-      for (const { ask, look } of FIRST_TOUR.flatMap(({ steps }) => steps)) {
+      for (const { question: ask, tables: look } of FIRST_TOUR.flatMap(({ steps }) => steps)) {
         expect(look).to.include('changes');
         await page.locator('#changes-card .committed').first().waitFor();
-        await page.click(`#guide .ask button:text-is("${ask.answers[ask.right]}")`);
+        await page.click(`#guide .ask button:text-is("${ask.answers[ask.correctIndex]}")`);
         await page.click('#guide button:has-text("Do it")');
         await page.locator('#guide .verdict:has-text("As you said.")').waitFor();
         await page.click('#guide button:has-text("Next")');
@@ -389,8 +389,8 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       for (const { stage, steps, next } of TOURS.slice(-2)) {
         await show(`tour-${stage}`);
         await type(page, 'speed 1');
-        for (const { ask } of steps) {
-          await page.click(`#guide .ask button:text-is("${ask.answers[ask.right]}")`);
+        for (const { question: ask } of steps) {
+          await page.click(`#guide .ask button:text-is("${ask.answers[ask.correctIndex]}")`);
           await page.click('#guide button:has-text("Do it")');
           await page.click('#guide button:text-matches("Next|Why")');
         }

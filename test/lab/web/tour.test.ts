@@ -3,7 +3,7 @@ import { ELECTION_TOURS, FIRST_TOUR } from '../../../lab/web/first-tour.ts';
 import type { Sandbox } from '../../../lab/web/sandbox.ts';
 import { TOURS } from '../../../lab/web/stage-tours.ts';
 import type { Tour } from '../../../lab/web/tour.ts';
-import { clusterFor, Walk } from '../../../lab/web/walk.ts';
+import { clusterFor, TourProgress } from '../../../lab/web/walk.ts';
 import { long } from '../../shared/long.ts';
 
 /** Milliseconds of simulated time that anything may take to be seen. */
@@ -14,12 +14,12 @@ const SEEDS = 3;
 const MORE_SEEDS = 20;
 
 /** Lets simulated time pass until the walk has seen what it waits for. */
-async function see(walk: Walk, sandbox: Sandbox, seed: number): Promise<void> {
+async function see(walk: TourProgress, sandbox: Sandbox, seed: number): Promise<void> {
   const end = sandbox.scene.now + PATIENCE;
-  while (!walk.look()) {
+  while (!walk.checkOutcome()) {
     if (sandbox.scene.now >= end) {
-      const news = sandbox.scene.happenings.map(({ text }) => text).slice(-12);
-      throw new Error(`stage ${sandbox.stage}, seed ${seed}, step ${walk.at + 1}: ${news.join('; ')}`);
+      const news = sandbox.scene.events.map(({ text }) => text).slice(-12);
+      throw new Error(`stage ${sandbox.stage}, seed ${seed}, step ${walk.stepIndex + 1}: ${news.join('; ')}`);
     }
     sandbox.goTo(sandbox.scene.now + FRAME);
     await Promise.resolve(); // the commands that were given begin here
@@ -28,18 +28,18 @@ async function see(walk: Walk, sandbox: Sandbox, seed: number): Promise<void> {
 
 async function play(tour: Tour, seed: number): Promise<void> {
   const sandbox = clusterFor(tour, tour.stage, seed);
-  const walk = new Walk(tour, sandbox, line => sandbox.execute(line));
+  const walk = new TourProgress(tour, sandbox, line => sandbox.execute(line));
   for (const _ of tour.steps) {
-    walk.do();
+    walk.runStep();
     await see(walk, sandbox, seed);
-    walk.next();
+    walk.nextStep();
   }
 }
 
 async function playNext(tour: Tour, seed: number): Promise<void> {
   if (tour.next === undefined) return;
   const sandbox = clusterFor(tour, tour.next.stage, seed);
-  await see(new Walk(tour, sandbox, line => sandbox.execute(line), true), sandbox, seed);
+  await see(new TourProgress(tour, sandbox, line => sandbox.execute(line), true), sandbox, seed);
 }
 
 async function playAll(play: (tour: Tour, seed: number) => Promise<void>, tour: Tour, seeds: number) {
@@ -63,12 +63,12 @@ describe('each step of the tour shows what its text says, whichever node leads',
   it('a step of the tour can be repeated after other commands', async () => {
     const tour = TOURS[0] as Tour;
     const sandbox = clusterFor(tour, 2, 1);
-    const walk = new Walk(tour, sandbox, line => sandbox.execute(line));
-    walk.do();
+    const walk = new TourProgress(tour, sandbox, line => sandbox.execute(line));
+    walk.runStep();
     await see(walk, sandbox, 1);
-    walk.next();
+    walk.nextStep();
     await sandbox.execute('kill n4');
-    walk.do();
+    walk.runStep();
     await see(walk, sandbox, 1);
     expect(walk.phase).to.equal('seen');
   });
@@ -84,9 +84,9 @@ describe('the first tour, whichever node leads', () => {
 
   it('each step of every tour asks for a prediction', () => {
     for (const { steps } of [...FIRST_TOUR, ...Object.values(ELECTION_TOURS), ...TOURS]) {
-      for (const { ask, text } of steps) {
+      for (const { question: ask, text } of steps) {
         expect(ask.answers.length, text).to.be.within(2, 3);
-        expect(ask.answers[ask.right], text).to.be.a('string');
+        expect(ask.answers[ask.correctIndex], text).to.be.a('string');
       }
     }
   });

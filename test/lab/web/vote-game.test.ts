@@ -17,7 +17,7 @@ describe('the game about votes', () => {
         const candidate = game.candidates[Math.floor(way / 3 ** at) % 3];
         if (candidate !== undefined) game.toggle(voter, candidate);
       }
-      expect(game.twice).to.deep.equal([]);
+      expect(game.doubleVoters).to.deep.equal([]);
       expect(game.scene.leaders.length).to.be.below(2);
     }
   });
@@ -25,7 +25,7 @@ describe('the game about votes', () => {
   it('the node that would have to vote twice for two leaders is marked', () => {
     const game = gameWith(['n1', 'n1'], ['n3', 'n1'], ['n4', 'n1'], ['n2', 'n2'], ['n5', 'n2'], ['n4', 'n2']);
     expect(game.scene.leaders.map(({ id }) => id)).to.deep.equal(['n1', 'n2']);
-    expect(game.twice).to.deep.equal(['n4']);
+    expect(game.doubleVoters).to.deep.equal(['n4']);
     expect([...game.scene.remarks.keys()]).to.deep.equal(['n4']);
     expect(game.outcome).to.match(/^Both would lead, but n4 would have to vote twice/);
     game.toggle('n4', 'n2');

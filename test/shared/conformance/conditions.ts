@@ -1,13 +1,13 @@
 import { expect } from 'chai';
 import type { LineClient } from '../../../tools/shared/line-client.ts';
-import { expectRefusal, type Subject, setAll } from './subject.ts';
+import { expectRejection, type Subject, setAll } from './subject.ts';
 
 /** `if`, in each of its kinds. */
-export function conditions({ connect, room }: Subject): void {
+export function conditions({ connect, uniquePrefix }: Subject): void {
   describe('conditions', () => {
     /** A key that has been set twice: created at `create`, now at `mod`, at version 2, with the value `here`. */
-    async function given(client: LineClient) {
-      const key = `${room()}key`;
+    async function setUpKey(client: LineClient) {
+      const key = `${uniquePrefix()}key`;
       const create = await setAll(client, [key], 'first');
       const mod = await setAll(client, [key], 'here');
       return { key, create, mod };
@@ -15,7 +15,7 @@ export function conditions({ connect, room }: Subject): void {
 
     it('a change is applied if all its conditions are true', async () => {
       const client = await connect();
-      const { key, create, mod } = await given(client);
+      const { key, create, mod } = await setUpKey(client);
       const absent = `${key}/absent`;
       for (const condition of [
         { mod },
@@ -31,19 +31,19 @@ export function conditions({ connect, room }: Subject): void {
         { key: absent, version: 0 },
       ]) {
         // It takes the condition and changes nothing, so that each has the same key before it.
-        const reply = await client.ask({
+        const reply = await client.request({
           op: 'remove',
           key: `${key}/none`,
-          ...{ if: ownKey(condition, key) },
+          ...{ if: withDefaultKey(condition, key) },
         });
         expect(reply, JSON.stringify(condition)).to.deep.equal({ ok: true, rev: mod, removed: 0 });
       }
-      expect(await client.ask({ op: 'set', key, value: 'new', if: { mod } })).to.include({ ok: true });
+      expect(await client.request({ op: 'set', key, value: 'new', if: { mod } })).to.include({ ok: true });
     });
 
     it('a change with a false condition gets CONFLICT with the key and its revision', async () => {
       const client = await connect();
-      const { key, create, mod } = await given(client);
+      const { key, create, mod } = await setUpKey(client);
       for (const condition of [
         { mod: mod - 1 },
         { mod: 0 },
@@ -56,71 +56,78 @@ export function conditions({ connect, room }: Subject): void {
         { exists: true, absent: true },
         [{ mod }, { create: create - 1 }],
       ]) {
-        for (const change of [
+        for (const write of [
           { op: 'set', key, value: 'never' },
           { op: 'remove', key },
         ]) {
-          const error = expectRefusal(await client.ask({ ...change, if: condition }), 'CONFLICT');
+          const error = expectRejection(await client.request({ ...write, if: condition }), 'CONFLICT');
           expect(error, JSON.stringify(condition)).to.include({ key, mod });
           expect(error.message).to.contain(key);
         }
       }
-      expect(await client.ask({ op: 'get', key })).to.include({ value: 'here', mod, version: 2, rev: mod });
+      expect(await client.request({ op: 'get', key })).to.include({
+        value: 'here',
+        mod,
+        version: 2,
+        rev: mod,
+      });
     });
 
     it('a failed condition on an absent key reports revision 0', async () => {
       const client = await connect();
-      const key = `${room()}absent`;
+      const key = `${uniquePrefix()}absent`;
       for (const condition of [{ exists: true }, { mod: 1 }, { version: 1 }, { create: 1 }, { value: '' }]) {
-        const reply = await client.ask({ op: 'set', key, value: 'never', if: condition });
-        expect(expectRefusal(reply, 'CONFLICT'), JSON.stringify(condition)).to.include({ key, mod: 0 });
+        const reply = await client.request({ op: 'set', key, value: 'never', if: condition });
+        expect(expectRejection(reply, 'CONFLICT'), JSON.stringify(condition)).to.include({ key, mod: 0 });
       }
-      expect(await client.ask({ op: 'set', key, value: 'v', if: { absent: true } })).to.include({ ok: true });
+      expect(await client.request({ op: 'set', key, value: 'v', if: { absent: true } })).to.include({
+        ok: true,
+      });
     });
 
     it('a condition can be about another key, such as a lock', async () => {
       const client = await connect();
-      const { key: lock, create, mod } = await given(client);
-      const key = `${room()}data`;
-      const held = { op: 'set', key, value: 'a', if: { key: lock, create } };
-      expect(await client.ask(held)).to.include({ ok: true });
-      await client.ask({ op: 'remove', key: lock });
-      await client.ask({ op: 'set', key: lock, value: 'another holder' });
-      const error = expectRefusal(await client.ask(held), 'CONFLICT');
+      const { key: lock, create, mod } = await setUpKey(client);
+      const key = `${uniquePrefix()}data`;
+      const guardedWrite = { op: 'set', key, value: 'a', if: { key: lock, create } };
+      expect(await client.request(guardedWrite)).to.include({ ok: true });
+      await client.request({ op: 'remove', key: lock });
+      await client.request({ op: 'set', key: lock, value: 'another holder' });
+      const error = expectRejection(await client.request(guardedWrite), 'CONFLICT');
       expect(error.key).to.equal(lock);
       expect(error.mod).to.be.greaterThan(mod);
     });
 
     it('CONFLICT names the first key whose condition fails', async () => {
       const client = await connect();
-      const at = room();
-      const mod = await setAll(client, [`${at}a`, `${at}b`, `${at}c`]);
+      const keyPrefix = uniquePrefix();
+      const mod = await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`, `${keyPrefix}c`]);
       const list = [
-        { key: `${at}a`, exists: true },
-        { key: `${at}b`, mod: mod + 7 },
-        { key: `${at}c`, absent: true },
+        { key: `${keyPrefix}a`, exists: true },
+        { key: `${keyPrefix}b`, mod: mod + 7 },
+        { key: `${keyPrefix}c`, absent: true },
       ];
-      const reply = await client.ask({ op: 'remove', prefix: at, if: list });
-      expect(expectRefusal(reply, 'CONFLICT')).to.include({ key: `${at}b`, mod: mod - 1 });
-      expect((await client.ask({ op: 'list', prefix: at })).keys).to.have.length(3);
+      const reply = await client.request({ op: 'remove', prefix: keyPrefix, if: list });
+      expect(expectRejection(reply, 'CONFLICT')).to.include({ key: `${keyPrefix}b`, mod: mod - 1 });
+      expect((await client.request({ op: 'list', prefix: keyPrefix })).keys).to.have.length(3);
     });
 
     it('an invalid condition is refused', async () => {
       const client = await connect();
-      const { key, mod } = await given(client);
+      const { key, mod } = await setUpKey(client);
       for (const condition of [{}, [], [{}], { key }, [{ mod }, { key }], { rev: 1 }, { __proto__x: 1 }]) {
-        const reply = await client.ask({ op: 'set', key, value: 'never', if: condition });
-        expect(expectRefusal(reply, 'BAD_REQUEST').message, JSON.stringify(condition)).to.contain('"if');
+        const reply = await client.request({ op: 'set', key, value: 'never', if: condition });
+        expect(expectRejection(reply, 'BAD_REQUEST').message, JSON.stringify(condition)).to.contain('"if');
       }
-      const byPrefix = await client.ask({ op: 'remove', prefix: key, if: { mod } });
-      expect(expectRefusal(byPrefix, 'BAD_REQUEST').message).to.contain('"key"');
-      expect((await client.ask({ op: 'get', key })).mod).to.equal(mod);
+      const byPrefix = await client.request({ op: 'remove', prefix: key, if: { mod } });
+      expect(expectRejection(byPrefix, 'BAD_REQUEST').message).to.contain('"key"');
+      expect((await client.request({ op: 'get', key })).mod).to.equal(mod);
     });
   });
 }
 
 /** The condition about this key, unless it names one. */
-function ownKey(condition: object | readonly object[], key: string): object {
-  if (Array.isArray(condition)) return condition.map(item => ownKey(item, key));
+function withDefaultKey(condition: object | readonly object[], key: string): object {
+  if (Array.isArray(condition)) return condition.map(item => withDefaultKey(item, key));
   return { key, ...condition };
 }

@@ -1,15 +1,15 @@
 import { expect } from 'chai';
-import { expectRefusal, type Subject, setAll } from './subject.ts';
+import { expectRejection, type Subject, setAll } from './subject.ts';
 
 /** `get`, `set` and `remove`, and the revisions that they make. */
-export function keys({ connect, room, exceptions }: Subject): void {
+export function keys({ connect, uniquePrefix, exceptions }: Subject): void {
   const reads = exceptions.reads ?? {};
 
   describe('get, set and remove', () => {
     it('an absent key has the value null and revisions of 0', async () => {
       const client = await connect();
-      const key = `${room()}nowhere`;
-      const reply = await client.ask({ op: 'get', key });
+      const key = `${uniquePrefix()}nowhere`;
+      const reply = await client.request({ op: 'get', key });
       expect(reply).to.deep.equal({
         ok: true,
         rev: reply.rev,
@@ -24,19 +24,19 @@ export function keys({ connect, room, exceptions }: Subject): void {
 
     it('each set adds one revision, and the versions of a key begin with 1', async () => {
       const client = await connect();
-      const key = `${room()}a`;
+      const key = `${uniquePrefix()}a`;
       const base = await setAll(client, [`${key}/before`]);
-      expect(await client.ask({ op: 'set', key, value: 'one' })).to.deep.equal({
+      expect(await client.request({ op: 'set', key, value: 'one' })).to.deep.equal({
         ok: true,
         rev: base + 1,
         mod: base + 1,
       });
-      expect(await client.ask({ op: 'set', key, value: 'one' })).to.deep.equal({
+      expect(await client.request({ op: 'set', key, value: 'one' })).to.deep.equal({
         ok: true,
         rev: base + 2,
         mod: base + 2,
       });
-      expect(await client.ask({ op: 'get', key })).to.deep.equal({
+      expect(await client.request({ op: 'get', key })).to.deep.equal({
         ok: true,
         rev: base + 2,
         key,
@@ -50,65 +50,77 @@ export function keys({ connect, room, exceptions }: Subject): void {
 
     it('a change of one key does not change the revisions of another', async () => {
       const client = await connect();
-      const at = room();
-      const mod = await setAll(client, [`${at}a`]);
-      await setAll(client, [`${at}b`]);
-      const reply = await client.ask({ op: 'get', key: `${at}a` });
+      const keyPrefix = uniquePrefix();
+      const mod = await setAll(client, [`${keyPrefix}a`]);
+      await setAll(client, [`${keyPrefix}b`]);
+      const reply = await client.request({ op: 'get', key: `${keyPrefix}a` });
       expect(reply).to.include({ mod, create: mod, version: 1, rev: mod + 1 });
     });
 
     it('a removed key that is set again begins with version 1', async () => {
       const client = await connect();
-      const key = `${room()}a`;
+      const key = `${uniquePrefix()}a`;
       await setAll(client, [key, key, key]);
-      const removed = await client.ask({ op: 'remove', key });
+      const removed = await client.request({ op: 'remove', key });
       expect(removed).to.deep.equal({ ok: true, rev: removed.rev, removed: 1 });
-      expect(await client.ask({ op: 'get', key })).to.include({ value: null, create: 0, mod: 0, version: 0 });
+      expect(await client.request({ op: 'get', key })).to.include({
+        value: null,
+        create: 0,
+        mod: 0,
+        version: 0,
+      });
       const mod = await setAll(client, [key]);
       expect(mod).to.equal((removed.rev ?? 0) + 1);
-      expect(await client.ask({ op: 'get', key })).to.include({ create: mod, mod, version: 1 });
+      expect(await client.request({ op: 'get', key })).to.include({ create: mod, mod, version: 1 });
     });
 
     it('removing nothing adds no revision', async () => {
       const client = await connect();
-      const at = room();
-      const mod = await setAll(client, [`${at}a`]);
-      for (const what of [{ key: `${at}b` }, { prefix: `${at}b` }]) {
-        expect(await client.ask({ op: 'remove', ...what })).to.deep.equal({ ok: true, rev: mod, removed: 0 });
+      const keyPrefix = uniquePrefix();
+      const mod = await setAll(client, [`${keyPrefix}a`]);
+      for (const selector of [{ key: `${keyPrefix}b` }, { prefix: `${keyPrefix}b` }]) {
+        expect(await client.request({ op: 'remove', ...selector })).to.deep.equal({
+          ok: true,
+          rev: mod,
+          removed: 0,
+        });
       }
     });
 
     it('removing a prefix removes exactly the keys that begin with it, in one revision', async () => {
       const client = await connect();
-      const at = room();
+      const keyPrefix = uniquePrefix();
       const keys = ['app', 'app/', 'app/db', 'app/db/x', 'apple', 'ap', 'b'];
       const mod = await setAll(
         client,
-        keys.map(key => at + key),
+        keys.map(key => keyPrefix + key),
       );
-      expect(await client.ask({ op: 'remove', prefix: `${at}app/` })).to.deep.equal({
+      expect(await client.request({ op: 'remove', prefix: `${keyPrefix}app/` })).to.deep.equal({
         ok: true,
         rev: mod + 1,
         removed: 3,
       });
-      const left = await client.ask({ op: 'list', prefix: at });
-      expect(left.keys).to.deep.equal(['ap', 'app', 'apple', 'b'].map(key => at + key));
-      expect(await client.ask({ op: 'remove', prefix: at })).to.include({ removed: 4, rev: mod + 2 });
+      const remaining = await client.request({ op: 'list', prefix: keyPrefix });
+      expect(remaining.keys).to.deep.equal(['ap', 'app', 'apple', 'b'].map(key => keyPrefix + key));
+      expect(await client.request({ op: 'remove', prefix: keyPrefix })).to.include({
+        removed: 4,
+        rev: mod + 2,
+      });
     });
 
     it('prev: true returns the previous value', async () => {
       const client = await connect();
-      const key = `${room()}a`;
-      const first = await client.ask({ op: 'set', key, value: 'one', prev: true });
+      const key = `${uniquePrefix()}a`;
+      const first = await client.request({ op: 'set', key, value: 'one', prev: true });
       expect(first).to.deep.equal({ ok: true, rev: first.mod, mod: first.mod, prev: null });
       const mod = first.mod + 1;
-      expect(await client.ask({ op: 'set', key, value: 'two', prev: true })).to.deep.equal({
+      expect(await client.request({ op: 'set', key, value: 'two', prev: true })).to.deep.equal({
         ok: true,
         rev: mod,
         mod,
         prev: { value: 'one', create: first.mod, mod: first.mod, version: 1 },
       });
-      expect(await client.ask({ op: 'set', key, value: '3', prev: false })).to.have.all.keys(
+      expect(await client.request({ op: 'set', key, value: '3', prev: false })).to.have.all.keys(
         'ok',
         'rev',
         'mod',
@@ -117,24 +129,24 @@ export function keys({ connect, room, exceptions }: Subject): void {
 
     it('an empty value differs from an absent key', async () => {
       const client = await connect();
-      const key = `${room()}a`;
-      await client.ask({ op: 'set', key, value: '' });
-      expect((await client.ask({ op: 'get', key })).value).to.equal('');
+      const key = `${uniquePrefix()}a`;
+      await client.request({ op: 'set', key, value: '' });
+      expect((await client.request({ op: 'get', key })).value).to.equal('');
     });
 
     it('stale reads always work, and linearizable reads from stage 5 on', async () => {
       const client = await connect();
-      const key = `${room()}a`;
+      const key = `${uniquePrefix()}a`;
       const mod = await setAll(client, [key], 'here');
-      const confirmed = await client.ask({ op: 'get', key, read: 'linearizable' });
-      if (exceptions.linearizable === false) expectRefusal(confirmed, 'WRONG_STAGE');
+      const confirmed = await client.request({ op: 'get', key, read: 'linearizable' });
+      if (exceptions.linearizable === false) expectRejection(confirmed, 'WRONG_STAGE');
       else expect(confirmed).to.include({ value: 'here', mod });
-      expect(await client.ask({ op: 'get', key, read: 'stale' })).to.include({ value: 'here', mod });
+      expect(await client.request({ op: 'get', key, read: 'stale' })).to.include({ value: 'here', mod });
     });
 
     it('every request accepts timeout and forward', async () => {
       const client = await connect();
-      const key = `${room()}a`;
+      const key = `${uniquePrefix()}a`;
       const common = { timeout: 3_000, forward: true };
       for (const request of [
         { op: 'help' },
@@ -146,17 +158,20 @@ export function keys({ connect, room, exceptions }: Subject): void {
         { op: 'list', prefix: key },
         { op: 'remove', key },
       ]) {
-        expect((await client.ask({ ...request, ...common })).ok, request.op).to.equal(true);
+        expect((await client.request({ ...request, ...common })).ok, request.op).to.equal(true);
       }
     });
 
     it('remove needs either a key or a prefix', async () => {
       const client = await connect();
-      const at = room();
-      await setAll(client, [at]);
-      expectRefusal(await client.ask({ op: 'remove' }), 'BAD_REQUEST');
-      expectRefusal(await client.ask({ op: 'remove', key: at, prefix: at }), 'BAD_REQUEST');
-      expect((await client.ask({ op: 'get', key: at })).value).to.equal('v');
+      const keyPrefix = uniquePrefix();
+      await setAll(client, [keyPrefix]);
+      expectRejection(await client.request({ op: 'remove' }), 'BAD_REQUEST');
+      expectRejection(
+        await client.request({ op: 'remove', key: keyPrefix, prefix: keyPrefix }),
+        'BAD_REQUEST',
+      );
+      expect((await client.request({ op: 'get', key: keyPrefix })).value).to.equal('v');
     });
   });
 }

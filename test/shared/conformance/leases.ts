@@ -1,73 +1,80 @@
 import { expect } from 'chai';
-import { slowness } from '../../../sim/patience.ts';
-import { expectRefusal, type Subject, shortTtl, txn } from './subject.ts';
+import { slowdownFactor } from '../../../sim/deadline.ts';
+import { expectRejection, type Subject, shortTtl, txn } from './subject.ts';
 
 /** `grant`, `renew`, `revoke`, `leases`, and what a lease does to keys. */
-export function leases({ connect, room }: Subject): void {
+export function leases({ connect, uniquePrefix }: Subject): void {
   describe('leases', () => {
     it('a lease can be granted, renewed, listed and revoked, and its keys are removed with it', async () => {
       const client = await connect();
-      const at = room();
-      const granted = await client.ask({ op: 'grant', ttl: 60 });
+      const keyPrefix = uniquePrefix();
+      const granted = await client.request({ op: 'grant', ttl: 60 });
       const { lease, rev = 0 } = granted;
       expect(granted).to.deep.equal({ ok: true, rev, lease, ttl: 60 });
       expect(lease).to.satisfy(Number.isSafeInteger);
-      expect(await client.ask({ op: 'set', key: `${at}a`, value: 'v', lease })).to.include({ ok: true });
-      expect(await client.ask({ op: 'get', key: `${at}a` })).to.include({ value: 'v', lease });
-      expect(await client.ask({ op: 'renew', lease })).to.deep.equal({
+      expect(await client.request({ op: 'set', key: `${keyPrefix}a`, value: 'v', lease })).to.include({
+        ok: true,
+      });
+      expect(await client.request({ op: 'get', key: `${keyPrefix}a` })).to.include({ value: 'v', lease });
+      expect(await client.request({ op: 'renew', lease })).to.deep.equal({
         ok: true,
         rev: rev + 1,
         lease,
         ttl: 60,
       });
-      const shown = await client.ask({ op: 'leases' });
-      expect(shown).to.have.all.keys('ok', 'rev', 'leases', 'next');
-      const mine = shown.leases.find((one: { lease: number }) => one.lease === lease);
-      expect(mine).to.include({ lease, ttl: 60, keys: 1 });
-      expect(mine.left).to.be.within(50, 60);
-      const revoked = await client.ask({ op: 'revoke', lease });
+      const listed = await client.request({ op: 'leases' });
+      expect(listed).to.have.all.keys('ok', 'rev', 'leases', 'next');
+      const ownLease = listed.leases.find((one: { lease: number }) => one.lease === lease);
+      expect(ownLease).to.include({ lease, ttl: 60, keys: 1 });
+      expect(ownLease.left).to.be.within(50, 60);
+      const revoked = await client.request({ op: 'revoke', lease });
       expect(revoked).to.deep.equal({ ok: true, rev: rev + 2, lease, ttl: 60, removed: 1 });
-      expect(await client.ask({ op: 'get', key: `${at}a` })).to.include({ value: null, rev: rev + 2 });
-      const { leases: left } = await client.ask({ op: 'leases', from: lease, limit: 1 });
-      expect(left.map((one: { lease: number }) => one.lease)).to.not.include(lease);
+      expect(await client.request({ op: 'get', key: `${keyPrefix}a` })).to.include({
+        value: null,
+        rev: rev + 2,
+      });
+      const { leases: remaining } = await client.request({ op: 'leases', from: lease, limit: 1 });
+      expect(remaining.map((one: { lease: number }) => one.lease)).to.not.include(lease);
     });
 
     it('a key that is set without a lease loses its lease', async () => {
       const client = await connect();
-      const key = `${room()}a`;
-      const { lease } = await client.ask({ op: 'grant', ttl: 60 });
-      await client.ask({ op: 'set', key, value: 'v', lease });
-      await client.ask({ op: 'set', key, value: 'w' });
-      expect(await client.ask({ op: 'get', key })).to.not.have.property('lease');
-      expect(await client.ask({ op: 'revoke', lease })).to.include({ removed: 0 });
-      expect((await client.ask({ op: 'get', key })).value).to.equal('w');
+      const key = `${uniquePrefix()}a`;
+      const { lease } = await client.request({ op: 'grant', ttl: 60 });
+      await client.request({ op: 'set', key, value: 'v', lease });
+      await client.request({ op: 'set', key, value: 'w' });
+      expect(await client.request({ op: 'get', key })).to.not.have.property('lease');
+      expect(await client.request({ op: 'revoke', lease })).to.include({ removed: 0 });
+      expect((await client.request({ op: 'get', key })).value).to.equal('w');
     });
 
     it('a lease expires soon after its time, not before, and its keys are removed with it', async () => {
       const client = await connect();
-      const key = `${room()}a`;
+      const key = `${uniquePrefix()}a`;
       // They are counted from when the leader took the last renewal: no earlier than it was sent.
       const ttl = shortTtl();
-      const { lease } = await client.ask({ op: 'grant', ttl });
-      await client.ask({ op: 'set', key, value: 'v', lease });
-      const sent = performance.now();
-      expect((await client.ask({ op: 'renew', lease })).ok).to.equal(true);
-      const answered = performance.now();
+      const { lease } = await client.request({ op: 'grant', ttl });
+      await client.request({ op: 'set', key, value: 'v', lease });
+      const sentAt = performance.now();
+      expect((await client.request({ op: 'renew', lease })).ok).to.equal(true);
+      const repliedAt = performance.now();
       let value: string | null = 'v';
       while (value !== null) {
-        ({ value } = await client.ask({ op: 'get', key }));
-        if (value === null) expect(performance.now() - sent, 'too early').to.be.at.least(1_000 * ttl);
+        ({ value } = await client.request({ op: 'get', key }));
+        if (value === null) expect(performance.now() - sentAt, 'too early').to.be.at.least(1_000 * ttl);
         else
-          expect(performance.now() - answered, 'too late').to.be.lessThan(1_000 * ttl + 2_000 * slowness());
+          expect(performance.now() - repliedAt, 'too late').to.be.lessThan(
+            1_000 * ttl + 2_000 * slowdownFactor(),
+          );
       }
-      expect(expectRefusal(await client.ask({ op: 'renew', lease }), 'LEASE_NOT_FOUND')).to.include({
+      expect(expectRejection(await client.request({ op: 'renew', lease }), 'LEASE_NOT_FOUND')).to.include({
         lease,
       });
     });
 
     it('a request with an unknown lease is refused', async () => {
       const client = await connect();
-      const key = `${room()}a`;
+      const key = `${uniquePrefix()}a`;
       const lease = 2 ** 53 - 1;
       for (const request of [
         { op: 'renew', lease },
@@ -78,46 +85,50 @@ export function leases({ connect, room }: Subject): void {
           { op: 'set', key, value: '', lease },
         ]),
       ]) {
-        expect(expectRefusal(await client.ask(request), 'LEASE_NOT_FOUND')).to.include({ lease });
+        expect(expectRejection(await client.request(request), 'LEASE_NOT_FOUND')).to.include({ lease });
       }
-      expect((await client.ask({ op: 'get', key })).value).to.equal(null);
+      expect((await client.request({ op: 'get', key })).value).to.equal(null);
     });
 
     it('a client can choose the number of a lease, of up to 63 bits', async () => {
       const client = await connect();
-      const key = `${room()}a`;
+      const key = `${uniquePrefix()}a`;
       for (const lease of ['9223372036854775807', 9_007_199_254_740_990]) {
-        expect(await client.ask({ op: 'grant', ttl: 60, lease })).to.include({ ok: true, lease, ttl: 60 });
-        const again = await client.ask({ op: 'grant', ttl: 60, lease });
-        expect(expectRefusal(again, 'LEASE_EXISTS')).to.include({ lease });
-        expect(await client.ask({ op: 'set', key, value: 'v', lease })).to.include({ ok: true });
-        expect(await client.ask({ op: 'get', key })).to.include({ lease });
-        expect((await client.ask(txn([], { if: { key, lease } }))).succeeded).to.equal(true);
-        const { leases: found, keys } = await client.ask({ op: 'leases', lease });
+        expect(await client.request({ op: 'grant', ttl: 60, lease })).to.include({
+          ok: true,
+          lease,
+          ttl: 60,
+        });
+        const again = await client.request({ op: 'grant', ttl: 60, lease });
+        expect(expectRejection(again, 'LEASE_EXISTS')).to.include({ lease });
+        expect(await client.request({ op: 'set', key, value: 'v', lease })).to.include({ ok: true });
+        expect(await client.request({ op: 'get', key })).to.include({ lease });
+        expect((await client.request(txn([], { if: { key, lease } }))).succeeded).to.equal(true);
+        const { leases: found, keys } = await client.request({ op: 'leases', lease });
         expect(found).to.have.length(1);
         expect(found[0]).to.include({ lease, ttl: 60, keys: 1 });
         expect(found[0].left).to.be.within(50, 60);
         expect(keys).to.deep.equal([key]);
-        expect(await client.ask({ op: 'renew', lease })).to.include({ lease, ttl: 60 });
-        expect(await client.ask({ op: 'revoke', lease })).to.include({ lease, removed: 1 });
-        expect(await client.ask({ op: 'leases', lease })).to.deep.include({ leases: [], next: null });
+        expect(await client.request({ op: 'renew', lease })).to.include({ lease, ttl: 60 });
+        expect(await client.request({ op: 'revoke', lease })).to.include({ lease, removed: 1 });
+        expect(await client.request({ op: 'leases', lease })).to.deep.include({ leases: [], next: null });
       }
       for (const lease of ['7', '9223372036854775808', '09223372036854775', '-1', 'a', 1.5]) {
-        expectRefusal(await client.ask({ op: 'grant', ttl: 60, lease }), 'BAD_REQUEST');
+        expectRejection(await client.request({ op: 'grant', ttl: 60, lease }), 'BAD_REQUEST');
       }
     });
 
     it('one request renews several leases, and tells which of them are gone', async () => {
       const client = await connect();
-      const { lease: one } = await client.ask({ op: 'grant', ttl: 60 });
-      const { lease: other } = await client.ask({ op: 'grant', ttl: 70 });
+      const { lease: one } = await client.request({ op: 'grant', ttl: 60 });
+      const { lease: other } = await client.request({ op: 'grant', ttl: 70 });
       const leases = [other, 2 ** 53 - 1, one];
-      const reply = await client.ask({ op: 'renew', leases });
+      const reply = await client.request({ op: 'renew', leases });
       expect(reply).to.deep.equal({ ok: true, rev: reply.rev, ttls: [70, 0, 60] });
-      for (const wrong of [{ leases: one }, { leases, lease: one }, { leases: [0] }]) {
-        expectRefusal(await client.ask({ op: 'renew', ...wrong }), 'BAD_REQUEST');
+      for (const invalid of [{ leases: one }, { leases, lease: one }, { leases: [0] }]) {
+        expectRejection(await client.request({ op: 'renew', ...invalid }), 'BAD_REQUEST');
       }
-      for (const lease of [one, other]) await client.ask({ op: 'revoke', lease });
+      for (const lease of [one, other]) await client.request({ op: 'revoke', lease });
     });
 
     it('a lease lasts from one second to one year, and its id is an integer', async () => {
@@ -134,10 +145,10 @@ export function leases({ connect, room }: Subject): void {
         { op: 'set', key: '/a', value: '', lease: null },
         { op: 'leases', limit: 0 },
       ]) {
-        expectRefusal(await client.ask(request), 'BAD_REQUEST');
+        expectRejection(await client.request(request), 'BAD_REQUEST');
       }
-      const { lease } = await client.ask({ op: 'grant', ttl: 31_536_000 });
-      expect((await client.ask({ op: 'revoke', lease })).ok).to.equal(true);
+      const { lease } = await client.request({ op: 'grant', ttl: 31_536_000 });
+      expect((await client.request({ op: 'revoke', lease })).ok).to.equal(true);
     });
   });
 }

@@ -1,8 +1,8 @@
 import { expect } from 'chai';
-import { expectRefusal, type Subject } from './subject.ts';
+import { expectRejection, type Subject } from './subject.ts';
 
 /** Framing, ids, order, and what a line gets that is no request. */
-export function lines({ connect, room }: Subject): void {
+export function lines({ connect, uniquePrefix }: Subject): void {
   describe('lines', () => {
     it('a reply has the id of its request, if there was one', async () => {
       const client = await connect();
@@ -18,12 +18,12 @@ export function lines({ connect, room }: Subject): void {
         2 ** 53 - 1,
         1 - 2 ** 53,
       ]) {
-        const reply = await client.ask({ op: 'ping', id });
+        const reply = await client.request({ op: 'ping', id });
         expect(reply).to.deep.equal({ id, ok: true, rev: reply.rev, pong: true });
-        expect((await client.ask({ op: 'nope', id })).id).to.equal(id);
+        expect((await client.request({ op: 'nope', id })).id).to.equal(id);
       }
-      expect(await client.ask({ op: 'ping' })).to.not.have.property('id');
-      expect(await client.ask({ op: 'nope' })).to.not.have.property('id');
+      expect(await client.request({ op: 'ping' })).to.not.have.property('id');
+      expect(await client.request({ op: 'nope' })).to.not.have.property('id');
     });
 
     it('an invalid id is refused, and the reply has the id null', async () => {
@@ -38,15 +38,15 @@ export function lines({ connect, room }: Subject): void {
         '{}',
         `"${'é'.repeat(65)}"`,
       ]) {
-        const reply = await client.ask(`{"op":"ping","id":${id}}`);
-        expectRefusal(reply, 'BAD_REQUEST');
+        const reply = await client.request(`{"op":"ping","id":${id}}`);
+        expectRejection(reply, 'BAD_REQUEST');
         expect(reply.id, id).to.equal(null);
       }
     });
 
     it('requests without an id are answered in the order sent', async () => {
       const client = await connect();
-      const at = room();
+      const at = uniquePrefix();
       const requests = Array.from({ length: 60 }, (_, n) =>
         n % 3 === 0
           ? { op: 'set', key: `${at}k`, value: String(n) }
@@ -55,18 +55,18 @@ export function lines({ connect, room }: Subject): void {
             : `not json ${n}`,
       );
       client.send(...requests);
-      for (const [n, reply] of (await client.replies(requests.length)).entries()) {
+      for (const [n, reply] of (await client.readReplies(requests.length)).entries()) {
         if (n % 3 === 0) expect(reply).to.have.property('mod');
         else if (n % 3 === 1) expect(reply.value).to.equal(String(n - 1));
-        else expect(expectRefusal(reply, 'BAD_JSON').message).to.contain(`not json ${n}`);
+        else expect(expectRejection(reply, 'BAD_JSON').message).to.contain(`not json ${n}`);
       }
     });
 
     it('a request without an id never sees an earlier revision than the requests before it', async () => {
       const client = await connect();
-      const { ops } = await client.ask({ op: 'hello' });
+      const { ops } = await client.request({ op: 'hello' });
       if (!ops.includes('hash')) return; // until there is a log, each node counts by itself
-      const key = `${room()}k`;
+      const key = `${uniquePrefix()}k`;
       const others = [
         { op: 'ping' },
         { op: 'get', key },
@@ -82,8 +82,8 @@ export function lines({ connect, room }: Subject): void {
       client.send(...requests);
       let rev = 0;
       for (const request of requests) {
-        let reply = await client.reply(15_000);
-        while (!('ok' in reply)) reply = await client.reply(15_000); // a push of a watch
+        let reply = await client.readReply(15_000);
+        while (!('ok' in reply)) reply = await client.readReply(15_000); // a push of a watch
         expect(reply.ok, JSON.stringify(reply)).to.equal(true);
         expect(reply.rev, request.op).to.be.at.least(rev);
         rev = reply.rev ?? 0;
@@ -92,7 +92,7 @@ export function lines({ connect, room }: Subject): void {
 
     it('every request with an id is answered exactly once', async () => {
       const client = await connect();
-      const at = room();
+      const at = uniquePrefix();
       const ids = Array.from({ length: 500 }, (_, n) => n);
       client.send(
         ...ids.map(id => ({
@@ -102,36 +102,36 @@ export function lines({ connect, room }: Subject): void {
           ...(id % 2 ? {} : { value: '' }),
         })),
       );
-      const replies = await client.replies(ids.length);
+      const replies = await client.readReplies(ids.length);
       expect(replies.map(reply => reply.id)).to.have.members(ids);
       expect(replies.every(reply => reply.ok)).to.equal(true);
     });
 
     it('a client that half-closes its connection gets every pending reply', async () => {
       const client = await connect();
-      const at = room();
+      const at = uniquePrefix();
       const sets = Array.from({ length: 200 }, (_, n) => ({ op: 'set', key: `${at}${n}`, value: String(n) }));
       client.send(...sets, { op: 'list', prefix: at });
       client.end();
-      const replies = (await client.rest()).map(line => JSON.parse(line));
+      const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
       expect(replies).to.have.length(201);
       expect(replies.at(-1).keys).to.have.length(200);
     });
 
     it('the last line needs no newline', async () => {
       const client = await connect();
-      client.bytes('{"op":"ping"}\n{"op":"ping","id":"last"}');
+      client.sendBytes('{"op":"ping"}\n{"op":"ping","id":"last"}');
       client.end();
-      const replies = (await client.rest()).map(line => JSON.parse(line));
+      const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
       expect(replies.map(reply => reply.id)).to.deep.equal([undefined, 'last']);
     });
 
     it('CR LF, bare words, spaces and blank lines are accepted', async () => {
       const client = await connect();
-      client.bytes(
+      client.sendBytes(
         '\r\n\n  \n{"op":"ping","id":1}\r\nping\r\n ping \n\t{"op":"ping","id":2} \r\nstatus\nquit\n',
       );
-      const replies = (await client.rest()).map(line => JSON.parse(line));
+      const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
       expect(replies.map(reply => reply.id ?? Object.keys(reply)[2] ?? 'quit')).to.deep.equal([
         1,
         'pong',
@@ -144,9 +144,9 @@ export function lines({ connect, room }: Subject): void {
 
     it('the word help prints an example line for every operation', async () => {
       const client = await connect();
-      client.bytes('ping\n help\r\n{"op":"help"}\n');
+      client.sendBytes('ping\n help\r\n{"op":"help"}\n');
       client.end();
-      const [pong = '', ...lines] = await client.rest();
+      const [pong = '', ...lines] = await client.readUntilClosed();
       expect(pong).to.include('"pong":true');
       const { ops } = JSON.parse(lines.pop() ?? '');
       const examples = lines.filter((_, at) => at % 2 === 0).map(line => JSON.parse(line).op);
@@ -166,19 +166,19 @@ export function lines({ connect, room }: Subject): void {
         '\u00a0ping',
         '{"op":"ping",}',
       ]) {
-        const reply = await client.ask(line);
-        expectRefusal(reply, 'BAD_JSON');
+        const reply = await client.request(line);
+        expectRejection(reply, 'BAD_JSON');
         expect(reply.id, line).to.equal(null);
       }
       for (const line of ['1', '"ping"', 'null', 'true', '[]', '[{"op":"ping"}]']) {
-        expectRefusal(await client.ask(line), 'BAD_REQUEST');
+        expectRejection(await client.request(line), 'BAD_REQUEST');
       }
-      expect((await client.ask('ping')).pong).to.equal(true);
+      expect((await client.request('ping')).pong).to.equal(true);
     });
 
     it('the error for an unknown operation suggests the nearest one', async () => {
       const client = await connect();
-      for (const [typed, meant] of [
+      for (const [typed, suggestion] of [
         ['gte', 'get'],
         ['GET', 'get'],
         ['lst', 'list'],
@@ -191,36 +191,41 @@ export function lines({ connect, room }: Subject): void {
         ['constructor', undefined],
         ['toString', undefined],
       ] as const) {
-        const reply = await client.ask({ op: typed, id: 7 });
-        const { message } = expectRefusal(reply, 'UNKNOWN_OP');
+        const reply = await client.request({ op: typed, id: 7 });
+        const { message } = expectRejection(reply, 'UNKNOWN_OP');
         expect(reply.id).to.equal(7);
-        if (meant) expect(message).to.contain(`did you mean ${meant}?`);
+        if (suggestion) expect(message).to.contain(`did you mean ${suggestion}?`);
         else expect(message).to.not.contain('did you mean');
       }
     });
 
     it('the error for an unknown field suggests the nearest one', async () => {
       const client = await connect();
-      const key = `${room()}k`;
-      const refused = async (line: string | object, field: string) => {
-        const error = expectRefusal(await client.ask(line), 'BAD_REQUEST');
+      const key = `${uniquePrefix()}k`;
+      const rejectionMessage = async (line: string | object, field: string) => {
+        const error = expectRejection(await client.request(line), 'BAD_REQUEST');
         expect(error.field).to.equal(field);
         return error.message;
       };
-      expect(await refused({ op: 'set', key, value: '', iff: {} }, 'iff')).to.contain('"if"');
-      expect(await refused({ op: 'get', key, valeu: 1 }, 'valeu')).to.contain('valeu');
-      expect(await refused({ op: 'ping', key }, 'key')).to.contain('key');
-      expect(await refused('{"op":"ping","__proto__":{"id":9}}', '__proto__')).to.contain('__proto__');
-      expect(await refused({ op: 'list', constructor: 1 }, 'constructor')).to.contain('constructor');
-      expect(await refused({ op: 'set', key }, 'value')).to.contain('"value"');
-      expect(await refused({ op: 'get' }, 'key')).to.contain('"key"');
-      expect(await refused({ key }, 'op')).to.contain('"op"');
-      expect(await refused({ op: ['get'], key }, 'op')).to.contain('"op"');
+      expect(await rejectionMessage({ op: 'set', key, value: '', iff: {} }, 'iff')).to.contain('"if"');
+      expect(await rejectionMessage({ op: 'get', key, valeu: 1 }, 'valeu')).to.contain('valeu');
+      expect(await rejectionMessage({ op: 'ping', key }, 'key')).to.contain('key');
+      expect(await rejectionMessage('{"op":"ping","__proto__":{"id":9}}', '__proto__')).to.contain(
+        '__proto__',
+      );
+      expect(await rejectionMessage({ op: 'list', constructor: 1 }, 'constructor')).to.contain('constructor');
+      expect(await rejectionMessage({ op: 'set', key }, 'value')).to.contain('"value"');
+      expect(await rejectionMessage({ op: 'get' }, 'key')).to.contain('"key"');
+      expect(await rejectionMessage({ key }, 'op')).to.contain('"op"');
+      expect(await rejectionMessage({ op: ['get'], key }, 'op')).to.contain('"op"');
     });
 
     it('if a field occurs twice, the last one counts', async () => {
       const client = await connect();
-      expect(await client.ask('{"op":"nope","id":1,"op":"ping","id":2}')).to.include({ id: 2, pong: true });
+      expect(await client.request('{"op":"nope","id":1,"op":"ping","id":2}')).to.include({
+        id: 2,
+        pong: true,
+      });
     });
   });
 }

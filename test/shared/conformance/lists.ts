@@ -1,40 +1,40 @@
 import { expect } from 'chai';
 import type { LineClient, Reply } from '../../../tools/shared/line-client.ts';
-import { expectRefusal, type Subject, setAll } from './subject.ts';
+import { expectRejection, type Subject, setAll } from './subject.ts';
 
 /** `list`: order, depth, pages, values. */
-export function lists({ connect, room, exceptions }: Subject): void {
+export function lists({ connect, uniquePrefix, exceptions }: Subject): void {
   const reads = exceptions.reads ?? {};
 
   describe('list', () => {
     it('list returns the keys that begin with the prefix', async () => {
       const client = await connect();
-      const at = room();
+      const keyPrefix = uniquePrefix();
       const rev = await setAll(
         client,
-        ['b', 'a', 'a/x', 'ab'].map(key => at + key),
+        ['b', 'a', 'a/x', 'ab'].map(key => keyPrefix + key),
       );
-      expect(await client.ask({ op: 'list', prefix: `${at}a` })).to.deep.equal({
+      expect(await client.request({ op: 'list', prefix: `${keyPrefix}a` })).to.deep.equal({
         ok: true,
         rev,
-        keys: [`${at}a`, `${at}a/x`, `${at}ab`],
+        keys: [`${keyPrefix}a`, `${keyPrefix}a/x`, `${keyPrefix}ab`],
         next: null,
         ...reads,
       });
-      expect((await client.ask({ op: 'list', prefix: `${at}none` })).keys).to.deep.equal([]);
+      expect((await client.request({ op: 'list', prefix: `${keyPrefix}none` })).keys).to.deep.equal([]);
     });
 
     it('list without a prefix returns all keys', async () => {
       const client = await connect();
-      const at = room();
-      await setAll(client, [at]);
-      expect((await everyPage(client, { limit: 10_000 })).flat()).to.include(at);
-      expect((await everyPage(client, { prefix: '' })).flat()).to.include(at);
+      const keyPrefix = uniquePrefix();
+      await setAll(client, [keyPrefix]);
+      expect((await listAllPages(client, { limit: 10_000 })).flat()).to.include(keyPrefix);
+      expect((await listAllPages(client, { prefix: '' })).flat()).to.include(keyPrefix);
     });
 
     it('keys are ordered by code point, also beyond U+FFFF', async () => {
       const client = await connect();
-      const at = room();
+      const keyPrefix = uniquePrefix();
       const inOrder = [
         '',
         '\u0000',
@@ -52,32 +52,32 @@ export function lists({ connect, room, exceptions }: Subject): void {
       ];
       await setAll(
         client,
-        inOrder.toReversed().map(key => at + key),
+        inOrder.toReversed().map(key => keyPrefix + key),
       );
-      const { keys } = await client.ask({ op: 'list', prefix: at });
-      expect(keys).to.deep.equal(inOrder.map(key => at + key));
+      const { keys } = await client.request({ op: 'list', prefix: keyPrefix });
+      expect(keys).to.deep.equal(inOrder.map(key => keyPrefix + key));
     });
 
     it('values: true adds values and revisions', async () => {
       const client = await connect();
-      const at = room();
-      const mod = await setAll(client, [`${at}a`, `${at}b`], 'x');
-      expect(await client.ask({ op: 'list', prefix: at, values: true })).to.deep.equal({
+      const keyPrefix = uniquePrefix();
+      const mod = await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`], 'x');
+      expect(await client.request({ op: 'list', prefix: keyPrefix, values: true })).to.deep.equal({
         ok: true,
         rev: mod,
         entries: [
-          { key: `${at}a`, value: 'x', create: mod - 1, mod: mod - 1, version: 1 },
-          { key: `${at}b`, value: 'x', create: mod, mod, version: 1 },
+          { key: `${keyPrefix}a`, value: 'x', create: mod - 1, mod: mod - 1, version: 1 },
+          { key: `${keyPrefix}b`, value: 'x', create: mod, mod, version: 1 },
         ],
         next: null,
         ...reads,
       });
-      expect(await client.ask({ op: 'list', prefix: at, values: false })).to.have.property('keys');
+      expect(await client.request({ op: 'list', prefix: keyPrefix, values: false })).to.have.property('keys');
     });
 
     it('depth limits how many levels below the prefix are listed', async () => {
       const client = await connect();
-      const at = room();
+      const keyPrefix = uniquePrefix();
       const keys = [
         'app',
         'app/',
@@ -90,11 +90,11 @@ export function lists({ connect, room, exceptions }: Subject): void {
       ];
       await setAll(
         client,
-        keys.map(key => at + key),
+        keys.map(key => keyPrefix + key),
       );
       const list = async (prefix: string, depth: number) => {
-        const { keys: found } = await client.ask({ op: 'list', prefix: at + prefix, depth });
-        return found.map((key: string) => key.slice(at.length));
+        const { keys: found } = await client.request({ op: 'list', prefix: keyPrefix + prefix, depth });
+        return found.map((key: string) => key.slice(keyPrefix.length));
       };
       expect(await list('app/', 1)).to.deep.equal(['app/', 'app/db', 'app/db/', 'app/web', 'app/web/']);
       expect(await list('app/', 2)).to.deep.equal([
@@ -121,13 +121,15 @@ export function lists({ connect, room, exceptions }: Subject): void {
 
     it('a list by age has the keys created since a revision, or before it, from there on', async () => {
       const client = await connect();
-      const prefix = room();
+      const prefix = uniquePrefix();
       const created: number[] = [];
       for (const name of ['b', 'd', 'a', 'c'])
-        created.push((await client.ask({ op: 'set', key: `${prefix}${name}`, value: name })).mod as number);
-      await client.ask({ op: 'set', key: `${prefix}b`, value: 'again' });
+        created.push(
+          (await client.request({ op: 'set', key: `${prefix}${name}`, value: name })).mod as number,
+        );
+      await client.request({ op: 'set', key: `${prefix}b`, value: 'again' });
       const list = async (fields: object) => {
-        const { keys, next } = await client.ask({ op: 'list', prefix, ...fields });
+        const { keys, next } = await client.request({ op: 'list', prefix, ...fields });
         return [...(keys as string[]).map(key => key.slice(prefix.length)), next !== null];
       };
       expect(await list({ since: created[1] })).to.deep.equal(['d', 'a', 'c', false]);
@@ -135,90 +137,95 @@ export function lists({ connect, room, exceptions }: Subject): void {
       expect(await list({ before: created[3] })).to.deep.equal(['a', 'd', 'b', false]);
       expect(await list({ before: created[3], limit: 2 })).to.deep.equal(['a', 'd', true]);
       expect(await list({ before: created[0] })).to.deep.equal([false]);
-      const both = await client.ask({ op: 'list', prefix, since: 1, before: 2 });
-      expectRefusal(both, 'BAD_REQUEST');
+      const both = await client.request({ op: 'list', prefix, since: 1, before: 2 });
+      expectRejection(both, 'BAD_REQUEST');
     });
 
     it('a directory is listed without a value, unless a key has the same name', async () => {
       const client = await connect();
-      const at = room();
-      await setAll(client, [`${at}a/x`, `${at}b/`, `${at}b/x`]);
-      const { entries } = await client.ask({ op: 'list', prefix: at, depth: 1, values: true });
-      expect(entries[0]).to.deep.equal({ key: `${at}a/`, value: null, create: 0, mod: 0, version: 0 });
-      expect(entries[1]).to.include({ key: `${at}b/`, value: 'v', version: 1 });
+      const keyPrefix = uniquePrefix();
+      await setAll(client, [`${keyPrefix}a/x`, `${keyPrefix}b/`, `${keyPrefix}b/x`]);
+      const { entries } = await client.request({ op: 'list', prefix: keyPrefix, depth: 1, values: true });
+      expect(entries[0]).to.deep.equal({ key: `${keyPrefix}a/`, value: null, create: 0, mod: 0, version: 0 });
+      expect(entries[1]).to.include({ key: `${keyPrefix}b/`, value: 'v', version: 1 });
       expect(entries).to.have.length(2);
     });
 
     it('next of one page is after of the following one', async () => {
       const client = await connect();
-      const at = room();
-      const keys = ['a', 'b', 'c/1', 'c/2', 'd', 'e/1'].map(key => at + key);
+      const keyPrefix = uniquePrefix();
+      const keys = ['a', 'b', 'c/1', 'c/2', 'd', 'e/1'].map(key => keyPrefix + key);
       await setAll(client, keys);
-      const first = await client.ask({ op: 'list', prefix: at, limit: 2 });
+      const first = await client.request({ op: 'list', prefix: keyPrefix, limit: 2 });
       expect(first).to.deep.include({ keys: keys.slice(0, 2), next: keys[1] });
       for (const limit of [1, 2, 3, 5, 6, 7]) {
-        const pages = await everyPage(client, { prefix: at, limit });
+        const pages = await listAllPages(client, { prefix: keyPrefix, limit });
         expect(pages.flat(), `limit ${limit}`).to.deep.equal(keys);
         expect(pages).to.have.length(Math.ceil(keys.length / limit));
-        const folded = await everyPage(client, { prefix: at, limit, depth: 1 });
+        const folded = await listAllPages(client, { prefix: keyPrefix, limit, depth: 1 });
         expect(folded.flat(), `limit ${limit}`).to.deep.equal(
-          ['a', 'b', 'c/', 'd', 'e/'].map(key => at + key),
+          ['a', 'b', 'c/', 'd', 'e/'].map(key => keyPrefix + key),
         );
       }
-      const beyond = await client.ask({ op: 'list', prefix: at, after: `${at}zzz` });
+      const beyond = await client.request({ op: 'list', prefix: keyPrefix, after: `${keyPrefix}zzz` });
       expect(beyond).to.deep.include({ keys: [], next: null });
-      const between = await client.ask({ op: 'list', prefix: at, after: `${at}c` });
+      const between = await client.request({ op: 'list', prefix: keyPrefix, after: `${keyPrefix}c` });
       expect(between.keys).to.deep.equal(keys.slice(2));
-      const ahead = await client.ask({ op: 'list', prefix: at, after: '' });
+      const ahead = await client.request({ op: 'list', prefix: keyPrefix, after: '' });
       expect(ahead.keys).to.deep.equal(keys);
     });
 
     it('a page has 1,000 keys by default, and at most 10,000', async () => {
       const client = await connect();
-      const at = room();
+      const keyPrefix = uniquePrefix();
       await setAll(
         client,
-        Array.from({ length: 1_001 }, (_, n) => `${at}${n}`),
+        Array.from({ length: 1_001 }, (_, n) => `${keyPrefix}${n}`),
       );
-      const page = await client.ask({ op: 'list', prefix: at });
+      const page = await client.request({ op: 'list', prefix: keyPrefix });
       expect(page.keys).to.have.length(1_000);
       expect(page.next).to.equal(page.keys.at(-1));
-      expect((await client.ask({ op: 'list', prefix: at, limit: 10_000 })).keys).to.have.length(1_001);
-      expect((await client.ask({ op: 'list', prefix: at, limit: 10_001 })).ok).to.equal(false);
+      expect((await client.request({ op: 'list', prefix: keyPrefix, limit: 10_000 })).keys).to.have.length(
+        1_001,
+      );
+      expect((await client.request({ op: 'list', prefix: keyPrefix, limit: 10_001 })).ok).to.equal(false);
     });
 
     it('a page has at most 1 MiB, and all pages together have every key', async () => {
       const client = await connect();
-      const at = room();
+      const keyPrefix = uniquePrefix();
       const value = '"'.repeat(200_000); // two bytes each, once it is written as JSON
-      const keys = Array.from({ length: 7 }, (_, n) => `${at}${n}`);
+      const keys = Array.from({ length: 7 }, (_, n) => `${keyPrefix}${n}`);
       await setAll(client, keys, value);
-      const pages = await everyPage(client, { prefix: at, values: true });
+      const pages = await listAllPages(client, { prefix: keyPrefix, values: true });
       expect(pages.flat()).to.deep.equal(keys);
       expect(pages).to.have.length.greaterThan(2);
     });
 
     it('directories count towards the size of a page', async () => {
       const client = await connect();
-      const at = room();
+      const keyPrefix = uniquePrefix();
       const name = 'x'.repeat(900);
-      const keys = Array.from({ length: 1_300 }, (_, n) => `${at}${String(n).padStart(5, '0')}${name}/`);
+      const keys = Array.from(
+        { length: 1_300 },
+        (_, n) => `${keyPrefix}${String(n).padStart(5, '0')}${name}/`,
+      );
       client.send(...keys.map(key => ({ op: 'set', key: `${key}a`, value: '', timeout: 60_000 })));
-      await client.replies(keys.length);
-      const pages = await everyPage(client, { prefix: at, depth: 1, values: true, limit: 10_000 });
+      await client.readReplies(keys.length);
+      const pages = await listAllPages(client, { prefix: keyPrefix, depth: 1, values: true, limit: 10_000 });
       expect(pages.flat()).to.deep.equal(keys);
       expect(pages).to.have.length(2);
-      await client.ask({ op: 'remove', prefix: at });
+      await client.request({ op: 'remove', prefix: keyPrefix });
     });
   });
 }
 
 /** The keys of each page, following `next` to its end; no reply may be over 1 MiB. */
-async function everyPage(client: LineClient, query: object): Promise<string[][]> {
+async function listAllPages(client: LineClient, query: object): Promise<string[][]> {
   const pages: string[][] = [];
   for (let next: string | null = ''; next !== null; ) {
     client.send({ op: 'list', ...query, ...(next === '' ? {} : { after: next }) });
-    const line = await client.line();
+    const line = await client.readLine();
     expect(Buffer.byteLength(line)).to.be.at.most(1_048_576);
     const reply: Reply = JSON.parse(line);
     expect(reply.ok, line.slice(0, 300)).to.equal(true);

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { slowness } from '../../../sim/patience.ts';
+import { slowdownFactor } from '../../../sim/deadline.ts';
 import type { LineClient, Reply } from '../../../tools/shared/line-client.ts';
 
 /** Where a stage's replies differ from the contract's, on purpose. */
@@ -17,11 +17,11 @@ export interface Subject {
   /** A connection that is closed when the test is over. */
   readonly connect: (options?: { readonly halfOpen?: boolean }) => Promise<LineClient>;
   /** The beginning of keys that no other test uses, ending in `/`. */
-  readonly room: () => string;
+  readonly uniquePrefix: () => string;
 }
 
 /** Expects a refusal of this code, with the promises that the code makes, and returns its error. */
-export function expectRefusal(reply: Reply, code: string): NonNullable<Reply['error']> {
+export function expectRejection(reply: Reply, code: string): NonNullable<Reply['error']> {
   expect(reply.ok, JSON.stringify(reply).slice(0, 300)).to.equal(false);
   if (reply.error === undefined) throw new Error(`no error in ${JSON.stringify(reply)}`);
   expect(reply.error.code, reply.error.message).to.equal(code);
@@ -34,18 +34,18 @@ export function expectRefusal(reply: Reply, code: string): NonNullable<Reply['er
 /** Sets keys one after the other, and returns the revision of the last. */
 export async function setAll(client: LineClient, keys: readonly string[], value = 'v'): Promise<number> {
   client.send(...keys.map(key => ({ op: 'set', key, value })));
-  const replies = await client.replies(keys.length);
+  const replies = await client.readReplies(keys.length);
   for (const reply of replies) expect(reply.ok, JSON.stringify(reply)).to.equal(true);
   return replies.at(-1)?.mod ?? 0;
 }
 
 /** A transaction of these operations. */
-export function txn(ops: unknown, more: object = {}): object {
+export function txn(ops: unknown, extraFields: object = {}): object {
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-  return { op: 'txn', then: ops, ...more };
+  return { op: 'txn', then: ops, ...extraFields };
 }
 
 /** Seconds that pass soon, but not before a few requests are answered, however slow the machine is now. */
 export function shortTtl(): number {
-  return Math.min(5, Math.round(slowness()));
+  return Math.min(5, Math.round(slowdownFactor()));
 }

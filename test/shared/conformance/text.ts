@@ -1,8 +1,8 @@
 import { expect } from 'chai';
-import { expectRefusal, type Subject } from './subject.ts';
+import { expectRejection, type Subject } from './subject.ts';
 
 /** Texts that some layer of some system has changed, cut or lost. */
-const TEXTS: readonly string[][] = [
+const TRICKY_STRINGS: readonly string[][] = [
   ['a NUL', 'a\u0000b'],
   ['a newline', 'a\nb'],
   ['a lone carriage return', 'a\rb'],
@@ -24,53 +24,55 @@ const TEXTS: readonly string[][] = [
 ];
 
 /** Keys and values come back code point for code point, or are refused; never repaired. */
-export function text({ connect, room }: Subject): void {
+export function strings({ connect, uniquePrefix }: Subject): void {
   describe('text', () => {
-    for (const [name = '', odd = ''] of TEXTS) {
+    for (const [name = '', tricky = ''] of TRICKY_STRINGS) {
       it(`a key and a value keep ${name} unchanged`, async () => {
         const client = await connect();
-        for (const key of [odd, room() + odd]) {
-          const set = await client.ask({ op: 'set', key, value: odd });
+        for (const key of [tricky, uniquePrefix() + tricky]) {
+          const set = await client.request({ op: 'set', key, value: tricky });
           expect(set.ok, JSON.stringify(set)).to.equal(true);
-          expect(await client.ask({ op: 'get', key })).to.include({ key, value: odd, mod: set.mod });
-          const list = await client.ask({ op: 'list', prefix: key, values: true });
-          expect(list.entries[0]).to.include({ key, value: odd });
-          const conflict = await client.ask({ op: 'set', key, value: '', if: { absent: true } });
-          expect(expectRefusal(conflict, 'CONFLICT').key).to.equal(key);
-          expect(await client.ask({ op: 'remove', key, if: { value: odd } })).to.include({ removed: 1 });
+          expect(await client.request({ op: 'get', key })).to.include({ key, value: tricky, mod: set.mod });
+          const list = await client.request({ op: 'list', prefix: key, values: true });
+          expect(list.entries[0]).to.include({ key, value: tricky });
+          const conflict = await client.request({ op: 'set', key, value: '', if: { absent: true } });
+          expect(expectRejection(conflict, 'CONFLICT').key).to.equal(key);
+          expect(await client.request({ op: 'remove', key, if: { value: tricky } })).to.include({
+            removed: 1,
+          });
         }
       });
     }
 
     it('U+2028, U+2029, U+0085 and DEL may be in a line, raw or escaped', async () => {
       const client = await connect();
-      const key = `${room()}raw`;
+      const key = `${uniquePrefix()}raw`;
       const raw = 'a\u2028b\u2029c\u0085d\u007f';
-      client.bytes(`{"op":"set","key":${JSON.stringify(key)},"value":"${raw}"}\n`);
-      expect((await client.reply()).ok).to.equal(true);
-      expect((await client.ask({ op: 'get', key })).value).to.equal(raw);
-      client.bytes(`{"op":"set","key":${JSON.stringify(key)},"value":"\\u0061\\u2028\\ud83d\\ude00"}\n`);
-      expect((await client.reply()).ok).to.equal(true);
-      expect((await client.ask({ op: 'get', key })).value).to.equal('a\u2028\u{1f600}');
+      client.sendBytes(`{"op":"set","key":${JSON.stringify(key)},"value":"${raw}"}\n`);
+      expect((await client.readReply()).ok).to.equal(true);
+      expect((await client.request({ op: 'get', key })).value).to.equal(raw);
+      client.sendBytes(`{"op":"set","key":${JSON.stringify(key)},"value":"\\u0061\\u2028\\ud83d\\ude00"}\n`);
+      expect((await client.readReply()).ok).to.equal(true);
+      expect((await client.request({ op: 'get', key })).value).to.equal('a\u2028\u{1f600}');
     });
 
     it('a lone carriage return between tokens is white space', async () => {
       const client = await connect();
-      client.bytes('{"op":\r"ping"}\n');
-      expect((await client.reply()).pong).to.equal(true);
+      client.sendBytes('{"op":\r"ping"}\n');
+      expect((await client.readReply()).pong).to.equal(true);
     });
 
     it('composed and decomposed characters differ, and so do upper and lower case', async () => {
       const client = await connect();
-      const at = room();
+      const at = uniquePrefix();
       const keys = ['\u00e9', 'e\u0301', 'E', 'e'].map(key => at + key);
-      for (const key of keys) await client.ask({ op: 'set', key, value: key });
-      for (const key of keys) expect((await client.ask({ op: 'get', key })).value).to.equal(key);
+      for (const key of keys) await client.request({ op: 'set', key, value: key });
+      for (const key of keys) expect((await client.request({ op: 'get', key })).value).to.equal(key);
     });
 
     it('a lone surrogate is refused in every field', async () => {
       const client = await connect();
-      const at = room();
+      const at = uniquePrefix();
       for (const lone of ['\ud800', 'a\udc00', '\udc00\ud800', '\ud83dx']) {
         for (const request of [
           { op: 'set', key: at + lone, value: '' },
@@ -83,13 +85,13 @@ export function text({ connect, room }: Subject): void {
           { op: 'set', key: at, value: '', if: { value: lone } },
           { op: 'set', key: at, value: '', if: { key: at + lone, absent: true } },
         ]) {
-          expectRefusal(await client.ask(request), 'BAD_REQUEST');
+          expectRejection(await client.request(request), 'BAD_REQUEST');
         }
-        const reply = await client.ask({ op: 'ping', id: lone });
-        expectRefusal(reply, 'BAD_REQUEST');
+        const reply = await client.request({ op: 'ping', id: lone });
+        expectRejection(reply, 'BAD_REQUEST');
         expect(reply.id).to.equal(null);
       }
-      expect((await client.ask({ op: 'list', prefix: at })).keys).to.deep.equal([]);
+      expect((await client.request({ op: 'list', prefix: at })).keys).to.deep.equal([]);
     });
 
     it('an empty key is refused', async () => {
@@ -100,21 +102,21 @@ export function text({ connect, room }: Subject): void {
         { op: 'remove', key: '' },
         { op: 'set', key: '/a', value: 'a', if: { key: '', absent: true } },
       ]) {
-        expectRefusal(await client.ask(request), 'BAD_REQUEST');
+        expectRejection(await client.request(request), 'BAD_REQUEST');
       }
     });
 
     it('a character may be split between packets', async () => {
       const client = await connect();
-      const key = `${room()}cut`;
+      const key = `${uniquePrefix()}cut`;
       const value = 'é€\u{1f600}\uffff';
       const bytes = Buffer.from(`${JSON.stringify({ op: 'set', key, value })}\n`);
       for (let at = 0; at < bytes.length; at += 1) {
-        client.bytes(bytes.subarray(at, at + 1));
+        client.sendBytes(bytes.subarray(at, at + 1));
         await new Promise(resolve => setImmediate(resolve)); // a packet of its own for each byte
       }
-      expect((await client.reply()).ok).to.equal(true);
-      expect((await client.ask({ op: 'get', key })).value).to.equal(value);
+      expect((await client.readReply()).ok).to.equal(true);
+      expect((await client.request({ op: 'get', key })).value).to.equal(value);
     });
   });
 }

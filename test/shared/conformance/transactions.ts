@@ -1,22 +1,22 @@
 import { expect } from 'chai';
-import { expectRefusal, type Subject, setAll, txn } from './subject.ts';
+import { expectRejection, type Subject, setAll, txn } from './subject.ts';
 
 /** `txn`. */
-export function transactions({ connect, room }: Subject): void {
+export function transactions({ connect, uniquePrefix }: Subject): void {
   describe('transactions', () => {
     it('a transaction applies several operations in one revision, with results in order', async () => {
       const client = await connect();
-      const at = room();
-      const mod = await setAll(client, [`${at}a`, `${at}b`]);
-      const reply = await client.ask(
+      const keyPrefix = uniquePrefix();
+      const mod = await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`]);
+      const reply = await client.request(
         txn(
           [
-            { op: 'get', key: `${at}a` },
-            { op: 'set', key: `${at}a`, value: 'new', if: { version: 1 }, prev: true },
-            { op: 'remove', prefix: `${at}b` },
-            { op: 'list', prefix: at, values: true },
+            { op: 'get', key: `${keyPrefix}a` },
+            { op: 'set', key: `${keyPrefix}a`, value: 'new', if: { version: 1 }, prev: true },
+            { op: 'remove', prefix: `${keyPrefix}b` },
+            { op: 'list', prefix: keyPrefix, values: true },
           ],
-          { if: { key: `${at}b`, exists: true } },
+          { if: { key: `${keyPrefix}b`, exists: true } },
         ),
       );
       const before = { value: 'v', create: mod - 1, mod: mod - 1, version: 1 };
@@ -26,79 +26,84 @@ export function transactions({ connect, room }: Subject): void {
         rev: mod + 1,
         succeeded: true,
         results: [
-          { key: `${at}a`, ...before },
+          { key: `${keyPrefix}a`, ...before },
           { mod: mod + 1, prev: before },
           { removed: 1 },
-          { entries: [{ key: `${at}a`, ...after }], next: null },
+          { entries: [{ key: `${keyPrefix}a`, ...after }], next: null },
         ],
       });
-      expect(await client.ask({ op: 'get', key: `${at}a` })).to.include({ value: 'new', mod: mod + 1 });
+      expect(await client.request({ op: 'get', key: `${keyPrefix}a` })).to.include({
+        value: 'new',
+        mod: mod + 1,
+      });
     });
 
     it('`else` is applied when a condition fails', async () => {
       const client = await connect();
-      const at = room();
-      const mod = await setAll(client, [`${at}a`]);
+      const keyPrefix = uniquePrefix();
+      const mod = await setAll(client, [`${keyPrefix}a`]);
       const conditions = {
         if: [
-          { key: `${at}a`, mod },
-          { key: `${at}b`, exists: true },
+          { key: `${keyPrefix}a`, mod },
+          { key: `${keyPrefix}b`, exists: true },
         ],
       };
-      const never = [{ op: 'set', key: `${at}never`, value: '' }];
-      const reply = await client.ask(txn(never, { ...conditions, else: [{ op: 'get', key: `${at}never` }] }));
+      const never = [{ op: 'set', key: `${keyPrefix}never`, value: '' }];
+      const reply = await client.request(
+        txn(never, { ...conditions, else: [{ op: 'get', key: `${keyPrefix}never` }] }),
+      );
       expect(reply).to.include({ ok: true, rev: mod, succeeded: false });
       expect(reply.results[0]).to.include({ value: null });
-      expect(await client.ask(txn(never, conditions))).to.deep.equal({
+      expect(await client.request(txn(never, conditions))).to.deep.equal({
         ...{ ok: true, rev: mod, succeeded: false, results: [] },
       });
     });
 
     it('if one operation fails, the whole transaction changes nothing, and the error names the operation', async () => {
       const client = await connect();
-      const at = room();
-      const mod = await setAll(client, [`${at}a`]);
-      const reply = await client.ask(
+      const keyPrefix = uniquePrefix();
+      const mod = await setAll(client, [`${keyPrefix}a`]);
+      const reply = await client.request(
         txn([
-          { op: 'set', key: `${at}b`, value: '' },
-          { op: 'remove', key: `${at}a`, if: { mod: mod + 1 } },
+          { op: 'set', key: `${keyPrefix}b`, value: '' },
+          { op: 'remove', key: `${keyPrefix}a`, if: { mod: mod + 1 } },
         ]),
       );
-      expect(expectRefusal(reply, 'CONFLICT')).to.include({ key: `${at}a`, mod, index: 1 });
-      expect((await client.ask({ op: 'list', prefix: at })).keys).to.deep.equal([`${at}a`]);
-      expect((await client.ask({ op: 'get', key: `${at}a` })).rev).to.equal(mod);
+      expect(expectRejection(reply, 'CONFLICT')).to.include({ key: `${keyPrefix}a`, mod, index: 1 });
+      expect((await client.request({ op: 'list', prefix: keyPrefix })).keys).to.deep.equal([`${keyPrefix}a`]);
+      expect((await client.request({ op: 'get', key: `${keyPrefix}a` })).rev).to.equal(mod);
     });
 
     it('a transaction has at most 128 operations in each list', async () => {
       const client = await connect();
-      const at = room();
-      const ops = Array.from({ length: 128 }, (_, n) => ({ op: 'set', key: `${at}${n}`, value: '' }));
-      expect((await client.ask(txn(ops, { else: ops }))).results).to.have.length(128);
-      for (const wrong of [
+      const keyPrefix = uniquePrefix();
+      const ops = Array.from({ length: 128 }, (_, n) => ({ op: 'set', key: `${keyPrefix}${n}`, value: '' }));
+      expect((await client.request(txn(ops, { else: ops }))).results).to.have.length(128);
+      for (const invalid of [
         txn([...ops, ...ops.slice(0, 1)]),
         txn([], { else: [...ops, ...ops.slice(0, 1)] }),
       ]) {
-        expect(expectRefusal(await client.ask(wrong), 'BAD_REQUEST')).to.include({ limit: 128 });
+        expect(expectRejection(await client.request(invalid), 'BAD_REQUEST')).to.include({ limit: 128 });
       }
-      expect((await client.ask({ op: 'list', prefix: at })).keys).to.have.length(128);
+      expect((await client.request({ op: 'list', prefix: keyPrefix })).keys).to.have.length(128);
     });
 
     it('a transaction whose result does not fit on a line is refused, and changes nothing', async () => {
       const client = await connect();
-      const at = room();
-      const mod = await setAll(client, [`${at}a`, `${at}b`], 'x'.repeat(600_000));
-      const gets = ['a', 'b'].map(key => ({ op: 'get', key: at + key }));
-      const reply = await client.ask(txn([{ op: 'set', key: `${at}c`, value: '' }, ...gets]));
-      expect(expectRefusal(reply, 'TOO_LARGE')).to.include({ index: 2 });
-      expect(await client.ask({ op: 'get', key: `${at}c` })).to.include({ value: null, rev: mod });
-      await client.ask({ op: 'remove', prefix: at });
+      const keyPrefix = uniquePrefix();
+      const mod = await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`], 'x'.repeat(600_000));
+      const gets = ['a', 'b'].map(key => ({ op: 'get', key: keyPrefix + key }));
+      const reply = await client.request(txn([{ op: 'set', key: `${keyPrefix}c`, value: '' }, ...gets]));
+      expect(expectRejection(reply, 'TOO_LARGE')).to.include({ index: 2 });
+      expect(await client.request({ op: 'get', key: `${keyPrefix}c` })).to.include({ value: null, rev: mod });
+      await client.request({ op: 'remove', prefix: keyPrefix });
     });
 
     it('an invalid operation in a transaction is refused with its position', async () => {
       const client = await connect();
-      const key = `${room()}a`;
+      const key = `${uniquePrefix()}a`;
       const set = { op: 'set', key, value: '' };
-      for (const [request, place] of [
+      for (const [request, fieldPath] of [
         [{ op: 'txn' }, '"then"'],
         [txn({}), '"then"'],
         [txn([set, null]), '"then[1]"'],
@@ -122,22 +127,22 @@ export function transactions({ connect, room }: Subject): void {
         [txn([set], { if: { mod: 1 } }), '"key"'],
         [txn([set], { if: [] }), '"if"'],
       ] as const) {
-        const error = expectRefusal(await client.ask(request), 'BAD_REQUEST');
-        expect(error.message, JSON.stringify(request)).to.contain(place);
+        const error = expectRejection(await client.request(request), 'BAD_REQUEST');
+        expect(error.message, JSON.stringify(request)).to.contain(fieldPath);
       }
-      const misspelt = await client.ask(txn([set, { ...set, vlaue: '' }]));
-      expect(expectRefusal(misspelt, 'BAD_REQUEST')).to.include({ field: 'then[1].vlaue' });
+      const misspelt = await client.request(txn([set, { ...set, vlaue: '' }]));
+      expect(expectRejection(misspelt, 'BAD_REQUEST')).to.include({ field: 'then[1].vlaue' });
       const long = txn([{ op: 'get', key: 'k'.repeat(1_025) }]);
-      expect(expectRefusal(await client.ask(long), 'TOO_LARGE').message).to.contain('then[0].key');
-      expect(await client.ask({ op: 'get', key })).to.include({ value: null });
+      expect(expectRejection(await client.request(long), 'TOO_LARGE').message).to.contain('then[0].key');
+      expect(await client.request({ op: 'get', key })).to.include({ value: null });
     });
 
     it('names with a meaning in JavaScript, such as __proto__, are valid keys', async () => {
       const client = await connect();
       const line = '{"op":"txn","then":[{"op":"get","key":"__proto__"},{"op":"get","key":"constructor"}]}';
-      expect((await client.ask(line)).results).to.have.length(2);
-      const wrong = '{"op":"txn","then":[{"op":"get","key":"a","__proto__":1}]}';
-      expectRefusal(await client.ask(wrong), 'BAD_REQUEST');
+      expect((await client.request(line)).results).to.have.length(2);
+      const invalid = '{"op":"txn","then":[{"op":"get","key":"a","__proto__":1}]}';
+      expectRejection(await client.request(invalid), 'BAD_REQUEST');
     });
   });
 }

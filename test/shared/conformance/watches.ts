@@ -1,16 +1,16 @@
 import { expect } from 'chai';
-import { eventually } from '../cluster.ts';
 import type { LineClient, Reply } from '../../../tools/shared/line-client.ts';
-import { expectRefusal, type Subject, setAll, txn } from './subject.ts';
+import { eventually } from '../cluster.ts';
+import { expectRejection, type Subject, setAll, txn } from './subject.ts';
 
 /** `watch` and `unwatch`. */
-export function watches({ connect, room, exceptions }: Subject): void {
+export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
   describe('watches', () => {
     /** What a watch is told of keys up to a revision, without the reports that there was nothing. */
-    async function told(client: LineClient, rev: number): Promise<Reply[]> {
+    async function readPushesUntil(client: LineClient, rev: number): Promise<Reply[]> {
       const pushes: Reply[] = [];
       while ((pushes.at(-1)?.rev ?? 0) < rev) {
-        const push = await client.reply(15_000);
+        const push = await client.readReply(15_000);
         expect(push, JSON.stringify(push)).to.not.have.property('id');
         if (push.progress !== true) pushes.push(push);
       }
@@ -20,54 +20,58 @@ export function watches({ connect, room, exceptions }: Subject): void {
     // The node may notice only now that the connections of earlier tests are closed.
     beforeEach(async () => {
       const client = await connect();
-      const hasNone = async () => (await client.ask('status')).watches === 0;
+      const hasNone = async () => (await client.request('status')).watches === 0;
       await eventually('the watches of earlier tests have ended', hasNone);
     });
 
     it('a watch of a prefix sends one push for each revision', async () => {
       const [client, writer] = [await connect(), await connect()];
-      const at = room();
-      const mod = await setAll(writer, [`${at}before`, `${at.slice(0, -1)}`]);
-      const reply = await client.ask({ op: 'watch', prefix: at, id: 'w' });
+      const keyPrefix = uniquePrefix();
+      const mod = await setAll(writer, [`${keyPrefix}before`, `${keyPrefix.slice(0, -1)}`]);
+      const reply = await client.request({ op: 'watch', prefix: keyPrefix, id: 'w' });
       expect(reply).to.deep.equal({ id: 'w', ok: true, rev: reply.rev, watch: 1 });
       expect(reply.rev).to.be.at.least(exceptions.linearizable === false ? 0 : mod);
       const next = mod + 1;
-      await setAll(writer, [`${at}a`, `${at.slice(0, -1)}x`]);
-      await writer.ask({ op: 'remove', prefix: at });
-      await setAll(writer, [`${at}b`]);
-      expect(await told(client, next + 3)).to.deep.equal([
+      await setAll(writer, [`${keyPrefix}a`, `${keyPrefix.slice(0, -1)}x`]);
+      await writer.request({ op: 'remove', prefix: keyPrefix });
+      await setAll(writer, [`${keyPrefix}b`]);
+      expect(await readPushesUntil(client, next + 3)).to.deep.equal([
         {
           watch: 1,
           rev: next,
-          events: [{ type: 'set', key: `${at}a`, value: 'v', create: next, mod: next, version: 1 }],
+          events: [{ type: 'set', key: `${keyPrefix}a`, value: 'v', create: next, mod: next, version: 1 }],
         },
         {
           watch: 1,
           rev: next + 2,
           events: [
-            { type: 'remove', key: `${at}a` },
-            { type: 'remove', key: `${at}before` },
+            { type: 'remove', key: `${keyPrefix}a` },
+            { type: 'remove', key: `${keyPrefix}before` },
           ],
         },
         {
           watch: 1,
           rev: next + 3,
-          events: [{ type: 'set', key: `${at}b`, value: 'v', create: next + 3, mod: next + 3, version: 1 }],
+          events: [
+            { type: 'set', key: `${keyPrefix}b`, value: 'v', create: next + 3, mod: next + 3, version: 1 },
+          ],
         },
       ]);
     });
 
     it('a watch can follow one key, and prev: true adds its previous value', async () => {
       const [client, writer] = [await connect(), await connect()];
-      const key = `${room()}a`;
+      const key = `${uniquePrefix()}a`;
       const create = await setAll(writer, [key], 'one');
-      await client.ask({ op: 'get', key }); // so that the node asked has it
-      await client.ask({ op: 'watch', key, prev: true });
+      await client.request({ op: 'get', key }); // so that the node asked has it
+      await client.request({ op: 'watch', key, prev: true });
       await setAll(writer, [`${key}/below`]);
       await setAll(writer, [key], 'two');
-      await writer.ask({ op: 'remove', key });
+      await writer.request({ op: 'remove', key });
       await setAll(writer, [key], 'three');
-      const [first, second, third] = (await told(client, create + 4)).map(({ events }) => events[0]);
+      const [first, second, third] = (await readPushesUntil(client, create + 4)).map(
+        ({ events }) => events[0],
+      );
       const one = { value: 'one', create, mod: create, version: 1 };
       const two = { value: 'two', create, mod: create + 2, version: 2 };
       expect(first).to.deep.equal({ type: 'set', key, ...two, prev: one });
@@ -77,53 +81,53 @@ export function watches({ connect, room, exceptions }: Subject): void {
 
     it('a watch can begin at an earlier revision, and then continues with new ones', async () => {
       const [client, writer] = [await connect(), await connect()];
-      const at = room();
-      const first = await setAll(writer, [`${at}0`]);
-      const keys = Array.from({ length: 100 }, (_, n) => `${at}${n + 1}`);
+      const keyPrefix = uniquePrefix();
+      const first = await setAll(writer, [`${keyPrefix}0`]);
+      const keys = Array.from({ length: 100 }, (_, n) => `${keyPrefix}${n + 1}`);
       await setAll(writer, keys);
       const last = first + 100;
       for (const from of [first, first + 50, last]) {
         const watcher = await connect();
-        await watcher.ask({ op: 'get', key: at }); // so that the node asked has it
-        await watcher.ask({ op: 'watch', prefix: at, from });
-        const revs = (await told(watcher, last)).map(({ rev }) => rev);
+        await watcher.request({ op: 'get', key: keyPrefix }); // so that the node asked has it
+        await watcher.request({ op: 'watch', prefix: keyPrefix, from });
+        const revs = (await readPushesUntil(watcher, last)).map(({ rev }) => rev);
         expect(revs).to.deep.equal(Array.from({ length: last + 1 - from }, (_, n) => from + n));
       }
-      await client.ask({ op: 'watch', prefix: at, from: last });
-      const more = await setAll(writer, [`${at}more`]);
-      expect((await told(client, more)).map(({ rev }) => rev)).to.deep.equal([last, more]);
+      await client.request({ op: 'watch', prefix: keyPrefix, from: last });
+      const more = await setAll(writer, [`${keyPrefix}more`]);
+      expect((await readPushesUntil(client, more)).map(({ rev }) => rev)).to.deep.equal([last, more]);
     });
 
     it('a transaction is one push, with one event for each key', async () => {
       const [client, writer] = [await connect(), await connect()];
-      const at = room();
-      const mod = await setAll(writer, [`${at}a`]);
-      await client.ask({ op: 'get', key: at });
-      await client.ask({ op: 'watch', prefix: at, from: mod + 1 });
-      const { rev = 0 } = await writer.ask(
+      const keyPrefix = uniquePrefix();
+      const mod = await setAll(writer, [`${keyPrefix}a`]);
+      await client.request({ op: 'get', key: keyPrefix });
+      await client.request({ op: 'watch', prefix: keyPrefix, from: mod + 1 });
+      const { rev = 0 } = await writer.request(
         txn([
-          { op: 'set', key: `${at}b`, value: '1' },
-          { op: 'set', key: `${at}b`, value: '2' },
-          { op: 'remove', key: `${at}a` },
-          { op: 'set', key: `${at}c`, value: '' },
-          { op: 'remove', key: `${at}c` },
+          { op: 'set', key: `${keyPrefix}b`, value: '1' },
+          { op: 'set', key: `${keyPrefix}b`, value: '2' },
+          { op: 'remove', key: `${keyPrefix}a` },
+          { op: 'set', key: `${keyPrefix}c`, value: '' },
+          { op: 'remove', key: `${keyPrefix}c` },
         ]),
       );
-      expect((await told(client, rev))[0]?.events).to.deep.equal([
-        { type: 'set', key: `${at}b`, value: '2', create: rev, mod: rev, version: 2 },
-        { type: 'remove', key: `${at}a` },
-        { type: 'remove', key: `${at}c` },
+      expect((await readPushesUntil(client, rev))[0]?.events).to.deep.equal([
+        { type: 'set', key: `${keyPrefix}b`, value: '2', create: rev, mod: rev, version: 2 },
+        { type: 'remove', key: `${keyPrefix}a` },
+        { type: 'remove', key: `${keyPrefix}c` },
       ]);
     });
 
     it('a key that one transaction sets and removes has a remove event', async () => {
       const [client, writer] = [await connect(), await connect()];
-      const key = `${room()}a`;
+      const key = `${uniquePrefix()}a`;
       const mod = await setAll(writer, [`${key}/before`]);
-      await client.ask({ op: 'get', key });
-      await client.ask({ op: 'watch', key });
-      await client.ask({ op: 'watch', prefix: key, prev: true });
-      const { rev = 0, results } = await writer.ask(
+      await client.request({ op: 'get', key });
+      await client.request({ op: 'watch', key });
+      await client.request({ op: 'watch', prefix: key, prev: true });
+      const { rev = 0, results } = await writer.request(
         txn([
           { op: 'set', key, value: 'v' },
           { op: 'remove', key },
@@ -132,48 +136,51 @@ export function watches({ connect, room, exceptions }: Subject): void {
       expect([rev, results]).to.deep.equal([mod + 1, [{ mod: rev }, { removed: 1 }]]);
       const events = [{ type: 'remove', key }];
       const withPrev = [{ type: 'remove', key, prev: null }];
-      expect([...(await told(client, rev)), ...(await told(client, rev))]).to.have.deep.members([
+      expect([
+        ...(await readPushesUntil(client, rev)),
+        ...(await readPushesUntil(client, rev)),
+      ]).to.have.deep.members([
         { watch: 1, rev, events },
         { watch: 2, rev, events: withPrev },
       ]);
-      for (const what of [{ key }, { prefix: key }]) {
-        const late = await connect();
-        await late.ask({ op: 'get', key });
-        await late.ask({ op: 'watch', ...what, from: rev, prev: true });
-        expect(await told(late, rev)).to.deep.equal([{ watch: 1, rev, events: withPrev }]);
+      for (const selector of [{ key }, { prefix: key }]) {
+        const lateWatcher = await connect();
+        await lateWatcher.request({ op: 'get', key });
+        await lateWatcher.request({ op: 'watch', ...selector, from: rev, prev: true });
+        expect(await readPushesUntil(lateWatcher, rev)).to.deep.equal([{ watch: 1, rev, events: withPrev }]);
       }
     });
 
     it('a connection can have several watches, each with its own number', async () => {
       const [client, writer] = [await connect(), await connect()];
-      const at = room();
-      expect(await client.ask({ op: 'watch', prefix: at })).to.include({ watch: 1 });
-      expect(await client.ask({ op: 'watch', key: `${at}a` })).to.include({ watch: 2 });
-      expect((await client.ask('status')).watches).to.equal(2);
-      await setAll(writer, [`${at}a`]);
-      const pushes = await client.replies(2);
+      const keyPrefix = uniquePrefix();
+      expect(await client.request({ op: 'watch', prefix: keyPrefix })).to.include({ watch: 1 });
+      expect(await client.request({ op: 'watch', key: `${keyPrefix}a` })).to.include({ watch: 2 });
+      expect((await client.request('status')).watches).to.equal(2);
+      await setAll(writer, [`${keyPrefix}a`]);
+      const pushes = await client.readReplies(2);
       expect(pushes.map(({ watch }) => watch)).to.have.members([1, 2]);
-      const ended = await client.ask({ op: 'unwatch', watch: 1 });
+      const ended = await client.request({ op: 'unwatch', watch: 1 });
       expect(ended).to.deep.equal({ ok: true, rev: ended.rev });
-      await setAll(writer, [`${at}b`, `${at}a`]);
-      expect((await client.reply()).watch).to.equal(2);
-      expectRefusal(await client.ask({ op: 'unwatch', watch: 1 }), 'BAD_REQUEST');
-      expect((await client.ask('status')).watches).to.equal(1);
-      expect(await client.ask({ op: 'watch', prefix: at })).to.include({ watch: 3 });
+      await setAll(writer, [`${keyPrefix}b`, `${keyPrefix}a`]);
+      expect((await client.readReply()).watch).to.equal(2);
+      expectRejection(await client.request({ op: 'unwatch', watch: 1 }), 'BAD_REQUEST');
+      expect((await client.request('status')).watches).to.equal(1);
+      expect(await client.request({ op: 'watch', prefix: keyPrefix })).to.include({ watch: 3 });
       await client.close();
-      while ((await writer.ask('status')).watches > 0) await writer.ask('ping');
+      while ((await writer.request('status')).watches > 0) await writer.request('ping');
     });
 
     it('progress comes behind the changes that it counts', async () => {
       const client = await connect();
-      const at = room();
-      const { rev } = await client.ask({ op: 'set', key: `${at}a`, value: 'v' });
+      const keyPrefix = uniquePrefix();
+      const { rev } = await client.request({ op: 'set', key: `${keyPrefix}a`, value: 'v' });
       client.send(
-        { op: 'watch', prefix: at, from: rev },
-        { op: 'set', key: `${at}b`, value: 'w' },
+        { op: 'watch', prefix: keyPrefix, from: rev },
+        { op: 'set', key: `${keyPrefix}b`, value: 'w' },
         { op: 'progress' },
       );
-      const lines = await client.replies(5);
+      const lines = await client.readReplies(5);
       expect(lines.filter(({ events }) => events !== undefined)).to.have.length(2);
       expect(lines.at(-1)).to.deep.equal({ ok: true, rev: lines.at(-1)?.rev });
       expect(lines.at(-1)?.rev).to.be.at.least((rev ?? 0) + 1);
@@ -181,9 +188,9 @@ export function watches({ connect, room, exceptions }: Subject): void {
 
     it('a watch begins behind the changes that were sent before it on the same connection', async () => {
       const client = await connect();
-      const key = `${room()}a`;
+      const key = `${uniquePrefix()}a`;
       client.send({ op: 'set', key, value: 'v' }, { op: 'watch', key }, { op: 'set', key, value: 'w' });
-      const lines = await client.replies(4);
+      const lines = await client.readReplies(4);
       const push = lines.find(({ id, ok }) => id === undefined && ok === undefined);
       expect(push?.events).to.have.length(1);
       expect(push?.events[0]).to.include({ value: 'w' });
@@ -192,18 +199,18 @@ export function watches({ connect, room, exceptions }: Subject): void {
 
     it('a watch beyond the next revision is refused', async () => {
       const client = await connect();
-      const { rev = 0 } = await client.ask({ op: 'set', key: `${room()}a`, value: '' });
-      const reply = await client.ask({ op: 'watch', prefix: '', from: rev + 1_000_000 });
-      expect(expectRefusal(reply, 'FUTURE_REV').rev).to.be.at.least(
+      const { rev = 0 } = await client.request({ op: 'set', key: `${uniquePrefix()}a`, value: '' });
+      const reply = await client.request({ op: 'watch', prefix: '', from: rev + 1_000_000 });
+      expect(expectRejection(reply, 'FUTURE_REV').rev).to.be.at.least(
         exceptions.linearizable === false ? 0 : rev,
       );
     });
 
     it('a watch of the cluster sends the leader and the members, and then every change of them', async () => {
       const client = await connect();
-      expect(await client.ask({ op: 'watch', cluster: true })).to.include({ ok: true, watch: 1 });
-      const { watch, events } = await client.reply();
-      const { leader, term, members } = await client.ask('status');
+      expect(await client.request({ op: 'watch', cluster: true })).to.include({ ok: true, watch: 1 });
+      const { watch, events } = await client.readReply();
+      const { leader, term, members } = await client.request('status');
       expect(watch).to.equal(1);
       expect(events).to.deep.equal([
         { type: 'leader', ...leader, term },
@@ -216,7 +223,7 @@ export function watches({ connect, room, exceptions }: Subject): void {
 
     it('a watch is of either a key, a prefix or the cluster', async () => {
       const client = await connect();
-      for (const wrong of [
+      for (const invalid of [
         {},
         { key: '/a', prefix: '/a' },
         { key: '/a', cluster: true },
@@ -228,22 +235,22 @@ export function watches({ connect, room, exceptions }: Subject): void {
         { prefix: '', from: '1' },
         { prefix: '', prev: 1 },
       ]) {
-        expectRefusal(await client.ask({ op: 'watch', ...wrong }), 'BAD_REQUEST');
+        expectRejection(await client.request({ op: 'watch', ...invalid }), 'BAD_REQUEST');
       }
       for (const watch of [0, '1', null, 99]) {
-        expectRefusal(await client.ask({ op: 'unwatch', watch }), 'BAD_REQUEST');
+        expectRejection(await client.request({ op: 'unwatch', watch }), 'BAD_REQUEST');
       }
-      expectRefusal(await client.ask({ op: 'unwatch' }), 'BAD_REQUEST');
-      expect(await client.ask({ op: 'watch', key: '/a' })).to.include({ watch: 1 });
+      expectRejection(await client.request({ op: 'unwatch' }), 'BAD_REQUEST');
+      expect(await client.request({ op: 'watch', key: '/a' })).to.include({ watch: 1 });
     });
 
     it('a watch ends when its client half-closes the connection', async () => {
       const client = await connect();
       client.send({ op: 'watch', prefix: '' }, { op: 'get', key: '/a' });
       client.end();
-      const replies = (await client.rest()).map(line => JSON.parse(line));
+      const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
       expect(replies.filter(({ ok }) => ok)).to.have.length(2);
-      expect((await (await connect()).ask('status')).watches).to.equal(0);
+      expect((await (await connect()).request('status')).watches).to.equal(0);
     });
   });
 }

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
-import { Patience } from '../../../sim/patience.ts';
-import { IDLE_MID_LINE, MEBIBYTE, type Target } from './target.ts';
+import { Deadline } from '../../../sim/deadline.ts';
+import { MEBIBYTE, MID_LINE_IDLE_TIMEOUT_MS, type Target } from './target.ts';
 
 const NOT_UTF8: readonly (readonly [string, readonly number[]])[] = [
   ['a continuation byte alone', [0x80]],
@@ -22,22 +22,22 @@ const NOT_UTF8: readonly (readonly [string, readonly number[]])[] = [
 const REMOVE_ALL = '{"op":"remove","prefix":""}';
 
 /** Errors below the level of JSON: encoding, line length, and other protocols. */
-export function bytes({ node, connect }: Target): void {
-  for (const [name, wrong] of NOT_UTF8) {
+export function byteLevelTests({ node, connect }: Target): void {
+  for (const [name, invalidBytes] of NOT_UTF8) {
     it(`${name} gets BAD_ENCODING and ends the connection, and later lines are not executed`, async () => {
       for (const tail of ['"}\n{"op":"set","key":"/behind","value":""}\n', '']) {
         const client = await connect();
-        client.bytes('{"op":"ping","id":1}\n{"op":"set","key":"/bad/');
-        client.bytes(Buffer.from(wrong));
-        client.bytes(tail);
+        client.sendBytes('{"op":"ping","id":1}\n{"op":"set","key":"/bad/');
+        client.sendBytes(Buffer.from(invalidBytes));
+        client.sendBytes(tail);
         client.end();
-        const [first, second, ...more] = (await client.rest()).map(line => JSON.parse(line));
+        const [first, second, ...more] = (await client.readUntilClosed()).map(line => JSON.parse(line));
         expect(first).to.include({ id: 1, ok: true });
         expect(second).to.deep.include({ id: null, ok: false });
         expect(second.error).to.include({ code: 'BAD_ENCODING', definite: true, retry: false });
         expect(more).to.deep.equal([]);
       }
-      const { keys } = await (await connect()).ask({ op: 'list' });
+      const { keys } = await (await connect()).request({ op: 'list' });
       expect(keys).to.not.include('/behind');
       expect(keys.filter((key: string) => key.startsWith('/bad'))).to.deep.equal([]);
     });
@@ -53,52 +53,57 @@ export function bytes({ node, connect }: Target): void {
   ] as const) {
     it(`an HTTP request (${name}) ends the connection, and nothing behind it is executed`, async () => {
       const witness = await connect();
-      await witness.ask({ op: 'set', key: '/witness', value: 'here' });
+      await witness.request({ op: 'set', key: '/witness', value: 'here' });
       for (const ending of ['\r\n', '\n']) {
         const client = await connect();
-        client.bytes([request, 'Host: localhost:7001', '', REMOVE_ALL, REMOVE_ALL, ''].join(ending));
-        await client.ending();
-        await expectFails(client.line());
+        client.sendBytes([request, 'Host: localhost:7001', '', REMOVE_ALL, REMOVE_ALL, ''].join(ending));
+        await client.waitForClose();
+        await expectFails(client.readLine());
       }
-      expect((await witness.ask({ op: 'get', key: '/witness' })).value).to.equal('here');
+      expect((await witness.request({ op: 'get', key: '/witness' })).value).to.equal('here');
     });
   }
 
   it('an HTTP request behind valid lines ends the connection after their replies', async () => {
     const client = await connect();
     const good = ['{"op":"set","key":"/good","value":"1","id":1}', '{"op":"ping"}'];
-    client.bytes([...good, 'POST / HTTP/1.1', REMOVE_ALL, ''].join('\n'));
-    const replies = (await client.rest()).map(line => JSON.parse(line));
+    client.sendBytes([...good, 'POST / HTTP/1.1', REMOVE_ALL, ''].join('\n'));
+    const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
     expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true]);
-    expect((await (await connect()).ask({ op: 'get', key: '/good' })).value).to.equal('1');
+    expect((await (await connect()).request({ op: 'get', key: '/good' })).value).to.equal('1');
   });
 
   it('a line without an end uses limited memory, and ends the connection with LINE_TOO_LONG', async () => {
     const before = await node().usage();
     const client = await connect({ halfOpen: true });
-    const piece = Buffer.alloc(65_536, 'x');
-    let sent = 0;
+    const chunk = Buffer.alloc(65_536, 'x');
+    let sentBytes = 0;
     let isOpen = true;
     client.socket.on('close', () => {
       isOpen = false;
     });
-    for (const patience = new Patience(10_000); isOpen && patience.left > 0; sent += piece.length) {
-      if (!client.socket.write(piece)) await Promise.race([drained(client.socket), client.ending(10_000)]);
-      if (sent > 10 * MEBIBYTE) await pause(5);
+    for (
+      const deadline = new Deadline(10_000);
+      isOpen && deadline.remainingMs > 0;
+      sentBytes += chunk.length
+    ) {
+      if (!client.socket.write(chunk))
+        await Promise.race([drained(client.socket), client.waitForClose(10_000)]);
+      if (sentBytes > 10 * MEBIBYTE) await pause(5);
     }
     expect(isOpen, 'still open').to.equal(false);
-    expect(sent, 'taken').to.be.greaterThan(10 * MEBIBYTE);
-    const reply = await client.reply();
+    expect(sentBytes, 'taken').to.be.greaterThan(10 * MEBIBYTE);
+    const reply = await client.readReply();
     expect(reply.error).to.include({ code: 'LINE_TOO_LONG', limit: MEBIBYTE });
     expect((await node().usage()).rss - before.rss).to.be.lessThan(64 * MEBIBYTE);
   });
 
   it('ten lines of 10 MB on ten connections are each answered with LINE_TOO_LONG', async () => {
-    for (let time = 0; time < 10; time += 1) {
+    for (let round = 0; round < 10; round += 1) {
       const client = await connect();
-      client.bytes(`{"op":"set","key":"/long","value":"${'x'.repeat(10_000_000)}"}\n`);
+      client.sendBytes(`{"op":"set","key":"/long","value":"${'x'.repeat(10_000_000)}"}\n`);
       client.end();
-      expect((await client.reply()).error?.code).to.equal('LINE_TOO_LONG');
+      expect((await client.readReply()).error?.code).to.equal('LINE_TOO_LONG');
     }
   });
 
@@ -106,11 +111,11 @@ export function bytes({ node, connect }: Target): void {
     const client = await connect();
     const value = 'é'.repeat(1_000);
     for (const byte of Buffer.from(`{"op":"set","key":"/slow","value":"${value}"}\n`)) {
-      client.bytes(Uint8Array.of(byte));
+      client.sendBytes(Uint8Array.of(byte));
       if (byte > 127) await new Promise(resolve => setImmediate(resolve));
     }
-    expect((await client.reply()).ok).to.equal(true);
-    expect((await client.ask({ op: 'get', key: '/slow' })).value).to.equal(value);
+    expect((await client.readReply()).ok).to.equal(true);
+    expect((await client.request({ op: 'get', key: '/slow' })).value).to.equal(value);
   });
 
   it('a line with a million spaces does not delay other clients', async () => {
@@ -120,9 +125,9 @@ export function bytes({ node, connect }: Target): void {
       ['{', '\t'],
       ['x', '\r'],
     ]) {
-      client.bytes(`${start}${space?.repeat(1_000_000)}x\n`);
-      expect((await other.ask({ op: 'ping' })).pong).to.equal(true);
-      expect((await client.reply()).error?.code).to.equal('BAD_JSON');
+      client.sendBytes(`${start}${space?.repeat(1_000_000)}x\n`);
+      expect((await other.request({ op: 'ping' })).pong).to.equal(true);
+      expect((await client.readReply()).error?.code).to.equal('BAD_JSON');
     }
   });
 
@@ -139,27 +144,27 @@ export function bytes({ node, connect }: Target): void {
       '{"op":{}}',
     ];
     client.send(...garbage, { op: 'set', key: '/good', value: 'line' });
-    const replies = await client.replies(garbage.length + 1);
+    const replies = await client.readReplies(garbage.length + 1);
     expect(replies.map(reply => reply.ok)).to.deep.equal([...garbage.map(() => false), true]);
   });
 
   it('a connection that pauses in the middle of a line is closed after a timeout', async () => {
     const idle = await connect();
     const slow = await connect();
-    const still = await connect();
-    still.bytes('{"op":"ping"}\n{"op":"pi');
-    const began = performance.now();
-    const typing = setInterval(() => slow.bytes(' '), IDLE_MID_LINE / 5);
+    const stalled = await connect();
+    stalled.sendBytes('{"op":"ping"}\n{"op":"pi');
+    const startedAt = performance.now();
+    const typing = setInterval(() => slow.sendBytes(' '), MID_LINE_IDLE_TIMEOUT_MS / 5);
     try {
-      await still.ending(IDLE_MID_LINE * 3);
-      expect(performance.now() - began).to.be.greaterThan(IDLE_MID_LINE * 0.9);
-      await pause(IDLE_MID_LINE);
+      await stalled.waitForClose(MID_LINE_IDLE_TIMEOUT_MS * 3);
+      expect(performance.now() - startedAt).to.be.greaterThan(MID_LINE_IDLE_TIMEOUT_MS * 0.9);
+      await pause(MID_LINE_IDLE_TIMEOUT_MS);
     } finally {
       clearInterval(typing);
     }
-    expect((await still.reply()).pong).to.equal(true);
-    expect((await slow.ask('ping')).pong).to.equal(true);
-    expect((await idle.ask('ping')).pong).to.equal(true);
+    expect((await stalled.readReply()).pong).to.equal(true);
+    expect((await slow.request('ping')).pong).to.equal(true);
+    expect((await idle.request('ping')).pong).to.equal(true);
   });
 }
 

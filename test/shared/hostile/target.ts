@@ -9,9 +9,16 @@ export interface Target {
 }
 
 /** Milliseconds after which the node closes a connection that is idle in the middle of a line. */
-export const IDLE_MID_LINE = 1_000;
+export const MID_LINE_IDLE_TIMEOUT_MS = 1_000;
 
 export const MEBIBYTE = 1_048_576;
 
 /** The error codes for an invalid request. */
-export const REFUSALS = ['BAD_JSON', 'BAD_REQUEST', 'UNKNOWN_OP', 'TOO_LARGE', 'WRONG_STAGE', 'CONFLICT'];
+export const REJECTION_CODES = [
+  'BAD_JSON',
+  'BAD_REQUEST',
+  'UNKNOWN_OP',
+  'TOO_LARGE',
+  'WRONG_STAGE',
+  'CONFLICT',
+];

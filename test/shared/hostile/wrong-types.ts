@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { COMMON_FIELDS, OPS, type Op } from '../../../src/wire/ops.ts';
-import { REFUSALS, type Target } from './target.ts';
+import { REJECTION_CODES, type Target } from './target.ts';
 
 /** One value of every kind that JSON can write, as text: not all of them survive a JavaScript value. */
 const SAMPLES = [
@@ -22,79 +22,102 @@ const SAMPLES = [
   ...['{"a":1}', '{"__proto__":1}', '{"constructor":{}}', '{"length":1}', '{"toString":null}', '{"key":"a"}'],
 ];
 
-const text = (sample: string) => sample.startsWith('"');
-const filled = (sample: string) => text(sample) && sample !== '""';
-const boolean = (sample: string) => sample === 'true' || sample === 'false';
-const positive = (sample: string) => sample === '1';
-const integer = (sample: string) => /^-?[01]$/.test(sample);
-const list = (sample: string) => sample.startsWith('[');
-const object = (sample: string) => sample.startsWith('{');
+const isString = (sample: string) => sample.startsWith('"');
+const isNonEmptyString = (sample: string) => isString(sample) && sample !== '""';
+const isBoolean = (sample: string) => sample === 'true' || sample === 'false';
+const isPositive = (sample: string) => sample === '1';
+const isInteger = (sample: string) => /^-?[01]$/.test(sample);
+const isList = (sample: string) => sample.startsWith('[');
+const isObject = (sample: string) => sample.startsWith('{');
 
 /** Which samples each field of a request could rightly hold. These are not sent: some of them would be obeyed. */
-const RIGHT: Readonly<Record<string, (sample: string) => boolean>> = {
-  ...{ key: filled, value: text, prefix: text, after: text, to: text },
+const IS_VALID_BY_FIELD: Readonly<Record<string, (sample: string) => boolean>> = {
+  ...{ key: isNonEmptyString, value: isString, prefix: isString, after: isString, to: isString },
   ...{
-    user: filled,
-    password: filled,
+    user: isNonEmptyString,
+    password: isNonEmptyString,
     hash: () => false,
-    role: filled,
-    all: boolean,
-    on: boolean,
-    usage: boolean,
-    backup: boolean,
-    who: boolean,
+    role: isNonEmptyString,
+    all: isBoolean,
+    on: isBoolean,
+    usage: isBoolean,
+    backup: isBoolean,
+    who: isBoolean,
   },
   // Lists of prefixes for set-role, and limits, of which a role may have none.
-  ...{ read: list, write: list, roles: list, limits: sample => sample === '{}' },
-  ...{ prev: boolean, values: boolean, forward: boolean, cluster: boolean, force: boolean },
+  ...{ read: isList, write: isList, roles: isList, limits: sample => sample === '{}' },
+  ...{ prev: isBoolean, values: isBoolean, forward: isBoolean, cluster: isBoolean, force: isBoolean },
   ...{
-    depth: positive,
-    limit: positive,
-    timeout: positive,
-    ttl: positive,
-    seq: positive,
-    answered: positive,
-    from: integer,
+    depth: isPositive,
+    limit: isPositive,
+    timeout: isPositive,
+    ttl: isPositive,
+    seq: isPositive,
+    answered: isPositive,
+    from: isInteger,
   },
-  ...{ minMod: integer, maxMod: integer, minCreate: integer, maxCreate: integer, rev: integer, leases: list },
-  ...{ keep: () => false, only: () => false, desc: boolean },
-  ...{ lease: integer, session: integer, watch: integer, by: integer, since: integer, before: integer },
-  seen: integer,
-  // biome-ignore lint/suspicious/noThenProperty: a field of txn
-  ...{ if: sample => sample === '[]', then: list, else: list, members: list, expect: list, nodes: object },
-  node: sample => object(sample) || filled(sample),
-  id: sample => text(sample) || integer(sample),
+  ...{
+    minMod: isInteger,
+    maxMod: isInteger,
+    minCreate: isInteger,
+    maxCreate: isInteger,
+    rev: isInteger,
+    leases: isList,
+  },
+  ...{ keep: () => false, only: () => false, desc: isBoolean },
+  ...{
+    lease: isInteger,
+    session: isInteger,
+    watch: isInteger,
+    by: isInteger,
+    since: isInteger,
+    before: isInteger,
+  },
+  seen: isInteger,
+  ...{
+    if: sample => sample === '[]',
+    // biome-ignore lint/suspicious/noThenProperty: a field of txn
+    then: isList,
+    else: isList,
+    members: isList,
+    expect: isList,
+    nodes: isObject,
+  },
+  node: sample => isObject(sample) || isNonEmptyString(sample),
+  id: sample => isString(sample) || isInteger(sample),
   op: () => false,
 };
 
 /** Every field of every operation, with a value of every wrong type. */
-export function wrongTypes({ connect }: Pick<Target, 'connect'>): void {
+export function wrongTypeTests({ connect }: Pick<Target, 'connect'>): void {
   for (const [op, spec] of Object.entries(OPS) as [string, Op][]) {
     it(`each field of ${op} refuses values of a wrong type, and the error names the field`, async () => {
       const client = await connect();
-      const before = await client.ask('status');
-      const given: Readonly<Record<string, string>> = { key: '"/wrong"', value: '""' };
+      const before = await client.request('status');
+      const requiredValues: Readonly<Record<string, string>> = { key: '"/wrong"', value: '""' };
       for (const field of [
         'id',
         'op',
         ...[spec.required, spec.optional, COMMON_FIELDS].flatMap(Object.keys),
       ]) {
-        const isRight = RIGHT[field];
-        if (isRight === undefined) throw new Error(`say in RIGHT what "${field}" may hold`);
-        const others = Object.keys(spec.required).filter(name => name !== field && given[name] !== undefined);
-        const rest = others.map(name => `,"${name}":${given[name]}`).join('');
-        for (const sample of SAMPLES.filter(candidate => !isRight(candidate))) {
+        const isValid = IS_VALID_BY_FIELD[field];
+        if (isValid === undefined) throw new Error(`say in RIGHT what "${field}" may hold`);
+        const others = Object.keys(spec.required).filter(
+          name => name !== field && requiredValues[name] !== undefined,
+        );
+        const rest = others.map(name => `,"${name}":${requiredValues[name]}`).join('');
+        for (const sample of SAMPLES.filter(candidate => !isValid(candidate))) {
           const line = `{"${field}":${sample}${field === 'op' ? '' : `,"op":"${op}"`}${rest}}`;
-          const reply = await client.ask(line);
+          const reply = await client.request(line);
           expect(reply.ok, line).to.equal(false);
-          expect(reply.error?.code, line).to.be.oneOf(REFUSALS);
+          expect(reply.error?.code, line).to.be.oneOf(REJECTION_CODES);
           expect(reply.error, line).to.include({ definite: true, retry: false });
           // A string is the right type for an op, and an op of a later stage is refused before its fields are read.
           if (reply.error?.code === 'UNKNOWN_OP' || spec.stage > before.stage) continue;
           expect(reply.error?.message, line).to.contain(`"${field}`);
         }
       }
-      const after = await client.ask('status');
+      const after = await client.request('status');
       expect([after.rev, after.keys]).to.deep.equal([before.rev, before.keys]);
     });
   }

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Entry, Vote } from '../../../src/raft/log.ts';
-import { ALL } from '../../shared/long.ts';
+import { RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { FaultyDisk } from './journal-faults.ts';
 import { type Bench, entry, Scratch, texts, turn } from './journal-kit.ts';
 
@@ -100,7 +100,7 @@ function check(recovered: Bench['opened']['recovered'], model: Model, mark: numb
 describe('the journal: loss of power', () => {
   it('a loss of power at any moment loses nothing that was reported durable', async () => {
     let torn = 0;
-    for (let seed = 1; seed <= (ALL ? 25 : 8); seed += 1) {
+    for (let seed = 1; seed <= (RUNS_LONG_TESTS ? 25 : 8); seed += 1) {
       const roll = dice(seed);
       let path = scratch.directory();
       let model = new Model();
@@ -134,7 +134,7 @@ describe('the journal: loss of power', () => {
         model = Model.after(recovered);
       }
     }
-    expect(torn, 'some records were torn').to.be.greaterThan(ALL ? 10 : 2);
+    expect(torn, 'some records were torn').to.be.greaterThan(RUNS_LONG_TESTS ? 10 : 2);
   });
 });
 

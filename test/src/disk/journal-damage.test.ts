@@ -1,9 +1,9 @@
 import { appendFileSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { expect } from 'chai';
-import { DataError } from '../../../src/disk/disk-errors.ts';
+import { DataDirectoryError } from '../../../src/disk/disk-errors.ts';
 import { encodeRecord } from '../../../src/disk/record.ts';
-import { ALL } from '../../shared/long.ts';
+import { RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { contents, entries, Scratch, segments, texts } from './journal-kit.ts';
 
 const scratch = new Scratch();
@@ -24,18 +24,18 @@ async function stopped(): Promise<string> {
 }
 
 /** Why a directory cannot be opened; undefined if it can. */
-function problemOf(path: string): DataError | undefined {
+function problemOf(path: string): DataDirectoryError | undefined {
   try {
     scratch.openAlone(path);
     return undefined;
   } catch (error) {
-    expect(error).to.be.instanceOf(DataError);
-    return error as DataError;
+    expect(error).to.be.instanceOf(DataDirectoryError);
+    return error as DataDirectoryError;
   }
 }
 
 /** Opening must fail with this problem at this place, and must change nothing. */
-function refuses(path: string, file: string, offset?: number): DataError {
+function refuses(path: string, file: string, offset?: number): DataDirectoryError {
   const before = contents(path);
   const problem = problemOf(path);
   if (problem === undefined) throw new Error(`${basename(file)} is damaged at ${offset}, and is accepted`);
@@ -54,7 +54,7 @@ function lineAt(bytes: Buffer, at: number): number {
 }
 
 /** Of the bytes of a file, every one is tried with --all. */
-const STEP = ALL ? 1 : 7;
+const STEP = RUNS_LONG_TESTS ? 1 : 7;
 
 describe('the journal: damaged files', () => {
   it('a last record that was cut off by a crash is dropped with a warning, and the log continues there', async () => {
@@ -215,6 +215,9 @@ describe('the journal: damaged files', () => {
     const at = lineAt(whole, 60);
     whole[at + 20] = 0x21;
     writeFileSync(first, whole);
-    expect(() => bench.storage.read(1, 9, 1e9)).to.throw(DataError, `${first} is damaged at byte ${at}`);
+    expect(() => bench.storage.read(1, 9, 1e9)).to.throw(
+      DataDirectoryError,
+      `${first} is damaged at byte ${at}`,
+    );
   });
 });

@@ -5,10 +5,10 @@ import { syncBuiltinESMExports } from 'node:module';
 import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { DataError } from '../../../src/disk/disk-errors.ts';
-import { DISK } from '../../../src/disk/file-system.ts';
+import { DataDirectoryError } from '../../../src/disk/disk-errors.ts';
+import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { encodeRecord } from '../../../src/disk/record.ts';
-import { LEVEL } from '../../../src/state/command-levels.ts';
+import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { FaultyDisk } from './journal-faults.ts';
 import { type BenchOptions, contents, entries, entry, Scratch } from './journal-kit.ts';
 
@@ -18,15 +18,15 @@ afterEach(() => scratch.clean());
 const writer = fileURLToPath(new URL('./journal-writer.js', import.meta.url));
 
 /** Opening must fail, with nothing changed; gives what it says. */
-async function refusal(path: string, options: BenchOptions = {}): Promise<DataError> {
+async function refusal(path: string, options: BenchOptions = {}): Promise<DataDirectoryError> {
   const before = contents(path);
   const error = await scratch.open(path, options).then(
     () => undefined,
     (problem: unknown) => problem,
   );
-  expect(error).to.be.instanceOf(DataError);
+  expect(error).to.be.instanceOf(DataDirectoryError);
   expect(contents(path)).to.deep.equal(before);
-  return error as DataError;
+  return error as DataDirectoryError;
 }
 
 describe('the data directory: its owner and its creation', () => {
@@ -42,11 +42,11 @@ describe('the data directory: its owner and its creation', () => {
     const path = scratch.directory();
     const bench = await scratch.open(path);
     expect(bench.opened.cluster).to.equal(null);
-    bench.opened.directory.join('c1');
+    bench.opened.directory.joinCluster('c1');
     await bench.close();
     const again = await scratch.open(path);
     expect(again.opened.cluster).to.equal('c1');
-    expect(() => again.opened.directory.join('c2')).to.throw(DataError, 'c1');
+    expect(() => again.opened.directory.joinCluster('c2')).to.throw(DataDirectoryError, 'c1');
     await again.close();
     const error = await refusal(path, { cluster: 'c2' });
     expect(error.problem).to.equal('foreign');
@@ -78,12 +78,15 @@ describe('the data directory: its owner and its creation', () => {
     const path = scratch.directory();
     await (await scratch.open(path)).close();
     const file = join(path, 'node.json');
-    writeFileSync(file, `${encodeRecord({ format: LEVEL + 1, node: 'n1', cluster: null, shards: 4 })}\n`);
+    writeFileSync(
+      file,
+      `${encodeRecord({ format: MAX_FEATURE_LEVEL + 1, node: 'n1', cluster: null, shards: 4 })}\n`,
+    );
     const error = await refusal(path);
     expect(error.problem).to.equal('future');
     expect(error.message)
       .to.include(file)
-      .and.to.include(`format ${LEVEL + 1}`);
+      .and.to.include(`format ${MAX_FEATURE_LEVEL + 1}`);
   });
 
   it('a log with a command of a later version is refused and left unchanged', async () => {
@@ -145,16 +148,16 @@ describe('the data directory: its owner and its creation', () => {
 
   it('the names of new parent directories are synced', async () => {
     const path = scratch.directory();
-    const { open } = DISK;
+    const { open } = REAL_FILE_SYSTEM;
     const opened: string[] = [];
-    DISK.open = (file, flags, mode) => {
+    REAL_FILE_SYSTEM.open = (file, flags, mode) => {
       opened.push(file);
       return open(file, flags, mode);
     };
     try {
       await (await scratch.open(join(path, 'x', 'y', 'z'))).close();
     } finally {
-      DISK.open = open;
+      REAL_FILE_SYSTEM.open = open;
     }
     expect(opened).to.include.members([dirname(path), path, join(path, 'x'), join(path, 'x', 'y')]);
   });
@@ -171,8 +174,8 @@ describe('the data directory: its owner and its creation', () => {
     const path = scratch.directory();
     writeFileSync(path, 'a file');
     const error = await scratch.open(path).catch((problem: unknown) => problem);
-    expect(error).to.be.instanceOf(DataError).and.to.have.property('problem', 'unusable');
-    expect((error as DataError).message).to.include('exists already (EEXIST): name another place');
+    expect(error).to.be.instanceOf(DataDirectoryError).and.to.have.property('problem', 'unusable');
+    expect((error as DataDirectoryError).message).to.include('exists already (EEXIST): name another place');
   });
 
   it('a disk that fails while the directory is opened is reported with advice', async () => {
@@ -181,8 +184,8 @@ describe('the data directory: its owner and its creation', () => {
     const disk = new FaultyDisk();
     disk.failures.set('fsyncNow vote.ndjson', 'EIO');
     const error = await scratch.open(path, { files: disk }).catch((problem: unknown) => problem);
-    expect(error).to.be.instanceOf(DataError).and.to.have.property('problem', 'unusable');
-    expect((error as DataError).message)
+    expect(error).to.be.instanceOf(DataDirectoryError).and.to.have.property('problem', 'unusable');
+    expect((error as DataDirectoryError).message)
       .to.include(path)
       .and.to.include('EIO')
       .and.to.include('check the disk');

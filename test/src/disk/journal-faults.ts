@@ -1,13 +1,13 @@
 import { copyFileSync, cpSync, existsSync, fstatSync, rmSync, truncateSync } from 'node:fs';
 import { basename, join, relative } from 'node:path';
-import { DISK, type Done, type FileSystem } from '../../../src/disk/file-system.ts';
+import { type DoneCallback, type FileSystem, REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 
 /** A sync that has begun. */
 interface Syncing {
   readonly fd: number;
   readonly path: string;
   readonly size: number;
-  readonly done: Done;
+  readonly done: DoneCallback;
 }
 
 export function systemError(code: string, call: string): NodeJS.ErrnoException {
@@ -51,19 +51,19 @@ export class FaultyDisk implements FileSystem {
     this.#note('open', path);
     if (this.#paths.size >= this.mostOpen) throw systemError('EMFILE', 'open');
     const isNew = !existsSync(path);
-    const fd = DISK.open(path, flags, mode);
+    const fd = REAL_FILE_SYSTEM.open(path, flags, mode);
     this.#paths.set(fd, path);
     if (isNew) this.#unsynced.set(path, undefined);
     return fd;
   }
 
   close(fd: number): void {
-    DISK.close(fd);
+    REAL_FILE_SYSTEM.close(fd);
     this.#paths.delete(fd);
   }
 
   read(fd: number, buffer: Buffer, offset: number, length: number, position: number): number {
-    return DISK.read(fd, buffer, offset, length, position);
+    return REAL_FILE_SYSTEM.read(fd, buffer, offset, length, position);
   }
 
   write(fd: number, buffer: Buffer, offset: number, length: number, position: number): number {
@@ -71,21 +71,21 @@ export class FaultyDisk implements FileSystem {
     const size = Math.min(length, this.room);
     if (size === 0 && length > 0) throw systemError('ENOSPC', 'write');
     this.room -= size;
-    return DISK.write(fd, buffer, offset, size, position);
+    return REAL_FILE_SYSTEM.write(fd, buffer, offset, size, position);
   }
 
   truncate(fd: number, length: number): void {
     this.#note('truncate', this.#path(fd));
     const path = this.#path(fd);
     this.#durable.set(path, Math.min(this.#durable.get(path) ?? 0, length));
-    DISK.truncate(fd, length);
+    REAL_FILE_SYSTEM.truncate(fd, length);
   }
 
-  fdatasync(fd: number, done: Done): void {
+  fdatasync(fd: number, done: DoneCallback): void {
     this.#begin('fdatasync', fd, done);
   }
 
-  fsync(fd: number, done: Done): void {
+  fsync(fd: number, done: DoneCallback): void {
     this.#begin('fsync', fd, done);
   }
 
@@ -102,7 +102,7 @@ export class FaultyDisk implements FileSystem {
     this.#unsynced.delete(from);
     this.#durable.set(to, this.#durable.get(from) ?? 0);
     for (const [fd, path] of this.#paths) if (path === from) this.#paths.set(fd, to);
-    DISK.rename(from, to);
+    REAL_FILE_SYSTEM.rename(from, to);
   }
 
   tryRename(from: string, to: string): boolean {
@@ -112,15 +112,15 @@ export class FaultyDisk implements FileSystem {
 
   remove(path: string): boolean {
     this.#note('remove', path);
-    return DISK.remove(path);
+    return REAL_FILE_SYSTEM.remove(path);
   }
 
   list(path: string): string[] {
-    return DISK.list(path).filter(name => !name.endsWith('.before'));
+    return REAL_FILE_SYSTEM.list(path).filter(name => !name.endsWith('.before'));
   }
 
   makeDirectory(path: string): void {
-    DISK.makeDirectory(path);
+    REAL_FILE_SYSTEM.makeDirectory(path);
   }
 
   /** Finishes a sync that waits: the first, or another. */
@@ -152,11 +152,11 @@ export class FaultyDisk implements FileSystem {
   /** Closes what a node left open whose end nobody waits for. Its syncs never end: the node would close files again. */
   abandon(): void {
     this.#syncing.length = 0;
-    for (const fd of this.#paths.keys()) DISK.close(fd);
+    for (const fd of this.#paths.keys()) REAL_FILE_SYSTEM.close(fd);
     this.#paths.clear();
   }
 
-  #begin(call: string, fd: number, done: Done): void {
+  #begin(call: string, fd: number, done: DoneCallback): void {
     const path = this.#path(fd);
     const code = this.#failureOf(call, path);
     if (code !== undefined) {

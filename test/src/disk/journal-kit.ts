@@ -1,15 +1,15 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { underWindowsRules } from '../../../sim/windows-rules.ts';
-import { DISK } from '../../../src/disk/file-system.ts';
+import { withWindowsRules } from '../../../sim/windows-rules.ts';
+import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import {
   type JournalOptions,
   type OpenedJournal,
   openJournal,
   openLocked,
 } from '../../../src/disk/journal-open.ts';
-import { entryLine } from '../../../src/disk/record.ts';
+import { encodeEntryLine } from '../../../src/disk/record.ts';
 import type { Batch, StorageListener } from '../../../src/ports/storage.ts';
 import type { Entry, Position, Vote } from '../../../src/raft/log.ts';
 
@@ -80,7 +80,7 @@ export class Bench implements StorageListener {
         fatal: error => bench.fatal.push(error),
         warn: message => bench.warnings.push(message),
         ...options,
-        files: underWindowsRules(options.files ?? DISK),
+        files: withWindowsRules(options.files ?? REAL_FILE_SYSTEM),
       },
     );
     bench.#opened.storage.listener = bench;
@@ -94,7 +94,7 @@ export class Bench implements StorageListener {
       fatal: error => bench.fatal.push(error),
       warn: message => bench.warnings.push(message),
       ...options,
-      files: underWindowsRules(options.files ?? DISK),
+      files: withWindowsRules(options.files ?? REAL_FILE_SYSTEM),
     });
     bench.#opened.storage.listener = bench;
     return bench;
@@ -144,7 +144,7 @@ export function entry(index: number, term = 1, text = ''): Entry {
     command: { op: 'set', key: `/${index}`, value: `${term}${text}` },
     size: 40,
   };
-  entryLine(made);
+  encodeEntryLine(made);
   return made;
 }
 

@@ -1,8 +1,8 @@
 import { readFileSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { expect } from 'chai';
-import { DataError } from '../../../src/disk/disk-errors.ts';
-import { entryBytes } from '../../../src/disk/record.ts';
+import { DataDirectoryError } from '../../../src/disk/disk-errors.ts';
+import { encodeEntryBytes } from '../../../src/disk/record.ts';
 import { FaultyDisk } from './journal-faults.ts';
 import { type Bench, contents, entries, entry, Scratch, segments, texts } from './journal-kit.ts';
 
@@ -169,7 +169,7 @@ describe('the journal: a log on a disk', () => {
       ...entry(at + 1, 1, text),
       size: text.length,
     }));
-    for (const sent of written.slice(0, 3)) entryBytes(sent);
+    for (const sent of written.slice(0, 3)) encodeEntryBytes(sent);
     await bench.durable(bench.write({ vote, entries: written, commit: 2 }));
     for (const [at, expected] of written.entries())
       expect(texts(bench.storage.read(at + 1, at + 1, 1))).to.deep.equal(texts([expected]));
@@ -248,6 +248,6 @@ async function expectDamage(path: string, words: string): Promise<void> {
     () => undefined,
     (thrown: unknown) => thrown,
   );
-  expect(error).to.be.instanceOf(DataError);
-  expect((error as DataError).message).to.include(words);
+  expect(error).to.be.instanceOf(DataDirectoryError);
+  expect((error as DataDirectoryError).message).to.include(words);
 }

@@ -1,11 +1,11 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
-import { underWindowsRules } from '../../../sim/windows-rules.ts';
-import { besideOthers, DISK, type FileSystem } from '../../../src/disk/file-system.ts';
-import { compact, keyedEntries, snapshotsIn, stateOf } from './snapshot-kit.ts';
+import { withWindowsRules } from '../../../sim/windows-rules.ts';
+import { type FileSystem, REAL_FILE_SYSTEM, withSharingRetries } from '../../../src/disk/file-system.ts';
 import { systemError } from './journal-faults.ts';
 import { type Bench, Scratch, segments } from './journal-kit.ts';
+import { compact, keyedEntries, snapshotsIn, stateOf } from './snapshot-kit.ts';
 
 const scratch = new Scratch();
 afterEach(() => scratch.clean());
@@ -19,28 +19,28 @@ function scannedDisk(): FileSystem {
     refusals.set(path, left - 1);
     if (left > 0) throw systemError(left % 2 === 0 ? 'EBUSY' : 'EPERM', call);
   };
-  const calls = besideOthers({
+  const calls = withSharingRetries({
     open: (path, flags, mode) => {
       if (flags.startsWith('w')) check('open', path);
-      const fd = DISK.open(path, flags, mode);
+      const fd = REAL_FILE_SYSTEM.open(path, flags, mode);
       paths.set(fd, path);
       return fd;
     },
     rename: (from, to) => {
       check('rename', from);
       check('rename', to);
-      DISK.rename(from, to);
+      REAL_FILE_SYSTEM.rename(from, to);
     },
     remove: path => {
       check('unlink', path);
-      DISK.remove(path);
+      REAL_FILE_SYSTEM.remove(path);
     },
   });
   const close = (fd: number) => {
-    DISK.close(fd);
+    REAL_FILE_SYSTEM.close(fd);
     refusals.set(paths.get(fd) ?? '', 2);
   };
-  return { ...DISK, ...calls, close };
+  return { ...REAL_FILE_SYSTEM, ...calls, close };
 }
 
 async function write(bench: Bench, from: number, to: number): Promise<void> {
@@ -71,8 +71,8 @@ describe('the journal on Windows', () => {
   it('a segment and a snapshot that another program has open are removed later', async () => {
     const path = scratch.directory();
     let isHeld = true;
-    const remove = (file: string) => !isHeld && DISK.remove(file);
-    const bench = await scratch.open(path, { files: { ...DISK, remove }, segmentBytes: 700 });
+    const remove = (file: string) => !isHeld && REAL_FILE_SYSTEM.remove(file);
+    const bench = await scratch.open(path, { files: { ...REAL_FILE_SYSTEM, remove }, segmentBytes: 700 });
     for (const end of [20, 40, 60, 80]) {
       isHeld = end < 80;
       await write(bench, end - 19, end);
@@ -87,8 +87,8 @@ describe('the journal on Windows', () => {
 
   it('a missing right is reported at once', () => {
     let calls = 0;
-    const { open } = besideOthers({
-      ...DISK,
+    const { open } = withSharingRetries({
+      ...REAL_FILE_SYSTEM,
       open: () => {
         calls += 1;
         throw systemError('EPERM', 'open');
@@ -101,7 +101,7 @@ describe('the journal on Windows', () => {
 
 describe('the rules of Windows in tests', () => {
   it('an open file is not replaced, removed or moved with its directory, and only what can be written is synced', () => {
-    const files = underWindowsRules(DISK);
+    const files = withWindowsRules(REAL_FILE_SYSTEM);
     const path = scratch.directory();
     const file = join(path, 'file');
     const other = join(path, 'other');

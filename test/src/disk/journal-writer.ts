@@ -1,5 +1,5 @@
 import { writeSync } from 'node:fs';
-import { DISK } from '../../../src/disk/file-system.ts';
+import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { openJournal } from '../../../src/disk/journal-open.ts';
 import type { StorageListener } from '../../../src/ports/storage.ts';
 import { FaultyDisk } from './journal-faults.ts';
@@ -28,7 +28,7 @@ const listener: StorageListener = {
 
 const disk = new FaultyDisk();
 if (failure !== undefined) disk.failures.set('fdatasync 0000000000000001.ndjson', failure);
-const options = { segmentBytes: 2_000, files: failure === undefined ? DISK : disk };
+const options = { segmentBytes: 2_000, files: failure === undefined ? REAL_FILE_SYSTEM : disk };
 
 const { storage, recovered } = await openJournal(path, { node: 'n1' }, options).catch((error: Error) => {
   writeSync(2, `${error.message}\n`);

@@ -1,7 +1,7 @@
 import { readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { DataDirectory } from '../../../src/disk/data-directory.ts';
-import { DISK } from '../../../src/disk/file-system.ts';
+import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { salvage } from '../../../src/disk/salvage.ts';
 import { contents, entries, Scratch, segments, texts } from './journal-kit.ts';
 
@@ -22,7 +22,7 @@ async function stopped(): Promise<string> {
 /** What is left of a directory. Reading it must change nothing. */
 function leftOf(path: string) {
   const before = contents(path);
-  const { replay, loss, term, end } = salvage(DISK, new DataDirectory(DISK, path));
+  const { replay, loss, term, end } = salvage(REAL_FILE_SYSTEM, new DataDirectory(REAL_FILE_SYSTEM, path));
   expect(contents(path)).to.deep.equal(before);
   return { entries: texts(replay.entries), lost: loss?.last, commit: loss?.commit, term, end };
 }

@@ -2,10 +2,10 @@ import { readFileSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import type { Position } from '../../../src/raft/log.ts';
+import { Random } from '../../../tools/shared/random.ts';
+import { RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { FaultyDisk } from './journal-faults.ts';
 import { Bench, Scratch, turn } from './journal-kit.ts';
-import { ALL } from '../../shared/long.ts';
-import { Random } from '../../../tools/shared/random.ts';
 import { compact, keyedEntries, stateAt, stateOf, termOfEntry, writeSnapshot } from './snapshot-kit.ts';
 
 const scratch = new Scratch();
@@ -170,7 +170,7 @@ describe('snapshots: loss of power between any two disk operations', () => {
 
   it('a loss of power leaves a matching snapshot and log, and loses nothing that was reported durable', async () => {
     let calls = 0;
-    while (!(await crashAfter(calls))) calls += ALL ? 1 : 5;
+    while (!(await crashAfter(calls))) calls += RUNS_LONG_TESTS ? 1 : 5;
     expect(calls).to.be.greaterThan(100);
   }).timeout(120_000);
 });

@@ -1,23 +1,15 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { DataError } from '../../../src/disk/disk-errors.ts';
-import { DISK } from '../../../src/disk/file-system.ts';
-import { LEVEL } from '../../../src/state/command-levels.ts';
-import { imageOf } from '../../../src/state/image.ts';
-import { Store } from '../../../src/state/store.ts';
+import { DataDirectoryError } from '../../../src/disk/disk-errors.ts';
+import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { type Clock, systemClock } from '../../../src/ports/clock.ts';
 import { State } from '../../../src/raft/state.ts';
+import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
+import { serializeStore } from '../../../src/state/image.ts';
+import { Store } from '../../../src/state/store.ts';
 import { FaultyDisk } from './journal-faults.ts';
-import {
-  type Bench,
-  type BenchOptions,
-  contents,
-  Scratch,
-  segments,
-  texts,
-  turn,
-} from './journal-kit.ts';
+import { type Bench, type BenchOptions, contents, Scratch, segments, texts, turn } from './journal-kit.ts';
 import {
   compact,
   flip,
@@ -54,13 +46,13 @@ async function twoSnapshots(options: BenchOptions = {}): Promise<string> {
   return path;
 }
 
-async function failure(opening: Promise<unknown>): Promise<DataError> {
+async function failure(opening: Promise<unknown>): Promise<DataDirectoryError> {
   const error = await opening.then(
     () => undefined,
     (thrown: unknown) => thrown,
   );
-  expect(error).to.be.instanceOf(DataError);
-  return error as DataError;
+  expect(error).to.be.instanceOf(DataDirectoryError);
+  return error as DataDirectoryError;
 }
 
 describe('snapshot files', () => {
@@ -168,7 +160,7 @@ describe('snapshot files', () => {
     const path = await twoSnapshots();
     const file = join(path, 'snapshots', '60-1.ndjson');
     const { encodeRecord } = await import('../../../src/disk/record.ts');
-    writeFileSync(file, `${encodeRecord({ format: LEVEL + 1, index: 60, term: 1 })}\n`);
+    writeFileSync(file, `${encodeRecord({ format: MAX_FEATURE_LEVEL + 1, index: 60, term: 1 })}\n`);
     const before = contents(path);
     const error = await failure(scratch.open(path));
     expect(error.problem).to.equal('future');
@@ -250,7 +242,9 @@ describe('snapshot files', () => {
     for (let key = 0; key < 60_000; key += 1) store.put(`/many/${key}`, 'x'.repeat(50));
     store.commit();
     const head = { index: 40, term: 1, configuration: MEMBERS, base: { index: 40, term: 1 } };
-    const extent = await new Promise(resolve => bench.storage.snapshots.write(head, imageOf(store), resolve));
+    const extent = await new Promise(resolve =>
+      bench.storage.snapshots.write(head, serializeStore(store), resolve),
+    );
     clearImmediate(ticking);
     expect(extent).to.include({ index: 40 });
     expect(turns, 'others had their turns').to.be.greaterThan(5);
@@ -280,7 +274,7 @@ describe('a snapshot that is written while requests are served', () => {
     store.commit();
     const head = { index: 40, term: 1, configuration: MEMBERS, base: { index: 40, term: 1 } };
     const { snapshots } = bench.storage;
-    await new Promise(resolve => snapshots.write(head, imageOf(store), resolve, () => true));
+    await new Promise(resolve => snapshots.write(head, serializeStore(store), resolve, () => true));
     expect(pauses.length, 'one pause after each value').to.be.at.least(20);
     expect(Math.min(...pauses), 'twice as long as the slice').to.be.at.least(2);
   });
@@ -424,9 +418,9 @@ describe('snapshots received from the leader', () => {
       for (const [call, code] of failures) disk.failures.set(call, code);
       const bench = await scratch.open(scratch.directory(), { files: disk });
       const { snapshots } = bench.storage;
-      const source = snapshots.textOf(
+      const source = snapshots.openStream(
         { ...position, configuration: MEMBERS, base: position },
-        imageOf(store),
+        serializeStore(store),
       );
       const lines = source
         .read(() => false)
@@ -446,11 +440,11 @@ describe('removed files', () => {
   it('a removed file is gone at once, and a missing one is an error', () => {
     const path = `${scratch.directory()}-file`;
     writeFileSync(path, 'x'.repeat(1_000_000));
-    DISK.remove(path);
+    REAL_FILE_SYSTEM.remove(path);
     expect(existsSync(path)).to.equal(false);
     writeFileSync(path, 'another of the same name');
     expect(readFileSync(path, 'utf8')).to.equal('another of the same name');
-    DISK.remove(path);
-    expect(() => DISK.remove(path)).to.throw('ENOENT');
+    REAL_FILE_SYSTEM.remove(path);
+    expect(() => REAL_FILE_SYSTEM.remove(path)).to.throw('ENOENT');
   });
 });

@@ -1,15 +1,15 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { membersOf } from '../../../sim/core/model-disk.ts';
-import { apply } from '../../../src/state/commands.ts';
-import { imageOf } from '../../../src/state/image.ts';
-import { Store } from '../../../src/state/store.ts';
-import type { SnapshotExtent } from '../../../src/ports/storage.ts';
+import { configurationWithVoters } from '../../../sim/core/model-disk.ts';
+import type { SnapshotInfo } from '../../../src/ports/storage.ts';
 import type { Entry, Position } from '../../../src/raft/log.ts';
-import type { ChangeRequest } from '../../../src/wire/ops.ts';
+import { apply } from '../../../src/state/commands.ts';
+import { serializeStore } from '../../../src/state/image.ts';
+import { Store } from '../../../src/state/store.ts';
+import type { WriteRequest } from '../../../src/wire/ops.ts';
 import type { Bench } from './journal-kit.ts';
 
-export const MEMBERS = membersOf(['n1', 'n2', 'n3']);
+export const MEMBERS = configurationWithVoters(['n1', 'n2', 'n3']);
 
 /** In tests that have two: the leader of term 2 came with entry 56. */
 export function termOfEntry(index: number): number {
@@ -25,7 +25,7 @@ export function stateAt(index: number, term: (index: number) => number = () => 1
 
 /** An entry that sets one of twenty keys. */
 function keyed(index: number, term = 1): Entry {
-  const command: ChangeRequest = { op: 'set', key: `/${index % 20}`, value: `${index} in ${term}` };
+  const command: WriteRequest = { op: 'set', key: `/${index % 20}`, value: `${index} in ${term}` };
   return { index, term, command, size: 60 };
 }
 
@@ -34,7 +34,7 @@ export function keyedEntries(from: number, to: number, term = 1): Entry[] {
 }
 
 function applyTo(store: Store, { command }: Entry): void {
-  apply(store, command as ChangeRequest);
+  apply(store, command as WriteRequest);
 }
 
 /** Writes a snapshot of the state at an index, keeping a tail of so many entries; undefined when it was not written. */
@@ -43,10 +43,12 @@ export function writeSnapshot(
   { index, term }: Position,
   tail = 2,
   termOf: (index: number) => number = () => 1,
-): Promise<SnapshotExtent | undefined> {
+): Promise<SnapshotInfo | undefined> {
   const base = { index: Math.max(0, index - tail), term };
   const head = { index, term, configuration: MEMBERS, base };
-  return new Promise(resolve => storage.snapshots.write(head, imageOf(stateAt(index, termOf)), resolve));
+  return new Promise(resolve =>
+    storage.snapshots.write(head, serializeStore(stateAt(index, termOf)), resolve),
+  );
 }
 
 /** What a node does when it has written a snapshot: the log begins behind it, save for a tail. */

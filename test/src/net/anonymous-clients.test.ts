@@ -1,15 +1,15 @@
 import { Socket } from 'node:net';
 import { expect } from 'chai';
-import type { Identity } from '../../../src/ports/requests.ts';
 import { AnonymousClients } from '../../../src/net/anonymous-clients.ts';
-import { Budget } from '../../../src/net/client-limits.ts';
-import { methodOf } from '../../stages/3-protobuf/grpc-client.ts';
+import { MemoryBudget } from '../../../src/net/client-limits.ts';
+import type { Identity } from '../../../src/ports/requests.ts';
+import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
-import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { framed, openCall, replySize, SmallNode, stringFields } from '../../shared/small-node.ts';
+import { methodOf } from '../../stages/3-protobuf/grpc-client.ts';
 import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 const VALUE = 'v'.repeat(900_000);
@@ -25,14 +25,14 @@ describe('clients that have not logged in', function () {
 
   async function logIn(user: string): Promise<LineClient> {
     const client = await node.lines();
-    expect((await client.ask({ op: 'auth', user, password: user }, DEADLINE_MS)).ok).to.equal(true);
+    expect((await client.request({ op: 'auth', user, password: user }, DEADLINE_MS)).ok).to.equal(true);
     return client;
   }
 
   /** Adds a user whose password is its name, and takes its usual time to check. */
   async function addUser(user: string): Promise<void> {
     const request = { op: 'set-user', user, password: user, all: true };
-    expect((await (await logIn('root')).ask(request, DEADLINE_MS)).ok).to.equal(true);
+    expect((await (await logIn('root')).request(request, DEADLINE_MS)).ok).to.equal(true);
   }
 
   function authenticate(name: string, password: string): Promise<Response> {
@@ -43,9 +43,9 @@ describe('clients that have not logged in', function () {
   before(async () => {
     node = await SmallNode.start();
     const client = await node.lines();
-    await client.ask({ op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
-    await client.ask({ op: 'auth', user: 'root', password: 'root' });
-    expect((await client.ask({ op: 'access', on: true })).ok).to.equal(true);
+    await client.request({ op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
+    await client.request({ op: 'auth', user: 'root', password: 'root' });
+    expect((await client.request({ op: 'access', on: true })).ok).to.equal(true);
   });
   afterEach(() => node.closeConnections());
   after(() => node.stop());
@@ -94,7 +94,7 @@ describe('clients that have not logged in', function () {
       }
       await eventually('those beyond the budget are closed', () => closed >= 20, 10_000);
       for (const client of [user, await logIn('root')])
-        expect(await client.ask({ op: 'set', key: '/a', value: VALUE }, DEADLINE_MS)).to.include({
+        expect(await client.request({ op: 'set', key: '/a', value: VALUE }, DEADLINE_MS)).to.include({
           ok: true,
         });
       await eventually(
@@ -117,7 +117,7 @@ describe('clients that have not logged in', function () {
         { op: 'auth', user: 'lines', password: 'lines' },
         { op: 'set', key: '/a', value: VALUE, timeout: DEADLINE_MS },
       );
-      return (await client.replies(2, DEADLINE_MS)).every(({ ok }) => ok);
+      return (await client.readReplies(2, DEADLINE_MS)).every(({ ok }) => ok);
     };
     expect(await Promise.all(Array.from({ length: 24 }, write))).to.not.include(false);
   });
@@ -165,8 +165,11 @@ describe('clients that have not logged in', function () {
       const fillQueue = () => Promise.race(Array.from({ length: 50 }, guess));
       const attempts: Readonly<Record<string, () => Promise<boolean>>> = {
         lines: async () =>
-          (await (await node.lines()).ask({ op: 'auth', user: 'victim', password: 'victim' }, DEADLINE_MS))
-            .ok,
+          (
+            await (
+              await node.lines()
+            ).request({ op: 'auth', user: 'victim', password: 'victim' }, DEADLINE_MS)
+          ).ok,
         gRPC: async () => (await get(node.http2('grpc'))) > 0,
         HTTP: async () => (await node.get('/keys/a', { authorization: basic('victim') })).ok,
         etcd: async () => (await authenticate('victim', 'victim')).ok,
@@ -188,10 +191,13 @@ describe('a client certificate', () => {
   it('becomes a login when the node learns of its user', () => {
     const users = new Set<string | undefined>();
     const service = {
-      isGuarded: true,
+      isAccessControlOn: true,
       recognizes: (who: Identity | string) => users.has((who as Identity).user),
     };
-    const clients = new AnonymousClients({ service, received: new Budget(1_000_000), now: () => 0 }, 500_000);
+    const clients = new AnonymousClients(
+      { service, received: new MemoryBudget(1_000_000), now: () => 0 },
+      500_000,
+    );
     const account = clients.open(new Socket());
     account.holder = { heldBytes: 0, identity: { user: 'app' }, evict: () => {} };
     clients.sweep();
@@ -209,7 +215,7 @@ describe('the connection limit with access control on', () => {
     cluster.connect = address => certificates.connect(address, 'n1');
     const clients: LineClient[] = [];
     try {
-      await cluster.start('n1', { security: certificates.security('n1'), mostConnections: 6 });
+      await cluster.start('n1', { security: certificates.security('n1'), maxConnections: 6 });
       await cluster.initialise('n1');
       const connect = async (name?: string) => {
         const client = await certificates.connect(cluster.address('n1'), name);
@@ -218,12 +224,12 @@ describe('the connection limit with access control on', () => {
       };
       const certified = await connect('n1');
       const root = { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true };
-      await eventually('it takes users', async () => (await certified.ask(root)).ok);
-      expect((await certified.ask({ op: 'access', on: true })).ok).to.equal(true);
-      for (let n = 0; n < 6; n += 1) await (await connect()).ask('ping');
+      await eventually('it takes users', async () => (await certified.request(root)).ok);
+      expect((await certified.request({ op: 'access', on: true })).ok).to.equal(true);
+      for (let n = 0; n < 6; n += 1) await (await connect()).request('ping');
       const auth = { op: 'auth', user: 'root', password: 'root' };
-      await eventually('a user gets a slot', async () => (await (await connect()).ask(auth)).ok);
-      expect((await certified.ask({ op: 'get', key: '/a' })).ok).to.equal(true);
+      await eventually('a user gets a slot', async () => (await (await connect()).request(auth)).ok);
+      expect((await certified.request({ op: 'get', key: '/a' })).ok).to.equal(true);
     } finally {
       await Promise.all(clients.map(client => client.close()));
       await cluster.close();

@@ -1,11 +1,18 @@
 import type { ClientHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 import { expect } from 'chai';
-import { methodOf } from '../../stages/3-protobuf/grpc-client.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { BUDGET_BYTES, framed, openCall, replySize, SmallNode, stringFields } from '../../shared/small-node.ts';
+import {
+  BUDGET_BYTES,
+  framed,
+  openCall,
+  replySize,
+  SmallNode,
+  stringFields,
+} from '../../shared/small-node.ts';
+import { methodOf } from '../../stages/3-protobuf/grpc-client.ts';
 
 const VALUE = 'v'.repeat(900_000);
 const KEYS = 11;
@@ -20,7 +27,9 @@ const base64 = (text: string): string => Buffer.from(text).toString('base64');
 async function fill(node: SmallNode): Promise<void> {
   const client = await node.lines();
   for (let n = 0; n < KEYS; n += 1)
-    expect((await client.ask({ op: 'set', key: `/big/${n}`, value: VALUE }, DEADLINE_MS)).ok).to.equal(true);
+    expect((await client.request({ op: 'set', key: `/big/${n}`, value: VALUE }, DEADLINE_MS)).ok).to.equal(
+      true,
+    );
 }
 
 /** Resolves when so many bytes have come, or the connection has closed, with their number. */
@@ -105,7 +114,7 @@ describe('backpressure for large replies', function () {
       await eventually('replies wait', async () => (await node.metric(UNREAD)) > 0);
       const other = await node.lines();
       for (let n = 0; n < 5; n += 1) {
-        expect((await other.ask({ op: 'get', key: '/big/1' })).value).to.have.length(VALUE.length);
+        expect((await other.request({ op: 'get', key: '/big/1' })).value).to.have.length(VALUE.length);
         expect(await node.metric(UNREAD)).to.be.below(BUDGET_BYTES / 4);
       }
       expect(await readLater()).to.be.at.least(READ_LATER);
@@ -118,7 +127,7 @@ describe('backpressure for large replies', function () {
     await eventually('the budget is in use', async () => (await node.metric(UNREAD)) > BUDGET_BYTES / 4);
     const reader = await node.lines();
     for (let n = 0; n < 3; n += 1) {
-      expect((await reader.ask({ op: 'get', key: '/big/1' }, DEADLINE_MS)).ok).to.equal(true);
+      expect((await reader.request({ op: 'get', key: '/big/1' }, DEADLINE_MS)).ok).to.equal(true);
       expect(await node.metric(UNREAD)).to.be.below(BUDGET_BYTES);
     }
     expect(await node.metric('raftline_connections'), 'it did not wait for all of them').to.be.above(100);
@@ -127,10 +136,12 @@ describe('backpressure for large replies', function () {
   long.it('a follower forwards transactions only as fast as their replies are read', async () => {
     const nodes = await SmallNode.startCluster(3);
     try {
-      const statuses = await Promise.all(nodes.map(each => LineClient.ask(each.address('lines'), 'status')));
+      const statuses = await Promise.all(
+        nodes.map(each => LineClient.request(each.address('lines'), 'status')),
+      );
       const follower = nodes[statuses.findIndex(({ role }) => role === 'follower')] as SmallNode;
       await fill(follower);
-      await LineClient.ask(follower.address('lines'), { op: 'get', key: '/big/0' });
+      await LineClient.request(follower.address('lines'), { op: 'get', key: '/big/0' });
       const line = '{"op":"txn","timeout":60000,"then":[{"op":"get","key":"/big/0"}]}\n';
       const unread = follower.send('lines', line.repeat(2_000));
       const readers = times(12, () => receive(follower.send('lines', line.repeat(10)), 10 * VALUE.length));

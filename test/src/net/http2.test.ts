@@ -56,14 +56,14 @@ describe('HTTP/2 for gRPC', () => {
           const call = { headers, stream, bytes: 0, isCancelled: false };
           calls.push(call);
           return {
-            received: bytes => {
+            handleData: bytes => {
               call.bytes += bytes.length;
             },
-            ended: () => answer(call),
-            cancelled: () => {
+            handleEnd: () => answer(call),
+            handleCancel: () => {
               call.isCancelled = true;
             },
-            hasRoom: () => hasRoom(call),
+            handleDrain: () => hasRoom(call),
             sweep: () => {},
           };
         },

@@ -3,12 +3,12 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import split2 from 'split2';
-import { Budget } from '../../../src/net/client-limits.ts';
-import { LineBuffer, LineInput, WholeLines } from '../../../src/net/line-input.ts';
+import { MemoryBudget } from '../../../src/net/client-limits.ts';
+import { LineBuffer, LineInput, WholeLineStream } from '../../../src/net/line-input.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
 /** What comes out for packets that come in, put together, and the fault it ends with, if any. */
-function through(packets: readonly Buffer[], limit: number, budget?: Budget) {
+function through(packets: readonly Buffer[], limit: number, budget?: MemoryBudget) {
   const chunks: Buffer[] = [];
   const lines = new LineBuffer(chunk => chunks.push(chunk), limit, budget);
   for (const packet of packets) lines.receive(packet);
@@ -73,7 +73,7 @@ describe('splitting received bytes into lines', () => {
     }));
 
   it('partial lines share a budget, and free their part of it when their connection ends', () => {
-    const budget = new Budget(50_000);
+    const budget = new MemoryBudget(50_000);
     const long = Buffer.alloc(40_000, 'x');
     const first = new LineBuffer(() => {}, 100_000, budget);
     first.receive(long);
@@ -82,21 +82,21 @@ describe('splitting received bytes into lines', () => {
     expect(refused).to.include({ fault: 'BUSY', text: '' });
     const short = through([long.subarray(0, 10_000), Buffer.from('\n')], 100_000, budget);
     expect(short.fault).to.equal(undefined);
-    first.clear();
+    first.takePartial();
     expect(budget.reserve(50_000)).to.equal(true);
     expect(budget.reserve(1)).to.equal(false);
   });
 
   it('partial lines of a trusted sender do not count towards the budget', () => {
-    const budget = new Budget(30_000);
+    const budget = new MemoryBudget(30_000);
     const lines = new LineBuffer(() => {}, 40_000, budget);
     lines.receive(Buffer.alloc(35_000, 'x'));
     expect(budget.reserve(30_000)).to.equal(false);
-    lines.trust(100_000);
+    lines.trustSender(100_000);
     expect(budget.reserve(30_000)).to.equal(true);
     lines.receive(Buffer.alloc(60_000, 'x'));
-    expect([lines.partial, lines.fault]).to.deep.equal([95_000, undefined]);
-    lines.clear();
+    expect([lines.partialBytes, lines.fault]).to.deep.equal([95_000, undefined]);
+    lines.takePartial();
     expect(budget.reserve(1)).to.equal(false);
   });
 });
@@ -110,7 +110,7 @@ class Watched {
     { pause: () => this.seen.push('(socket paused)'), resume: () => this.seen.push('(socket resumed)') },
     { onLine: line => this.#onLine(line), onEnd: () => this.seen.push(`(end: ${this.input.fault})`) },
     100,
-    new Budget(1_000_000),
+    new MemoryBudget(1_000_000),
   );
 
   #onLine(line: string): void {
@@ -196,7 +196,7 @@ describe('the input of a connection', () => {
         { pause: () => {}, resume: () => {} },
         { onLine: line => line === 'stop' && input.pause(), onEnd: () => {} },
         2_000_000,
-        new Budget(10_000_000),
+        new MemoryBudget(10_000_000),
       );
       for (let piece = 0; piece < 16; piece += 1) input.receive(Buffer.alloc(65_536, ' '));
       input.receive(Buffer.from('\nstop\nwaits €\n'));
@@ -211,9 +211,9 @@ describe('the input of a connection', () => {
     const seen: (string | undefined)[] = [];
     const onLine = (_: string, bytes?: Buffer) => seen.push(bytes?.toString());
     const source = { pause: () => {}, resume: () => {} };
-    const input = new LineInput(source, { onLine, onEnd: () => {} }, 5_000, new Budget(10_000));
+    const input = new LineInput(source, { onLine, onEnd: () => {} }, 5_000, new MemoryBudget(10_000));
     input.receive(Buffer.from(`${line}\n`));
-    input.trust(5_000);
+    input.trustSender(5_000);
     input.receive(Buffer.from(`short\n${line}\n`));
     expect(seen.map(bytes => bytes?.length)).to.deep.equal([undefined, undefined, 3_001]);
   });
@@ -248,7 +248,7 @@ describe('an input that one of its lines destroys', () => {
 
 describe('splitting a stream into lines', () => {
   const linesOf = async (...chunks: string[]) => {
-    const whole = new WholeLines(10);
+    const whole = new WholeLineStream(10);
     const out: string[] = [];
     const lines = whole.pipe(split2('\n')).on('data', line => out.push(line));
     for (const chunk of chunks) whole.write(chunk);

@@ -1,17 +1,17 @@
 import { expect } from 'chai';
-import { Access } from '../../../src/state/access.ts';
-import { type NodeEvent, onEvents } from '../../../src/ports/events.ts';
-import { timeoutOf } from '../../../src/ports/requests.ts';
-import { credentialsIn, tokenOf } from '../../../src/net/login-token.ts';
-import { hashOf, Logins } from '../../../src/net/logins.ts';
+import { createToken, decodeToken } from '../../../src/net/login-token.ts';
+import { hashPassword, PasswordVerifier } from '../../../src/net/logins.ts';
 import { PasswordCache } from '../../../src/net/password-cache.ts';
+import { addEventsListener, type NodeEvent } from '../../../src/ports/events.ts';
+import { timeoutOf } from '../../../src/ports/requests.ts';
+import { Access } from '../../../src/state/access.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 
 /** Users whose password is their name. */
 function accessFor(...names: readonly string[]): Access {
   return names.reduce((access, user) => {
-    const next = access.changed({ op: 'set-user', user, hash: cheapHash(user) }, undefined);
+    const next = access.withChange({ op: 'set-user', user, hash: cheapHash(user) }, undefined);
     if (!(next instanceof Access)) throw new Error(next.reason);
     return next;
   }, new Access());
@@ -25,7 +25,7 @@ describe('logins', () => {
   let forget: () => void;
 
   before(() => {
-    forget = onEvents(event => events.push(event));
+    forget = addEventsListener(event => events.push(event));
   });
   after(() => forget());
 
@@ -36,7 +36,7 @@ describe('logins', () => {
   });
 
   it('a wrong password, a user without one and an unknown user get the same error', async () => {
-    const logins = new Logins(() => access);
+    const logins = new PasswordVerifier(() => access);
     expect(await logins.logIn('app', 'app', '10.0.0.1')).to.equal(login);
     const answers = await Promise.all(
       ['app', 'nobody', ''].map(name => logins.logIn(name, 'wrong', '10.0.0.1')),
@@ -46,7 +46,7 @@ describe('logins', () => {
   });
 
   it('simultaneous logins of one user compute one password hash', async () => {
-    const logins = new Logins(() => access);
+    const logins = new PasswordVerifier(() => access);
     const all = await Promise.all(
       Array.from({ length: 1_000 }, () => logins.logIn('app', 'app', '10.0.0.1')),
     );
@@ -54,7 +54,7 @@ describe('logins', () => {
   });
 
   it('wrong passwords from one network delay no other network', async () => {
-    const logins = new Logins(() => access);
+    const logins = new PasswordVerifier(() => access);
     await logins.logIn('app', 'app', '2001:db8::1');
     let guesses = 0;
     const flood = Array.from({ length: 100 }, async (_, guess) => {
@@ -73,7 +73,7 @@ describe('logins', () => {
   });
 
   it('wrong passwords from many networks do not lock out a user from another network', async () => {
-    const logins = new Logins(() => access);
+    const logins = new PasswordVerifier(() => access);
     for (let network = 0; network < 40; network += 1) {
       for (let guess = 0; guess < 30; guess += 1)
         void logins.logIn('app', `guess ${guess}`, `2001:db8:0:${network}::1`);
@@ -82,7 +82,7 @@ describe('logins', () => {
   });
 
   it('a right password among many guesses is not recognised, although its user has logged in before', async () => {
-    const logins = new Logins(() => access);
+    const logins = new PasswordVerifier(() => access);
     await logins.logIn('app', 'app', '10.0.0.1');
     for (let guess = 0; guess < 100; guess += 1) void logins.logIn('app', `guess ${guess}`, '10.0.0.1');
     expect(await logins.logIn('app', 'app', '10.0.0.1')).to.include({ code: 'BUSY' });
@@ -90,7 +90,7 @@ describe('logins', () => {
   });
 
   it('a guess is not recognised by a pending login with the same password', async () => {
-    const logins = new Logins(() => access);
+    const logins = new PasswordVerifier(() => access);
     const guess = (n: number) => void logins.logIn('app', `guess ${n}`, '10.0.0.1');
     guess(0);
     const legitimate = logins.logIn('app', 'app', '10.0.0.1');
@@ -100,7 +100,7 @@ describe('logins', () => {
   });
 
   it('clients that repeat an outdated password delay nobody, not even at their own address', async () => {
-    const logins = new Logins(() => access);
+    const logins = new PasswordVerifier(() => access);
     await logins.logIn('app', 'app', '10.0.0.1');
     let rejected = 0;
     for (let n = 0; n < 3_000; n += 1) {
@@ -127,7 +127,7 @@ describe('logins', () => {
   });
 
   long.it('repeated wrong passwords are reported with their address, but without the user', async () => {
-    const logins = new Logins(() => access);
+    const logins = new PasswordVerifier(() => access);
     const source = '10.0.0.9';
     for (let guess = 0; !events.some(({ address }) => address === source); guess += 1) {
       expect(guess).to.be.below(21);
@@ -137,39 +137,39 @@ describe('logins', () => {
   });
 
   it('password hashes have a random salt, and users can log in with them', async () => {
-    const [hash, again] = [await hashOf('secret'), await hashOf('secret')];
+    const [hash, again] = [await hashPassword('secret'), await hashPassword('secret')];
     expect(hash)
       .to.match(/^\$scrypt\$ln=14,r=8,p=5\$/)
       .and.not.equal(again);
-    const next = access.changed({ op: 'set-user', user: 'new', hash }, undefined) as Access;
-    const logins = new Logins(() => next);
+    const next = access.withChange({ op: 'set-user', user: 'new', hash }, undefined) as Access;
+    const logins = new PasswordVerifier(() => next);
     expect(await logins.logIn('new', 'secret', '10.0.0.1')).to.equal(next.user('new')?.login);
   });
 
   it('a token stands for a user and a password until the password changes or the user is removed', () => {
-    const token = tokenOf(access, login ?? 0, 'app') ?? '';
-    expect(credentialsIn(access, token)).to.deep.equal({ user: 'app', password: 'app' });
-    const changed = access.changed({ op: 'set-user', user: 'app', hash: cheapHash('app') }, undefined);
-    expect(credentialsIn(changed as Access, token)).to.equal(undefined);
-    const removed = access.changed({ op: 'remove-user', user: 'app' }, undefined);
-    expect(credentialsIn(removed as Access, token)).to.equal(undefined);
-    expect(tokenOf(removed as Access, login ?? 0, 'app')).to.equal(undefined);
+    const token = createToken(access, login ?? 0, 'app') ?? '';
+    expect(decodeToken(access, token)).to.deep.equal({ user: 'app', password: 'app' });
+    const changed = access.withChange({ op: 'set-user', user: 'app', hash: cheapHash('app') }, undefined);
+    expect(decodeToken(changed as Access, token)).to.equal(undefined);
+    const removed = access.withChange({ op: 'remove-user', user: 'app' }, undefined);
+    expect(decodeToken(removed as Access, token)).to.equal(undefined);
+    expect(createToken(removed as Access, login ?? 0, 'app')).to.equal(undefined);
   });
 
   it('a token that was changed, or has no known form, stands for nobody', () => {
-    const token = tokenOf(access, login ?? 0, 'app') ?? '';
+    const token = createToken(access, login ?? 0, 'app') ?? '';
     const other = access.user('other')?.login;
     const changed = [token.slice(0, -2), `${token}AA`, token.replace(/^\d+/, String(other))];
     for (const wrong of [...changed, token.replace(/^\d+/, '0'), '', '1', '1.', `${login}.AAAA`, 'a b'])
-      expect(credentialsIn(access, wrong), wrong).to.equal(undefined);
+      expect(decodeToken(access, wrong), wrong).to.equal(undefined);
   });
 
   it('the hash of a password is not enough for a token, and the length of a token tells nothing', async () => {
-    const forged = credentialsIn(access, tokenOf(access, login ?? 0, 'a guess') ?? '');
+    const forged = decodeToken(access, createToken(access, login ?? 0, 'a guess') ?? '');
     const { user = '', password = '' } = forged ?? {};
-    const logins = new Logins(() => access);
+    const logins = new PasswordVerifier(() => access);
     expect(await logins.logIn(user, password, '10.0.0.3')).to.include({ code: 'UNAUTHENTICATED' });
-    const lengths = ['a', 'ä'.repeat(31)].map(text => tokenOf(access, login ?? 0, text)?.length);
+    const lengths = ['a', 'ä'.repeat(31)].map(text => createToken(access, login ?? 0, text)?.length);
     expect(lengths[0]).to.equal(lengths[1]);
   });
 });

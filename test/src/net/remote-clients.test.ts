@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import type { Identity, Responder, Service } from '../../../src/ports/requests.ts';
-import { Security } from '../../../src/net/security.ts';
 import { LineServer } from '../../../src/api/lines/server.ts';
+import { Security } from '../../../src/net/security.ts';
+import type { Identity, Responder, Service } from '../../../src/ports/requests.ts';
 import { type Failure, failure } from '../../../src/wire/errors.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
@@ -10,13 +10,13 @@ import { TestCertificates } from '../../shared/certificates.ts';
 /** What a server answers a client that is known by so much, where the service itself answers everything. */
 function answered(
   identity: Identity,
-  options: { isGuarded?: boolean; isInsecure?: boolean; security?: Security },
+  options: { isAccessControlOn?: boolean; isInsecure?: boolean; security?: Security },
   op = 'get',
 ): string {
   const service: Service = {
     stage: 8,
-    isGuarded: options.isGuarded === true,
-    execute: (_, responder) => responder.answer({ ok: true, rev: 0 }),
+    isAccessControlOn: options.isAccessControlOn === true,
+    execute: (_, responder) => responder.reply({ ok: true, rev: 0 }),
   };
   const { security = new Security('n1', { isInsecure: options.isInsecure === true }) } = options;
   const server = new LineServer(service, { security });
@@ -24,7 +24,7 @@ function answered(
   const responder: Responder = {
     deadline: 0,
     identity,
-    answer: answer => {
+    reply: answer => {
       outcome = answer;
     },
   };
@@ -39,7 +39,7 @@ describe('a node without access control', () => {
     expect(answered(away, {}, 'ping')).to.equal('ok');
     expect(answered(away, {}, 'auth')).to.equal('UNAUTHENTICATED');
     expect(answered(away, { isInsecure: true })).to.equal('ok');
-    expect(answered(away, { isGuarded: true }), 'then the rights decide').to.equal('ok');
+    expect(answered(away, { isAccessControlOn: true }), 'then the rights decide').to.equal('ok');
     expect(answered({ ...away, node: 'n2' }, {}), 'another node').to.equal('ok');
     expect(answered({ address: '127.0.0.1', isRemote: false }, {})).to.equal('ok');
   });
@@ -63,34 +63,36 @@ describe('a client on another machine than the node', () => {
 
   const node: Service = {
     stage: 8,
-    isGuarded: false,
-    execute: (_, responder) => responder.answer({ ok: true, rev: 0 }),
+    isAccessControlOn: false,
+    execute: (_, responder) => responder.reply({ ok: true, rev: 0 }),
   };
 
   /** What a server with this service answers to a request from another machine. */
   async function answerOf(service: Service, op = 'get'): Promise<string> {
     const server = new LineServer(service, { security: new Security('n1') });
     const outcome = await new Promise<Outcome>(answer => {
-      server.serve({ op, key: '/a' } as Request, { deadline: 0, identity: away, answer });
+      server.serve({ op, key: '/a' } as Request, { deadline: 0, identity: away, reply: answer });
     });
     return outcome.ok ? 'ok' : outcome.error.code;
   }
 
   it('a node without a cluster refuses remote clients as uninitialised, since it knows no users', async () => {
-    const absence = failure('NOT_INITIALISED', 'n1 has lost its data');
+    const notMemberFailure = failure('NOT_INITIALISED', 'n1 has lost its data');
     for (const op of ['get', 'set', 'auth', 'status'])
-      expect(await answerOf({ ...node, absence }, op), op).to.equal('NOT_INITIALISED');
+      expect(await answerOf({ ...node, notMemberFailure: notMemberFailure }, op), op).to.equal(
+        'NOT_INITIALISED',
+      );
   });
 
   it('a remote client is refused only once the node knows that access control is off', async () => {
     expect(await answerOf({ ...node, catchUp: async () => undefined })).to.equal('UNAUTHENTICATED');
     const lag = failure('BUSY', 'too far behind');
     expect(await answerOf({ ...node, catchUp: async () => lag })).to.equal('BUSY');
-    const late: { isGuarded: boolean } & Service = {
+    const late: { isAccessControlOn: boolean } & Service = {
       ...node,
-      isGuarded: false,
+      isAccessControlOn: false,
       catchUp: async () => {
-        late.isGuarded = true;
+        late.isAccessControlOn = true;
         return undefined;
       },
     };
@@ -98,13 +100,13 @@ describe('a client on another machine than the node', () => {
   });
 
   it('a remote client waits for a node that is about to join its cluster, like a local one', async () => {
-    const joining: { isGuarded: boolean; absence: Failure | undefined } & Service = {
+    const joining: { isAccessControlOn: boolean; notMemberFailure: Failure | undefined } & Service = {
       ...node,
-      isGuarded: false,
-      absence: failure('NOT_INITIALISED', 'n1 has no data, and waits for n2'),
+      isAccessControlOn: false,
+      notMemberFailure: failure('NOT_INITIALISED', 'n1 has no data, and waits for n2'),
       catchUp: async () => {
-        joining.absence = undefined;
-        joining.isGuarded = true;
+        joining.notMemberFailure = undefined;
+        joining.isAccessControlOn = true;
         return undefined;
       },
     };

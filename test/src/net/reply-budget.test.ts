@@ -1,7 +1,7 @@
 import { Socket } from 'node:net';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect } from 'chai';
-import { Backlog } from '../../../src/api/lines/output.ts';
+import { ReplyBacklog } from '../../../src/net/output.ts';
 import { type Release, ReplyBudget, ReplyQueue } from '../../../src/net/reply-budget.ts';
 
 const MIB = 1_048_576;
@@ -11,12 +11,12 @@ describe('a reply budget that one huge reply has filled', () => {
   let started: string[];
   let releaseHuge: Release;
 
-  const connect = () => new ReplyQueue(budget, { cutOff: () => {} }, new Socket());
+  const connect = () => new ReplyQueue(budget, { disconnectSlowClient: () => {} }, new Socket());
   const reserve = (name: string, bytes: number, queue = connect()) =>
     queue.reserve(bytes, () => started.push(name));
 
   beforeEach(() => {
-    budget = new ReplyBudget(new Backlog(32 * MIB));
+    budget = new ReplyBudget(new ReplyBacklog(32 * MIB));
     started = [];
     releaseHuge = connect().reserve(20 * MIB, () => {});
   });

@@ -4,13 +4,13 @@ import type { TLSSocket } from 'node:tls';
 import { expect } from 'chai';
 import { makeCertificates } from '../../../cli/access/certificates.ts';
 import { connect } from '../../../client/client.ts';
-import { slowness } from '../../../sim/patience.ts';
+import { slowdownFactor } from '../../../sim/deadline.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { issue } from '../../shared/issuer.ts';
-import { LineClient } from '../../../tools/shared/line-client.ts';
+import { issueCertificate } from '../../shared/issuer.ts';
 import { startNode } from '../../shared/nodes.ts';
 
 describe('TLS', () => {
@@ -43,7 +43,7 @@ describe('TLS', () => {
     const client = await secured(await start(), undefined, { allowHalfOpen: true });
     client.send('ping', { op: 'set', key: '/a', value: '1' }, { op: 'get', key: '/a' });
     client.end();
-    const replies = (await client.rest()).map(line => JSON.parse(line));
+    const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
     expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true, true]);
     expect(replies[2].value).to.equal('1');
   });
@@ -51,7 +51,7 @@ describe('TLS', () => {
   it('a client without TLS gets TLS_REQUIRED with the right scheme, and is disconnected', async () => {
     const client = await LineClient.connect(await start());
     client.send('ping', 'ping');
-    const lines = await client.rest();
+    const lines = await client.readUntilClosed();
     expect(lines).to.have.length(1);
     const { id, error } = JSON.parse(lines[0] ?? '');
     expect(id).to.equal(null);
@@ -77,44 +77,44 @@ describe('TLS', () => {
       .catch(error => error.code);
     expect(old).to.match(/^ERR_SSL|ECONNRESET/);
     const client = await secured(address, undefined, { maxVersion: 'TLSv1.2' });
-    expect((await client.ask('ping')).pong).to.equal(true);
+    expect((await client.request('ping')).pong).to.equal(true);
     (client.socket as TLSSocket).renegotiate({}, () => {});
     client.send('ping');
-    await client.ending();
-    expect((await (await secured(address)).ask('ping')).pong).to.equal(true);
+    await client.waitForClose();
+    expect((await (await secured(address)).request('ping')).pong).to.equal(true);
   });
 
   it('an unfinished TLS handshake times out, and delays no other client', async () => {
     // Longer than the handshake of a client that is in no way late.
-    const address = await start({}, { idleMidLine: 400 * slowness() });
+    const address = await start({}, { partialLineTimeoutMs: 400 * slowdownFactor() });
     // One byte, and the beginning of a greeting of 512 bytes.
     const beginnings = [[0x16], [0x16, 0x03, 0x01, 0x02, 0x00, 0x01]];
     const stuck = beginnings.map(bytes => {
       const socket = connectPlain(parseAddress(address));
       sockets.push(socket);
       const client = new LineClient(socket);
-      client.bytes(Buffer.from(bytes));
+      client.sendBytes(Buffer.from(bytes));
       return client;
     });
-    expect((await (await secured(address)).ask('ping')).pong).to.equal(true);
+    expect((await (await secured(address)).request('ping')).pong).to.equal(true);
     // One that has closed its side as well, and one that has done so after the handshake.
     stuck[0]?.end();
     const halfOpen = await secured(address, undefined, { allowHalfOpen: true });
     halfOpen.end();
-    for (const client of [...stuck, halfOpen]) await client.ending();
+    for (const client of [...stuck, halfOpen]) await client.waitForClose();
   });
 
   it('--tls-client-auth refuses a client without a certificate with UNAUTHENTICATED', async () => {
     const address = await start({ clientAuth: true });
     const stranger = await secured(address);
-    const [line = ''] = await stranger.rest();
+    const [line = ''] = await stranger.readUntilClosed();
     expect(JSON.parse(line).error).to.include({ code: 'UNAUTHENTICATED' });
     const client = await secured(address, 'app');
-    expect((await client.ask('ping')).pong).to.equal(true);
+    expect((await client.request('ping')).pong).to.equal(true);
   });
 
   it('--tls-client-auth tells a client what is wrong with its certificate', async () => {
-    const authority = await issue('authority', { isAuthority: true });
+    const authority = await issueCertificate('authority', { isAuthority: true });
     const both = certificates.path('with-authority.crt');
     writeFileSync(both, `${readFileSync(certificates.path('ca.crt'))}${authority.cert}`);
     const address = await start({ ca: both, clientAuth: true });
@@ -123,8 +123,8 @@ describe('TLS', () => {
       [{ issuer: authority, from: 1 }, 'that of this client is not valid yet'],
       [{}, 'that of this client is from another authority'],
     ] as const) {
-      const { cert, key } = await issue('app', options);
-      const [line = ''] = await (await secured(address, undefined, { cert, key })).rest();
+      const { cert, key } = await issueCertificate('app', options);
+      const [line = ''] = await (await secured(address, undefined, { cert, key })).readUntilClosed();
       expect(JSON.parse(line).error.message).to.include(`a certificate of its cluster: ${words}`);
     }
   });
@@ -137,8 +137,8 @@ describe('TLS', () => {
       const address = await start({ ca: both, clientAuth: true });
       const { cert, key } = next.files('app');
       const options = { cert: readFileSync(cert), key: readFileSync(key) };
-      expect((await (await secured(address, undefined, options)).ask('ping')).pong).to.equal(true);
-      expect((await (await secured(address, 'app')).ask('ping')).pong).to.equal(true);
+      expect((await (await secured(address, undefined, options)).request('ping')).pong).to.equal(true);
+      expect((await (await secured(address, 'app')).request('ping')).pong).to.equal(true);
     } finally {
       next.remove();
     }
@@ -147,10 +147,13 @@ describe('TLS', () => {
   it('certificates may come from an intermediate authority, in any order in their files', async () => {
     const own = await TestCertificates.make();
     try {
-      const root = await issue('root', { isAuthority: true });
-      const middle = await issue('middle', { isAuthority: true, issuer: root });
+      const root = await issueCertificate('root', { isAuthority: true });
+      const middle = await issueCertificate('middle', { isAuthority: true, issuer: root });
       for (const name of ['n1', 'app']) {
-        const { cert, key } = await issue(name, { issuer: middle, nodes: name === 'n1' ? [name] : [] });
+        const { cert, key } = await issueCertificate(name, {
+          issuer: middle,
+          nodes: name === 'n1' ? [name] : [],
+        });
         writeFileSync(own.path(`${name}.crt`), middle.cert + cert);
         writeFileSync(own.path(`${name}.key`), key);
       }
@@ -178,7 +181,7 @@ describe('TLS', () => {
       const look = async () => {
         const client = await own.connect(node.address);
         const { serialNumber } = (client.socket as TLSSocket).getPeerCertificate();
-        const { notice = '' } = await client.ask('status');
+        const { notice = '' } = await client.request('status');
         await client.close();
         return { serialNumber, notice };
       };
@@ -210,7 +213,7 @@ describe('TLS', () => {
       const notice = async () => {
         // A client of the same authority, which the node would not know with the new file.
         const client = await certified(node.address);
-        const status = await client.ask('status');
+        const status = await client.request('status');
         await client.close();
         return String(status.notice);
       };
@@ -269,8 +272,8 @@ describe('TLS', () => {
         [400, 5],
         [400, 400],
       ] as const) {
-        const authority = await issue('authority', { isAuthority: true, to: authorityDays });
-        const { cert, key } = await issue('n2', { nodes: ['n2'], issuer: authority, to: days });
+        const authority = await issueCertificate('authority', { isAuthority: true, to: authorityDays });
+        const { cert, key } = await issueCertificate('n2', { nodes: ['n2'], issuer: authority, to: days });
         writeFileSync(own.path('ca.crt'), authority.cert);
         writeFileSync(own.path('n2.crt'), cert);
         writeFileSync(own.path('n2.key'), key);
@@ -291,20 +294,20 @@ describe('TLS', () => {
   it('a valid certificate is not replaced by one that has expired', async () => {
     const own = await TestCertificates.make();
     try {
-      const authority = await issue('authority', { isAuthority: true });
+      const authority = await issueCertificate('authority', { isAuthority: true });
       const names = { nodes: ['n1'], issuer: authority };
       const put = ({ cert, key }: { readonly cert: string; readonly key: string }) => {
         writeFileSync(own.path('n1.crt'), cert);
         writeFileSync(own.path('n1.key'), key);
       };
       writeFileSync(own.path('ca.crt'), authority.cert);
-      put(await issue('n1', names));
+      put(await issueCertificate('n1', names));
       const node = await startNode(0, { security: own.security('n1') });
       nodes.push(node);
-      put(await issue('n1', { ...names, from: -9, to: -1 }));
+      put(await issueCertificate('n1', { ...names, from: -9, to: -1 }));
       await eventually('the node says so', async () => {
         const client = await own.connect(node.address);
-        const { notice = '' } = await client.ask('status');
+        const { notice = '' } = await client.request('status');
         await client.close();
         return /n1\.crt cannot be used: its certificate ended on .*\. The earlier content stays in use at n1$/.test(
           notice,

@@ -1,13 +1,13 @@
 import { Metadata } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { fromMessage, METHODS, type Message } from '../../../src/wire/grpc.ts';
-import { OPS, type OpName, type Right } from '../../../src/wire/ops.ts';
+import { OPS, type OpName, type Permission } from '../../../src/wire/ops.ts';
 import { checkRequest } from '../../../src/wire/request.ts';
-import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
+import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { cheapHash } from '../../shared/passwords.ts';
+import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
 import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 /** Whose right each is, and nobody else's but root's. */
@@ -22,11 +22,11 @@ const ROLES = {
 };
 type User = keyof typeof ROLES | 'guest';
 
-const WITH: Readonly<Record<Right, User>> = {
+const WITH: Readonly<Record<Permission, User>> = {
   ...{ none: 'guest', login: 'guest', read: 'reader', write: 'writer', parts: 'writer' },
   ...{ cluster: 'operator', backup: 'nightly', all: 'root' },
 };
-const WITHOUT: Readonly<Record<Right, User | undefined>> = {
+const WITHOUT: Readonly<Record<Permission, User | undefined>> = {
   ...{ none: undefined, login: undefined, read: 'operator', write: 'reader', parts: 'reader' },
   ...{ cluster: 'writer', backup: 'staff', all: 'staff' },
 };
@@ -63,12 +63,12 @@ interface Asker {
 
 async function overLines(connected: Promise<LineClient>, user?: string, password = user): Promise<Asker> {
   const client = await connected;
-  if (user !== undefined) await client.ask({ op: 'auth', user, password });
+  if (user !== undefined) await client.request({ op: 'auth', user, password });
   return {
     ask: async request => {
       client.send({ id: request.op, ...request });
       for (;;) {
-        const reply = await client.reply();
+        const reply = await client.readReply();
         if (reply.id === request.op) return reply; // and not what a watch or a backup pushes
       }
     },
@@ -180,7 +180,7 @@ describe('access control on every interface', function () {
       const replies: Reply[] = [];
       for (const name of names) {
         const client = await certificates.connect(own.address('n3'), name);
-        replies.push(await client.ask({ op: 'get', key: '/a' }));
+        replies.push(await client.request({ op: 'get', key: '/a' }));
         client.close();
       }
       return replies;
@@ -205,14 +205,14 @@ describe('access control on every interface', function () {
     const client = await LineClient.connect(cluster.address(follower));
     const login = { op: 'auth', user: 'reader', password: 'reader' };
     client.send(login, { op: 'get', key: '/a' }, { ...login, password: 'wrong' }, { op: 'whoami' });
-    const [right, read, wrong, who] = await client.replies(4);
+    const [right, read, wrong, who] = await client.readReplies(4);
     expect([right?.ok, read?.ok, wrong?.error?.code, who?.user]).to.deep.equal([
       ...[true, true, 'UNAUTHENTICATED'],
       // A login that fails changes nothing.
       'reader',
     ]);
     client.send({ id: 1, op: 'auth', user: 'root', password: 'root' }, { id: 2, op: 'users' });
-    expect((await client.replies(2)).map(({ id, ok }) => [id, ok])).to.deep.equal([
+    expect((await client.readReplies(2)).map(({ id, ok }) => [id, ok])).to.deep.equal([
       [1, true],
       [2, true],
     ]);
@@ -224,7 +224,7 @@ describe('access control on every interface', function () {
     const login = (user: string) => ({ op: 'auth', user, password: user });
     for (const user of ['first', 'second', 'third']) {
       client.send(login('root'), { op: 'set-user', user, hash: cheapHash(user) }, login(user));
-      const replies = await client.replies(3);
+      const replies = await client.readReplies(3);
       expect(
         replies.map(({ ok }) => ok),
         JSON.stringify(replies),
@@ -252,7 +252,7 @@ describe('access control on every interface', function () {
 
   it('a user without the right to set passwords cannot make the node compute password hashes', async () => {
     const staff = await LineClient.connect(cluster.address(follower));
-    await staff.ask({ op: 'auth', user: 'staff', password: 'staff' });
+    await staff.request({ op: 'auth', user: 'staff', password: 'staff' });
     const attempts = Array.from({ length: 100 }, (_, id) => ({
       id,
       op: 'set-user',
@@ -262,7 +262,7 @@ describe('access control on every interface', function () {
     staff.send(...attempts);
     const admin = await overLines(connect(follower), 'root');
     expect(await admin.ask({ op: 'set-user', user: 'other', password: 'other' })).to.include({ ok: true });
-    const codes = (await staff.replies(attempts.length)).map(({ error }) => error?.code);
+    const codes = (await staff.readReplies(attempts.length)).map(({ error }) => error?.code);
     expect(new Set(codes)).to.deep.equal(new Set(['DENIED']));
     admin.close();
     await staff.close();
@@ -270,19 +270,19 @@ describe('access control on every interface', function () {
 
   it('a watch ends with DENIED when its user loses the right, before any later event is sent', async () => {
     const watcher = await LineClient.connect(cluster.address(follower));
-    await watcher.ask({ op: 'auth', user: 'reader', password: 'reader' });
-    await watcher.ask({ op: 'watch', prefix: '/watched/' });
+    await watcher.request({ op: 'auth', user: 'reader', password: 'reader' });
+    await watcher.request({ op: 'watch', prefix: '/watched/' });
     await root.ask({ op: 'set', key: '/watched/a', value: 'may be seen' });
-    expect((await watcher.reply()).events?.[0].value).to.equal('may be seen');
+    expect((await watcher.readReply()).events?.[0].value).to.equal('may be seen');
     const admin = await LineClient.connect(cluster.address(leader));
-    await admin.ask({ op: 'auth', user: 'root', password: 'root' });
+    await admin.request({ op: 'auth', user: 'root', password: 'root' });
     admin.send(
       { op: 'set-role', role: 'reader', read: ['/watched/a'] },
       { op: 'set', key: '/watched/b', value: 'is a secret' },
     );
-    expect((await admin.replies(2)).map(({ ok }) => ok)).to.deep.equal([true, true]);
+    expect((await admin.readReplies(2)).map(({ ok }) => ok)).to.deep.equal([true, true]);
     await admin.close();
-    const { watch, closed } = await watcher.reply();
+    const { watch, closed } = await watcher.readReply();
     expect([watch, closed?.code, closed?.right, closed?.prefix]).to.deep.equal([
       1,
       'DENIED',

@@ -1,9 +1,9 @@
 import { expect } from 'chai';
 import type { NodeOptions } from '../../../src/node/options.ts';
 import { type NodeAddress, parseAddress } from '../../../src/wire/address.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 /** A request waits four election timeouts for a leader, so with this timing nearly for ever. */
@@ -48,12 +48,12 @@ describe('the first start of a cluster with --nodes', function () {
     const client = await LineClient.connect(cluster.address('n1'));
     for (const value of ['1', '2']) client.send({ op: 'set', key: '/a', value, timeout: 60_000 });
     client.send({ id: 1, op: 'status' });
-    expect(JSON.parse(await client.line(20_000))).to.include({ id: 1, role: 'uninitialised' });
+    expect(JSON.parse(await client.readLine(20_000))).to.include({ id: 1, role: 'uninitialised' });
     client.send({ op: 'get', key: '/a', timeout: 60_000 });
     await start('n2');
     await start('n3');
-    for (const rev of [1, 2]) expect(JSON.parse(await client.line(20_000))).to.include({ ok: true, rev });
-    expect(JSON.parse(await client.line(20_000))).to.include({ value: '2' });
+    for (const rev of [1, 2]) expect(JSON.parse(await client.readLine(20_000))).to.include({ ok: true, rev });
+    expect(JSON.parse(await client.readLine(20_000))).to.include({ value: '2' });
     await client.close();
   });
 
@@ -62,9 +62,12 @@ describe('the first start of a cluster with --nodes', function () {
     const client = await LineClient.connect(cluster.address('n1'));
     client.send({ op: 'get', key: '/a', timeout: 60_000 });
     client.send({ id: 1, op: 'ping' });
-    expect(JSON.parse(await client.line(20_000))).to.include({ id: 1 });
+    expect(JSON.parse(await client.readLine(20_000))).to.include({ id: 1 });
     await cluster.stop('n1');
-    expect(JSON.parse(await client.line(20_000)).error).to.include({ code: 'SHUTTING_DOWN', definite: true });
+    expect(JSON.parse(await client.readLine(20_000)).error).to.include({
+      code: 'SHUTTING_DOWN',
+      definite: true,
+    });
     await client.close();
   });
 

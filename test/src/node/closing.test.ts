@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { askOf, eventually, mend, startCluster } from '../../shared/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { eventually, healCluster, requesterFor, startCluster } from '../../shared/cluster.ts';
 
 describe('a node of a cluster', function () {
   this.timeout(60_000);
@@ -12,14 +12,14 @@ describe('a node of a cluster', function () {
   let data: string;
   let leader = '';
   let follower = '';
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
 
   before(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     cluster = await startCluster({ stage: 6, nodes: 3, data });
   });
   beforeEach(async () => {
-    leader = await mend(cluster);
+    leader = await healCluster(cluster);
     follower = cluster.ids.find(id => id !== leader) ?? '';
     await eventually('it is known', async () => (await ask(follower, { op: 'get', key: '/a' })).ok);
   });
@@ -35,9 +35,9 @@ describe('a node of a cluster', function () {
       const client = await LineClient.connect(cluster.node(id).address);
       const lines = [1, 2, 3, 4].map(number => ({ op: 'set', key: `/a/${number}`, value: '1' }));
       client.send({ op: 'ping' }, ...lines);
-      await client.line();
+      await client.readLine();
       const stopped = cluster.node(id).stop();
-      const replies = (await client.rest()).map(line => JSON.parse(line));
+      const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
       expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true, true, true]);
       await stopped;
       expect(cluster.node(id).exit).to.include({ status: 0 });
@@ -48,12 +48,12 @@ describe('a node of a cluster', function () {
     // Of two nodes with equal logs, the first one is to take over.
     const [slow = '', quick = ''] = cluster.ids.filter(id => id !== leader);
     const client = await LineClient.connect(cluster.node(quick).address);
-    await client.ask({ op: 'watch', cluster: true });
+    await client.request({ op: 'watch', cluster: true });
     cluster.node(slow).pause();
     const stopped = cluster.node(leader).stop();
     let next: string | null = leader;
     while (next === leader || next === null) {
-      const { events = [] } = await client.reply(20_000);
+      const { events = [] } = await client.readReply(20_000);
       for (const event of events) if (event.type === 'leader') next = event.id;
     }
     expect(next).to.equal(quick);
@@ -67,9 +67,9 @@ describe('a node of a cluster', function () {
     cluster.partition([[leader]]);
     // At once: a leader that has missed its majority for a while refuses the change.
     client.send({ op: 'ping' }, { op: 'set', key: '/a', value: '1' });
-    await client.line();
+    await client.readLine();
     const stopped = cluster.node(leader).stop();
-    const [reply] = (await client.rest()).map(line => JSON.parse(line));
+    const [reply] = (await client.readUntilClosed()).map(line => JSON.parse(line));
     expect(reply.error).to.include({ definite: false });
     await stopped;
   });
@@ -100,7 +100,7 @@ describe('a node of a cluster', function () {
     const client = await LineClient.connect(cluster.node(leader).address);
     const value = 'x'.repeat(500);
     for (let key = 0; key < 2_000; key += 1) client.send({ id: key, op: 'set', key: `/k/${key}`, value });
-    for (let key = 0; key < 2_000; key += 1) await client.line();
+    for (let key = 0; key < 2_000; key += 1) await client.readLine();
     const { term } = await ask(leader, { op: 'status' });
     client.socket.pause();
     for (let id = 0; id < 500; id += 1) client.send({ id, op: 'list', values: true, limit: 10_000 });

@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { NodeProcess } from '../../../lab/cluster/node-process.ts';
+import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
+import { runInProcess } from '../../shared/program.ts';
 import { contents, segments } from '../disk/journal-kit.ts';
-import { askOf, eventually, leaderOf, startCluster } from '../../shared/cluster.ts';
-import { patientClient } from '../../shared/patient-client.ts';
-import { runHere } from '../../shared/program.ts';
 
 /** Fills the log of a stopped node with NULs from the entry of one key up to that of another. Returns the place. */
 function hole(data: string, from: number, to: number): string {
@@ -28,7 +28,7 @@ const refusalOf = (node: NodeProcess) =>
 
 /** Sets the keys `/kept/1` to `/kept/20`. */
 async function fill(cluster: Cluster): Promise<void> {
-  const client = patientClient(cluster.addresses);
+  const client = connectWithLongTimeout(cluster.addresses);
   for (let number = 1; number <= 20; number += 1) await client.set(`/kept/${number}`, `of ${number}`);
   await client.close();
 }
@@ -39,8 +39,8 @@ describe('a single node with a damaged disk', function () {
   let folder: string;
   let data: string;
   let cluster: Cluster;
-  const ask = askOf(() => cluster);
-  const recover = (...flags: string[]) => runHere(['recover', '--data', data, '--survivor', ...flags]);
+  const ask = requesterFor(() => cluster);
+  const recover = (...flags: string[]) => runInProcess(['recover', '--data', data, '--survivor', ...flags]);
 
   beforeEach(async () => {
     folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
@@ -64,7 +64,7 @@ describe('a single node with a damaged disk', function () {
     expect(await refusal())
       .to.include(place)
       .and.to.include('raftline recover shows what is left here');
-    const log = await runHere(['log', '--data', data]);
+    const log = await runInProcess(['log', '--data', data]);
     expect(log.status).to.equal(1);
     expect(log.out, 'the entries after the hole').to.include('"/kept/11"').and.to.include('"/kept/20"');
     const { status, out } = await recover();
@@ -147,7 +147,7 @@ describe('a member with a damaged disk in a cluster that has a leader', function
   it('a damaged member can join again under its id with an empty data directory', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const cluster = await startCluster({ nodes: 3, data: folder });
-    const ask = askOf(() => cluster);
+    const ask = requesterFor(() => cluster);
     let again: NodeProcess | undefined;
     try {
       await leaderOf(cluster.ids, ask);
@@ -161,13 +161,13 @@ describe('a member with a damaged disk in a cluster that has a leader', function
       expect(refusal)
         .to.include('If raftline status shows a leader at the other nodes')
         .and.to.include('remove-node');
-      const { status, out } = await runHere(['recover', '--data', data, '--survivor']);
+      const { status, out } = await runInProcess(['recover', '--data', data, '--survivor']);
       expect(status).to.equal(0);
       expect(out).to.include('If the other nodes have a leader, stop here');
 
       await leaderOf(['n1', 'n3'], ask);
       const { address } = cluster.node('n1');
-      const removed = await runHere(['remove-node', 'n2', '--address', address]);
+      const removed = await runInProcess(['remove-node', 'n2', '--address', address]);
       expect(removed, removed.err).to.include({ status: 0 });
       const flags = ['--data', join(folder, 'n2 anew'), '--join', address];
       again = new NodeProcess({ id: 'n2', address: damaged.address }, { flags });

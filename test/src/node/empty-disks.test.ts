@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import type { NodeProcess } from '../../../lab/cluster/node-process.ts';
-import { askOf, eventually, finalAnswer, leaderOf, startCluster } from '../../shared/cluster.ts';
+import { eventually, leaderOf, requesterFor, retryUntilFinal, startCluster } from '../../shared/cluster.ts';
 import { raftline } from '../../shared/program.ts';
 
 describe('nodes with empty data directories', function () {
@@ -12,7 +12,7 @@ describe('nodes with empty data directories', function () {
   let data: string;
   let cluster: Cluster;
   const more: NodeProcess[] = [];
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
   const statusOf = (id: string) => ask(id, { op: 'status' });
   const show = (id: string) => raftline(['status', '--address', cluster.node(id).address]);
 
@@ -112,7 +112,7 @@ describe('nodes with empty data directories', function () {
     await wipe(lost);
     await cluster.node(lost).start();
     await isLost(lost);
-    expect(await finalAnswer(ask, leader, { op: 'remove-node', node: lost })).to.include({ ok: true });
+    expect(await retryUntilFinal(ask, leader, { op: 'remove-node', node: lost })).to.include({ ok: true });
     await eventually(`${lost} has the data`, async () => (await statusOf(lost)).keys === 1);
   });
 });
@@ -121,7 +121,7 @@ describe('a node of stage 6 with an empty data directory', function () {
   this.timeout(120_000);
   let data: string;
   let cluster: Cluster;
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
   const statusOf = (id: string) => ask(id, { op: 'status' });
 
   beforeEach(async () => {

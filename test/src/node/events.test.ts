@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { Events } from '../../../src/node/events.ts';
 import type { NodeStatus } from '../../../src/api/lines/status.ts';
+import { EventDetector } from '../../../src/node/events.ts';
 import { EMPTY_LOG } from '../../../src/wire/status.ts';
 
 const members = ['n1', 'n2', 'n3'].map(id => ({ id, address: `${id}:7001`, role: 'voter' as const }));
@@ -18,13 +18,13 @@ const leader = (id: string) => ({ id, address: `${id}:7001` });
 
 /** What is told of a node that is looked at in these states, one second after the other. */
 function told(...looks: Partial<NodeStatus>[]): string[] {
-  const events = new Events();
+  const events = new EventDetector();
   if (looks.every(look => look.term === undefined)) {
     looks = looks.map(look => ({ ...look, term: 1, leader: leader('n2') }));
-    events.look({ ...CALM, ...looks[0] }, 0);
+    events.detect({ ...CALM, ...looks[0] }, 0);
   }
   return looks.flatMap((look, second) =>
-    events.look({ ...CALM, ...look }, second * 1_000).map(({ message }) => message),
+    events.detect({ ...CALM, ...look }, second * 1_000).map(({ message }) => message),
   );
 }
 
@@ -91,9 +91,9 @@ describe('the events of a node', () => {
     const away = members.map(member => ({ ...member, active: member.id !== 'n3' }));
     const status = { ...CALM, term: 1, role: 'leader' as const, leader: leader('n1'), members: away };
     const connections = { isUp: () => false, isRejected: (id: string) => id === 'n3' };
-    const events = new Events();
+    const events = new EventDetector();
     const said = [0, 6_000]
-      .flatMap(now => events.look(status, now, connections))
+      .flatMap(now => events.detect(status, now, connections))
       .map(({ message }) => message);
     expect(said.at(-1)).to.equal('n3 at n3:7001 answers, but does not take part: raftline status says why');
   });
@@ -123,9 +123,9 @@ describe('the events of a node', () => {
   });
 
   it('a report of a missing leader names the members without a connection, and those that answer but do not take part', () => {
-    const events = new Events();
+    const events = new EventDetector();
     const lines = Array.from({ length: 7 }, (_, second) =>
-      events.look({ ...CALM, term: 1 }, second * 1_000, {
+      events.detect({ ...CALM, term: 1 }, second * 1_000, {
         isUp: () => false,
         isRejected: id => id === 'n2',
       }),

@@ -4,8 +4,15 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { slowness } from '../../../sim/patience.ts';
-import { askOf, eventually, finalAnswer, leniency, mend, startCluster } from '../../shared/cluster.ts';
+import { slowdownFactor } from '../../../sim/deadline.ts';
+import {
+  eventually,
+  healCluster,
+  requesterFor,
+  retryUntilFinal,
+  startCluster,
+  timeoutFactor,
+} from '../../shared/cluster.ts';
 
 const TTL = 3;
 
@@ -14,13 +21,13 @@ describe('leases and sessions of real nodes', function () {
   let cluster: Cluster;
   let data: string;
   let leader: string;
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
   /** The factor for the times of leases: elections take as long as the machine was slow when the cluster was started. */
-  const patience = () => Math.max(atStart, leniency());
+  const patience = () => Math.max(atStart, timeoutFactor());
   let atStart = 1;
   const others = () => cluster.ids.filter(id => id !== leader);
 
-  const answered = (id: string, request: object) => finalAnswer(ask, id, request);
+  const answered = (id: string, request: object) => retryUntilFinal(ask, id, request);
 
   /** Waits until a key is gone; returns when it was last seen, and first missed, on the clock of this process. */
   async function gone(id: string, key: string): Promise<{ readonly seen: number; readonly missed: number }> {
@@ -35,11 +42,11 @@ describe('leases and sessions of real nodes', function () {
 
   before(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    atStart = leniency();
+    atStart = timeoutFactor();
     cluster = await startCluster({ stage: 6, nodes: 3, data });
   });
   beforeEach(async () => {
-    leader = await mend(cluster);
+    leader = await healCluster(cluster);
   });
   after(async () => {
     await cluster.stop();
@@ -67,7 +74,7 @@ describe('leases and sessions of real nodes', function () {
     const due = Math.max(renewed + ttl * 1_000, performance.now());
     const { seen, missed } = await gone(survivor, '/leased');
     expect(missed - sent, 'too early').to.be.at.least(ttl * 1_000);
-    expect(seen - due, 'too late').to.be.lessThan(2_000 * slowness());
+    expect(seen - due, 'too late').to.be.lessThan(2_000 * slowdownFactor());
     await cluster.node(leader).restart();
     await hashesAgree();
   });

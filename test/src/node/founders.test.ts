@@ -1,10 +1,10 @@
 import { expect } from 'chai';
 import { DataDirectory } from '../../../src/disk/data-directory.ts';
-import { DISK } from '../../../src/disk/file-system.ts';
-import { LEVEL } from '../../../src/state/command-levels.ts';
+import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
+import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
-import { eventually, finalAnswer } from '../../shared/cluster.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
 import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 describe('what init tells the founders about each other', function () {
@@ -28,7 +28,7 @@ describe('what init tells the founders about each other', function () {
     to,
     address: nodes.n3,
     member: 1,
-    level: LEVEL,
+    level: MAX_FEATURE_LEVEL,
     ...fields,
   });
 
@@ -39,7 +39,7 @@ describe('what init tells the founders about each other', function () {
     const { cluster: id } = await cluster.ask('n1', { op: 'init', nodes });
     const { instance } = await cluster.status('n3');
     await Promise.all(['n2', 'n3'].map(node => cluster.stop(node)));
-    expect(new DataDirectory(DISK, cluster.directory('n2')).readIdentity()?.peers).to.include({
+    expect(new DataDirectory(REAL_FILE_SYSTEM, cluster.directory('n2')).readIdentity()?.peers).to.include({
       n3: instance,
     });
 
@@ -74,15 +74,18 @@ describe('what init tells the founders about each other', function () {
     await Promise.all([start('n1'), start('n2')]);
     await eventually('both are at the highest level', async () =>
       (await Promise.all(['n1', 'n2'].map(node => cluster.status(node)))).every(
-        ({ level }) => level === LEVEL,
+        ({ level }) => level === MAX_FEATURE_LEVEL,
       ),
     );
     const user = { op: 'set-user', user: 'app', password: 'a long enough password' };
-    expect(await finalAnswer((node, request) => cluster.ask(node, request), 'n1', user)).to.include({
+    expect(await retryUntilFinal((node, request) => cluster.ask(node, request), 'n1', user)).to.include({
       ok: true,
     });
 
-    const older = await cluster.ask('n1', handshakeOfN3(id, 'n1', { instance: 'late', level: LEVEL - 1 }));
+    const older = await cluster.ask(
+      'n1',
+      handshakeOfN3(id, 'n1', { instance: 'late', level: MAX_FEATURE_LEVEL - 1 }),
+    );
     expect(older.error?.message).to.match(/n3" runs an earlier version/);
     await start('n3', { nodes: Object.entries(nodes).map(([node, address]) => ({ id: node, address })) });
     await cluster.agree('n1', 'n2', 'n3');

@@ -4,13 +4,13 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { DIST, makeVariant, NEXT_VERSION } from '../../../sim/variants.ts';
-import { LEVEL, type LevelHold } from '../../../src/state/command-levels.ts';
-import { ClusterLevel } from '../../../src/replica/cluster-level.ts';
-import { askOf, eventually, startCluster } from '../../shared/cluster.ts';
+import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/variants.ts';
+import { ClusterFeatureLevel } from '../../../src/replica/cluster-level.ts';
+import { type LevelHold, MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import type { Reply } from '../../../tools/shared/line-client.ts';
+import { eventually, requesterFor, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { PROGRAM, runHere } from '../../shared/program.ts';
+import { PROGRAM, runInProcess } from '../../shared/program.ts';
 
 /**
  * The two versions: this one, and the next with an operation of its own. With RAFTLINE_EARLIER=dist/raftline.cjs of a
@@ -29,16 +29,16 @@ describe('the nodes that are told of a hold', () => {
   function toldBy(known: Readonly<Record<string, number>>, up: readonly string[]): string[] {
     const nodes = { n1: 'a:1', n2: 'a:2', n3: 'a:3' };
     const hold = { level: 3, since: 1 };
-    const level = new ClusterLevel({
+    const level = new ClusterFeatureLevel({
       store: { level: 3 },
       state: { id: 'n1', role: 'follower', term: 1, leader: 'n2', configuration: { nodes } },
       levelOf: (id: string) => known[id],
       holds: { latest: () => hold, hold: () => true },
       transport: { isUp: (id: string) => up.includes(id) },
-    } as unknown as ConstructorParameters<typeof ClusterLevel>[0]);
+    } as unknown as ConstructorParameters<typeof ClusterFeatureLevel>[0]);
     const told: string[] = [];
     const forwarding = { forward: (_: object, __: object, { id }: { id: string }) => told.push(id) };
-    const responder = { deadline: 0, answer: () => {} };
+    const responder = { deadline: 0, reply: () => {} };
     level.holdEverywhere({}, responder, { forwarding, reads: {} } as never);
     return told;
   }
@@ -56,7 +56,7 @@ describe('the nodes that are told of a hold', () => {
 it('a hold that a rise to the level of the earlier version has overtaken holds that level', () => {
   const store = { level: 1, rev: 0 };
   let hold: LevelHold | undefined;
-  const level = new ClusterLevel({
+  const level = new ClusterFeatureLevel({
     store,
     state: { id: 'n1', role: 'leader', term: 1, configuration: { nodes: { n1: 'a:1' } } },
     holds: {
@@ -66,33 +66,33 @@ it('a hold that a rise to the level of the earlier version has overtaken holds t
         return true;
       },
     },
-  } as unknown as ConstructorParameters<typeof ClusterLevel>[0]);
+  } as unknown as ConstructorParameters<typeof ClusterFeatureLevel>[0]);
   const answers: unknown[] = [];
   const reads = {
     confirm(_: object, run: () => void) {
-      store.level = LEVEL - 1;
+      store.level = MAX_FEATURE_LEVEL - 1;
       run();
     },
   };
-  level.holdEverywhere({}, { deadline: 0, answer: outcome => answers.push(outcome) }, { reads } as never);
-  expect(answers).to.deep.equal([{ ok: true, rev: 0, level: LEVEL - 1 }]);
-  expect(hold?.level).to.equal(LEVEL - 1);
+  level.holdEverywhere({}, { deadline: 0, reply: outcome => answers.push(outcome) }, { reads } as never);
+  expect(answers).to.deep.equal([{ ok: true, rev: 0, level: MAX_FEATURE_LEVEL - 1 }]);
+  expect(hold?.level).to.equal(MAX_FEATURE_LEVEL - 1);
 });
 
 long.describe('stage 8: an upgrade whose level is held', function () {
   this.timeout(300_000);
-  const next = join(DIST, 'next', `held-${process.pid}`);
+  const next = join(DIST_DIR, 'next', `held-${process.pid}`);
   let later = PROGRAM;
   let cluster: Cluster;
   let data: string;
   /** The level of the earlier version. */
   let level: number;
   const written: string[] = [];
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
 
   before(() => {
     if (EARLIER !== undefined) return;
-    const tree = makeVariant(next, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], NEXT_VERSION);
+    const tree = makeVariant(next, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], NEXT_VERSION_PATCHES);
     later = join(tree, 'bin/raftline.js');
   });
   after(() => rmSync(next, { recursive: true, force: true }));
@@ -135,7 +135,7 @@ long.describe('stage 8: an upgrade whose level is held', function () {
   }
 
   const hold = (how: 'on' | 'off', id: string) =>
-    runHere(['hold-level', how, '--address', cluster.node(id).address]);
+    runInProcess(['hold-level', how, '--address', cluster.node(id).address]);
 
   /** The later version with RAFTLINE_HOLD_LEVEL. */
   function holding(): string {
@@ -175,7 +175,7 @@ long.describe('stage 8: an upgrade whose level is held', function () {
       expect(status.hold.refused).to.include(NEW.op);
       expect(status.hold.since).to.be.within(Date.now() - 3_600_000, Date.now());
     }
-    const shown = await runHere(['status', '--address', cluster.node('n1').address]);
+    const shown = await runInProcess(['status', '--address', cluster.node('n1').address]);
     expect(shown.out).to.match(
       new RegExp(`The level is held at ${level} since .* Refused until then: .*${NEW.op}`),
     );

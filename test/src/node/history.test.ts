@@ -2,16 +2,16 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
-import { LEVEL } from '../../../src/state/command-levels.ts';
-import { Store } from '../../../src/state/store.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
-import { RefusedLoginReports } from '../../../src/replica/refused-logins.ts';
-import { eventually } from '../../shared/cluster.ts';
+import { FailedLoginReports } from '../../../src/replica/failed-logins.ts';
+import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
+import { Store } from '../../../src/state/store.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
-import { cheapHash } from '../../shared/passwords.ts';
-import { patientClient } from '../../shared/patient-client.ts';
-import { PROGRAM, raftline } from '../../shared/program.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { cheapHash } from '../../shared/passwords.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
+import { PROGRAM, raftline } from '../../shared/program.ts';
 import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 describe('the past of a cluster', function () {
@@ -27,7 +27,7 @@ describe('the past of a cluster', function () {
       await cluster.start(id, { history: { revisions: 500, characters: 100_000_000 } });
     leader = await cluster.initialise('n1', 'n2');
     follower = leader === 'n1' ? 'n2' : 'n1';
-    client = patientClient(cluster.address(follower), { user: '' });
+    client = connectWithLongTimeout(cluster.address(follower), { user: '' });
   });
   after(async () => {
     await client.close();
@@ -134,7 +134,7 @@ describe('the past of a cluster', function () {
     const stranger = await LineClient.connect(cluster.address(follower));
     const guess = { op: 'auth', user: 'ann', password: 'a guess' };
     stranger.send(guess, guess, guess, { op: 'auth', user: 'my-password', password: 'ann' });
-    expect((await stranger.replies(4)).map(({ ok }) => ok)).to.deep.equal([false, false, false, false]);
+    expect((await stranger.readReplies(4)).map(({ ok }) => ok)).to.deep.equal([false, false, false, false]);
     await stranger.close();
     const refused = async () => {
       const logins: unknown[] = [];
@@ -155,20 +155,20 @@ describe('the past of a cluster', function () {
   it('a flood of refused logins is one short entry of the log in a second', () => {
     let now = 0;
     const store = new Store();
-    const reports = new RefusedLoginReports({ store, clock: { now: () => now } as Clock });
+    const reports = new FailedLoginReports({ store, clock: { now: () => now } as Clock });
     const flood = () => {
       for (let count = 0; count < 100_000; count += 1) reports.add(`user-${count % 1_000}`, 1, '10.0.0.7');
     };
     flood();
-    expect(reports.due, 'before all nodes know it').to.equal(undefined);
-    store.raise(LEVEL);
-    const logins = reports.due?.logins ?? [];
+    expect(reports.dueCommand, 'before all nodes know it').to.equal(undefined);
+    store.raiseFeatureLevel(MAX_FEATURE_LEVEL);
+    const logins = reports.dueCommand?.logins ?? [];
     expect(logins).to.have.length.within(2, 100);
     expect(logins.reduce((sum, [, count]) => sum + count, 0)).to.equal(100_000);
     flood();
     now = 999;
-    expect(reports.due).to.equal(undefined);
+    expect(reports.dueCommand).to.equal(undefined);
     now = 1_000;
-    expect(reports.due?.logins).to.have.length(logins.length);
+    expect(reports.dueCommand?.logins).to.have.length(logins.length);
   });
 });

@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { startNode } from '../../shared/nodes.ts';
-import { refusal, scripted } from '../../shared/scripted-server.ts';
+import { rejection, startScriptedServer } from '../../shared/scripted-server.ts';
 
 describe('nodes that wait for a cluster', function () {
   this.timeout(30_000);
@@ -33,15 +33,15 @@ describe('nodes that wait for a cluster', function () {
 
   it('a node without a cluster answers only requests about itself', async () => {
     const address = await waiting('a');
-    expect(await LineClient.ask(address, { op: 'status' })).to.deep.include({
+    expect(await LineClient.request(address, { op: 'status' })).to.deep.include({
       role: 'uninitialised',
       cluster: null,
       members: [],
     });
-    expect((await LineClient.ask(address, { op: 'set', key: '/a', value: '1' })).error).to.include({
+    expect((await LineClient.request(address, { op: 'set', key: '/a', value: '1' })).error).to.include({
       code: 'NOT_INITIALISED',
     });
-    expect((await LineClient.ask(address, { op: 'get', key: '/a' })).error).to.include({
+    expect((await LineClient.request(address, { op: 'get', key: '/a' })).error).to.include({
       code: 'NOT_INITIALISED',
     });
   });
@@ -53,7 +53,7 @@ describe('nodes that wait for a cluster', function () {
     await eventually(
       () => `init succeeds: ${JSON.stringify(reply)}`,
       async () => {
-        reply = await LineClient.ask(nodes.b, { op: 'init', nodes });
+        reply = await LineClient.request(nodes.b, { op: 'init', nodes });
         return reply.ok || reply.error?.code !== 'NODE_UNREACHABLE';
       },
     );
@@ -61,9 +61,9 @@ describe('nodes that wait for a cluster', function () {
     expect(reply?.members).to.have.length(3);
     await eventually(
       'they take changes',
-      async () => (await LineClient.ask(nodes.c, { op: 'set', key: '/a', value: '1' })).ok,
+      async () => (await LineClient.request(nodes.c, { op: 'set', key: '/a', value: '1' })).ok,
     );
-    const { error } = await LineClient.ask(nodes.a, { op: 'init', nodes });
+    const { error } = await LineClient.request(nodes.a, { op: 'init', nodes });
     expect(error).to.include({ code: 'ALREADY_INITIALISED' });
     expect(error?.message).to.contain('to begin another, give it another data directory, and keep this one');
     for (const node of running.splice(0)) await node.close();
@@ -71,39 +71,39 @@ describe('nodes that wait for a cluster', function () {
       running.push(await startNode(6, { id, listen: parseAddress(address), data: join(data, id) }));
     await eventually(
       'they remember',
-      async () => (await LineClient.ask(nodes.a, { op: 'get', key: '/a' })).value === '1',
+      async () => (await LineClient.request(nodes.a, { op: 'get', key: '/a' })).value === '1',
     );
   });
 
   it('init with a wrong address changes no node', async () => {
     const [a, b] = [await waiting('a'), await waiting('b')];
-    const { error } = await LineClient.ask(a, { op: 'init', nodes: { a, b, c: '127.0.0.1:1' } });
+    const { error } = await LineClient.request(a, { op: 'init', nodes: { a, b, c: '127.0.0.1:1' } });
     expect(error).to.include({ code: 'NODE_UNREACHABLE', definite: true, node: 'c' });
-    const swapped = await LineClient.ask(a, { op: 'init', nodes: { a, c: b } });
+    const swapped = await LineClient.request(a, { op: 'init', nodes: { a, c: b } });
     expect(swapped.error).to.include({ code: 'UNKNOWN_NODE', definite: true });
-    const without = await LineClient.ask(a, { op: 'init', nodes: { b } });
+    const without = await LineClient.request(a, { op: 'init', nodes: { b } });
     expect(without.error).to.include({ code: 'BAD_REQUEST' });
     for (const address of [a, b])
-      expect((await LineClient.ask(address, { op: 'hello' })).role).to.equal('uninitialised');
+      expect((await LineClient.request(address, { op: 'hello' })).role).to.equal('uninitialised');
   });
 
   it('init refuses a node that belongs to another cluster', async () => {
     const [a, b] = [await waiting('a'), await waiting('b')];
-    expect((await LineClient.ask(a, { op: 'init', nodes: { a } })).ok).to.equal(true);
-    const { error } = await LineClient.ask(b, { op: 'init', nodes: { a, b } });
+    expect((await LineClient.request(a, { op: 'init', nodes: { a } })).ok).to.equal(true);
+    const { error } = await LineClient.request(b, { op: 'init', nodes: { a, b } });
     expect(error).to.include({ code: 'ALREADY_INITIALISED', definite: true });
-    expect((await LineClient.ask(b, { op: 'hello' })).role).to.equal('uninitialised');
+    expect((await LineClient.request(b, { op: 'hello' })).role).to.equal('uninitialised');
   });
 
   it('the error of a partly completed init names the nodes that have begun', async () => {
     const [n1, n2] = [await waiting('n1'), await waiting('n2')];
-    const quicker = await scripted(({ op }, socket) => {
+    const quicker = await startScriptedServer(({ op }, socket) => {
       const hello = { ok: true, rev: 0, node: 'n3', role: 'uninitialised', cluster: null };
       socket.write(
-        `${JSON.stringify(op === 'hello' ? hello : refusal('ALREADY_INITIALISED', true, false))}\n`,
+        `${JSON.stringify(op === 'hello' ? hello : rejection('ALREADY_INITIALISED', true, false))}\n`,
       );
     });
-    const { error } = await LineClient.ask(n1, { op: 'init', nodes: { n1, n2, n3: quicker.address } });
+    const { error } = await LineClient.request(n1, { op: 'init', nodes: { n1, n2, n3: quicker.address } });
     await quicker.close();
     expect(error).to.deep.include({
       code: 'ALREADY_INITIALISED',
@@ -116,8 +116,14 @@ describe('nodes that wait for a cluster', function () {
 
   it('init with one node begins a cluster of one', async () => {
     const a = await waiting('a');
-    expect((await LineClient.ask(a, { op: 'init', nodes: { a } })).ok).to.equal(true);
-    await eventually('it leads', async () => (await LineClient.ask(a, { op: 'status' })).role === 'leader');
-    expect(await LineClient.ask(a, { op: 'set', key: '/a', value: '1' })).to.include({ ok: true, rev: 1 });
+    expect((await LineClient.request(a, { op: 'init', nodes: { a } })).ok).to.equal(true);
+    await eventually(
+      'it leads',
+      async () => (await LineClient.request(a, { op: 'status' })).role === 'leader',
+    );
+    expect(await LineClient.request(a, { op: 'set', key: '/a', value: '1' })).to.include({
+      ok: true,
+      rev: 1,
+    });
   });
 });

@@ -6,9 +6,9 @@ import { expect } from 'chai';
 import { NodeProcess } from '../../../lab/cluster/node-process.ts';
 import { encodeRecord, parseEntry } from '../../../src/disk/record.ts';
 import { Heap } from '../../../src/net/heap.ts';
-import { finalAnswer } from '../../shared/cluster.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { retryUntilFinal } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 
 /** Megabytes of heap that the node has, and characters of a value. */
@@ -18,11 +18,11 @@ const VALUE = 'x'.repeat(400_000);
 describe('the memory of a node', () => {
   it('memory that was in use at the start of a node does not count as full', () => {
     const heap = new Heap(160_000_000, () => 150_000_000);
-    heap.look({ bytes: 90_000_000 });
+    heap.sample({ bytes: 90_000_000 });
     expect(heap.isFull).to.equal(false);
-    heap.look({ bytes: 100_000_000 });
+    heap.sample({ bytes: 100_000_000 });
     expect(heap.isFull).to.equal(true);
-    heap.look({ bytes: 80_000_000 });
+    heap.sample({ bytes: 80_000_000 });
     expect(heap.isFull).to.equal(false);
   });
 });
@@ -75,7 +75,7 @@ describe('a node with little memory', function () {
     try {
       return await use(async request => {
         client.send(request);
-        return JSON.parse(await client.line(60_000)) as Reply;
+        return JSON.parse(await client.readLine(60_000)) as Reply;
       });
     } finally {
       await client.close();
@@ -84,7 +84,7 @@ describe('a node with little memory', function () {
 
   /** Sends a request again until its reply is final. */
   function final(request: object): Promise<Reply> {
-    return finalAnswer((_id, each) => within(ask => ask({ ...each, timeout: 50_000 })), 'n1', request);
+    return retryUntilFinal((_id, each) => within(ask => ask({ ...each, timeout: 50_000 })), 'n1', request);
   }
 
   async function restart(): Promise<void> {

@@ -2,13 +2,13 @@ import type { AddressInfo } from 'node:net';
 import { Metadata } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
-import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { patientClient } from '../../shared/patient-client.ts';
-import { runHere } from '../../shared/program.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
+import { runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
+import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
 import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 describe('a user with limits beside one without', function () {
@@ -43,13 +43,13 @@ describe('a user with limits beside one without', function () {
   });
 
   async function must(request: object): Promise<void> {
-    expect(await root.ask(request), JSON.stringify(request)).to.include({ ok: true });
+    expect(await root.request(request), JSON.stringify(request)).to.include({ ok: true });
   }
 
   async function as(user: string, node = leader): Promise<LineClient> {
     const client = await LineClient.connect(cluster.address(node));
     clients.push(client);
-    expect(await client.ask({ op: 'auth', user, password: user })).to.include({ ok: true });
+    expect(await client.request({ op: 'auth', user, password: user })).to.include({ ok: true });
     return client;
   }
 
@@ -65,17 +65,17 @@ describe('a user with limits beside one without', function () {
     const watch = { op: 'watch', key: '/never' };
     const [first, second, calm] = [await as('noisy'), await as('noisy'), await as('calm')];
     first.send(...Array.from({ length: 3 }, () => watch));
-    expect(codesIn(await first.replies(3))).to.deep.equal({ ok: 3 });
-    const refused = await second.ask(watch);
+    expect(codesIn(await first.readReplies(3))).to.deep.equal({ ok: 3 });
+    const refused = await second.request(watch);
     expect(refused.error).to.include({ code: 'LIMIT_REACHED', resource: 'watches', limit: 3, retry: false });
     calm.send(...Array.from({ length: 9 }, () => watch));
-    expect(codesIn(await calm.replies(9))).to.deep.equal({ ok: 9 });
-    expect(await first.ask({ op: 'unwatch', watch: 1 })).to.include({ ok: true });
+    expect(codesIn(await calm.readReplies(9))).to.deep.equal({ ok: 9 });
+    expect(await first.request({ op: 'unwatch', watch: 1 })).to.include({ ok: true });
     second.send(watch, { op: 'watch', cluster: true });
-    expect(codesIn(await second.replies(2))).to.deep.equal({ ok: 1, LIMIT_REACHED: 1 });
+    expect(codesIn(await second.readReplies(2))).to.deep.equal({ ok: 1, LIMIT_REACHED: 1 });
     await first.close();
     await eventually('the places of a closed connection are free', async () => {
-      const { ok } = await second.ask(watch);
+      const { ok } = await second.request(watch);
       return ok;
     });
   });
@@ -87,7 +87,7 @@ describe('a user with limits beside one without', function () {
       Array.from({ length: 200 }, (_, id) => ({ op: 'set', key: `/${user}/${id}`, value: 'x' }));
     noisy.send(...requests('noisy'));
     calm.send(...requests('calm'));
-    const [refused, served] = await Promise.all([noisy.replies(200), calm.replies(200)]);
+    const [refused, served] = await Promise.all([noisy.readReplies(200), calm.readReplies(200)]);
     expect(codesIn(served)).to.deep.equal({ ok: 200 });
     expect(codesIn(refused)).to.have.all.keys('ok', 'LIMIT_REACHED');
     const errors = refused.flatMap(({ error }) => error ?? []);
@@ -103,9 +103,9 @@ describe('a user with limits beside one without', function () {
     expect(Math.max(...waits)).to.be.within(201, 1_000);
     const begun = performance.now();
     noisy.send(...requests('noisy').slice(0, 20));
-    expect(codesIn(await noisy.replies(20))).to.include.keys('LIMIT_REACHED');
+    expect(codesIn(await noisy.readReplies(20))).to.include.keys('LIMIT_REACHED');
     expect(performance.now() - begun, 'a refusal comes after a pause').to.be.above(90);
-    expect(await noisy.ask('status'), 'questions about the node do not count').to.include({ ok: true });
+    expect(await noisy.request('status'), 'questions about the node do not count').to.include({ ok: true });
   });
 
   it('a forwarded request counts only at the node that got it from its client', async () => {
@@ -114,7 +114,7 @@ describe('a user with limits beside one without', function () {
     const [there, here] = [await as('other', follower), await as('other', leader)];
     const send = async (client: LineClient, count: number) => {
       client.send(...Array.from({ length: count }, () => ({ op: 'set', key: '/a', value: 'x' })));
-      return codesIn(await client.replies(count));
+      return codesIn(await client.readReplies(count));
     };
     await eventually('the follower knows the limit, and refuses some', async () => {
       const { LIMIT_REACHED = 0 } = await send(there, 50);
@@ -127,21 +127,21 @@ describe('a user with limits beside one without', function () {
     await must({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 0 } });
     const noisy = await as('noisy', leader);
     noisy.send({ op: 'watch', key: '/never' }, { op: 'watch', cluster: true });
-    expect((await noisy.reply()).ok).to.equal(true);
+    expect((await noisy.readReply()).ok).to.equal(true);
     const grpc = new GrpcClient(cluster.address(follower));
     const authorization = `Basic ${Buffer.from('calm:calm').toString('base64')}`;
     const metadata = new Metadata();
     metadata.set('authorization', authorization);
     const stream = grpc.stream('Watch', { key: '/never' }, metadata);
     stream.on('error', () => {});
-    const { rev } = await root.ask('status');
+    const { rev } = await root.request('status');
     const stop = new AbortController();
     const url = `http://${cluster.httpAddress(follower)}/keys/never?wait=${rev}&timeout=60000`;
     const waiting = fetch(url, { headers: { authorization }, signal: stop.signal }).catch(() => {});
     try {
       const env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
       const list = async () => {
-        const { status, out } = await runHere(['clients', '--address', cluster.address(leader)], env);
+        const { status, out } = await runInProcess(['clients', '--address', cluster.address(leader)], env);
         expect(status, out).to.equal(0);
         return out
           .trim()
@@ -158,10 +158,12 @@ describe('a user with limits beside one without', function () {
       const [, , , since = '', rate] = (await list()).find(row => row[1] === `127.0.0.1:${port}`) ?? [];
       expect(since).to.match(/^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d$/);
       expect(rate).to.match(/^[\d.]+\/s$/);
-      const reply = await root.ask({ op: 'clients', limit: 1 });
+      const reply = await root.request({ op: 'clients', limit: 1 });
       expect(reply.clients).to.have.length(1);
-      expect((await root.ask({ op: 'clients', from: reply.next })).clients[0].client).to.equal(reply.next);
-      expect((await (await as('calm')).ask({ op: 'clients' })).error).to.include({
+      expect((await root.request({ op: 'clients', from: reply.next })).clients[0].client).to.equal(
+        reply.next,
+      );
+      expect((await (await as('calm')).request({ op: 'clients' })).error).to.include({
         code: 'DENIED',
         right: 'cluster',
       });
@@ -175,7 +177,7 @@ describe('a user with limits beside one without', function () {
 
   it('the client library waits when its user is beyond the rate, and reports every other limit at once', async () => {
     await must({ op: 'set-role', role: 'limited', limits: { rate: 100, keys: 300 } });
-    const client = patientClient(cluster.address(follower), { user: 'noisy', password: 'noisy' });
+    const client = connectWithLongTimeout(cluster.address(follower), { user: 'noisy', password: 'noisy' });
     clients.push(client);
     await client.remove({ prefix: '/' });
     await Promise.all(Array.from({ length: 130 }, (_, id) => client.set(`/kept/${id}`, 'x')));
@@ -183,7 +185,7 @@ describe('a user with limits beside one without', function () {
     const error = await failureOf(client.set('/more', 'x'));
     expect(error).to.include({ code: 'LIMIT_REACHED', definite: true, retry: false });
     const env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
-    const { out } = await runHere(['users', '--usage', '--address', cluster.address(leader)], env);
+    const { out } = await runInProcess(['users', '--usage', '--address', cluster.address(leader)], env);
     expect(out).to.match(/^noisy\twriter,limited\t130 keys\t[\d,]+ bytes\t0 leases\t\d+ sessions?$/m);
   });
 
@@ -191,11 +193,11 @@ describe('a user with limits beside one without', function () {
     await must({ op: 'set-role', role: 'limited', limits: { rate: 0, keys: 0, sessions: 1 } });
     await must({ op: 'set-user', user: 'busy', hash: cheapHash('busy'), roles: ['writer', 'limited'] });
     for (const key of ['/one', '/two']) {
-      const client = patientClient(cluster.address(leader), { user: 'busy', password: 'busy' });
+      const client = connectWithLongTimeout(cluster.address(leader), { user: 'busy', password: 'busy' });
       clients.push(client);
       expect((await client.set(key, 'x')).mod).to.be.above(0);
     }
-    const { users } = await root.ask({ op: 'users', usage: true });
+    const { users } = await root.request({ op: 'users', usage: true });
     const busy = users.find(({ user }: { readonly user: string }) => user === 'busy');
     expect(busy).to.include({ keys: 2, sessions: 1 });
   });
@@ -203,7 +205,7 @@ describe('a user with limits beside one without', function () {
   it('a lost leadership or registration waits for a new lease while its user has too many', async () => {
     await must({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
     await must({ op: 'set-user', user: 'lasting', hash: cheapHash('lasting'), roles: ['writer', 'limited'] });
-    const client = patientClient(cluster.address(leader), {
+    const client = connectWithLongTimeout(cluster.address(leader), {
       user: 'lasting',
       password: 'lasting',
     });
@@ -226,9 +228,12 @@ describe('a user with limits beside one without', function () {
     const registration = await client.register('limits', { id: 'a', address: '127.0.0.1:1' });
     await eventually('it leads', () => turns === 1);
     const line = await as('lasting');
-    const others = [await line.ask({ op: 'grant', ttl: 600 }), await line.ask({ op: 'grant', ttl: 600 })];
+    const others = [
+      await line.request({ op: 'grant', ttl: 600 }),
+      await line.request({ op: 'grant', ttl: 600 }),
+    ];
     await must({ op: 'set-role', role: 'limited', limits: { leases: 2 } });
-    const { leases } = await root.ask({ op: 'leases' });
+    const { leases } = await root.request({ op: 'leases' });
     const held = leases.filter(({ keys }: { readonly keys: number }) => keys > 0);
     expect(held).to.have.length(2);
     for (const { lease } of held) await must({ op: 'revoke', lease });

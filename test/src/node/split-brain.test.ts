@@ -2,9 +2,9 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { eventually, finalAnswer } from '../../shared/cluster.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { Program, raftline } from '../../shared/program.ts';
 
@@ -17,12 +17,12 @@ describe('a founder that loses its disk, on real processes', function () {
   const addresses = new Map<string, string>();
   const running = new Map<string, Program>();
   const addressOf = (id: string): string => addresses.get(id) ?? '';
-  const ask = (id: string, request: object): Promise<Reply> => LineClient.ask(addressOf(id), request);
+  const ask = (id: string, request: object): Promise<Reply> => LineClient.request(addressOf(id), request);
   const statusOf = (id: string): Promise<Reply> => ask(id, { op: 'status' });
   const lock = (id: string, value: string): Promise<Reply> =>
-    finalAnswer(ask, id, { op: 'set', key: '/lock', value });
+    retryUntilFinal(ask, id, { op: 'set', key: '/lock', value });
   const holderAt = async (id: string): Promise<unknown> =>
-    (await finalAnswer(ask, id, { op: 'get', key: '/lock' })).value;
+    (await retryUntilFinal(ask, id, { op: 'get', key: '/lock' })).value;
 
   function usualFlags(id: string): string[] {
     return id === 'n1' ? ['--nodes', `n1=${addressOf('n1')}`] : ['--join', addressOf('n1')];
@@ -108,7 +108,7 @@ describe('a founder that loses its disk, on real processes', function () {
         .to.match(/remove-node n1/)
         .and.to.match(/--join/);
 
-      expect(await finalAnswer(ask, 'n2', { op: 'remove-node', node: 'n1' })).to.include({ ok: true });
+      expect(await retryUntilFinal(ask, 'n2', { op: 'remove-node', node: 'n1' })).to.include({ ok: true });
       await kill('n1');
       await start('n1', ['--join', addressOf('n2')], 'n1-new');
       await waitForVoters(IDS);
@@ -121,14 +121,14 @@ describe('a founder that loses its disk, on real processes', function () {
     const founder = await splitBrain();
     const watcher = await LineClient.connect(addressOf('n1'));
     watcher.send({ op: 'watch', key: '/lock' });
-    await watcher.line(20_000);
+    await watcher.readLine(20_000);
     const segments = readdirSync(join(root, 'n1', 'log'));
     // With their usual flags, the members ask the second cluster whether they still belong to it.
     await Promise.all([start('n2'), start('n3')]);
     await waitUntilStopped('n1');
     await eventually(
       'the watch is cancelled',
-      async () => 'closed' in JSON.parse(await watcher.line(20_000)),
+      async () => 'closed' in JSON.parse(await watcher.readLine(20_000)),
     );
     await watcher.close();
     await eventually('n1 logs what to do', () =>

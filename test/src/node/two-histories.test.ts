@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import type { NodeProcess } from '../../../lab/cluster/node-process.ts';
-import { askOf, eventually, leaderOf, startCluster } from '../../shared/cluster.ts';
 import type { Reply } from '../../../tools/shared/line-client.ts';
-import { runHere } from '../../shared/program.ts';
+import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { runInProcess } from '../../shared/program.ts';
 
 /**
  * An old copy of a data directory is started, and its node votes a second time in a term. So two leaders of one term commit
@@ -16,7 +16,7 @@ describe('two histories after an old copy of a data directory was restored', fun
   this.timeout(120_000);
   let folder: string;
   let cluster: Cluster;
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
   const dataOf = (id: string) => join(folder, id);
 
   beforeEach(async () => {
@@ -105,7 +105,7 @@ describe('two histories after an old copy of a data directory was restored', fun
     expect(refusal)
       .to.include('n1 has another state after entry')
       .and.to.include('keep this directory'.slice(1));
-    const { status, out, err } = await runHere(['log', '--data', dataOf('n1')]);
+    const { status, out, err } = await runInProcess(['log', '--data', dataOf('n1')]);
     expect(status).to.equal(1);
     expect(out).to.include('"value":"A"');
     expect(err).to.include('n1 has another state after entry');

@@ -3,11 +3,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { DIST, makeVariant, NEXT_VERSION } from '../../../sim/variants.ts';
-import { LEVEL } from '../../../src/state/command-levels.ts';
-import { contents } from '../disk/journal-kit.ts';
-import { askOf, eventually, finalAnswer, startCluster } from '../../shared/cluster.ts';
+import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/variants.ts';
+import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
+import { eventually, requesterFor, retryUntilFinal, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { contents } from '../disk/journal-kit.ts';
 
 const PUT = { op: 'put', key: '/new', value: 'by a new operation' };
 
@@ -15,14 +15,14 @@ const MEMBERS = ['n1', 'n2', 'n3'];
 
 describe('stage 8: two versions of the program in one cluster', function () {
   this.timeout(120_000);
-  const next = join(DIST, 'next', String(process.pid));
+  const next = join(DIST_DIR, 'next', String(process.pid));
   let program: string;
   let cluster: Cluster;
   let data: string;
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
 
   before(() => {
-    const tree = makeVariant(next, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], NEXT_VERSION);
+    const tree = makeVariant(next, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], NEXT_VERSION_PATCHES);
     program = join(tree, 'bin/raftline.js');
   });
   after(() => rmSync(next, { recursive: true, force: true }));
@@ -59,7 +59,7 @@ describe('stage 8: two versions of the program in one cluster', function () {
   it('a new operation is accepted once every member knows it, and then works under any leader', async () => {
     await upgrade('n1');
     await lead('n1');
-    await hasLevel('n2', LEVEL);
+    await hasLevel('n2', MAX_FEATURE_LEVEL);
     await eventually('status at n1 says which nodes run an earlier version', async () =>
       /^n2, n3 run an earlier version/.test((await ask('n1', { op: 'status' })).notice),
     );
@@ -74,8 +74,8 @@ describe('stage 8: two versions of the program in one cluster', function () {
       definite: true,
     });
     await upgrade('n3');
-    await hasLevel('n1', LEVEL + 1);
-    expect((await finalAnswer(ask, 'n1', PUT)).ok).to.equal(true);
+    await hasLevel('n1', MAX_FEATURE_LEVEL + 1);
+    expect((await retryUntilFinal(ask, 'n1', PUT)).ok).to.equal(true);
     for (const id of MEMBERS) {
       await lead(id);
       expect((await ask(id, { op: 'get', key: PUT.key })).value).to.equal(PUT.value);
@@ -88,9 +88,9 @@ describe('stage 8: two versions of the program in one cluster', function () {
       const [node, newcomer] = [cluster.node('n3'), cluster.node('n4')];
       const { program: outgrown } = node;
       for (const id of MEMBERS) await upgrade(id);
-      for (const id of MEMBERS) await hasLevel(id, LEVEL + 1);
+      for (const id of MEMBERS) await hasLevel(id, MAX_FEATURE_LEVEL + 1);
       const add = { op: 'add-learner', node: { id: newcomer.id, address: newcomer.address } };
-      const { error } = await finalAnswer(ask, 'n1', add);
+      const { error } = await retryUntilFinal(ask, 'n1', add);
       expect(error?.code).to.equal('CLUSTER_MISMATCH');
       expect(error?.message).to.match(
         /n4.*earlier version.*start it with the version that the other nodes run/,
@@ -105,7 +105,7 @@ describe('stage 8: two versions of the program in one cluster', function () {
       await newcomer.stop();
       newcomer.program = program;
       await newcomer.start();
-      const added = await finalAnswer(ask, 'n1', add);
+      const added = await retryUntilFinal(ask, 'n1', add);
       expect(added.ok, `the newcomer with the new version: ${JSON.stringify(added)}`).to.equal(true);
     },
   );

@@ -3,11 +3,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { askOf, eventually, leaderOf, mend, startCluster } from '../../shared/cluster.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
-import { ALL } from '../../shared/long.ts';
+import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { RUNS_LONG_TESTS } from '../../shared/long.ts';
 
-const WATCHERS = ALL ? 300 : 100;
+const WATCHERS = RUNS_LONG_TESTS ? 300 : 100;
 const PATIENCE = 20_000;
 
 describe('watches of real nodes', function () {
@@ -16,7 +16,7 @@ describe('watches of real nodes', function () {
   let data: string;
   let leader: string;
   const clients: LineClient[] = [];
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
 
   async function connect(id: string): Promise<LineClient> {
     const client = await LineClient.connect(cluster.node(id).address);
@@ -44,7 +44,7 @@ describe('watches of real nodes', function () {
   async function eventsUpTo(client: LineClient, rev: number): Promise<Reply[]> {
     const pushes: Reply[] = [];
     while ((pushes.at(-1)?.rev ?? 0) < rev) {
-      const push = await client.reply(PATIENCE);
+      const push = await client.readReply(PATIENCE);
       if (push.events !== undefined) pushes.push(push);
     }
     return pushes;
@@ -55,7 +55,7 @@ describe('watches of real nodes', function () {
     cluster = await startCluster({ stage: 6, nodes: 3, data });
   });
   beforeEach(async () => {
-    leader = await mend(cluster);
+    leader = await healCluster(cluster);
     await eventually('all is removed', async () => (await ask(leader, { op: 'remove', prefix: '/' })).ok);
   });
   afterEach(() => Promise.all(clients.splice(0).map(client => client.close())));
@@ -68,7 +68,7 @@ describe('watches of real nodes', function () {
     const watchers = await Promise.all(cluster.ids.map(connect));
     const first = await set([leader], '/a', '0');
     for (const watcher of watchers) {
-      expect(await watcher.ask({ op: 'watch', prefix: '/a', from: first + 1 })).to.include({ ok: true });
+      expect(await watcher.request({ op: 'watch', prefix: '/a', from: first + 1 })).to.include({ ok: true });
     }
     let last = first;
     for (let n = 1; n <= 50; n += 1) last = await set(cluster.ids, '/a', String(n));
@@ -82,7 +82,7 @@ describe('watches of real nodes', function () {
   it('a watch resumes at another node without a gap or a repetition when the leader is killed', async () => {
     const first = await set([leader], '/a', 'first');
     const watcher = await connect(leader);
-    await watcher.ask({ op: 'watch', prefix: '/a', from: first });
+    await watcher.request({ op: 'watch', prefix: '/a', from: first });
     for (let n = 0; n < 20; n += 1) await set([leader], `/a/${n}`, '');
     const seen = await eventsUpTo(watcher, first + 5);
     const rest = others();
@@ -94,7 +94,7 @@ describe('watches of real nodes', function () {
     await cluster.node(leader).kill();
     const resumed = await connect(rest[0] ?? '');
     const from = (seen.at(-1)?.rev ?? 0) + 1;
-    expect(await resumed.ask({ op: 'watch', prefix: '/a', from }, PATIENCE)).to.include({ ok: true });
+    expect(await resumed.request({ op: 'watch', prefix: '/a', from }, PATIENCE)).to.include({ ok: true });
     seen.push(...(await eventsUpTo(resumed, await writing)));
     const revs = seen.map(({ rev }) => rev ?? 0);
     expect(revs).to.deep.equal(Array.from({ length: revs.length }, (_, n) => first + n));
@@ -111,7 +111,9 @@ describe('watches of real nodes', function () {
     leader = await leaderOf(cluster.ids, ask);
     for (const id of cluster.ids) {
       const watcher = await connect(id);
-      expect(await watcher.ask({ op: 'watch', key: '/a', from: first }, PATIENCE)).to.include({ ok: true });
+      expect(await watcher.request({ op: 'watch', key: '/a', from: first }, PATIENCE)).to.include({
+        ok: true,
+      });
       const values = (await eventsUpTo(watcher, last)).map(({ events }) => events[0].value);
       expect(values).to.deep.equal(['one', 'two']);
     }
@@ -120,14 +122,14 @@ describe('watches of real nodes', function () {
   it('a watch of the cluster shows the leader and each new one', async () => {
     const [id = ''] = others();
     const watcher = await connect(id);
-    await watcher.ask({ op: 'watch', cluster: true });
-    const [now, members] = (await watcher.reply()).events;
+    await watcher.request({ op: 'watch', cluster: true });
+    const [now, members] = (await watcher.readReply()).events;
     expect(now).to.include({ type: 'leader', id: leader, address: cluster.node(leader).address });
     expect(members.members.map((member: Reply) => member.id)).to.deep.equal(cluster.ids);
     await cluster.node(leader).kill();
     let event = now;
     while (event.id === leader || event.id === null)
-      [event] = (await watcher.reply(PATIENCE)).events ?? [event];
+      [event] = (await watcher.readReply(PATIENCE)).events ?? [event];
     expect(event).to.include({ type: 'leader' });
     expect(event.id).to.be.oneOf(others());
     expect(event.term).to.be.greaterThan(now.term);
@@ -140,7 +142,7 @@ describe('watches of real nodes', function () {
       watchers.push(...(await Promise.all(Array.from({ length: 100 }, () => connect(id)))));
     }
     for (const watcher of watchers) watcher.send({ op: 'watch', prefix: '/a/' });
-    for (const watcher of watchers) expect((await watcher.reply(PATIENCE)).ok).to.equal(true);
+    for (const watcher of watchers) expect((await watcher.readReply(PATIENCE)).ok).to.equal(true);
     expect((await ask(id, { op: 'status' })).watches).to.equal(WATCHERS);
     let last = 0;
     for (let n = 0; n < 20; n += 1) last = await set([id], `/a/${n}`, 'x'.repeat(100));
@@ -153,7 +155,7 @@ describe('watches of real nodes', function () {
   it('a watch whose client does not read ends with SLOW_CONSUMER, and delays no other watch', async () => {
     const [id = ''] = others();
     const [deaf, quick] = [await connect(id), await connect(id)];
-    for (const watcher of [deaf, quick]) await watcher.ask({ op: 'watch', prefix: '/a' });
+    for (const watcher of [deaf, quick]) await watcher.request({ op: 'watch', prefix: '/a' });
     deaf.socket.pause();
     const first = await set([leader], '/a', '');
     const value = 'x'.repeat(400_000);
@@ -168,26 +170,29 @@ describe('watches of real nodes', function () {
     // What has reached this end of the connection is no longer the node's: the rest goes on, and the watch does not.
     deaf.socket.resume();
     const seen: Reply[] = [];
-    while (seen.at(-1)?.closed === undefined) seen.push(await deaf.reply(PATIENCE));
+    while (seen.at(-1)?.closed === undefined) seen.push(await deaf.readReply(PATIENCE));
     const { code, resume } = seen.pop()?.closed ?? {};
     expect(code).to.equal('SLOW_CONSUMER');
     expect(seen.map(({ rev }) => rev)).to.deep.equal(
       Array.from({ length: seen.length }, (_, n) => first + n),
     );
     expect(resume).to.equal(first + seen.length);
-    expect(await deaf.ask({ op: 'get', key: '/a' })).to.include({ mod: last });
-    expect(await deaf.ask({ op: 'watch', prefix: '/a', from: resume })).to.include({ ok: true, watch: 2 });
+    expect(await deaf.request({ op: 'get', key: '/a' })).to.include({ mod: last });
+    expect(await deaf.request({ op: 'watch', prefix: '/a', from: resume })).to.include({
+      ok: true,
+      watch: 2,
+    });
     expect(await eventsUpTo(deaf, last)).to.have.length(last - resume + 1);
   });
 
   it('a node that stops ends its watches with the revision at which to resume', async () => {
     const [id = ''] = others();
     const watcher = await connect(id);
-    await watcher.ask({ op: 'watch', prefix: '/a' });
+    await watcher.request({ op: 'watch', prefix: '/a' });
     const rev = await set([id], '/a', '');
     await eventsUpTo(watcher, rev);
     await cluster.node(id).stop();
-    const lines = (await watcher.rest(PATIENCE)).map(line => JSON.parse(line));
+    const lines = (await watcher.readUntilClosed(PATIENCE)).map(line => JSON.parse(line));
     expect(lines.at(-1)?.closed).to.include({ code: 'SHUTTING_DOWN', resume: rev + 1 });
   });
 
@@ -204,9 +209,9 @@ describe('watches of real nodes', function () {
     let last = 0;
     for (let n = 0; n < 20; n += 1) last = await set([leader], '/a', String(n));
     const watcher = await connect(leader);
-    const { error } = await watcher.ask({ op: 'watch', key: '/a', from: last - 5 });
+    const { error } = await watcher.request({ op: 'watch', key: '/a', from: last - 5 });
     expect(error).to.include({ code: 'COMPACTED', compacted: last - 5, definite: true, retry: false });
-    expect(await watcher.ask({ op: 'watch', key: '/a', from: last - 4 })).to.include({ ok: true });
+    expect(await watcher.request({ op: 'watch', key: '/a', from: last - 4 })).to.include({ ok: true });
     expect(await eventsUpTo(watcher, last)).to.have.length(5);
   });
 });

@@ -8,12 +8,12 @@ import { restore } from '../../../src/disk/restore.ts';
 import { snapshotPath } from '../../../src/disk/snapshot-files.ts';
 import { BOOTSTRAP_DELAY_MS, type RunningNode } from '../../../src/node/options.ts';
 import { type NodeAddress, parseAddress } from '../../../src/wire/address.ts';
-import { eventually, finalAnswer } from '../../shared/cluster.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
-import { runHere } from '../../shared/program.ts';
+import { runInProcess } from '../../shared/program.ts';
 
 const IDS = ['n1', 'n2', 'n3'];
 /** Every subset of the nodes but the empty one. */
@@ -31,7 +31,7 @@ class Deployment {
   readonly #running = new Map<string, () => Promise<void>>();
 
   readonly ask = (id: string, request: object): Promise<Reply> =>
-    LineClient.ask(this.node(id).address, request);
+    LineClient.request(this.node(id).address, request);
 
   node(id: string): NodeAddress {
     return this.nodes[IDS.indexOf(id)] as NodeAddress;
@@ -63,14 +63,14 @@ class Deployment {
       ...(nodes && { nodes }),
     });
     const stop = new AbortController();
-    const common = { self, say: () => {}, signal: stop.signal };
+    const common = { self, log: () => {}, signal: stop.signal };
     const { cluster } = await this.status(id);
     let entering: Promise<void> | undefined;
     if (this.flags === '--join' && !isFounder)
-      entering = joinCluster({ ...common, cluster, through: this.node('n1').address, wantsVote: true });
+      entering = joinCluster({ ...common, cluster, seeds: this.node('n1').address, wantsVote: true });
     if (this.flags === '--discovery') {
       const rendezvous = { addresses: this.registry?.address ?? '', token: 'test' };
-      entering = formCluster({ ...common, rendezvous, size: IDS.length, data });
+      entering = formCluster({ ...common, discoveryTarget: rendezvous, size: IDS.length, data });
     }
     // `serve` exits when it is rejected. Here the node stays, which leaves it more room to do harm.
     const entered = entering?.catch(() => {});
@@ -141,7 +141,7 @@ const WAYS: Readonly<Record<string, (deployment: Deployment) => Promise<void>>> 
   async recover(deployment) {
     await deployment.startAll('--join');
     await deployment.stop(...IDS);
-    const { status, err } = await runHere([
+    const { status, err } = await runInProcess([
       'recover',
       '--data',
       deployment.directory('n1'),
@@ -171,8 +171,8 @@ for (const [way, form] of Object.entries(WAYS)) {
       deployment = new Deployment();
       for (const id of IDS) deployment.nodes.push({ id, address: await freeAddress() });
       await form(deployment);
-      await finalAnswer(deployment.ask, 'n1', { op: 'set', key: '/lock', value: 'A' });
-      for (const id of IDS) await finalAnswer(deployment.ask, id, { op: 'get', key: '/lock' });
+      await retryUntilFinal(deployment.ask, 'n1', { op: 'set', key: '/lock', value: 'A' });
+      for (const id of IDS) await retryUntilFinal(deployment.ask, id, { op: 'get', key: '/lock' });
       ({ origin } = await deployment.status('n1'));
       await deployment.stop(...IDS);
       cpSync(join(deployment.root, 'data'), join(deployment.root, 'formed'), { recursive: true });
@@ -199,7 +199,7 @@ for (const [way, form] of Object.entries(WAYS)) {
       }
       if (survivors.length < 2) return;
       const write = { op: 'set', key: '/other', value: '1' };
-      expect(await finalAnswer(deployment.ask, survivors[0] ?? '', write)).to.include({ ok: true });
+      expect(await retryUntilFinal(deployment.ask, survivors[0] ?? '', write)).to.include({ ok: true });
     }
 
     for (const wiped of SUBSETS) {

@@ -2,10 +2,10 @@ import { writeFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { Security, type SecurityOptions } from '../../../src/net/security.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
-import { TestCertificates } from '../../shared/certificates.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { TestCertificates } from '../../shared/certificates.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
@@ -50,8 +50,8 @@ describe('nodes that prove their identity', () => {
   /** What a node answers to these lines, one after the other; the last before it closes. */
   async function answers(client: LineClient, hello: object): Promise<Reply> {
     client.send(hello);
-    const reply = await client.reply();
-    if (!reply.ok) await client.ending();
+    const reply = await client.readReply();
+    if (!reply.ok) await client.waitForClose();
     return reply;
   }
 
@@ -66,7 +66,7 @@ describe('nodes that prove their identity', () => {
     writeFileSync(next, 'a new secret of the cluster\n');
     const [before, during, after] = [old, both, next].map(secretIn);
     const accepts = (by: typeof before, signer: typeof before) =>
-      by?.read({ ...signer?.sign({}) }) !== undefined;
+      by?.verify({ ...signer?.sign({}) }) !== undefined;
     expect([accepts(during, before), accepts(during, after), accepts(after, during)]).to.not.include(false);
     expect([accepts(before, during), accepts(before, after), accepts(after, before)]).to.not.include(true);
   });
@@ -84,7 +84,7 @@ describe('nodes that prove their identity', () => {
       const file = certificates.path(`saved-${at}`);
       writeFileSync(file, content);
       const secret = secretIn(file);
-      expect(secret?.read({ ...signed }), String(content)).to.deep.equal({});
+      expect(secret?.verify({ ...signed }), String(content)).to.deep.equal({});
       expect(secret?.sign({})).to.deep.equal(signed);
     }
   });
@@ -138,7 +138,7 @@ describe('nodes that prove their identity', () => {
           const client = await cluster.connect(address);
           const hello = JSON.stringify(Object.fromEntries(others)).slice(1, -1);
           client.send(`{"op":"peer",${hello},"${field}":${content}}`);
-          await client.reply();
+          await client.readReply();
           await client.close();
         };
         const fields = [...Object.keys(good), 'asks', 'address', 'nonce', 'statement', 'origin'];
@@ -266,16 +266,16 @@ describe('nodes that prove their identity', () => {
           ];
           for (const [what, proof] of refusals) {
             const client = await LineClient.connect(cluster.address('n1'));
-            const { challenge } = await client.ask(hello);
+            const { challenge } = await client.request(hello);
             expect(challenge).to.be.a('string');
             expect((await answers(client, proof(challenge))).error?.code, what).to.equal('UNAUTHENTICATED');
           }
           const client = await LineClient.connect(cluster.address('n1'));
-          const { challenge } = await client.ask(hello);
+          const { challenge } = await client.request(hello);
           const proof = { op: 'peer', ...secret?.sign({ ...hello, challenge }) };
-          const welcome = await client.ask(proof);
+          const welcome = await client.request(proof);
           expect(welcome).to.include({ ok: true, node: 'n1' });
-          expect(secret?.read(welcome)).to.include({ op: 'welcome', nonce });
+          expect(secret?.verify(welcome)).to.include({ op: 'welcome', nonce });
           await client.close();
           // A node that asks another one, which passes the signature on to n1 to get its rights there.
           for (const [to, code] of [
@@ -284,14 +284,14 @@ describe('nodes that prove their identity', () => {
           ]) {
             const relay = await LineClient.connect(cluster.address('n1'));
             const asking = { op: 'peer', protocol: 1, from: 'n2', to, asks: true, nonce };
-            const { challenge: fresh } = await relay.ask(asking);
+            const { challenge: fresh } = await relay.request(asking);
             relay.send({ op: 'peer', ...secret?.sign({ ...asking, challenge: fresh }) });
-            expect((await relay.reply()).error?.code, `meant for ${to}`).to.equal(code);
+            expect((await relay.readReply()).error?.code, `meant for ${to}`).to.equal(code);
             await relay.close();
           }
           // Recorded, and sent once more.
           const again = await LineClient.connect(cluster.address('n1'));
-          await again.ask(hello);
+          await again.request(hello);
           expect((await answers(again, proof)).error?.code).to.equal('UNAUTHENTICATED');
         });
       });

@@ -1,11 +1,11 @@
 import { expect } from 'chai';
-import { encodeRecord, entryBytes } from '../../../src/disk/record.ts';
+import { encodeEntryBytes, encodeRecord } from '../../../src/disk/record.ts';
+import { MemoryBudget } from '../../../src/net/client-limits.ts';
+import { LineInput } from '../../../src/net/line-input.ts';
 import { raftCodec } from '../../../src/peers/codec.ts';
 import { encodeFrame, FrameReader, frameText } from '../../../src/peers/frames.ts';
 import type { Entry } from '../../../src/raft/log.ts';
-import type { Append } from '../../../src/raft/messages.ts';
-import { Budget } from '../../../src/net/client-limits.ts';
-import { LineInput } from '../../../src/net/line-input.ts';
+import type { AppendEntries } from '../../../src/raft/messages.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { entry, texts } from '../disk/journal-kit.ts';
 
@@ -39,7 +39,7 @@ describe('the codec of the messages between nodes', () => {
     const text = Buffer.concat(pieces).toString();
     expect(text).to.equal(`${frameText(frame)}\n`);
     const [, ...lines] = text.trimEnd().split('\n');
-    expect(texts((raftCodec.decode(APPEND, lines) as Append).entries)).to.deep.equal(texts(entries));
+    expect(texts((raftCodec.decode(APPEND, lines) as AppendEntries).entries)).to.deep.equal(texts(entries));
   });
 
   it('entries arrive as they were sent, in packets of any size, whatever texts they have', () =>
@@ -73,20 +73,21 @@ describe('the codec of the messages between nodes', () => {
 });
 
 /** The entries of an append that arrives in packets of this size. */
-function receivedFrom(bytes: Buffer, size: number): Append['entries'] {
+function receivedFrom(bytes: Buffer, size: number): AppendEntries['entries'] {
   const reader = new FrameReader();
-  let message: Append | undefined;
+  let message: AppendEntries | undefined;
   const onLine = (line: string, lineBytes?: Buffer) => {
     const frame = reader.add(line, lineBytes);
-    if (frame !== undefined) message = raftCodec.decode(frame.header, frame.lines, frame.received) as Append;
+    if (frame !== undefined)
+      message = raftCodec.decode(frame.header, frame.lines, frame.received) as AppendEntries;
   };
   const source = { pause: () => {}, resume: () => {} };
-  const input = new LineInput(source, { onLine, onEnd: () => {} }, 10_000_000, new Budget(100_000_000));
-  input.trust(10_000_000);
+  const input = new LineInput(source, { onLine, onEnd: () => {} }, 10_000_000, new MemoryBudget(100_000_000));
+  input.trustSender(10_000_000);
   for (let at = 0; at < bytes.length; at += size) input.receive(Buffer.from(bytes.subarray(at, at + size)));
   return message?.entries ?? [];
 }
 
 function recordOf(one: Entry): string {
-  return Buffer.from(entryBytes({ ...one })).toString();
+  return Buffer.from(encodeEntryBytes({ ...one })).toString();
 }

@@ -1,14 +1,14 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import type { LineServer } from '../../../src/api/lines/server.ts';
 import { RaftNode } from '../../../src/node/raft-node.ts';
 import { raftCodec } from '../../../src/peers/codec.ts';
 import { systemClock } from '../../../src/ports/clock.ts';
-import type { LineServer } from '../../../src/api/lines/server.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { FaultyDisk } from '../disk/journal-faults.ts';
 import { Scratch } from '../disk/journal-kit.ts';
-import { eventually } from '../../shared/cluster.ts';
 
 describe('stage 8: the first handshake between two nodes', () => {
   const scratch = new Scratch();
@@ -42,7 +42,7 @@ describe('stage 8: the first handshake between two nodes', () => {
 
   /** n1 begins a cluster with n2. */
   const begin = () =>
-    node.begin([
+    node.startCluster([
       { id: 'n1', address: '127.0.0.1:7001' },
       { id: 'n2', address: '127.0.0.1:7002' },
     ]);
@@ -94,7 +94,7 @@ describe('stage 8: the first handshake between two nodes', () => {
   }
 
   it('status reports a full disk for as long as it is full', async () => {
-    node.begin([{ id: 'n1', address: '127.0.0.1:7001' }]);
+    node.startCluster([{ id: 'n1', address: '127.0.0.1:7001' }]);
     expect(node.status.notice).to.equal(undefined);
     disk.room = 0; // it has yet to vote for itself
     await eventually('it says so', () => /^n1 takes no changes, since its disk is full/.test(notice()));

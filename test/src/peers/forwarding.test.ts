@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { Forwarding, type ForwardMessage } from '../../../src/peers/forwarding.ts';
+import { type ForwardMessage, RequestForwarder } from '../../../src/peers/forwarding.ts';
 import { systemClock } from '../../../src/ports/clock.ts';
 import type { Responder } from '../../../src/ports/requests.ts';
 import type { Request } from '../../../src/wire/ops.ts';
@@ -8,7 +8,7 @@ import type { Outcome } from '../../../src/wire/reply.ts';
 describe('requests that were forwarded to this node', () => {
   const asked: Responder[] = [];
   const sent: ForwardMessage[] = [];
-  let forwarding: Forwarding;
+  let forwarding: RequestForwarder;
 
   beforeEach(() => {
     asked.length = 0;
@@ -21,31 +21,31 @@ describe('requests that were forwarded to this node', () => {
       stage: 4,
       execute: (_request: object, responder: Responder) => void asked.push(responder),
     };
-    forwarding = new Forwarding(transport, service, systemClock, 0);
+    forwarding = new RequestForwarder(transport, service, systemClock, 0);
   });
 
   const forward = (number: number, patience: number, request: object = { op: 'get', key: '/a' }) =>
     forwarding.step('n2', { type: 'forward', number, patience, request } as ForwardMessage);
 
   it('a forwarded request is pending until it is answered, and a node that stops waits for it', () => {
-    expect(forwarding.hasPendingAnswers).to.equal(false);
+    expect(forwarding.hasPendingReplies).to.equal(false);
     forward(1, 10_000);
     forward(2, 10_000);
-    expect(forwarding.hasPendingAnswers).to.equal(true);
-    asked[1]?.answer({ ok: true, rev: 1 });
-    expect(forwarding.hasPendingAnswers).to.equal(true);
-    asked[0]?.answer({ ok: true, rev: 1 });
-    expect(forwarding.hasPendingAnswers).to.equal(false);
+    expect(forwarding.hasPendingReplies).to.equal(true);
+    asked[1]?.reply({ ok: true, rev: 1 });
+    expect(forwarding.hasPendingReplies).to.equal(true);
+    asked[0]?.reply({ ok: true, rev: 1 });
+    expect(forwarding.hasPendingReplies).to.equal(false);
     expect(sent.map(({ number }) => number)).to.deep.equal([2, 1]);
   });
 
   it('a forwarded request is not pending once it has expired or was refused', () => {
     forward(1, -1);
     forward(2, 10_000, { op: 'nonsense' });
-    expect(forwarding.hasPendingAnswers).to.equal(false);
+    expect(forwarding.hasPendingReplies).to.equal(false);
     expect(sent).to.have.length(1);
     forwarding.sweep('n1');
-    asked[0]?.answer({ ok: true, rev: 1 });
+    asked[0]?.reply({ ok: true, rev: 1 });
     expect(sent).to.have.length(2);
   });
 });
@@ -54,7 +54,7 @@ describe('requests that this node forwarded to the leader', () => {
   const LEADER = { id: 'n2', address: '127.0.0.1:2' };
   let now: number;
   let sent: ForwardMessage[];
-  let forwarding: Forwarding;
+  let forwarding: RequestForwarder;
 
   beforeEach(() => {
     now = 0;
@@ -68,12 +68,12 @@ describe('requests that this node forwarded to the leader', () => {
       execute: () => {},
       estimateReply: ({ op }: Request) => (op === 'remove' ? 1_048_576 : 0),
     };
-    forwarding = new Forwarding(transport, service, { ...systemClock, now: () => now }, 0);
+    forwarding = new RequestForwarder(transport, service, { ...systemClock, now: () => now }, 0);
   });
 
   function ask(request: Request): Outcome[] {
     const answers: Outcome[] = [];
-    forwarding.forward(request, { deadline: 30_000, answer: outcome => void answers.push(outcome) }, LEADER);
+    forwarding.forward(request, { deadline: 30_000, reply: outcome => void answers.push(outcome) }, LEADER);
     return answers;
   }
 
@@ -132,11 +132,11 @@ describe('requests that this node forwarded to the leader', () => {
 
   it('a forwarded request that never left its node was certainly not carried out', () => {
     const waited = ask({ op: 'set', key: '/a', value: '1' });
-    forwarding.linkDown('n3', false);
+    forwarding.onLinkDown('n3', false);
     expect(waited).to.deep.equal([]);
-    forwarding.linkDown('n2', false);
+    forwarding.onLinkDown('n2', false);
     const sentOff = ask({ op: 'set', key: '/a', value: '2' });
-    forwarding.linkDown('n2', true);
+    forwarding.onLinkDown('n2', true);
     expect(waited[0]).to.have.property('error').that.includes({ code: 'NO_LEADER', definite: true });
     expect(sentOff[0]).to.have.property('error').that.includes({ code: 'LEADER_LOST', definite: false });
   });

@@ -12,16 +12,16 @@ function here(facts: Partial<MembershipView> = {}) {
   const membershipView: MembershipView = {
     address: '127.0.0.1:7001',
     member: 20,
-    latest: 20,
-    settled: 20,
+    latestConfigIndex: 20,
+    committedConfigIndex: 20,
     isRemoved: false,
     contacts: { n2: '127.0.0.1:7002', n3: '127.0.0.1:7003' },
     instance: 'own',
     instances: { n3: 'three' },
     origin: 'first',
-    remember: () => {},
+    storeInstance: () => {},
     hold: undefined,
-    rememberHold: () => {},
+    storeHold: () => {},
     ...facts,
   };
   return { id: 'n1', cluster: 'c', membershipView };
@@ -84,14 +84,14 @@ describe('stage 8: handshakes between nodes', () => {
     expect(membershipMismatch({ from: 'n4', member: 0 }, here()))
       .to.include({ retry: true })
       .and.not.have.property('removed');
-    const behind = here({ settled: 10 });
+    const behind = here({ committedConfigIndex: 10 });
     expect(membershipMismatch({ from: 'n4', member: 15 }, behind)).to.include({ retry: true });
   });
 
   it('a node without a configuration, or that was removed, accepts a handshake from any node', () => {
-    expect(membershipMismatch({ from: 'n4', member: 3 }, here({ latest: 0, settled: 0 }))).to.equal(
-      undefined,
-    );
+    expect(
+      membershipMismatch({ from: 'n4', member: 3 }, here({ latestConfigIndex: 0, committedConfigIndex: 0 })),
+    ).to.equal(undefined);
     expect(membershipMismatch({ from: 'n4', member: 3 }, here({ isRemoved: true }))).to.equal(undefined);
   });
 
@@ -106,9 +106,9 @@ describe('stage 8: handshakes between nodes', () => {
     const remember = (id: string, instance: string) => {
       met[id] = instance;
     };
-    expect(directoryMismatch({ from: 'n2', instance: 'two', member: 1 }, here({ remember }))).to.equal(
-      undefined,
-    );
+    expect(
+      directoryMismatch({ from: 'n2', instance: 'two', member: 1 }, here({ storeInstance: remember })),
+    ).to.equal(undefined);
     expect(met).to.deep.equal({ n2: 'two' });
     const known = here({ instances: met });
     expect(directoryMismatch({ from: 'n2', instance: 'two', member: 1 }, known)).to.equal(undefined);
@@ -129,9 +129,9 @@ describe('stage 8: handshakes between nodes', () => {
       expect(targetMismatch({ ...hello, to: name, member: 3 }, named)).to.equal(undefined);
       const met = new Map<string, string>();
       const remember = (id: string, instance: string) => met.set(id, instance);
-      expect(directoryMismatch({ from: name, instance: 'two', member: 1 }, here({ remember }))).to.equal(
-        undefined,
-      );
+      expect(
+        directoryMismatch({ from: name, instance: 'two', member: 1 }, here({ storeInstance: remember })),
+      ).to.equal(undefined);
       expect(met.get(name)).to.equal('two');
       const { membershipView } = here();
       const fixed = { ...hello, from: 'n1', to: name };

@@ -1,12 +1,12 @@
 import type { lookup } from 'node:dns';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { expect } from 'chai';
+import { NO_SECURITY } from '../../../src/net/security.ts';
 import { AddressRotation } from '../../../src/peers/dialling.ts';
 import { Outbox } from '../../../src/peers/outbox.ts';
 import { dialLines } from '../../../src/peers/outgoing-lines.ts';
 import type { PeerLink } from '../../../src/peers/peers.ts';
 import type { Frame } from '../../../src/ports/transport.ts';
-import { OPEN } from '../../../src/net/security.ts';
 import { eventually } from '../../shared/cluster.ts';
 
 const pause = (ms: number) => new Promise<false>(resolve => setTimeout(resolve, ms, false));
@@ -33,18 +33,18 @@ describe('a link to another node', () => {
     await new Promise<void>(resolve => server.listen(0, '127.0.0.1', resolve));
     const bound = server.address();
     const port = typeof bound === 'object' ? bound?.port : 0;
-    link = dialLines(undefined, OPEN)(
+    link = dialLines(undefined, NO_SECURITY)(
       { id: 'n2', address: `127.0.0.1:${port}` },
       { op: 'peer', protocol: 1, cluster: 'c', from: 'n1', to: 'n2' },
       {
-        up: () => {
+        onUp: () => {
           ups += 1;
         },
-        down: wasUp => {
+        onDown: wasUp => {
           downs += 1;
           wasUpBefore = wasUp;
         },
-        answered: () => {},
+        onReply: () => {},
       },
     );
   });
@@ -157,11 +157,11 @@ describe('a link to another node', () => {
       done(null, found);
     link?.close();
     lines = [];
-    const dial = dialLines(undefined, OPEN, new AddressRotation(find as unknown as typeof lookup));
+    const dial = dialLines(undefined, NO_SECURITY, new AddressRotation(find as unknown as typeof lookup));
     link = dial(
       { id: 'n2', address: `nodes.test:${port}` },
       { op: 'peer', protocol: 1, cluster: 'c', from: 'n1', to: 'n2' },
-      { up: () => {}, down: () => {}, answered: () => {} },
+      { onUp: () => {}, onDown: () => {}, onReply: () => {} },
     );
     await greeted();
   });

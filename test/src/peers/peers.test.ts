@@ -23,7 +23,7 @@ function calledBy(options: Partial<PeersOptions>) {
     return link;
   };
   const peers = new Peers({ id: 'n1', cluster: 'c', dial, ...options }, codec, listener);
-  peers.open({ id: 'n2', address: '127.0.0.1:7002' });
+  peers.addContact({ id: 'n2', address: '127.0.0.1:7002' });
   const connection = {
     destroy: () => {
       isClosed = true;
@@ -71,16 +71,16 @@ describe('stage 8: connections from nodes that were added again', () => {
     const membershipView = (): MembershipView => ({
       address: '127.0.0.1:7001',
       member: 1,
-      latest: 1,
-      settled: 1,
+      latestConfigIndex: 1,
+      committedConfigIndex: 1,
       isRemoved: false,
       contacts: { n2: '127.0.0.1:7002' },
       instance: 'one',
       instances: { n2: directoryId ?? 'two' },
       origin: undefined,
-      remember: () => {},
+      storeInstance: () => {},
       hold: undefined,
-      rememberHold: () => {},
+      storeHold: () => {},
     });
     const node = calledBy({ directoryIdOf: () => directoryId, membershipView });
     expect(node.expected()).to.equal('two');

@@ -5,21 +5,21 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import split2 from 'split2';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { DISK } from '../../../src/disk/file-system.ts';
+import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { loadSnapshot, SnapshotSource } from '../../../src/disk/snapshot-format.ts';
-import { LEVEL } from '../../../src/state/command-levels.ts';
-import { imageOf } from '../../../src/state/image.ts';
-import { Store } from '../../../src/state/store.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
 import type { Client } from '../../../src/ports/requests.ts';
 import { NO_CONFIGURATION } from '../../../src/raft/configuration.ts';
 import { sendBackup } from '../../../src/replica/backup.ts';
+import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
+import { serializeStore } from '../../../src/state/image.ts';
+import { Store } from '../../../src/state/store.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
-import { askOf, eventually, leaderOf, startCluster } from '../../shared/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
-import { patientClient } from '../../shared/patient-client.ts';
+import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { raftline } from '../../shared/program.ts';
-import { OK, refusal, reply, scripted } from '../../shared/scripted-server.ts';
+import { OK, rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 
 describe('a backup whose client does not read', () => {
   it('the node waits for a slow client, and frees the backup when the client disconnects', () => {
@@ -39,17 +39,17 @@ describe('a backup whose client does not read', () => {
     const client: Client = {
       push: () => {},
       isFull: true,
-      get isGone() {
+      get isClosed() {
         return isGone;
       },
       setListener: () => {},
     };
     const position = { index: 1, term: 1 };
     const head = { ...position, configuration: NO_CONFIGURATION, base: position };
-    const text = new SnapshotSource(head, imageOf(new Store()));
+    const text = new SnapshotSource(head, serializeStore(new Store()));
     sendBackup(
       { text, rev: 0, applied: 1, hash: '' },
-      { client, deadline: Number.POSITIVE_INFINITY, answer: () => {} },
+      { client, deadline: Number.POSITIVE_INFINITY, reply: () => {} },
       clock,
     );
     for (let turn = 0; turn < 3; turn += 1) {
@@ -68,13 +68,13 @@ describe('backups of a real cluster', function () {
   let cluster: Cluster;
   let folder: string;
   let leader: string;
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
 
   before(async () => {
     folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     cluster = await startCluster({ stage: 7, nodes: 3, data: join(folder, 'data') });
     leader = await leaderOf(cluster.ids, ask);
-    const client = patientClient(cluster.addresses);
+    const client = connectWithLongTimeout(cluster.addresses);
     const value = `${'x'.repeat(900)}ü\u{1f600}"\\\n`;
     await Promise.all(
       Array.from({ length: 3_000 }, (_, at) => client.set(`/k/${at}`, value, { timeout: 20_000 })),
@@ -87,7 +87,7 @@ describe('backups of a real cluster', function () {
   });
 
   it('a backup shows the store as of one revision, from any node, while others write', async () => {
-    const client = patientClient(cluster.addresses);
+    const client = connectWithLongTimeout(cluster.addresses);
     let isDone = false;
     const writing = (async () => {
       for (let at = 0; !isDone; at += 1) await client.set('/both/a', `${at}`);
@@ -97,13 +97,13 @@ describe('backups of a real cluster', function () {
       const rev = (await client.set('/acknowledged', id)).mod;
       const ran = await raftline(['backup', file, '--address', cluster.node(id).address]);
       expect(ran, ran.err).to.include({ status: 0, err: '' });
-      const read = loadSnapshot(DISK, file);
+      const read = loadSnapshot(REAL_FILE_SYSTEM, file);
       if ('fault' in read) throw new Error(read.fault.what);
       const { state } = read.loaded;
       expect(state.rev).to.be.at.least(rev);
       expect(state.get('/acknowledged')?.value).to.equal(id);
       expect(state.level, 'without users and roles, every version can restore it').to.equal(1);
-      state.raise(LEVEL); // the printed hash is that of the cluster
+      state.raiseFeatureLevel(MAX_FEATURE_LEVEL); // the printed hash is that of the cluster
       expect(ran.out).to.include(state.hash).and.to.include(`revision ${state.rev}`);
       expect(statSync(file).mode & 0o777).to.equal(0o600);
     }
@@ -121,7 +121,7 @@ describe('backups of a real cluster', function () {
     const client = await LineClient.connect(cluster.node(leader).address, { halfOpen: true });
     client.send({ op: 'backup', id: 'b', timeout: 30_000 });
     client.end();
-    const lines = (await client.rest()).map(line => JSON.parse(line));
+    const lines = (await client.readUntilClosed()).map(line => JSON.parse(line));
     const reply = lines.pop();
     expect(lines.length).to.be.greaterThan(10);
     for (const line of lines) expect(line).to.have.all.keys('chunk');
@@ -159,8 +159,8 @@ describe('backups of a real cluster', function () {
   });
 
   it('without a majority, backup reports what the last node has answered, and not that none does', async () => {
-    const node = await scripted(({ op, id }, socket) =>
-      reply(socket, id, op === 'backup' ? refusal('NO_LEADER', true, true) : OK),
+    const node = await startScriptedServer(({ op, id }, socket) =>
+      reply(socket, id, op === 'backup' ? rejection('NO_LEADER', true, true) : OK),
     );
     const addresses = `127.0.0.1:1,${node.address},127.0.0.1:1`;
     const { status, err } = await raftline(['backup', join(folder, 'alone.ndjson'), '--address', addresses]);

@@ -1,8 +1,8 @@
 import { expect } from 'chai';
-import { LEVEL } from '../../../src/state/command-levels.ts';
-import { Store } from '../../../src/state/store.ts';
 import type { State } from '../../../src/raft/state.ts';
 import { ClusterTime } from '../../../src/replica/cluster-time.ts';
+import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
+import { Store } from '../../../src/state/store.ts';
 
 const NOON = Date.UTC(2026, 11, 22, 12);
 
@@ -29,7 +29,7 @@ describe('cluster time', () => {
     const follower = new Watched();
     for (let second = 1; second <= 1_000; second += 1) {
       follower.clock = second * 1_010;
-      follower.time.note(1, second * 1_000);
+      follower.time.onTimeApplied(1, second * 1_000);
     }
     follower.lead();
     expect(follower.time.now()).to.equal(1_000_000);
@@ -40,7 +40,7 @@ describe('cluster time', () => {
   it('a new leader continues cluster time from the last message of the previous one', () => {
     const follower = new Watched();
     follower.clock = 5_000;
-    follower.time.note(1, 90_000);
+    follower.time.onTimeApplied(1, 90_000);
     follower.clock = 8_000;
     follower.lead();
     expect(follower.time.now()).to.equal(93_000);
@@ -53,10 +53,10 @@ describe('cluster time', () => {
     const told = () => {
       const said: number[] = [];
       for (const end = leader.clock + 5_000; leader.clock < end; leader.clock += 100) {
-        const at = leader.time.due();
+        const at = leader.time.dueTime();
         if (at === undefined) continue;
         said.push(at);
-        store.advance(at);
+        store.advanceTime(at);
       }
       return said.length;
     };
@@ -72,11 +72,11 @@ describe('cluster time', () => {
     store.leases.grant(1, 0);
     const leader = new Watched(store);
     leader.lead();
-    store.advance(5_000);
-    leader.time.note(2, 5_000);
-    expect(leader.time.isBehind, 'after a change').to.equal(false);
-    leader.time.note(2, 5_000, true);
-    expect(leader.time.isBehind, 'after an entry that has left this lease').to.equal(true);
+    store.advanceTime(5_000);
+    leader.time.onTimeApplied(2, 5_000);
+    expect(leader.time.hasExpiryBacklog, 'after a change').to.equal(false);
+    leader.time.onTimeApplied(2, 5_000, true);
+    expect(leader.time.hasExpiryBacklog, 'after an entry that has left this lease').to.equal(true);
   });
 
   it('the time of a lease does not pass while its leader is paused', () => {
@@ -85,7 +85,7 @@ describe('cluster time', () => {
     const leader = new Watched(store);
     leader.lead();
     const run = (until: number) => {
-      for (; leader.clock < until; leader.clock += 100) store.advance(leader.time.due() ?? 0);
+      for (; leader.clock < until; leader.clock += 100) store.advanceTime(leader.time.dueTime() ?? 0);
     };
     run(9_000);
     leader.clock += 60_000;
@@ -97,13 +97,13 @@ describe('cluster time', () => {
 
   it('the time of day of a change stays right when the leader has been paused for a moment', () => {
     const store = new Store();
-    store.raise(LEVEL);
+    store.raiseFeatureLevel(MAX_FEATURE_LEVEL);
     const leader = new Watched(store);
     leader.lead();
     for (const pause of [100, 550, 700, 740, 2_000]) {
-      for (let beat = 0; beat < 10; beat += 1, leader.clock += 100) leader.time.due();
+      for (let beat = 0; beat < 10; beat += 1, leader.clock += 100) leader.time.dueTime();
       leader.clock += pause;
-      leader.time.due();
+      leader.time.dueTime();
       const at = leader.time.now();
       store.epoch = leader.time.timeOfDay(at)?.epoch ?? store.epoch;
       const error = (store.epoch ?? 0) + at - (NOON + leader.clock);
@@ -116,17 +116,17 @@ describe('cluster time', () => {
     store.leases.grant(10, 0);
     const leader = new Watched(store);
     leader.lead();
-    for (; leader.clock < 30_000; leader.clock += 700) store.advance(leader.time.due() ?? 0);
+    for (; leader.clock < 30_000; leader.clock += 700) store.advanceTime(leader.time.dueTime() ?? 0);
     expect(store.time).to.be.at.least(10_000);
   });
 
   it('applying an old time entry does not set the clock of the leader back', () => {
     const leader = new Watched();
-    leader.time.note(1, 1_000);
+    leader.time.onTimeApplied(1, 1_000);
     leader.lead();
     expect(leader.time.now()).to.equal(1_000);
     leader.clock = 400;
-    leader.time.note(2, 1_000);
+    leader.time.onTimeApplied(2, 1_000);
     expect(leader.time.now()).to.equal(1_400);
   });
 });

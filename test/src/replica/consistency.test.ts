@@ -1,12 +1,12 @@
 import { expect } from 'chai';
-import { apply } from '../../../src/state/commands.ts';
-import { Store } from '../../../src/state/store.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
 import { configurationOf } from '../../../src/raft/configuration.ts';
-import { Diverged } from '../../../src/raft/contradictions.ts';
-import type { StateNote } from '../../../src/raft/messages.ts';
+import type { StateHashCheck } from '../../../src/raft/messages.ts';
+import { StateDivergedError } from '../../../src/raft/safety-errors.ts';
 import { State } from '../../../src/raft/state.ts';
-import { Consistency } from '../../../src/replica/consistency.ts';
+import { ConsistencyChecker } from '../../../src/replica/consistency.ts';
+import { apply } from '../../../src/state/commands.ts';
+import { Store } from '../../../src/state/store.ts';
 
 /** The last committed entry. */
 const LAST = 7;
@@ -15,7 +15,7 @@ interface Member {
   readonly id: string;
   readonly state: State;
   readonly store: Store;
-  readonly consistency: Consistency;
+  readonly consistency: ConsistencyChecker;
   /** How it has stopped: `outvoted` when it must not start again. */
   stopped?: 'outvoted' | 'undecided';
 }
@@ -46,7 +46,7 @@ class Members {
         id,
         state,
         store,
-        consistency: new Consistency({ state, store, clock }, index => {
+        consistency: new ConsistencyChecker({ state, store, clock }, index => {
           expect(index).to.equal(LAST);
           member.stopped = 'outvoted';
         }),
@@ -66,11 +66,11 @@ class Members {
     );
   }
 
-  #run(member: Member, work: (consistency: Consistency) => void): void {
+  #run(member: Member, work: (consistency: ConsistencyChecker) => void): void {
     try {
       if (member.stopped === undefined) work(member.consistency);
     } catch (error) {
-      expect(error).to.be.instanceOf(Diverged);
+      expect(error).to.be.instanceOf(StateDivergedError);
       member.stopped ??= 'undecided';
     }
   }
@@ -92,8 +92,8 @@ class Members {
 
   #carry(from: Member, to: Member): void {
     if (from.stopped !== undefined) return;
-    const note: Partial<StateNote> = from.consistency.annotate(to.id, {});
-    this.#run(to, consistency => consistency.onNote(from.id, note));
+    const note: Partial<StateHashCheck> = from.consistency.annotate(to.id, {});
+    this.#run(to, consistency => consistency.onHashCheck(from.id, note));
   }
 }
 
@@ -135,12 +135,12 @@ describe('comparing the states of members after the same entry', () => {
     const members = new Members({ n1: 'B', n2: 'B', n3: 'A' });
     const [, , late] = members.all;
     if (late === undefined) return;
-    late.state.applied = LAST - 1;
+    late.state.lastApplied = LAST - 1;
     expect(members.pass(3).stopped, 'behind').to.deep.equal({});
-    late.state.applied = LAST + 1;
-    late.consistency.look();
+    late.state.lastApplied = LAST + 1;
+    late.consistency.captureHash();
     expect(members.pass(3).stopped, 'ahead').to.deep.equal({});
-    late.state.applied = LAST;
+    late.state.lastApplied = LAST;
     expect(members.pass(3).stopped).to.deep.equal({ n3: 'outvoted' });
   });
 
@@ -151,8 +151,8 @@ describe('comparing the states of members after the same entry', () => {
     leader.consistency.sweep();
     const question = leader.consistency.annotate('n2', {});
     expect(question).to.deep.equal({ at: LAST });
-    follower.consistency.onNote('n1', question);
-    follower.state.cast(3, 'n2');
+    follower.consistency.onHashCheck('n1', question);
+    follower.state.setTermAndVote(3, 'n2');
     expect(follower.consistency.annotate('n1', {})).to.deep.equal({});
   });
 
@@ -161,16 +161,16 @@ describe('comparing the states of members after the same entry', () => {
     const [first, , third] = members.all;
     if (first === undefined || third === undefined) return;
     for (const { state, store } of members.all) {
-      state.applied = LAST + 1;
+      state.lastApplied = LAST + 1;
       apply(store, { op: 'set', key: '/later', value: '' });
     }
-    first.state.cast(3, 'n2');
+    first.state.setTermAndVote(3, 'n2');
     first.state.role = 'follower';
     first.state.leader = 'n2';
-    first.consistency.onNote('n2', { at: LAST + 1 });
-    first.state.cast(4, 'n1');
+    first.consistency.onHashCheck('n2', { at: LAST + 1 });
+    first.state.setTermAndVote(4, 'n1');
     first.state.role = 'leader';
     // It was meant for n2, and comes late.
-    first.consistency.onNote('n3', { at: LAST + 1, hash: third.store.hash });
+    first.consistency.onHashCheck('n3', { at: LAST + 1, hash: third.store.hash });
   });
 });

@@ -1,9 +1,15 @@
 import { expect } from 'chai';
-import { encodeProposal, encodeRecord, entryBytes, entryLine, parseEntry } from '../../../src/disk/record.ts';
-import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
-import { finalAnswer } from '../../shared/cluster.ts';
+import {
+  encodeEntryBytes,
+  encodeEntryLine,
+  encodeProposal,
+  encodeRecord,
+  parseEntry,
+} from '../../../src/disk/record.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { retryUntilFinal } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 /** Values that take 400 KB as JSON. */
 const VALUES = {
@@ -28,8 +34,8 @@ describe('the size of a log entry', () => {
         const entry = { index: 7, term: 2, ...encodeProposal(7, 2, command) };
         expect(entry.size).to.equal(Buffer.byteLength(record));
         expect(parseEntry(record)?.size).to.equal(entry.size);
-        expect(entryLine(entry) === record).to.equal(true);
-        expect(Buffer.from(`${record}\n`).equals(entryBytes(entry))).to.equal(true);
+        expect(encodeEntryLine(entry) === record).to.equal(true);
+        expect(Buffer.from(`${record}\n`).equals(encodeEntryBytes(entry))).to.equal(true);
       }
     }
   });
@@ -43,7 +49,7 @@ for (const transport of ['lines', 'grpc'] as const) {
     let leader: string;
     let follower: string;
     const write = async (request: object) => {
-      const reply = await finalAnswer((id, each) => cluster.ask(id, each), leader, request);
+      const reply = await retryUntilFinal((id, each) => cluster.ask(id, each), leader, request);
       expect(reply.error).to.equal(undefined);
     };
 
@@ -78,7 +84,7 @@ for (const transport of ['lines', 'grpc'] as const) {
         ]) {
           for (let id = 0; id < 24; id += 1) client.send({ ...request, id, timeout: 60_000 });
           for (let id = 0; id < 24; id += 1)
-            expect(JSON.parse(await client.line(60_000)).error).to.equal(undefined);
+            expect(JSON.parse(await client.readLine(60_000)).error).to.equal(undefined);
         }
       } finally {
         await client.close();

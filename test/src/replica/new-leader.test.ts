@@ -1,10 +1,10 @@
 import { expect } from 'chai';
 import { encodeProposal } from '../../../src/disk/record.ts';
-import type { Store } from '../../../src/state/store.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { initialConfiguration } from '../../../src/raft/configuration.ts';
 import type { Ready } from '../../../src/raft/messages.ts';
 import { Replica } from '../../../src/replica/replica.ts';
+import type { Store } from '../../../src/state/store.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
 
@@ -98,7 +98,7 @@ class OneNode {
     const outcomes: Outcome[] = [];
     this.replica.requests.route(
       { op: 'add-learner', node: { id, address: `${id}:1` } },
-      { deadline: this.#now + 5_000, answer: outcome => void outcomes.push(outcome) },
+      { deadline: this.#now + 5_000, reply: outcome => void outcomes.push(outcome) },
     );
     return outcomes;
   }
@@ -111,14 +111,14 @@ describe('a new leader whose first entry is slow', () => {
     const grant = (timeout: number) =>
       node.replica.requests.route(
         { op: 'grant', ttl: 1_000 },
-        { deadline: node.now + timeout, answer: () => {} },
+        { deadline: node.now + timeout, reply: () => {} },
       );
     grant(1_000);
     grant(60_000);
     for (let tick = 0; tick < 20; tick += 1) node.tick();
-    expect(node.replica.store.leases.last).to.equal(0);
+    expect(node.replica.store.leases.lastId).to.equal(0);
     node.pass();
-    expect(node.replica.store.leases.last).to.equal(1);
+    expect(node.replica.store.leases.lastId).to.equal(1);
   });
 });
 

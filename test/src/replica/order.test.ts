@@ -1,11 +1,11 @@
 import { expect } from 'chai';
 import { encodeProposal } from '../../../src/disk/record.ts';
-import type { Store } from '../../../src/state/store.ts';
 import type { Client } from '../../../src/ports/requests.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { initialConfiguration } from '../../../src/raft/configuration.ts';
-import { completed } from '../../../src/raft/core.ts';
+import { withDefaultChapters } from '../../../src/raft/core.ts';
 import { Replica } from '../../../src/replica/replica.ts';
+import type { Store } from '../../../src/state/store.ts';
 import { Raft } from '../../../stages/4-log-replication/raft.ts';
 
 const CONFIGURATION = initialConfiguration(['n1', 'n2'].map(id => ({ id, address: `${id}:1` })));
@@ -15,7 +15,7 @@ describe('stage 4: requests that a node answers from its own store', () => {
     const never = () => ({ stop: () => {} });
     const { requests } = new Replica({
       id: 'n2',
-      stage: { number: 4, makeCore: beginning => completed(new Raft(beginning, 'n1')) },
+      stage: { number: 4, makeCore: beginning => withDefaultChapters(new Raft(beginning, 'n1')) },
       recovered: {
         vote: { term: 1, votedFor: 'n1' },
         base: { index: 0, term: 0 },
@@ -34,7 +34,7 @@ describe('stage 4: requests that a node answers from its own store', () => {
     });
     const answered: string[] = [];
     const client = { setListener: () => {} } as unknown as Client;
-    const responderFor = (op: string) => ({ client, deadline: 1_000, answer: () => void answered.push(op) });
+    const responderFor = (op: string) => ({ client, deadline: 1_000, reply: () => void answered.push(op) });
     requests.route({ op: 'watch', prefix: '/' }, responderFor('watch'));
     requests.route({ op: 'get', key: '/a' }, responderFor('get'));
     expect(answered).to.deep.equal(['watch', 'get']);

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { type Configuration, configurationOf } from '../../../src/raft/configuration.ts';
 import type { Core } from '../../../src/raft/core.ts';
 import { State } from '../../../src/raft/state.ts';
-import { Origin } from '../../../src/replica/origin.ts';
+import { ClusterOrigin } from '../../../src/replica/origin.ts';
 
 describe('the origin of a cluster', () => {
   const nodes = { n1: 'n1:7001', n2: 'n2:7001' };
@@ -21,7 +21,7 @@ describe('the origin of a cluster', () => {
     };
     state.role = 'leader';
     const core = { state, membership: { obstacle: undefined, change } } as unknown as Core;
-    new Origin({ core, scheduleTurn: () => {} }, () => 0.5).check();
+    new ClusterOrigin({ core, scheduleTurn: () => {} }, () => 0.5).proposeIfMissing();
     return made;
   }
 

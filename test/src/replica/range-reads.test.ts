@@ -1,11 +1,11 @@
 import { expect } from 'chai';
-import { apply } from '../../../src/state/commands.ts';
-import { readStore } from '../../../src/state/queries.ts';
-import { Store } from '../../../src/state/store.ts';
 import { type Clock, systemClock } from '../../../src/ports/clock.ts';
 import type { Client } from '../../../src/ports/requests.ts';
 import { MAX_QUEUED_READS } from '../../../src/replica/range-reads.ts';
 import { Reads } from '../../../src/replica/reads.ts';
+import { apply } from '../../../src/state/commands.ts';
+import { readStore } from '../../../src/state/queries.ts';
+import { Store } from '../../../src/state/store.ts';
 import type { ReadRequest } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 
@@ -32,17 +32,17 @@ class Node {
   }
 
   read(request: ReadRequest, deadline = Number.POSITIVE_INFINITY): void {
-    this.reads.read(request, { deadline, answer: reply => void this.replies.push(reply) });
+    this.reads.read(request, { deadline, reply: reply => void this.replies.push(reply) });
   }
 
   /** Sends a long range whose reply has `limit` entries. */
-  sort(client: Pick<Client, 'isGone'>, limit: number): void {
+  sort(client: Pick<Client, 'isClosed'>, limit: number): void {
     this.reads.read(
       { ...ALL, by: 'mod', limit },
       {
         client: client as Client,
         deadline: Number.POSITIVE_INFINITY,
-        answer: reply => void this.replies.push(reply),
+        reply: reply => void this.replies.push(reply),
       },
     );
   }
@@ -91,7 +91,7 @@ describe('expensive reads', () => {
 
   it('clients take turns with their long ranges', () => {
     const node = new Node(0);
-    const [first, second] = [{ isGone: false }, { isGone: false }];
+    const [first, second] = [{ isClosed: false }, { isClosed: false }];
     for (const limit of [1, 2, 3]) node.sort(first, limit);
     for (const limit of [4, 5]) node.sort(second, limit);
     node.runLoop();
@@ -100,10 +100,10 @@ describe('expensive reads', () => {
 
   it('a full queue rejects long ranges with BUSY, and drops those of a client that has disconnected', () => {
     const node = new Node(0);
-    const [leaving, staying] = [{ isGone: false }, { isGone: false }];
+    const [leaving, staying] = [{ isClosed: false }, { isClosed: false }];
     for (let count = 0; count < MAX_QUEUED_READS; count += 1) node.sort(leaving, 1);
     node.sort(staying, 2);
-    leaving.isGone = true;
+    leaving.isClosed = true;
     node.runLoop();
     node.sort(staying, 3);
     node.runLoop();

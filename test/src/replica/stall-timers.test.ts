@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { ENDLESS } from '../../../src/ports/memory.ts';
+import { UNLIMITED_MEMORY } from '../../../src/ports/memory.ts';
 import { configurationOf } from '../../../src/raft/configuration.ts';
 import { Progress } from '../../../src/raft/progress.ts';
 import { State } from '../../../src/raft/state.ts';
@@ -12,7 +12,7 @@ function isStuckAfter(offsets: readonly number[]): boolean {
   const timer = new MemberTimer(5_000);
   const progress = new Progress(1);
   for (const offset of offsets) {
-    progress.install({ snapshot: { index: 100, term: 1 }, offset, next: offset, retries: 0 });
+    progress.becomeSnapshot({ snapshot: { index: 100, term: 1 }, offset, next: offset, retries: 0 });
     timer.sample(1_000, progress, 100);
   }
   return timer.isStuck;
@@ -50,13 +50,13 @@ describe('the progress of the state machine', () => {
       state,
       storage: { isFull: false } as ReplicaContext['storage'],
       clock: { now: () => now } as ReplicaContext['clock'],
-      memory: ENDLESS,
+      memory: UNLIMITED_MEMORY,
       leaderTimeout: 2_000,
       hasHeartbeats: true,
     });
     const run = (seconds: number, appliedPerSecond: number) => {
       for (const end = now + seconds * 1_000; now < end; now += 100) {
-        if (now % 1_000 === 0) state.applied += appliedPerSecond;
+        if (now % 1_000 === 0) state.lastApplied += appliedPerSecond;
         health.sample(0, 0);
       }
     };

@@ -6,11 +6,11 @@ import { createInterface } from 'node:readline';
 import { expect } from 'chai';
 import { Etcd3 } from 'etcd3';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
-import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
 import { freePorts } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
 
 const TIMEOUT_MS = 120_000;
 const PREFIX = '/load/';
@@ -47,10 +47,10 @@ type StartWatch = (addresses: Addresses, received: Received) => Promise<() => un
 const PROTOCOLS: Readonly<Record<string, StartWatch>> = {
   async lines({ lines }, received) {
     const client = await LineClient.connect(lines);
-    received.isOpen = (await client.ask({ op: 'watch', prefix: PREFIX, prev: true })).ok;
+    received.isOpen = (await client.request({ op: 'watch', prefix: PREFIX, prev: true })).ok;
     const read = async () => {
       for (;;) {
-        const { rev = 0, events, closed } = await client.reply(TIMEOUT_MS);
+        const { rev = 0, events, closed } = await client.readReply(TIMEOUT_MS);
         if (events !== undefined) received.add(rev, events.length);
         received.error ??= closed?.message;
       }
@@ -164,7 +164,7 @@ describe('watches of real nodes under load', function () {
       );
       for (let count = 0; count < writes; count += 1) {
         client.socket.write(line);
-        const reply = await client.reply(TIMEOUT_MS);
+        const reply = await client.readReply(TIMEOUT_MS);
         expect(reply, JSON.stringify(reply)).to.include({ ok: true });
         revs.push(reply.mod);
       }
@@ -209,13 +209,13 @@ describe('watches of real nodes under load', function () {
           value: 'v',
         }));
         // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-        expect(await client.ask({ op: 'txn', then: sets })).to.include({ ok: true });
+        expect(await client.request({ op: 'txn', then: sets })).to.include({ ok: true });
       }
       const watches: Received[] = [];
       for (const startWatch of Object.values(PROTOCOLS))
         watches.push(await watch(startWatch, addressesOf(leader)));
-      const { rev = 0 } = await client.ask({ op: 'remove', prefix: PREFIX });
-      await client.ask({ op: 'set', key: `${PREFIX}after`, value: 'v' });
+      const { rev = 0 } = await client.request({ op: 'remove', prefix: PREFIX });
+      await client.request({ op: 'set', key: `${PREFIX}after`, value: 'v' });
       for (const received of watches) {
         await received.waitFor(rev + 1);
         expect([received.revs, received.events]).to.deep.equal([[rev, rev + 1], keys + 1]);

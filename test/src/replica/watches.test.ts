@@ -1,14 +1,14 @@
 import { expect } from 'chai';
-import type { Command } from '../../../src/state/command-levels.ts';
-import { apply } from '../../../src/state/commands.ts';
-import type { KeyEvent } from '../../../src/state/history.ts';
-import { Store } from '../../../src/state/store.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
 import type { Client, ClientListener, Notification } from '../../../src/ports/requests.ts';
 import type { ReplicaContext } from '../../../src/replica/context.ts';
 import { MAX_APPLY_DELAY_MS, MAX_PAUSE_MS, WatchPacing } from '../../../src/replica/watch-pacing.ts';
 import { WatchGroups } from '../../../src/replica/watcher.ts';
 import { Watches } from '../../../src/replica/watches.ts';
+import type { Command } from '../../../src/state/command-levels.ts';
+import { apply } from '../../../src/state/commands.ts';
+import type { KeyEvent } from '../../../src/state/history.ts';
+import { Store } from '../../../src/state/store.ts';
 import type { WatchRequest } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
@@ -47,7 +47,7 @@ class Hands {
 /** A client that takes so many lines before it has to be read again. */
 class Reader implements Client {
   readonly lines: Line[] = [];
-  readonly isGone = false;
+  readonly isClosed = false;
   room: number;
   #listener: ClientListener | undefined;
 
@@ -70,11 +70,11 @@ class Reader implements Client {
 
   read(room: number): void {
     this.room = room;
-    this.#listener?.onRoom();
+    this.#listener?.onDrain();
   }
 
   leave(): void {
-    this.#listener?.onGone();
+    this.#listener?.onClose();
   }
 
   shutDown(): void {
@@ -116,9 +116,9 @@ class Scene {
   do(...commands: Command[]): void {
     for (const command of commands) {
       apply(this.store, command);
-      this.watches.keepUp();
+      this.watches.dispatchBeforeApply();
     }
-    this.watches.turned();
+    this.watches.afterReadyCycle();
   }
 
   set(key: string, value = ''): void {
@@ -130,7 +130,7 @@ class Scene {
     const responder = {
       client,
       deadline: Number.POSITIVE_INFINITY,
-      answer: (answer: Outcome, onSent?: () => void) => {
+      reply: (answer: Outcome, onSent?: () => void) => {
         outcome = answer;
         onSent?.();
       },
@@ -420,7 +420,8 @@ describe('watches', () => {
     for (let rev = 1; rev <= 9; rev += 1) apply(scene.store, { op: 'set', key: '/a', value: '' });
     scene.hands.cost = 1;
     let turns = 1;
-    for (; !scene.watches.keepUp(); turns += 1) expect(scene.hands.time).to.be.at.most(turns * 12);
+    for (; !scene.watches.dispatchBeforeApply(); turns += 1)
+      expect(scene.hands.time).to.be.at.most(turns * 12);
     expect(turns).to.be.greaterThan(5);
     for (const { revs } of readers) expect(revs).to.include(4);
   });
@@ -437,8 +438,8 @@ describe('watches', () => {
       scene.hands.run();
       const other = new Store(undefined, { revisions, characters: 1_000_000 });
       for (let rev = 1; rev <= 20; rev += 1) apply(other, { op: 'set', key: '/a', value: '' });
-      scene.store.become(other);
-      scene.watches.turned();
+      scene.store.replaceWith(other);
+      scene.watches.afterReadyCycle();
       scene.hands.run();
       expect(reader.closed?.code).to.equal(expected);
       if (expected === undefined) expect(reader.revs).to.have.length(20);
@@ -547,7 +548,7 @@ describe('watches', () => {
     const progressOf = (client: Reader) => {
       const answers: Outcome[] = [];
       const answer = (outcome: Outcome) => void answers.push(outcome);
-      scene.watches.watch({ op: 'progress' }, { client, deadline: Number.POSITIVE_INFINITY, answer });
+      scene.watches.watch({ op: 'progress' }, { client, deadline: Number.POSITIVE_INFINITY, reply: answer });
       return answers;
     };
     expect(progressOf(slow)).to.deep.equal([{ ok: true, rev: 0 }]);
@@ -631,7 +632,7 @@ describe('watches whose clients encode a large revision in steps', () => {
   it('applying does not wait for the encoding, and later revisions follow in order', () => {
     const { scene, steps, readers } = watchRemoval(false);
     scene.set('/after', 'x'.repeat(300_000));
-    expect([scene.watches.keepUp(), steps]).to.deep.equal([true, []]);
+    expect([scene.watches.dispatchBeforeApply(), steps]).to.deep.equal([true, []]);
     scene.hands.run();
     expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL, REMOVAL + 1]));
   });
@@ -679,7 +680,7 @@ describe('watches of a saturated node', () => {
     while (store.rev < lastRev) {
       const before = store.rev;
       state.commit = Math.min(before + writers, lastRev);
-      while (store.rev < Math.min(before + 30, state.commit) && watches.keepUp()) {
+      while (store.rev < Math.min(before + 30, state.commit) && watches.dispatchBeforeApply()) {
         apply(store, { op: 'set', key: `/${store.rev % 10}`, value: VALUE });
         state.applied = store.rev;
         hands.time += 0.5;
@@ -689,7 +690,7 @@ describe('watches of a saturated node', () => {
         hands.time += 0.25;
         result.pausedMs += 0.25;
       }
-      watches.turned();
+      watches.afterReadyCycle();
       for (const reader of readers) reader.poll(hands.time);
       hands.run();
       watches.sweep();
@@ -709,7 +710,7 @@ describe('watches of a saturated node', () => {
     const scene = sceneWith([reader]);
     reader.room = Number.POSITIVE_INFINITY;
     for (let rev = 1; rev <= 300; rev += 1) {
-      expect(scene.watches.keepUp()).to.equal(true);
+      expect(scene.watches.dispatchBeforeApply()).to.equal(true);
       apply(scene.store, { op: 'set', key: '/a', value: VALUE });
       expect(rev - reader.received.length).to.be.at.most(15);
     }
@@ -806,7 +807,7 @@ describe('watches of a saturated node', () => {
 describe('finding the watches of a changed key', () => {
   const removed = (key: string): KeyEvent => ({ key, entry: undefined, prev: undefined });
   const concernedBy = (groups: WatchGroups, events: readonly KeyEvent[]) => {
-    const work = groups.concernedBy(events);
+    const work = groups.matchRevision(events);
     for (let steps = 1; ; steps += 1) {
       const { done, value } = work.next();
       if (done === true) return { steps, concerned: value };
@@ -822,13 +823,13 @@ describe('finding the watches of a changed key', () => {
         { key: text, prefix: '', prev },
       ]),
     );
-    const all = selections.map(selection => groups.of(selection));
+    const all = selections.map(selection => groups.getOrCreate(selection));
     expect(new Set(all).size).to.equal(selections.length);
     const events = keys.slice(1).map(removed);
     const { concerned } = concernedBy(groups, events);
     for (const [at, { key: only, prefix }] of selections.entries()) {
       const wanted = events.filter(({ key }) => (only === undefined ? key.startsWith(prefix) : key === only));
-      const group = all[at] ?? groups.of({ key: only, prefix, prev: false });
+      const group = all[at] ?? groups.getOrCreate({ key: only, prefix, prev: false });
       expect(concerned.get(group) ?? []).to.deep.equal(wanted);
     }
     for (const group of all) groups.release(group);
@@ -838,7 +839,7 @@ describe('finding the watches of a changed key', () => {
   it('the search is split into short steps, however many prefixes are watched', () => {
     const groups = new WatchGroups();
     for (let length = 0; length < 1_000; length += 1)
-      groups.of({ key: undefined, prefix: `${'a'.repeat(length)}b`, prev: false });
+      groups.getOrCreate({ key: undefined, prefix: `${'a'.repeat(length)}b`, prev: false });
     const events = Array.from({ length: 1_000 }, (_, at) => removed(`${'a'.repeat(1_000)}${at}`));
     expect(concernedBy(groups, events).steps).to.be.above(50);
   });

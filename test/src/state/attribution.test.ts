@@ -3,11 +3,11 @@ import { expect } from 'chai';
 import { connect } from '../../../client/client.ts';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
-import { ImageReader, imageOf } from '../../../src/state/image.ts';
+import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
-import { TestCertificates } from '../../shared/certificates.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { TestCertificates } from '../../shared/certificates.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { raftline } from '../../shared/program.ts';
 import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
@@ -51,7 +51,7 @@ describe('when a revision was made, and by whom', () => {
 
   function read(image: Iterable<unknown>): Store {
     const reader = new ImageReader();
-    for (const record of image) reader.take(JSON.parse(JSON.stringify(record)));
+    for (const record of image) reader.addRecord(JSON.parse(JSON.stringify(record)));
     return reader.finish();
   }
 
@@ -64,28 +64,28 @@ describe('when a revision was made, and by whom', () => {
 
   it('a snapshot keeps the times and users from level 4 on, and an earlier version gets none', () => {
     const store = storeWithPast();
-    const copy = read(imageOf(store));
+    const copy = read(serializeStore(store));
     expect(attributions(copy)).to.deep.equal(EXPECTED);
     apply(copy, { op: 'set', key: '/e', value: 'x', at: 5_000 });
     expect(copy.history.attributionOf(8).date, 'goes on').to.equal(NOON + 5_000);
-    expect(read(imageOf(store, false)).history.attributionOf(3)).to.deep.equal({
+    expect(read(serializeStore(store, false)).history.attributionOf(3)).to.deep.equal({
       date: undefined,
       user: undefined,
     });
     const young = new Store();
     apply(young, { op: 'set', key: '/a', value: 'x' });
-    expect(JSON.stringify([...imageOf(young)])).not.to.match(/date|user|epoch/);
+    expect(JSON.stringify([...serializeStore(young)])).not.to.match(/date|user|epoch/);
   });
 
   it('a cluster that continues from a backup has the history of the earlier one, and an earlier version does not', () => {
     const NEXT = 1_000_000_000_000;
     const store = storeWithPast();
-    store.succeed();
-    const { history, rev, accessLog } = read(imageOf(store, true));
-    expect(accessLog.notes.map(note => note.rev)).to.deep.equal([NEXT + 2]);
-    expect([history.compacted, history.last, history.inherited]).to.deep.equal([NEXT, rev, rev]);
+    store.rebaseForNewCluster();
+    const { history, rev, accessLog } = read(serializeStore(store, true));
+    expect(accessLog.records.map(note => note.rev)).to.deep.equal([NEXT + 2]);
+    expect([history.compacted, history.lastRev, history.inherited]).to.deep.equal([NEXT, rev, rev]);
     expect(history.attributionOf(NEXT + 3)).to.deep.equal({ date: NOON + 2_000, user: 'ann' });
-    expect(read(imageOf(store, false)).history.compacted).to.equal(rev);
+    expect(read(serializeStore(store, false)).history.compacted).to.equal(rev);
   });
 
   it('however many rights were changed, each record of a snapshot fits a line between nodes', () => {
@@ -101,7 +101,7 @@ describe('when a revision was made, and by whom', () => {
     expect(store.accessLog.rights.at(-1)).to.include({ op: 'set-role', name: 'r1', rev: store.rev });
     expect(store.accessLog.logins).to.have.length(1_000);
     // A record of the history, and not of a role itself, whose request was as long.
-    const [record] = [...imageOf(store)].filter(each => Object.hasOwn(each as object, 'history'));
+    const [record] = [...serializeStore(store)].filter(each => Object.hasOwn(each as object, 'history'));
     expect(Buffer.byteLength(JSON.stringify(record))).to.be.within(100_000, LIMITS.line);
   });
 
@@ -150,7 +150,7 @@ describe('the user of a change, from the client to the history', function () {
       ? LineClient.connect(address)
       : certificates.connect(address, name));
     client.send(...requests);
-    for (const reply of await client.replies(requests.length))
+    for (const reply of await client.readReplies(requests.length))
       expect(reply.ok, JSON.stringify(reply)).to.equal(true);
     await client.close();
   }
@@ -192,7 +192,7 @@ describe('the user of a change, from the client to the history', function () {
   it('a request that names another user is refused', async () => {
     const app = await certificates.connect(cluster.address(leader), 'app');
     for (const field of ['by', 'who', 'login', 'epoch', 'at'])
-      expect((await app.ask({ op: 'set', key: '/b', value: 'x', [field]: 1 })).error?.code).to.equal(
+      expect((await app.request({ op: 'set', key: '/b', value: 'x', [field]: 1 })).error?.code).to.equal(
         'BAD_REQUEST',
       );
     await app.close();

@@ -6,7 +6,7 @@ import type { Store } from '../../../src/state/store.ts';
 import { fill, read, set, storeAfter, txn } from './stores.ts';
 
 const changed = (log: AccessLog, request: object, rev = 1) =>
-  log.changed(request as AccessRequest, rev, UNATTRIBUTED);
+  log.withAccessChange(request as AccessRequest, rev, UNATTRIBUTED);
 
 describe('the audit log of permissions', () => {
   const cases: [request: object, name: string | undefined, about: string | undefined][] = [
@@ -56,7 +56,7 @@ describe('the audit log of permissions', () => {
       ['ann', 1_060_002],
     ];
     const log = attempts.reduce(
-      (before, [user, date], at) => before.refused([[user, 2, `host${at}`]], at, date),
+      (before, [user, date], at) => before.withFailedLogins([[user, 2, `host${at}`]], at, date),
       new AccessLog(),
     );
     expect(log.logins.map(({ name, count, address }) => `${name} ${count} ${address}`)).to.deep.equal([
@@ -72,7 +72,7 @@ describe('the audit log of permissions', () => {
     const note = (rev: number, date: number) =>
       ({ rev, date, user: undefined, op: 'auth', name: 'n' }) as const;
     const log = new AccessLog([note(1, 50), note(2, 20)], [note(1, 40), note(1, 60), note(3, 10)]);
-    expect(log.inherit(100).notes).to.deep.equal([
+    expect(log.rebase(100).records).to.deep.equal([
       note(101, 40),
       note(101, 50),
       note(101, 60),

@@ -1,16 +1,16 @@
 import { expect } from 'chai';
 import {
+  describeUnknownCommand,
+  featuresAboveLevel,
   isCommand,
-  LEVEL,
-  levelHoldIn,
-  levelOf,
-  newSince,
-  Outdated,
-  unknownIn,
+  MAX_FEATURE_LEVEL,
+  OutdatedVersionError,
+  parseLevelHold,
+  requiredFeatureLevel,
 } from '../../../src/state/command-levels.ts';
 import { needsTime } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
-import type { ChangeRequest } from '../../../src/wire/ops.ts';
+import type { WriteRequest } from '../../../src/wire/ops.ts';
 import { set, storeAfter, txn, write } from './stores.ts';
 
 describe('classifying the entries of the log', () => {
@@ -27,27 +27,29 @@ describe('classifying the entries of the log', () => {
         set('/a', 'x', { if: [part] }),
         { op: 'set-role', role: 'r', limits: part },
       ];
-      expect(commands.map(levelOf)).to.deep.equal(Array(3).fill(Number.POSITIVE_INFINITY));
+      expect(commands.map(requiredFeatureLevel)).to.deep.equal(Array(3).fill(Number.POSITIVE_INFINITY));
     }
   });
 
   it('a node says whether the level, the command or a field is unknown to it', () => {
     const upgrade = (level: number) => ({ op: 'upgrade', level, version: '9.0.0' });
-    expect(unknownIn(upgrade(LEVEL + 1))).to.include('which raftline 9.0.0 knows');
-    expect(unknownIn(upgrade(LEVEL))).to.include('"upgrade" with a field');
-    expect(unknownIn({ op: 'fly', level: LEVEL + 1 })).to.include('the command "fly"');
-    expect(String(new Outdated('n1', 'why'))).to.match(/^Outdated: n1 stops/);
+    expect(describeUnknownCommand(upgrade(MAX_FEATURE_LEVEL + 1))).to.include('which raftline 9.0.0 knows');
+    expect(describeUnknownCommand(upgrade(MAX_FEATURE_LEVEL))).to.include('"upgrade" with a field');
+    expect(describeUnknownCommand({ op: 'fly', level: MAX_FEATURE_LEVEL + 1 })).to.include(
+      'the command "fly"',
+    );
+    expect(String(new OutdatedVersionError('n1', 'why'))).to.match(/^Outdated: n1 stops/);
   });
 
   it('a held level lists the operations and fields that it rejects, without those of sessions', () => {
-    expect(newSince(LEVEL)).to.deep.equal([]);
-    expect(newSince(2)).to.include('set-user');
-    expect(newSince(3)).to.include('set-role limits').and.not.include('set-user');
-    expect(newSince(1).filter(name => /^set( key| answered)?$|^get/.test(name))).to.deep.equal([]);
+    expect(featuresAboveLevel(MAX_FEATURE_LEVEL)).to.deep.equal([]);
+    expect(featuresAboveLevel(2)).to.include('set-user');
+    expect(featuresAboveLevel(3)).to.include('set-role limits').and.not.include('set-user');
+    expect(featuresAboveLevel(1).filter(name => /^set( key| answered)?$|^get/.test(name))).to.deep.equal([]);
   });
 
   it('a hold of the level needs both a level and a start time', () => {
-    const holds = [{ level: 4, since: 1 }, { level: 4 }, { since: 1 }, null].map(levelHoldIn);
+    const holds = [{ level: 4, since: 1 }, { level: 4 }, { since: 1 }, null].map(parseLevelHold);
     expect(holds).to.deep.equal([{ level: 4, since: 1 }, undefined, undefined, undefined]);
   });
 
@@ -60,7 +62,7 @@ describe('classifying the entries of the log', () => {
       txn(add, { ...add, ttl: 1 }),
     ];
     const untimed = [set('/a'), add, txn(add)];
-    expect(([...timed, ...untimed] as ChangeRequest[]).filter(needsTime)).to.deep.equal(timed);
+    expect(([...timed, ...untimed] as WriteRequest[]).filter(needsTime)).to.deep.equal(timed);
   });
 });
 
@@ -85,15 +87,17 @@ describe('the feature level of a backup', () => {
   for (const [content, level, commands] of cases) {
     it(`a store with ${content} needs level ${level}, and so do its copies`, () => {
       const replaced = new Store();
-      replaced.become(storeAfter(...commands));
+      replaced.replaceWith(storeAfter(...commands));
       for (const store of [new Store(storeAfter(...commands)), replaced]) {
-        store.lower();
-        expect([store.level, Number.isFinite(store.quickAfter)]).to.deep.equal([level, level === 6]);
+        store.downgradeForBackup();
+        expect([store.level, Number.isFinite(store.fastHashAfterRev)]).to.deep.equal([level, level === 6]);
       }
     });
   }
 
   it('an upgrade never lowers the level', () => {
-    expect(write(storeAfter(), { op: 'upgrade', level: 2, version: 'old' }).level).to.equal(LEVEL);
+    expect(write(storeAfter(), { op: 'upgrade', level: 2, version: 'old' }).level).to.equal(
+      MAX_FEATURE_LEVEL,
+    );
   });
 });

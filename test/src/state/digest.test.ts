@@ -1,5 +1,12 @@
 import { expect } from 'chai';
-import { Digest, fingerprintOf, type Hash, hashOf, hashOfNumbers, hashOfText } from '../../../src/state/digest.ts';
+import {
+  Digest,
+  fingerprintOf,
+  type Hash,
+  hashOf,
+  hashOfNumbers,
+  hashOfText,
+} from '../../../src/state/digest.ts';
 
 function hex(hash: Hash): string {
   const digest = new Digest();

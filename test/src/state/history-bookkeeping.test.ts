@@ -1,11 +1,17 @@
 import { expect } from 'chai';
-import { History, type KeyEvent, NO_HISTORY, UNATTRIBUTED, UNBOUNDED_HISTORY } from '../../../src/state/history.ts';
+import {
+  History,
+  type KeyEvent,
+  NO_HISTORY,
+  UNATTRIBUTED,
+  UNBOUNDED_HISTORY,
+} from '../../../src/state/history.ts';
 
 const EVENT: KeyEvent = { key: '/a', entry: undefined, prev: undefined };
 
 /** Adds revisions up to `last`. Revision n takes n characters, and has the date 10 n. */
 function extend(history: History, last: number): History {
-  for (let rev = history.last + 1; rev <= last; rev += 1)
+  for (let rev = history.lastRev + 1; rev <= last; rev += 1)
     history.add([EVENT], rev, rev, { date: 10 * rev, user: 'ann' });
   return history;
 }
@@ -39,12 +45,12 @@ describe('what the history knows of its revisions', () => {
 
   it('a history that retains nothing still knows the date of its last revision', () => {
     const emptied = new History(UNBOUNDED_HISTORY, sixtyRevisions());
-    emptied.settle(0);
-    emptied.limit(NO_HISTORY);
+    emptied.setWatchProgress(0);
+    emptied.setBounds(NO_HISTORY);
     for (const history of [emptied, extend(new History(NO_HISTORY), 100)]) {
       expect(history).to.include({ compacted: 100, characters: 0 });
       expect(history.attributionOf(100)).to.deep.equal({ date: 1_000, user: undefined });
-      history.begin(200);
+      history.resetTo(200);
       expect(history.attributionOf(200)).to.deep.equal(UNATTRIBUTED);
     }
   });
@@ -57,24 +63,24 @@ describe('what the history knows of its revisions', () => {
       history.attributionOf(history.compacted),
     ];
     const preparations: ((history: History) => void)[] = [
-      history => history.inherit(1_000),
-      history => history.settle(90, 50),
+      history => history.rebase(1_000),
+      history => history.setWatchProgress(90, 50),
       history => {
-        history.settle(50);
-        history.forget(70);
+        history.setWatchProgress(50);
+        history.compactThrough(70);
       },
       history => {
-        history.settle(100);
+        history.setWatchProgress(100);
         history.add([EVENT], 101, 5_000_000);
       },
-      history => history.limit({ revisions: 1, characters: 1_000_000, time: 50 }),
+      history => history.setBounds({ revisions: 1, characters: 1_000_000, time: 50 }),
     ];
     const continuations: ((history: History) => void)[] = [
       () => {},
-      history => extend(history, history.last + 5),
-      history => history.settle(80),
-      history => history.forget(95),
-      history => history.limit({ revisions: 1, characters: 1_000_000, time: 10 }),
+      history => extend(history, history.lastRev + 5),
+      history => history.setWatchProgress(80),
+      history => history.compactThrough(95),
+      history => history.setBounds({ revisions: 1, characters: 1_000_000, time: 10 }),
     ];
     for (const prepare of preparations) {
       for (const proceed of continuations) {

@@ -2,10 +2,10 @@ import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { withFolder, withNode } from '../../released/release.ts';
-import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { withFolder, withNode } from '../../released/release.ts';
+import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { PROGRAM, raftline } from '../../shared/program.ts';
 
@@ -19,7 +19,7 @@ async function send(address: string, request: object): Promise<Reply> {
   await eventually(
     () => `the node accepts ${JSON.stringify(request)}: ${JSON.stringify(reply)}`,
     async () => {
-      reply = await LineClient.ask(address, request).catch(() => undefined);
+      reply = await LineClient.request(address, request).catch(() => undefined);
       return reply?.ok;
     },
   );
@@ -38,7 +38,7 @@ async function write(address: string): Promise<void> {
         value: String(first + key).padEnd(1_000),
         timeout: TIMEOUT_MS,
       });
-    for (const reply of await client.replies(100, TIMEOUT_MS)) expect(reply).to.include({ ok: true });
+    for (const reply of await client.readReplies(100, TIMEOUT_MS)) expect(reply).to.include({ ok: true });
   }
   await client.close();
 }

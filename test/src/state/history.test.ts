@@ -12,10 +12,10 @@ const event = (key: string, value = '') => {
 describe('the history of revisions', () => {
   it('the history keeps a limited number of the latest revisions', () => {
     const history = new History({ revisions: 100, characters: 1_000_000 });
-    expect([history.compacted, history.last, history.at(1)]).to.deep.equal([0, 0, undefined]);
+    expect([history.compacted, history.lastRev, history.at(1)]).to.deep.equal([0, 0, undefined]);
     for (let rev = 1; rev <= 1_000; rev += 1) {
       history.add([event(`/${rev}`)]);
-      expect(history.last).to.equal(rev);
+      expect(history.lastRev).to.equal(rev);
       expect(history.compacted).to.equal(Math.max(0, rev - 100));
       expect(history.at(history.compacted)).to.equal(undefined);
       expect(history.at(history.compacted + 1)?.[0]?.key).to.equal(`/${history.compacted + 1}`);
@@ -27,9 +27,9 @@ describe('the history of revisions', () => {
   it('the history keeps a limited number of characters, and drops a revision that exceeds it alone', () => {
     const history = new History({ revisions: 1_000, characters: 10_000 });
     for (let rev = 1; rev <= 100; rev += 1) history.add([event('/a', 'x'.repeat(900))]);
-    expect(history.last - history.compacted).to.be.within(9, 11);
+    expect(history.lastRev - history.compacted).to.be.within(9, 11);
     history.add([event('/a', 'x'.repeat(20_000))]);
-    expect([history.compacted, history.last]).to.deep.equal([101, 101]);
+    expect([history.compacted, history.lastRev]).to.deep.equal([101, 101]);
     history.add([event('/b')]);
     expect(history.at(102)?.[0]?.key).to.equal('/b');
   });
@@ -37,31 +37,31 @@ describe('the history of revisions', () => {
   it('revisions that watches still need are kept up to twice the limit, plus one of any size', () => {
     const history = new History({ revisions: 1_000, characters: 10_000 });
     history.add([event('/a')]);
-    history.settle(1);
+    history.setWatchProgress(1);
     for (const size of [9_000, 50_000]) history.add([event('/a', 'x'.repeat(size))]);
-    expect([history.compacted, history.last]).to.deep.equal([1, 3]);
-    history.settle(3);
+    expect([history.compacted, history.lastRev]).to.deep.equal([1, 3]);
+    history.setWatchProgress(3);
     expect(history.compacted).to.equal(3);
     for (let rev = 4; rev <= 100; rev += 1) history.add([event('/a', 'x'.repeat(900))]);
-    expect(history.last - history.compacted).to.be.within(19, 22);
-    history.settle(100);
-    expect(history.last - history.compacted).to.be.within(9, 11);
+    expect(history.lastRev - history.compacted).to.be.within(19, 22);
+    history.setWatchProgress(100);
+    expect(history.lastRev - history.compacted).to.be.within(9, 11);
   });
 
   it('a watch that is catching up extends both limits, but does not delay an explicit compaction', () => {
     const history = new History({ revisions: 10, characters: 10_000 });
-    history.settle(Number.POSITIVE_INFINITY, 0);
+    history.setWatchProgress(Number.POSITIVE_INFINITY, 0);
     for (let rev = 1; rev <= 25; rev += 1) history.add([event('/a')]);
     expect(history.compacted).to.equal(5);
-    history.forget(8);
+    history.compactThrough(8);
     expect(history.compacted).to.equal(8);
-    history.settle(25);
+    history.setWatchProgress(25);
     expect(history.compacted).to.equal(15);
   });
 
   it('the latest revision is retained until it is dispatched, even behind a larger one', () => {
     const history = new History({ revisions: 10, characters: 10_000 });
-    history.settle(0);
+    history.setWatchProgress(0);
     for (const size of [90_000, 50_000]) history.add([event('/a', 'x'.repeat(size))]);
     expect(history.at(2)).to.have.length(1);
   });
@@ -71,10 +71,10 @@ describe('the history of revisions', () => {
     for (let rev = 1; rev <= 100; rev += 1) apply(store, { op: 'set', key: '/a', value: `${rev}` });
     expect(apply(store, { op: 'compact', rev: 40 })).to.deep.equal({ ok: true, rev: 100 });
     expect([store.history.compacted, store.get('/a')?.version]).to.deep.equal([40, 100]);
-    store.history.settle(60);
+    store.history.setWatchProgress(60);
     apply(store, { op: 'compact', rev: 100 });
     expect(store.history.compacted).to.equal(60);
-    store.history.settle(100);
+    store.history.setWatchProgress(100);
     expect(store.history.compacted).to.equal(100);
     expect(apply(store, { op: 'compact', rev: 101 })).to.have.nested.property('error.code', 'FUTURE_REV');
   });
@@ -82,13 +82,13 @@ describe('the history of revisions', () => {
   it('revisions younger than the configured time are kept beyond the limit on their number', () => {
     const history = new History({ revisions: 50, characters: 100_000, time: 60_000 });
     for (let rev = 1; rev <= 500; rev += 1) history.add([event('/a')], rev * 1_000);
-    expect(history.last - history.compacted, 'whole pieces').to.be.within(60, 60 + 32);
+    expect(history.lastRev - history.compacted, 'whole pieces').to.be.within(60, 60 + 32);
     for (let rev = 501; rev <= 900; rev += 1) history.add([event('/a')], 500_000);
-    expect(history.last - history.compacted, 'many at a time').to.be.within(460, 460 + 32);
+    expect(history.lastRev - history.compacted, 'many at a time').to.be.within(460, 460 + 32);
     history.add([event('/a')], 10_000_000);
-    expect(history.last - history.compacted, 'long after').to.be.within(50, 50 + 32);
+    expect(history.lastRev - history.compacted, 'long after').to.be.within(50, 50 + 32);
     for (let rev = 1; rev <= 200; rev += 1) history.add([event('/a', 'x'.repeat(900))], 10_000_000);
-    expect(history.last - history.compacted).to.be.within(99, 105);
+    expect(history.lastRev - history.compacted).to.be.within(99, 105);
   });
 
   it('a previous value counts towards the size only if no kept revision has it', () => {
@@ -97,9 +97,9 @@ describe('the history of revisions', () => {
     const history = new History({ revisions: 1_000, characters: 10_000 });
     for (let rev = 1; rev <= 100; rev += 1)
       history.add([{ key: '/a', entry: entry(rev), prev: entry(rev - 1) }]);
-    expect(history.last - history.compacted).to.be.within(9, 11);
+    expect(history.lastRev - history.compacted).to.be.within(9, 11);
     for (let rev = 101; rev <= 200; rev += 1) history.add([{ key: '/a', entry: undefined, prev: entry(1) }]);
-    expect(history.last - history.compacted).to.be.within(9, 11);
+    expect(history.lastRev - history.compacted).to.be.within(9, 11);
   });
 
   it('copies of a history change independently', () =>
@@ -117,9 +117,9 @@ describe('the history of revisions', () => {
         one.keys.push(key);
       }
       for (const { history, keys } of histories) {
-        expect(history.last).to.equal(keys.length);
+        expect(history.lastRev).to.equal(keys.length);
         expect(history.compacted).to.equal(Math.max(0, keys.length - 70));
-        for (let rev = history.compacted + 1; rev <= history.last; rev += 1) {
+        for (let rev = history.compacted + 1; rev <= history.lastRev; rev += 1) {
           expect(history.at(rev)?.[0]?.key).to.equal(keys[rev - 1]);
         }
       }
@@ -135,7 +135,7 @@ describe('the history of revisions', () => {
       ['/c', undefined, 'old'],
     ]);
     apply(store, { op: 'remove', key: '/a' });
-    expect(store.history.last).to.equal(4);
+    expect(store.history.lastRev).to.equal(4);
     store.put('/a', 'for a moment');
     store.delete('/a');
     store.commit();

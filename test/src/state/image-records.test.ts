@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { ImageReader, imageOf, levelOfState } from '../../../src/state/image.ts';
+import { featureLevelOfImage, ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
 import { reload } from './reload.ts';
 import { set, storeAfter, write } from './stores.ts';
@@ -13,7 +13,7 @@ const STRING_LEASE = '9007199254740993';
 
 function readerAfter(records: readonly unknown[], maxHistoryCharacters?: number): ImageReader {
   const reader = new ImageReader(maxHistoryCharacters);
-  for (const record of records) reader.take(structuredClone(record));
+  for (const record of records) reader.addRecord(structuredClone(record));
   return reader;
 }
 
@@ -72,14 +72,14 @@ describe('malformed records of a snapshot', () => {
     it(`${JSON.stringify(malformed[0])} and its like are rejected with "${error}"`, () => {
       for (const record of malformed) {
         const reader = readerAfter(before);
-        expect(() => reader.take(record), JSON.stringify(record)).to.throw(error);
+        expect(() => reader.addRecord(record), JSON.stringify(record)).to.throw(error);
       }
     });
   }
 
   it('a snapshot without records, or whose history ends early, is rejected', () => {
     expect(() => readerAfter([]).finish()).to.throw('there is no record');
-    const records = [...imageOf(storeAfter(set('/a')))].slice(0, -2);
+    const records = [...serializeStore(storeAfter(set('/a')))].slice(0, -2);
     expect(() => readerAfter(records).finish()).to.throw('its history ends at 0 instead of 1');
   });
 });
@@ -87,7 +87,7 @@ describe('malformed records of a snapshot', () => {
 describe('the records of a snapshot', () => {
   it('a snapshot at feature level 1 has no field that the first release lacks', () => {
     const store = write(new Store(), set('/a'), set('/a', 'y'));
-    const records = [...imageOf(store)];
+    const records = [...serializeStore(store)];
     expect(records).to.deep.equal([
       { ...HEAD, rev: 2, keys: 1, hash: store.hash },
       ['/a', 'y', 1, 2, 2],
@@ -97,12 +97,12 @@ describe('the records of a snapshot', () => {
       { set: ['/a', 'y', 1, 2, 2] },
       { prev: ['x', 1, 1, 1] },
     ]);
-    expect([levelOfState(records[0]), levelOfState({ level: 5 })]).to.deep.equal([1, 5]);
+    expect([featureLevelOfImage(records[0]), featureLevelOfImage({ level: 5 })]).to.deep.equal([1, 5]);
   });
 
   it('a date is written only for a revision whose date differs from the one before', () => {
     const dated = (key: string, at: number) => set(key, 'x', { at, epoch: 5_000 });
-    const records = [...imageOf(storeAfter(dated('/a', 100), dated('/b', 150), dated('/c', 200)))];
+    const records = [...serializeStore(storeAfter(dated('/a', 100), dated('/b', 150), dated('/c', 200)))];
     expect(JSON.parse(JSON.stringify(records.slice(4)))).to.deep.equal([
       { history: 0, epoch: 5_000, access: { rights: [], logins: [] } },
       { revision: 1, date: 5_100 },
@@ -118,7 +118,7 @@ describe('the records of a snapshot', () => {
     const store = storeAfter();
     for (let at = 1; at <= 96; at += 1) write(store, set('/a', 'x', { at: at * 1_000, epoch: 500_000 }));
     const { history } = reload(store);
-    history.limit({ revisions: 1, characters: 1_000_000, time: 40_000 });
+    history.setBounds({ revisions: 1, characters: 1_000_000, time: 40_000 });
     expect(history.compacted).to.equal(32);
   });
 
@@ -134,7 +134,7 @@ describe('the records of a snapshot', () => {
       write(granted(), revoke),
       write(granted(), { op: 'compact', rev: 1 }, revoke),
     ];
-    expect(stores.map(store => reload(store).leases.hasText)).to.deep.equal([false, true, true]);
+    expect(stores.map(store => reload(store).leases.hasStringIds)).to.deep.equal([false, true, true]);
   });
 
   it('a loaded history shares each entry between its events and the present key', () => {
@@ -154,7 +154,7 @@ describe('the records of a snapshot', () => {
       set('/a'),
       set('/b'),
     );
-    const { history } = readerAfter(JSON.parse(JSON.stringify([...imageOf(store)])), 1_000).finish();
+    const { history } = readerAfter(JSON.parse(JSON.stringify([...serializeStore(store)])), 1_000).finish();
     expect(history.characters).to.equal(store.history.characters - 1_000);
   });
 });

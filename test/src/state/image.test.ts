@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
-import { ImageReader, imageOf } from '../../../src/state/image.ts';
+import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
@@ -39,7 +39,7 @@ describe('the image of a store, as in snapshots and backups', () => {
     for (let key = 0; key < 500; key += 1) store.put(`/k/${key}`, 'before');
     store.commit();
     const { hash } = store;
-    const image = imageOf(new Store(store));
+    const image = serializeStore(new Store(store));
     const records: unknown[] = [];
     for (const record of image) {
       records.push(record);
@@ -55,7 +55,7 @@ describe('the image of a store, as in snapshots and backups', () => {
       withSeed(random => {
         const bounds = { revisions: 150, characters: random.pick([5_000, 20_000, 1_000_000]) };
         let store = new Store(undefined, bounds);
-        store.raise(level);
+        store.raiseFeatureLevel(level);
         for (let restart = 0; restart < 8; restart += 1) {
           for (let change = random.below(120); change > 0; change -= 1) {
             const key = `/${random.below(3)}/${random.below(10)}`;
@@ -64,9 +64,9 @@ describe('the image of a store, as in snapshots and backups', () => {
             else if (random.chance(0.1)) apply(store, { op: 'remove', key });
             else apply(store, { op: 'set', key, value: String(change).padEnd(random.below(600)) });
           }
-          if (random.chance(0.2)) store.succeed();
+          if (random.chance(0.2)) store.rebaseForNewCluster();
           const restored = read(lines(store), bounds.characters);
-          restored.history.limit(bounds);
+          restored.history.setBounds(bounds);
           expect(revisionsOf(restored)).to.deep.equal(revisionsOf(store));
           store = restored;
         }
@@ -78,25 +78,25 @@ describe('the image of a store, as in snapshots and backups', () => {
     for (let rev = 1; rev <= 1_000; rev += 1)
       apply(store, { op: 'set', key: '/a', value: `${rev}`.padEnd(934) });
     const { history } = read(lines(store), 10_000);
-    expect([history.compacted, history.last]).to.deep.equal([990, 1_000]);
+    expect([history.compacted, history.lastRev]).to.deep.equal([990, 1_000]);
     expect(history.at(991)).to.deep.equal(store.history.at(991));
   });
 
   it('an image contains the time of the last complete backup', () => {
     const store = new Store();
-    expect(read(lines(store)).backedUp).to.equal(undefined);
+    expect(read(lines(store)).lastBackupAt).to.equal(undefined);
     const outcome = apply(store, { op: 'note-backup', at: 5_000, epoch: 1_700_000_000_000 });
     expect(outcome).to.deep.equal({ ok: true, rev: 0 });
-    expect(read(lines(store)).backedUp).to.equal(1_700_000_005_000);
+    expect(read(lines(store)).lastBackupAt).to.equal(1_700_000_005_000);
   });
 
   it('an image has each value once, unless earlier versions must be able to read it', () => {
     const store = new Store();
-    store.raise(FEATURE_LEVEL.historyReferences - 1);
+    store.raiseFeatureLevel(FEATURE_LEVEL.historyReferences - 1);
     for (const value of ['first', 'second', 'third']) apply(store, { op: 'set', key: '/a', value });
     const values = () => JSON.stringify(lines(store)).match(/first|second|third/g);
     expect(values()).to.have.length(6);
-    store.raise(FEATURE_LEVEL.historyReferences);
+    store.raiseFeatureLevel(FEATURE_LEVEL.historyReferences);
     expect(values()).to.have.members(['first', 'second', 'third']);
   });
 
@@ -136,10 +136,10 @@ describe('the image of a store, as in snapshots and backups', () => {
     }
     const copy = read(lines(store));
     expect([copy.hash, copy.time, copy.level]).to.deep.equal([store.hash, 5_000, 2]);
-    expect(copy.history.last).to.equal(6);
+    expect(copy.history.lastRev).to.equal(6);
     expect([...copy.leases.entries(0)]).to.deep.equal([...store.leases.entries(0)]);
     expect(copy.leases.keysOf(1, 10)).to.deep.equal(['/leased']);
-    expect([...imageOf(copy)]).to.deep.equal([...imageOf(store)]);
+    expect([...serializeStore(copy)]).to.deep.equal([...serializeStore(store)]);
     const again = {
       op: 'set',
       key: '/leased',
@@ -175,13 +175,13 @@ describe('the image of a store, as in snapshots and backups', () => {
     const store = new Store(undefined, { revisions: 100, characters: 1_000_000 });
     for (let step = 0; step < 250; step += 1) apply(store, { op: 'set', key: '/a', value: String(step) });
     const copy = read(lines(store));
-    expect([copy.history.compacted, copy.history.last]).to.deep.equal([150, 250]);
+    expect([copy.history.compacted, copy.history.lastRev]).to.deep.equal([150, 250]);
     expect(copy.history.at(151)?.[0])
       .to.deep.include({ key: '/a' })
       .and.nested.include({ 'entry.value': '150' });
     const held = new Store(undefined, { revisions: 10, characters: 1_000_000 });
-    held.become(copy);
-    expect([held.history.compacted, held.history.last]).to.deep.equal([240, 250]);
+    held.replaceWith(copy);
+    expect([held.history.compacted, held.history.lastRev]).to.deep.equal([240, 250]);
   });
 
   it('an image with a missing, changed, repeated or invalid key is refused', () => {
@@ -207,7 +207,7 @@ describe('the image of a store, as in snapshots and backups', () => {
     other.commit();
     other.put('/\uff5e', 'x');
     other.commit();
-    held.become(other);
+    held.replaceWith(other);
     expect([held.rev, held.hash]).to.deep.equal([other.rev, other.hash]);
     expect([...held.entries('')].map(([key]) => key)).to.deep.equal(['/\uff5e', '/\u{1f600}']);
   });
@@ -222,7 +222,7 @@ describe('the image of a store, as in snapshots and backups', () => {
       { op: 'set', key: '/held', value: 'x', lease: 1 },
       { op: 'time', at: 9_000 },
     ]);
-    store.succeed();
+    store.rebaseForNewCluster();
     const copy = read(lines(store));
     expect(copy.hash).to.equal(store.hash);
     expect([store.rev, store.history.inherited]).to.deep.equal([NEXT + 1, NEXT + 1]);
@@ -244,16 +244,16 @@ describe('the image of a store, as in snapshots and backups', () => {
 });
 
 function lines(store: Store): unknown[] {
-  return [...imageOf(store)].map(record => JSON.parse(JSON.stringify(record)) as unknown);
+  return [...serializeStore(store)].map(record => JSON.parse(JSON.stringify(record)) as unknown);
 }
 
 function revisionsOf({ history }: Store): unknown[] {
-  const { compacted, last } = history;
+  const { compacted, lastRev: last } = history;
   return [compacted, ...Array.from({ length: last - compacted }, (_, at) => history.at(compacted + 1 + at))];
 }
 
 function read(records: readonly unknown[], maxHistoryCharacters?: number): Store {
   const reader = new ImageReader(maxHistoryCharacters);
-  for (const record of records) reader.take(record);
+  for (const record of records) reader.addRecord(record);
   return reader.finish();
 }

@@ -1,8 +1,8 @@
 import { expect } from 'chai';
-import { SLACK } from '../../../src/state/b-tree.ts';
+import { EXPIRY_SLACK_MS } from '../../../src/state/b-tree.ts';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
-import { ImageReader, imageOf } from '../../../src/state/image.ts';
+import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { readStore } from '../../../src/state/queries.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { LeaseId } from '../../../src/wire/fields.ts';
@@ -42,7 +42,7 @@ function keysOf(store: Store): string[] {
 
 function restored(store: Store): Store {
   const reader = new ImageReader();
-  for (const record of imageOf(new Store(store))) reader.take(JSON.parse(JSON.stringify(record)));
+  for (const record of serializeStore(new Store(store))) reader.addRecord(JSON.parse(JSON.stringify(record)));
   return reader.finish();
 }
 
@@ -95,7 +95,7 @@ describe('leases', () => {
     expect(apply(copy, { op: 'time', at: 11_000 })).to.deep.equal(apply(store, { op: 'time', at: 11_000 }));
     expect([copy.size, copy.hash]).to.deep.equal([0, store.hash]);
     const late = restored(store);
-    late.lower();
+    late.downgradeForBackup();
     expect(late.level, 'the history has the lease').to.equal(5);
   });
 
@@ -110,7 +110,7 @@ describe('leases', () => {
     const events = store.history.at(5)?.map(({ key, entry, prev }) => [key, entry, prev?.lease]);
     expect(events).to.deep.equal(['/a', '/b', '/c'].map(key => [key, undefined, 1]));
     expect(store.leases.size).to.equal(0);
-    expect(store.leases.nextDue).to.equal(undefined);
+    expect(store.leases.nextExpiry).to.equal(undefined);
   });
 
   it('revoking a lease without keys keeps the revision', () => {
@@ -121,9 +121,9 @@ describe('leases', () => {
   it('a lease expires only when an entry in the log says that its time has passed', () => {
     const store = given();
     apply(store, set('/a', 1));
-    apply(store, { op: 'time', at: 10 * SECOND + SLACK - 1 });
+    apply(store, { op: 'time', at: 10 * SECOND + EXPIRY_SLACK_MS - 1 });
     expect(keysOf(store)).to.deep.equal(['/a']);
-    apply(store, { op: 'time', at: 10 * SECOND + SLACK });
+    apply(store, { op: 'time', at: 10 * SECOND + EXPIRY_SLACK_MS });
     expect(keysOf(store)).to.deep.equal([]);
     expect(store.rev).to.equal(2);
     expect(codeOf(apply(store, { op: 'renew', lease: 1, at: 11 * SECOND }))).to.equal('LEASE_NOT_FOUND');
@@ -137,7 +137,7 @@ describe('leases', () => {
     });
     apply(store, { op: 'time', at: 18 * SECOND });
     expect(keysOf(store)).to.deep.equal(['/a']);
-    apply(store, { op: 'time', at: 18 * SECOND + SLACK });
+    apply(store, { op: 'time', at: 18 * SECOND + EXPIRY_SLACK_MS });
     expect(keysOf(store)).to.deep.equal([]);
   });
 

@@ -1,14 +1,14 @@
 import { expect } from 'chai';
-import { type Command, LEVEL, levelOf } from '../../../src/state/command-levels.ts';
+import { type Command, MAX_FEATURE_LEVEL, requiredFeatureLevel } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { hashOfText } from '../../../src/state/digest.ts';
-import { ImageReader, imageOf } from '../../../src/state/image.ts';
+import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import type { KeyOp } from '../../../src/wire/key-ops.ts';
 
 function levelOfText(text: string): number {
-  return levelOf(JSON.parse(text));
+  return requiredFeatureLevel(JSON.parse(text));
 }
 
 describe('levels: which version knows which command', () => {
@@ -21,7 +21,7 @@ describe('levels: which version knows which command', () => {
       '{"op":"time","at":1}',
       '{"op":"configure","nodes":{"n1":"127.0.0.1:7001"},"voters":["n1"],"old":["n1"],"origin":"x"}',
     ];
-    for (const text of known) expect(levelOfText(text), text).to.be.within(1, LEVEL);
+    for (const text of known) expect(levelOfText(text), text).to.be.within(1, MAX_FEATURE_LEVEL);
   });
 
   it('an unknown command, field or condition has a level beyond this version', () => {
@@ -35,9 +35,9 @@ describe('levels: which version knows which command', () => {
       '{"op":"configure","nodes":{},"voters":[],"witnesses":["n4"]}',
       '"set"',
     ];
-    for (const text of unknown) expect(levelOfText(text), text).to.be.greaterThan(LEVEL);
-    const upgrade = `{"op":"upgrade","level":${LEVEL + 1},"version":"9.0.0"}`;
-    expect(levelOfText(upgrade), upgrade).to.equal(LEVEL + 1);
+    for (const text of unknown) expect(levelOfText(text), text).to.be.greaterThan(MAX_FEATURE_LEVEL);
+    const upgrade = `{"op":"upgrade","level":${MAX_FEATURE_LEVEL + 1},"version":"9.0.0"}`;
+    expect(levelOfText(upgrade), upgrade).to.equal(MAX_FEATURE_LEVEL + 1);
   });
 
   it('a lease whose number is text needs the level that has such leases', () => {
@@ -68,7 +68,7 @@ describe('levels: which version knows which command', () => {
     send({ op: 'set', key: '/b', value: long });
     send({ op: 'remove', key: '/a', if: [{ value: 'x' }] }); // refused
     const copy = restored(store);
-    expect([copy.hash, copy.quickAfter]).to.deep.equal([store.hash, 1]);
+    expect([copy.hash, copy.fastHashAfterRev]).to.deep.equal([store.hash, 1]);
     for (const one of [store, copy]) {
       expect(apply(one, { ...first, session: 1, seq: 1 }), 'a repeated change').to.include({
         ok: true,
@@ -80,7 +80,7 @@ describe('levels: which version knows which command', () => {
       apply(one, { op: 'remove', key: '/b' });
     }
     expect(copy.hash).to.equal(store.hash);
-    store.lower();
+    store.downgradeForBackup();
     expect([store.level, restored(store).hash]).to.deep.equal([FEATURE_LEVEL.fastHash, store.hash]);
   });
 
@@ -88,7 +88,7 @@ describe('levels: which version knows which command', () => {
     const store = new Store();
     apply(store, { op: 'upgrade', level: FEATURE_LEVEL.fastHash, version: '' });
     apply(store, { op: 'set', key: '/a', value: 'short' });
-    store.lower();
+    store.downgradeForBackup();
     expect([store.level, restored(store).hash]).to.deep.equal([1, store.hash]);
   });
 
@@ -219,6 +219,6 @@ function senderTo(store: Store): (change: Command) => void {
 /** The store that a node has after it has read a snapshot. */
 function restored(store: Store): Store {
   const reader = new ImageReader();
-  for (const record of imageOf(new Store(store))) reader.take(JSON.parse(JSON.stringify(record)));
+  for (const record of serializeStore(new Store(store))) reader.addRecord(JSON.parse(JSON.stringify(record)));
   return reader.finish();
 }

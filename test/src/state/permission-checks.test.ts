@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { Access, OWNER } from '../../../src/state/access.ts';
+import { Access, OWNER_LOGIN } from '../../../src/state/access.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import { storeAfter } from './stores.ts';
 
@@ -30,7 +30,7 @@ describe('permissions for requests that do not enter the log', () => {
   };
   const allowed = (rights: object, login?: number) =>
     Object.keys(requests).filter(
-      name => accessWith(rights).refusal(login, requests[name] as Request) === undefined,
+      name => accessWith(rights).checkPermission(login, requests[name] as Request) === undefined,
     );
 
   it('each right of a role allows its own requests, and no others', () => {
@@ -58,7 +58,7 @@ describe('permissions for requests that do not enter the log', () => {
       {},
     ];
     expect(identities.map(identity => accessWith({}).loginOf(identity))).to.deep.equal([
-      OWNER,
+      OWNER_LOGIN,
       ANN_LOGIN,
       ANN_ID,
       undefined,
@@ -81,8 +81,8 @@ describe('permissions for requests that do not enter the log', () => {
 });
 
 describe('the number of users and roles', () => {
-  const codeOf = (access: Access, request: Parameters<Access['changed']>[0]) => {
-    const next = access.changed(request, undefined);
+  const codeOf = (access: Access, request: Parameters<Access['withChange']>[0]) => {
+    const next = access.withChange(request, undefined);
     return next instanceof Access ? 'ok' : next.code;
   };
 

@@ -1,11 +1,16 @@
 import { expect } from 'chai';
-import { type Command, LEVEL, levelOf, loginField } from '../../../src/state/command-levels.ts';
-import { apply } from '../../../src/state/commands.ts';
-import { ImageReader, imageOf } from '../../../src/state/image.ts';
-import { readStore } from '../../../src/state/queries.ts';
-import { Store } from '../../../src/state/store.ts';
 import type { ReplicaContext } from '../../../src/replica/context.ts';
 import { type RequestHandlers, RequestRouter } from '../../../src/replica/request-router.ts';
+import {
+  type Command,
+  loginField,
+  MAX_FEATURE_LEVEL,
+  requiredFeatureLevel,
+} from '../../../src/state/command-levels.ts';
+import { apply } from '../../../src/state/commands.ts';
+import { ImageReader, serializeStore } from '../../../src/state/image.ts';
+import { readStore } from '../../../src/state/queries.ts';
+import { Store } from '../../../src/state/store.ts';
 import type { ReadRequest } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 
@@ -212,8 +217,8 @@ describe('users, roles and rights', () => {
     guarded.must({ op: 'grant', ttl: 5, by: guarded.app });
     guarded.must({ op: 'session', by: guarded.app });
     const reader = new ImageReader();
-    const lines = [...imageOf(guarded.store)].map(record => JSON.stringify(record));
-    for (const line of lines) reader.take(JSON.parse(line));
+    const lines = [...serializeStore(guarded.store)].map(record => JSON.stringify(record));
+    for (const line of lines) reader.addRecord(JSON.parse(line));
     const copy = reader.finish();
     expect(copy.hash).to.equal(guarded.store.hash);
     const change: Command = { op: 'set-user', user: 'next', hash: HASH, by: guarded.root };
@@ -222,7 +227,7 @@ describe('users, roles and rights', () => {
     expect(copy.access.user('next')).to.deep.equal(guarded.store.access.user('next'));
     const plain = new Store();
     apply(plain, { op: 'set', key: '/a', value: '1' });
-    expect([...imageOf(plain)].map(record => Object.keys(record ?? {})[0])).not.to.include('access');
+    expect([...serializeStore(plain)].map(record => Object.keys(record ?? {})[0])).not.to.include('access');
   });
 
   it('commands with users need level 3 of the cluster', () => {
@@ -231,13 +236,13 @@ describe('users, roles and rights', () => {
       { op: 'set-user', user: 'app', hash: HASH },
       { op: 'access', on: true },
     ]) {
-      expect(levelOf(command)).to.equal(3);
+      expect(requiredFeatureLevel(command)).to.equal(3);
     }
-    expect(LEVEL).to.be.at.least(3);
+    expect(MAX_FEATURE_LEVEL).to.be.at.least(3);
   });
 
   it('the right to make backups needs level 4, and nothing that is older can read a store with it', () => {
-    expect(levelOf({ op: 'set-role', role: 'nightly', backup: true })).to.equal(4);
+    expect(requiredFeatureLevel({ op: 'set-role', role: 'nightly', backup: true })).to.equal(4);
     const { store, ...guarded } = new Guarded();
     apply(store, { op: 'upgrade', level: 4, version: '0.3.0' });
     const change = { op: 'set-role', role: 'nightly', by: guarded.root } as const;
@@ -247,14 +252,14 @@ describe('users, roles and rights', () => {
     expect(store.hash.split('-')[0], 'a role without it is as before').to.equal(hash.split('-')[0]);
     const levelOfCopy = () => {
       const copy = new Store(store);
-      copy.lower();
+      copy.downgradeForBackup();
       return copy.level;
     };
     expect(levelOfCopy()).to.equal(3);
     apply(store, { ...change, backup: true });
     expect(levelOfCopy()).to.equal(4);
     const reader = new ImageReader();
-    for (const record of imageOf(store)) reader.take(JSON.parse(JSON.stringify(record)));
+    for (const record of serializeStore(store)) reader.addRecord(JSON.parse(JSON.stringify(record)));
     expect(reader.finish().hash).to.equal(store.hash);
   });
 
@@ -270,7 +275,7 @@ describe('users, roles and rights', () => {
         forwarding: { forward: (_: unknown, __: unknown, to: { id: string }) => void forwarded.push(to.id) },
       } as unknown as RequestHandlers,
     );
-    router.route({ op: 'transfer-leader', to: 'n1' }, { login: root, deadline: 1_000, answer: () => {} });
+    router.route({ op: 'transfer-leader', to: 'n1' }, { login: root, deadline: 1_000, reply: () => {} });
     Object.assign(state, { role: 'follower', leader: 'n2' });
     for (const run of confirmations) run();
     expect(forwarded).to.deep.equal(['n2']);

@@ -1,10 +1,15 @@
 import { expect } from 'chai';
-import { type Command, LEVEL, levelOf, loginField } from '../../../src/state/command-levels.ts';
+import { RateLimiter } from '../../../src/net/request-rates.ts';
+import {
+  type Command,
+  loginField,
+  MAX_FEATURE_LEVEL,
+  requiredFeatureLevel,
+} from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
-import { ImageReader, imageOf } from '../../../src/state/image.ts';
+import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { readStore } from '../../../src/state/queries.ts';
 import { Store } from '../../../src/state/store.ts';
-import { RequestRates } from '../../../src/net/request-rates.ts';
 import type { RoleLimits } from '../../../src/wire/fields.ts';
 import { OPS, type Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
@@ -14,7 +19,7 @@ import { withSeed } from '../../../tools/shared/random.ts';
 class Shared {
   store = new Store();
 
-  constructor(limits: RoleLimits = {}, level = LEVEL) {
+  constructor(limits: RoleLimits = {}, level = MAX_FEATURE_LEVEL) {
     for (const command of [
       { op: 'upgrade', level, version: '' },
       { op: 'set-role', role: 'writer', write: [''] },
@@ -45,7 +50,7 @@ class Shared {
   }
 
   holds(user: string): object {
-    return { ...this.store.holdings.of(this.store.access.user(user)?.id) };
+    return { ...this.store.quotaUsage.forUser(this.store.access.user(user)?.id) };
   }
 }
 
@@ -150,7 +155,7 @@ describe('the limits of a role', () => {
       expect(shared.holds('noisy')).to.include({ sessions: 0 });
       expect(shared.said('noisy', { ...open, at: 9_000 })).to.equal('ok');
     }
-    copy.succeed();
+    copy.rebaseForNewCluster();
     expect(shared.holds('noisy'), 'a new cluster has no session').to.include({ sessions: 0 });
   });
 
@@ -253,11 +258,13 @@ describe('the limits of a role', () => {
   it('before every node knows limits, the log has none, and keys have no owners', () => {
     const { level } = OPS['set-role'].optional.limits;
     const shared = new Shared({}, level - 1);
-    expect(levelOf({ op: 'set-role', role: 'web', limits: { keys: 1 } })).to.equal(level);
-    expect(levelOf({ op: 'set-role', role: 'web', limits: { unheardOf: 1 } })).to.be.above(LEVEL);
+    expect(requiredFeatureLevel({ op: 'set-role', role: 'web', limits: { keys: 1 } })).to.equal(level);
+    expect(requiredFeatureLevel({ op: 'set-role', role: 'web', limits: { unheardOf: 1 } })).to.be.above(
+      MAX_FEATURE_LEVEL,
+    );
     shared.set('noisy', '/a');
     expect(shared.holds('noisy')).to.deep.equal({ keys: 0, bytes: 0, leases: 0, sessions: 0 });
-    const records = [...imageOf(shared.store)].filter(Array.isArray);
+    const records = [...serializeStore(shared.store)].filter(Array.isArray);
     expect(records).to.deep.equal([['/a', 'x', 7, 7, 1]]);
   });
 });
@@ -268,9 +275,9 @@ describe('the rate of a user at a node', () => {
   /** The waits that requests at these times are told; 0 for those that are accepted. */
   function waits(rate: number, times: readonly number[]): unknown[] {
     const { store } = new Shared({ rate });
-    const rates = new RequestRates();
+    const rates = new RateLimiter();
     const login = store.access.user('noisy')?.login;
-    return times.map(now => rates.refusal(store.access, login, request, now)?.wait ?? 0);
+    return times.map(now => rates.checkRate(store.access, login, request, now)?.wait ?? 0);
   }
 
   it('a second allows as many requests as the limit says, and each refused one has a time of its own', () => {
@@ -290,10 +297,10 @@ describe('the rate of a user at a node', () => {
 
   it('questions about the node, renewals of leases, and users without a limit are never refused', () => {
     const { store } = new Shared({ rate: 1 });
-    const rates = new RequestRates();
+    const rates = new RateLimiter();
     const refusals = (user: string, op: 'status' | 'renew' | 'get') =>
       [1, 2, 3].filter(now =>
-        rates.refusal(store.access, store.access.user(user)?.login, { ...request, op } as Request, now),
+        rates.checkRate(store.access, store.access.user(user)?.login, { ...request, op } as Request, now),
       ).length;
     expect([refusals('noisy', 'status'), refusals('noisy', 'renew')]).to.deep.equal([0, 0]);
     expect([refusals('calm', 'get'), refusals('root', 'get')]).to.deep.equal([0, 0]);
@@ -303,6 +310,6 @@ describe('the rate of a user at a node', () => {
 
 function restored(store: Store): Store {
   const reader = new ImageReader();
-  for (const record of imageOf(store)) reader.take(JSON.parse(JSON.stringify(record)));
+  for (const record of serializeStore(store)) reader.addRecord(JSON.parse(JSON.stringify(record)));
   return reader.finish();
 }

@@ -1,12 +1,12 @@
 import { expect } from 'chai';
-import { apply, applySlowly } from '../../../src/state/commands.ts';
+import { apply, startLongCommand } from '../../../src/state/commands.ts';
 import { readStore } from '../../../src/state/queries.ts';
 import { Store } from '../../../src/state/store.ts';
-import type { Branches, Comparison, Condition, InnerTxn, KeyOp } from '../../../src/wire/key-ops.ts';
+import type { Comparison, Condition, KeyOp, NestedTxn, TxnBranches } from '../../../src/wire/key-ops.ts';
 import type { RequestOf } from '../../../src/wire/ops.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
 
-function txn(ops: readonly KeyOp[], more: Partial<Branches> = {}): RequestOf<'txn'> & InnerTxn {
+function txn(ops: readonly KeyOp[], more: Partial<TxnBranches> = {}): RequestOf<'txn'> & NestedTxn {
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { op: 'txn', then: ops, ...more };
 }
@@ -61,7 +61,7 @@ class Model {
   rev = 0;
   #hasChanged = false;
 
-  txn(branches: Branches): object {
+  txn(branches: TxnBranches): object {
     this.#hasChanged = false;
     const keys = new Map(this.keys);
     const { succeeded, results } = this.#inner(keys, branches);
@@ -70,7 +70,7 @@ class Model {
     return { ok: true, rev: this.rev, succeeded, results };
   }
 
-  #inner(keys: Map<string, Entry>, { if: conditions = [], then, else: others = [] }: Branches) {
+  #inner(keys: Map<string, Entry>, { if: conditions = [], then, else: others = [] }: TxnBranches) {
     const succeeded = conditions.every(condition => holds(this.keys, condition));
     return { succeeded, results: (succeeded ? then : others).map(op => this.#one(keys, op)) };
   }
@@ -149,7 +149,7 @@ function query(random: Random, rev: number): Omit<RangeQuery, 'op'> {
   };
 }
 
-function branches(random: Random, rev: number, depth = 0): Branches {
+function branches(random: Random, rev: number, depth = 0): TxnBranches {
   const op = (): KeyOp => {
     if (depth < 3 && random.chance(0.2)) return { op: 'txn', ...branches(random, rev, depth + 1) };
     if (random.chance(0.3)) return { op: 'range', ...query(random, rev) };
@@ -227,7 +227,7 @@ describe('ranges and inner transactions', () => {
       const store = new Store();
       for (let n = 0; n < 5_000; n += 1) store.put(`/k/${n}`, '');
       store.commit();
-      const work = applySlowly(store, command);
+      const work = startLongCommand(store, command);
       let steps = 0;
       while (work?.next().done === false) steps += 1;
       expect(steps, JSON.stringify(command)).to.be.at.least(3);

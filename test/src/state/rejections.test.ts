@@ -3,7 +3,7 @@ import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
-import { MESSAGES } from '../../../src/wire/rejection-messages.ts';
+import { REJECTION_MESSAGES } from '../../../src/wire/rejection-messages.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { long } from '../../shared/long.ts';
 import { failingWrites } from './failing-writes.ts';
@@ -19,15 +19,15 @@ function run(level: number): { store: Store; errors: Record<string, unknown>[] }
 }
 
 function withOtherWording<Result>(action: () => Result): Result {
-  const original = { ...MESSAGES };
+  const original = { ...REJECTION_MESSAGES };
   Object.assign(
-    MESSAGES,
-    Object.fromEntries(Object.keys(MESSAGES).map(reason => [reason, () => 'reworded'])),
+    REJECTION_MESSAGES,
+    Object.fromEntries(Object.keys(REJECTION_MESSAGES).map(reason => [reason, () => 'reworded'])),
   );
   try {
     return action();
   } finally {
-    Object.assign(MESSAGES, original);
+    Object.assign(REJECTION_MESSAGES, original);
   }
 }
 

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { Holdings } from '../../../src/state/holdings.ts';
-import { type Result, Session, Sessions } from '../../../src/state/sessions.ts';
+import { QuotaUsage } from '../../../src/state/quota-usage.ts';
+import { Session, Sessions, type WriteResult } from '../../../src/state/sessions.ts';
 import { Store } from '../../../src/state/store.ts';
 import { failure } from '../../../src/wire/errors.ts';
 import { encodeReply, failed } from '../../../src/wire/reply.ts';
@@ -9,38 +9,38 @@ import { set, storeAfter, write } from './stores.ts';
 const fingerprint = { high: 1, low: 2 };
 
 /** A successful result whose reply has this many characters. */
-function resultOf(characters: number): Result {
+function resultOf(characters: number): WriteResult {
   const overhead = encodeReply(undefined, { ok: true, rev: 1, value: '' }).length;
   return { fingerprint, outcome: { ok: true, rev: 1, value: 'x'.repeat(characters - overhead) } };
 }
 
-function sessionWith(...results: Result[]): Session {
+function sessionWith(...results: WriteResult[]): Session {
   const session = new Session({}, { id: 1, ttl: 60, used: 0, floor: 0 });
-  for (const [at, result] of results.entries()) session.keep(at + 1, result);
+  for (const [at, result] of results.entries()) session.retainResult(at + 1, result);
   return session;
 }
 
 describe('the size of the results that a session retains', () => {
   it('only successful results of more than 512 characters can be evicted', () => {
-    const conflict: Result = { fingerprint, outcome: failed(failure('CONFLICT', 'x'.repeat(600))) };
-    expect(sessionWith(resultOf(512), resultOf(513), conflict).evictable).to.equal(513);
+    const conflict: WriteResult = { fingerprint, outcome: failed(failure('CONFLICT', 'x'.repeat(600))) };
+    expect(sessionWith(resultOf(512), resultOf(513), conflict).evictableCharacters).to.equal(513);
   });
 
   it('the totals follow results that are replaced or dropped, and a copy has its own', () => {
     const session = sessionWith(resultOf(100), resultOf(600), resultOf(700), resultOf(800));
     const copy = session.copyFor({});
-    session.keep(3, resultOf(50));
+    session.retainResult(3, resultOf(50));
     expect(session).to.include({ characters: 1_550, evictable: 1_400 });
-    session.forgetOldest();
+    session.dropOldestResult();
     expect(session).to.include({ characters: 1_450, evictable: 1_400, floor: 1 });
-    session.forgetThrough(2);
+    session.dropResultsThrough(2);
     expect(session).to.include({ characters: 850, evictable: 800, floor: 2, bytes: 400 + 2 * 220 + 850 });
     expect(copy).to.include({ characters: 2_200, evictable: 2_100, bytes: 400 + 4 * 220 + 2_200 });
   });
 
   it('a restored result counts like one that was just retained', () => {
-    const [live, restored] = [new Sessions(new Holdings()), new Sessions(new Holdings())];
-    live.remember(live.open(60, 0), 1, resultOf(600), 0, 7);
+    const [live, restored] = [new Sessions(new QuotaUsage()), new Sessions(new QuotaUsage())];
+    live.retainResult(live.open(60, 0), 1, resultOf(600), 0, 7);
     restored.restore({ id: 1, ttl: 60, used: 0, floor: 0 });
     restored.restoreResult(1, 1, resultOf(600));
     expect([restored.bytes, String(restored.digest)]).to.deep.equal([live.bytes, String(live.digest)]);
@@ -62,9 +62,9 @@ describe('copies of a store', () => {
     hash: store.hash,
     memory: store.memory,
     results: store.sessions.get(1)?.results.map(({ seq }) => seq),
-    usage: { ...store.holdings.of(1) },
-    due: [store.leases.nextDue, store.sessions.nextDue],
-    dates: [store.epoch, store.backedUp, store.attribution],
+    usage: { ...store.quotaUsage.forUser(1) },
+    due: [store.leases.nextExpiry, store.sessions.nextExpiry],
+    dates: [store.epoch, store.lastBackupAt, store.attribution],
   });
 
   it('a write to a store or to its copy leaves the other as it was', () => {
@@ -88,7 +88,7 @@ describe('copies of a store', () => {
 
   it('a store that is replaced takes over the dates and the audit log of the other', () => {
     const [store, other] = [new Store(), original()];
-    store.become(other);
+    store.replaceWith(other);
     expect(store).to.include({ epoch: 1_000, backedUp: 1_000, accessLog: other.accessLog });
   });
 });

@@ -1,11 +1,11 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
-import { SLACK } from '../../../src/state/b-tree.ts';
+import { EXPIRY_SLACK_MS } from '../../../src/state/b-tree.ts';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { DEFAULT_HISTORY } from '../../../src/state/history.ts';
-import { ImageReader, imageOf } from '../../../src/state/image.ts';
+import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
@@ -36,7 +36,7 @@ function codeOf(outcome: Outcome): string {
 /** The same state, as a node that was restored from a snapshot has it. */
 function restored(store: Store): Store {
   const reader = new ImageReader();
-  for (const record of imageOf(new Store(store))) reader.take(JSON.parse(JSON.stringify(record)));
+  for (const record of serializeStore(new Store(store))) reader.addRecord(JSON.parse(JSON.stringify(record)));
   return reader.finish();
 }
 
@@ -133,7 +133,7 @@ describe('sessions', () => {
     expect(first.map(codeOf)).to.deep.equal(commands.map(() => 'ok'));
     const { rev } = store;
     expect(commands.map(command => apply(store, command))).to.deep.equal(first);
-    expect([store.rev, store.leases.last, store.sessions.last]).to.deep.equal([rev, 1, 2]);
+    expect([store.rev, store.leases.lastId, store.sessions.lastId]).to.deep.equal([rev, 1, 2]);
   });
 
   it('a session accepts numbers in any order, and remembers the latest 1,024 results', () => {
@@ -201,7 +201,7 @@ describe('sessions', () => {
   it('a session expires only when an entry in the log says that its time has passed', () => {
     const store = given();
     apply(store, set(1, { at: 50 * SECOND }));
-    const end = 50 * SECOND + TTL * SECOND + SLACK;
+    const end = 50 * SECOND + TTL * SECOND + EXPIRY_SLACK_MS;
     apply(store, { op: 'time', at: end - 1 });
     expect(store.sessions.size).to.equal(1);
     apply(store, { op: 'time', at: end });
@@ -209,7 +209,7 @@ describe('sessions', () => {
     const outcome = apply(store, set(1, { at: end }));
     expect(codeOf(outcome)).to.equal('SESSION_EXPIRED');
     expect(store.rev).to.equal(1);
-    expect([...imageOf(store)].filter(record => 'result' in Object(record))).to.deep.equal([]);
+    expect([...serializeStore(store)].filter(record => 'result' in Object(record))).to.deep.equal([]);
     expect(apply(store, { op: 'session', at: end })).to.include({ session: 2 });
   });
 
@@ -240,13 +240,13 @@ describe('sessions', () => {
     withSeed(random => {
       const stores = [given()];
       for (let game = 0; game < 200; game += 1) {
-        const images = stores.map(store => [...imageOf(store)]);
+        const images = stores.map(store => [...serializeStore(store)]);
         const chosen = random.below(stores.length);
         const store = stores[chosen] as Store;
         const seq = 1 + random.below(2_000);
         for (let more = random.below(3); more >= 0; more -= 1) apply(store, set(seq + more));
         for (const [at, image] of images.entries())
-          if (at !== chosen) expect([...imageOf(stores[at] as Store)]).to.deep.equal(image);
+          if (at !== chosen) expect([...serializeStore(stores[at] as Store)]).to.deep.equal(image);
         if (random.chance(0.1) && stores.length < 6) stores.push(new Store(store));
       }
     }));
@@ -308,7 +308,7 @@ describe('sessions', () => {
           if (random.chance(0.1)) other = restored(other);
           if (random.chance(0.05)) one = new Store(one);
         }
-        expect([...imageOf(one)]).to.deep.equal([...imageOf(other)]);
+        expect([...serializeStore(one)]).to.deep.equal([...serializeStore(other)]);
       }
     }));
 });

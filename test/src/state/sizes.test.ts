@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { PAGE_BYTES, readLocally } from '../../../src/state/queries.ts';
+import { MAX_PAGE_BYTES, readLocally } from '../../../src/state/queries.ts';
 import { estimateReplyBytes } from '../../../src/state/reply-size.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { Request } from '../../../src/wire/ops.ts';
@@ -28,7 +28,7 @@ describe('the estimated size of a reply', () => {
     [{ op: 'range', ...ALL, only: 'keys' }, 198],
     [{ op: 'range', ...ALL, only: 'count' }, 0],
     [txn({ op: 'get', key: '/a' }, txn({ op: 'range', ...ALL })), 1_298],
-    [{ op: 'changes' }, PAGE_BYTES],
+    [{ op: 'changes' }, MAX_PAGE_BYTES],
     [{ op: 'users' }, 65_536],
     [GRANT, 0],
   ];
@@ -70,12 +70,12 @@ describe('the estimated size of a reply', () => {
       return count(keys);
     };
     const range = { op: 'range', key: '/', to: '/02000' };
-    expect(estimate(store, txn(...Array<typeof range>(128).fill(range)))).to.equal(PAGE_BYTES);
+    expect(estimate(store, txn(...Array<typeof range>(128).fill(range)))).to.equal(MAX_PAGE_BYTES);
     expect(estimate(store, { op: 'remove', prefix: '/', prev: true })).to.equal(300_000);
     expect(estimate(store, range)).to.equal(300_000);
-    expect(estimate(store, { ...range, limit: 2_500 }, 64 * PAGE_BYTES)).to.equal(250_000);
+    expect(estimate(store, { ...range, limit: 2_500 }, 64 * MAX_PAGE_BYTES)).to.equal(250_000);
     expect(counts).to.equal(0);
-    expect(estimate(store, range, 64 * PAGE_BYTES)).to.equal(200_000);
+    expect(estimate(store, range, 64 * MAX_PAGE_BYTES)).to.equal(200_000);
   });
 });
 
@@ -151,7 +151,7 @@ describe('the memory that a store accounts for', () => {
       sessions: 400 + 220 + retained,
     };
     const replaced = new Store();
-    replaced.become(new Store(store));
+    replaced.replaceWith(new Store(store));
     for (const each of [store, replaced, reload(store)]) expect(each.memory).to.deep.equal(memory);
     expect(store.bytes).to.equal(Object.values(memory).reduce((sum, bytes) => sum + bytes));
     write(store, { op: 'time', at: 10_000_000 });

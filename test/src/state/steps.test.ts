@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import type { Command } from '../../../src/state/command-levels.ts';
-import { applySlowly } from '../../../src/state/commands.ts';
+import { startLongCommand } from '../../../src/state/commands.ts';
 import { readRangeInSteps } from '../../../src/state/queries.ts';
 import type { Store } from '../../../src/state/store.ts';
 import { MAX_SCANNED_KEYS, MAX_VALUE_CHARACTERS, WorkMeter } from '../../../src/state/work.ts';
@@ -12,7 +12,7 @@ const ALL = { key: '/', to: '0' };
 const GRANT = { op: 'grant', ttl: 1, at: 0 };
 const EXPIRY = { op: 'time', at: 10_000 };
 
-const stepsOf = (store: Store, command: object) => applySlowly(store, command as Command);
+const stepsOf = (store: Store, command: object) => startLongCommand(store, command as Command);
 const isStepped = (store: Store, command: object) => stepsOf(store, command) !== undefined;
 
 describe('which commands run in steps', () => {

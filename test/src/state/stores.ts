@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { type Command, LEVEL } from '../../../src/state/command-levels.ts';
+import { type Command, MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { readStore } from '../../../src/state/queries.ts';
 import { Store, type Work } from '../../../src/state/store.ts';
@@ -18,7 +18,7 @@ export function write(store: Store, ...commands: object[]): Store {
 
 /** A store at the latest feature level, after these commands. */
 export function storeAfter(...commands: object[]): Store {
-  return write(new Store(), { op: 'upgrade', level: LEVEL, version: 'test' }, ...commands);
+  return write(new Store(), { op: 'upgrade', level: MAX_FEATURE_LEVEL, version: 'test' }, ...commands);
 }
 
 /** Adds the keys `/00000`, `/00001` and so on, in one revision. */

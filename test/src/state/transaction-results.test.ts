@@ -1,10 +1,10 @@
 import { expect } from 'chai';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
-import { PAGE_BYTES } from '../../../src/state/queries.ts';
+import { MAX_PAGE_BYTES } from '../../../src/state/queries.ts';
 import type { Store } from '../../../src/state/store.ts';
 import { rangesIn } from '../../../src/state/transaction.ts';
-import type { Branches } from '../../../src/wire/key-ops.ts';
+import type { TxnBranches } from '../../../src/wire/key-ops.ts';
 import { fill, read, set, storeAfter, txn } from './stores.ts';
 
 const GET = { op: 'get', key: '/00000' };
@@ -23,8 +23,8 @@ describe('the size of the results of a transaction', () => {
 
   it('the results may fill a page to the byte, and no more', () => {
     const gets = txn(...Array(64).fill(GET));
-    expect(errorOf(storeWithResultsOf(PAGE_BYTES / 64), gets)).to.equal(undefined);
-    expect(errorOf(storeWithResultsOf(PAGE_BYTES / 64 + 1), gets)).to.include({
+    expect(errorOf(storeWithResultsOf(MAX_PAGE_BYTES / 64), gets)).to.equal(undefined);
+    expect(errorOf(storeWithResultsOf(MAX_PAGE_BYTES / 64 + 1), gets)).to.include({
       code: 'TOO_LARGE',
       index: 63,
     });
@@ -35,10 +35,10 @@ describe('the size of the results of a transaction', () => {
       { op: 'range', key: '/', to: '0' },
       { op: 'remove', prefix: '/', prev: true },
     ]) {
-      const store = storeWithResultsOf(PAGE_BYTES / 64, 2);
+      const store = storeWithResultsOf(MAX_PAGE_BYTES / 64, 2);
       const { hash } = store;
       const error = errorOf(store, txn(...Array(63).fill(GET), op));
-      expect(error).to.include({ code: 'TOO_LARGE', index: 63, limit: PAGE_BYTES / 64 });
+      expect(error).to.include({ code: 'TOO_LARGE', index: 63, limit: MAX_PAGE_BYTES / 64 });
       expect(store.hash).to.equal(hash);
     }
   });
@@ -54,7 +54,7 @@ describe('the size of the results of a transaction', () => {
       ),
       if: [{ key: '/single' }, { key: '/e', to: '/f' }],
     };
-    expect(rangesIn(request as Branches).map(({ from }) => from)).to.have.members(['/a', '/c', '/e']);
+    expect(rangesIn(request as TxnBranches).map(({ from }) => from)).to.have.members(['/a', '/c', '/e']);
   });
 });
 
@@ -79,7 +79,7 @@ describe('the edges of ranges', () => {
     const leased = ['/', '/00010a', '/00090a', '/z'].map(key => set(key, 'x', { lease: 1 }));
     const store = fill(storeAfter({ op: 'grant', ttl: 1, at: 0 }, ...leased), 100);
     expect(store.leases.keysOf(1, 2)).to.deep.equal(['/', '/00010a']);
-    expect(() => store.leases.end(1)).to.throw('ends before its 4 keys');
+    expect(() => store.leases.delete(1)).to.throw('ends before its 4 keys');
     expect(apply(store, { op: 'revoke', lease: 1 })).to.include({ removed: 4 });
     expect(store.size).to.equal(100);
   });

@@ -1,14 +1,14 @@
 import { expect } from 'chai';
 import type { Command } from '../../../src/state/command-levels.ts';
-import { apply, applySlowly } from '../../../src/state/commands.ts';
+import { apply, startLongCommand } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import { MAX_SCANNED_KEYS, MAX_VALUE_CHARACTERS } from '../../../src/state/work.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
-import type { InnerTxn, KeyOp } from '../../../src/wire/key-ops.ts';
+import type { KeyOp, NestedTxn } from '../../../src/wire/key-ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { byCodePoint } from '../../../src/wire/text.ts';
-import { long } from '../../shared/long.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { long } from '../../shared/long.ts';
 
 const ALL = { key: '/k', to: '/l' } as const;
 
@@ -17,7 +17,7 @@ function times<Item>(count: number, item: (index: number) => Item): Item[] {
 }
 
 /** A transaction of any number of operations, nested where one cannot hold them all. */
-function txn(then: readonly KeyOp[]): InnerTxn {
+function txn(then: readonly KeyOp[]): NestedTxn {
   if (then.length <= 128) return { op: 'txn', then };
   return txn(times(Math.ceil(then.length / 128), index => txn(then.slice(index * 128, (index + 1) * 128))));
 }
@@ -31,7 +31,7 @@ function storeWith(values: readonly string[], level: number = FEATURE_LEVEL.boun
 
 /** Applies a command as a node does, and counts the steps between which it can send heartbeats. */
 function inSteps(store: Store, command: Command): { reply: Outcome; steps: number } {
-  const work = applySlowly(store, command);
+  const work = startLongCommand(store, command);
   if (work === undefined) return { reply: apply(store, command), steps: 1 };
   for (let steps = 1; ; steps += 1) {
     const { done, value } = work.next();
@@ -74,7 +74,7 @@ describe('the work of a transaction', function () {
     () => {
       const value = 'b'.repeat(2 ** 13);
       const store = storeWith(times(2 ** 13, () => `a${value}`));
-      const inner: InnerTxn = { ...txn([]), if: times(2, () => ({ ...ALL, is: '<', value })) };
+      const inner: NestedTxn = { ...txn([]), if: times(2, () => ({ ...ALL, is: '<', value })) };
       expect(apply(store, txn(times(32, () => inner))).ok).to.equal(true);
       expectRejected(
         store,

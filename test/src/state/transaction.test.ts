@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { Condition, KeyOp } from '../../../src/wire/key-ops.ts';
-import type { ChangeRequest, RequestOf } from '../../../src/wire/ops.ts';
+import type { RequestOf, WriteRequest } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
 
@@ -117,7 +117,7 @@ describe('transactions', () => {
       if (!outcome.ok)
         expect(outcome.error).to.include({ index: code === 'TOO_LARGE' ? 6 : 4, definite: true });
       expect([...store.entries('')]).to.deep.equal([...before.entries('')]);
-      expect([store.hash, store.rev, store.history.last]).to.deep.equal([before.hash, before.rev, 6]);
+      expect([store.hash, store.rev, store.history.lastRev]).to.deep.equal([before.hash, before.rev, 6]);
       apply(store, { op: 'set', key: '/next', value: '' });
       expect(store.history.at(7)).to.have.length(1);
     }
@@ -132,7 +132,7 @@ describe('transactions', () => {
         const ops = Array.from({ length: random.below(8) }, () => change(random));
         const outcome = apply(store, txn(ops));
         const alone = new Store(before);
-        const outcomes = ops.map(op => apply(alone, op as ChangeRequest));
+        const outcomes = ops.map(op => apply(alone, op as WriteRequest));
         if (outcome.ok) {
           expect(outcomes.every(({ ok }) => ok)).to.equal(true);
           const values = (one: Store) =>

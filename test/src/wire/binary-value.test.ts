@@ -1,5 +1,9 @@
 import { expect } from 'chai';
-import { bytesOf, MOST_BYTES, valueFor } from '../../../src/wire/binary-value.ts';
+import {
+  decodeBinaryValue,
+  encodeBinaryValue,
+  MAX_BINARY_VALUE_BYTES,
+} from '../../../src/wire/binary-value.ts';
 import { value as valueField } from '../../../src/wire/fields.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
@@ -16,26 +20,26 @@ describe('values of any bytes', () => {
             : (pieces[random.below(pieces.length)] as Buffer),
         );
         const bytes = Buffer.concat(parts);
-        const value = valueFor(bytes);
-        expect(Buffer.from(bytesOf(value)).equals(bytes), value).to.equal(true);
+        const value = encodeBinaryValue(bytes);
+        expect(Buffer.from(decodeBinaryValue(value)).equals(bytes), value).to.equal(true);
         expect(value === bytes.toString() || value.startsWith(HEAD), value).to.equal(true);
       }
     }));
 
   it('a value has room for 749,970 bytes of any kind, also for zeros, which JSON writes as six characters each', () => {
-    expect(MOST_BYTES).to.equal(749_970);
+    expect(MAX_BINARY_VALUE_BYTES).to.equal(749_970);
     for (const byte of [0, 0xff]) {
-      const bytes = Buffer.alloc(MOST_BYTES, byte);
-      const value = valueField.check(valueFor(bytes), 'value', 0);
-      expect(Buffer.from(bytesOf(value)).equals(bytes)).to.equal(true);
+      const bytes = Buffer.alloc(MAX_BINARY_VALUE_BYTES, byte);
+      const value = valueField.check(encodeBinaryValue(bytes), 'value', 0);
+      expect(Buffer.from(decodeBinaryValue(value)).equals(bytes)).to.equal(true);
     }
     // A data URL would not be shorter than this text, so the error is about the text.
     const lines = Buffer.alloc(900_000, 'line\n');
-    expect(valueFor(lines)).to.equal(lines.toString());
+    expect(encodeBinaryValue(lines)).to.equal(lines.toString());
   });
 
   it('a data URL with a mistake or of another type is text', () => {
     for (const value of [`${HEAD}/w=`, `${HEAD}/w==\n`, `${HEAD}?`, 'data:image/png;base64,/w=='])
-      expect(bytesOf(value)).to.equal(value);
+      expect(decodeBinaryValue(value)).to.equal(value);
   });
 });

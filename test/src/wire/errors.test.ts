@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { ERRORS, failure, RaftlineError } from '../../../src/wire/errors.ts';
-import { encodeReply, failed, outcomeOf } from '../../../src/wire/reply.ts';
+import { encodeReply, failed, outcomeOfError } from '../../../src/wire/reply.ts';
 
 describe('errors', () => {
   it('there are exactly the error codes of the contract', () => {
@@ -44,9 +44,9 @@ describe('errors', () => {
 
   it('an unexpected exception is answered as INTERNAL', () => {
     const ours = failure('BUSY', 'words');
-    expect(outcomeOf(new RaftlineError(ours))).to.deep.equal({ ok: false, error: ours });
+    expect(outcomeOfError(new RaftlineError(ours))).to.deep.equal({ ok: false, error: ours });
     for (const thrown of [new TypeError('oops'), 'oops']) {
-      const outcome = outcomeOf(thrown);
+      const outcome = outcomeOfError(thrown);
       if (outcome.ok) throw new Error('it is a success');
       expect(outcome.error).to.include({ code: 'INTERNAL', definite: false });
       expect(outcome.error.message).to.contain('oops');

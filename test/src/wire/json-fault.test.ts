@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { jsonFault, placeIn } from '../../../src/wire/json-fault.ts';
-import { readLine } from '../../../src/wire/request.ts';
+import { describePosition, findJsonFault } from '../../../src/wire/json-fault.ts';
+import { parseRequestLine } from '../../../src/wire/request.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
 describe('explaining invalid JSON', () => {
@@ -32,7 +32,7 @@ describe('explaining invalid JSON', () => {
   for (const [title, text, at, why] of faults)
     it(`${title} is explained at its position`, () => {
       expect(() => JSON.parse(text)).to.throw();
-      const fault = jsonFault(text);
+      const fault = findJsonFault(text);
       expect(fault).to.include({ at });
       expect(fault?.why).to.include(why);
     });
@@ -63,18 +63,18 @@ describe('explaining invalid JSON', () => {
         } catch {
           isJson = false;
         }
-        expect(jsonFault(text) === undefined, text).to.equal(isJson);
+        expect(findJsonFault(text) === undefined, text).to.equal(isJson);
       }
     }));
 
   it('a position is given as line and character, counted from 1', () => {
-    expect(placeIn('{"😀":x}', 6)).to.equal('character 6');
-    expect(placeIn('{\n  "a": x\n}', 9)).to.equal('line 2, character 8');
+    expect(describePosition('{"😀":x}', 6)).to.equal('character 6');
+    expect(describePosition('{\n  "a": x\n}', 9)).to.equal('line 2, character 8');
   });
 
   it('a node explains invalid JSON without repeating a password', () => {
     const answer = (line: string) => {
-      const read = readLine(line, 8);
+      const read = parseRequestLine(line, 8);
       return 'failure' in read ? read.failure.message : '';
     };
     expect(answer('{"op":"get","key":"/a",}')).to.match(/ is not JSON at character 23: nothing follows/);

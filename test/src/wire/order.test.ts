@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import { afterPrefix, byCodePoint, KeyOrder } from '../../../src/wire/text.ts';
-import { ALL } from '../../shared/long.ts';
+import { byCodePoint, KeyOrder, prefixEnd } from '../../../src/wire/text.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
+import { RUNS_LONG_TESTS } from '../../shared/long.ts';
 
 /** Few and adjacent, so that random strings of them are often equal, prefixes, or differ at the edges of a range. */
 const ALPHABET = [
@@ -25,7 +25,7 @@ const ALPHABET = [
 const text = (random: Random) => random.text(ALPHABET, 4);
 
 /** How many random texts are compared. */
-const TIMES = ALL ? 20_000 : 4_000;
+const TIMES = RUNS_LONG_TESTS ? 20_000 : 4_000;
 
 describe('the order of keys', () => {
   it('keys are ordered by code point, unlike strings in JavaScript', () => {
@@ -47,7 +47,7 @@ describe('the order of keys', () => {
     withSeed(random => {
       for (let time = 0; time < TIMES; time += 1) {
         const [prefix, other] = [text(random), text(random)];
-        const after = afterPrefix(prefix);
+        const after = prefixEnd(prefix);
         const label = JSON.stringify([prefix, other, after]);
         if (after === undefined) {
           expect(
@@ -64,12 +64,12 @@ describe('the order of keys', () => {
     }));
 
   it('a prefix of the last character has no end, and surrogates are skipped', () => {
-    expect(afterPrefix('')).to.equal(undefined);
-    expect(afterPrefix('\u{10ffff}\u{10ffff}')).to.equal(undefined);
-    expect(afterPrefix('a\u{10ffff}')).to.equal('b');
-    expect(afterPrefix('\ud7ff')).to.equal('\ue000');
-    expect(afterPrefix('\uffff')).to.equal('\u{10000}');
-    expect(afterPrefix('/app/')).to.equal('/app0');
+    expect(prefixEnd('')).to.equal(undefined);
+    expect(prefixEnd('\u{10ffff}\u{10ffff}')).to.equal(undefined);
+    expect(prefixEnd('a\u{10ffff}')).to.equal('b');
+    expect(prefixEnd('\ud7ff')).to.equal('\ue000');
+    expect(prefixEnd('\uffff')).to.equal('\u{10000}');
+    expect(prefixEnd('/app/')).to.equal('/app0');
   });
 
   it('the fast comparison gives the same order for any keys', () =>
@@ -86,7 +86,7 @@ describe('the order of keys', () => {
             expect(Math.sign(order.compare(asked, key)), label).to.equal(Math.sign(byCodePoint(asked, key)));
           }
           const joins = random.text(alphabet, 4);
-          order.admit(joins);
+          order.registerKey(joins);
           keys.push(joins);
         }
       }

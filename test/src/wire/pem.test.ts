@@ -1,9 +1,15 @@
 import { createPrivateKey } from 'node:crypto';
 import { expect } from 'chai';
-import { certificatesIn, keyPairIn, privateKeyIn, trustChain, untimely } from '../../../src/wire/pem.ts';
-import { issue } from '../../shared/issuer.ts';
+import {
+  describeInvalidPeriod,
+  parseCertificates,
+  parseKeyPair,
+  parsePrivateKey,
+  trustChain,
+} from '../../../src/wire/pem.ts';
+import { issueCertificate } from '../../shared/issuer.ts';
 
-type Issued = Awaited<ReturnType<typeof issue>>;
+type Issued = Awaited<ReturnType<typeof issueCertificate>>;
 
 const file = (content: string | Uint8Array, name = 'ca.crt') => ({
   name,
@@ -15,8 +21,8 @@ describe('reading PEM files', () => {
   let root: Issued;
   let next: Issued;
   before(async () => {
-    root = await issue('root', { isAuthority: true });
-    next = await issue('next', { isAuthority: true });
+    root = await issueCertificate('root', { isAuthority: true });
+    next = await issueCertificate('next', { isAuthority: true });
   });
 
   const saved: [title: string, save: (text: string) => string | Uint8Array][] = [
@@ -32,9 +38,9 @@ describe('reading PEM files', () => {
   ];
   for (const [title, save] of saved)
     it(`a PEM file ${title} is read completely`, () => {
-      const found = certificatesIn(file(save(root.cert + next.cert)));
+      const found = parseCertificates(file(save(root.cert + next.cert)));
       expect(found.map(({ subject }) => subject)).to.deep.equal(['CN=root', 'CN=next']);
-      expect(privateKeyIn(file(save(root.key))).equals(createPrivateKey(root.key))).to.equal(true);
+      expect(parsePrivateKey(file(save(root.key))).equals(createPrivateKey(root.key))).to.equal(true);
     });
 
   const refused: [title: string, content: () => string | Uint8Array, why: string][] = [
@@ -71,14 +77,14 @@ describe('reading PEM files', () => {
   ];
   for (const [title, content, why] of refused)
     it(`a PEM file ${title} is refused with the reason`, () => {
-      expect(() => certificatesIn(file(content()))).to.throw(`ca.crt cannot be used: ${why}`);
+      expect(() => parseCertificates(file(content()))).to.throw(`ca.crt cannot be used: ${why}`);
     });
 
   it('an encrypted private key is refused', () => {
     const key = createPrivateKey(root.key);
     for (const type of ['pkcs8', 'sec1'] as const) {
       const text = key.export({ type, format: 'pem', cipher: 'aes-256-cbc', passphrase: 'secret' });
-      expect(() => privateKeyIn(file(text, 'n1.key'))).to.throw(
+      expect(() => parsePrivateKey(file(text, 'n1.key'))).to.throw(
         'n1.key cannot be used: its key is encrypted with a password; decrypt it with openssl pkey -in n1.key',
       );
     }
@@ -87,15 +93,15 @@ describe('reading PEM files', () => {
   it('a private key in DER or OpenSSH format is refused', () => {
     for (const type of ['pkcs8', 'sec1'] as const) {
       const der = createPrivateKey(root.key).export({ type, format: 'der' });
-      expect(() => privateKeyIn(file(der, 'n1.key'))).to.throw(
+      expect(() => parsePrivateKey(file(der, 'n1.key'))).to.throw(
         'n1.key cannot be used: it is a key in DER format',
       );
     }
     const ssh = root.key.replaceAll('PRIVATE', 'OPENSSH PRIVATE');
-    expect(() => privateKeyIn(file(ssh, 'n1.key'))).to.throw(
+    expect(() => parsePrivateKey(file(ssh, 'n1.key'))).to.throw(
       'n1.key cannot be used: its key at line 1 is damaged',
     );
-    expect(() => privateKeyIn(file(root.cert, 'n1.key'))).to.throw(
+    expect(() => parsePrivateKey(file(root.cert, 'n1.key'))).to.throw(
       'it has a certificate, and no private key',
     );
   });
@@ -103,13 +109,16 @@ describe('reading PEM files', () => {
 
 describe('a certificate and its key', () => {
   it('a certificate fits its key wherever it is in its file, and TLS gets it first', async () => {
-    const root = await issue('root', { isAuthority: true });
-    const middle = await issue('middle', { isAuthority: true, issuer: root });
-    const leaf = await issue('leaf', { issuer: middle });
-    const { certificate, cert } = keyPairIn(file(middle.cert + leaf.cert), file(leaf.key));
+    const root = await issueCertificate('root', { isAuthority: true });
+    const middle = await issueCertificate('middle', { isAuthority: true, issuer: root });
+    const leaf = await issueCertificate('leaf', { issuer: middle });
+    const { certificate, cert } = parseKeyPair(file(middle.cert + leaf.cert), file(leaf.key));
     expect(certificate.subject).to.equal('CN=leaf');
-    expect(certificatesIn(file(cert)).map(({ subject }) => subject)).to.deep.equal(['CN=leaf', 'CN=middle']);
-    expect(() => keyPairIn(file(leaf.cert, 'n1.crt'), file(root.key, 'n1.key'))).to.throw(
+    expect(parseCertificates(file(cert)).map(({ subject }) => subject)).to.deep.equal([
+      'CN=leaf',
+      'CN=middle',
+    ]);
+    expect(() => parseKeyPair(file(leaf.cert, 'n1.crt'), file(root.key, 'n1.key'))).to.throw(
       'n1.key cannot be used: its key does not belong to the certificate in n1.crt',
     );
   });
@@ -117,9 +126,9 @@ describe('a certificate and its key', () => {
 
 describe('the chain of a certificate', () => {
   it('a certificate chain must end at a root certificate', async () => {
-    const root = await issue('root', { isAuthority: true });
-    const middle = await issue('middle', { isAuthority: true, issuer: root });
-    const leaf = await issue('leaf', { issuer: middle });
+    const root = await issueCertificate('root', { isAuthority: true });
+    const middle = await issueCertificate('middle', { isAuthority: true, issuer: root });
+    const leaf = await issueCertificate('leaf', { issuer: middle });
     const chain = (intermediates: Issued[], authorities: Issued[]) =>
       trustChain(
         [leaf.parsed],
@@ -131,19 +140,22 @@ describe('the chain of a certificate', () => {
     expect(chain([], [root, middle])).to.deep.equal(whole);
     expect(chain([], [root]), 'without the intermediate certificate').to.equal(undefined);
     expect(chain([], [middle]), 'without the root').to.equal(undefined);
-    expect(chain([middle], [await issue('root', { isAuthority: true })]), 'of the same name').to.equal(
-      undefined,
-    );
+    expect(
+      chain([middle], [await issueCertificate('root', { isAuthority: true })]),
+      'of the same name',
+    ).to.equal(undefined);
   });
 
   it('the chain uses the authority certificate that expires last, if two have the same key', async () => {
-    const old = await issue('root', { isAuthority: true, from: -9, to: -1 });
-    const renewed = await issue('root', { isAuthority: true, keys: old.keys });
-    const leaf = await issue('leaf', { issuer: old });
+    const old = await issueCertificate('root', { isAuthority: true, from: -9, to: -1 });
+    const renewed = await issueCertificate('root', { isAuthority: true, keys: old.keys });
+    const leaf = await issueCertificate('leaf', { issuer: old });
     const chain = trustChain([leaf.parsed], [], [old.parsed, renewed.parsed]);
     expect(chain?.at(-1)).to.equal(renewed.parsed);
-    expect(untimely(old.parsed)).to.match(/^ended on \d{4}-\d\d-\d\d$/);
-    expect(untimely(renewed.parsed)).to.equal(undefined);
-    expect(untimely((await issue('early', { from: 2 })).parsed)).to.match(/^is valid only from /);
+    expect(describeInvalidPeriod(old.parsed)).to.match(/^ended on \d{4}-\d\d-\d\d$/);
+    expect(describeInvalidPeriod(renewed.parsed)).to.equal(undefined);
+    expect(describeInvalidPeriod((await issueCertificate('early', { from: 2 })).parsed)).to.match(
+      /^is valid only from /,
+    );
   });
 });

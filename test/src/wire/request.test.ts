@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { OPS } from '../../../src/wire/ops.ts';
-import { checkRequest, isHttp, readLine } from '../../../src/wire/request.ts';
+import { checkRequest, isHttp, parseRequestLine } from '../../../src/wire/request.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
 describe('recognising HTTP requests', () => {
@@ -40,7 +40,7 @@ describe('recognising HTTP requests', () => {
 });
 
 describe('reading request lines', () => {
-  const read = (line: string, stage = 0) => readLine(line, stage);
+  const read = (line: string, stage = 0) => parseRequestLine(line, stage);
 
   it('a line gives its request and id, with conditions as a list', () => {
     const line = '{"op":"set","id":"a","key":"/k","value":"v","if":{"mod":1},"timeout":5}';

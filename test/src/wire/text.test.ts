@@ -1,13 +1,13 @@
 import { expect } from 'chai';
 import {
+  closestMatch,
+  closestNodeId,
+  escapeInvisible,
   isLongerThan,
-  jsonBytes,
-  longJson,
-  nearest,
-  nearestId,
-  quoted,
-  shortened,
-  visible,
+  jsonStringBytes,
+  quoteJson,
+  stringifyLong,
+  truncateText,
 } from '../../../src/wire/text.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
@@ -22,19 +22,19 @@ describe('text helpers', () => {
     }));
 
   it('a mistyped id is corrected only if exactly one id is near', () => {
-    expect(nearestId('n12', ['n1', 'n2', 'n3'])).to.equal(undefined);
-    expect(nearestId('n13', ['n11', 'n2', 'west'])).to.equal('n11');
-    expect(nearestId('wets', ['west', 'east'])).to.equal('west');
-    expect(nearestId('n4', ['n1', 'n2', 'n3'])).to.equal(undefined);
-    expect(nearestId('c', ['a'])).to.equal(undefined);
-    expect(nearestId('north', ['south'])).to.equal(undefined);
+    expect(closestNodeId('n12', ['n1', 'n2', 'n3'])).to.equal(undefined);
+    expect(closestNodeId('n13', ['n11', 'n2', 'west'])).to.equal('n11');
+    expect(closestNodeId('wets', ['west', 'east'])).to.equal('west');
+    expect(closestNodeId('n4', ['n1', 'n2', 'n3'])).to.equal(undefined);
+    expect(closestNodeId('c', ['a'])).to.equal(undefined);
+    expect(closestNodeId('north', ['south'])).to.equal(undefined);
   });
 
   it('invisible and control characters are shown as escapes', () => {
-    expect(visible('a\nb\u001b')).to.equal('a\\nb\\u001b');
-    expect(visible('/admin\u202e/bd\u200b\ufeff')).to.equal('/admin\\u202e/bd\\u200b\\ufeff');
-    expect(visible('a\u{e0061}')).to.equal('a\\udb40\\udc61');
-    for (const text of ['', 'Größe 😀 עברית', '/app/日本']) expect(visible(text)).to.equal(text);
+    expect(escapeInvisible('a\nb\u001b')).to.equal('a\\nb\\u001b');
+    expect(escapeInvisible('/admin\u202e/bd\u200b\ufeff')).to.equal('/admin\\u202e/bd\\u200b\\ufeff');
+    expect(escapeInvisible('a\u{e0061}')).to.equal('a\\udb40\\udc61');
+    for (const text of ['', 'Größe 😀 עברית', '/app/日本']) expect(escapeInvisible(text)).to.equal(text);
   });
 
   it('long texts become the same JSON as with JSON.stringify', () => {
@@ -42,13 +42,13 @@ describe('text helpers', () => {
     for (const value of [long, `${long}\n"é"`, `${long}\ud800`]) {
       const request = { op: 'set', 'a "key"': value, ttl: undefined, if: [{ mod: 3 }, undefined], on: true };
       for (const content of [request, [1, 2, request], { when: new Date(0), value }, value, null, undefined])
-        expect(longJson(content)).to.equal(JSON.stringify(content));
+        expect(stringifyLong(content)).to.equal(JSON.stringify(content));
     }
   });
 
   it('the size of a text as JSON is counted in bytes', () => {
     for (const text of ['', 'a', '"\\', '\u0000\n', 'é\u2028', '\u{1f600}']) {
-      expect(jsonBytes(text)).to.equal(Buffer.from(JSON.stringify(text)).length);
+      expect(jsonStringBytes(text)).to.equal(Buffer.from(JSON.stringify(text)).length);
     }
   });
 
@@ -56,7 +56,7 @@ describe('text helpers', () => {
     withSeed(random => {
       for (let unit = 0; unit < 0x300; unit += 1) {
         const text = `a${String.fromCharCode(unit)}`;
-        expect(quoted(text)).to.equal(JSON.stringify(text));
+        expect(quoteJson(text)).to.equal(JSON.stringify(text));
       }
       const units = [
         'a',
@@ -75,20 +75,20 @@ describe('text helpers', () => {
       ];
       for (let time = 0; time < 5_000; time += 1) {
         const text = random.text(units, 6);
-        expect(quoted(text)).to.equal(JSON.stringify(text));
+        expect(quoteJson(text)).to.equal(JSON.stringify(text));
       }
       for (let unit = 0; unit < 0x120; unit += 1) {
         const text = 'x'.repeat(2_048 + random.below(9_000));
         const at = random.below(text.length);
         const long = `${text.slice(0, at)}${String.fromCharCode(unit)}${text.slice(at)}`;
-        expect(quoted(long)).to.equal(JSON.stringify(long));
+        expect(quoteJson(long)).to.equal(JSON.stringify(long));
       }
     }));
 
   it('text is shortened with an ellipsis, never inside a character', () => {
-    expect(shortened('abc', 3)).to.equal('abc');
-    expect(shortened('abcd', 3)).to.equal('abc…');
-    expect(shortened('ab\u{1f600}', 3).isWellFormed()).to.equal(true);
+    expect(truncateText('abc', 3)).to.equal('abc');
+    expect(truncateText('abcd', 3)).to.equal('abc…');
+    expect(truncateText('ab\u{1f600}', 3).isWellFormed()).to.equal(true);
   });
 });
 
@@ -106,13 +106,13 @@ describe('the suggestion for a mistyped word', () => {
       ['transferleader', 'transfer-leader'],
       ['grnat', 'grant'],
     ] as const) {
-      expect(nearest(typed, words), typed).to.equal(meant);
+      expect(closestMatch(typed, words), typed).to.equal(meant);
     }
   });
 
   it('no word is suggested if none is near', () => {
     for (const typed of ['', 'x', 'delete', 'SELECT * FROM', 'é'])
-      expect(nearest(typed, words), typed).to.equal(undefined);
-    expect(nearest('x'.repeat(1_000_000), words)).to.equal(undefined);
+      expect(closestMatch(typed, words), typed).to.equal(undefined);
+    expect(closestMatch('x'.repeat(1_000_000), words)).to.equal(undefined);
   });
 });

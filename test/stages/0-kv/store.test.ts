@@ -1,12 +1,12 @@
 import { expect } from 'chai';
 import { TreeBuilder } from '../../../src/state/b-tree.ts';
 import type { Command } from '../../../src/state/command-levels.ts';
-import { apply, applySlowly } from '../../../src/state/commands.ts';
+import { apply, startLongCommand } from '../../../src/state/commands.ts';
 import { Digest, fingerprintOf, hashOf as hashOfEntry, hashOfNumbers } from '../../../src/state/digest.ts';
 import { readStore } from '../../../src/state/queries.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { Condition } from '../../../src/wire/key-ops.ts';
-import type { KeyChange, RequestOf } from '../../../src/wire/ops.ts';
+import type { KeyWrite, RequestOf } from '../../../src/wire/ops.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
 
 interface Entry {
@@ -28,7 +28,7 @@ class Model {
     this.rev = rev;
   }
 
-  apply(request: KeyChange): object {
+  apply(request: KeyWrite): object {
     for (const condition of request.if ?? []) {
       const key = condition.key ?? request.key ?? '';
       if (!this.#holds(condition, this.map.get(key)))
@@ -118,7 +118,7 @@ function conditions(random: Random, at: number): { if?: Condition[] } {
   return { if: Array.from({ length: random.below(3) }, one) };
 }
 
-function change(random: Random, at: number): KeyChange {
+function change(random: Random, at: number): KeyWrite {
   const common = conditions(random, at);
   if (random.chance(0.7)) {
     return {
@@ -306,7 +306,7 @@ describe('the store', () => {
           both({ op: 'set', key, value: String(n), ...(lease !== undefined && { lease }) });
         }
         const before = store.hash;
-        const slowly = applySlowly(store, command);
+        const slowly = startLongCommand(store, command);
         let steps = 0;
         for (let step = slowly?.next(); ; step = slowly?.next()) {
           if (step?.done !== false) {
@@ -324,7 +324,7 @@ describe('the store', () => {
         );
         expect(content === expected, 'the same keys, leases and events').to.equal(true);
       }
-      expect(applySlowly(store, { op: 'remove', prefix: '/none/' })).to.equal(undefined);
+      expect(startLongCommand(store, { op: 'remove', prefix: '/none/' })).to.equal(undefined);
     }));
 
   it('a transaction that removes 10,000 keys is committed in several steps', () => {

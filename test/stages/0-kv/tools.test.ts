@@ -1,7 +1,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { expect } from 'chai';
-import { slowness } from '../../../sim/patience.ts';
+import { slowdownFactor } from '../../../sim/deadline.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { startNode } from '../../shared/nodes.ts';
@@ -12,7 +12,7 @@ const isInstalled = (tool: string) => spawnSync('sh', ['-c', `command -v ${tool}
 async function run(tool: string, args: readonly string[], input: string): Promise<string> {
   const child = spawn(tool, args, {
     stdio: ['pipe', 'pipe', 'ignore'],
-    timeout: Math.ceil(10_000 * slowness()),
+    timeout: Math.ceil(10_000 * slowdownFactor()),
   });
   child.stdin.on('error', () => {}); // it may end before it has read everything
   child.stdin.write(input);

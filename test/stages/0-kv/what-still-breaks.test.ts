@@ -7,7 +7,7 @@ describe('what still breaks at stage 0', () => {
     const first = await serveNode(0);
     try {
       const client = await LineClient.connect(first.address);
-      const set = await client.ask({ op: 'set', key: '/app/db', value: 'pg' });
+      const set = await client.request({ op: 'set', key: '/app/db', value: 'pg' });
       expect(set).to.include({ ok: true, mod: 1 });
       await client.close();
     } finally {
@@ -16,7 +16,7 @@ describe('what still breaks at stage 0', () => {
     const second = await serveNode(0);
     try {
       const client = await LineClient.connect(second.address);
-      expect(await client.ask({ op: 'get', key: '/app/db' })).to.include({ value: null, rev: 0 });
+      expect(await client.request({ op: 'get', key: '/app/db' })).to.include({ value: null, rev: 0 });
       await client.close();
     } finally {
       await second.end();

@@ -5,7 +5,7 @@ import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { startNode } from '../../shared/nodes.ts';
-import { all, failureOf, reply, scripted } from '../../shared/scripted-server.ts';
+import { collect, failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 
 describe('the client', () => {
   let node: RunningNode;
@@ -93,7 +93,7 @@ describe('the client', () => {
         { length: 60 },
         () => new AddressList(parseAddresses(`nodes.test:${port}`), { find: lookup, shuffle: true }),
       );
-      await Promise.all(places.map(place => place.lookUp()));
+      await Promise.all(places.map(place => place.resolveIfStale()));
       expect(new Set(places.map(({ nextName }) => nextName)), 'of one name').to.have.property('size', 2);
     } finally {
       await Promise.all(nodes.slice(1).map(each => each.close()));
@@ -120,7 +120,7 @@ describe('the client', () => {
 
   it('replies are matched to requests by id, in any order', async () => {
     const held: (() => void)[] = [];
-    const server = await scripted((request, socket) => {
+    const server = await startScriptedServer((request, socket) => {
       held.push(() => reply(socket, request.id, { ok: true, rev: 0, value: request.key }));
       if (held.length === 3) for (const answer of held.reverse()) answer();
     });
@@ -132,7 +132,7 @@ describe('the client', () => {
   });
 
   it('requests of one turn of the event loop leave in one write', async () => {
-    const server = await scripted((request, socket) => reply(socket, request.id));
+    const server = await startScriptedServer((request, socket) => reply(socket, request.id));
     const other = connect(server.address);
     await other.get('/first');
     let chunks = 0;
@@ -157,13 +157,13 @@ describe('the client', () => {
     const names = Array.from({ length: 25 }, (_, n) => `/p/${String(n).padStart(2, '0')}`);
     await Promise.all([...names, '/q/deep/er'].map(name => client.set(name, name)));
     for (const limit of [1, 7, 25, 26]) {
-      expect(await all(client.list('/p/', { limit }))).to.deep.equal(names);
+      expect(await collect(client.list('/p/', { limit }))).to.deep.equal(names);
     }
     const entries: Entry[] = [];
     for await (const entry of client.list('/p/', { values: true, limit: 4 })) entries.push(entry);
     expect(entries.map(({ key, value }) => [key, value])).to.deep.equal(names.map(name => [name, name]));
-    expect(await all(client.list('', { depth: 1 }))).to.deep.equal(['/p/', '/q/']);
-    expect(await all(client.list('/none'))).to.deep.equal([]);
+    expect(await collect(client.list('', { depth: 1 }))).to.deep.equal(['/p/', '/q/']);
+    expect(await collect(client.list('/none'))).to.deep.equal([]);
   });
 
   it('a list may be larger than the byte limit of a page', async () => {

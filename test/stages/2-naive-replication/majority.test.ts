@@ -1,7 +1,10 @@
 import { expect } from 'chai';
 import { Store } from '../../../src/state/store.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
-import { type NaiveMessage, NaiveReplication } from '../../../stages/2-naive-replication/naive-replication.ts';
+import {
+  type NaiveMessage,
+  NaiveReplication,
+} from '../../../stages/2-naive-replication/naive-replication.ts';
 
 /** A leader of some nodes, without connections. */
 class Leader {
@@ -51,9 +54,9 @@ describe('stage 2: a change at the leader', () => {
 
   it('a change fails when so many followers are lost that no majority can have it', () => {
     const leader = new Leader(['n2', 'n3']);
-    leader.replication.lose('n2');
+    leader.replication.onFollowerDown('n2');
     expect(leader.answers).to.deep.equal([]);
-    leader.replication.lose('n3');
+    leader.replication.onFollowerDown('n3');
     expect(leader.answers).to.have.length(1);
     expect(leader.answers[0]).to.have.nested.property('error.code', 'NO_QUORUM');
   });

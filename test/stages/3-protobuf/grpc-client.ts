@@ -7,10 +7,10 @@ import {
   type ServiceError,
 } from '@grpc/grpc-js';
 import {
+  decodeInt64,
   type Fields,
-  failureIn,
+  failureFromTrailers,
   fromMessage,
-  integerOf,
   METHODS,
   type Message,
   type Method,
@@ -86,7 +86,7 @@ export class GrpcClient {
 
 /** A decoded message whose integers of 64 bits are numbers, at any depth. */
 export function plain(content: unknown): unknown {
-  const known = integerOf(content);
+  const known = decodeInt64(content);
   if (Array.isArray(known)) return known.map(plain);
   if (typeof known !== 'object' || known === null || Buffer.isBuffer(known)) return known;
   return Object.fromEntries(Object.entries(known).map(([name, each]) => [name, plain(each)]));
@@ -101,6 +101,6 @@ export function methodOf(name: string): Method {
 
 function endedBy(error: ServiceError): Ended {
   const { code, details, metadata } = error;
-  const failure = failureIn(details, name => metadata.get(name)[0]?.toString());
+  const failure = failureFromTrailers(details, name => metadata.get(name)[0]?.toString());
   return { reply: { ok: false, ...(failure && { error: failure }) }, code, details };
 }

@@ -1,15 +1,15 @@
 import { expect } from 'chai';
 import protobuf from 'protobufjs';
-import { encodeRecord } from '../../../src/disk/record.ts';
 import {
-  CONVERSE,
+  CONVERSE_METHOD,
   decodeFrame,
   encodeFrame,
   type PeerMessages,
   readMessages,
 } from '../../../src/api/grpc/peer-stream.ts';
-import { type NodeMessage, raftCodec, SHAPES } from '../../../src/peers/codec.ts';
-import { partsOf, shapeOf } from '../../../src/wire/grpc.ts';
+import { encodeRecord } from '../../../src/disk/record.ts';
+import { MESSAGE_FIELDS, type NodeMessage, raftCodec } from '../../../src/peers/codec.ts';
+import { lengthDelimitedFields, messageTypeOf } from '../../../src/wire/grpc.ts';
 import { checkRequest } from '../../../src/wire/request.ts';
 
 /** What is between nodes beside the messages of the core: the greeting, what is forwarded, and stage 2's own. */
@@ -17,22 +17,24 @@ const OTHERS = ['greeting', 'welcome', 'forward', 'forwarded', 'replicate', 'rep
 
 /** The message as the other end of a stream gets it. */
 function sent(message: NodeMessage): NodeMessage {
-  const bytes = CONVERSE.requestSerialize({ messages: [encodeFrame(raftCodec.encode(message))] });
-  const { messages } = CONVERSE.requestDeserialize(bytes) as PeerMessages;
+  const bytes = CONVERSE_METHOD.requestSerialize({ messages: [encodeFrame(raftCodec.encode(message))] });
+  const { messages } = CONVERSE_METHOD.requestDeserialize(bytes) as PeerMessages;
   const { header, lines } = decodeFrame(messages[0] ?? {});
   return raftCodec.decode(header, lines);
 }
 
 describe('messages between nodes in protobuf', () => {
   it('the schema has exactly the message types that nodes send', () => {
-    const { variants } = shapeOf('PeerMessage');
-    expect([...variants.keys()].sort()).to.deep.equal([...Object.keys(SHAPES), ...OTHERS].sort());
+    const { variants } = messageTypeOf('PeerMessage');
+    expect([...variants.keys()].sort()).to.deep.equal([...Object.keys(MESSAGE_FIELDS), ...OTHERS].sort());
   });
 
-  for (const [type, { numbers, flags = [], texts = [], optional = {} }] of Object.entries(SHAPES)) {
+  for (const [type, { numbers, flags = [], strings: texts = [], optional = {} }] of Object.entries(
+    MESSAGE_FIELDS,
+  )) {
     it(`${type} has the same fields in the schema`, () => {
-      const shape = shapeOf('PeerMessage').variants.get(type)?.shape;
-      const fields = shape?.fields.map(field => field.key).filter(field => field !== 'lines');
+      const shape = messageTypeOf('PeerMessage').variants.get(type)?.messageType;
+      const fields = shape?.fields.map(field => field.jsonName).filter(field => field !== 'lines');
       expect(fields?.sort()).to.deep.equal([...numbers, ...flags, ...texts, ...Object.keys(optional)].sort());
     });
 
@@ -71,7 +73,7 @@ describe('messages between nodes in protobuf', () => {
       const bytes = Buffer.from(
         protobuf.Writer.create().uint32(10).bytes(content).uint32(18).string('end').finish(),
       );
-      const parts = [...partsOf(bytes)].map(part => [part.number, part.content.length]);
+      const parts = [...lengthDelimitedFields(bytes)].map(part => [part.number, part.content.length]);
       expect(parts).to.deep.equal([
         [1, length],
         [2, 3],

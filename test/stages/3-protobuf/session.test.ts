@@ -17,8 +17,8 @@ import {
   toMessage,
 } from '../../../src/wire/grpc.ts';
 import { STAGES } from '../../../stages/stages.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { GrpcClient } from './grpc-client.ts';
 
@@ -287,8 +287,8 @@ describe('a client over gRPC', () => {
     const relay = createServer(near => {
       const far = dial(parseAddress(node.grpcAddress ?? ''));
       for (const socket of [near, far]) socket.on('error', () => socket.destroy());
-      there.carry(near, far);
-      back.carry(far, near);
+      there.pipe(near, far);
+      back.pipe(far, near);
     });
     await once(relay.listen(0, '127.0.0.1'), 'listening');
     const { port } = relay.address() as AddressInfo;

@@ -1,8 +1,8 @@
 import { expect } from 'chai';
-import { Contradiction } from '../../../src/raft/contradictions.ts';
-import type { Append, Message } from '../../../src/raft/messages.ts';
+import type { AppendEntries, Message } from '../../../src/raft/messages.ts';
 import { Progress } from '../../../src/raft/progress.ts';
-import { type Beginning, State } from '../../../src/raft/state.ts';
+import { CommittedEntryConflictError } from '../../../src/raft/safety-errors.ts';
+import { type InitialState, State } from '../../../src/raft/state.ts';
 import { Raft } from '../../../stages/4-log-replication/raft.ts';
 import { Replication } from '../../../stages/4-log-replication/replication.ts';
 import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
@@ -11,7 +11,7 @@ const MIB = 1_048_576;
 const AFTER_SNAPSHOT = { base: { index: 5, term: 1 }, vote: { term: 1, votedFor: null } };
 
 /** A leader that has sent its first probes. */
-function leader(entries: number, changes: Partial<Beginning> = {}): ScriptedNode<Raft> {
+function leader(entries: number, changes: Partial<InitialState> = {}): ScriptedNode<Raft> {
   const node = new ScriptedNode(new Raft({ ...initialState(Array(entries).fill(1)), ...changes }, 'n1'));
   node.turn();
   return node;
@@ -23,9 +23,9 @@ describe('stage 4: the consistency check of AppendEntries (§5.3)', () => {
 
   function repliesTo(
     state: State,
-    append: Pick<Append, 'prevIndex' | 'prevTerm'> & Partial<Append>,
+    append: Pick<AppendEntries, 'prevIndex' | 'prevTerm'> & Partial<AppendEntries>,
   ): Message[] {
-    const replication = new Replication(state, { isLeaderGiven: false });
+    const replication = new Replication(state, { hasFixedLeader: false });
     replication.step('n2', { type: 'append', term: state.term, entries: [], commit: 0, ...append });
     return state.ready().answers.map(({ message }) => message);
   }
@@ -35,7 +35,7 @@ describe('stage 4: the consistency check of AppendEntries (§5.3)', () => {
     expect(repliesTo(state, { prevIndex: 3, prevTerm: 3, commit: 3 })).to.deep.equal([
       { type: 'append-refused', term: 3, prevIndex: 3, hint: 3, hintTerm: 2 },
     ]);
-    expect(state.commit).to.equal(2);
+    expect(state.commitIndex).to.equal(2);
   });
 
   it('a follower rejects an empty append whose previous entry it lacks', () => {
@@ -46,7 +46,9 @@ describe('stage 4: the consistency check of AppendEntries (§5.3)', () => {
 
   it('a follower stops if an append contradicts the very last entry that it has committed', () => {
     const entries = [{ index: 2, term: 3, command: 'x', size: 64 }];
-    expect(() => repliesTo(follower(), { prevIndex: 1, prevTerm: 1, entries })).to.throw(Contradiction);
+    expect(() => repliesTo(follower(), { prevIndex: 1, prevTerm: 1, entries })).to.throw(
+      CommittedEntryConflictError,
+    );
   });
 
   it('an append from before the base of the log gets one reply, which acknowledges the commit index', () => {
@@ -61,7 +63,7 @@ describe('stage 4: where a leader resumes replication', () => {
   it('a new leader tracks only its current peers', () => {
     const state = new State(initialState());
     state.progress.set('former', new Progress(1));
-    new Replication(state, { isLeaderGiven: false }).lead();
+    new Replication(state, { hasFixedLeader: false }).becomeLeader();
     expect([...state.progress.keys()]).to.deep.equal(['n2', 'n3']);
   });
 
@@ -108,11 +110,11 @@ describe('stage 4: entries that the leader has only on its disk', () => {
     const node = leader(5_000);
     node.acknowledge('n3');
     node.turn();
-    node.state.log.shrink(evicted, 0);
+    node.state.log.shrinkCache(evicted, 0);
     return node;
   }
 
-  function diskReadsAfter(node: ScriptedNode<Raft>, match: number): Append['stored'][] {
+  function diskReadsAfter(node: ScriptedNode<Raft>, match: number): AppendEntries['stored'][] {
     node.receive('n2', { type: 'append-refused', prevIndex: 5_000, hint: match, hintTerm: 1 });
     node.receive('n2', { type: 'appended', match });
     return node.sent('append', 'n2').map(({ stored }) => stored);

@@ -1,21 +1,26 @@
 import { expect } from 'chai';
-import { Contradiction, Diverged, LostEntries, TwoLeaders } from '../../../src/raft/contradictions.ts';
+import {
+  CommittedEntryConflictError,
+  LostEntriesError,
+  StateDivergedError,
+  TwoLeadersError,
+} from '../../../src/raft/safety-errors.ts';
 
 describe('stage 4: the errors that stop a node', () => {
   it('each error is printed with its own name and the node that stops', () => {
     const errors = [
-      new Contradiction('n1', 'n2', { index: 1, term: 1 }, 1),
-      new TwoLeaders('n1', 'n2', 1),
-      new Diverged('n1', 1, true),
-      new LostEntries('n1', 2, 1),
+      new CommittedEntryConflictError('n1', 'n2', { index: 1, term: 1 }, 1),
+      new TwoLeadersError('n1', 'n2', 1),
+      new StateDivergedError('n1', 1, true),
+      new LostEntriesError('n1', 2, 1),
     ];
     for (const error of errors)
       expect(String(error)).to.match(RegExp(`^${error.constructor.name}: n1 stops`));
   });
 
   it('a diverged node is told to rejoin only if a majority has the other state', () => {
-    expect(new Diverged('n1', 7, true).message).to.include('raftline remove-node');
-    expect(new Diverged('n1', 7, false).message)
+    expect(new StateDivergedError('n1', 7, true).message).to.include('raftline remove-node');
+    expect(new StateDivergedError('n1', 7, false).message)
       .to.include('raftline recover')
       .and.not.include('remove-node');
   });

@@ -2,11 +2,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { ask } from '../../../lab/cluster/node-process.ts';
+import { requestOnce } from '../../../lab/cluster/node-process.ts';
 import { type NodeAddress, parseAddress } from '../../../src/wire/address.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { freePorts } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { startNode } from '../../shared/nodes.ts';
 
 /** The leader of stages 4 and 5 is given: what else a data directory may hold, they refuse in words. */
@@ -40,7 +40,7 @@ describe('the fixed leader of stages 4 and 5', () => {
   for (const stage of [4, 5]) {
     it(`stage ${stage} refuses to start on a log with elected leaders`, async () => {
       const node = await startNode(6, { id: 'a', nodes: [A], data });
-      const set = await ask(node.address, '{"op":"set","key":"/a","value":"once it leads"}', 10_000);
+      const set = await requestOnce(node.address, '{"op":"set","key":"/a","value":"once it leads"}', 10_000);
       await node.close();
       expect(set).to.contain('"ok":true');
       const words = /has held elections \(it is in term \d+\), but stage \d has none: run stage 6/;
@@ -59,7 +59,7 @@ describe('the fixed leader of stages 4 and 5', () => {
       const a = await startNode(stage, { id: 'a', nodes: [A, B], listen: parseAddress(A.address), data });
       await eventually(
         'a leads',
-        async () => (await LineClient.ask(a.address, { op: 'hello' })).role === 'leader',
+        async () => (await LineClient.request(a.address, { op: 'hello' })).role === 'leader',
       );
       await Promise.all([a.close(), (await b).close()]);
       const words = `${data} has a as its only leader, not b: give --nodes with a first, or run stage 6 or later on it`;

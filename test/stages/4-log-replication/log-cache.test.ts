@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { diskWith, membersOf } from '../../../sim/core/model-disk.ts';
-import { type Entry, isCount, Log, type Position } from '../../../src/raft/log.ts';
+import { configurationWithVoters, diskWith } from '../../../sim/core/model-disk.ts';
+import { type Entry, isNonNegativeInteger, Log, type Position } from '../../../src/raft/log.ts';
 import { Progress } from '../../../src/raft/progress.ts';
 import { State } from '../../../src/raft/state.ts';
 import { Random } from '../../../tools/shared/random.ts';
@@ -35,13 +35,13 @@ describe('stage 4: the log in memory', () => {
         entries = entries.filter(entry => entry.index >= index);
       } else {
         [base, entries] = [{ index, term: random.below(last.term + 2) }, []];
-        log.restart(base);
+        log.resetTo(base);
       }
       const positions = [base, ...entries];
       const actual = {
         last: log.last.index,
         terms: positions.map(position => log.termAt(position.index)),
-        cached: log.range(log.firstCached, log.last.index).map(({ command }) => command),
+        cached: log.range(log.firstCachedIndex, log.last.index).map(({ command }) => command),
         bytes: log.cachedBytes,
       };
       expect(actual, `step ${step}`).to.deep.equal({
@@ -59,29 +59,29 @@ describe('stage 4: the log in memory', () => {
 
   it('the search for a common entry ends at the base, even if that has a later term', () => {
     const log = new Log({ index: 5, term: 3 }, [{ index: 6, term: 4, command: null, size: 32 }]);
-    expect(log.lastWithin(6, 1)).to.equal(5);
+    expect(log.findConflictByTerm(6, 1)).to.equal(5);
   });
 
   it('reading a range that has left memory is a broken invariant', () => {
     const log = logOf(10, 10);
-    log.shrink(5, 10);
+    log.shrinkCache(5, 10);
     expect(() => log.range(5, 10)).to.throw('entry 5 is not in memory');
   });
 
   it('the cache shrinks only when it is a quarter over its limit', () => {
     const [below, over] = [logOf(124, 1), logOf(125, 1)];
-    for (const log of [below, over]) log.shrink(125, 100);
+    for (const log of [below, over]) log.shrinkCache(125, 100);
     expect([below.cachedBytes, over.cachedBytes]).to.deep.equal([124, 100]);
   });
 
   it('replicated entries leave the cache only when it holds 256 KiB', () => {
     const [below, enough] = [logOf(255, KIB), logOf(256, KIB)];
-    for (const log of [below, enough]) log.forget(200);
-    expect([below.firstCached, enough.firstCached]).to.deep.equal([1, 201]);
+    for (const log of [below, enough]) log.evictThrough(200);
+    expect([below.firstCachedIndex, enough.firstCachedIndex]).to.deep.equal([1, 201]);
   });
 
   it('an index or a term is a safe integer that is not negative', () => {
-    expect([0, 1, -1, 1.5, 2 ** 53, '1', null].filter(isCount)).to.deep.equal([0, 1]);
+    expect([0, 1, -1, 1.5, 2 ** 53, '1', null].filter(isNonNegativeInteger)).to.deep.equal([0, 1]);
   });
 });
 
@@ -89,14 +89,19 @@ describe('stage 4: the entries that a node keeps in memory', () => {
   /** Returns the first cached index after a node has applied the committed part of 16 entries. */
   function firstCached(size: number, commit: number, matches: readonly number[] = []): number {
     const disk = diskWith(Array(16).fill(1), { size, commit });
-    const state = new State({ id: 'n1', configuration: membersOf(['n1', 'n2', 'n3']), base: START, ...disk });
+    const state = new State({
+      id: 'n1',
+      configuration: configurationWithVoters(['n1', 'n2', 'n3']),
+      base: START,
+      ...disk,
+    });
     if (matches.length > 0) state.role = 'leader';
     for (const [at, match] of matches.entries())
       state.progress.set(`n${at + 2}`, Object.assign(new Progress(match + 1), { match }));
     state.ready();
-    state.applied = commit;
+    state.lastApplied = commit;
     state.ready();
-    return state.log.firstCached;
+    return state.log.firstCachedIndex;
   }
 
   it('a follower drops the entries that it has applied', () => {

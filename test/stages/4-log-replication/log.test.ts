@@ -43,7 +43,7 @@ describe('stage 4: the log', () => {
     for (let index = 0; index <= 12; index += 1) {
       for (let term = 0; term <= 8; term += 1) {
         const slow = terms.findLastIndex((own, at) => at < index && own <= term) + 1;
-        expect(log.lastWithin(index, term), `${index} ${term}`).to.equal(slow);
+        expect(log.findConflictByTerm(index, term), `${index} ${term}`).to.equal(slow);
       }
     }
   });
@@ -51,7 +51,7 @@ describe('stage 4: the log', () => {
   it('a batch of entries stays below its byte limit, but has at least one entry', () => {
     const log = new Log({ index: 0, term: 0 }, diskWith(terms, { size: 10 }).entries);
     const indexes = (from: number, to: number, bytes: number) =>
-      log.cached(from, to, bytes).map(({ index }) => index);
+      log.cachedEntries(from, to, bytes).map(({ index }) => index);
     expect(indexes(2, 9, 35)).to.deep.equal([2, 3, 4]);
     expect(indexes(2, 9, 1)).to.deep.equal([2]);
     expect(indexes(8, 9, 1_000)).to.deep.equal([8, 9]);
@@ -62,30 +62,30 @@ describe('stage 4: the log', () => {
 
   it('the cache drops old entries beyond its byte limit, but keeps entries that are not applied yet', () => {
     const log = new Log({ index: 0, term: 0 }, diskWith(terms, { size: 10 }).entries);
-    log.shrink(4, 20);
-    expect(log.firstCached).to.equal(5);
-    expect(log.cached(4, 9, 100)).to.deep.equal([]);
+    log.shrinkCache(4, 20);
+    expect(log.firstCachedIndex).to.equal(5);
+    expect(log.cachedEntries(4, 9, 100)).to.deep.equal([]);
     expect(log.termAt(2)).to.equal(1);
-    log.shrink(9, 30);
-    expect(log.firstCached).to.equal(7);
+    log.shrinkCache(9, 30);
+    expect(log.firstCachedIndex).to.equal(7);
     expect(log.cachedBytes).to.equal(30);
     log.truncate(3);
-    expect(log.firstCached).to.equal(3);
+    expect(log.firstCachedIndex).to.equal(3);
     log.append([entry(3, 8)]);
-    expect(log.cached(3, 3, 100).map(({ term }) => term)).to.deep.equal([8]);
+    expect(log.cachedEntries(3, 3, 100).map(({ term }) => term)).to.deep.equal([8]);
   });
 
   it('the cache drops entries that every node has, once they are a large part of it', () => {
     const log = new Log({ index: 0, term: 0 }, diskWith(terms, { size: 100_000 }).entries);
-    log.forget(3);
-    expect(log.firstCached).to.equal(1);
-    log.forget(5);
-    expect(log.firstCached).to.equal(6);
+    log.evictThrough(3);
+    expect(log.firstCachedIndex).to.equal(1);
+    log.evictThrough(5);
+    expect(log.firstCachedIndex).to.equal(6);
     expect(log.cachedBytes).to.equal(400_000);
-    log.forget(7);
-    expect(log.firstCached).to.equal(8);
-    log.forget(99);
-    expect(log.firstCached).to.equal(8);
+    log.evictThrough(7);
+    expect(log.firstCachedIndex).to.equal(8);
+    log.evictThrough(99);
+    expect(log.firstCachedIndex).to.equal(8);
     expect(log.last.index).to.equal(9);
   });
 });
@@ -99,7 +99,7 @@ describe('stage 4: a quorum', () => {
       for (let yes = 0; yes <= voters; yes += 1) {
         const agreed = ids.slice(0, yes);
         expect(
-          quorum.agrees(id => agreed.includes(id)),
+          quorum.hasMajority(id => agreed.includes(id)),
           `${yes} of ${voters}`,
         ).to.equal(yes * 2 > voters);
       }
@@ -109,27 +109,27 @@ describe('stage 4: a quorum', () => {
   it('a quorum has reached the highest index that more than half of its voters have', () => {
     const numbers: Readonly<Record<string, number>> = { n1: 9, n2: 3, n3: 7, n4: 5, n5: 1 };
     const reached = [1, 2, 3, 4, 5].map(count =>
-      new Quorum(ids.slice(0, count)).reached(id => numbers[id] ?? 0),
+      new Quorum(ids.slice(0, count)).majorityValue(id => numbers[id] ?? 0),
     );
     expect(reached).to.deep.equal([9, 3, 7, 5, 5]);
   });
 
   it('a vote is lost when a majority can no longer agree', () => {
     const quorum = new Quorum(['n1', 'n2', 'n3', 'n4']);
-    expect(quorum.isLost(id => id === 'n1')).to.equal(false);
-    expect(quorum.isLost(id => id === 'n1' || id === 'n2')).to.equal(true);
+    expect(quorum.isMajorityImpossible(id => id === 'n1')).to.equal(false);
+    expect(quorum.isMajorityImpossible(id => id === 'n1' || id === 'n2')).to.equal(true);
   });
 
   it('a quorum without voters never agrees', () => {
-    expect(new Quorum([]).agrees(() => true)).to.equal(false);
-    expect(new Quorum([]).reached(() => 5)).to.equal(0);
+    expect(new Quorum([]).hasMajority(() => true)).to.equal(false);
+    expect(new Quorum([]).majorityValue(() => 5)).to.equal(0);
   });
 
   it('a joint configuration needs a majority of both the old and the new voters (§6)', () => {
     const quorum = new Quorum(['n1', 'n2', 'n3'], ['n3', 'n4', 'n5']);
-    expect(quorum.agrees(id => ['n1', 'n2', 'n4'].includes(id))).to.equal(false);
-    expect(quorum.agrees(id => ['n1', 'n3', 'n4'].includes(id))).to.equal(true);
-    expect(quorum.reached(id => ({ n1: 8, n2: 8, n3: 2, n4: 4, n5: 1 })[id] ?? 0)).to.equal(2);
+    expect(quorum.hasMajority(id => ['n1', 'n2', 'n4'].includes(id))).to.equal(false);
+    expect(quorum.hasMajority(id => ['n1', 'n3', 'n4'].includes(id))).to.equal(true);
+    expect(quorum.majorityValue(id => ({ n1: 8, n2: 8, n3: 2, n4: 4, n5: 1 })[id] ?? 0)).to.equal(2);
     expect(quorum.voters).to.deep.equal(ids);
   });
 });

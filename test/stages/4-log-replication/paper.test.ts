@@ -1,9 +1,9 @@
 import { expect } from 'chai';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { entriesOf } from '../../../sim/core/core-invariants.ts';
-import { type DiskDetails, diskWith, membersOf } from '../../../sim/core/model-disk.ts';
-import { Contradiction } from '../../../src/raft/contradictions.ts';
-import type { Append, Message } from '../../../src/raft/messages.ts';
+import { configurationWithVoters, type DiskOptions, diskWith } from '../../../sim/core/model-disk.ts';
+import type { AppendEntries, Message } from '../../../src/raft/messages.ts';
+import { CommittedEntryConflictError } from '../../../src/raft/safety-errors.ts';
 import { State } from '../../../src/raft/state.ts';
 import { Raft } from '../../../stages/4-log-replication/raft.ts';
 import { Replication } from '../../../stages/4-log-replication/replication.ts';
@@ -16,15 +16,15 @@ class Server {
   readonly state: State;
   readonly replication: Replication;
 
-  constructor(terms: readonly number[], details: DiskDetails & { readonly nodes?: readonly string[] } = {}) {
-    const configuration = membersOf(details.nodes ?? NODES);
+  constructor(terms: readonly number[], details: DiskOptions & { readonly nodes?: readonly string[] } = {}) {
+    const configuration = configurationWithVoters(details.nodes ?? NODES);
     this.state = new State({ id: 'n1', configuration, base: BASE, ...diskWith(terms, details) });
-    this.replication = new Replication(this.state, { isLeaderGiven: false });
+    this.replication = new Replication(this.state, { hasFixedLeader: false });
   }
 
   lead(): this {
     this.state.role = 'leader';
-    this.replication.lead();
+    this.replication.becomeLeader();
     return this;
   }
 
@@ -45,12 +45,12 @@ class Server {
 
   answer(): Message | undefined {
     const { mark, answers } = this.state.ready();
-    this.state.stored(mark);
+    this.state.onDurable(mark);
     return answers[0]?.message;
   }
 
   /** What a turn sends to a node. */
-  sent(to: string): readonly Append[] {
+  sent(to: string): readonly AppendEntries[] {
     this.replication.broadcast();
     return this.state
       .ready()
@@ -69,8 +69,8 @@ class Server {
 
   /** Makes all of its own log durable. */
   sync(): void {
-    this.state.stored(this.state.ready().mark);
-    if (this.state.role === 'leader') this.replication.commit();
+    this.state.onDurable(this.state.ready().mark);
+    if (this.state.role === 'leader') this.replication.advanceCommitIndex();
   }
 }
 
@@ -101,10 +101,13 @@ describe('stage 4: the rules of the paper for followers', () => {
   it('a node stops, and keeps its log, if a leader contradicts a committed entry (§5.4)', () => {
     const server = new Server([1, 2, 2, 2], { term: 4, commit: 3 });
     expect(() => server.receive(1, 1, [4])).to.throw(
-      Contradiction,
+      CommittedEntryConflictError,
       /n1 stops, and keeps its data: .* up to entry 3, .* n2, has another entry 2, of term 4/,
     );
-    expect(() => server.receive(3, 3, [4])).to.throw(Contradiction, /another entry 3, of term 3/);
+    expect(() => server.receive(3, 3, [4])).to.throw(
+      CommittedEntryConflictError,
+      /another entry 3, of term 3/,
+    );
     expect(server.terms).to.deep.equal([1, 2, 2, 2]);
     expect(server.receive(3, 2, [4])).to.include({ type: 'appended', match: 4 });
   });
@@ -113,9 +116,12 @@ describe('stage 4: the rules of the paper for followers', () => {
     const server = new Server([1, 2, 2, 3], { term: 4, commit: 4 });
     server.state.ready();
     server.state.compact({ index: 4, term: 3 });
-    server.state.cut(4);
+    server.state.compactLog(4);
     expect(server.receive(1, 1, [2, 2])).to.include({ type: 'appended', match: 4 });
-    expect(() => server.receive(1, 1, [4])).to.throw(Contradiction, /another entry 2, of term 4/);
+    expect(() => server.receive(1, 1, [4])).to.throw(
+      CommittedEntryConflictError,
+      /another entry 2, of term 4/,
+    );
   });
 
   it('a follower appends the entries that it lacks (Figure 2, AppendEntries 4)', () => {
@@ -135,13 +141,13 @@ describe('stage 4: the rules of the paper for followers', () => {
   it('a follower adopts the commit index of the leader (Figure 2, AppendEntries 5)', () => {
     const server = new Server([1, 1, 1]);
     server.receive(3, 1, [1], 2);
-    expect(server.state.commit).to.equal(2);
+    expect(server.state.commitIndex).to.equal(2);
   });
 
   it('a follower commits no entry that the message has not checked (Figure 2, AppendEntries 5)', () => {
     const server = new Server([1, 2, 2], { term: 3 });
     server.receive(1, 1, [], 3);
-    expect(server.state.commit).to.equal(1);
+    expect(server.state.commitIndex).to.equal(1);
   });
 
   it('a follower acknowledges entries only when they are durable (Figure 2, “updated on stable storage before responding”)', () => {
@@ -177,21 +183,21 @@ describe('stage 4: the rules of the paper for leaders', () => {
 
   it('a new leader first assumes that no other node has any of its entries (Figure 2, matchIndex)', () => {
     const server = new Server([1, 1, 1]).lead();
-    expect([...server.state.progress.values()].map(({ match }) => match)).to.deep.equal([0, 0]);
+    expect([...server.state.progress.values()].map(({ matchIndex: match }) => match)).to.deep.equal([0, 0]);
   });
 
   it('a leader that is elected again forgets the progress of its followers (Figure 2, “reinitialized after election”)', () => {
     const server = new Server([1, 1, 1]).lead();
     server.acknowledge('n2', 2);
     server.lead();
-    expect(server.state.progress.get('n2')?.match).to.equal(0);
+    expect(server.state.progress.get('n2')?.matchIndex).to.equal(0);
   });
 
   it('a leader ignores an acknowledgement of entries that it does not have itself', () => {
     const server = new Server([1, 1, 1]).lead();
     server.acknowledge('n2', 4);
     server.acknowledge('n3', 1_000_000);
-    expect([...server.state.progress.values()].map(({ match }) => match)).to.deep.equal([0, 0]);
+    expect([...server.state.progress.values()].map(({ matchIndex: match }) => match)).to.deep.equal([0, 0]);
   });
 
   it('a leader appends each command to its log with its own term (Figure 2, leaders)', () => {
@@ -213,7 +219,7 @@ describe('stage 4: the rules of the paper for leaders', () => {
     const server = new Server([1, 1, 1]).lead();
     server.acknowledge('n2', 3);
     server.acknowledge('n2', 1);
-    expect(server.state.progress.get('n2')?.match).to.equal(3);
+    expect(server.state.progress.get('n2')?.matchIndex).to.equal(3);
   });
 
   it('after a refusal, a leader goes back in the log and tries again (Figure 2, leaders)', () => {
@@ -261,18 +267,18 @@ describe('stage 4: the rules of the paper for leaders', () => {
     server.propose();
     server.sync();
     server.acknowledge('n2', 2);
-    expect(server.state.commit).to.equal(1);
+    expect(server.state.commitIndex).to.equal(1);
     server.acknowledge('n3', 2);
-    expect(server.state.commit).to.equal(2);
+    expect(server.state.commitIndex).to.equal(2);
   });
 
   it('a leader counts itself only for entries that are durable on its own disk', () => {
     const server = new Server([1], { commit: 1 }).lead();
     server.propose();
     server.acknowledge('n2', 2);
-    expect(server.state.commit).to.equal(1);
+    expect(server.state.commitIndex).to.equal(1);
     server.sync();
-    expect(server.state.commit).to.equal(2);
+    expect(server.state.commitIndex).to.equal(2);
   });
 
   it('a majority of followers can commit an entry before the leader has it on disk (thesis §10.2.1)', () => {
@@ -280,14 +286,14 @@ describe('stage 4: the rules of the paper for leaders', () => {
     server.propose();
     server.acknowledge('n2', 2);
     server.acknowledge('n3', 2);
-    expect(server.state.commit).to.equal(2);
+    expect(server.state.commitIndex).to.equal(2);
   });
 
   it('a leader commits no entry of an earlier term by counting (§5.4.2)', () => {
     const server = new Server([1, 2, 2], { term: 4, commit: 1 }).lead();
     server.acknowledge('n2', 3);
     server.acknowledge('n3', 3);
-    expect(server.state.commit).to.equal(1);
+    expect(server.state.commitIndex).to.equal(1);
   });
 
   it('committing an entry of the current term commits all entries before it (§5.4.2)', () => {
@@ -295,8 +301,8 @@ describe('stage 4: the rules of the paper for leaders', () => {
     server.propose();
     server.sync();
     server.acknowledge('n2', 4);
-    expect(server.state.commit).to.equal(4);
-    server.state.applied = server.state.handed;
+    expect(server.state.commitIndex).to.equal(4);
+    server.state.lastApplied = server.state.applyingIndex;
     expect(server.state.ready().committed.map(({ index }) => index)).to.deep.equal([2, 3, 4]);
   });
 

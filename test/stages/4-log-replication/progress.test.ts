@@ -4,11 +4,11 @@ import { bestSuccessor, Progress } from '../../../src/raft/progress.ts';
 /** A follower that has acknowledged entry 10. Entries 11 to 20 and 21 to 30 are in flight, and it has been silent. */
 function streaming(): Progress {
   const progress = new Progress(1);
-  progress.arrived(10);
+  progress.acknowledge(10);
   progress.mode = 'stream';
-  progress.sent(20, 100);
-  progress.sent(30, 7);
-  progress.silence = 3;
+  progress.onEntriesSent(20, 100);
+  progress.onEntriesSent(30, 7);
+  progress.ticksWithoutProgress = 3;
   return progress;
 }
 
@@ -22,26 +22,26 @@ describe('stage 4: the progress of a follower', () => {
   it('an acknowledgement frees the window only of the messages that it covers', () => {
     const progress = streaming();
     expect(progress).to.include({ inFlight: 2, inFlightBytes: 107, next: 31 });
-    progress.arrived(29);
+    progress.acknowledge(29);
     expect(progress).to.include({ inFlight: 1, inFlightBytes: 7, next: 31, silence: 0 });
   });
 
   it('entries that the host has read from the disk count as in flight, and the stream resumes', () => {
     const progress = streaming();
     progress.isWaiting = true;
-    progress.read(40, 1_000);
+    progress.onStoredEntriesSent(40, 1_000);
     expect(progress).to.include({ inFlight: 3, inFlightBytes: 1_107, next: 41, isWaiting: false });
   });
 
   it('probing empties the window, and never goes back beyond the acknowledged entries', () => {
     const progress = streaming();
-    progress.probe(1);
+    progress.becomeProbe(1);
     expect(progress).to.include({ ...EMPTY_WINDOW, mode: 'probe', next: 11 });
   });
 
   it('the start of a snapshot empties the window, and takes back the entries in flight', () => {
     const progress = streaming();
-    progress.install({ snapshot: { index: 50, term: 1 }, offset: 0, next: 0, retries: 0 });
+    progress.becomeSnapshot({ snapshot: { index: 50, term: 1 }, offset: 0, next: 0, retries: 0 });
     expect(progress).to.include({ ...EMPTY_WINDOW, mode: 'snapshot', next: 11 });
   });
 

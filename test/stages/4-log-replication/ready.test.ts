@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { diskWith, membersOf } from '../../../sim/core/model-disk.ts';
+import { configurationWithVoters, diskWith } from '../../../sim/core/model-disk.ts';
 import type { Entry } from '../../../src/raft/log.ts';
 import { State } from '../../../src/raft/state.ts';
 
@@ -8,7 +8,7 @@ function node(): State {
   const disk = diskWith([1, 2, 3], { commit: 1 });
   return new State({
     id: 'n2',
-    configuration: membersOf(['n1', 'n2']),
+    configuration: configurationWithVoters(['n1', 'n2']),
     base: { index: 0, term: 0 },
     ...disk,
   });
@@ -23,7 +23,7 @@ describe('stage 4: what a node asks its host to write', () => {
 
   it('a vote is written once, and an idle turn starts no batch', () => {
     const state = node();
-    state.cast(4, 'n1');
+    state.setTermAndVote(4, 'n1');
     expect(state.ready()).to.deep.include({ mark: 1, vote: { term: 4, votedFor: 'n1' } });
     expect(state.ready()).to.include({ mark: 1, vote: undefined });
   });
@@ -31,7 +31,7 @@ describe('stage 4: what a node asks its host to write', () => {
   it('truncated entries stop counting as durable', () => {
     const state = node();
     state.truncate(3);
-    expect(state.durable).to.equal(2);
+    expect(state.durableIndex).to.equal(2);
   });
 
   it('an unwritten entry is dropped when the log is truncated at its index', () => {
@@ -44,9 +44,9 @@ describe('stage 4: what a node asks its host to write', () => {
   it('a node forgets its leader in a new term, but not when it votes in the same term', () => {
     const state = node();
     state.leader = 'n1';
-    state.cast(3, 'n1');
+    state.setTermAndVote(3, 'n1');
     expect(state.leader).to.equal('n1');
-    state.cast(4, null);
+    state.setTermAndVote(4, null);
     expect(state.leader).to.equal(null);
   });
 });

@@ -1,12 +1,12 @@
 import { expect } from 'chai';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
-import { type Durable, diskWith, membersOf } from '../../../sim/core/model-disk.ts';
+import { configurationWithVoters, type DurableState, diskWith } from '../../../sim/core/model-disk.ts';
 import { Raft } from '../../../stages/4-log-replication/raft.ts';
 
 const NODES = ['n1', 'n2', 'n3'];
 
 /** A log of so many entries of the only term there is, of which so many are known to be committed. */
-function diskOf(count: number, commit = 0): Durable {
+function diskOf(count: number, commit = 0): DurableState {
   return diskWith(
     Array.from({ length: count }, () => 1),
     { vote: 'n1', commit },
@@ -14,7 +14,7 @@ function diskOf(count: number, commit = 0): Durable {
 }
 
 function clusterOf(
-  disks: Readonly<Record<string, Durable>> = {},
+  disks: Readonly<Record<string, DurableState>> = {},
   nodes: readonly string[] = NODES,
 ): CoreCluster {
   return new CoreCluster({ nodes, disks, make: beginning => new Raft(beginning, 'n1') });
@@ -30,12 +30,20 @@ describe('stage 4: replication beyond the paper', () => {
     const cluster = clusterOf();
     cluster.propose('n1', 'a');
     cluster.deliverAll();
-    const beginning = { id: 'n2', configuration: membersOf(NODES), base: { index: 0, term: 0 } };
+    const beginning = {
+      id: 'n2',
+      configuration: configurationWithVoters(NODES),
+      base: { index: 0, term: 0 },
+    };
     expect(() => new Raft({ ...beginning, ...cluster.durable('n2') }, 'n2')).to.throw('broken invariant');
   });
 
   it('a node refuses to start on a log with terms of a later stage', () => {
-    const beginning = { id: 'n2', configuration: membersOf(NODES), base: { index: 0, term: 0 } };
+    const beginning = {
+      id: 'n2',
+      configuration: configurationWithVoters(NODES),
+      base: { index: 0, term: 0 },
+    };
     expect(() => new Raft({ ...beginning, ...diskWith([1, 4]) }, 'n1')).to.throw('broken invariant');
   });
 

@@ -1,6 +1,6 @@
 import { Raft } from '../../../stages/4-log-replication/raft.ts';
-import { scenariosIn } from '../../shared/scenario-file.ts';
+import { testScenarioFiles } from '../../shared/scenario-file.ts';
 
 describe('stage 4: scenarios of log replication', () => {
-  scenariosIn(import.meta.url, beginning => new Raft(beginning, 'n1'));
+  testScenarioFiles(import.meta.url, beginning => new Raft(beginning, 'n1'));
 });

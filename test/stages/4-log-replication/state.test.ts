@@ -1,13 +1,13 @@
 import { expect } from 'chai';
 import { entriesOf } from '../../../sim/core/core-invariants.ts';
-import { diskWith, membersOf } from '../../../sim/core/model-disk.ts';
-import { type Beginning, State } from '../../../src/raft/state.ts';
+import { configurationWithVoters, diskWith } from '../../../sim/core/model-disk.ts';
+import { type InitialState, State } from '../../../src/raft/state.ts';
 import { Raft } from '../../../stages/4-log-replication/raft.ts';
 
-function beginning(changes: Partial<Beginning> = {}): Beginning {
+function beginning(changes: Partial<InitialState> = {}): InitialState {
   return {
     id: 'n2',
-    configuration: membersOf(['n1', 'n2', 'n3']),
+    configuration: configurationWithVoters(['n1', 'n2', 'n3']),
     vote: { term: 3, votedFor: 'n1' },
     base: { index: 0, term: 0 },
     entries: diskWith([1, 2, 3]).entries,
@@ -18,15 +18,15 @@ function beginning(changes: Partial<Beginning> = {}): Beginning {
 
 describe('stage 4: the invariants of a node', () => {
   it('a term never decreases', () => {
-    expect(() => new State(beginning()).cast(2, null)).to.throw('broken invariant');
+    expect(() => new State(beginning()).setTermAndVote(2, null)).to.throw('broken invariant');
   });
 
   it('a node votes once in a term', () => {
     const state = new State(beginning());
-    state.cast(3, 'n1');
-    expect(() => state.cast(3, 'n3')).to.throw('broken invariant');
-    expect(() => state.cast(3, null)).to.throw('broken invariant');
-    state.cast(4, 'n3');
+    state.setTermAndVote(3, 'n1');
+    expect(() => state.setTermAndVote(3, 'n3')).to.throw('broken invariant');
+    expect(() => state.setTermAndVote(3, null)).to.throw('broken invariant');
+    state.setTermAndVote(4, 'n3');
     expect(state.votedFor).to.equal('n3');
   });
 
@@ -54,19 +54,19 @@ describe('stage 4: the invariants of a node', () => {
   it('a lower commit index than the known one is ignored', () => {
     const state = new State(beginning());
     state.commitTo(1);
-    expect(state.commit).to.equal(2);
+    expect(state.commitIndex).to.equal(2);
   });
 
   it('the host gets each piece of a snapshot once', () => {
     const state = new State(beginning());
     const piece = { lastIndex: 9, lastTerm: 3, offset: 0, piece: [], bytes: 0, hash: '' };
-    state.receive({ type: 'install', term: 3, ...piece });
+    state.receiveChunk({ type: 'install', term: 3, ...piece });
     expect(state.ready().pieces).to.have.length(1);
     expect(state.ready().pieces).to.have.length(0);
   });
 
   it('a node may have any id, even __proto__', () => {
-    const configuration = membersOf(['n2', '__proto__', 'constructor']);
+    const configuration = configurationWithVoters(['n2', '__proto__', 'constructor']);
     const { peers } = new State(beginning({ configuration }));
     expect(peers).to.deep.equal(['__proto__', 'constructor']);
   });
@@ -86,9 +86,9 @@ describe('stage 4: the invariants of a node', () => {
     expect(state.ready().committed.map(({ index }) => index)).to.deep.equal([1, 2]);
     state.commitTo(3);
     expect(state.ready().committed).to.deep.equal([]);
-    state.applied = 2;
+    state.lastApplied = 2;
     expect(state.ready().committed.map(({ index }) => index)).to.deep.equal([3]);
-    state.applied = 3;
+    state.lastApplied = 3;
     expect(state.ready().committed).to.deep.equal([]);
   });
 
@@ -100,10 +100,10 @@ describe('stage 4: the invariants of a node', () => {
     state.append([{ index: 4, term: 4, command: 'new', size: 64 }]);
     const { mark, entries } = state.ready();
     expect(entries.map(({ command }) => command)).to.deep.equal(['new']);
-    state.stored(old);
-    expect(state.durable).to.equal(3);
-    state.stored(mark);
-    expect(state.durable).to.equal(4);
+    state.onDurable(old);
+    expect(state.durableIndex).to.equal(3);
+    state.onDurable(mark);
+    expect(state.durableIndex).to.equal(4);
   });
 
   it('an entry that was replaced within the same turn is never written', () => {
@@ -115,11 +115,11 @@ describe('stage 4: the invariants of a node', () => {
   });
 
   it('the latest configuration in the log counts at once, and no longer if its entry is truncated (§6)', () => {
-    const state = new State(beginning({ configuration: membersOf(['n1', 'n2']) }));
+    const state = new State(beginning({ configuration: configurationWithVoters(['n1', 'n2']) }));
     const configure = (index: number, ids: readonly string[]) => ({
       index,
       term: 3,
-      command: membersOf(ids),
+      command: configurationWithVoters(ids),
       size: 64,
     });
     state.append([configure(4, ['n1', 'n2', 'n3']), configure(5, ['n2', 'n3', 'n4', 'n5'])]);

@@ -3,14 +3,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { askOf, eventually, mend, startCluster } from '../../shared/cluster.ts';
+import { eventually, healCluster, requesterFor, startCluster } from '../../shared/cluster.ts';
 
 /** The faults of stage 2, in the same words, with the outcome turned round; and what still breaks. */
 describe('log replication between real nodes', function () {
   this.timeout(60_000);
   let cluster: Cluster;
   let data: string;
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
   const valueAt = async (id: string, key: string) => (await ask(id, { op: 'get', key })).value;
   const write = async (value: string) => {
     await eventually(
@@ -23,7 +23,7 @@ describe('log replication between real nodes', function () {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     cluster = await startCluster({ stage: 4, nodes: 5, data });
   });
-  beforeEach(() => mend(cluster));
+  beforeEach(() => healCluster(cluster));
   after(async () => {
     await cluster.stop();
     rmSync(data, { recursive: true, force: true });

@@ -1,13 +1,13 @@
 import { expect } from 'chai';
-import { membersOf } from '../../../sim/core/model-disk.ts';
+import { configurationWithVoters } from '../../../sim/core/model-disk.ts';
 import { type Core, DEFAULT_TIMING } from '../../../src/raft/core.ts';
-import type { Beginning } from '../../../src/raft/state.ts';
+import type { InitialState } from '../../../src/raft/state.ts';
 import { RAFT_STAGES } from '../../../stages/raft-stages.ts';
 import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
 
 // Each stage repeats the wiring of the one before, so each is held to the same rules.
 for (const { number, make } of RAFT_STAGES) {
-  const start = (leader: string, beginning: Beginning = initialState()): ScriptedNode<Core> =>
+  const start = (leader: string, beginning: InitialState = initialState()): ScriptedNode<Core> =>
     new ScriptedNode(make(leader)(beginning, DEFAULT_TIMING, () => 0));
   const append = { type: 'append', prevIndex: 0, prevTerm: 0, commit: 0 } as const;
   const entries = [{ index: 1, term: 1, command: 'x', size: 64 }];
@@ -33,8 +33,8 @@ for (const { number, make } of RAFT_STAGES) {
 
     it('a change of the members is appended with a size that grows with their number', () => {
       const node = number < 6 ? start('n1') : start('n1').lead();
-      const configuration = { ...membersOf(['n1', 'n2', 'n3']), origin: 'abc' };
-      node.raft.membership.change(configuration, false);
+      const configuration = { ...configurationWithVoters(['n1', 'n2', 'n3']), origin: 'abc' };
+      node.raft.membership.proposeChange(configuration, false);
       expect(node.state.log.last).to.deep.include({ command: configuration, size: 256 });
     });
 
@@ -67,14 +67,14 @@ for (const { number, make } of RAFT_STAGES) {
 
     it('a leader tells the target of a transfer to start an election', () => {
       const node = start('n1').lead();
-      node.raft.election.transfer('n2');
+      node.raft.election.transferLeadership('n2');
       expect(node.turn('n2')).to.deep.equal([{ type: 'timeout-now', term: 1 }]);
     });
 
     it('a leader that is deposed within a turn grants none of the reads of that turn', () => {
       const node = start('n1', initialState([], { voters: ['n1'] })).lead();
       node.turn();
-      node.raft.heartbeats.read(1);
+      node.raft.heartbeats.requestReadIndex(1);
       node.depose().turn();
       expect(node.reads).to.deep.equal([]);
     });

@@ -16,11 +16,11 @@ describe('stage 5: what heartbeats tell a node', () => {
     const node = start('n2');
     node.tick(3);
     node.receive('n3', { type: 'read-index', number: 1 });
-    expect(node.raft.heartbeats.silence).to.equal(3);
+    expect(node.raft.heartbeats.ticksSinceLeader).to.equal(3);
   });
 
   it('a leader reports no silence', () => {
-    expect(start('n1').raft.heartbeats.silence).to.equal(undefined);
+    expect(start('n1').raft.heartbeats.ticksSinceLeader).to.equal(undefined);
   });
 
   it('a follower reports full memory in its heartbeat replies', () => {
@@ -47,7 +47,7 @@ describe('stage 5: what heartbeats tell a node', () => {
   it('a read that arrives just before the quorum is lost is dropped with the others', () => {
     const node = start('n1');
     node.tick(2 * electionTicks - 1);
-    node.raft.heartbeats.read(1);
+    node.raft.heartbeats.requestReadIndex(1);
     node.tick(1);
     node.receive('n2', { type: 'heartbeat-answer', round: 1_000 });
     node.turn();
@@ -64,7 +64,7 @@ describe('stage 5: what heartbeats tell a node', () => {
     node.turn();
     node.turn();
     for (const peer of ['n2', 'n3']) node.receive(peer, { type: 'appended', match: 1 });
-    expect(node.state.commit).to.equal(1);
+    expect(node.state.commitIndex).to.equal(1);
     expect(node.sent('append', 'n2')).to.deep.equal([]);
     node.tick(heartbeatTicks);
     node.acknowledge('n2');

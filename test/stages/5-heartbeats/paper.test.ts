@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { diskWith } from '../../../sim/core/model-disk.ts';
-import { LostEntries } from '../../../src/raft/contradictions.ts';
+import { LostEntriesError } from '../../../src/raft/safety-errors.ts';
 import { Raft } from '../../../stages/5-heartbeats/raft.ts';
 
 const NODES = ['n1', 'n2', 'n3'];
@@ -62,17 +62,17 @@ describe('stage 5: heartbeats', () => {
     cluster.deliverAll();
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     const [heartbeat] = cluster.queue('n1', 'n3').filter(({ type }) => type === 'heartbeat');
-    expect(cluster.core('n1').state.commit).to.equal(1);
+    expect(cluster.core('n1').state.commitIndex).to.equal(1);
     expect(heartbeat).to.include({ commit: 0 });
   });
 
   it('a follower knows how long its leader has been silent', () => {
     const cluster = ledCluster();
     cluster.tick('n2', 7);
-    expect(cluster.core('n2').heartbeats?.silence).to.equal(7);
+    expect(cluster.core('n2').heartbeats?.ticksSinceLeader).to.equal(7);
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     cluster.deliverAll();
-    expect(cluster.core('n2').heartbeats?.silence).to.equal(0);
+    expect(cluster.core('n2').heartbeats?.ticksSinceLeader).to.equal(0);
   });
 
   it('a late or duplicated heartbeat changes nothing', () => {
@@ -81,7 +81,7 @@ describe('stage 5: heartbeats', () => {
     cluster.deliverAll();
     cluster.step('n1', 'n2', { type: 'heartbeat', term: 1, commit: 0, round: 1 });
     cluster.deliverAll();
-    expect(cluster.core('n2').state.commit).to.equal(1);
+    expect(cluster.core('n2').state.commitIndex).to.equal(1);
   });
 });
 
@@ -92,7 +92,7 @@ describe('stage 5: lost messages', () => {
     cluster.deliverAll();
     const lie = { type: 'heartbeat', term: 1, commit: 9, round: 1 } as const;
     expect(() => cluster.step('n1', 'n2', lie)).to.throw(
-      LostEntries,
+      LostEntriesError,
       /acknowledged entry 9, and has none beyond 2/,
     );
   });
@@ -164,11 +164,11 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
   it('a read is answered when a majority has answered a heartbeat round that began after it', () => {
     const cluster = ledCluster();
     cluster.read('n1', 1);
-    expect(cluster.granted('n1')).to.deep.equal([]);
+    expect(cluster.grantedReads('n1')).to.deep.equal([]);
     cluster.deliverRound();
-    expect(cluster.granted('n1')).to.deep.equal([]);
+    expect(cluster.grantedReads('n1')).to.deep.equal([]);
     cluster.deliver('n2', 'n1');
-    expect(cluster.granted('n1')).to.deep.equal([{ number: 1, index: 0 }]);
+    expect(cluster.grantedReads('n1')).to.deep.equal([{ number: 1, index: 0 }]);
   });
 
   it('a round that began before a read does not confirm it', () => {
@@ -177,7 +177,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     cluster.deliverRound();
     cluster.read('n1', 2);
     cluster.deliver('n2', 'n1', 1);
-    expect(cluster.granted('n1').map(({ number }) => number)).to.deep.equal([1]);
+    expect(cluster.grantedReads('n1').map(({ number }) => number)).to.deep.equal([1]);
   });
 
   it('an answer to a later round also confirms earlier reads', () => {
@@ -187,7 +187,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     cluster.drop('n1', 'n3');
     cluster.read('n1', 2);
     cluster.deliverAll();
-    expect(cluster.granted('n1').map(({ number }) => number)).to.deep.equal([1, 2]);
+    expect(cluster.grantedReads('n1').map(({ number }) => number)).to.deep.equal([1, 2]);
   });
 
   it('a read waits until the entries that were committed at its start are applied', () => {
@@ -196,14 +196,14 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     cluster.deliverAll();
     cluster.read('n1', 1);
     cluster.deliverAll();
-    expect(cluster.granted('n1')).to.deep.equal([{ number: 1, index: 2 }]);
+    expect(cluster.grantedReads('n1')).to.deep.equal([{ number: 1, index: 2 }]);
   });
 
   it('the leader of a one-node cluster answers reads at once', () => {
     const cluster = ledCluster(['n1']);
     cluster.propose('n1', 'a');
     cluster.read('n1', 1);
-    expect(cluster.granted('n1')).to.deep.equal([{ number: 1, index: 1 }]);
+    expect(cluster.grantedReads('n1')).to.deep.equal([{ number: 1, index: 1 }]);
   });
 
   it('a read at a follower waits for the commit index of the leader', () => {
@@ -215,7 +215,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     cluster.drop('n1', 'n2');
     cluster.read('n2', 7);
     cluster.deliverAll();
-    expect(cluster.granted('n2')).to.deep.equal([{ number: 7, index: 1 }]);
+    expect(cluster.grantedReads('n2')).to.deep.equal([{ number: 7, index: 1 }]);
   });
 
   it('a leader that hears no majority answers no read', () => {
@@ -223,7 +223,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     cluster.isolate('n1');
     cluster.read('n1', 1);
     cluster.tick('n1', 50);
-    expect(cluster.granted('n1')).to.deep.equal([]);
+    expect(cluster.grantedReads('n1')).to.deep.equal([]);
   });
 
   it('a leader that hears no majority drops its pending reads', () => {
@@ -235,7 +235,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     cluster.read('n1', 2);
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     cluster.deliverAll();
-    expect(cluster.granted('n1').map(({ number }) => number)).to.deep.equal([2]);
+    expect(cluster.grantedReads('n1').map(({ number }) => number)).to.deep.equal([2]);
   });
 
   it('a leader that has just started delays reads until it knows what is committed (§8)', () => {
@@ -250,10 +250,10 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     cluster.drop('n1', 'n3');
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     cluster.deliverAll();
-    expect(cluster.granted('n1')).to.deep.equal([]);
+    expect(cluster.grantedReads('n1')).to.deep.equal([]);
     cluster.tick('n1', cluster.timing.electionTicks);
     cluster.deliverAll();
-    expect(cluster.granted('n1')).to.deep.equal([{ number: 1, index: 2 }]);
+    expect(cluster.grantedReads('n1')).to.deep.equal([{ number: 1, index: 2 }]);
   });
 
   it('a leader that cannot answer yet keeps only the latest read request of each node', () => {
@@ -272,6 +272,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     cluster.deliver('n2', 'n1');
     cluster.tick('n1', cluster.timing.electionTicks);
     cluster.deliverAll();
-    for (const node of ['n1', 'n2']) expect(cluster.granted(node)).to.deep.equal([{ number: 3, index: 2 }]);
+    for (const node of ['n1', 'n2'])
+      expect(cluster.grantedReads(node)).to.deep.equal([{ number: 3, index: 2 }]);
   });
 });

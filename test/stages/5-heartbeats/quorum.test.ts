@@ -3,21 +3,21 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { askOf, eventually, mend, startCluster } from '../../shared/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { eventually, healCluster, requesterFor, startCluster } from '../../shared/cluster.ts';
 
 describe('heartbeats between real nodes', function () {
   this.timeout(60_000);
   let cluster: Cluster;
   let data: string;
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
 
   before(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     cluster = await startCluster({ stage: 5, nodes: 3, data });
   });
   beforeEach(async () => {
-    await mend(cluster);
+    await healCluster(cluster);
     await eventually(
       'changes are taken',
       async () => (await ask('n2', { op: 'set', key: '/a', value: '1' })).ok,
@@ -32,7 +32,7 @@ describe('heartbeats between real nodes', function () {
     const client = await LineClient.connect(cluster.node('n1').address);
     cluster.partition([['n1'], ['n2', 'n3']]);
     // At once: a leader that has missed its majority for a while refuses the change.
-    const underWay = client.ask({ op: 'set', key: '/a', value: '2', timeout: 10_000 }, 20_000);
+    const underWay = client.request({ op: 'set', key: '/a', value: '2', timeout: 10_000 }, 20_000);
     expect((await underWay).error).to.include({ code: 'NO_QUORUM', definite: false });
     await client.close();
     expect((await ask('n1', { op: 'set', key: '/a', value: '3' })).error).to.include({

@@ -1,11 +1,11 @@
 import { expect } from 'chai';
 import { encodeProposal } from '../../../src/disk/record.ts';
-import type { Store } from '../../../src/state/store.ts';
 import type { NodeMessage } from '../../../src/peers/codec.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { initialConfiguration } from '../../../src/raft/configuration.ts';
-import { completed } from '../../../src/raft/core.ts';
+import { withDefaultChapters } from '../../../src/raft/core.ts';
 import { Replica } from '../../../src/replica/replica.ts';
+import type { Store } from '../../../src/state/store.ts';
 import { Raft } from '../../../stages/5-heartbeats/raft.ts';
 
 const CONFIGURATION = initialConfiguration(['n1', 'n2', 'n3'].map(id => ({ id, address: `${id}:1` })));
@@ -18,7 +18,10 @@ function numbersOfFirstReads(dice: number): readonly number[] {
   const never = () => ({ stop: () => {} });
   const replica = new Replica({
     id: 'n2',
-    stage: { number: 5, makeCore: (beginning, timing) => completed(new Raft(beginning, timing, 'n1')) },
+    stage: {
+      number: 5,
+      makeCore: (beginning, timing) => withDefaultChapters(new Raft(beginning, timing, 'n1')),
+    },
     recovered: {
       vote: { term: 1, votedFor: 'n1' },
       base: { index: 0, term: 0 },
@@ -36,7 +39,7 @@ function numbersOfFirstReads(dice: number): readonly number[] {
     random: () => dice,
   });
   for (let read = 0; read < 3; read += 1) {
-    const responder = { deadline: 1_000, answer: () => {} };
+    const responder = { deadline: 1_000, reply: () => {} };
     replica.requests.route({ op: 'get', key: 'k', read: 'linearizable' }, responder);
     for (const turn of turns.splice(0)) turn();
   }

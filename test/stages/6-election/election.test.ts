@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
-import type { Beginning } from '../../../src/raft/state.ts';
+import type { InitialState } from '../../../src/raft/state.ts';
 import { Raft } from '../../../stages/6-election/raft.ts';
 import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
 
@@ -8,7 +8,7 @@ const { electionTicks } = DEFAULT_TIMING;
 const REQUEST = { type: 'request-vote', pre: false, transfer: false, lastIndex: 9, lastTerm: 9 } as const;
 const HEARTBEAT = { type: 'heartbeat', commit: 0, round: 1 } as const;
 
-function start(beginning: Beginning = initialState(), random = () => 0): ScriptedNode<Raft> {
+function start(beginning: InitialState = initialState(), random = () => 0): ScriptedNode<Raft> {
   return new ScriptedNode(new Raft(beginning, DEFAULT_TIMING, random));
 }
 
@@ -49,7 +49,7 @@ describe('stage 6: votes and terms', () => {
 
   it('a follower without a leader sends its reads nowhere', () => {
     const node = start();
-    node.raft.heartbeats.read(1);
+    node.raft.heartbeats.requestReadIndex(1);
     expect(node.turn()).to.deep.equal([]);
   });
 });
@@ -85,7 +85,7 @@ describe('stage 6: the election timer', () => {
 describe('stage 6: what ends with a leadership', () => {
   it('a deposed leader tracks no followers and transfers nothing', () => {
     const node = start().lead();
-    node.raft.election.transfer('n3');
+    node.raft.election.transferLeadership('n3');
     const { progress, transfer } = node.depose().state;
     expect([progress.size, transfer]).to.deep.equal([0, undefined]);
   });
@@ -93,12 +93,12 @@ describe('stage 6: what ends with a leadership', () => {
   it('a leader that steps down does not count the silence from before its election', () => {
     const { raft } = start().lead();
     raft.election.stepDown();
-    expect(raft.heartbeats.silence).to.equal(0);
+    expect(raft.heartbeats.ticksSinceLeader).to.equal(0);
   });
 
   it('a re-elected leader grants no read from its earlier term', () => {
     const node = start().lead();
-    node.raft.heartbeats.read(1);
+    node.raft.heartbeats.requestReadIndex(1);
     node.turn();
     node.receive('n3', { type: 'read-index', number: 2 });
     node.depose().lead();
@@ -120,7 +120,7 @@ describe('stage 6: what ends with a leadership', () => {
   it('a transfer waits until the whole log is committed, even if its target has it (thesis §3.10)', () => {
     const node = start(initialState([], { voters: ['n1', 'n2', 'n3', 'n4', 'n5'] })).lead();
     node.propose();
-    node.raft.election.transfer('n2');
+    node.raft.election.transferLeadership('n2');
     node.turn();
     node.acknowledge('n2');
     expect(node.sent('timeout-now')).to.have.length(0);

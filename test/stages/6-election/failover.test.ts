@@ -5,14 +5,14 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { STAGES } from '../../../stages/stages.ts';
-import { askOf, eventually, leaderOf, mend, startCluster } from '../../shared/cluster.ts';
-import { ALL } from '../../shared/long.ts';
-import { patientClient } from '../../shared/patient-client.ts';
+import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
 /** How often a leader is killed, and at which stage, by how the nodes speak to each other. */
 const RUNS = {
-  lines: { stage: 6, kills: ALL ? 4 : 2 },
-  ...(ALL && { grpc: { stage: STAGES.at(-1)?.number ?? 6, kills: 2 } }),
+  lines: { stage: 6, kills: RUNS_LONG_TESTS ? 4 : 2 },
+  ...(RUNS_LONG_TESTS && { grpc: { stage: STAGES.at(-1)?.number ?? 6, kills: 2 } }),
 };
 
 for (const [transport, { stage, kills }] of Object.entries(RUNS))
@@ -20,13 +20,13 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
     this.timeout(180_000);
     let cluster: Cluster;
     let data: string;
-    const ask = askOf(() => cluster);
+    const ask = requesterFor(() => cluster);
 
     before(async () => {
       data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
       cluster = await startCluster({ stage, nodes: 5, data, flags: ['--transport', transport] });
     });
-    beforeEach(() => mend(cluster));
+    beforeEach(() => healCluster(cluster));
     after(async () => {
       await cluster.stop();
       rmSync(data, { recursive: true, force: true });
@@ -41,7 +41,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
     }
 
     it(`no acknowledged write is lost while the leader is killed ${kills} times`, async () => {
-      const client = patientClient(cluster.addresses);
+      const client = connectWithLongTimeout(cluster.addresses);
       const acknowledged: number[] = [];
       let isDone = false;
       const write = async (number: number) => {

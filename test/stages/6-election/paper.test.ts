@@ -1,9 +1,9 @@
 import { expect } from 'chai';
 import { CoreCluster, type MakeCore } from '../../../sim/core/core-cluster.ts';
-import { type Durable, diskWith, membersOf } from '../../../sim/core/model-disk.ts';
-import { TwoLeaders } from '../../../src/raft/contradictions.ts';
+import { configurationWithVoters, type DurableState, diskWith } from '../../../sim/core/model-disk.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
-import type { Message, RequestVote, VoteAnswer } from '../../../src/raft/messages.ts';
+import type { Message, RequestVote, RequestVoteResponse } from '../../../src/raft/messages.ts';
+import { TwoLeadersError } from '../../../src/raft/safety-errors.ts';
 import { ClusterStatus } from '../../../src/replica/cluster-status.ts';
 import { Raft } from '../../../stages/6-election/raft.ts';
 import { Random } from '../../../tools/shared/random.ts';
@@ -12,7 +12,7 @@ const THREE = ['n1', 'n2', 'n3'];
 const FIVE = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
 function clusterOf(
-  disks: Readonly<Record<string, Durable>> = {},
+  disks: Readonly<Record<string, DurableState>> = {},
   nodes: readonly string[] = THREE,
 ): CoreCluster {
   return new CoreCluster({
@@ -23,7 +23,7 @@ function clusterOf(
 }
 
 /** A cluster that n1 leads. */
-function ledCluster(disks: Readonly<Record<string, Durable>> = {}, nodes: readonly string[] = THREE) {
+function ledCluster(disks: Readonly<Record<string, DurableState>> = {}, nodes: readonly string[] = THREE) {
   const cluster = clusterOf(disks, nodes);
   cluster.timeOut('n1');
   cluster.deliverAll();
@@ -36,19 +36,24 @@ function request(term: number, [lastIndex, lastTerm]: readonly [number, number],
 }
 
 /** Hands n2 a request and returns what it answers. */
-function ask(cluster: CoreCluster, from: string, message: Message): VoteAnswer | undefined {
+function ask(cluster: CoreCluster, from: string, message: Message): RequestVoteResponse | undefined {
   const before = cluster.queue('n2', from).length;
   cluster.step(from, 'n2', message);
   return cluster
     .queue('n2', from)
     .slice(before)
-    .find((answer): answer is VoteAnswer => answer.type === 'vote');
+    .find((answer): answer is RequestVoteResponse => answer.type === 'vote');
 }
 
 /** The only voter of a cluster, which has just become a candidate. */
 function onlyVoter(): Raft {
   const disk = diskWith([1, 1]);
-  const beginning = { id: 'n1', configuration: membersOf(['n1']), base: { index: 0, term: 0 }, ...disk };
+  const beginning = {
+    id: 'n1',
+    configuration: configurationWithVoters(['n1']),
+    base: { index: 0, term: 0 },
+    ...disk,
+  };
   const raft = new Raft(beginning, DEFAULT_TIMING, () => 0);
   raft.tick();
   return raft;
@@ -105,11 +110,14 @@ describe('stage 6: terms (§5.1)', () => {
       const cluster = ledCluster();
       cluster.read('n1', 1);
       for (const id of ['n2', 'n3']) cluster.drop('n1', id);
-      const { match, next } = cluster.core('n1').state.progress.get('n2') ?? { match: -1, next: -1 };
+      const { matchIndex: match, nextIndex: next } = cluster.core('n1').state.progress.get('n2') ?? {
+        matchIndex: -1,
+        nextIndex: -1,
+      };
       cluster.step('n2', 'n1', message);
       expect(cluster.core('n1').state).to.include({ role: 'leader', term: 1 });
       expect(cluster.core('n1').state.progress.get('n2')).to.include({ match, next });
-      expect(cluster.granted('n1')).to.deep.equal([]);
+      expect(cluster.grantedReads('n1')).to.deep.equal([]);
       expect(cluster.queue('n1')).to.deep.equal([]);
     });
   }
@@ -117,7 +125,7 @@ describe('stage 6: terms (§5.1)', () => {
   it('a leader stops if another node leads the same term, since a vote was lost (§5.2)', () => {
     const cluster = ledCluster();
     expect(() => cluster.step('n3', 'n1', { type: 'heartbeat', term: 1, commit: 0, round: 1 })).to.throw(
-      TwoLeaders,
+      TwoLeadersError,
       /n1 stops, and keeps its data: it leads term 1, and so does n3.*old copy/,
     );
   });
@@ -244,12 +252,12 @@ describe('stage 6: elections (§5.2)', () => {
 
   it('a candidate counts its own vote when that is durable (Figure 2, persistent state)', () => {
     const raft = onlyVoter();
-    raft.stored(0); // the vote is not even written yet
+    raft.onDurable(0); // the vote is not even written yet
     expect(raft.state.role).to.equal('candidate');
     const { mark } = raft.ready();
-    raft.stored(mark - 1);
+    raft.onDurable(mark - 1);
     expect(raft.state.role).to.equal('candidate');
-    raft.stored(mark);
+    raft.onDurable(mark);
     expect(raft.state.role).to.equal('leader');
   });
 
@@ -260,7 +268,7 @@ describe('stage 6: elections (§5.2)', () => {
     const { mark } = raft.ready();
     for (let tick = 1; tick < DEFAULT_TIMING.electionTicks; tick += 1) raft.tick();
     expect(raft.state).to.include({ role: 'candidate', term });
-    raft.stored(mark);
+    raft.onDurable(mark);
     expect(raft.state.role).to.equal('leader');
   });
 
@@ -268,7 +276,7 @@ describe('stage 6: elections (§5.2)', () => {
     const raft = onlyVoter();
     const { term } = raft.state;
     raft.step('n2', { type: 'append', term: term + 1, prevIndex: 0, prevTerm: 0, entries: [], commit: 0 });
-    raft.stored(raft.ready().mark);
+    raft.onDurable(raft.ready().mark);
     expect(raft.state).to.include({ role: 'follower', term: term + 1, leader: 'n2' });
   });
 
@@ -371,8 +379,8 @@ describe('stage 6: elections (§5.2)', () => {
     const disk = diskWith([1, 1]);
     const cluster = ledCluster({ n1: disk, n2: disk, n3: disk });
     expect(cluster.terms('n1')).to.deep.equal([1, 1, 2]);
-    expect(cluster.core('n1').state.leadsFrom, 'the index of the no-op').to.equal(3);
-    expect(cluster.core('n1').state.commit).to.equal(3);
+    expect(cluster.core('n1').state.termStartIndex, 'the index of the no-op').to.equal(3);
+    expect(cluster.core('n1').state.commitIndex).to.equal(3);
     expect(cluster.applied('n1')).to.deep.equal(['1:1', '2:1', null]);
   });
 

@@ -3,20 +3,20 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { askOf, eventually, leaderOf, mend, startCluster } from '../../shared/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
 
 describe('leadership transfer between real nodes', function () {
   this.timeout(60_000);
   let cluster: Cluster;
   let data: string;
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
 
   before(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     cluster = await startCluster({ stage: 6, nodes: 3, data });
   });
-  beforeEach(() => mend(cluster));
+  beforeEach(() => healCluster(cluster));
   after(async () => {
     await cluster.stop();
     rmSync(data, { recursive: true, force: true });
@@ -43,11 +43,11 @@ describe('leadership transfer between real nodes', function () {
       client.send({ op: 'set', key: '/a', value, timeout: 30_000 });
       await new Promise(resolve => setTimeout(resolve, 25));
     }
-    const replies = await client.replies(values.length, 30_000);
+    const replies = await client.readReplies(values.length, 30_000);
     expect(replies.filter(({ ok }) => !ok)).to.deep.equal([]);
     const revs = replies.map(({ rev = 0 }) => rev);
     expect(revs).to.deep.equal([...revs].sort((a, b) => a - b));
-    expect((await client.ask({ op: 'get', key: '/a' })).value).to.equal(values.at(-1));
+    expect((await client.request({ op: 'get', key: '/a' })).value).to.equal(values.at(-1));
     await transfer;
     await client.close();
   });

@@ -1,21 +1,21 @@
 import { expect } from 'chai';
 import { CoreCluster, type MakeCore } from '../../../sim/core/core-cluster.ts';
-import { diskWith, membersOf } from '../../../sim/core/model-disk.ts';
-import { Contradiction } from '../../../src/raft/contradictions.ts';
+import { configurationWithVoters, diskWith } from '../../../sim/core/model-disk.ts';
+import { CommittedEntryConflictError } from '../../../src/raft/safety-errors.ts';
 import { State } from '../../../src/raft/state.ts';
 import { Raft } from '../../../stages/7-compaction/raft.ts';
 import { Snapshots } from '../../../stages/7-compaction/snapshots.ts';
 
 describe('stage 7: the snapshot of a leader', () => {
   it('a node stops if the snapshot of its leader contradicts a committed entry (§5.4)', () => {
-    const configuration = membersOf(['n1', 'n2', 'n3']);
+    const configuration = configurationWithVoters(['n1', 'n2', 'n3']);
     const disk = diskWith([1, 1, 1], { term: 2, commit: 3 });
     const state = new State({ id: 'n1', configuration, base: { index: 0, term: 0 }, ...disk });
     const receive = (lastTerm: number) =>
       new Snapshots(state).step('n2', {
         ...{ type: 'install', term: 2, lastIndex: 2, lastTerm, offset: 0, piece: [], bytes: 0, hash: '' },
       });
-    expect(() => receive(2)).to.throw(Contradiction, /n2, has another entry 2, of term 2/);
+    expect(() => receive(2)).to.throw(CommittedEntryConflictError, /n2, has another entry 2, of term 2/);
     receive(1);
     expect(state.ready().answers[0]?.message).to.include({ type: 'appended', match: 3 });
   });
@@ -40,7 +40,7 @@ describe('stage 7: the snapshot of a leader', () => {
     cluster.compact('n1');
     // As for a node that is so far behind that the log must not be held for it.
     const { state, snapshots } = cluster.core('n1');
-    snapshots?.cut(state.snapshot.index, { least: state.snapshot.index, isHeldFor: () => false });
+    snapshots?.compactLog(state.snapshot.index, { least: state.snapshot.index, isHeldFor: () => false });
     cluster.deliverAll();
     expect(cluster.applied('n3')).to.deep.equal(cluster.applied('n1'));
   });

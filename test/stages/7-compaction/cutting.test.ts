@@ -24,7 +24,7 @@ describe('stage 7: cutting the log (§7)', () => {
     const cluster = clusterThatWaitsForN3();
     cluster.compact('n1');
     const { log, snapshot, progress } = cluster.core('n1').state;
-    expect(log.base.index).to.equal(progress.get('n3')?.match).and.be.below(snapshot.index);
+    expect(log.base.index).to.equal(progress.get('n3')?.matchIndex).and.be.below(snapshot.index);
   });
 
   it('a leader keeps no entries for a node that is away', () => {

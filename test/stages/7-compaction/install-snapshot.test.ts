@@ -31,7 +31,7 @@ function takeSnapshot(node: Node, entries: number): void {
 /** Makes a snapshot at entry 8, and cuts the log there although n3 is getting an older one. */
 function outrunN3(node: Node): void {
   takeSnapshot(node, 3);
-  node.raft.snapshots.cut(8, { ...HOLD_NOTHING, least: 8 });
+  node.raft.snapshots.compactLog(8, { ...HOLD_NOTHING, least: 8 });
 }
 
 /** The chunks that leave for n3 in this turn. */
@@ -45,7 +45,7 @@ function confirm(node: Node, offset: number, lastIndex = FIRST_SNAPSHOT.index): 
 
 /** Restarts the transfer to n3, as a timeout or a new connection does, and returns the chunks that follow. */
 function retry(node: Node): string[] {
-  node.raft.linkUp('n3');
+  node.raft.onLinkUp('n3');
   return chunks(node);
 }
 
@@ -56,7 +56,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
   function compactedLeader(): Node {
     const node = start().elect();
     takeSnapshot(node, 1);
-    node.raft.snapshots.cut(5, HOLD_NOTHING);
+    node.raft.snapshots.compactLog(5, HOLD_NOTHING);
     return node;
   }
 
@@ -64,7 +64,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
   function sendingLeader(): Node {
     const node = compactedLeader();
     expect(retry(node)).to.deep.equal(['5 from 0']);
-    node.raft.snapshots.sent('n3', 5, 100);
+    node.raft.snapshots.onChunksSent('n3', 5, 100);
     return node;
   }
 
@@ -83,7 +83,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       it(`a follower whose log ${rule} gets the snapshot at once`, () => {
         const node = compactedLeader();
         node.propose(2);
-        progressOfN3(node).probe(rejection.prevIndex + 1);
+        progressOfN3(node).becomeProbe(rejection.prevIndex + 1);
         node.receive('n3', { type: 'append-refused', ...rejection });
         expect(chunks(node)).to.deep.equal(['5 from 0']);
       });
@@ -108,11 +108,11 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
     it('a damaged snapshot is replaced by the newest, and other snapshots are not', () => {
       const node = sendingLeader();
       outrunN3(node);
-      node.raft.snapshots.damaged({ index: 4, term: 2 });
-      expect(node.raft.snapshots.underWay).to.deep.equal([FIRST_SNAPSHOT]);
-      node.raft.snapshots.damaged(FIRST_SNAPSHOT);
-      expect(node.raft.snapshots.underWay).to.deep.equal([]);
-      expect(node.raft.snapshots.cut(8, HOLD_NOTHING).index).to.equal(8);
+      node.raft.snapshots.onSnapshotCorrupt({ index: 4, term: 2 });
+      expect(node.raft.snapshots.inFlight).to.deep.equal([FIRST_SNAPSHOT]);
+      node.raft.snapshots.onSnapshotCorrupt(FIRST_SNAPSHOT);
+      expect(node.raft.snapshots.inFlight).to.deep.equal([]);
+      expect(node.raft.snapshots.compactLog(8, HOLD_NOTHING).index).to.equal(8);
       expect([...chunks(node), ...chunks(node)]).to.deep.equal(['8 from 0']);
     });
 
@@ -120,17 +120,17 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       const node = sendingLeader();
       node.acknowledge('n3');
       takeSnapshot(node, 3);
-      expect(node.raft.snapshots.underWay).to.deep.equal([]);
-      expect(node.raft.snapshots.cut(8, HOLD_NOTHING).index).to.equal(8);
+      expect(node.raft.snapshots.inFlight).to.deep.equal([]);
+      expect(node.raft.snapshots.compactLog(8, HOLD_NOTHING).index).to.equal(8);
       node.tick(3);
       confirm(node, 100);
-      expect(progressOfN3(node).silence).to.equal(3);
+      expect(progressOfN3(node).ticksWithoutProgress).to.equal(3);
     });
 
     it('a follower that is behind the base does not keep the log from being cut', () => {
       const node = compactedLeader();
       takeSnapshot(node, 3);
-      expect(node.raft.snapshots.cut(8, { least: 0, isHeldFor: () => true }).index).to.equal(8);
+      expect(node.raft.snapshots.compactLog(8, { least: 0, isHeldFor: () => true }).index).to.equal(8);
     });
   });
 
@@ -138,13 +138,13 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
     it('the next chunk waits until the host has sent the previous one of the same snapshot', () => {
       const node = sendingLeader();
       expect(chunks(node)).to.deep.equal(['5 from 100']);
-      node.raft.snapshots.sent('n3', 4, 200);
+      node.raft.snapshots.onChunksSent('n3', 4, 200);
       expect(chunks(node)).to.deep.equal([]);
     });
 
     it('a leader stops sending when 4 MiB of a snapshot are unconfirmed', () => {
       const node = sendingLeader();
-      node.raft.snapshots.sent('n3', 5, WINDOW_BYTES);
+      node.raft.snapshots.onChunksSent('n3', 5, WINDOW_BYTES);
       expect(chunks(node)).to.deep.equal([]);
       confirm(node, 1);
       expect(chunks(node)).to.deep.equal([`5 from ${WINDOW_BYTES}`]);
@@ -154,7 +154,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       const node = sendingLeader();
       confirm(node, 700);
       expect(chunks(node)).to.deep.equal(['5 from 700']);
-      node.raft.snapshots.sent('n3', 5, 800);
+      node.raft.snapshots.onChunksSent('n3', 5, 800);
       confirm(node, 0);
       expect(chunks(node)).to.deep.equal(['5 from 0']);
     });
@@ -164,9 +164,9 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       node.tick(3);
       confirm(node, 0);
       confirm(node, 50, 4);
-      expect(progressOfN3(node).silence).to.equal(3);
+      expect(progressOfN3(node).ticksWithoutProgress).to.equal(3);
       confirm(node, 50);
-      expect(progressOfN3(node).silence).to.equal(0);
+      expect(progressOfN3(node).ticksWithoutProgress).to.equal(0);
     });
 
     it('a transfer of the newest snapshot resumes at the confirmed offset, however often it stalls', () => {
@@ -188,16 +188,16 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
   describe(`stage ${stage}: receiving a snapshot`, () => {
     it('a node without a leader confirms a snapshot to nobody', () => {
       const node = start();
-      node.raft.snapshots.received({ index: 9, term: 1 }, 100);
+      node.raft.snapshots.acknowledgeChunks({ index: 9, term: 1 }, 100);
       node.raft.snapshots.restore({ index: 9, term: 1 }, node.state.configuration);
       expect(node.turn()).to.deep.equal([]);
     });
 
     it('a node that has become the leader neither wants nor confirms a snapshot', () => {
       const node = start().lead();
-      node.raft.snapshots.received({ index: 9, term: 1 }, 100);
+      node.raft.snapshots.acknowledgeChunks({ index: 9, term: 1 }, 100);
       expect(node.sent('installed')).to.deep.equal([]);
-      expect(node.raft.snapshots.wants({ index: 9, term: 1 })).to.equal(false);
+      expect(node.raft.snapshots.needsSnapshot({ index: 9, term: 1 })).to.equal(false);
     });
   });
 }

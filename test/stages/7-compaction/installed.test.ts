@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { diskWith, membersOf } from '../../../sim/core/model-disk.ts';
+import { configurationWithVoters, diskWith } from '../../../sim/core/model-disk.ts';
 import { State } from '../../../src/raft/state.ts';
 import { Snapshots } from '../../../stages/7-compaction/snapshots.ts';
 
@@ -8,56 +8,61 @@ const THREE = ['n1', 'n2', 'n3'];
 /** A follower whose log has three entries, all of term 1. */
 function follower(): State {
   const disk = diskWith([1, 1, 1], { term: 2, commit: 1 });
-  return new State({ id: 'n2', configuration: membersOf(THREE), base: { index: 0, term: 0 }, ...disk });
+  return new State({
+    id: 'n2',
+    configuration: configurationWithVoters(THREE),
+    base: { index: 0, term: 0 },
+    ...disk,
+  });
 }
 
 describe('stage 7: installing a snapshot at a follower (§7)', () => {
   it('a node needs no snapshot that ends where it has committed', () => {
     const snapshots = new Snapshots(follower());
-    expect([1, 2].map(index => snapshots.wants({ index, term: 1 }))).to.deep.equal([false, true]);
+    expect([1, 2].map(index => snapshots.needsSnapshot({ index, term: 1 }))).to.deep.equal([false, true]);
   });
 
   it('a log with the last entry of the snapshot keeps the entries after it (§7)', () => {
     const state = follower();
-    state.restore({ index: 2, term: 1 }, membersOf(THREE));
+    state.restore({ index: 2, term: 1 }, configurationWithVoters(THREE));
     expect(state.log.last).to.include({ index: 3, term: 1 });
   });
 
   it('a log with another entry in the place of the last one of the snapshot is discarded (§7)', () => {
     const state = follower();
-    state.restore({ index: 2, term: 2 }, membersOf(THREE));
+    state.restore({ index: 2, term: 2 }, configurationWithVoters(THREE));
     expect(state.log.last).to.include({ index: 2, term: 2 });
   });
 
   it('a configuration in the log behind the snapshot still counts', () => {
     const state = follower();
-    state.append([{ index: 4, term: 2, command: membersOf(['n2', 'n4']), size: 64 }]);
-    state.restore({ index: 3, term: 1 }, membersOf(THREE));
+    state.append([{ index: 4, term: 2, command: configurationWithVoters(['n2', 'n4']), size: 64 }]);
+    state.restore({ index: 3, term: 1 }, configurationWithVoters(THREE));
     expect(state.quorum.voters).to.deep.equal(['n2', 'n4']);
   });
 
   it('a configuration in a log that conflicts with the snapshot no longer counts', () => {
     const state = follower();
-    state.append([{ index: 4, term: 1, command: membersOf(['n2', 'n4']), size: 64 }]);
-    state.restore({ index: 3, term: 2 }, membersOf(THREE));
+    state.append([{ index: 4, term: 1, command: configurationWithVoters(['n2', 'n4']), size: 64 }]);
+    state.restore({ index: 3, term: 2 }, configurationWithVoters(THREE));
     expect(state.quorum.voters).to.deep.equal(THREE);
   });
 
   it('the log on disk restarts behind the snapshot, unless the disk has the last entry of the snapshot', () => {
     const isWritten = follower();
-    expect(isWritten.restore({ index: 3, term: 1 }, membersOf(THREE))).to.equal(true);
+    expect(isWritten.restore({ index: 3, term: 1 }, configurationWithVoters(THREE))).to.equal(true);
     expect(isWritten.ready().begins).to.equal(undefined);
 
     const snapshot = { index: 4, term: 2 };
     const isAppended = follower();
     isAppended.append([{ ...snapshot, command: null, size: 32 }]);
-    expect(isAppended.restore(snapshot, membersOf(THREE))).to.equal(false);
+    expect(isAppended.restore(snapshot, configurationWithVoters(THREE))).to.equal(false);
     expect(isAppended.ready().begins).to.deep.equal(snapshot);
   });
 
   it('a node that is missing from the configuration in the snapshot remembers that it was a member', () => {
     const state = follower();
-    state.restore({ index: 5, term: 2 }, membersOf(['n1', 'n3']));
+    state.restore({ index: 5, term: 2 }, configurationWithVoters(['n1', 'n3']));
     expect(state.wasMember).to.equal(true);
   });
 });

@@ -1,6 +1,6 @@
 import { Raft } from '../../../stages/7-compaction/raft.ts';
-import { scenariosIn } from '../../shared/scenario-file.ts';
+import { testScenarioFiles } from '../../shared/scenario-file.ts';
 
 describe('stage 7: scenarios of snapshots', () => {
-  scenariosIn(import.meta.url, (beginning, timing, random) => new Raft(beginning, timing, random));
+  testScenarioFiles(import.meta.url, (beginning, timing, random) => new Raft(beginning, timing, random));
 });

@@ -1,10 +1,10 @@
 import { expect } from 'chai';
-import { diskWith, membersOf } from '../../../sim/core/model-disk.ts';
-import { Contradiction } from '../../../src/raft/contradictions.ts';
+import { configurationWithVoters, diskWith } from '../../../sim/core/model-disk.ts';
 import type { Entry } from '../../../src/raft/log.ts';
+import { CommittedEntryConflictError } from '../../../src/raft/safety-errors.ts';
 import { State } from '../../../src/raft/state.ts';
 
-const MEMBERS = membersOf(['n1', 'n2', 'n3']);
+const MEMBERS = configurationWithVoters(['n1', 'n2', 'n3']);
 
 const entry = (index: number, term: number, command: unknown = null): Entry => ({
   index,
@@ -19,7 +19,7 @@ function follower(): State {
   const disk = diskWith([1, 2, 2, 2], { term: 3, commit: 3 });
   const state = new State({ id: 'n2', configuration: MEMBERS, base: { index: 0, term: 0 }, ...disk });
   state.ready();
-  state.applied = 3;
+  state.lastApplied = 3;
   return state;
 }
 
@@ -39,7 +39,7 @@ describe('stage 7: the invariants of compaction (§7)', () => {
   it('the log is never cut beyond the snapshot', () => {
     const state = follower();
     state.compact({ index: 2, term: 2 });
-    expect(() => state.cut(3)).to.throw('beyond the snapshot');
+    expect(() => state.compactLog(3)).to.throw('beyond the snapshot');
   });
 
   it('cutting the log keeps the configuration in force at the new base, and the later ones', () => {
@@ -48,9 +48,9 @@ describe('stage 7: the invariants of compaction (§7)', () => {
     state.commitTo(7);
     state.ready();
     state.compact({ index: 7, term: 3 });
-    state.cut(6);
+    state.compactLog(6);
     expect(configurationIndexes(state)).to.deep.equal([6, 7]);
-    state.cut(2);
+    state.compactLog(2);
     expect(configurationIndexes(state)).to.deep.equal([6, 7]);
     expect(() => state.configurationAt(5)).to.throw("5 lies before the log's base");
   });
@@ -58,11 +58,11 @@ describe('stage 7: the invariants of compaction (§7)', () => {
   it('a compacted entry may have any term up to that of the base, and the base only its own', () => {
     const state = follower();
     state.compact({ index: 3, term: 2 });
-    state.cut(3);
+    state.compactLog(3);
     const check = (index: number, term: number) => () => state.checkCommitted('n1', { index, term });
     expect(check(2, 2)).not.to.throw();
-    expect(check(2, 3)).to.throw(Contradiction);
-    expect(check(3, 1)).to.throw(Contradiction);
+    expect(check(2, 3)).to.throw(CommittedEntryConflictError);
+    expect(check(3, 1)).to.throw(CommittedEntryConflictError);
   });
 });
 
@@ -110,7 +110,7 @@ describe('stage 7: the state after a snapshot is installed (§7)', () => {
     state.append([entry(5, 2), entry(6, 2)]);
     state.ready();
     expect(state.restore({ index: 5, term: 2 }, MEMBERS)).to.equal(true);
-    expect(state.durable).to.equal(5);
+    expect(state.durableIndex).to.equal(5);
   });
 
   it('a late sync of a discarded log makes nothing after the snapshot durable', () => {
@@ -118,7 +118,7 @@ describe('stage 7: the state after a snapshot is installed (§7)', () => {
     state.append([entry(5, 2), entry(6, 2)]);
     const { mark } = state.ready();
     expect(state.restore({ index: 5, term: 3 }, MEMBERS)).to.equal(false);
-    state.stored(mark);
-    expect(state.durable).to.equal(5);
+    state.onDurable(mark);
+    expect(state.durableIndex).to.equal(5);
   });
 });

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { askOf, eventually, leaderOf, mend, startCluster } from '../../shared/cluster.ts';
+import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { patientClient } from '../../shared/patient-client.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
 /** What stage 6 says still breaks, turned round: by real nodes on a real disk. */
 describe('compaction by real nodes', function () {
@@ -16,7 +16,7 @@ describe('compaction by real nodes', function () {
   let data: string;
   let said: string[];
   let settings = '';
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
 
   /** Starts a cluster, unless the last test has left one of this stage with these flags. */
   async function start(stage: number, ...flags: string[]): Promise<void> {
@@ -28,8 +28,8 @@ describe('compaction by real nodes', function () {
       cluster = await startCluster({ stage, nodes: 3, data, flags, onLine: (_, line) => said.push(line) });
       settings = wanted;
     }
-    await mend(cluster);
-    client = patientClient(cluster.addresses);
+    await healCluster(cluster);
+    client = connectWithLongTimeout(cluster.addresses);
   }
 
   async function stop(): Promise<void> {

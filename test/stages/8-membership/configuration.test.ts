@@ -1,12 +1,12 @@
 import { expect } from 'chai';
-import { BLANK, membersOf } from '../../../sim/core/model-disk.ts';
+import { configurationWithVoters, EMPTY_DISK } from '../../../sim/core/model-disk.ts';
 import {
   type Configuration,
   finalConfiguration,
   jointConfiguration,
   NO_CONFIGURATION,
 } from '../../../src/raft/configuration.ts';
-import { type Beginning, State } from '../../../src/raft/state.ts';
+import { type InitialState, State } from '../../../src/raft/state.ts';
 
 describe('stage 8: the final configuration (§6)', () => {
   it('the final configuration drops the old voters and their directory ids, and keeps the learners', () => {
@@ -27,19 +27,21 @@ describe('stage 8: the final configuration (§6)', () => {
 });
 
 describe('stage 8: whether a node was ever a member', () => {
-  function outsider(changes: Partial<Beginning> = {}): State {
+  function outsider(changes: Partial<InitialState> = {}): State {
     return new State({
       id: 'n2',
       configuration: NO_CONFIGURATION,
       base: { index: 0, term: 0 },
-      ...BLANK,
+      ...EMPTY_DISK,
       ...changes,
     });
   }
 
   /** Appends a configuration of these voters to the log. */
   function configure(state: State, ...voters: string[]): void {
-    state.append([{ index: state.log.last.index + 1, term: 0, command: membersOf(voters), size: 64 }]);
+    state.append([
+      { index: state.log.last.index + 1, term: 0, command: configurationWithVoters(voters), size: 64 },
+    ]);
   }
 
   it('a node remembers across a restart that it was a member', () => {

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { eventually } from '../../shared/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { MemberCluster, NOWHERE } from './member-cluster.ts';
 
@@ -200,7 +200,7 @@ describe('stage 8: adding a node', function () {
       // As after a move: a member that is added again is told to the others with its address.
       { op: 'add-learner', node: { id, address: cluster.address(id) } },
     );
-    const [, , , { error } = {}] = await client.replies(4);
+    const [, , , { error } = {}] = await client.readReplies(4);
     expect(error?.code).to.equal('UNAUTHENTICATED');
     expect(error?.message).to.contain(
       `${id} at ${cluster.address(id)} answers only nodes that prove who they are`,

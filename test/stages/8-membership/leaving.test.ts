@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { eventually } from '../../shared/cluster.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { MemberCluster } from './member-cluster.ts';
 
 describe('stage 8: removing a node', function () {
@@ -62,11 +62,11 @@ describe('stage 8: removing a node', function () {
     const leader = await cluster.leader();
     const [gone = ''] = others(leader);
     const watcher = await LineClient.connect(cluster.address(gone));
-    const { watch, rev = 0 } = await watcher.ask({ op: 'watch', prefix: '' });
+    const { watch, rev = 0 } = await watcher.request({ op: 'watch', prefix: '' });
     await cluster.remove(gone, leader);
-    const { closed } = JSON.parse(await watcher.line());
+    const { closed } = JSON.parse(await watcher.readLine());
     expect(closed).to.include({ code: 'NOT_LEADER', removed: true, resume: rev + 1 });
-    const again = await watcher.ask({ op: 'watch', prefix: '', from: rev + 1 });
+    const again = await watcher.request({ op: 'watch', prefix: '', from: rev + 1 });
     expect(again.error, `instead of ${watch}`).to.include({ code: 'NOT_LEADER', removed: true });
     await watcher.close();
   });

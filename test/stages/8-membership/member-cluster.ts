@@ -1,12 +1,12 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { LEVEL } from '../../../src/state/command-levels.ts';
 import type { NodeOptions, RunningNode } from '../../../src/node/options.ts';
+import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { formatAddress, parseAddress } from '../../../src/wire/address.ts';
-import { eventually, leaderOf } from '../../shared/cluster.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { eventually, leaderOf } from '../../shared/cluster.ts';
 import { startNode } from '../../shared/nodes.ts';
 
 const TEMPORARY: ReadonlySet<string> = new Set(['CHANGE_IN_PROGRESS', 'NO_LEADER', 'NODE_UNREACHABLE']);
@@ -39,7 +39,7 @@ export class MemberCluster {
     if (!reply.ok) throw new Error(JSON.stringify(reply));
     await eventually('all have the origin and the level of the cluster', async () => {
       const statuses = await Promise.all(ids.map(id => this.status(id)));
-      return statuses.every(({ origin, level }) => origin !== undefined && level === LEVEL);
+      return statuses.every(({ origin, level }) => origin !== undefined && level === MAX_FEATURE_LEVEL);
     });
     return this.leader(...ids);
   }
@@ -105,7 +105,7 @@ export class MemberCluster {
     const client = await this.connect(this.address(id));
     try {
       client.send(request);
-      return JSON.parse(await client.line(20_000)) as Reply;
+      return JSON.parse(await client.readLine(20_000)) as Reply;
     } finally {
       await client.close();
     }

@@ -1,8 +1,8 @@
 import { expect } from 'chai';
-import { membersOf } from '../../../sim/core/model-disk.ts';
+import { configurationWithVoters } from '../../../sim/core/model-disk.ts';
 import type { Configuration } from '../../../src/raft/configuration.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
-import type { Beginning } from '../../../src/raft/state.ts';
+import type { InitialState } from '../../../src/raft/state.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
 import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
 
@@ -10,12 +10,12 @@ type Node = ScriptedNode<Raft>;
 
 const { electionTicks } = DEFAULT_TIMING;
 const REMOVAL_NOTICE_TICKS = 4 * electionTicks;
-const THREE = membersOf(['n1', 'n2', 'n3']);
-const FOUR = membersOf(['n1', 'n2', 'n3', 'n4']);
+const THREE = configurationWithVoters(['n1', 'n2', 'n3']);
+const FOUR = configurationWithVoters(['n1', 'n2', 'n3', 'n4']);
 const THREE_AND_LEARNER = { ...FOUR, voters: THREE.voters };
-const WITHOUT_N1 = membersOf(['n2', 'n3']);
+const WITHOUT_N1 = configurationWithVoters(['n2', 'n3']);
 
-function start(changes: Partial<Beginning> = {}): Node {
+function start(changes: Partial<InitialState> = {}): Node {
   return new ScriptedNode(new Raft({ ...initialState(), ...changes }, DEFAULT_TIMING, () => 0));
 }
 
@@ -41,8 +41,8 @@ function deposeWith(node: Node, command: Configuration): Node {
 
 describe('stage 8: what a node concludes from its configurations', () => {
   it('a follower keeps contact with the other members since the committed configuration', () => {
-    const node = startWith([membersOf(['n1', 'n2']), membersOf(['n1', 'n4'])], 1);
-    expect(node.raft.membership.contacts).to.have.all.keys('n2', 'n4');
+    const node = startWith([configurationWithVoters(['n1', 'n2']), configurationWithVoters(['n1', 'n4'])], 1);
+    expect(node.raft.membership.peerAddresses).to.have.all.keys('n2', 'n4');
   });
 
   it('the membership of a node dates from the latest configuration that names it', () => {
@@ -62,7 +62,7 @@ describe('stage 8: what a node concludes from its configurations', () => {
 
   it('a message from a node that does not lead leaves a dismissal in force', () => {
     const node = start();
-    node.raft.membership.dismiss();
+    node.raft.membership.markRemoved();
     node.receive('n2', { type: 'vote', pre: true, granted: false });
     expect(node.raft.membership.isRemoved).to.equal(true);
   });
@@ -74,28 +74,28 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     const node = start({ configuration: THREE_AND_LEARNER }).lead();
     node.propose();
     commitAll(node);
-    node.raft.membership.change(FOUR, force);
+    node.raft.membership.proposeChange(FOUR, force);
     return node;
   }
 
   /** Whether the leader waits for n4 after some ticks, in which n4 replies and n5 keeps the change from starting. */
   function waitsForN4After(ticks: number): boolean | undefined {
-    const five = membersOf([...FOUR.voters, 'n5']);
+    const five = configurationWithVoters([...FOUR.voters, 'n5']);
     const node = start({ configuration: { ...five, voters: THREE.voters } }).lead();
     node.propose();
     node.acknowledge('n4');
-    node.raft.membership.change(five, false);
+    node.raft.membership.proposeChange(five, false);
     node.propose();
     node.turn();
     node.tick(ticks, ['n2', 'n4']);
-    return node.raft.membership.notCaughtUp?.includes('n4');
+    return node.raft.membership.laggingVoters?.includes('n4');
   }
 
   it('a configuration without voters is a broken invariant', () => {
     expect(() =>
       start()
         .lead()
-        .raft.membership.change({ ...THREE, voters: [] }, true),
+        .raft.membership.proposeChange({ ...THREE, voters: [] }, true),
     ).to.throw('nobody votes');
   });
 
@@ -105,7 +105,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
 
   it('a new learner is probed at the end of the log', () => {
     const node = start().lead();
-    node.raft.membership.change(THREE_AND_LEARNER, false);
+    node.raft.membership.proposeChange(THREE_AND_LEARNER, false);
     expect(node.sent('append', 'n4').map(({ prevIndex }) => prevIndex)).to.deep.equal([2]);
   });
 
@@ -115,7 +115,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     node.acknowledge('n4');
     node.propose();
     node.tick(2, ['n2', 'n4']);
-    expect(node.raft.membership.notCaughtUp).to.deep.equal(['n4']);
+    expect(node.raft.membership.laggingVoters).to.deep.equal(['n4']);
     node.acknowledge('n4');
     node.turn();
     expect(node.state.configuration.old).to.deep.equal(THREE.voters);
@@ -131,7 +131,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
       const node = start({ configuration: THREE_AND_LEARNER }).lead();
       node.tick(silentTicks, ['n2']);
       if (hasReturned) node.acknowledge('n4');
-      node.raft.membership.change(FOUR, false);
+      node.raft.membership.proposeChange(FOUR, false);
       return node.state.configuration.old !== undefined;
     };
     expect(isPromoted(electionTicks)).to.equal(true);
@@ -141,7 +141,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
 
   it('a change that waits does not start during a leadership transfer', () => {
     const node = promoting();
-    node.raft.election.transfer('n2');
+    node.raft.election.transferLeadership('n2');
     node.acknowledge('n4');
     node.turn();
     expect(node.state.configuration.old).to.equal(undefined);
@@ -156,14 +156,14 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
   /** A leader that has appended the removal of the learner n4. */
   function removingN4(): Node {
     const node = start({ configuration: THREE_AND_LEARNER }).lead();
-    node.raft.membership.change(THREE, false);
+    node.raft.membership.proposeChange(THREE, false);
     return node;
   }
 
   /** A leader that has committed its own removal. n2 and n3 lack its last entry. */
   function retiring(): Node {
     const node = start().lead();
-    node.raft.membership.change(WITHOUT_N1, false);
+    node.raft.membership.proposeChange(WITHOUT_N1, false);
     commitAll(node);
     commitAll(node);
     node.propose();
@@ -185,7 +185,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
     const node = removingN4();
     commitAll(node);
     node.tick(REMOVAL_NOTICE_TICKS, ['n2']);
-    node.raft.membership.change({ ...THREE, origin: 'abc' }, false);
+    node.raft.membership.proposeChange({ ...THREE, origin: 'abc' }, false);
     commitAll(node);
     node.tick(1);
     expect(node.state.progress.has('n4')).to.equal(false);

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
-import { membersOf } from '../../../sim/core/model-disk.ts';
+import { configurationWithVoters } from '../../../sim/core/model-disk.ts';
 import { type Configuration, configurationOf, jointConfiguration } from '../../../src/raft/configuration.ts';
 import type { Entry } from '../../../src/raft/log.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
@@ -21,7 +21,7 @@ function ledCluster(): CoreCluster {
   const cluster = clusterOf();
   cluster.timeOut('n1');
   cluster.deliverAll();
-  cluster.change('n1', THREE, [...THREE, 'n4']);
+  cluster.changeMembership('n1', THREE, [...THREE, 'n4']);
   cluster.deliverAll();
   cluster.tick('n1', cluster.timing.heartbeatTicks);
   cluster.deliverAll();
@@ -31,8 +31,8 @@ function ledCluster(): CoreCluster {
 const votersAt = (cluster: CoreCluster, id: string) => cluster.core(id).state.configuration.voters;
 const entry = (index: number, term: number, command: unknown): Entry => ({ index, term, command, size: 64 });
 const withLearner = (learner: string): Configuration => ({
-  ...membersOf(THREE),
-  nodes: membersOf([...THREE, learner]).nodes,
+  ...configurationWithVoters(THREE),
+  nodes: configurationWithVoters([...THREE, learner]).nodes,
 });
 
 describe('stage 8: configurations in the log (§6)', () => {
@@ -40,28 +40,28 @@ describe('stage 8: configurations in the log (§6)', () => {
     const cluster = ledCluster();
     cluster.isolate('n3');
     cluster.isolate('n4');
-    cluster.change('n1', ['n1', 'n2'], ['n1', 'n2', 'n4'], true);
+    cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4'], true);
     cluster.deliver('n1', 'n2');
-    const { configuration, commit, configurationIndex } = cluster.core('n2').state;
+    const { configuration, commitIndex: commit, configurationIndex } = cluster.core('n2').state;
     expect(configuration.old).to.deep.equal(THREE);
     expect(commit).to.be.lessThan(configurationIndex);
   });
 
   it('a configuration whose entry is truncated no longer counts, even if there were two', () => {
     const cluster = clusterOf();
-    const joint = jointConfiguration(withLearner('n4'), membersOf(['n2', 'n4']));
+    const joint = jointConfiguration(withLearner('n4'), configurationWithVoters(['n2', 'n4']));
     const entries = [entry(1, 1, null), entry(2, 1, withLearner('n4')), entry(3, 1, joint)];
     const head = { type: 'append', prevIndex: 0, prevTerm: 0, commit: 0 } as const;
     cluster.step('n1', 'n2', { ...head, term: 1, entries });
     expect(cluster.core('n2').state.quorum.voters).to.have.members(['n1', 'n2', 'n3', 'n4']);
     cluster.step('n3', 'n2', { ...head, term: 2, prevIndex: 1, prevTerm: 1, entries: [entry(2, 2, null)] });
-    expect(cluster.core('n2').state.configuration).to.deep.equal(membersOf(THREE));
+    expect(cluster.core('n2').state.configuration).to.deep.equal(configurationWithVoters(THREE));
     expect(cluster.core('n2').state.peers).to.deep.equal(['n1', 'n3']);
   });
 
   it('a configuration survives a restart with its log entry', () => {
     const cluster = ledCluster();
-    cluster.change('n1', ['n2', 'n3', 'n4'], ['n2', 'n3', 'n4']);
+    cluster.changeMembership('n1', ['n2', 'n3', 'n4'], ['n2', 'n3', 'n4']);
     cluster.deliverAll();
     cluster.crash('n4');
     cluster.restart('n4');
@@ -71,7 +71,7 @@ describe('stage 8: configurations in the log (§6)', () => {
   it('in the joint configuration, entries are replicated to the old and the new servers', () => {
     const cluster = ledCluster();
     cluster.cut('n1', 'n3');
-    cluster.change('n1', ['n1', 'n4'], ['n1', 'n4']);
+    cluster.changeMembership('n1', ['n1', 'n4'], ['n1', 'n4']);
     cluster.propose('n1', 'x');
     cluster.deliver('n1', 'n2');
     cluster.deliver('n1', 'n4');
@@ -80,19 +80,19 @@ describe('stage 8: configurations in the log (§6)', () => {
 
   it('the final configuration is appended only when the joint one is committed', () => {
     const cluster = ledCluster();
-    cluster.change('n1', ['n1', 'n4'], ['n1', 'n4']);
+    cluster.changeMembership('n1', ['n1', 'n4'], ['n1', 'n4']);
     expect(cluster.core('n1').state.configuration.old).to.deep.equal(THREE);
     cluster.deliver('n1', 'n4');
     cluster.deliver('n4', 'n1');
     expect(cluster.core('n1').state.configuration.old).to.deep.equal(THREE);
     cluster.deliverAll();
-    expect(cluster.core('n1').state.configuration).to.deep.equal(membersOf(['n1', 'n4']));
+    expect(cluster.core('n1').state.configuration).to.deep.equal(configurationWithVoters(['n1', 'n4']));
   });
 
   it('a change that keeps the same voters needs no joint configuration', () => {
     const cluster = ledCluster();
-    cluster.change('n1', THREE, THREE);
-    expect(cluster.core('n1').state.configuration).to.deep.equal(membersOf(THREE));
+    cluster.changeMembership('n1', THREE, THREE);
+    expect(cluster.core('n1').state.configuration).to.deep.equal(configurationWithVoters(THREE));
   });
 });
 
@@ -102,10 +102,10 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     cluster.timeOut('n1');
     for (let round = 0; round < 4; round += 1) cluster.deliverRound();
     expect(cluster.leaders).to.deep.equal(['n1']);
-    expect(cluster.core('n1').membership?.obstacle).to.equal('no-op');
-    expect(() => cluster.change('n1', THREE, [...THREE, 'n4'])).to.throw('broken invariant');
+    expect(cluster.core('n1').membership?.changeBlocker).to.equal('no-op');
+    expect(() => cluster.changeMembership('n1', THREE, [...THREE, 'n4'])).to.throw('broken invariant');
     cluster.deliverAll();
-    expect(cluster.core('n1').membership?.obstacle).to.equal(undefined);
+    expect(cluster.core('n1').membership?.changeBlocker).to.equal(undefined);
   });
 
   it('a change waits until the previous one is completed and committed', () => {
@@ -113,47 +113,47 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     cluster.isolate('n4');
     cluster.propose('n1', 'x');
     cluster.deliverAll();
-    cluster.change('n1', [...THREE, 'n4'], [...THREE, 'n4']);
-    expect(cluster.core('n1').membership?.notCaughtUp).to.deep.equal(['n4']);
-    expect(cluster.core('n1').membership?.obstacle).to.equal('change');
-    cluster.core('n1').membership?.cancel();
-    expect(cluster.core('n1').membership?.obstacle).to.equal(undefined);
-    cluster.change('n1', ['n1', 'n2'], ['n1', 'n2']);
-    expect(cluster.core('n1').membership?.obstacle).to.equal('change');
+    cluster.changeMembership('n1', [...THREE, 'n4'], [...THREE, 'n4']);
+    expect(cluster.core('n1').membership?.laggingVoters).to.deep.equal(['n4']);
+    expect(cluster.core('n1').membership?.changeBlocker).to.equal('change');
+    cluster.core('n1').membership?.cancelChange();
+    expect(cluster.core('n1').membership?.changeBlocker).to.equal(undefined);
+    cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2']);
+    expect(cluster.core('n1').membership?.changeBlocker).to.equal('change');
     cluster.deliverAll();
-    expect(cluster.core('n1').membership?.obstacle).to.equal(undefined);
+    expect(cluster.core('n1').membership?.changeBlocker).to.equal(undefined);
   });
 
   it('a change of the members begins only when the final configuration of the last one is committed (§6)', () => {
     const cluster = ledCluster();
-    cluster.change('n1', ['n1', 'n2'], ['n1', 'n2']);
+    cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2']);
     const { state, membership } = cluster.core('n1');
     while (state.configuration.old !== undefined) {
-      expect(membership?.obstacle).to.equal('change');
+      expect(membership?.changeBlocker).to.equal('change');
       cluster.deliverRound();
     }
-    expect(state.commit).to.be.below(state.configurationIndex);
-    expect(membership?.obstacle).to.equal('change');
+    expect(state.commitIndex).to.be.below(state.configurationIndex);
+    expect(membership?.changeBlocker).to.equal('change');
     cluster.deliverAll();
-    expect(membership?.obstacle).to.equal(undefined);
+    expect(membership?.changeBlocker).to.equal(undefined);
   });
 
   it('no change begins between the joint configuration of another one and the final one', () => {
     const cluster = ledCluster();
-    cluster.change('n1', ['n1', 'n2'], ['n1', 'n2']);
+    cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2']);
     const { state, membership } = cluster.core('n1');
     const { term, configurationIndex: joint } = state;
     cluster.core('n1').step('n2', { type: 'appended', term, match: joint });
-    expect(state.commit, 'the joint configuration is committed').to.equal(joint);
-    expect(membership?.obstacle).to.equal('change');
+    expect(state.commitIndex, 'the joint configuration is committed').to.equal(joint);
+    expect(membership?.changeBlocker).to.equal('change');
   });
 
   it('a new leader completes a joint configuration only after its own no-op', () => {
     const cluster = ledCluster();
-    cluster.change('n1', ['n2', 'n3', 'n4'], ['n2', 'n3', 'n4']);
+    cluster.changeMembership('n1', ['n2', 'n3', 'n4'], ['n2', 'n3', 'n4']);
     cluster.deliverRound();
     cluster.deliverRound();
-    const joint = cluster.core('n1').state.commit;
+    const joint = cluster.core('n1').state.commitIndex;
     for (const id of ['n2', 'n3', 'n4']) cluster.drop('n1', id);
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     cluster.deliver('n1', 'n2');
@@ -166,15 +166,15 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     expect(cluster.leaders).to.deep.equal(['n2']);
     expect(cluster.entries('n2').at(-1)).to.include({ index: joint + 1, command: null });
     cluster.deliverAll();
-    expect(cluster.core('n2').state.configuration).to.deep.equal(membersOf(['n2', 'n3', 'n4']));
+    expect(cluster.core('n2').state.configuration).to.deep.equal(configurationWithVoters(['n2', 'n3', 'n4']));
   });
 
   it('only a leader can begin a change, and not during a leadership transfer', () => {
     const cluster = ledCluster();
-    expect(cluster.core('n2').membership?.obstacle).to.equal('not-leading');
+    expect(cluster.core('n2').membership?.changeBlocker).to.equal('not-leading');
     cluster.isolate('n3');
     cluster.transfer('n1', 'n3');
-    expect(cluster.core('n1').membership?.obstacle).to.equal('transfer');
+    expect(cluster.core('n1').membership?.changeBlocker).to.equal('transfer');
   });
 });
 
@@ -184,10 +184,10 @@ describe('stage 8: new voters catch up first (thesis §4.2.1)', () => {
     cluster.isolate('n4');
     cluster.propose('n1', 'a', 'b');
     cluster.deliverAll();
-    cluster.change('n1', [...THREE, 'n4'], [...THREE, 'n4']);
+    cluster.changeMembership('n1', [...THREE, 'n4'], [...THREE, 'n4']);
     cluster.tick('n1', cluster.timing.electionTicks);
     cluster.deliverAll();
-    expect(cluster.core('n1').membership?.notCaughtUp).to.deep.equal(['n4']);
+    expect(cluster.core('n1').membership?.laggingVoters).to.deep.equal(['n4']);
     cluster.heal();
     cluster.deliverAll();
     // The round that is over now took too long; the next one will show.
@@ -202,7 +202,7 @@ describe('stage 8: new voters catch up first (thesis §4.2.1)', () => {
   it('a forced change does not wait until new voters have caught up', () => {
     const cluster = ledCluster();
     cluster.isolate('n4');
-    cluster.change('n1', [...THREE, 'n4'], [...THREE, 'n4'], true);
+    cluster.changeMembership('n1', [...THREE, 'n4'], [...THREE, 'n4'], true);
     cluster.deliverAll();
     expect(cluster.core('n1').state.configuration.old).to.deep.equal(undefined);
     expect(votersAt(cluster, 'n1')).to.deep.equal([...THREE, 'n4']);
@@ -212,7 +212,7 @@ describe('stage 8: new voters catch up first (thesis §4.2.1)', () => {
     const cluster = ledCluster();
     cluster.isolate('n4');
     cluster.propose('n1', 'x');
-    cluster.change('n1', [...THREE, 'n4'], [...THREE, 'n4']);
+    cluster.changeMembership('n1', [...THREE, 'n4'], [...THREE, 'n4']);
     cluster.deliverAll();
     expect(cluster.applied('n2')).to.include('x');
   });
@@ -263,7 +263,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
     const cluster = clusterOf(['n1', 'n2']);
     cluster.timeOut('n1');
     cluster.deliverAll();
-    cluster.change('n1', ['n2'], ['n2']);
+    cluster.changeMembership('n1', ['n2'], ['n2']);
     cluster.deliverRound();
     cluster.deliverRound();
     // The joint step is committed, and only n1 has the final one: n2 would not be elected by n1, whose log is longer.
@@ -275,13 +275,13 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
     cluster.timeOut('n1');
     cluster.deliverAll();
     expect(cluster.leaders).to.deep.equal(['n2']);
-    expect(cluster.core('n2').state.configuration).to.deep.equal(membersOf(['n2']));
+    expect(cluster.core('n2').state.configuration).to.deep.equal(configurationWithVoters(['n2']));
   });
 
   it('a removed server cannot depose a leader that the others hear (thesis §4.2.3)', () => {
     const cluster = ledCluster();
     cluster.isolate('n3');
-    cluster.change('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
+    cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
     cluster.deliverAll();
     cluster.heal();
     for (const id of NODES) cluster.drop('n1', id);
@@ -294,7 +294,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
 
   it('a server that learns of its removal begins no election, unless a leader contacts it again', () => {
     const cluster = ledCluster();
-    cluster.core('n3').membership?.dismiss();
+    cluster.core('n3').membership?.markRemoved();
     cluster.tick('n3', 100);
     expect(cluster.core('n3').state.role).to.equal('follower');
     expect(cluster.core('n3').membership?.isRemoved).to.equal(true);
@@ -307,7 +307,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
 describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
   it('a removed leader does not count itself for its own removal', () => {
     const cluster = ledCluster();
-    cluster.change('n1', ['n2', 'n3'], ['n2', 'n3', 'n4']);
+    cluster.changeMembership('n1', ['n2', 'n3'], ['n2', 'n3', 'n4']);
     for (const id of ['n2', 'n3']) {
       cluster.deliver('n1', id);
       cluster.deliver(id, 'n1');
@@ -315,13 +315,13 @@ describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
     const { configurationIndex } = cluster.core('n1').state;
     cluster.isolate('n3');
     cluster.deliverAll();
-    expect(cluster.core('n1').state.commit).to.be.lessThan(configurationIndex);
+    expect(cluster.core('n1').state.commitIndex).to.be.lessThan(configurationIndex);
     expect(cluster.leaders).to.deep.equal(['n1']);
   });
 
   it('a removed leader steps down when its removal is committed, and its successor begins an election at once', () => {
     const cluster = ledCluster();
-    cluster.change('n1', ['n2', 'n3'], ['n2', 'n3', 'n4']);
+    cluster.changeMembership('n1', ['n2', 'n3'], ['n2', 'n3', 'n4']);
     cluster.deliverAll();
     expect(cluster.core('n1').state.role).to.equal('follower');
     expect(cluster.core('n1').membership?.isRemoved).to.equal(true);
@@ -332,22 +332,22 @@ describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
   it('reads and commits need both majorities in the joint configuration', () => {
     const cluster = ledCluster();
     cluster.isolate('n4');
-    cluster.change('n1', ['n1', 'n4'], ['n1', 'n4'], true);
+    cluster.changeMembership('n1', ['n1', 'n4'], ['n1', 'n4'], true);
     cluster.read('n1', 1);
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     cluster.deliverAll();
-    expect(cluster.granted('n1')).to.deep.equal([]);
+    expect(cluster.grantedReads('n1')).to.deep.equal([]);
     cluster.heal();
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     cluster.deliverAll();
-    expect(cluster.granted('n1').map(({ number }) => number)).to.deep.equal([1]);
+    expect(cluster.grantedReads('n1').map(({ number }) => number)).to.deep.equal([1]);
   });
 });
 
 describe('stage 8: removed nodes', () => {
   it('a removed node gets the configuration without it, and learns that it is committed', () => {
     const cluster = ledCluster();
-    cluster.change('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
+    cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
     cluster.deliverAll();
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     cluster.deliverAll();
@@ -357,29 +357,29 @@ describe('stage 8: removed nodes', () => {
   it('a leader stops contacting a removed node after a while', () => {
     const cluster = ledCluster();
     cluster.isolate('n3');
-    cluster.change('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
+    cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
     cluster.deliverAll();
-    expect(cluster.core('n1').membership?.contacts).to.have.property('n3');
+    expect(cluster.core('n1').membership?.peerAddresses).to.have.property('n3');
     for (let ticks = 0; ticks < 5 * cluster.timing.electionTicks; ticks += 1) {
       cluster.tick('n1');
       cluster.deliverAll();
     }
     expect(cluster.core('n1').state.progress.has('n3')).to.equal(false);
-    expect(cluster.core('n1').membership?.contacts).to.not.have.property('n3');
+    expect(cluster.core('n1').membership?.peerAddresses).to.not.have.property('n3');
   });
 
   it('a removed node that is added again with an empty disk gets all entries', () => {
     const cluster = ledCluster();
     cluster.propose('n1', 'x');
     cluster.deliverAll();
-    cluster.change('n1', THREE, THREE);
+    cluster.changeMembership('n1', THREE, THREE);
     cluster.deliverAll();
     cluster.wipe('n4');
     cluster.restart('n4');
     cluster.cut('n1', 'n4');
-    cluster.change('n1', THREE, [...THREE, 'n4']);
+    cluster.changeMembership('n1', THREE, [...THREE, 'n4']);
     cluster.deliverAll();
-    expect(cluster.core('n1').state.progress.get('n4')?.match).to.equal(0);
+    expect(cluster.core('n1').state.progress.get('n4')?.matchIndex).to.equal(0);
     cluster.heal();
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     cluster.deliverAll();
@@ -388,10 +388,10 @@ describe('stage 8: removed nodes', () => {
 
   it('a leader knows from its log that a removed node was a member', () => {
     const cluster = ledCluster();
-    cluster.change('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
+    cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
     cluster.deliverAll();
-    expect(cluster.core('n1').membership?.knows('n3')).to.equal(true);
-    expect(cluster.core('n1').membership?.knows('n5')).to.equal(false);
+    expect(cluster.core('n1').membership?.isOrWasMember('n3')).to.equal(true);
+    expect(cluster.core('n1').membership?.isOrWasMember('n5')).to.equal(false);
     const empty = configurationOf({ nodes: {}, voters: [] });
     expect(empty).to.deep.equal({ op: 'configure', nodes: {}, voters: [] });
   });

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { askOf, eventually, leaderOf, startCluster } from '../../shared/cluster.ts';
+import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { patientClient } from '../../shared/patient-client.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
 /** Entries after which the nodes of this test compact, and what may be left of a log then: as many again, and a tail. */
 const COMPACT = 500;
@@ -16,7 +16,7 @@ long.describe('five nodes under constant writes', function () {
   this.timeout(240_000);
   let cluster: Cluster;
   let data: string;
-  const ask = askOf(() => cluster);
+  const ask = requesterFor(() => cluster);
 
   before(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
@@ -29,7 +29,7 @@ long.describe('five nodes under constant writes', function () {
 
   it('replacing all five nodes one by one, with crashes in between, loses no acknowledged write', async () => {
     const founders = [...cluster.ids];
-    let client = patientClient(cluster.addresses);
+    let client = connectWithLongTimeout(cluster.addresses);
     const acknowledged = new Map<string, string>();
     let isDone = false;
     const writing = Promise.all(
@@ -50,7 +50,7 @@ long.describe('five nodes under constant writes', function () {
       const joined = await cluster.add();
       // A client knows those that it was given, and leaders that it was told of: of the founders none will be left.
       const before = client;
-      client = patientClient(cluster.addresses);
+      client = connectWithLongTimeout(cluster.addresses);
       await before.close();
       // Every other time the node that goes is dead already, and each time the leader dies beside it.
       if (round % 2 === 0) await cluster.node(id).kill();
@@ -80,7 +80,7 @@ long.describe('five nodes under constant writes', function () {
     expect(cluster.ids).to.deep.equal(['n6', 'n7', 'n8', 'n9', 'n10']);
     await client.close();
 
-    const now = patientClient(cluster.addresses);
+    const now = connectWithLongTimeout(cluster.addresses);
     const found = new Map<string, string | null>();
     for await (const { key, value } of now.list('/written/', { values: true })) found.set(key, value);
     await now.close();

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { ClientError } from '../../../client/errors.ts';
-import { patientClient } from '../../shared/patient-client.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { MemberCluster } from './member-cluster.ts';
 
 describe('stage 8: replacing nodes during writes', function () {
@@ -18,7 +18,7 @@ describe('stage 8: replacing nodes during writes', function () {
    */
   function writer(ids: readonly string[]) {
     // Without a session nothing is repeated whose outcome is unknown: each answer has to be plain.
-    const client = patientClient(
+    const client = connectWithLongTimeout(
       ids.map(id => cluster.address(id)),
       { session: false },
     );

@@ -5,16 +5,16 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { TRANSPORTS } from '../../../src/node/options.ts';
-import { askOf, eventually, leaderOf, startCluster } from '../../shared/cluster.ts';
-import { ALL } from '../../shared/long.ts';
-import { patientClient } from '../../shared/patient-client.ts';
+import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
-for (const transport of ALL ? TRANSPORTS : ['lines'])
+for (const transport of RUNS_LONG_TESTS ? TRANSPORTS : ['lines'])
   describe(`stage 8: a rolling restart over ${transport}`, function () {
     this.timeout(120_000);
     let cluster: Cluster;
     let data: string;
-    const ask = askOf(() => cluster);
+    const ask = requesterFor(() => cluster);
 
     before(async () => {
       data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
@@ -28,7 +28,7 @@ for (const transport of ALL ? TRANSPORTS : ['lines'])
     it('a leader transfers its leadership before it stops, so that no client gets an error', async () => {
       await leaderOf(cluster.ids, ask);
       // Without a session nothing is repeated whose outcome is unknown: each answer has to be plain.
-      const client = patientClient(cluster.addresses, { session: false });
+      const client = connectWithLongTimeout(cluster.addresses, { session: false });
       let isOver = false;
       let written = 0;
       const writing = (async () => {

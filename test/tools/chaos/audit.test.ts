@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { encodeRecord } from '../../../src/disk/record.ts';
 import { Audit, checkAcknowledgements } from '../../../tools/chaos/audit.ts';
-import type { TraceEvent } from '../../../tools/chaos/disk-orders.ts';
+import type { TraceEvent } from '../../../tools/chaos/disk-faults.ts';
 import { readStrace } from '../../../tools/chaos/strace.ts';
 import { Verdicts } from '../../../tools/chaos/verdicts.ts';
 
@@ -25,9 +25,9 @@ const reply = send({ id: 'm1', ok: true, rev: 1, mod: 1 });
 function isSound(...steps: Step[]): boolean {
   const verdicts = new Verdicts();
   const audit = new Audit('n1', verdicts);
-  for (const [at, step] of steps.entries()) audit.take({ ...step, at } as TraceEvent);
+  for (const [at, step] of steps.entries()) audit.handleEvent({ ...step, at } as TraceEvent);
   checkAcknowledgements([audit.times], verdicts, 0);
-  return verdicts.isSound;
+  return verdicts.allPassed;
 }
 
 describe('the durability audit', () => {
@@ -64,7 +64,7 @@ describe('the durability audit', () => {
       const verdicts = new Verdicts();
       const nodes = [times([['m1', 1]], [['m1', 5]]), times([['m1', second]], []), times([], [])];
       expect(checkAcknowledgements(nodes, verdicts, 0)).to.equal(1);
-      return verdicts.isSound;
+      return verdicts.allPassed;
     };
     expect(judge(4)).to.equal(true);
     expect(judge(6)).to.equal(false);

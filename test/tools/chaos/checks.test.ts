@@ -6,10 +6,10 @@ import {
   checkOutcomes,
   checkRestart,
   checkRevisions,
-  checkTold,
-  type Watched,
+  checkWatchEvents,
+  type WatchRecord,
 } from '../../../tools/chaos/checks.ts';
-import { History, type Insertion, type Sight } from '../../../tools/chaos/history.ts';
+import { History, type Insertion, type RevisionObservation } from '../../../tools/chaos/history.ts';
 import { Verdicts } from '../../../tools/chaos/verdicts.ts';
 
 /** The names of the checks that fail. */
@@ -20,19 +20,27 @@ function failing(check: (history: History, verdicts: Verdicts) => unknown): stri
 }
 
 describe('the checks of a chaos run', () => {
-  const sight = (kind: Sight['kind'], invoked: number, returned: number, rev: number): Sight => {
+  const sight = (
+    kind: RevisionObservation['kind'],
+    invoked: number,
+    returned: number,
+    rev: number,
+  ): RevisionObservation => {
     return { kind, invoked, returned, rev, what: `${kind} ${rev}` };
   };
-  const ofSights = (...sights: Sight[]) =>
+  const ofSights = (...sights: RevisionObservation[]) =>
     failing((history, verdicts) => {
-      history.sights.push(...sights);
+      history.observations.push(...sights);
       checkRevisions(history, verdicts);
     });
 
   it('the checks find an error that no fault explains', () => {
     const ofCode = (code: string) =>
       failing((history, verdicts) => {
-        history.count('set', { ok: false, error: { code, message: '', definite: false, retry: false } });
+        history.countOutcome('set', {
+          ok: false,
+          error: { code, message: '', definite: false, retry: false },
+        });
         checkOutcomes(history, verdicts);
       });
     expect(ofCode('TIMEOUT')).to.deep.equal([]);
@@ -85,12 +93,12 @@ describe('the checks of a chaos run', () => {
   function ofWatch(told: [rev: number, key: string, value: string][]): string[] {
     return failing((history, verdicts) => {
       history.insertions.push(inserted, { ...inserted, key: '/refused', outcome: 'failed', mod: 0 });
-      checkTold(history, verdicts, watched('w', told));
+      checkWatchEvents(history, verdicts, watched('w', told));
     });
   }
-  const watched = (name: string, told: [rev: number, key: string, value: string][]): Watched => ({
+  const watched = (name: string, told: [rev: number, key: string, value: string][]): WatchRecord => ({
     name,
-    told: new Map(told.map(([rev, key, value]) => [rev, new Map([[key, { type: 'set', value }]])])),
+    events: new Map(told.map(([rev, key, value]) => [rev, new Map([[key, { type: 'set', value }]])])),
     range: [1, 9],
   });
 

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
+import { samplePoints, selectCrashPoints } from '../../../tools/chaos/crash-choice.ts';
 import { Random } from '../../../tools/shared/random.ts';
-import { drawn, worthTrying } from '../../../tools/chaos/crash-choice.ts';
 
 describe('choosing the points of a crash test', () => {
   it('short rows of equal disk operations are tested at every point', () => {
@@ -11,12 +11,12 @@ describe('choosing the points of a crash test', () => {
       'sync a',
       ...Array.from({ length: 8 }, () => 'write b'),
     ];
-    expect(worthTrying(operations, new Random(1))).to.deep.equal(operations.map((_, at) => at + 1));
+    expect(selectCrashPoints(operations, new Random(1))).to.deep.equal(operations.map((_, at) => at + 1));
   });
 
   it('long rows of equal disk operations are tested at their ends and at some points between', () => {
     const operations = ['sync a', ...Array.from({ length: 300 }, () => 'write b'), 'sync b'];
-    const points = worthTrying(operations, new Random(1));
+    const points = selectCrashPoints(operations, new Random(1));
     expect(points).to.include.members([1, 2, 3, 300, 301, 302]);
     expect(points.length).to.be.within(7, 30);
     expect(points).to.deep.equal([...new Set(points)].sort((a, b) => a - b));
@@ -24,9 +24,9 @@ describe('choosing the points of a crash test', () => {
 
   it('the requested number of points is chosen, and equal seeds choose equal points', () => {
     const all = Array.from({ length: 40 }, (_, at) => at + 1);
-    const draw = () => drawn(all, new Random(7), 5);
+    const draw = () => samplePoints(all, new Random(7), 5);
     expect(draw()).to.have.length(5);
     expect(draw()).to.deep.equal(draw());
-    expect(drawn(all, new Random(7))).to.deep.equal(all);
+    expect(samplePoints(all, new Random(7))).to.deep.equal(all);
   });
 });

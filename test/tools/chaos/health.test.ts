@@ -4,15 +4,15 @@ import { join } from 'node:path';
 import { Client, credentials } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { service as healthService } from 'grpc-health-check';
-import { DIST, makeVariant, type Patch } from '../../../sim/variants.ts';
+import { DIST_DIR, makeVariant, type Patch } from '../../../sim/variants.ts';
 import { STAGES } from '../../../stages/stages.ts';
-import { freePort } from '../../../tools/shared/free-ports.ts';
-import { long } from '../../shared/long.ts';
+import { AvailabilityMonitor } from '../../../tools/chaos/availability.ts';
 import { lastingFaults } from '../../../tools/chaos/faults/lasting.ts';
 import { checkFaultIsReported, checkStallsEnd, HEALTH_CHECKS } from '../../../tools/chaos/health.ts';
-import { Service } from '../../../tools/chaos/service.ts';
 import { Verdicts } from '../../../tools/chaos/verdicts.ts';
 import { World } from '../../../tools/chaos/world.ts';
+import { freePort } from '../../../tools/shared/free-ports.ts';
+import { long } from '../../shared/long.ts';
 
 const stage = STAGES.at(-1)?.number ?? 0;
 
@@ -40,7 +40,7 @@ function grpcHealth(client: Client, service: string): Promise<string> {
 
 long.describe('health checks on real processes whose fsync stalls', function () {
   this.timeout(180_000);
-  const variant = join(DIST, 'silent', `${process.pid}`);
+  const variant = join(DIST_DIR, 'silent', `${process.pid}`);
   let folder: string;
 
   beforeEach(() => {
@@ -65,10 +65,10 @@ long.describe('health checks on real processes whose fsync stalls', function () 
       flags,
       ...(program && { program }),
     });
-    const service = new Service(() => world.cluster.addresses);
+    const service = new AvailabilityMonitor(() => world.cluster.addresses);
     try {
-      expect(await service.back(60_000)).to.not.equal(undefined);
-      await world.look();
+      expect(await service.waitForRecovery(60_000)).to.not.equal(undefined);
+      await world.findLeader();
       const { begin, cause } = lastingFaults['stalled-sync'];
       const repair = await begin(world, { on: world.ids, sparesLeader: true });
       await checkFaultIsReported(world, cause, () => service.msSinceLastWrite);
@@ -85,7 +85,10 @@ long.describe('health checks on real processes whose fsync stalls', function () 
     const verdicts = await stallFollowers(undefined, async world => {
       await checkStallsEnd(world, 'the stall');
       const isSolved = (line: string) => /solved: the disk of \S+ is stalled/.test(line);
-      const isLogged = await world.until(() => world.ids.some(id => world.logOf(id).some(isSolved)), 60_000);
+      const isLogged = await world.waitUntil(
+        () => world.ids.some(id => world.logOf(id).some(isSolved)),
+        60_000,
+      );
       expect(isLogged).to.equal(true);
     });
     expect(verdicts.all.flatMap(({ failures }) => failures)).to.deep.equal([]);
@@ -101,11 +104,11 @@ long.describe('health checks on real processes whose fsync stalls', function () 
     });
     const etcd = `http://${world.node('n1').etcdAddress}`;
     const becomes = (status: string) =>
-      world.until(async () => (await grpcHealth(client, 'raftline.v1.Kv')) === status, 60_000);
+      world.waitUntil(async () => (await grpcHealth(client, 'raftline.v1.Kv')) === status, 60_000);
     try {
       expect(await becomes('SERVING')).to.equal(true);
-      await world.disks.order('n1', { stalled: true });
-      await world.ask('n1', { op: 'set', key: '/a', value: '1', timeout: 300 });
+      await world.disks.setFaults('n1', { stalled: true });
+      await world.request('n1', { op: 'set', key: '/a', value: '1', timeout: 300 });
       expect(await becomes('NOT_SERVING')).to.equal(true);
       expect(await grpcHealth(client, '')).to.equal('SERVING');
       const health = await fetch(`${etcd}/health`);
@@ -115,7 +118,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
         .and.to.contain('the disk of n1 is stalled');
       const status = await fetch(`${etcd}/v3/maintenance/status`, { method: 'POST', body: '{}' });
       expect(await status.text()).to.match(/"errors":\["the disk of n1 is stalled/);
-      await world.disks.order('n1', {});
+      await world.disks.setFaults('n1', {});
       expect(await becomes('SERVING')).to.equal(true);
       expect((await fetch(`${etcd}/health`)).status).to.equal(200);
     } finally {

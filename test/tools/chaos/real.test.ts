@@ -6,23 +6,23 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { STAGES } from '../../../stages/stages.ts';
-import { long } from '../../shared/long.ts';
-import { pause } from '../../../tools/chaos/caller.ts';
-import { audited, change, withWorld } from '../../../tools/chaos/durability.ts';
-import { reportOf } from '../../../tools/chaos/report.ts';
+import { auditTrace, withWorld, writeWithId } from '../../../tools/chaos/durability.ts';
+import { pause } from '../../../tools/chaos/failover-connection.ts';
+import { NodeConnection } from '../../../tools/chaos/node-connection.ts';
+import { formatReport } from '../../../tools/chaos/report.ts';
 import {
-  type Result,
   type RunOptions,
+  type RunResult,
+  runCorruptLines,
   runCrashPoints,
   runDurability,
-  runLines,
   runSuccessors,
 } from '../../../tools/chaos/run.ts';
 import { canTrace, Strace } from '../../../tools/chaos/strace.ts';
-import { Trial } from '../../../tools/chaos/trial.ts';
 import { Verdicts } from '../../../tools/chaos/verdicts.ts';
-import { Wire } from '../../../tools/chaos/wire.ts';
+import { Workload } from '../../../tools/chaos/workload.ts';
 import { World } from '../../../tools/chaos/world.ts';
+import { long } from '../../shared/long.ts';
 
 const stage = STAGES.at(-1)?.number ?? 0;
 
@@ -41,8 +41,8 @@ long.describe('chaos on real processes', function () {
     return { seed, nodes, stage, folder, say: () => {} };
   };
 
-  function expectSound(result: Result): void {
-    if (!result.verdicts.isSound) throw new Error(`\n${reportOf(result)}\n(SEED=${result.seed})`);
+  function expectSound(result: RunResult): void {
+    if (!result.verdicts.allPassed) throw new Error(`\n${formatReport(result)}\n(SEED=${result.seed})`);
   }
 
   it('a short run of faults finds no violation', async () => {
@@ -71,7 +71,7 @@ long.describe('chaos on real processes', function () {
   });
 
   it('a cluster answers valid requests between damaged lines, and loses nothing', async () => {
-    expectSound(await runLines(options(3), 6_000));
+    expectSound(await runCorruptLines(options(3), 6_000));
   });
 
   it('replacing all nodes while applications use the cluster finds no violation', async () => {
@@ -91,14 +91,14 @@ long.describe('chaos on real processes', function () {
   it('a disk that lies about its syncs is found by the lost changes after a loss of power', async () => {
     const verdicts = new Verdicts();
     const world = await World.start({ stage, nodes: 1, folder, verdicts });
-    const trial = await Trial.begin(world, 1);
-    await world.disks.order('n1', { lying: true });
+    const trial = await Workload.start(world, 1);
+    await world.disks.setFaults('n1', { lying: true });
     await pause(1_000);
     await world.cutPower('n1', 1);
-    await world.revive(['n1']);
-    await trial.recover('a loss of power');
-    await trial.end();
-    await trial.judge();
+    await world.restartNodes(['n1']);
+    await trial.checkRecovery('a loss of power');
+    await trial.stop();
+    await trial.verify();
     await world.stop(true);
     rmSync(folder, { recursive: true });
     const failed = verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);
@@ -114,12 +114,12 @@ long.describe('chaos on real processes', function () {
     const setting = { stage, folder, verdicts, say: () => {}, note: () => {} };
     await withWorld(setting, 'lying', 3, async (world, leader) => {
       const follower = world.ids.find(id => id !== leader) ?? '';
-      await world.disks.order(follower, { lying: true });
+      await world.disks.setFaults(follower, { lying: true });
       const trace = await Strace.attach(world.node(follower).pid ?? 0, join(folder, 'strace'));
-      const wire = new Wire(world.node(leader).address);
-      for (let count = 0; count < 10; count += 1) await change(wire, `m${count}`);
+      const wire = new NodeConnection(world.node(leader).address);
+      for (let count = 0; count < 10; count += 1) await writeWithId(wire, `m${count}`);
       wire.close();
-      audited(follower, await trace.detach(), verdicts);
+      auditTrace(follower, await trace.detach(), verdicts);
     });
     rmSync(folder, { recursive: true });
     const check = verdicts.all.find(

@@ -1,9 +1,9 @@
 import { expect } from 'chai';
-import { Random } from '../../../tools/shared/random.ts';
-import { LEADER } from '../../../tools/chaos/faults/fault.ts';
+import { LEADER } from '../../../tools/chaos/faults/plan.ts';
 import { FAULTS, kindsFor } from '../../../tools/chaos/faults.ts';
-import { Keys, MOST_OPEN } from '../../../tools/chaos/keys.ts';
+import { ContendedKeys, MAX_OPEN_OPERATIONS } from '../../../tools/chaos/keys.ts';
 import { drawSchedule } from '../../../tools/chaos/schedule.ts';
+import { Random } from '../../../tools/shared/random.ts';
 
 const IDS = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
@@ -82,15 +82,15 @@ describe('the fault schedule of a chaos run', () => {
 describe('the keys that clients of a chaos run share', () => {
   it('a key never has more pending and unknown operations than the linearizability check can search', () => {
     const dice = new Random(1);
-    const keys = new Keys(2);
+    const keys = new ContendedKeys(2);
     const open = new Map<string, number>();
     const underWay: { key: string; done: (isKnown: boolean) => void }[] = [];
     for (let step = 0; step < 20_000; step += 1) {
-      const place = dice.chance(0.6) ? keys.take(dice) : undefined;
+      const place = dice.chance(0.6) ? keys.acquire(dice) : undefined;
       if (place !== undefined) {
         underWay.push(place);
         open.set(place.key, (open.get(place.key) ?? 0) + 1);
-        expect(open.get(place.key)).to.be.at.most(MOST_OPEN);
+        expect(open.get(place.key)).to.be.at.most(MAX_OPEN_OPERATIONS);
       } else if (underWay.length > 0) {
         const [{ key, done } = { key: '', done: () => {} }] = underWay.splice(dice.below(underWay.length), 1);
         const isKnown = dice.chance(0.9);

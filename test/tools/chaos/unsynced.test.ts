@@ -12,17 +12,17 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { Unsynced } from '../../../tools/chaos/unsynced.ts';
+import { UnsyncedTracker } from '../../../tools/chaos/unsynced.ts';
 
 describe('simulating a loss of power', () => {
   let folder: string;
   let path: string;
-  let unsynced: Unsynced;
+  let unsynced: UnsyncedTracker;
 
   beforeEach(() => {
     folder = mkdtempSync(join(tmpdir(), 'raftline-power-'));
     path = join(folder, 'file');
-    unsynced = new Unsynced();
+    unsynced = new UnsyncedTracker();
   });
 
   afterEach(() => rmSync(folder, { recursive: true }));
@@ -30,11 +30,11 @@ describe('simulating a loss of power', () => {
   function write(text: string, position: number, to = path): void {
     const isNew = !existsSync(to);
     const file = openSync(to, isNew ? 'w' : 'r+');
-    if (isNew) unsynced.created(to);
+    if (isNew) unsynced.onCreate(to);
     writeSync(file, text, position);
     fsyncSync(file);
     closeSync(file);
-    unsynced.wrote(to, position, text.length);
+    unsynced.onWrite(to, position, text.length);
   }
 
   /** What is left of the file, over many seeds. */
@@ -42,9 +42,9 @@ describe('simulating a loss of power', () => {
     const found = new Set<string>();
     for (let seed = 1; seed <= 60; seed += 1) {
       rmSync(path, { force: true });
-      unsynced = new Unsynced();
+      unsynced = new UnsyncedTracker();
       prepare();
-      unsynced.lose(seed, isAllLost);
+      unsynced.simulatePowerLoss(seed, isAllLost);
       found.add(existsSync(path) ? readFileSync(path, 'utf8') : 'gone');
     }
     return found;
@@ -53,10 +53,10 @@ describe('simulating a loss of power', () => {
   it('a loss of power destroys any part of the unsynced writes, and nothing before them', () => {
     const found = outcomes(() => {
       write('abc', 0);
-      unsynced.synced(folder, 0);
-      const reach = unsynced.reach(path);
+      unsynced.onSync(folder, 0);
+      const reach = unsynced.writtenEnd(path);
       write('de', 3);
-      unsynced.synced(path, reach);
+      unsynced.onSync(path, reach);
     });
     expect([...found].sort()).to.deep.equal(['abc', 'abcd', 'abcde']);
   });
@@ -64,8 +64,8 @@ describe('simulating a loss of power', () => {
   it('a loss of power may destroy all unsynced writes', () => {
     const prepare = () => {
       write('abc', 0);
-      unsynced.synced(folder, 0);
-      unsynced.synced(path, unsynced.reach(path));
+      unsynced.onSync(folder, 0);
+      unsynced.onSync(path, unsynced.writtenEnd(path));
       write('de', 3);
     };
     expect([...outcomes(prepare, true)]).to.deep.equal(['abc']);
@@ -75,7 +75,7 @@ describe('simulating a loss of power', () => {
   it('a loss of power may remove a new file whose directory was not synced', () => {
     const found = outcomes(() => {
       write('a', 0);
-      unsynced.synced(path, unsynced.reach(path));
+      unsynced.onSync(path, unsynced.writtenEnd(path));
     });
     expect([...found].sort()).to.deep.equal(['a', 'gone']);
   });
@@ -83,12 +83,12 @@ describe('simulating a loss of power', () => {
   it('a loss of power may undo a rename whose directory was not synced', () => {
     const found = outcomes(() => {
       write('old', 0);
-      unsynced.synced(path, unsynced.reach(path));
-      unsynced.synced(folder, 0);
+      unsynced.onSync(path, unsynced.writtenEnd(path));
+      unsynced.onSync(folder, 0);
       const fresh = `${path}.tmp`;
       write('new', 0, fresh);
-      unsynced.synced(fresh, unsynced.reach(fresh));
-      unsynced.renames(fresh, path);
+      unsynced.onSync(fresh, unsynced.writtenEnd(fresh));
+      unsynced.beforeRename(fresh, path);
       renameSync(fresh, path);
     });
     expect([...found].sort()).to.deep.equal(['new', 'old']);

@@ -1,12 +1,13 @@
 import type { Fault } from './fault.ts';
-import { everyone, LEADER, someone } from './fault.ts';
+import { pickAllNodes, pickOneNode } from './fault.ts';
+import { LEADER } from './plan.ts';
 
 const slowSync: Fault['begin'] = async (world, { on = [], amount = 0 }) => {
-  const ids = world.take(on);
-  await Promise.all(ids.map(id => world.disks.order(id, { delay: amount })));
+  const ids = world.reserve(on);
+  await Promise.all(ids.map(id => world.disks.setFaults(id, { delay: amount })));
   if (ids.length === 0) return undefined;
   return async () => {
-    await Promise.all(ids.map(id => world.disks.order(id, {})));
+    await Promise.all(ids.map(id => world.disks.setFaults(id, {})));
     for (const id of ids) world.release(id);
   };
 };
@@ -14,41 +15,41 @@ const slowSync: Fault['begin'] = async (world, { on = [], amount = 0 }) => {
 export const diskFaults = {
   'slow-sync': {
     leavesMajority: true,
-    about: 'every fsync of one node is slow',
-    draw: (dice, ids) => ({ ...someone(dice, ids), amount: 30 + dice.below(400) }),
+    description: 'every fsync of one node is slow',
+    draw: (rng, ids) => ({ ...pickOneNode(rng, ids), amount: 30 + rng.below(400) }),
     begin: slowSync,
   },
   'slow-sync-all': {
-    about: 'every fsync of every node is slow',
-    draw: (dice, ids) => ({ ...everyone(dice, ids), amount: 10 + dice.below(100) }),
+    description: 'every fsync of every node is slow',
+    draw: (rng, ids) => ({ ...pickAllNodes(rng, ids), amount: 10 + rng.below(100) }),
     begin: slowSync,
   },
   'failing-sync': {
     leavesMajority: true,
-    about: 'fsync fails at one node, which must stop',
-    draw: someone,
+    description: 'fsync fails at one node, which must stop',
+    draw: pickOneNode,
     async begin(world, { on = [] }) {
-      const [id] = world.take(on);
+      const [id] = world.reserve(on);
       if (id === undefined) return undefined;
-      world.mayEnd(id);
-      await world.disks.order(id, { failing: true });
+      world.allowExit(id);
+      await world.disks.setFaults(id, { failing: true });
       return async () => {
-        await world.hasStopped(id);
-        await world.revive([id]);
+        await world.checkStopsWithError(id);
+        await world.restartNodes([id]);
       };
     },
   },
   'full-disk': {
     leavesMajority: true,
-    about: 'the disk of one node is full',
+    description: 'the disk of one node is full',
     // If a small disk could be mounted, the first node has it.
-    draw: (dice, ids) => ({ on: [dice.chance(0.5) ? LEADER : (ids[0] ?? '')] }),
+    draw: (rng, ids) => ({ on: [rng.chance(0.5) ? LEADER : (ids[0] ?? '')] }),
     async begin(world, { on = [] }) {
-      const [id] = world.take(on);
+      const [id] = world.reserve(on);
       if (id === undefined) return undefined;
-      const empty = await world.disks.fill(id);
+      const freeSpace = await world.disks.fill(id);
       return async () => {
-        await empty();
+        await freeSpace();
         world.release(id);
       };
     },

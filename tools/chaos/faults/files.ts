@@ -2,38 +2,39 @@ import { appendFileSync, copyFileSync, readFileSync, renameSync, rmSync, writeFi
 import { encodeRecord } from '../../../src/disk/record.ts';
 import { Random } from '../../shared/random.ts';
 import { lastSegment, lastSnapshot, voteFile } from '../node-files.ts';
-import { type Fault, seedOf } from './fault.ts';
+import { type Fault, randomSeed } from './fault.ts';
 
 /** Flips one bit in the first half of a file. Near the end, it could look like an interrupted write. */
-function flip(bytes: Buffer, dice: Random): number {
-  const at = dice.below(Math.floor(bytes.length / 2));
-  bytes[at] = (bytes[at] ?? 0) ^ (1 << dice.below(8));
-  return at;
+function flipRandomBit(bytes: Buffer, rng: Random): number {
+  const offset = rng.below(Math.floor(bytes.length / 2));
+  bytes[offset] = (bytes[offset] ?? 0) ^ (1 << rng.below(8));
+  return offset;
 }
 
-const drawFile: Fault['draw'] = (dice, ids) => ({ on: [dice.pick(ids)], amount: seedOf(dice) });
+const drawFile: Fault['draw'] = (rng, ids) => ({ on: [rng.pick(ids)], amount: randomSeed(rng) });
 
 /** Damage to the files of one node while it is down. */
 export const fileFaults = {
   'torn-tail': {
     leavesMajority: true,
-    about: 'the last record of a log is incomplete: the node drops it with a warning',
+    description: 'the last record of a log is incomplete: the node drops it with a warning',
     draw: drawFile,
     async begin(world, { on = [], amount = 0 }) {
-      const [id] = world.take(on);
+      const [id] = world.reserve(on);
       if (id === undefined) return undefined;
       await world.node(id).kill();
-      const dice = new Random(amount);
+      const rng = new Random(amount);
       const path = lastSegment(world.disks.pathOf(id));
       // The record must be longer than the shortest one. Otherwise an incomplete record before it could become complete.
-      const record = encodeRecord([1, 1, { op: 'set', key: '/torn', value: 'x'.repeat(dice.below(200)) }]);
-      const isWhole = readFileSync(path, 'utf8').endsWith('\n') || readFileSync(path).length === 0;
-      if (isWhole) appendFileSync(path, record.slice(0, 1 + dice.below(record.length - 1)));
+      const record = encodeRecord([1, 1, { op: 'set', key: '/torn', value: 'x'.repeat(rng.below(200)) }]);
+      const endsWithWholeRecord =
+        readFileSync(path, 'utf8').endsWith('\n') || readFileSync(path).length === 0;
+      if (endsWithWholeRecord) appendFileSync(path, record.slice(0, 1 + rng.below(record.length - 1)));
       return async () => {
-        await world.revive([id]);
+        await world.restartNodes([id]);
         world.check(
           'a torn record is dropped with a warning',
-          world.hasSaid(id, 'a write was interrupted'),
+          world.hasLogged(id, 'a write was interrupted'),
           `${id} did not mention the torn record in ${path}`,
         );
       };
@@ -41,62 +42,62 @@ export const fileFaults = {
   },
   'flipped-bit': {
     leavesMajority: true,
-    about: 'one bit of the log or the vote is wrong: the node does not start with this file',
+    description: 'one bit of the log or the vote is wrong: the node does not start with this file',
     draw: drawFile,
     async begin(world, { on = [], amount = 0 }) {
-      const [id] = world.take(on);
+      const [id] = world.reserve(on);
       if (id === undefined) return undefined;
       await world.node(id).kill();
-      const dice = new Random(amount);
-      const isVote = dice.chance(0.3);
+      const rng = new Random(amount);
+      const isVote = rng.chance(0.3);
       const path = (isVote ? voteFile : lastSegment)(world.disks.pathOf(id));
       const bytes = readFileSync(path);
-      const copy = `${path}.sound`;
+      const intactCopy = `${path}.sound`;
       if (bytes.length > (isVote ? 0 : 1_000)) {
-        copyFileSync(path, copy);
-        const at = flip(bytes, dice);
+        copyFileSync(path, intactCopy);
+        const offset = flipRandomBit(bytes, rng);
         writeFileSync(path, bytes);
-        await world.refusesToStart(
+        await world.checkStartFails(
           id,
           new RegExp(`${path} is damaged at byte \\d+`),
-          `a bit flipped at byte ${at}`,
+          `a bit flipped at byte ${offset}`,
         );
         world.check(
           'a damaged file is left as it is',
           readFileSync(path).equals(bytes),
           `${id} has changed the damaged ${path}`,
         );
-        renameSync(copy, path);
+        renameSync(intactCopy, path);
       }
-      return () => world.revive([id]);
+      return () => world.restartNodes([id]);
     },
   },
   'flipped-snapshot': {
     leavesMajority: true,
-    about: 'one bit of the newest snapshot is wrong: the node reports it, and uses the older one',
+    description: 'one bit of the newest snapshot is wrong: the node reports it, and uses the older one',
     stage: 7,
     draw: drawFile,
     async begin(world, { on = [], amount = 0 }) {
-      const [id] = world.take(on);
+      const [id] = world.reserve(on);
       if (id === undefined) return undefined;
       await world.node(id).kill();
       const path = lastSnapshot(world.disks.pathOf(id));
       if (path !== undefined) {
         const bytes = readFileSync(path);
-        const copy = `${path}.sound`;
-        copyFileSync(path, copy);
-        flip(bytes, new Random(amount));
+        const intactCopy = `${path}.sound`;
+        copyFileSync(path, intactCopy);
+        flipRandomBit(bytes, new Random(amount));
         writeFileSync(path, bytes);
-        await world.startsOrRefuses(id, path);
+        await world.checkReportsCorruptSnapshot(id, path);
         // If the older snapshot was damaged before, the node cannot start without this one.
         if (world.node(id).state === 'running') {
-          rmSync(copy);
+          rmSync(intactCopy);
           world.release(id);
           return () => {};
         }
-        renameSync(copy, path);
+        renameSync(intactCopy, path);
       }
-      return () => world.revive([id]);
+      return () => world.restartNodes([id]);
     },
   },
 } satisfies Record<string, Fault>;

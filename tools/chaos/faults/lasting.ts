@@ -1,11 +1,12 @@
 import type { World } from '../world.ts';
-import { everyone, type Fault, LEADER, someone, waysBetween } from './fault.ts';
+import { type Fault, linksBetween, pickAllNodes, pickOneNode } from './fault.ts';
 import { networkFaults } from './network.ts';
+import { LEADER } from './plan.ts';
 
 /** Reserves those of these nodes that do not lead. */
-function takeFollowers(world: World, ids: readonly string[]): string[] {
-  const leaders = world.take([LEADER]);
-  const followers = world.take(ids);
+function reserveFollowers(world: World, ids: readonly string[]): string[] {
+  const leaders = world.reserve([LEADER]);
+  const followers = world.reserve(ids);
   for (const id of leaders) world.release(id);
   return followers;
 }
@@ -13,26 +14,26 @@ function takeFollowers(world: World, ids: readonly string[]): string[] {
 /** Faults that last until writes have failed, or a member has made no progress, for ten seconds. */
 export const lastingFaults = {
   'stalled-sync': {
-    about: 'fsync hangs for over 10 s at one follower, at all followers, or at all nodes',
+    description: 'fsync hangs for over 10 s at one follower, at all followers, or at all nodes',
     cause: /disk of \S+ is stalled/,
-    draw: (dice, ids) =>
-      dice.pick([{ on: [dice.pick(ids)], sparesLeader: true }, { on: ids, sparesLeader: true }, { on: ids }]),
+    draw: (rng, ids) =>
+      rng.pick([{ on: [rng.pick(ids)], sparesLeader: true }, { on: ids, sparesLeader: true }, { on: ids }]),
     async begin(world, { on = [], sparesLeader = false }) {
-      const ids = sparesLeader ? takeFollowers(world, on) : world.take(on);
+      const ids = sparesLeader ? reserveFollowers(world, on) : world.reserve(on);
       if (ids.length === 0) return undefined;
-      await Promise.all(ids.map(id => world.disks.order(id, { stalled: true })));
+      await Promise.all(ids.map(id => world.disks.setFaults(id, { stalled: true })));
       return async () => {
-        await Promise.all(ids.map(id => world.disks.order(id, {})));
+        await Promise.all(ids.map(id => world.disks.setFaults(id, {})));
         for (const id of ids) world.release(id);
       };
     },
   },
   'full-disk-all': {
-    about: 'the disks of all nodes are full for over 10 s',
+    description: 'the disks of all nodes are full for over 10 s',
     cause: /its disk is full/,
-    draw: everyone,
+    draw: pickAllNodes,
     async begin(world, { on = [] }) {
-      const ids = world.take(on);
+      const ids = world.reserve(on);
       const repairs = await Promise.all(ids.map(id => world.disks.fill(id)));
       return async () => {
         await Promise.all(repairs.map(repair => repair()));
@@ -42,12 +43,12 @@ export const lastingFaults = {
   },
   freeze: {
     leavesMajority: true,
-    about: 'one node is paused (SIGSTOP) for over 10 s',
+    description: 'one node is paused (SIGSTOP) for over 10 s',
     cause: /does not answer|has no connection to|no leader/,
     nodes: 3,
-    draw: someone,
+    draw: pickOneNode,
     begin(world, { on = [] }) {
-      const [id] = world.take(on);
+      const [id] = world.reserve(on);
       if (id === undefined) return undefined;
       world.node(id).pause();
       return () => {
@@ -57,13 +58,13 @@ export const lastingFaults = {
     },
   },
   'long-partition': {
-    about: 'for over 10 s one node is deaf or mute, or no node reaches any other',
+    description: 'for over 10 s one node is deaf or mute, or no node reaches any other',
     cause: /does not (answer|hear)|no leader|No member that answers is the leader/,
     nodes: 3,
-    draw: (dice, ids) =>
-      dice.chance(0.3)
-        ? { links: waysBetween(ids) }
-        : dice.pick([networkFaults.deaf, networkFaults.mute]).draw(dice, ids),
+    draw: (rng, ids) =>
+      rng.chance(0.3)
+        ? { links: linksBetween(ids) }
+        : rng.pick([networkFaults.deaf, networkFaults.mute]).draw(rng, ids),
     begin: networkFaults.partition.begin,
   },
 } satisfies Record<string, Fault>;

@@ -1,39 +1,42 @@
 import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Fault, some } from './fault.ts';
+import { type Fault, randomSubset } from './fault.ts';
 
 /** Stage 8: changes of the members. After each episode, the first nodes are the voters again. */
 export const memberFaults = {
   'change-members': {
     leavesMajority: true,
-    about: 'other nodes become the voters, through a joint configuration',
+    description: 'other nodes become the voters, through a joint configuration',
     stage: 8,
     nodes: 3,
-    draw(dice, ids) {
+    draw(rng, ids) {
       // An odd number of voters, at least three.
-      const first = some(dice, ids, 0.6);
-      const others = ids.filter(id => !first.includes(id));
-      const mostVoters = (ids.length - 1) | 1;
-      const voters = [...first, ...others].slice(0, Math.min(mostVoters, Math.max(3, first.length | 1)));
+      const preferred = randomSubset(rng, ids, 0.6);
+      const others = ids.filter(id => !preferred.includes(id));
+      const maxVoters = (ids.length - 1) | 1;
+      const voters = [...preferred, ...others].slice(
+        0,
+        Math.min(maxVoters, Math.max(3, preferred.length | 1)),
+      );
       return { on: voters };
     },
     begin(world, { on = [] }) {
-      let isOver = false;
-      const change = world.changeMembers(on, () => isOver);
+      let isHealed = false;
+      const change = world.changeMembers(on, () => isHealed);
       return async () => {
-        isOver = true;
+        isHealed = true;
         await change;
       };
     },
   },
   replace: {
-    about: 'a node is removed, loses its disk, and is added as a new one',
+    description: 'a node is removed, loses its disk, and is added as a new one',
     stage: 8,
     nodes: 3,
     // Not a founder: with an empty disk, the flags of a founder would make it begin a new cluster.
-    draw: (_dice, ids) => ({ on: ids.slice(-1) }),
+    draw: (_rng, ids) => ({ on: ids.slice(-1) }),
     async begin(world, { on = [] }) {
-      const [id] = world.take(on);
+      const [id] = world.reserve(on);
       if (id === undefined) return undefined;
       const isRemoved = await world.removeMember(id);
       if (!isRemoved) {
@@ -43,7 +46,7 @@ export const memberFaults = {
       await world.node(id).kill();
       const path = world.disks.pathOf(id);
       for (const name of readdirSync(path)) rmSync(join(path, name), { recursive: true });
-      return () => world.revive([id]);
+      return () => world.restartNodes([id]);
     },
   },
 } satisfies Record<string, Fault>;

@@ -1,85 +1,86 @@
 import type { Random } from '../../shared/random.ts';
-import { pause } from '../caller.ts';
+import { pause } from '../failover-connection.ts';
 import type { World } from '../world.ts';
-import { type Fault, type Plan, some, type Way, waysBetween } from './fault.ts';
+import { type Fault, linksBetween, randomSubset } from './fault.ts';
+import type { DirectedLink, FaultPlan } from './plan.ts';
 
-function cut(world: World, plan: Plan) {
+function cutLinks(world: World, plan: FaultPlan) {
   const links = world.linksOf(plan);
   world.cut(links);
   return () => world.mend(links);
 }
 
 /** Half of the time, the leader takes the place of this node: a leader that is cut off does not know it. */
-function orLeader(dice: Random, id: string): Plan {
-  return dice.chance(0.5) ? { swapLeaderWith: id } : {};
+function maybeSwapWithLeader(rng: Random, id: string): FaultPlan {
+  return rng.chance(0.5) ? { swapLeaderWith: id } : {};
 }
 
 /** Repeats something until the fault ends. */
-function repeatedly(turn: (world: World, links: readonly Way[]) => Promise<void>): Fault['begin'] {
+function repeatedly(step: (world: World, links: readonly DirectedLink[]) => Promise<void>): Fault['begin'] {
   return (world, { links = [] }) => {
-    let isOver = false;
-    const turns = (async () => {
-      while (!isOver) await turn(world, links);
+    let isHealed = false;
+    const loop = (async () => {
+      while (!isHealed) await step(world, links);
     })();
     return () => {
-      isOver = true;
-      return turns;
+      isHealed = true;
+      return loop;
     };
   };
 }
 
 /** The links between two random sides, in both directions. */
-function split(dice: Random, ids: readonly string[]): Plan {
-  const cutAt = dice.pick(ids);
-  const side = ids.filter(id => id === cutAt || dice.chance(0.3));
-  const isAcross = ([from, to]: Way) => side.includes(from) !== side.includes(to);
-  return { links: waysBetween(ids).filter(isAcross), ...orLeader(dice, cutAt) };
+function randomPartition(rng: Random, ids: readonly string[]): FaultPlan {
+  const pivot = rng.pick(ids);
+  const side = ids.filter(id => id === pivot || rng.chance(0.3));
+  const isAcross = ([from, to]: DirectedLink) => side.includes(from) !== side.includes(to);
+  return { links: linksBetween(ids).filter(isAcross), ...maybeSwapWithLeader(rng, pivot) };
 }
 
 export const networkFaults = {
   partition: {
     leavesMajority: true,
-    about: 'the nodes are split into two sides that cannot reach each other',
+    description: 'the nodes are split into two sides that cannot reach each other',
     nodes: 2,
-    draw: split,
-    begin: cut,
+    draw: randomPartition,
+    begin: cutLinks,
   },
   deaf: {
     leavesMajority: true,
-    about: 'one node can send, but receives nothing',
+    description: 'one node can send, but receives nothing',
     nodes: 2,
-    draw(dice, ids) {
-      const id = dice.pick(ids);
-      return { links: waysBetween(ids).filter(([, to]) => to === id), ...orLeader(dice, id) };
+    draw(rng, ids) {
+      const id = rng.pick(ids);
+      return { links: linksBetween(ids).filter(([, to]) => to === id), ...maybeSwapWithLeader(rng, id) };
     },
-    begin: cut,
+    begin: cutLinks,
   },
   mute: {
     leavesMajority: true,
-    about: 'one node can receive, but nothing that it sends arrives',
+    description: 'one node can receive, but nothing that it sends arrives',
     nodes: 2,
-    draw(dice, ids) {
-      const id = dice.pick(ids);
-      return { links: waysBetween(ids).filter(([from]) => from === id), ...orLeader(dice, id) };
+    draw(rng, ids) {
+      const id = rng.pick(ids);
+      return { links: linksBetween(ids).filter(([from]) => from === id), ...maybeSwapWithLeader(rng, id) };
     },
-    begin: cut,
+    begin: cutLinks,
   },
   shatter: {
-    about: 'no node reaches any other',
+    description: 'no node reaches any other',
     nodes: 2,
-    draw: (_dice, ids) => ({ links: waysBetween(ids) }),
-    begin: cut,
+    draw: (_rng, ids) => ({ links: linksBetween(ids) }),
+    begin: cutLinks,
   },
   mesh: {
-    about: 'some links are cut, each in one direction',
+    description: 'some links are cut, each in one direction',
     nodes: 2,
-    draw: (dice, ids) => ({ links: some(dice, waysBetween(ids), 0.35) }),
-    begin: cut,
+    draw: (rng, ids) => ({ links: randomSubset(rng, linksBetween(ids), 0.35) }),
+    begin: cutLinks,
   },
   stalls: {
-    about: 'links stop for short moments',
+    description: 'links stop for short moments',
     nodes: 2,
-    draw: (dice, ids) => ({ links: some(dice, waysBetween(ids), 0.5) }),
+    draw: (rng, ids) => ({ links: randomSubset(rng, linksBetween(ids), 0.5) }),
     begin: repeatedly(async (world, links) => {
       for (const link of links) {
         world.cut([link]);
@@ -89,9 +90,9 @@ export const networkFaults = {
     }),
   },
   resets: {
-    about: 'connections between nodes break',
+    description: 'connections between nodes break',
     nodes: 2,
-    draw: (dice, ids) => ({ links: some(dice, waysBetween(ids), 0.5) }),
+    draw: (rng, ids) => ({ links: randomSubset(rng, linksBetween(ids), 0.5) }),
     begin: repeatedly(async (world, links) => {
       for (const [from, to] of links) {
         world.reset(from, to);
@@ -100,11 +101,12 @@ export const networkFaults = {
     }),
   },
   'slow-links': {
-    about: 'links are slow, each with its own delay',
+    description: 'links are slow, each with its own delay',
     nodes: 2,
-    draw: (dice, ids) => ({ links: some(dice, waysBetween(ids), 0.6), amount: 5 + dice.below(120) }),
+    draw: (rng, ids) => ({ links: randomSubset(rng, linksBetween(ids), 0.6), amount: 5 + rng.below(120) }),
     begin(world, { links = [], amount = 0 }) {
-      for (const [at, [from, to]] of links.entries()) world.delayLink(from, to, amount * (1 + (at % 3)));
+      for (const [index, [from, to]] of links.entries())
+        world.delayLink(from, to, amount * (1 + (index % 3)));
       return () => {
         for (const [from, to] of links) world.delayLink(from, to, 0);
       };

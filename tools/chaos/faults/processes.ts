@@ -1,96 +1,97 @@
 import { Random } from '../../shared/random.ts';
-import { pause } from '../caller.ts';
-import { isSane } from '../checks.ts';
+import { isExpectedCode } from '../checks.ts';
+import { pause } from '../failover-connection.ts';
 import type { World } from '../world.ts';
-import { everyone, type Fault, type Plan, seedOf, someone, theLeader } from './fault.ts';
+import { type Fault, pickAllNodes, pickLeader, pickOneNode, randomSeed } from './fault.ts';
+import type { FaultPlan } from './plan.ts';
 
 /** Characters of a large value, how many such values are written while a node is down, and milliseconds between two. */
-const LARGE = 100_000;
-const MANY = 100;
-const BETWEEN = 25;
+const LARGE_VALUE_CHARS = 100_000;
+const MISSED_WRITES = 100;
+const WRITE_INTERVAL_MS = 25;
 /** Milliseconds that a node has to catch up before the writes stop. */
-const CATCH_UP = 10_000;
+const CATCH_UP_TIMEOUT_MS = 10_000;
 
 /** Writes large values to a few keys until it is told to stop, through all nodes in turn. */
-async function writeMuch(world: World, isOver: (written: number) => boolean): Promise<void> {
-  for (let count = 0; !isOver(count); count += 1) {
+async function writeLargeValues(world: World, shouldStop: (written: number) => boolean): Promise<void> {
+  for (let count = 0; !shouldStop(count); count += 1) {
     const id = world.ids[count % world.ids.length] ?? '';
-    const value = `${count} `.padEnd(LARGE, 'x');
+    const value = `${count} `.padEnd(LARGE_VALUE_CHARS, 'x');
     await Promise.all([
-      world.ask(id, { op: 'set', key: `/large/${count % 10}`, value, timeout: 1_000 }, 1_500),
-      pause(BETWEEN),
+      world.request(id, { op: 'set', key: `/large/${count % 10}`, value, timeout: 1_000 }, 1_500),
+      pause(WRITE_INTERVAL_MS),
     ]);
   }
 }
 
 /** Milliseconds that a snapshot may take. */
-const SNAPSHOT = 15_000;
+const SNAPSHOT_TIMEOUT_MS = 15_000;
 
 /** Kills nodes, and starts them again. */
-async function kill(world: World, { on = [] }: Plan) {
-  const ids = world.take(on);
+async function kill(world: World, { on = [] }: FaultPlan) {
+  const ids = world.reserve(on);
   await Promise.all(ids.map(id => world.node(id).kill()));
-  return ids.length === 0 ? undefined : () => world.revive(ids);
+  return ids.length === 0 ? undefined : () => world.restartNodes(ids);
 }
 
 /** Kills nodes as a power cut does: a random part of what was not synced is lost, or all of it. Slow syncs make that more. */
-async function cutPower(world: World, { on = [], amount = 0 }: Plan) {
-  const ids = world.take(on);
-  const dice = new Random(amount);
-  const isAllLost = dice.chance(0.5);
-  if (dice.chance(0.7)) {
-    const delay = 20 + dice.below(200);
-    await Promise.all(ids.map(id => world.disks.order(id, { delay })));
-    await pause(dice.below(500));
+async function cutPower(world: World, { on = [], amount = 0 }: FaultPlan) {
+  const ids = world.reserve(on);
+  const rng = new Random(amount);
+  const isAllLost = rng.chance(0.5);
+  if (rng.chance(0.7)) {
+    const delay = 20 + rng.below(200);
+    await Promise.all(ids.map(id => world.disks.setFaults(id, { delay })));
+    await pause(rng.below(500));
   }
-  await Promise.all(ids.map((id, at) => world.cutPower(id, amount + at, isAllLost)));
-  return ids.length === 0 ? undefined : () => world.revive(ids);
+  await Promise.all(ids.map((id, index) => world.cutPower(id, amount + index, isAllLost)));
+  return ids.length === 0 ? undefined : () => world.restartNodes(ids);
 }
 
 function withSeed(draw: Fault['draw']): Fault['draw'] {
-  return (dice: Random, ids) => ({ ...draw(dice, ids), amount: seedOf(dice) });
+  return (rng: Random, ids) => ({ ...draw(rng, ids), amount: randomSeed(rng) });
 }
 
 export const processFaults = {
-  kill: { leavesMajority: true, about: 'kill -9 of one node', draw: someone, begin: kill },
-  'kill-all': { about: 'kill -9 of all nodes at once', draw: everyone, begin: kill },
+  kill: { leavesMajority: true, description: 'kill -9 of one node', draw: pickOneNode, begin: kill },
+  'kill-all': { description: 'kill -9 of all nodes at once', draw: pickAllNodes, begin: kill },
   'power-cut': {
     leavesMajority: true,
-    about: 'one node loses power, and the data that was not synced',
-    draw: withSeed(someone),
+    description: 'one node loses power, and the data that was not synced',
+    draw: withSeed(pickOneNode),
     begin: cutPower,
   },
   'power-cut-all': {
-    about: 'all nodes lose power, and the data that was not synced',
-    draw: withSeed(everyone),
+    description: 'all nodes lose power, and the data that was not synced',
+    draw: withSeed(pickAllNodes),
     begin: cutPower,
   },
   'pause-leader': {
     leavesMajority: true,
-    about: 'the leader is paused (SIGSTOP) until another node is elected',
+    description: 'the leader is paused (SIGSTOP) until another node is elected',
     nodes: 2,
-    draw: theLeader,
+    draw: pickLeader,
     async begin(world, { on = [] }) {
-      const [id] = world.take(on);
+      const [id] = world.reserve(on);
       if (id === undefined) return undefined;
       world.node(id).pause();
       return async () => {
-        await world.untilAnotherLeads(id, 3_000);
+        await world.waitForOtherLeader(id, 3_000);
         world.release(id);
         world.node(id).resume();
       };
     },
   },
   'pause-shortly': {
-    about: 'one node is paused again and again, each time too briefly for an election',
-    draw: someone,
+    description: 'one node is paused again and again, each time too briefly for an election',
+    draw: pickOneNode,
     async begin(world, { on = [] }) {
-      const [id] = world.take(on);
+      const [id] = world.reserve(on);
       if (id === undefined) return undefined;
       const node = world.node(id);
-      let isOver = false;
+      let isHealed = false;
       const stutter = (async () => {
-        while (!isOver) {
+        while (!isHealed) {
           node.pause();
           await pause(200);
           node.resume();
@@ -98,7 +99,7 @@ export const processFaults = {
         }
       })();
       return async () => {
-        isOver = true;
+        isHealed = true;
         await stutter;
         world.release(id);
       };
@@ -106,15 +107,15 @@ export const processFaults = {
   },
   'rolling-restart': {
     leavesMajority: true,
-    about: 'every node is stopped (SIGTERM) and started again, one after the other',
-    draw: everyone,
+    description: 'every node is stopped (SIGTERM) and started again, one after the other',
+    draw: pickAllNodes,
     begin(world, { on = [] }) {
       const restarts = (async () => {
         for (const target of on) {
-          const [id] = world.take([target]);
+          const [id] = world.reserve([target]);
           if (id === undefined) continue;
           await world.stopCleanly(id);
-          await world.revive([id]);
+          await world.restartNodes([id]);
         }
       })();
       return () => restarts;
@@ -122,9 +123,9 @@ export const processFaults = {
   },
   upgrade: {
     leavesMajority: true,
-    about: 'every node is upgraded to the next version of the program, one after the other',
+    description: 'every node is upgraded to the next version of the program, one after the other',
     stage: 4,
-    draw: everyone,
+    draw: pickAllNodes,
     begin(world, { on = [] }) {
       const upgrades = (async () => {
         for (const id of on) await world.upgrade(id);
@@ -134,68 +135,72 @@ export const processFaults = {
   },
   transfer: {
     leavesMajority: true,
-    about: 'leadership is transferred again and again',
+    description: 'leadership is transferred again and again',
     nodes: 2,
-    draw: everyone,
+    draw: pickAllNodes,
     begin(world, { on = [] }) {
-      let isOver = false;
+      let isHealed = false;
       const transfers = (async () => {
         for (const to of [...on, ...on]) {
-          if (isOver) break;
-          await world.ask(on[0] ?? '', { op: 'transfer-leader', to, timeout: 1_000 });
+          if (isHealed) break;
+          await world.request(on[0] ?? '', { op: 'transfer-leader', to, timeout: 1_000 });
           await pause(150);
         }
       })();
       return () => {
-        isOver = true;
+        isHealed = true;
         return transfers;
       };
     },
   },
   'away-for-long': {
     leavesMajority: true,
-    about: 'one node is down while much is written, and catches up during more writes',
+    description: 'one node is down while much is written, and catches up during more writes',
     stage: 7,
     nodes: 3,
-    draw: someone,
+    draw: pickOneNode,
     async begin(world, { on = [] }) {
-      const [id] = world.take(on);
+      const [id] = world.reserve(on);
       if (id === undefined) return undefined;
       await world.node(id).kill();
-      let isOver = false;
-      const missed = writeMuch(world, written => written >= MANY);
+      let isHealed = false;
+      const missed = writeLargeValues(world, written => written >= MISSED_WRITES);
       return async () => {
         await missed;
-        const writing = writeMuch(world, () => isOver);
-        await world.revive([id]);
+        const writing = writeLargeValues(world, () => isHealed);
+        await world.restartNodes([id]);
         // Another fault may prevent this. The checks at the end show whether the node caught up at last.
-        await world.until(async () => {
-          const [own, ...others] = await Promise.all(
-            [id, ...world.ids].map(one => world.ask(one, { op: 'status' })),
+        await world.waitUntil(async () => {
+          const [ownStatus, ...others] = await Promise.all(
+            [id, ...world.ids].map(nodeId => world.request(nodeId, { op: 'status' })),
           );
           const last = Math.max(...others.map(status => Number(status?.commit ?? 0)));
-          return Number(own?.applied ?? 0) > last - MANY;
-        }, CATCH_UP);
-        isOver = true;
+          return Number(ownStatus?.applied ?? 0) > last - MISSED_WRITES;
+        }, CATCH_UP_TIMEOUT_MS);
+        isHealed = true;
         await writing;
       };
     },
   },
   compact: {
     leavesMajority: true,
-    about: 'every node takes a snapshot, one after the other',
+    description: 'every node takes a snapshot, one after the other',
     stage: 7,
-    draw: everyone,
+    draw: pickAllNodes,
     begin(world, { on = [] }) {
       const snapshots = (async () => {
         for (const id of on) {
-          const answer = await world.ask(id, { op: 'snapshot', timeout: SNAPSHOT }, SNAPSHOT);
+          const reply = await world.request(
+            id,
+            { op: 'snapshot', timeout: SNAPSHOT_TIMEOUT_MS },
+            SNAPSHOT_TIMEOUT_MS,
+          );
           // A snapshot may fail when the disk is full or the machine is busy.
-          const isRight = answer === undefined || answer.ok || isSane(answer.error?.code);
+          const isExpected = reply === undefined || reply.ok || isExpectedCode(reply.error?.code);
           world.check(
             'a snapshot succeeds, or fails with a sound error',
-            isRight,
-            `${id}: ${JSON.stringify(answer)}`,
+            isExpected,
+            `${id}: ${JSON.stringify(reply)}`,
           );
         }
       })();

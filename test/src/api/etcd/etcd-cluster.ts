@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Etcd3, type IOptions } from 'etcd3';
 import type { Cluster } from '../../../../lab/cluster/cluster.ts';
-import { LEVEL } from '../../../../src/state/command-levels.ts';
-import { connectedLeader, eventually, startCluster } from '../../../shared/cluster.ts';
+import { MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
 import { freePorts } from '../../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../../tools/shared/line-client.ts';
+import { connectedLeader, eventually, startCluster } from '../../../shared/cluster.ts';
 
 /** A cluster of node processes, each with a port for the clients of etcd. They can be killed and started again. */
 export class EtcdCluster {
@@ -25,7 +25,7 @@ export class EtcdCluster {
     await cluster.leader();
     await eventually('all take every change', async () => {
       const statuses = await Promise.all(cluster.nodes.ids.map(id => cluster.ask(id, { op: 'status' })));
-      return statuses.every(({ level }) => level === LEVEL);
+      return statuses.every(({ level }) => level === MAX_FEATURE_LEVEL);
     });
     return cluster;
   }
@@ -55,7 +55,7 @@ export class EtcdCluster {
 
   /** Sends a request line to a node over a new connection. */
   ask(id: string, request: object): Promise<Reply> {
-    return LineClient.ask(this.nodes.node(id).address, request);
+    return LineClient.request(this.nodes.node(id).address, request);
   }
 
   async close(): Promise<void> {

@@ -2,12 +2,12 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Etcd3, type IOptions } from 'etcd3';
-import { LEVEL } from '../../../../src/state/command-levels.ts';
 import type { NodeOptions, RunningNode } from '../../../../src/node/options.ts';
+import { MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
 import { STAGES } from '../../../../stages/stages.ts';
-import { eventually } from '../../../shared/cluster.ts';
 import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../../tools/shared/line-client.ts';
+import { eventually } from '../../../shared/cluster.ts';
 import { startNode } from '../../../shared/nodes.ts';
 
 /** A cluster of one node in this process, with a port for the clients of etcd. */
@@ -27,7 +27,7 @@ export class EtcdNode {
     const node = await startNode(STAGES.at(-1)?.number ?? 0, { data, nodes, listen, etcd, ...options });
     const lines = await LineClient.connect(node.address);
     const started = new EtcdNode(data, node, lines);
-    const hasRisen = async () => (await started.ask({ op: 'status' })).level === LEVEL;
+    const hasRisen = async () => (await started.ask({ op: 'status' })).level === MAX_FEATURE_LEVEL;
     await eventually('it takes every change', hasRisen);
     return started;
   }
@@ -53,7 +53,7 @@ export class EtcdNode {
   /** Sends a request line, and resolves with its reply. */
   async ask(request: object): Promise<Reply> {
     this.lines.send(request);
-    return JSON.parse(await this.lines.line()) as Reply;
+    return JSON.parse(await this.lines.readLine()) as Reply;
   }
 
   async close(): Promise<void> {

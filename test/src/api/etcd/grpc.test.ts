@@ -56,11 +56,11 @@ describe('messages of gRPC', () => {
   it('keeps a million pieces in little more than their bytes, and leaves taken messages as they are', () => {
     const incoming = new IncomingBytes();
     const piece = Buffer.from('x');
-    for (let count = 0; count < 1_000_000; count += 1) incoming.keep(incoming.with(piece), 0);
-    const all = incoming.with(Buffer.from('yz'));
+    for (let count = 0; count < 1_000_000; count += 1) incoming.keepRemainder(incoming.append(piece), 0);
+    const all = incoming.append(Buffer.from('yz'));
     const taken = all.subarray(999_999, 1_000_001);
-    incoming.keep(all, 1_000_001);
-    incoming.with(Buffer.from('...'));
+    incoming.keepRemainder(all, 1_000_001);
+    incoming.append(Buffer.from('...'));
     expect([String(taken), incoming.size]).to.deep.equal(['xy', 4]);
   });
 });

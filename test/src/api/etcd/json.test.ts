@@ -1,7 +1,7 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { methodsOf } from '../../../../src/api/etcd/codec.ts';
-import { jsonInSteps, jsonOf, messageFrom } from '../../../../src/api/etcd/json-messages.ts';
+import { messageFromJson, messageToJson, stringifyInSteps } from '../../../../src/api/etcd/json-messages.ts';
 import { EtcdNode } from './etcd-node.ts';
 import { kv } from './key-client.ts';
 
@@ -76,7 +76,7 @@ describe('JSON for clients of etcd', () => {
 
   it('reads fields by both names, base64 of both alphabets, and numbers as texts', () => {
     if (request === undefined) throw new Error('there is no Range');
-    const read = (input: object) => messageFrom(request, input);
+    const read = (input: object) => messageFromJson(request, input);
     expect(read({ key: '_-8', range_end: 'AA==', limit: '5', sort_order: 'DESCEND' })).to.deep.include({
       key: Buffer.from([255, 239]),
       rangeEnd: Buffer.from([0]),
@@ -95,7 +95,7 @@ describe('JSON for clients of etcd', () => {
   it('writes bytes as base64, also if they are a text', () => {
     if (reply === undefined) throw new Error('there is no Range');
     const kvs = [{ key: '/ä', value: Buffer.from([1]), lease: '9223372036854775807', version: 0 }, {}];
-    expect(jsonOf(reply, { kvs, more: false, count: 1 })).to.deep.equal({
+    expect(messageToJson(reply, { kvs, more: false, count: 1 })).to.deep.equal({
       kvs: [{ key: 'L8Ok', value: 'AQ==', lease: '9223372036854775807' }, {}],
       count: '1',
     });
@@ -108,8 +108,8 @@ describe('JSON for clients of etcd', () => {
     for (const [name, message] of Object.entries({ Range: range, Txn: txn })) {
       const method = methodsOf('etcdserverpb.KV').get(name);
       if (method === undefined) throw new Error(`there is no ${name}`);
-      const text = finish(jsonInSteps(method.reply, message));
-      expect(JSON.parse(text.parts.join(''))).to.deep.equal(jsonOf(method.reply, message));
+      const text = finish(stringifyInSteps(method.reply, message));
+      expect(JSON.parse(text.parts.join(''))).to.deep.equal(messageToJson(method.reply, message));
       const bytes = finish(method.encodeInSteps(message));
       const decoded = decode(name, Buffer.concat(bytes.parts));
       expect(decoded).to.deep.equal(decode(name, method.encode(message).subarray(5)));

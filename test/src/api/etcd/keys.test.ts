@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { methodsOf } from '../../../../src/api/etcd/codec.ts';
-import { keysOf } from '../../../../src/api/etcd/keys.ts';
+import { createKvService } from '../../../../src/api/etcd/keys.ts';
 import { withSeed } from '../../../../tools/shared/random.ts';
 import { EtcdNode } from './etcd-node.ts';
 import { KeyClient, type KeyMethod } from './key-client.ts';
@@ -258,10 +258,12 @@ describe('the keys of etcd', () => {
 
   it('a range that is too long for a reply is refused if the client has set no limit', async () => {
     const reply = { rev: 1, entries: [], count: 2, more: true };
-    const full = { send: async () => reply, header: () => ({}) } as unknown as Parameters<typeof keysOf>[0];
+    const full = { send: async () => reply, header: () => ({}) } as unknown as Parameters<
+      typeof createKvService
+    >[0];
     const range = methodsOf('etcdserverpb.KV').get('Range');
     const read = (...bytes: number[]) =>
-      keysOf(full).Range(range?.decode(Buffer.from(bytes)) as never, {} as never);
+      createKvService(full).Range(range?.decode(Buffer.from(bytes)) as never, {} as never);
     const [key, limit] = [
       [10, 1, 97, 18, 1, 98],
       [24, 1],
@@ -279,11 +281,11 @@ describe('the keys of etcd', () => {
           ? { rev: 1, entries, count: 100, more: false }
           : { rev: 1, entries: entries.slice(0, 60), count: 100, more: true },
       header: () => ({}),
-    } as unknown as Parameters<typeof keysOf>[0];
+    } as unknown as Parameters<typeof createKvService>[0];
     // The keys from `k` to `l`, at most 100, sorted by their last change.
     const bytes = Buffer.from([10, 1, 107, 18, 1, 108, 24, 100, 40, 1, 48, 3]);
     const request = methodsOf('etcdserverpb.KV').get('Range')?.decode(bytes) as never;
-    const { kvs, more } = await keysOf(node).Range(request, {} as never);
+    const { kvs, more } = await createKvService(node).Range(request, {} as never);
     expect([kvs?.length, more]).to.deep.equal([60, true]);
   });
 });

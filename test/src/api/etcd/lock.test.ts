@@ -1,8 +1,8 @@
 import { expect } from 'chai';
-import { slowness } from '../../../../sim/patience.ts';
+import { slowdownFactor } from '../../../../sim/deadline.ts';
 import type { Call, EtcdNode } from '../../../../src/api/etcd/call.ts';
-import { errorOf } from '../../../../src/api/etcd/errors.ts';
-import { Queue } from '../../../../src/api/etcd/queue.ts';
+import { errorFromFailure } from '../../../../src/api/etcd/errors.ts';
+import { WaitQueue } from '../../../../src/api/etcd/queue.ts';
 import { failure } from '../../../../src/wire/errors.ts';
 import type { Request } from '../../../../src/wire/ops.ts';
 import { eventually } from '../../../shared/cluster.ts';
@@ -16,12 +16,12 @@ describe('the queue of a lock', () => {
       asked.push(op);
       // Another client is before this one until there is a leader again.
       if (op === 'txn') return { rev: 7, results: [{ create: 0 }, {}, { entries: [{ key: 'jobs/1' }] }] };
-      if (asked.length < 4) throw errorOf(failure('NO_LEADER', 'no leader is known here'));
-      if (asked.length < 6) throw errorOf(failure('TIMEOUT', 'the leader has not answered'));
+      if (asked.length < 4) throw errorFromFailure(failure('NO_LEADER', 'no leader is known here'));
+      if (asked.length < 6) throw errorFromFailure(failure('TIMEOUT', 'the leader has not answered'));
       return { rev: 8, create: 7, entries: [] };
     };
     const call = { onCancelled: () => () => {} } as unknown as Call;
-    const place = await new Queue({ send } as unknown as EtcdNode, 'jobs', 'lost').enter(2, '', call);
+    const place = await new WaitQueue({ send } as unknown as EtcdNode, 'jobs', 'lost').enter(2, '', call);
     expect(place).to.deep.equal({ key: 'jobs/2', lease: 2, create: 7, rev: 8 });
     expect(asked).to.deep.equal(['txn', ...Array(3).fill(['get', 'range']).flat()]);
   });
@@ -131,7 +131,7 @@ describe('the lock service of etcd', function () {
     const leader = await cluster.leader();
     const [one = '', other = ''] = cluster.nodes.ids.filter(id => id !== leader);
     // The lease must last until both wait, also on a busy machine.
-    await lock('killed', await grant(Math.ceil(2 * slowness())), leader);
+    await lock('killed', await grant(Math.ceil(2 * slowdownFactor())), leader);
     const entries = async () => {
       const { entries: all } = await cluster.ask(one, { op: 'list', prefix: 'killed/', values: true });
       return all as readonly { readonly key: string; readonly create: number }[];

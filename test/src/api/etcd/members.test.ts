@@ -1,8 +1,8 @@
 import { expect } from 'chai';
 import { Etcd3 } from 'etcd3';
-import { MemberCluster } from '../../../stages/8-membership/member-cluster.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { startNode } from '../../../shared/nodes.ts';
+import { MemberCluster } from '../../../stages/8-membership/member-cluster.ts';
 
 const IDS = ['n1', 'n2', 'n3'];
 

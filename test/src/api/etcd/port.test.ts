@@ -5,8 +5,8 @@ import { connect } from 'node:tls';
 import { expect } from 'chai';
 import { Etcd3 } from 'etcd3';
 import { parseAddress } from '../../../../src/wire/address.ts';
-import { MemberCluster } from '../../../stages/8-membership/member-cluster.ts';
 import { TestCertificates } from '../../../shared/certificates.ts';
+import { MemberCluster } from '../../../stages/8-membership/member-cluster.ts';
 import { EtcdNode } from './etcd-node.ts';
 
 describe('the port for clients of etcd', () => {

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { leastText, rangeBetween } from '../../../../src/api/etcd/ranges.ts';
-import { sorted } from '../../../../src/api/etcd/sorting.ts';
+import { ceilingString, rangeBetween } from '../../../../src/api/etcd/ranges.ts';
+import { sortInSteps } from '../../../../src/api/etcd/sorting.ts';
 import { byCodePoint } from '../../../../src/wire/text.ts';
 import { withSeed } from '../../../../tools/shared/random.ts';
 
@@ -28,7 +28,7 @@ describe('the ranges of etcd as ranges of texts', () => {
       for (let time = 0; time < 5_000; time += 1) {
         const rest = Array.from({ length: random.below(4) }, () => random.pick(units));
         const bytes = Buffer.concat([Buffer.from(random.text(alphabet, 2)), Buffer.from(rest)]);
-        const least = leastText(bytes);
+        const least = ceilingString(bytes);
         for (const text of [random.text(alphabet, 3), random.text(alphabet, 4), least ?? '\u{10ffff}']) {
           const isBehind = least !== undefined && byCodePoint(text, least) >= 0;
           expect(isBehind, `${bytes.toString('hex')} ${text}`).to.equal(
@@ -55,7 +55,7 @@ describe('the order of a range', () => {
     withSeed(random => {
       const keys = Array.from({ length: 7_000 }, (_, at) => ({ key: `${at}`, version: random.below(50) }));
       for (const isReversed of [false, true]) {
-        const work = sorted(keys, 'version', isReversed);
+        const work = sortInSteps(keys, 'version', isReversed);
         let step = work.next();
         for (; step.done !== true; step = work.next());
         const sign = isReversed ? -1 : 1;

@@ -2,7 +2,7 @@ import { Client, credentials, Metadata } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { Etcd3 } from 'etcd3';
 import { eventually } from '../../../shared/cluster.ts';
-import { patientClient } from '../../../shared/patient-client.ts';
+import { connectWithLongTimeout } from '../../../shared/patient-client.ts';
 import { EtcdCluster } from './etcd-cluster.ts';
 
 const IDS = ['n1', 'n2', 'n3'];
@@ -19,7 +19,7 @@ describe('watches of etcd clients when nodes fail', function () {
 
   it('a watch continues at another node, and gets each change once', async () => {
     const etcd = new Etcd3({ hosts: IDS.map(id => cluster.address(id)) });
-    const writer = patientClient(cluster.nodes.addresses);
+    const writer = connectWithLongTimeout(cluster.nodes.addresses);
     try {
       const told: string[] = [];
       const watcher = await etcd.watch().prefix('/w/').create();

@@ -94,7 +94,7 @@ describe('watches of etcd clients', () => {
   const setMany = async (count: number, prefix: string, value = ''): Promise<number> => {
     const keys = Array.from({ length: count }, (_, at) => `${prefix}${at}`);
     node.lines.send(...keys.map(key => ({ op: 'set', key, value })));
-    const [first] = await node.lines.replies(count);
+    const [first] = await node.lines.readReplies(count);
     return Number(first?.rev);
   };
   const remove = async (key: string): Promise<number> => Number((await node.ask({ op: 'remove', key })).rev);

@@ -1,9 +1,9 @@
 import { createServer } from 'node:net';
 import { expect } from 'chai';
 import type { RunningNode } from '../../../../src/node/options.ts';
-import { eventually } from '../../../shared/cluster.ts';
 import { freePorts } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
+import { eventually } from '../../../shared/cluster.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { GrpcClient } from '../../../stages/3-protobuf/grpc-client.ts';
 
@@ -45,12 +45,12 @@ describe('two nodes on IPv6', () => {
     const grpc = new GrpcClient(first ?? '');
     try {
       await eventually('the second brings a change to the first', async () => {
-        const { ok } = await lines.ask({ op: 'set', key: '/a', value: '1' });
+        const { ok } = await lines.request({ op: 'set', key: '/a', value: '1' });
         return ok;
       });
       expect((await grpc.ask('Get', { key: '/a' })).reply).to.include({ value: '1' });
-      expect(await lines.ask({ op: 'get', key: '/a' })).to.include({ value: '1' });
-      const { members: known } = await lines.ask({ op: 'status' });
+      expect(await lines.request({ op: 'get', key: '/a' })).to.include({ value: '1' });
+      const { members: known } = await lines.request({ op: 'status' });
       expect(known).to.have.length(2);
     } finally {
       grpc.close();

@@ -3,16 +3,16 @@ import { createServer } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
 import { expect } from 'chai';
-import { clusterOf } from '../../../../src/disk/data-directory.ts';
 import { dialGrpc } from '../../../../src/api/grpc/outgoing-call.ts';
-import { CONVERSE, type PeerMessages } from '../../../../src/api/grpc/peer-stream.ts';
+import { CONVERSE_METHOD, type PeerMessages } from '../../../../src/api/grpc/peer-stream.ts';
+import { deriveClusterId } from '../../../../src/disk/data-directory.ts';
+import { NO_SECURITY } from '../../../../src/net/security.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
-import { OPEN } from '../../../../src/net/security.ts';
 import { parseAddress } from '../../../../src/wire/address.ts';
-import { failureIn } from '../../../../src/wire/grpc.ts';
-import { eventually } from '../../../shared/cluster.ts';
+import { failureFromTrailers } from '../../../../src/wire/grpc.ts';
 import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
+import { eventually } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { GrpcClient, plain } from '../../../stages/3-protobuf/grpc-client.ts';
@@ -21,7 +21,7 @@ const NODES = [
   { id: 'n1', address: '127.0.0.1:1' },
   { id: 'n2', address: '127.0.0.1:2' },
 ];
-const GREETING = { protocol: 1, cluster: clusterOf(NODES), from: 'n2', to: 'n1' };
+const GREETING = { protocol: 1, cluster: deriveClusterId(NODES), from: 'n2', to: 'n1' };
 
 describe('calls of other nodes over gRPC', () => {
   let node: RunningNode;
@@ -44,9 +44,9 @@ describe('calls of other nodes over gRPC', () => {
     ended: Promise<ServiceError | null>;
   } {
     const stream: Stream = client.client.makeBidiStreamRequest(
-      CONVERSE.path,
-      CONVERSE.requestSerialize as (messages: PeerMessages) => Buffer,
-      CONVERSE.responseDeserialize as (bytes: Buffer) => PeerMessages,
+      CONVERSE_METHOD.path,
+      CONVERSE_METHOD.requestSerialize as (messages: PeerMessages) => Buffer,
+      CONVERSE_METHOD.responseDeserialize as (bytes: Buffer) => PeerMessages,
     );
     const heard: object[] = [];
     stream.on('data', ({ messages }: PeerMessages) => heard.push(...(messages.map(plain) as object[])));
@@ -58,7 +58,7 @@ describe('calls of other nodes over gRPC', () => {
   }
 
   async function isWell(): Promise<void> {
-    expect(await LineClient.ask(node.address, 'ping')).to.include({ ok: true });
+    expect(await LineClient.request(node.address, 'ping')).to.include({ ok: true });
   }
 
   it('a connection is closed when the process at its other end has ended', async () => {
@@ -74,7 +74,7 @@ describe('calls of other nodes over gRPC', () => {
   it('a node that speaks gRPC refuses a peer that uses lines, and says to start both with the same --transport', async () => {
     const lines = await LineClient.connect(node.address);
     lines.send({ op: 'peer', ...GREETING });
-    const { error } = JSON.parse(await lines.line());
+    const { error } = JSON.parse(await lines.readLine());
     expect(error).to.include({
       code: 'CLUSTER_MISMATCH',
       retry: false,
@@ -111,7 +111,9 @@ describe('calls of other nodes over gRPC', () => {
     it(`a handshake ${title} is refused with the reason`, async () => {
       const { ended } = call({ greeting });
       const error = await ended;
-      const refusal = failureIn(error?.details ?? '', name => error?.metadata.get(name)[0]?.toString());
+      const refusal = failureFromTrailers(error?.details ?? '', name =>
+        error?.metadata.get(name)[0]?.toString(),
+      );
       expect(refusal?.code).to.equal('CLUSTER_MISMATCH');
       expect(refusal?.message).to.match(words);
     });
@@ -163,28 +165,28 @@ describe('calls of other nodes over gRPC', () => {
   it('clients can still use the line protocol, however their bytes arrive', async () => {
     const lines = await LineClient.connect(node.address);
     for (const byte of '{"op":"ping"}\n') {
-      lines.bytes(byte);
+      lines.sendBytes(byte);
       await new Promise(resolve => setImmediate(resolve));
     }
-    expect(await lines.reply()).to.include({ pong: true });
+    expect(await lines.readReply()).to.include({ pong: true });
     await lines.close();
     const other = await LineClient.connect(node.address);
-    other.bytes('PRI * is no request\nping\n');
-    expect((await other.reply()).error?.code).to.equal('BAD_JSON');
-    expect(await other.reply()).to.include({ pong: true });
+    other.sendBytes('PRI * is no request\nping\n');
+    expect((await other.readReply()).error?.code).to.equal('BAD_JSON');
+    expect(await other.readReply()).to.include({ pong: true });
     await other.close();
   });
 
   it('an HTTP/1 request is closed at once, and no line of its body is executed', async () => {
     const lines = await LineClient.connect(node.address);
-    lines.bytes('POST / HTTP/1.1\r\n\r\n{"op":"set","key":"/http","value":"1"}\n');
-    await lines.ending();
+    lines.sendBytes('POST / HTTP/1.1\r\n\r\n{"op":"set","key":"/http","value":"1"}\n');
+    await lines.waitForClose();
     expect((await client.ask('Get', { key: '/http' })).reply.value).to.equal(null);
   });
 
   it('an unfinished HTTP/2 preface times out', async () => {
     await node.close();
-    node = await startNode(3, { nodes: NODES, idleMidLine: 300 });
+    node = await startNode(3, { nodes: NODES, partialLineTimeoutMs: 300 });
     const { host, port } = parseAddress(node.address);
     const socket = connect({ host, port });
     const closed = new Promise(resolve => socket.on('close', resolve));
@@ -196,20 +198,20 @@ describe('calls of other nodes over gRPC', () => {
 });
 
 describe('a gRPC link to another node', () => {
-  const dial = dialGrpc(undefined, OPEN);
+  const dial = dialGrpc(undefined, NO_SECURITY);
 
   it('a link connects once, and refuses a message that the schema lacks', async () => {
     const node = await startNode(3, { nodes: NODES });
     const peer = { id: 'n1', address: node.address };
     const events = { ups: 0, downs: 0 };
     const listener = {
-      up: () => {
+      onUp: () => {
         events.ups += 1;
       },
-      down: () => {
+      onDown: () => {
         events.downs += 1;
       },
-      answered: () => {},
+      onReply: () => {},
     };
     const good = dial(peer, { op: 'peer', ...GREETING } as never, listener);
     try {
@@ -232,9 +234,9 @@ describe('a gRPC link to another node', () => {
     const proxy = createServer().on('connect', (_, socket) => asked.push(socket as Socket));
     await once(proxy.listen(0, '127.0.0.1'), 'listening');
     const { port } = proxy.address() as AddressInfo;
-    const through = dialGrpc(`http://n2@127.0.0.1:${port}`, OPEN);
+    const through = dialGrpc(`http://n2@127.0.0.1:${port}`, NO_SECURITY);
     const peer = { id: 'n1', address: node.address };
-    const events = { up: () => {}, down: () => {}, answered: () => {} };
+    const events = { onUp: () => {}, onDown: () => {}, onReply: () => {} };
     const link = through(peer, { op: 'peer', ...GREETING } as never, events);
     try {
       await eventually('the link asks', () => asked.length > 0);
@@ -264,13 +266,13 @@ describe('a gRPC link to another node', () => {
     let ups = 0;
     let downs = 0;
     const link = dial({ id: 'n1', address: node.address }, { op: 'peer', ...GREETING } as never, {
-      up: () => {
+      onUp: () => {
         ups += 1;
       },
-      down: () => {
+      onDown: () => {
         downs += 1;
       },
-      answered: () => {},
+      onReply: () => {},
     });
     try {
       await eventually('it is up', () => ups === 1);

@@ -7,14 +7,14 @@ import { join } from 'node:path';
 import { Client, credentials, Metadata, status } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { service as healthService } from 'grpc-health-check';
-import { slowness } from '../../../../sim/patience.ts';
+import { slowdownFactor } from '../../../../sim/deadline.ts';
 import { UnaryCall } from '../../../../src/api/grpc/calls.ts';
 import { GrpcListener } from '../../../../src/api/grpc/server.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { formatAddress, type NodeAddress } from '../../../../src/wire/address.ts';
-import { eventually } from '../../../shared/cluster.ts';
 import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
+import { eventually } from '../../../shared/cluster.ts';
 import { MuteService } from '../../../shared/mute-service.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { GrpcClient, methodOf } from '../../../stages/3-protobuf/grpc-client.ts';
@@ -36,7 +36,7 @@ describe('the gRPC services for clients', () => {
 
   it('gRPC and the line protocol share one store', async () => {
     const { reply } = await client.ask('Set', { key: '/shared', value: 'é' });
-    expect(await LineClient.ask(node.address, { op: 'get', key: '/shared' })).to.include({
+    expect(await LineClient.request(node.address, { op: 'get', key: '/shared' })).to.include({
       value: 'é',
       mod: reply.mod,
     });
@@ -147,7 +147,7 @@ describe('the gRPC services for clients', () => {
   it('status counts gRPC connections together with the others', async () => {
     const { reply } = await client.ask('Status');
     expect(reply.connections).to.equal(1);
-    expect(await LineClient.ask(node.address, 'status')).to.include({ connections: 2 });
+    expect(await LineClient.request(node.address, 'status')).to.include({ connections: 2 });
   });
 });
 
@@ -217,9 +217,9 @@ describe('the connection limit over gRPC', () => {
     ['an address for nodes and clients', { nodes, transport: 'grpc' }],
   ] as const) {
     it(`gRPC connections at ${where} count towards the limit: beyond it, calls get BUSY, except Status`, async () => {
-      const node = await startNode(options.nodes ? 3 : 0, { ...options, mostConnections: 2 });
+      const node = await startNode(options.nodes ? 3 : 0, { ...options, maxConnections: 2 });
       const lines = await LineClient.connect(node.address);
-      await lines.ask('ping');
+      await lines.request('ping');
       const address = node.grpcAddress ?? node.address;
       const [first, second] = [new GrpcClient(address), new GrpcClient(address)];
       try {
@@ -229,7 +229,7 @@ describe('the connection limit over gRPC', () => {
           code: 'BUSY',
           connections: 2,
         });
-        await eventually('it is gone', async () => (await lines.ask('status')).connections === 2);
+        await eventually('it is gone', async () => (await lines.request('status')).connections === 2);
         first.close();
         await eventually(
           'it has the room of the first',
@@ -254,22 +254,22 @@ describe('a call over gRPC', () => {
     service = new MuteService();
     const listener = new GrpcListener(service.server);
     address = formatAddress({ host: LOCAL.host, port: await listener.listen(LOCAL) });
-    service.server.gates.push(listener);
+    service.server.listeners.push(listener);
     await service.listen();
     client = new GrpcClient(address);
   });
   afterEach(async () => {
-    for (const at of service.asked.keys()) service.answer(at);
+    for (const at of service.pending.keys()) service.reply(at);
     client.close();
     await service.server.close();
   });
 
   it('a call ends at its gRPC deadline, and the handler gets that deadline', async () => {
-    const timeout = 300 * slowness();
+    const timeout = 300 * slowdownFactor();
     const began = performance.now();
     const { code } = await client.ask('Set', { key: '/a', value: '1' }, { deadline: Date.now() + timeout });
     expect(code).to.equal(status.DEADLINE_EXCEEDED);
-    const left = (service.asked[0]?.responder.deadline ?? 0) - began;
+    const left = (service.pending[0]?.responder.deadline ?? 0) - began;
     expect(left).to.be.within(0, performance.now() - began + timeout);
   });
 
@@ -290,14 +290,14 @@ describe('a call over gRPC', () => {
       getDeadline: () => Number.POSITIVE_INFINITY,
     });
     new UnaryCall(methodOf('Set'), call as never, () => {}, service.server, undefined);
-    expect(service.asked, 'only clients on this machine may do so').to.deep.equal([]);
+    expect(service.pending, 'only clients on this machine may do so').to.deep.equal([]);
   });
 
   it('two gRPC connections from the same client port are never confused', async function () {
     if (process.platform !== 'linux') this.skip(); // others have no 127.0.0.2
     const listener = new GrpcListener(service.server);
     const port = await listener.listen({ host: '0.0.0.0', port: 0 });
-    service.server.gates.push(listener);
+    service.server.listeners.push(listener);
     const localPort = await freePort();
     const open = (host: string) => connect({ host, port, localAddress: '127.0.0.1', localPort });
     const first = open('127.0.0.1');
@@ -320,22 +320,22 @@ describe('a call over gRPC', () => {
       { key: '/a' },
       () => {},
     );
-    await eventually('it is asked', () => service.asked.length === 1);
+    await eventually('it is asked', () => service.pending.length === 1);
     call.cancel();
-    const [{ responder } = { responder: { deadline: 0 } }] = service.asked;
+    const [{ responder } = { responder: { deadline: 0 } }] = service.pending;
     await eventually('it counts as given up', () => responder.deadline <= performance.now());
-    service.answer(service.asked.findIndex(({ request }) => request.op === 'get'));
+    service.reply(service.pending.findIndex(({ request }) => request.op === 'get'));
     const ping = client.ask('Ping');
-    await eventually('the next one is asked', () => service.asked.length === 2);
-    service.answer(service.asked.findIndex(({ request }) => request.op === 'ping'));
+    await eventually('the next one is asked', () => service.pending.length === 2);
+    service.reply(service.pending.findIndex(({ request }) => request.op === 'ping'));
     expect((await ping).code).to.equal(0);
   });
 
   it('a node that stops answers its pending calls first', async () => {
     const get = client.ask('Get', { key: '/a' });
-    await eventually('it is asked', () => service.asked.length === 1);
+    await eventually('it is asked', () => service.pending.length === 1);
     const closed = service.server.close();
-    service.answer(service.asked.findIndex(({ request }) => request.op === 'get'));
+    service.reply(service.pending.findIndex(({ request }) => request.op === 'get'));
     expect((await get).code).to.equal(0);
     client.close();
     await closed;
@@ -381,8 +381,8 @@ describe('a call over gRPC', () => {
       expect(codes).to.deep.equal(['BUSY', 'BUSY']);
       expect(third?.closed).to.equal(false);
       const ping = client.ask('Ping');
-      await eventually('another is asked', () => service.asked.length === 1);
-      service.answer(service.asked.findIndex(({ request }) => request.op === 'ping'));
+      await eventually('another is asked', () => service.pending.length === 1);
+      service.reply(service.pending.findIndex(({ request }) => request.op === 'ping'));
       expect((await ping).code).to.equal(0);
     });
   });

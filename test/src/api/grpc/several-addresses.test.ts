@@ -3,10 +3,10 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { dialGrpc } from '../../../../src/api/grpc/outgoing-call.ts';
+import { NO_SECURITY } from '../../../../src/net/security.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { AddressRotation } from '../../../../src/peers/dialling.ts';
 import type { PeerLink } from '../../../../src/peers/peers.ts';
-import { OPEN } from '../../../../src/net/security.ts';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { startNode } from '../../../shared/nodes.ts';
@@ -32,15 +32,15 @@ describe('a link over gRPC to a host name with several addresses', function () {
     const find = (_name: string, _options: object, done: (error: null, all: typeof found) => void) =>
       done(null, found);
     let refusals = 0;
-    const dial = dialGrpc(undefined, OPEN, new AddressRotation(find as unknown as typeof lookup));
+    const dial = dialGrpc(undefined, NO_SECURITY, new AddressRotation(find as unknown as typeof lookup));
     link = dial(
       { id: 'n2', address: `localhost:${port}` },
       { op: 'peer', protocol: 1, cluster: 'c', from: 'n1', to: 'n2' },
       {
-        up: () => {},
-        down: () => {},
-        answered: () => {},
-        refused: () => {
+        onUp: () => {},
+        onDown: () => {},
+        onReply: () => {},
+        onRejected: () => {
           refusals += 1;
         },
       },

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { type ClientReadableStream, type ServiceError, status } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import type { RunningNode } from '../../../../src/node/options.ts';
-import { failureIn, type Message } from '../../../../src/wire/grpc.ts';
-import { eventually } from '../../../shared/cluster.ts';
+import { failureFromTrailers, type Message } from '../../../../src/wire/grpc.ts';
 import { freePort } from '../../../../tools/shared/free-ports.ts';
+import { eventually } from '../../../shared/cluster.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { GrpcClient } from '../../../stages/3-protobuf/grpc-client.ts';
 
@@ -80,7 +80,7 @@ describe('watches over gRPC', function () {
     const { ended } = collect(client.stream('Watch', { prefix: '', from: 1_000_000 }));
     const error = await ended;
     expect(error.code).to.equal(status.OUT_OF_RANGE);
-    expect(failureIn(error.details, name => error.metadata.get(name)[0]?.toString())).to.include({
+    expect(failureFromTrailers(error.details, name => error.metadata.get(name)[0]?.toString())).to.include({
       code: 'FUTURE_REV',
       definite: true,
     });
@@ -120,7 +120,7 @@ describe('watches over gRPC', function () {
     stream.resume();
     const error = await slow.ended;
     expect(codeOf(error)).to.equal('SLOW_CONSUMER');
-    const failure = failureIn(error.details, name => error.metadata.get(name)[0]?.toString());
+    const failure = failureFromTrailers(error.details, name => error.metadata.get(name)[0]?.toString());
     const told = slow.messages.filter(({ events }) => events !== undefined);
     expect(failure?.resume).to.equal(Number(told.at(-1)?.rev) + 1);
   });
@@ -142,7 +142,7 @@ describe('watches over gRPC', function () {
     node = { ...node, close: () => closed };
     const error = await ended;
     expect(codeOf(error), error.message).to.equal('SHUTTING_DOWN');
-    const failure = failureIn(error.details, name => error.metadata.get(name)[0]?.toString());
+    const failure = failureFromTrailers(error.details, name => error.metadata.get(name)[0]?.toString());
     expect(failure).to.include({ resume: mod + 1, retry: true });
   });
 });

@@ -9,10 +9,10 @@ import { expect } from 'chai';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { STAGES } from '../../../../stages/stages.ts';
-import { TestCertificates } from '../../../shared/certificates.ts';
-import { eventually } from '../../../shared/cluster.ts';
 import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
+import { TestCertificates } from '../../../shared/certificates.ts';
+import { eventually } from '../../../shared/cluster.ts';
 import { startNode } from '../../../shared/nodes.ts';
 
 interface Reply {
@@ -63,7 +63,7 @@ describe('the HTTP port', () => {
   }
 
   const set = async (key: string, value: string) =>
-    (await client.ask({ op: 'set', key, value })).mod as number;
+    (await client.request({ op: 'set', key, value })).mod as number;
 
   it('GET returns the value of a key unchanged, with its revisions in the headers', async () => {
     const mod = await set('/app/db', 'pö\r\nSet-Cookie: a=b\n');
@@ -205,7 +205,7 @@ describe('the HTTP port', () => {
     const first = await set('/wait/a', '1');
     const late = get(`/keys/wait/a?wait=${first}`);
     const below = get(`/keys/wait/?wait=${first}`);
-    await eventually('both watch', async () => (await client.ask('status')).watches === 2);
+    await eventually('both watch', async () => (await client.request('status')).watches === 2);
     await set('/other', '1');
     await set('/wait/a', '2');
     expect((await late).text).to.equal('2');
@@ -214,14 +214,14 @@ describe('the HTTP port', () => {
     expect((await get('/keys/wait/a?wait=999999')).text, 'of another cluster').to.equal('2');
     const { headers } = await get('/keys/wait/a?wait=99&timeout=1');
     const removed = get(`/keys/wait/a?wait=${headers['raftline-rev']}`);
-    await client.ask({ op: 'remove', key: '/wait/a' });
+    await client.request({ op: 'remove', key: '/wait/a' });
     expect((await removed).status).to.equal(404);
-    await eventually('nobody watches any more', async () => (await client.ask('status')).watches === 0);
+    await eventually('nobody watches any more', async () => (await client.request('status')).watches === 0);
   });
 
   it('/changes tells what has happened to a key or to the keys below a path', async () => {
-    await client.ask({ op: 'set', key: '/past/a', value: '1' });
-    const { rev = 0 } = await client.ask({ op: 'remove', key: '/past/a' });
+    await client.request({ op: 'set', key: '/past/a', value: '1' });
+    const { rev = 0 } = await client.request({ op: 'remove', key: '/past/a' });
     const changesIn = async (path: string) =>
       JSON.parse((await get(path)).text).changes.map((each: { type: string }) => each.type);
     expect(await changesIn('/changes/past/')).to.deep.equal(['set', 'remove']);
@@ -232,7 +232,7 @@ describe('the HTTP port', () => {
   });
 
   it('/metrics reports measurements in the Prometheus format', async () => {
-    await client.ask({ op: 'get', key: '/app/db' });
+    await client.request({ op: 'get', key: '/app/db' });
     const { headers, text } = await get('/metrics');
     expect(headers['content-type']).to.include('text/plain; version=0.0.4');
     const value = (name: string) => Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(text)?.[1]);
@@ -269,7 +269,7 @@ describe('the HTTP port', () => {
     const basic = (user: string) => ({
       authorization: `Basic ${Buffer.from(`${user}:secret of ${user}`).toString('base64')}`,
     });
-    const ok = async (fields: object) => expect(await client.ask(fields)).to.include({ ok: true });
+    const ok = async (fields: object) => expect(await client.request(fields)).to.include({ ok: true });
     await ok({ op: 'set-role', role: 'app', read: ['/app/'] });
     await ok({ op: 'set-user', user: 'root', password: 'secret of root', all: true });
     await ok({ op: 'set-user', user: 'app', password: 'secret of app', roles: ['app'] });
@@ -302,10 +302,10 @@ describe('the HTTP port', () => {
       expect(await get('/livez', {}, 'GET', other)).to.include({ status: 200, text: 'ok\n' });
       expect((await get('/keys/a', {}, 'GET', other)).status).to.equal(503);
       const line = await LineClient.connect(other.address);
-      await line.ask({ op: 'init', nodes: { n1: other.address } });
+      await line.request({ op: 'init', nodes: { n1: other.address } });
       await eventually('it leads', async () => (await get('/readyz', {}, 'GET', other)).status === 200);
       const waiting = get('/keys/a?wait=0', {}, 'GET', other);
-      await eventually('it waits', async () => (await line.ask('status')).watches === 1);
+      await eventually('it waits', async () => (await line.request('status')).watches === 1);
       await line.close();
       await other.close();
       expect((await waiting).status).to.equal(503);

@@ -1,8 +1,8 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
+import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { MEBIBYTE } from '../../../shared/hostile/target.ts';
-import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { type ForkedNode, forkNode, type TestOptions } from '../../../shared/nodes.ts';
 
 describe('the memory and connection limits of a server', function () {
@@ -27,22 +27,22 @@ describe('the memory and connection limits of a server', function () {
   });
 
   it('partial lines share a budget: a client beyond it gets BUSY, and short lines still pass', async () => {
-    await start({ mostReceived: 16 * MEBIBYTE });
+    await start({ maxReceivedBytes: 16 * MEBIBYTE });
     const half = `{"op":"ping","id":1${' '.repeat(MEBIBYTE - 1_000)}`;
     const holders: LineClient[] = [];
     for (let n = 0; n < 40; n += 1) {
       const client = await connect();
-      client.bytes(half);
+      client.sendBytes(half);
       holders.push(client);
     }
     const isClosed = (client: LineClient) => client.socket.readableEnded;
     // Sixteen fit, and once no more are left, nobody asks for more.
     await eventually('what does not fit is closed', () => holders.filter(isClosed).length >= 24);
     const other = await connect();
-    await other.ask('ping');
+    await other.request('ping');
     await pause(50);
     for (const client of holders.filter(isClosed)) {
-      const reply = await client.reply();
+      const reply = await client.readReply();
       expect(reply.id).to.equal(null);
       expect(reply.error).to.include({ code: 'BUSY', definite: true, retry: true });
     }
@@ -51,44 +51,44 @@ describe('the memory and connection limits of a server', function () {
     expect((await node?.usage())?.rss).to.be.lessThan(160 * MEBIBYTE);
 
     for (let n = 0; n < 100; n += 1) {
-      other.bytes('{"op":"ping",');
+      other.sendBytes('{"op":"ping",');
       await new Promise(resolve => setImmediate(resolve));
-      other.bytes(`"id":${n}}\n`);
-      expect((await other.reply()).id).to.equal(n);
+      other.sendBytes(`"id":${n}}\n`);
+      expect((await other.readReply()).id).to.equal(n);
     }
     for (const client of left) {
-      client.bytes('}\n');
-      expect((await client.reply()).id).to.equal(1);
+      client.sendBytes('}\n');
+      expect((await client.readReply()).id).to.equal(1);
     }
     // Their room is free again.
     const late = await connect();
-    late.bytes(`${half}}\n`);
-    expect((await late.reply()).id).to.equal(1);
+    late.sendBytes(`${half}}\n`);
+    expect((await late.readReply()).id).to.equal(1);
   });
 
   it('a connection that closes in the middle of a line frees its share of the budget', async () => {
-    await start({ mostReceived: 2 * MEBIBYTE });
+    await start({ maxReceivedBytes: 2 * MEBIBYTE });
     for (let n = 0; n < 10; n += 1) {
       const client = await connect();
-      client.bytes(' '.repeat(MEBIBYTE - 1));
+      client.sendBytes(' '.repeat(MEBIBYTE - 1));
       await eventually('the node holds it', () => client.socket.writableLength === 0);
       const witness = await connect();
-      await witness.ask('ping');
+      await witness.request('ping');
       client.reset();
-      await eventually('it is forgotten', async () => (await witness.ask('status')).connections === 1);
+      await eventually('it is forgotten', async () => (await witness.request('status')).connections === 1);
       await witness.close();
     }
     const client = await connect();
-    client.bytes(`${' '.repeat(MEBIBYTE - 20)}ping\n`);
-    expect((await client.reply()).pong).to.equal(true);
+    client.sendBytes(`${' '.repeat(MEBIBYTE - 20)}ping\n`);
+    expect((await client.readReply()).pong).to.equal(true);
   });
 
   it('unsent replies have a limit, beyond which the clients that have not read for longest are disconnected', async () => {
-    await start({ mostUnsent: 4 * MEBIBYTE });
+    await start({ maxUnsentChars: 4 * MEBIBYTE });
     const reader = await connect();
     const value = 'v'.repeat(500_000);
     reader.send({ op: 'set', key: '/1', value }, { op: 'set', key: '/2', value });
-    await reader.replies(2);
+    await reader.readReplies(2);
     const page = { op: 'list', values: true };
     const deaf: LineClient[] = [];
     for (let n = 0; n < 20; n += 1) {
@@ -97,53 +97,55 @@ describe('the memory and connection limits of a server', function () {
       client.send(...Array.from({ length: 20 }, () => page));
       deaf.push(client);
       // Who reads gets every reply, however many do not.
-      expect((await reader.ask(page)).entries).to.have.length(2);
+      expect((await reader.request(page)).entries).to.have.length(2);
     }
-    const connections = async () => (await reader.ask('status')).connections;
+    const connections = async () => (await reader.request('status')).connections;
     await eventually('those beyond the bound are cut off', async () => (await connections()) <= 6);
     expect((await node?.usage())?.rss).to.be.lessThan(192 * MEBIBYTE);
 
     const last = deaf.at(-1);
     last?.socket.resume();
-    for (const reply of (await last?.replies(20)) ?? []) expect(reply.ok).to.equal(true);
+    for (const reply of (await last?.readReplies(20)) ?? []) expect(reply.ok).to.equal(true);
     const first = deaf.at(0);
     first?.socket.resume();
-    await first?.ending();
+    await first?.waitForClose();
     for (const client of deaf) client.socket.destroy();
     await eventually('all are forgotten', async () => (await connections()) === 1);
     // Their room is free again: four times the bound passes.
-    for (let n = 0; n < 16; n += 1) expect((await reader.ask(page)).ok).to.equal(true);
+    for (let n = 0; n < 16; n += 1) expect((await reader.request(page)).ok).to.equal(true);
   });
 
   it('a connection beyond the limit gets BUSY, but may still ask for the status', async () => {
-    await start({ mostConnections: 3 });
+    await start({ maxConnections: 3 });
     const three = [await connect(), await connect(), await connect()];
-    for (const client of three) await client.ask('ping');
+    for (const client of three) await client.request('ping');
     for (const op of ['status', 'hello', 'help', 'ping']) {
-      expect((await (await connect()).ask({ op })).ok, op).to.equal(true);
+      expect((await (await connect()).request({ op })).ok, op).to.equal(true);
     }
     const fourth = await connect();
     fourth.send({ op: 'set', key: '/a', value: '1' });
     const silent = await connect();
     for (const client of [fourth, silent]) {
-      const said = (await client.rest()).map(line => JSON.parse(line).error);
+      const said = (await client.readUntilClosed()).map(line => JSON.parse(line).error);
       expect(said).to.have.length(1);
       expect(said[0]).to.include({ code: 'BUSY', definite: true, retry: true, connections: 3 });
       expect(said[0].message).to.include('ask another node');
     }
     await three[0]?.close();
-    const isOpen = async () => (await three[1]?.ask('status'))?.connections === 2;
+    const isOpen = async () => (await three[1]?.request('status'))?.connections === 2;
     await eventually('one has gone', isOpen);
-    expect((await (await connect()).ask('ping')).pong).to.equal(true);
+    expect((await (await connect()).request('ping')).pong).to.equal(true);
   });
 
   it('a server at its connection limit answers status, however many idle clients connect', async () => {
-    await start({ mostConnections: 3 });
+    await start({ maxConnections: 3 });
     const idle = await Promise.all(Array.from({ length: 100 }, connect));
-    expect((await (await connect()).ask('status')).ok).to.equal(true);
+    expect((await (await connect()).request('status')).ok).to.equal(true);
     const turnedAway = idle.slice(3, 50);
     for (const client of turnedAway) {
-      expect((await client.rest()).map(line => JSON.parse(line).error.code)).to.deep.equal(['BUSY']);
+      expect((await client.readUntilClosed()).map(line => JSON.parse(line).error.code)).to.deep.equal([
+        'BUSY',
+      ]);
     }
   });
 
@@ -159,6 +161,6 @@ describe('the memory and connection limits of a server', function () {
     expect(refused.size).to.be.lessThan(300 - 128);
     expect(await node.openFiles(64)).to.equal(64);
     const open = clients.find(client => !refused.has(client));
-    expect((await open?.ask('ping'))?.pong).to.equal(true);
+    expect((await open?.request('ping'))?.pong).to.equal(true);
   });
 });

@@ -1,11 +1,11 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
-import { slowness } from '../../../../sim/patience.ts';
-import { Notification } from '../../../../src/ports/requests.ts';
+import { slowdownFactor } from '../../../../sim/deadline.ts';
 import type { Connection } from '../../../../src/api/lines/connection.ts';
 import type { ServerOptions } from '../../../../src/api/lines/server.ts';
-import { eventually } from '../../../shared/cluster.ts';
+import { Notification } from '../../../../src/ports/requests.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
+import { eventually } from '../../../shared/cluster.ts';
 import { MuteService } from '../../../shared/mute-service.ts';
 
 const KIBIBYTE = 1_024;
@@ -27,8 +27,9 @@ describe('a client connection whose handler answers late', () => {
     return client;
   }
 
-  const asked = () => service.asked.map(({ request }) => (request.op === 'set' ? request.value : request.op));
-  const isAsked = (count: number) => eventually(`${count} are asked`, () => service.asked.length === count);
+  const asked = () =>
+    service.pending.map(({ request }) => (request.op === 'set' ? request.value : request.op));
+  const isAsked = (count: number) => eventually(`${count} are asked`, () => service.pending.length === count);
   const set = (value: string | number, more: object = {}) => ({
     op: 'set',
     key: '/k',
@@ -46,11 +47,11 @@ describe('a client connection whose handler answers late', () => {
     const client = await start();
     client.send(set('a'), set('b'), set('c'));
     await isAsked(3);
-    service.answer(2);
-    service.answer(0);
-    expect((await client.reply()).rev).to.equal(0);
-    service.answer(1);
-    expect((await client.replies(2)).map(reply => reply.rev)).to.deep.equal([1, 2]);
+    service.reply(2);
+    service.reply(0);
+    expect((await client.readReply()).rev).to.equal(0);
+    service.reply(1);
+    expect((await client.readReplies(2)).map(reply => reply.rev)).to.deep.equal([1, 2]);
   });
 
   it('a connection that is cut off frees its receive budget, whenever its requests are answered', async () => {
@@ -58,13 +59,13 @@ describe('a client connection whose handler answers late', () => {
     client.send(set('a'), set('b'));
     await isAsked(2);
     const { server } = service;
-    expect(server.received.taken).to.be.above(0);
-    (server.clients[0] as Connection).cutOff();
-    service.answer(0);
+    expect(server.received.reserved).to.be.above(0);
+    (server.clients[0] as Connection).disconnectSlowClient();
+    service.reply(0);
     await eventually('it is closed', () => server.connections === 0);
-    expect(server.received.taken).to.equal(0);
-    service.answer(1);
-    expect(server.received.taken).to.equal(0);
+    expect(server.received.reserved).to.equal(0);
+    service.reply(1);
+    expect(server.received.reserved).to.equal(0);
   });
 
   it('a connection that is destroyed executes no more lines of the same packet', async () => {
@@ -76,7 +77,7 @@ describe('a client connection whose handler answers late', () => {
           heard.push(text);
           if (text === 'bad') connection.destroy();
         };
-        const session = { receiveLine, receive: () => {}, closed: () => heard.push('(closed)') };
+        const session = { receiveLine, receive: () => {}, onClosed: () => heard.push('(closed)') };
         return { outcome: { ok: true, rev: 0 }, session };
       },
     };
@@ -89,38 +90,38 @@ describe('a client connection whose handler answers late', () => {
     const client = await start();
     client.send(set('a'), set('b'), get, get, set('c'), get);
     await isAsked(2);
-    service.answer(0);
-    await client.reply();
+    service.reply(0);
+    await client.readReply();
     expect(asked()).to.deep.equal(['a', 'b']);
-    service.answer(1);
+    service.reply(1);
     await isAsked(4);
     expect(asked()).to.deep.equal(['a', 'b', 'get', 'get']);
-    service.answer(3);
-    service.answer(2);
+    service.reply(3);
+    service.reply(2);
     await isAsked(5);
-    service.answer(4);
+    service.reply(4);
     await isAsked(6);
-    service.answer(5);
-    expect((await client.replies(5)).map(reply => reply.rev)).to.deep.equal([1, 2, 3, 4, 5]);
+    service.reply(5);
+    expect((await client.readReplies(5)).map(reply => reply.rev)).to.deep.equal([1, 2, 3, 4, 5]);
   });
 
   it('requests with an id are answered as they complete, requests without one in the order sent', async () => {
     const client = await start();
     client.send(set('a'), 'no json', { ...get, id: 'x' }, { op: 'nope', id: 'y' });
     await isAsked(2);
-    expect((await client.reply()).id).to.equal('y');
-    service.answer(1);
-    expect((await client.reply()).id).to.equal('x');
-    service.answer(0);
-    expect((await client.reply()).ok).to.equal(true);
-    expect((await client.reply()).error?.code).to.equal('BAD_JSON');
+    expect((await client.readReply()).id).to.equal('y');
+    service.reply(1);
+    expect((await client.readReply()).id).to.equal('x');
+    service.reply(0);
+    expect((await client.readReply()).ok).to.equal(true);
+    expect((await client.readReply()).error?.code).to.equal('BAD_JSON');
   });
 
   it('a long push respects backpressure, and later replies keep their order', async () => {
     const client = await start();
     client.send(get, set('a'));
     await isAsked(1);
-    const reader = service.asked[0]?.responder.client;
+    const reader = service.pending[0]?.responder.client;
     const part = 'x'.repeat(65_536);
     const parts = ['"text":"', ...new Array<string>(320).fill(part), '"'];
     let hasRoom = false;
@@ -128,60 +129,60 @@ describe('a client connection whose handler answers late', () => {
     reader?.setListener(listener as never);
     client.socket.pause();
     reader?.push(new Notification({}, parts), 1);
-    service.answer(0);
+    service.reply(0);
     expect(reader?.isFull).to.equal(true);
     await isAsked(2);
-    service.answer(1);
+    service.reply(1);
     expect(hasRoom).to.equal(false);
     client.socket.resume();
-    const push = await client.reply();
+    const push = await client.readReply();
     expect([push.watch, push.text.length]).to.deep.equal([1, 320 * part.length]);
-    expect((await client.replies(2)).map(reply => reply.rev)).to.deep.equal([0, 1]);
+    expect((await client.readReplies(2)).map(reply => reply.rev)).to.deep.equal([0, 1]);
     await eventually('it may be pushed more', () => hasRoom);
     expect(reader?.isFull).to.equal(false);
   });
 
   it('a client that reads nothing of a long push is disconnected after the idle timeout', async () => {
-    const client = await start({ idleMidLine: 300 });
+    const client = await start({ partialLineTimeoutMs: 300 });
     client.send(get);
     await isAsked(1);
     client.socket.pause();
-    const reader = service.asked[0]?.responder.client;
+    const reader = service.pending[0]?.responder.client;
     reader?.push(new Notification({}, new Array<string>(320).fill('x'.repeat(65_536))), 1);
-    await eventually('it is closed', () => reader?.isGone === true);
+    await eventually('it is closed', () => reader?.isClosed === true);
   });
 
   it('a second answer to the same request is ignored', async () => {
     const client = await start();
     client.send(set('a', { id: 1 }));
     await isAsked(1);
-    service.answer(0);
-    service.answer(0);
-    expect((await client.reply()).id).to.equal(1);
+    service.reply(0);
+    service.reply(0);
+    expect((await client.readReply()).id).to.equal(1);
     client.send({ op: 'nope', id: 2 });
-    expect((await client.reply()).id).to.equal(2);
+    expect((await client.readReply()).id).to.equal(2);
   });
 
   it('a change that times out has an unknown outcome, a read that times out a definite one', async () => {
     const client = await start();
     client.send(set('a', { id: 'c', timeout: 100 }), { ...get, id: 'r', timeout: 100 });
-    const replies = await client.replies(2);
+    const replies = await client.readReplies(2);
     const [change, read] = ['c', 'r'].map(id => replies.find(reply => reply.id === id));
     expect(change?.error).to.include({ code: 'TIMEOUT', definite: false, retry: true });
     expect(read?.error).to.include({ code: 'TIMEOUT', definite: true, retry: true });
-    service.answer(0);
-    expect((await client.ask({ op: 'nope', id: 'next' })).id).to.equal('next');
+    service.reply(0);
+    expect((await client.request({ op: 'nope', id: 'next' })).id).to.equal('next');
   });
 
   it('a request that times out in the queue is never executed', async () => {
     const client = await start();
     client.send({ ...get, timeout: 100 }, set('late', { timeout: 100 }), set('in time'));
-    const [, change] = await client.replies(2);
+    const [, change] = await client.readReplies(2);
     expect(change?.error).to.include({ code: 'TIMEOUT', definite: true });
     await isAsked(2);
     expect(asked()).to.deep.equal(['get', 'in time']);
-    service.answer(1);
-    expect((await client.reply()).rev).to.equal(1);
+    service.reply(1);
+    expect((await client.readReply()).rev).to.equal(1);
   });
 
   it('a client that half-closes its connection still gets every reply', async () => {
@@ -189,11 +190,11 @@ describe('a client connection whose handler answers late', () => {
     client.send(set('a'), get);
     client.end();
     await isAsked(1);
-    service.answer(0);
+    service.reply(0);
     await isAsked(2);
     await pause(50);
-    service.answer(1);
-    expect(await client.rest()).to.have.length(2);
+    service.reply(1);
+    expect(await client.readUntilClosed()).to.have.length(2);
   });
 
   it('a connection has at most 1,024 pending requests, and loses none of the lines behind them', async () => {
@@ -202,29 +203,29 @@ describe('a client connection whose handler answers late', () => {
     client.send(...Array.from({ length: count }, (_, n) => set(n, { id: n })));
     await isAsked(1_024);
     await pause(50);
-    expect(service.asked).to.have.length(1_024);
+    expect(service.pending).to.have.length(1_024);
     for (let n = 0; n < count; n += 1) {
-      await eventually('it is asked', () => service.asked.length > n);
-      service.answer(n);
+      await eventually('it is asked', () => service.pending.length > n);
+      service.reply(n);
     }
-    expect((await client.replies(count)).map(reply => reply.rev)).to.deep.equal(
+    expect((await client.readReplies(count)).map(reply => reply.rev)).to.deep.equal(
       Array.from({ length: count }, (_, n) => n),
     );
   });
 
   it('requests beyond the memory limit of the server get BUSY until pending ones complete', async () => {
     // Lines so short that what is half-sent of them, however they arrive, counts for nothing.
-    await start({ mostReceived: 30 * KIBIBYTE });
+    await start({ maxReceivedBytes: 30 * KIBIBYTE });
     const value = 'x'.repeat(3 * KIBIBYTE);
     const some = (count: number) =>
       Array.from({ length: count }, (_, id) => set(value, { id, timeout: 20_000 }));
     const first = await connect();
     first.send(...some(12));
-    const busy = await first.replies(3);
+    const busy = await first.readReplies(3);
     for (const reply of busy) expect(reply.error).to.include({ code: 'BUSY', definite: true, retry: true });
     expect(busy.map(reply => reply.id)).to.deep.equal([9, 10, 11]);
-    for (let n = 0; n < 9; n += 1) service.answer(n);
-    await first.replies(9);
+    for (let n = 0; n < 9; n += 1) service.reply(n);
+    await first.readReplies(9);
     const gone = await connect();
     gone.send(...some(9));
     await isAsked(18);
@@ -232,8 +233,8 @@ describe('a client connection whose handler answers late', () => {
     await eventually('it is forgotten', () => service.server.connections === 2);
     first.send(...some(9));
     await isAsked(27);
-    for (let n = 9; n < 27; n += 1) service.answer(n);
-    expect((await first.replies(9)).every(reply => reply.ok)).to.equal(true);
+    for (let n = 9; n < 27; n += 1) service.reply(n);
+    expect((await first.readReplies(9)).every(reply => reply.ok)).to.equal(true);
   });
 
   it('a server that shuts down answers its pending requests, and refuses later lines', async () => {
@@ -241,9 +242,9 @@ describe('a client connection whose handler answers late', () => {
     client.send(set('a'), get);
     await isAsked(1);
     const closed = service.server.close();
-    const late = await client.ask(set('late', { id: 'late' }));
-    service.answer(0);
-    const [done, waiting, ...more] = (await client.rest()).map(line => JSON.parse(line));
+    const late = await client.request(set('late', { id: 'late' }));
+    service.reply(0);
+    const [done, waiting, ...more] = (await client.readUntilClosed()).map(line => JSON.parse(line));
     expect(done).to.deep.equal({ ok: true, rev: 0 });
     expect(more).to.deep.equal([]);
     for (const refused of [late, waiting])
@@ -253,36 +254,36 @@ describe('a client connection whose handler answers late', () => {
   });
 
   it('a server disconnects a client that does not read its last replies or does not close', async () => {
-    const client = await start({ idleMidLine: 300 });
+    const client = await start({ partialLineTimeoutMs: 300 });
     client.socket.pause();
     client.send(...Array.from({ length: 20 }, (_, n) => ({ ...get, id: n })), 'quit');
     await isAsked(21);
     const big = 'x'.repeat(500_000);
-    for (const { responder } of service.asked) responder.answer({ ok: true, rev: 0, big });
+    for (const { responder } of service.pending) responder.reply({ ok: true, rev: 0, big });
     const silent = await LineClient.connect(address, { halfOpen: true });
     clients.push(silent);
-    silent.bytes(Uint8Array.of(0xff, 0x0a));
-    expect((await silent.reply()).error?.code).to.equal('BAD_ENCODING');
+    silent.sendBytes(Uint8Array.of(0xff, 0x0a));
+    expect((await silent.readReply()).error?.code).to.equal('BAD_ENCODING');
     await eventually('both are closed', () => service.server.connections === 0, 5_000);
   });
 
   it('the idle timeout does not count time in which the server itself has paused reading', async () => {
-    const idleMidLine = 300 * slowness();
-    const client = await start({ idleMidLine });
+    const idleMidLine = 300 * slowdownFactor();
+    const client = await start({ partialLineTimeoutMs: idleMidLine });
     // On a busy machine, the pauses below outlast the default timeout.
     const timeout = 600_000;
     client.send(set('a', { timeout }), { ...get, timeout });
-    client.bytes('{"op":"ping",');
+    client.sendBytes('{"op":"ping",');
     await isAsked(1);
     await pause(2 * idleMidLine);
-    service.answer(0);
+    service.reply(0);
     await isAsked(2);
     await pause(0.4 * idleMidLine);
-    client.bytes('"id":"end"}\n');
-    service.answer(1);
-    await client.replies(2);
+    client.sendBytes('"id":"end"}\n');
+    service.reply(1);
+    await client.readReplies(2);
     await isAsked(3);
-    service.answer(2);
-    expect((await client.reply()).id).to.equal('end');
+    service.reply(2);
+    expect((await client.readReply()).id).to.equal('end');
   });
 });

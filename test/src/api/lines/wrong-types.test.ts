@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { parseAddress } from '../../../../src/wire/address.ts';
-import { eventually } from '../../../shared/cluster.ts';
 import { freeAddress } from '../../../../tools/shared/free-ports.ts';
-import { wrongTypes } from '../../../shared/hostile/wrong-types.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
+import { eventually } from '../../../shared/cluster.ts';
+import { wrongTypeTests } from '../../../shared/hostile/wrong-types.ts';
 import { startNode } from '../../../shared/nodes.ts';
 
 describe('the leader of stage 6', function () {
@@ -20,7 +20,7 @@ describe('the leader of stage 6', function () {
     const address = await freeAddress();
     node = await startNode(6, { data, listen: parseAddress(address), nodes: [{ id: 'n1', address }] });
     const client = await LineClient.connect(address);
-    await eventually('it leads', async () => (await client.ask('status')).role === 'leader');
+    await eventually('it leads', async () => (await client.request('status')).role === 'leader');
     await client.close();
   });
   afterEach(async () => {
@@ -31,7 +31,7 @@ describe('the leader of stage 6', function () {
     rmSync(data, { recursive: true, force: true });
   });
 
-  wrongTypes({
+  wrongTypeTests({
     connect: async options => {
       const client = await LineClient.connect(node.address, options);
       clients.push(client);

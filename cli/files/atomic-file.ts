@@ -1,0 +1,243 @@
+import { randomBytes } from 'node:crypto';
+import {
+  closeSync,
+  fchmodSync,
+  fchownSync,
+  fsyncSync,
+  ftruncateSync,
+  openSync,
+  readFileSync,
+  readlinkSync,
+  renameSync,
+  rmSync,
+  type Stats,
+  statSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, isAbsolute, join } from 'node:path';
+import { DataDirectoryError, errorCodeOf } from '../../src/disk/disk-errors.ts';
+import {
+  FILE_IN_USE_CODES,
+  FILE_MODE,
+  REAL_FILE_SYSTEM,
+  retryBlocking,
+  syncDirectory,
+} from '../../src/disk/file-system.ts';
+import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
+import { UsageError } from '../program/command-spec.ts';
+import { quoteIfNeeded } from '../program/output.ts';
+
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+
+/** The errors of a folder that takes no new files from this user. */
+const NOT_WRITABLE_CODES = ['EACCES', 'EPERM', 'EROFS'];
+
+interface CommitOptions {
+  /** Whether the file must survive a power loss. This needs an fsync, which takes some time. Default: true. */
+  readonly isDurable?: boolean;
+}
+
+interface AtomicFileOptions {
+  /**
+   * Whether to write into a file that cannot be replaced: one that is mounted by itself, as in a container, or whose folder
+   * takes no new files from this user. Its readers may see a part of the text, and nothing is left of it if the disk is full.
+   */
+  readonly mayOverwrite?: boolean;
+}
+
+/**
+ * A file that gets its name only when it is complete. Until then it has a unique temporary name in the same folder. It is
+ * removed if a signal ends the process.
+ */
+export class AtomicFile {
+  readonly #path: string;
+  readonly #mayOverwrite: boolean;
+  /** The temporary path. */
+  readonly tempPath: string;
+  /** Whether the draft is in the folder of the file. Otherwise it is in the one for temporary files, and for this user only. */
+  readonly isInTargetDirectory: boolean;
+  readonly #fd: number;
+  readonly #onSignal = (signal: NodeJS.Signals) => {
+    this.discard();
+    process.kill(process.pid, signal);
+  };
+  #size = 0;
+  #isOpen = true;
+
+  /** `mode` has the permissions of the file, as for `open`. */
+  constructor(path: string, mode: number, { mayOverwrite = false }: AtomicFileOptions = {}) {
+    this.#path = resolveSymlinks(path);
+    this.#mayOverwrite = mayOverwrite;
+    const name = `.raftline-${randomBytes(8).toString('hex')}.tmp`;
+    let tempPath = `${dirname(this.#path)}/${name}`;
+    let fd: number;
+    try {
+      fd = openSync(tempPath, 'wx', mode);
+      this.isInTargetDirectory = true;
+    } catch (error) {
+      // ENOENT means that the folder does not exist: the file is created here.
+      const errorWithPath = Object.assign(error as Error, {
+        path: errorCodeOf(error) === 'ENOENT' ? dirname(path) : path,
+      });
+      const isNotWritable = NOT_WRITABLE_CODES.includes(errorCodeOf(error) ?? '');
+      if (!mayOverwrite || !isNotWritable || !isWritable(this.#path)) throw errorWithPath;
+      tempPath = join(tmpdir(), name);
+      fd = openSync(tempPath, 'wx', FILE_MODE);
+      this.isInTargetDirectory = false;
+    }
+    this.tempPath = tempPath;
+    this.#fd = fd;
+    for (const signal of SIGNALS) process.on(signal, this.#onSignal);
+  }
+
+  write(bytes: Buffer): void {
+    for (let offset = 0; offset < bytes.length; ) {
+      const written = writeSync(this.#fd, bytes, offset, bytes.length - offset, this.#size);
+      offset += written;
+      this.#size += written;
+    }
+  }
+
+  /** Begins again with an empty file. */
+  restart(): void {
+    ftruncateSync(this.#fd);
+    this.#size = 0;
+  }
+
+  /** Copies the mode of another file and, if this user is allowed to, its owner. */
+  copyOwnerAndMode({ mode, uid, gid }: Stats): void {
+    try {
+      fchownSync(this.#fd, uid, gid);
+    } catch (error) {
+      if (errorCodeOf(error) !== 'EPERM') throw error;
+    }
+    fchmodSync(this.#fd, mode & 0o7777);
+  }
+
+  /** The file is complete: gives it its name, and replaces an earlier file with that name. */
+  commit({ isDurable = true }: CommitOptions = {}): void {
+    // A signal has come in the meantime.
+    if (!this.#isOpen) return;
+    try {
+      if (isDurable) fsyncSync(this.#fd);
+      // `copyFile` would also set the mode, and fail for a file that this user may write but does not own.
+      if (!this.#tryRename()) writeFileSync(this.#path, readFileSync(this.tempPath), { flush: true });
+    } finally {
+      this.discard(); // removes nothing if the draft has its name
+    }
+    try {
+      if (isDurable) syncDirectory(REAL_FILE_SYSTEM, dirname(this.#path));
+    } catch (error) {
+      if (process.platform !== 'win32') throw error; // network drives of Windows may not know this
+    }
+  }
+
+  /** Gives the draft its name, or returns false if the file has to be overwritten. */
+  #tryRename(): boolean {
+    if (!this.isInTargetDirectory) return false;
+    try {
+      replaceFile(this.tempPath, this.#path);
+      return true;
+    } catch (error) {
+      if (!this.#mayOverwrite || errorCodeOf(error) !== 'EBUSY') throw error;
+      return false;
+    }
+  }
+
+  discard(): void {
+    if (!this.#isOpen) return;
+    this.#close();
+    rmSync(this.tempPath, { force: true });
+  }
+
+  #close(): void {
+    this.#isOpen = false;
+    for (const signal of SIGNALS) process.off(signal, this.#onSignal);
+    closeSync(this.#fd);
+  }
+}
+
+/** Whether a file exists and this user may write it. */
+function isWritable(path: string): boolean {
+  try {
+    closeSync(openSync(path, 'r+'));
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Milliseconds for which the replacement of a file is tried that another program has open on Windows. */
+const IN_USE_TIMEOUT_MS = 2_000;
+
+/** Gives a complete file its name, and replaces an earlier file with that name. */
+export function replaceFile(
+  tempPath: string,
+  path: string,
+  { rename, platform } = { rename: renameSync, platform: process.platform },
+): void {
+  const isWindows = platform === 'win32';
+  try {
+    retryBlocking(() => rename(tempPath, path), isWindows ? FILE_IN_USE_CODES : [], IN_USE_TIMEOUT_MS);
+  } catch (error) {
+    const code = errorCodeOf(error) ?? '';
+    if (isWindows && FILE_IN_USE_CODES.includes(code))
+      throw new UsageError(
+        `${quoteIfNeeded(path)} cannot be replaced: another program has it open, or it is read-only`,
+      );
+    throw error;
+  }
+}
+
+/** Follows symbolic links, even to a file that does not exist yet. So the links stay, and their target is written. */
+function resolveSymlinks(path: string): string {
+  let link: string;
+  try {
+    link = readlinkSync(path);
+  } catch {
+    return path; // it is no link, which network drives of Windows say with other errors; opening it tells the rest
+  }
+  // The path is not normalised: after a linked folder, `..` means the parent of the target.
+  return resolveSymlinks(isAbsolute(link) ? link : `${dirname(path)}/${link}`);
+}
+
+/**
+ * A draft with the new content of a file, or undefined if the file has it already. The file keeps its mode and its
+ * owner.
+ */
+export function stageIfChanged(
+  path: string,
+  text: string,
+  options?: AtomicFileOptions,
+): AtomicFile | undefined {
+  const bytes = Buffer.from(text);
+  const existing = statSync(path, { throwIfNoEntry: false });
+  if (existing !== undefined && existing.size === bytes.length && readFileSync(path).equals(bytes))
+    return undefined;
+  const atomicFile = new AtomicFile(path, 0o666, options);
+  try {
+    atomicFile.write(bytes);
+    if (existing !== undefined && atomicFile.isInTargetDirectory) atomicFile.copyOwnerAndMode(existing);
+    return atomicFile;
+  } catch (error) {
+    atomicFile.discard();
+    throw error;
+  }
+}
+
+/** Runs work with a file that the user has named. If the file or its data is wrong, the command line names another one. */
+export async function withFileErrors<T>(
+  commandName: string,
+  file: string,
+  work: () => Promise<T>,
+): Promise<T> {
+  try {
+    return await work();
+  } catch (error) {
+    if (error instanceof DataDirectoryError) throw new UsageError(`${commandName}: ${error.message}`);
+    if (isSystemError(error)) throw new UsageError(`${commandName}: ${describeSystemError(error, file)}`);
+    throw error;
+  }
+}

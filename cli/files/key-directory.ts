@@ -1,0 +1,209 @@
+import { isUtf8 } from 'node:buffer';
+import { lstatSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { makeDirectory } from '../../src/disk/file-system.ts';
+import { RaftlineError } from '../../src/wire/errors.ts';
+import { decodeTextFile } from '../../src/wire/text-file.ts';
+import { UsageError } from '../program/command-spec.ts';
+import { quoteIfNeeded } from '../program/output.ts';
+import { stageIfChanged } from './atomic-file.ts';
+
+/*
+ * Keys as files in a folder, in both directions. With the prefix `/app/`, the key `/app/db` is the file `db`, and its value
+ * is exactly the text of the file. Keys and files that cannot be converted without loss are refused by name.
+ */
+
+/** The longest file name in bytes on most file systems. */
+const MAX_FILE_NAME_BYTES = 255;
+/** The most faults that an error lists. */
+const MAX_LISTED_PROBLEMS = 10;
+
+/** A file of a folder: its path within it, with `/` between names, and its text, or why it has none. */
+interface KeyFile {
+  readonly path: string;
+  readonly value: string | undefined;
+  readonly fault?: string;
+}
+
+/** Files that systems leave in every folder: of the Finder, of the Explorer, and those of macOS on other disks. */
+const OS_METADATA_FILES = /^(?:\.DS_Store|Thumbs\.db|\._.*)$/;
+
+/**
+ * All files of a folder, sorted by path. Left out are `.git`, what systems leave in every folder, and names that begin
+ * with `..`: there Kubernetes keeps the targets of the visible links.
+ */
+export function* readKeyFiles(directory: string): Generator<KeyFile> {
+  for (const path of listFilePaths(directory)) {
+    const file = join(directory, path);
+    const stats = statSync(file, { throwIfNoEntry: false });
+    const unreadable = (fault: string): KeyFile => ({ path, value: undefined, fault });
+    // A folder at this point is the target of a link, which may lead to the whole disk.
+    if (stats === undefined)
+      yield unreadable(`${quoteIfNeeded(file)} has a name that is not UTF-8, or is a broken link`);
+    else if (!stats.isFile()) yield unreadable(`${quoteIfNeeded(file)} is not a file`);
+    else {
+      try {
+        yield { path, value: readValue(file) };
+      } catch (error) {
+        if (!(error instanceof RaftlineError)) throw error;
+        yield unreadable(error.message);
+      }
+    }
+  }
+}
+
+/**
+ * Reads the value that a file stands for. UTF-8 keeps its byte-order mark, so that an export gives the same bytes.
+ * UTF-16 is converted, and loses it.
+ */
+function readValue(file: string): string {
+  const bytes = readFileSync(file);
+  const text = decodeTextFile(bytes, quoteIfNeeded(file));
+  return isUtf8(bytes) ? bytes.toString() : text;
+}
+
+/** The first few faults as text, and the number of the others. */
+export function summariseProblems(problems: readonly string[]): string {
+  const omittedCount = problems.length - MAX_LISTED_PROBLEMS;
+  return (
+    problems.slice(0, MAX_LISTED_PROBLEMS).join(', ') + (omittedCount > 0 ? `, and ${omittedCount} more` : '')
+  );
+}
+
+function listFilePaths(directory: string, path = ''): string[] {
+  const entries = readdirSync(join(directory, path), { withFileTypes: true });
+  return entries
+    .filter(({ name }) => !isIgnoredName(name))
+    .sort((a, b) => (a.name < b.name ? -1 : 1))
+    .flatMap(entry => {
+      const relativePath = path === '' ? entry.name : `${path}/${entry.name}`;
+      return entry.isDirectory() ? listFilePaths(directory, relativePath) : [relativePath];
+    });
+}
+
+function isIgnoredName(name: string): boolean {
+  return name === '.git' || name.startsWith('..') || OS_METADATA_FILES.test(name);
+}
+
+/** The numbers of files that were written, removed, or left. */
+interface WriteCounts {
+  readonly written: number;
+  readonly unchanged: number;
+  readonly removed: number;
+  /** Files without a key that are still there. */
+  readonly left: number;
+}
+
+/**
+ * Writes these values to the files of a folder, by path. The key of each is `prefix` and its path. Each file is replaced
+ * atomically, and is left alone if it has the value already. With `prune`, all other files are removed. If a key cannot
+ * be a file, writes nothing and throws a UsageError.
+ */
+export function writeKeyDirectory(
+  directory: string,
+  values: ReadonlyMap<string, string>,
+  prefix: string,
+  prune: boolean,
+): WriteCounts {
+  const problems = findUnmappableKeys(values, prefix);
+  if (problems.length > 0)
+    throw new UsageError(
+      `export: ${summariseProblems(problems)}. Nothing was written; export without --to writes JSON lines`,
+    );
+  makeDirectory(directory, 0o777);
+  const extraFiles = listFilePaths(directory).filter(path => !values.has(path));
+  if (prune && values.size === 0 && extraFiles.length > 0)
+    throw new UsageError(
+      `export: there are no keys, and --prune would remove all files in ${quoteIfNeeded(directory)}`,
+    );
+  if (prune) for (const path of extraFiles) removeFile(directory, path);
+  let written = 0;
+  const pathsByInode = new Map<bigint, string>();
+  for (const [path, value] of values) {
+    const file = join(directory, path);
+    makeParentDirectories(directory, path);
+    const existing = lstatSync(file, { bigint: true, throwIfNoEntry: false });
+    if (existing !== undefined && !existing.isFile())
+      throw new UsageError(
+        `export: ${quoteIfNeeded(file)} is a folder or a link: remove it, or name another folder`,
+      );
+    const collidingPath = pathsByInode.get(existing?.ino ?? 0n);
+    if (collidingPath !== undefined)
+      throw new UsageError(
+        `export: ${quoteIfNeeded(collidingPath)} and ${quoteIfNeeded(path)} are the same name on this disk: rename a key`,
+      );
+    const atomicFile =
+      existing !== undefined && hasText(file, value) ? undefined : stageIfChanged(file, value);
+    atomicFile?.commit({ isDurable: false });
+    if (atomicFile !== undefined) written += 1;
+    pathsByInode.set(lstatSync(file, { bigint: true }).ino, path);
+  }
+  const [removed, left] = prune ? [extraFiles.length, 0] : [0, extraFiles.length];
+  return { written, unchanged: values.size - written, removed, left };
+}
+
+/** Whether a file has this text, in whichever encoding. Such a file is left as it was saved. */
+function hasText(file: string, text: string): boolean {
+  try {
+    return readValue(file) === text;
+  } catch (error) {
+    if (error instanceof RaftlineError) return false;
+    throw error;
+  }
+}
+
+/** Why some keys cannot be files, or would have another name or value when they are imported again. */
+function findUnmappableKeys(values: ReadonlyMap<string, string>, prefix: string): string[] {
+  const problems: string[] = [];
+  for (const path of values.keys()) {
+    const names = path.split('/');
+    const name = names.find(segment => !isFileName(segment));
+    if (name !== undefined)
+      problems.push(
+        `${quoteIfNeeded(prefix + path)} cannot be a file, because of its part ${quoteIfNeeded(name)}`,
+      );
+    for (let depth = 1; depth < names.length; depth += 1) {
+      const ancestor = names.slice(0, depth).join('/');
+      if (values.has(ancestor))
+        problems.push(
+          `${quoteIfNeeded(prefix + ancestor)} would be a file and also a folder, because of ${quoteIfNeeded(prefix + path)}`,
+        );
+    }
+  }
+  return problems;
+}
+
+/** What no name on Windows has. `con` and others are devices, and a point or a space at the end is removed. */
+const INVALID_WINDOWS_NAME =
+  /[\0-\x1f<>:"\\|?*]|[. ]$|^(?:con|prn|aux|nul|com[\d¹²³]|lpt[\d¹²³])\s*(?:\.|$)/i;
+
+export function isFileName(name: string, platform = process.platform): boolean {
+  const isPlain = name !== '' && name !== '.' && !name.includes('\0');
+  const isWindowsName = platform !== 'win32' || !INVALID_WINDOWS_NAME.test(name);
+  return isPlain && isWindowsName && !isIgnoredName(name) && Buffer.byteLength(name) <= MAX_FILE_NAME_BYTES;
+}
+
+/** Creates the folders for a file. None of them may be a link, which could lead out of the given folder. */
+function makeParentDirectories(directory: string, path: string): void {
+  const names = path.split('/').slice(0, -1);
+  for (const [index] of names.entries()) {
+    const ancestor = join(directory, ...names.slice(0, index + 1));
+    const stats = lstatSync(ancestor, { throwIfNoEntry: false });
+    if (stats === undefined) mkdirSync(ancestor);
+    else if (!stats.isDirectory())
+      throw new UsageError(
+        `export: ${quoteIfNeeded(ancestor)} would have to be a folder: remove it, or export with --prune`,
+      );
+  }
+}
+
+/** Removes a file, and then the folders that have become empty. */
+function removeFile(directory: string, path: string): void {
+  rmSync(join(directory, path));
+  const names = path.split('/').slice(0, -1);
+  for (; names.length > 0; names.pop()) {
+    const ancestor = join(directory, ...names);
+    if (readdirSync(ancestor).length > 0) return;
+    rmdirSync(ancestor);
+  }
+}

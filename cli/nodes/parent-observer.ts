@@ -1,0 +1,70 @@
+import type { NodeInspector } from '../../src/node/options.ts';
+import { messageViewOf } from '../../src/replica/view.ts';
+import type { NodeReport, ReportRequest } from '../../src/wire/status.ts';
+
+/** The most messages that a report lists. All others are only counted. */
+const MAX_REPORTED_MESSAGES = 100;
+
+/**
+ * Sends reports about the node to the parent process, while the parent asks for them. The lab does so over the
+ * channel that Node.js opens to a child process. Without a channel or a request, this does nothing.
+ */
+export function serveParentObserver(internals: NodeInspector): void {
+  if (process.send === undefined) return;
+  let timer: NodeJS.Timeout | undefined;
+  process.on('message', (message: unknown) => {
+    if (!isObserveRequest(message)) return;
+    clearInterval(timer);
+    internals.setPace(message.pace);
+    internals.onSend(undefined);
+    timer = message.every > 0 ? startReporting(internals, message) : undefined;
+  });
+  // Without its parent the node goes on, at its real speed.
+  process.once('disconnect', () => {
+    clearInterval(timer);
+    internals.setPace(1);
+    internals.onSend(undefined);
+  });
+  // The channel must not keep the process running.
+  process.channel?.unref();
+}
+
+function isObserveRequest(message: unknown): message is ReportRequest {
+  return (
+    typeof message === 'object' && message !== null && 'raftline' in message && message.raftline === 'look'
+  );
+}
+
+function startReporting(
+  internals: NodeInspector,
+  { every: intervalMs, isDetailed }: ReportRequest,
+): NodeJS.Timeout {
+  let messages: NodeReport['messages'][number][] = [];
+  let counts: Record<string, number> = {};
+  let lastViewJson = '';
+  internals.onSend((to, message) => {
+    counts[to] = (counts[to] ?? 0) + 1;
+    if (isDetailed && messages.length < MAX_REPORTED_MESSAGES)
+      messages.push({ ...messageViewOf(message), to, at: performance.now() });
+  });
+  const sendReport = () => {
+    const view = internals.view();
+    const text = JSON.stringify(view);
+    const hasChanges = text !== lastViewJson || Object.keys(counts).length > 0;
+    if (!hasChanges) return;
+    const now = performance.now();
+    const messagesWithAge = messages.map(message => ({ ...message, at: now - message.at }));
+    const update: NodeReport = {
+      raftline: 'report',
+      ...(text !== lastViewJson && view && { view }),
+      messages: messagesWithAge,
+      counts,
+    };
+    // The parent may have ended just now. The node must go on if a report is lost.
+    process.send?.(update, undefined, undefined, () => {});
+    lastViewJson = text;
+    messages = [];
+    counts = {};
+  };
+  return setInterval(sendReport, intervalMs).unref();
+}

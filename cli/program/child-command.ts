@@ -1,0 +1,267 @@
+import { type ChildProcess, spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { readdirSync, readFileSync } from 'node:fs';
+import type { Socket } from 'node:net';
+import { constants } from 'node:os';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isatty } from 'node:tty';
+import { printError, quoteIfNeeded } from './output.ts';
+import { killProcessTree, toSpawnSpec } from './windows.ts';
+
+const IS_WINDOWS = process.platform === 'win32';
+const NOT_EXECUTABLE_HINT = 'it is no program; put the program that runs it first, as in node app.js';
+/** Why a command cannot be run, and what to do, by the error code of the system. */
+const SPAWN_ERROR_HINTS: Readonly<Record<string, string>> = {
+  ENOENT: `there is no such command; check its name, and PATH${IS_WINDOWS ? ' (echo, dir and the like need cmd /c before them)' : ''}`,
+  EACCES: 'it is not executable by this user; check its mode',
+  E2BIG: 'its words and variables are larger than this system allows; give it less',
+  EFTYPE: NOT_EXECUTABLE_HINT,
+  UNKNOWN: NOT_EXECUTABLE_HINT, // the same on Windows before Node 22
+};
+/** The exit statuses of shells for a command that does not exist, and for one that cannot be run. */
+export const EXIT_NOT_FOUND = 127;
+const EXIT_NOT_EXECUTABLE = 126;
+
+/** The default time in milliseconds that a command has to end when this process is killed. */
+const DEFAULT_STOP_TIMEOUT_MS = 10_000;
+/** Milliseconds between two checks whether processes of a command are left. */
+const EXIT_POLL_INTERVAL_MS = 50;
+/** Milliseconds to wait after all its processes were killed. A process that still does not end is left alone. */
+const KILL_WAIT_MS = 1_000;
+/** A second SIGTERM within this many milliseconds is ignored: npm and a supervisor may both send one. */
+const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
+/** Signals that a terminal sends to all its foreground processes. */
+const TERMINAL_SIGNALS: ReadonlySet<NodeJS.Signals> = new Set<NodeJS.Signals>(['SIGINT', 'SIGQUIT']);
+const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGBREAK'] as const;
+/** The environment variable by which the processes of a command are found. Nested commands add their own mark to it. */
+const MARKER_VARIABLE = 'RAFTLINE_COMMAND';
+
+export interface ChildCommandOptions {
+  /** The verb that runs the command. Messages about the command begin with it. */
+  readonly commandName: string;
+  /** Environment variables in addition to those of this process. */
+  readonly env?: Readonly<Record<string, string>>;
+  /** The text for its standard input. Default: it shares the standard input of this process. */
+  readonly input?: string;
+  /** Milliseconds that it has to end when this process is killed. Default: 10,000. */
+  readonly stopTimeout?: number;
+  /** False: signals to this process are forwarded only after `forwardSignals` was called. */
+  readonly forwardsSignals?: boolean;
+  /** True: the only word is a line for the shell of the system, which is cmd on Windows. */
+  readonly isShellLine?: boolean;
+}
+
+/** The exit status of shells for a command that was ended by a signal. */
+export function exitCodeForSignal(name: NodeJS.Signals): number {
+  return 128 + constants.signals[name];
+}
+
+/**
+ * The COMMAND of a verb, with all processes that it starts. Signals to this process are forwarded to it until it has
+ * ended.
+ *
+ * Without a terminal, the command gets its own process group. At a terminal it stays in the group of this process:
+ * otherwise Ctrl-C, Ctrl-Z and password prompts would not work. Then its processes are found by a mark in their
+ * environment. That is possible only on Linux; on other systems only the command itself is found.
+ *
+ * On Windows, a console tells all its programs of Ctrl-C, so nothing is forwarded. There the command is ended at once, with
+ * all that it has started.
+ */
+export class ChildCommand {
+  /** Its exit status, as in a shell. If the command cannot be run, this is 126 or 127, and a message was printed. */
+  readonly status: Promise<number>;
+  readonly #commandName: string;
+  readonly #isAtTerminal = [0, 1, 2].some(fd => isatty(fd));
+  readonly #marker = randomUUID();
+  readonly #child: ChildProcess | undefined;
+  readonly #watchdog: ChildProcess | undefined;
+  readonly #onSignal = (signal: NodeJS.Signals) => this.forwardSignal(signal);
+  #sigtermSentAt = Number.NEGATIVE_INFINITY;
+  #killAt = Number.POSITIVE_INFINITY;
+  #terminating: Promise<void> | undefined;
+
+  constructor(argv: readonly string[], options: ChildCommandOptions) {
+    const [command = ''] = argv;
+    const {
+      commandName,
+      env,
+      input,
+      stopTimeout = DEFAULT_STOP_TIMEOUT_MS,
+      forwardsSignals = true,
+      isShellLine,
+    } = options;
+    this.#commandName = commandName;
+    const reportSpawnError = (error: NodeJS.ErrnoException) => {
+      const { code = '', message } = error;
+      printError(
+        `${commandName}: ${quoteIfNeeded(command)} cannot be run: ${SPAWN_ERROR_HINTS[code] ?? message}`,
+      );
+      return code === 'ENOENT' ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE;
+    };
+    // Both come first: the command is guarded from its beginning, and may signal this process at once.
+    // On Windows, the system ends the command with this process, but not what the command has started (see uv_spawn).
+    this.#watchdog = IS_WINDOWS ? undefined : spawnWatchdog(stopTimeout);
+    if (forwardsSignals) this.forwardSignals();
+    try {
+      const { file, args, ...spawnOptions } = isShellLine
+        ? { file: command, args: [], shell: true }
+        : toSpawnSpec(argv, env?.PATH ?? process.env.PATH);
+      this.#child = spawn(file, args, {
+        ...spawnOptions,
+        stdio: [input === undefined ? 'inherit' : 'pipe', 'inherit', 'inherit'],
+        env: {
+          ...process.env,
+          ...env,
+          [MARKER_VARIABLE]: `${process.env[MARKER_VARIABLE] ?? ''} ${this.#marker}`.trim(),
+        },
+        detached: !this.#isAtTerminal && !IS_WINDOWS, // a detached program has no console there
+      });
+    } catch (error) {
+      // Some errors of `spawn` are thrown, and others are emitted.
+      this.status = Promise.resolve(reportSpawnError(error as NodeJS.ErrnoException));
+      return;
+    }
+    const { pid, stdin } = this.#child;
+    if (pid !== undefined) this.#watchdog?.stdin?.write(`${this.#isAtTerminal ? pid : -pid}\n`);
+    // The command may end without reading its input.
+    stdin?.on('error', () => {});
+    stdin?.end(input);
+    this.status = once(this.#child, 'exit').then(
+      ([status, signal]: (number | string | null)[]) =>
+        typeof status === 'number' ? status : exitCodeForSignal(signal as NodeJS.Signals),
+      reportSpawnError,
+    );
+  }
+
+  /** Whether the terminal at which it was started was closed. */
+  get hasLostTerminal(): boolean {
+    return this.#isAtTerminal && ![0, 1, 2].some(fd => isatty(fd));
+  }
+
+  forwardSignals(): void {
+    for (const signal of FORWARDED_SIGNALS) process.on(signal, this.#onSignal);
+  }
+
+  /** Forwards a signal to the command, unless the terminal has sent it to the command, too. */
+  forwardSignal(signal: NodeJS.Signals): void {
+    if (IS_WINDOWS || (this.#isAtTerminal && TERMINAL_SIGNALS.has(signal))) return;
+    if (signal === 'SIGTERM' && performance.now() - this.#sigtermSentAt < DUPLICATE_SIGNAL_WINDOW_MS) return;
+    this.#sendSignal(signal);
+  }
+
+  /** Resolves with its exit status. Background processes that it has left behind continue. */
+  async waitForExit(): Promise<number> {
+    const status = await this.status;
+    if (process.pid === 1 && this.#signalTargets().length > 0) warnOfOrphans(this.#commandName);
+    this.#cleanUp();
+    return status;
+  }
+
+  /** Asks all its processes to end, and kills them after `stopTimeout` milliseconds. Resolves when none is left. */
+  terminate(stopTimeout: number): Promise<void> {
+    this.#killAt = Math.min(this.#killAt, performance.now() + stopTimeout);
+    this.#terminating ??= this.#terminate();
+    return this.#terminating;
+  }
+
+  async #terminate(): Promise<void> {
+    if (this.#sigtermSentAt < 0) this.#sendSignal('SIGTERM');
+    while (this.#signalTargets().length > 0 && performance.now() < this.#killAt + KILL_WAIT_MS) {
+      if (performance.now() >= this.#killAt) this.#sendSignal('SIGKILL');
+      await sleep(EXIT_POLL_INTERVAL_MS);
+    }
+    this.#cleanUp();
+  }
+
+  #cleanUp(): void {
+    for (const signal of FORWARDED_SIGNALS) process.off(signal, this.#onSignal);
+    this.#watchdog?.kill('SIGKILL');
+  }
+
+  #sendSignal(signal: NodeJS.Signals): void {
+    if (signal === 'SIGTERM') this.#sigtermSentAt = performance.now();
+    const targets = this.#signalTargets();
+    if (IS_WINDOWS && signal === 'SIGTERM' && targets.length > 0)
+      killProcessTree(this.#child as ChildProcess);
+    else for (const target of targets) tryKill(target, signal);
+  }
+
+  /** The process ids to signal. A negative number stands for a process group. Empty if nothing of the command runs. */
+  #signalTargets(): number[] {
+    const { pid, exitCode = null, signalCode = null } = this.#child ?? {};
+    if (pid === undefined) return [];
+    if (process.platform !== 'linux') {
+      if (!this.#isAtTerminal && !IS_WINDOWS) return tryKill(-pid, 0) ? [-pid] : [];
+      return exitCode === null && signalCode === null ? [pid] : [];
+    }
+    if (!this.#isAtTerminal) return processesInGroup(pid).length > 0 ? [-pid] : [];
+    return processesInGroup(processGroupOf('self'))
+      .filter(member => readProcFile(`/proc/${member}/environ`).includes(this.#marker))
+      .map(Number);
+  }
+}
+
+let hasWarned = false;
+
+/**
+ * Says once what to do about processes that have lost their parent. Their new parent is the first process of the
+ * container, which has to wait for them when they end. Node.js waits only for the processes that it has started.
+ */
+export function warnOfOrphans(commandName: string): void {
+  if (hasWarned || process.pid !== 1) return;
+  hasWarned = true;
+  const message = `${commandName}: processes that a command leaves behind stay as zombies when they end`;
+  const reason = 'since this program is the first process of its container';
+  printError(`${message}, ${reason}: start the container with an init process (docker run --init)`);
+}
+
+/** Sends a signal. False if the process does not exist. */
+function tryKill(target: number, signal: NodeJS.Signals | 0): boolean {
+  try {
+    return process.kill(target, signal);
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Starts a shell that ends the command if this process is killed, for example by `kill -9`. The first line of its
+ * standard input names the process or the group to end. When that input ends, this process is gone.
+ */
+function spawnWatchdog(stopTimeout: number): ChildProcess {
+  const script = `read -r it || exit; read -r _; kill -TERM "$it"; left=$1
+    while [ "$left" -gt 0 ] && kill -0 "$it"; do sleep 0.1; left=$((left - 1)); done; kill -KILL "$it"`;
+  const args = ['-c', script, 'sh', String(Math.ceil(stopTimeout / 100))];
+  const shell = spawn('sh', args, { stdio: ['pipe', 'ignore', 'ignore'], detached: true });
+  // Without a shell, everything else still works.
+  shell.on('error', () => {});
+  shell.stdin.on('error', () => {});
+  shell.unref();
+  // In Bun, standard input has no such method, and does not keep the process running.
+  (shell.stdin as Partial<Socket>).unref?.();
+  return shell;
+}
+
+/** The running processes of a group, on Linux. */
+function processesInGroup(group: number | undefined): string[] {
+  if (group === undefined) return [];
+  return readdirSync('/proc').filter(name => /^\d+$/.test(name) && processGroupOf(name) === group);
+}
+
+/** The group of a running process; undefined for a zombie. */
+function processGroupOf(pid: string): number | undefined {
+  const stat = readProcFile(`/proc/${pid}/stat`);
+  // The name of the process is in parentheses, and may contain any character.
+  const [state = 'Z', , group] = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+  return state === 'Z' || state === 'X' || state === '' ? undefined : Number(group);
+}
+
+/** Reads a file; empty if the process has ended or belongs to another user. */
+function readProcFile(path: string): string {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch {
+    return '';
+  }
+}

@@ -1,0 +1,183 @@
+import { parseTargets, type Targets } from '../../client/addresses.ts';
+import { type Client, ClientError, connect } from '../../client/client.ts';
+import { RaftlineError } from '../../src/wire/errors.ts';
+import { closestMatch, escapeInvisible } from '../../src/wire/text.ts';
+import { CLIENT_FLAGS, type Command, type Invocation, UsageError } from './command-spec.ts';
+import { defaultAddresses } from './lab-addresses.ts';
+import { endWithNpm } from './npm.ts';
+import { exitOnOutputError, print, printError } from './output.ts';
+
+/** Seconds for which the cluster remembers the session of a verb after the verb has ended. */
+const SESSION_TTL_SECONDS = 60;
+
+/** The client of a verb, and how the verb was started. */
+export interface CommandContext {
+  readonly client: Client;
+  /** Aborted when the user no longer wants the answer. */
+  readonly signal: AbortSignal | undefined;
+  /** True at the prompt, where standard input has the next commands. */
+  readonly isPrompt: boolean;
+}
+
+/** A verb that asks a node. At the prompt, all verbs share one client. */
+export interface ClientCommand extends Command {
+  /**
+   * Set if the verb uses a session, so that changes are retried safely after a lost reply. A verb that makes only one
+   * change has no session, since opening one costs as much as the change. The user can check the result themselves.
+   */
+  readonly hasSession?: true;
+  /**
+   * Set if the verb may run for long. It then begins with any of the addresses, so that many such programs spread over
+   * the nodes. The other verbs ask the first node first, as a person expects.
+   */
+  readonly staysConnected?: true;
+  perform(invocation: Invocation, context: CommandContext): Promise<number>;
+}
+
+export function clientCommand(command: Omit<ClientCommand, 'run'>): ClientCommand {
+  return {
+    ...command,
+    // The verb's own flags come first in help, and take precedence over common flags of the same name.
+    flags: { ...command.flags, ...CLIENT_FLAGS, ...command.flags },
+    async run(invocation) {
+      exitOnOutputError();
+      endWithNpm();
+      const client = clientFor(invocation, command);
+      try {
+        return await command.perform(invocation, { client, signal: undefined, isPrompt: false });
+      } finally {
+        await closeClient(client, command.name);
+      }
+    },
+  };
+}
+
+/** Closes a client, and prints which leases or locks could not be released. */
+export async function closeClient(client: Client, commandName: string): Promise<void> {
+  await client.close();
+  if (client.unreleased !== undefined)
+    printError(`${commandName} at ${client.address}: ${client.unreleased.message}`);
+}
+
+/** The nodes in a command line, or the default ones. */
+export function targetsOf(invocation: Invocation): Targets {
+  return withAddresses(invocation, parseTargets);
+}
+
+/**
+ * The client for a command line. It fails fast instead of waiting for nodes to come back, since a user waits for the
+ * result.
+ */
+export function clientFor(invocation: Invocation, command: Partial<ClientCommand> = {}): Client {
+  const { timeout } = invocation.flags;
+  const timeoutOption = typeof timeout === 'number' ? { timeout } : {};
+  const session = command.hasSession === true && { ttl: SESSION_TTL_SECONDS };
+  const shuffle = command.staysConnected === true;
+  const options = { failFast: true, session, shuffle, ...timeoutOption };
+  return withAddresses(invocation, addresses => connect(addresses, options));
+}
+
+/** Calls `make` with the addresses. An error names the source of the addresses, or the file that cannot be used. */
+function withAddresses<T>({ flags: { address } }: Invocation, use: (addresses: string) => T): T {
+  const envAddress = process.env.RAFTLINE_ADDRESS || undefined;
+  try {
+    return use(String(address ?? envAddress ?? defaultAddresses()));
+  } catch (error) {
+    const field = error instanceof RaftlineError ? error.failure.field : undefined;
+    const source = field ?? (address === undefined ? 'RAFTLINE_ADDRESS' : '--address');
+    throw new UsageError(`${source}: ${error instanceof Error ? error.message : error}`);
+  }
+}
+
+/**
+ * Sends a request, and resolves with the reply. With `--json`, prints the reply line, even if it is an error.
+ * `defaultTimeout` is in milliseconds.
+ */
+export async function sendRequest<Reply>(
+  op: string,
+  fields: Readonly<Record<string, unknown>>,
+  invocation: Invocation,
+  { client, signal }: CommandContext,
+  defaultTimeout?: number,
+): Promise<Reply> {
+  const options = {
+    ...(signal && { signal }),
+    ...(defaultTimeout !== undefined && { timeout: defaultTimeout }),
+  };
+  try {
+    const line = await client.requestLine(op, fields, options);
+    if (invocation.flags.json) await print(line);
+    return JSON.parse(line) as Reply;
+  } catch (error) {
+    if (invocation.flags.json && error instanceof ClientError && error.line !== undefined)
+      await print(error.line);
+    throw error;
+  }
+}
+
+/** Prints what was done, unless `--json` or `--quiet` is set. */
+export async function printConfirmation({ flags }: Invocation, message: string): Promise<void> {
+  if (!flags.json && !flags.quiet) await print(message);
+}
+
+/** Prints on standard error why the command has no result, and returns exit status 1. */
+export function reportNoResult({ flags }: Invocation, message: string): number {
+  if (!flags.quiet) printError(message);
+  return 1;
+}
+
+const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+
+/**
+ * Runs work without an end until Ctrl-C, SIGTERM, or the end of the terminal. `stopped` is then aborted, with the name
+ * of the signal as its reason.
+ */
+export async function runUntilStopped<T>(
+  { signal, isPrompt }: CommandContext,
+  work: (stopSignal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const stopController = new AbortController();
+  const stopNow = (name: NodeJS.Signals) => stopController.abort(name);
+  // The prompt handles Ctrl-C itself, and aborts the signal of the session.
+  if (!isPrompt) for (const name of STOP_SIGNALS) process.on(name, stopNow);
+  try {
+    return await work(
+      signal === undefined ? stopController.signal : AbortSignal.any([signal, stopController.signal]),
+    );
+  } finally {
+    for (const name of STOP_SIGNALS) process.off(name, stopNow);
+  }
+}
+
+/** Resolves when the signal is aborted. */
+export function whenAborted(signal: AbortSignal): Promise<void> {
+  return new Promise(resolve => {
+    if (signal.aborted) resolve();
+    else signal.addEventListener('abort', () => resolve(), { once: true });
+  });
+}
+
+/** The second words of a verb, such as `set` in `user set`. */
+type Subcommands = Readonly<
+  Record<string, (invocation: Invocation, context: CommandContext) => Promise<number>>
+>;
+
+/** A verb whose first word says what to do. */
+export function commandGroup(
+  command: Omit<ClientCommand, 'run' | 'perform'>,
+  subcommands: Subcommands,
+): ClientCommand {
+  return clientCommand({
+    ...command,
+    perform(invocation, context) {
+      const [subcommand = ''] = invocation.args;
+      const perform = Object.hasOwn(subcommands, subcommand) ? subcommands[subcommand] : undefined;
+      if (perform !== undefined) return perform(invocation, context);
+      const suggestion = closestMatch(subcommand, Object.keys(subcommands));
+      const hint = suggestion === undefined ? `it is ${command.usage}` : `did you mean ${suggestion}?`;
+      throw new UsageError(
+        `${command.name}: ${JSON.stringify(escapeInvisible(subcommand))} is not known: ${hint}`,
+      );
+    },
+  });
+}

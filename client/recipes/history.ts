@@ -1,0 +1,195 @@
+import { isInitialRevision } from '../../src/wire/limits.ts';
+import { byCodePoint, formatIsoTime } from '../../src/wire/text.ts';
+import { ClientError, localError } from '../errors.ts';
+import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
+import type {
+  Change,
+  ChangesReply,
+  Entry,
+  GetReply,
+  HistoryEvent,
+  KeyHistory,
+  PageReply,
+} from '../results.ts';
+import type { ClientContext } from './context.ts';
+import { entryOf, streamWatch, type WatchTarget } from './watch.ts';
+
+/** The most changes or keys that a node puts into one page. */
+const PAGE_SIZE = 10_000;
+
+/** Yields what has happened to the target, page by page, oldest first. */
+export async function* changePages(
+  context: ClientContext,
+  target: WatchTarget,
+  { since, from, ...options }: ChangesOptions = {},
+): AsyncGenerator<ChangesReply, void, void> {
+  const time = since instanceof Date ? formatIsoTime(since.getTime()) : since;
+  let after: string | undefined;
+  do {
+    const fields = { ...target, since: time, from, limit: PAGE_SIZE, after };
+    const page = (await context.request('changes', fields, options)) as ChangesReply;
+    yield page;
+    after = page.next ?? undefined;
+  } while (after !== undefined);
+}
+
+/** Yields what has happened to the target, oldest first. */
+export async function* changes(
+  context: ClientContext,
+  target: WatchTarget,
+  options?: ChangesOptions,
+): AsyncGenerator<Change, void, void> {
+  for await (const page of changePages(context, target, options)) yield* page.changes;
+}
+
+/**
+ * The changes of a key from a revision until now, oldest first. The nodes keep a limited history, so the result may
+ * begin later than requested.
+ */
+export async function history(
+  context: ClientContext,
+  key: string,
+  options: HistoryOptions = {},
+): Promise<KeyHistory> {
+  const { from = 1 } = options;
+  const events: HistoryEvent[] = [];
+  let compactedRev = 0;
+  try {
+    for await (const page of changePages(context, { key }, { ...options, from })) {
+      if (events.length === 0) compactedRev = page.oldest.rev;
+      for (const change of page.changes) if (change.type !== 'access') events.push(change);
+    }
+    return { from: Math.max(from, compactedRev + 1), events };
+  } catch (error) {
+    if (error instanceof ClientError && error.code === 'UNKNOWN_OP')
+      return historyViaWatch(context, key, options);
+    throw error;
+  }
+}
+
+/** The same from a node of an earlier version, which knows neither the times nor the users. */
+async function historyViaWatch(
+  context: ClientContext,
+  key: string,
+  { from = 1, ...options }: HistoryOptions,
+): Promise<KeyHistory> {
+  const { rev } = await context.request('get', { key }, options);
+  let firstRev = from;
+  let events: HistoryEvent[] = [];
+  while (firstRev <= rev) {
+    let next = (events.at(-1)?.rev ?? firstRev - 1) + 1;
+    try {
+      for await (const push of streamWatch(context, { key, from: next, prev: true }, options.signal)) {
+        if (push.isReply) continue;
+        for (const event of push.events ?? []) events.push({ ...event, rev: push.rev });
+        next = push.rev + 1;
+        if (push.rev >= rev) return { from: firstRev, events };
+      }
+    } catch (error) {
+      if (!(error instanceof ClientError) || error.code !== 'COMPACTED') throw error;
+      firstRev = Number(error.failure.compacted) + 1;
+      events = [];
+    }
+  }
+  return { from: firstRev, events };
+}
+
+/**
+ * A key as it was at a revision. `value` is null if it did not exist then. Rejects with COMPACTED when the nodes no
+ * longer have that revision, and with FUTURE_REV when the store has not reached it.
+ */
+export async function getAt(
+  context: ClientContext,
+  key: string,
+  rev: number,
+  options: CallOptions = {},
+): Promise<Entry> {
+  const current = (await context.request('get', { key }, options)) as GetReply;
+  if (rev > current.rev) {
+    const message = `the store is at revision ${current.rev}: name that one at most`;
+    throw localError('FUTURE_REV', message, { op: 'get' }, { rev: current.rev });
+  }
+  if (current.value !== null && current.mod <= rev) return entryOf(current);
+  const { from, events } = await history(context, key, { ...options, from: rev + 1 });
+  const [next] = events;
+  // The entry before the next change also existed at this revision, unless the history between them is lost.
+  if (next?.prev && next.prev.mod <= rev) return { key, ...next.prev };
+  if (from <= rev + 1) return { key, value: null, create: 0, mod: 0, version: 0 };
+  const message = `what ${key} was at revision ${rev} is forgotten; nodes know what happened from revision ${from} on`;
+  throw localError('COMPACTED', message, { op: 'get' }, { compacted: from - 1 });
+}
+
+/**
+ * Yields all keys that begin with a prefix, in order, exactly as they were at a revision or a time: as they are now,
+ * without what has happened since. The first change of a key since then tells what it was before.
+ */
+export async function* listAt(
+  context: ClientContext,
+  prefix: string,
+  when: number | Date,
+  options: CallOptions = {},
+): AsyncGenerator<Entry, void, void> {
+  const rev = await revisionAt(context, prefix, when, options);
+  const entries = new Map<string, Entry>();
+  let after: string | undefined;
+  do {
+    const page = (await context.request(
+      'list',
+      { prefix, values: true, limit: PAGE_SIZE, after },
+      options,
+    )) as PageReply;
+    for (const entry of page.entries ?? []) entries.set(entry.key, entry);
+    after = page.next ?? undefined;
+  } while (after !== undefined);
+  const revertedKeys = new Set<string>();
+  for await (const { changes: items, oldest } of changePages(
+    context,
+    { prefix },
+    { ...options, from: rev + 1 },
+  )) {
+    // Meanwhile the node may have forgotten more, or another node may answer.
+    if (oldest.rev > rev) throw compactedError(when, oldest);
+    for (const item of items) {
+      if (item.type === 'access' || revertedKeys.has(item.key)) continue;
+      const { key, prev } = item;
+      revertedKeys.add(key);
+      if (prev) entries.set(key, { key, ...prev });
+      else entries.delete(key);
+    }
+  }
+  for (const key of [...entries.keys()].sort(byCodePoint)) yield entries.get(key) as Entry;
+}
+
+/** The last revision up to a time, or the revision itself. Rejects if the nodes do not know the keys as of then. */
+async function revisionAt(
+  context: ClientContext,
+  prefix: string,
+  when: number | Date,
+  options: CallOptions,
+): Promise<number> {
+  const start = typeof when === 'number' ? { from: when + 1 } : { since: formatIsoTime(when.getTime() + 1) };
+  const reply = await context.request('changes', { prefix, ...start, limit: 1 }, options);
+  const { before, oldest, rev } = reply as ChangesReply;
+  if (typeof when === 'number') {
+    if (when > rev) {
+      const message = `the store is at revision ${rev}: name that one at most`;
+      throw localError('FUTURE_REV', message, { op: 'list' }, { rev });
+    }
+    if (oldest.rev > when) throw compactedError(when, oldest);
+    return when;
+  }
+  // If the time of the revision is not known, it may be a later one.
+  const isKnown =
+    isInitialRevision(before.rev) || (before.time !== undefined && Date.parse(before.time) <= when.getTime());
+  if (!isKnown) throw compactedError(when, oldest);
+  return before.rev;
+}
+
+function compactedError(when: number | Date, { rev, time }: ChangesReply['oldest']): Error {
+  const pointInTime =
+    typeof when === 'number' ? `at revision ${when}` : `at ${formatIsoTime(when.getTime())}`;
+  const timeNote = time === undefined ? 'whose time is not known' : `of ${time}`;
+  const message = `the nodes no longer know what the keys were ${pointInTime}: the oldest state that is left is that of revision ${rev}, ${timeNote}`;
+  const hint = 'start the nodes with a longer --history-time to keep more from now on';
+  return localError('COMPACTED', `${message}; ${hint}`, { op: 'list' }, { compacted: rev, time });
+}

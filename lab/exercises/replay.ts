@@ -1,0 +1,75 @@
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { replayUrl } from '../../sim/summary.ts';
+import { truncateText } from '../../src/wire/text.ts';
+import { PageServer } from '../cluster/page-server.ts';
+import { type Exercise, fileOf, PROJECT_ROOT, scenarioOf } from './exercise.ts';
+import { type Attempt, BUILD_COPIES_DIR, withAttempt } from './judge.ts';
+
+/** Characters of a violation that the page shows. */
+const MAX_VIOLATION_CHARS = 300;
+
+/** A run of the simulator in which the learner's code breaks a rule, on the page. */
+export interface ReplayServer {
+  readonly address: string;
+  /** The rule that is broken. */
+  readonly violation: string;
+  close(): Promise<void>;
+}
+
+type ReplayModule = typeof import('../../sim/replay.ts');
+
+/**
+ * Plays the scenario of an exercise with the learner's code, and serves the page with that code in its simulator. Undefined
+ * when the exercise has no scenario, or when no rule is broken.
+ */
+export function serveReplay(exercise: Exercise, attempt: Attempt): Promise<ReplayServer | undefined> {
+  const scenario = scenarioOf(exercise);
+  if (scenario === undefined) return Promise.resolve(undefined);
+  return withAttempt(exercise, attempt, async tree => {
+    const { Replay } = (await import(pathToFileURL(join(tree, 'sim', 'replay.js')).href)) as ReplayModule;
+    const { violation, end } = new Replay(scenario);
+    if (violation === undefined) return undefined;
+    const site = mkdtempSync(join(BUILD_COPIES_DIR, 'replay-'));
+    const cleanUp = () => rmSync(site, { recursive: true, force: true, maxRetries: 5 });
+    try {
+      const about = `These nodes run your code. ${describeViolation(violation)} Let time go on with the round button below, and watch.`;
+      const server = new PageServer({ root: await buildReplaySite(site, tree, about) });
+      copyLearnerModule(site, tree, fileOf(exercise).replace(/\.ts$/, '.js'));
+      const { hash } = new URL(replayUrl(scenario, end / 1_000));
+      return {
+        address: `${await server.open()}${hash}`,
+        violation,
+        close: () => server.close().then(cleanUp),
+      };
+    } catch (error) {
+      cleanUp();
+      throw error;
+    }
+  });
+}
+
+/** A violation in sentences for the page, without the stack of an exception. */
+function describeViolation(violation: string): string {
+  const [, rule, details = ''] = /^(.+?): (.*)/.exec(violation) ?? [];
+  return `One second from now they break the rule “${rule}”: ${truncateText(details, MAX_VIOLATION_CHARS)}.`;
+}
+
+/** The sandbox of the page runs the learner's code, too. And the lines that the page shows are the learner's. */
+function copyLearnerModule(site: string, tree: string, path: string): void {
+  if (!existsSync(join(site, path))) return; // the page does not use this module
+  const text = readFileSync(join(tree, path), 'utf8');
+  const [code = '', map = ''] = text.split('//# sourceMappingURL=data:application/json;base64,');
+  writeFileSync(join(site, path), code);
+  writeFileSync(join(site, `${path}.map`), Buffer.from(map, 'base64'));
+}
+
+/** Builds the page with the learner's code in its simulator. `about`: what it says of the film. */
+async function buildReplaySite(site: string, tree: string, about: string): Promise<string> {
+  const entry = join(tree, 'learners-replay.js');
+  const replaySource = `export class Replay extends Base { description = ${JSON.stringify(about)}; }`;
+  writeFileSync(entry, `import { Replay as Base } from './sim/replay.js';\n${replaySource}\n`);
+  const { buildSite } = await import(pathToFileURL(join(PROJECT_ROOT, 'tools', 'build', 'site.mjs')).href);
+  return buildSite(PROJECT_ROOT, site, { dist: tree, replay: entry });
+}

@@ -1,0 +1,131 @@
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import {
+  brokenSourceOf,
+  directoryOf,
+  type Exercise,
+  fileOf,
+  PROJECT_ROOT,
+  RULE_MARKER,
+  rebaseImports,
+  sourceOf,
+} from './exercise.ts';
+import type { Attempt } from './judge.ts';
+
+/** The learner's folder in the project. Git ignores it. */
+const DEFAULT_DIRECTORY = 'exercises';
+
+/** What is remembered of an exercise. */
+interface ExerciseProgress {
+  readonly isDone: boolean;
+  /** How many hints are open. */
+  readonly hints: number;
+  /** The hash of the original source when the learner's file was made. */
+  readonly source: string;
+}
+
+/** The learner's files, and what is done. */
+export class Workspace {
+  readonly #root: string;
+
+  /** `root`: the folder for all files, relative to the project. */
+  constructor(root: string = DEFAULT_DIRECTORY) {
+    this.#root = root;
+  }
+
+  /** The file to edit, relative to the project. */
+  pathOf(exercise: Exercise): string {
+    return `${this.#directoryOf(exercise)}/${basename(fileOf(exercise))}`;
+  }
+
+  #directoryOf({ name }: Exercise): string {
+    return `${this.#root}/${name.replace('/', '-')}`;
+  }
+
+  fileOf(exercise: Exercise): string {
+    return join(PROJECT_ROOT, this.pathOf(exercise));
+  }
+
+  /** The line where the rule is missing; undefined when there is no mark. */
+  lineOf(exercise: Exercise): number | undefined {
+    const lines = readFileSync(this.fileOf(exercise), 'utf8').split('\n');
+    const index = lines.findIndex(line => line.includes(RULE_MARKER));
+    return index === -1 ? undefined : index + 1;
+  }
+
+  has(exercise: Exercise): boolean {
+    return existsSync(this.fileOf(exercise));
+  }
+
+  /** Writes the file to edit. An earlier one is kept beside it, with `.old` at its end. */
+  setUp(exercise: Exercise): void {
+    const file = this.fileOf(exercise);
+    if (existsSync(file)) renameSync(file, `${file}.old`);
+    const directory = this.#directoryOf(exercise);
+    mkdirSync(join(PROJECT_ROOT, directory), { recursive: true });
+    writeFileSync(join(PROJECT_ROOT, directory, 'tsconfig.json'), tsconfigFor(basename(file)));
+    writeFileSync(file, rebaseImports(brokenSourceOf(exercise), directoryOf(exercise), directory));
+    this.#saveProgress(exercise, { isDone: false, hints: 0, source: hashOf(exercise) });
+  }
+
+  readAttempt(exercise: Exercise): Attempt {
+    const text = readFileSync(this.fileOf(exercise), 'utf8');
+    const directory = this.#directoryOf(exercise);
+    return { text, directory, path: this.pathOf(exercise), tsconfigDir: join(PROJECT_ROOT, directory) };
+  }
+
+  isDone(exercise: Exercise): boolean {
+    return this.#progress[exercise.name]?.isDone === true;
+  }
+
+  markDone(exercise: Exercise): void {
+    this.#saveProgress(exercise, { isDone: true });
+  }
+
+  /** Whether the original has changed since the learner's file was made from it. */
+  isOutdated(exercise: Exercise): boolean {
+    const { source } = this.#progress[exercise.name] ?? {};
+    return source !== undefined && source !== hashOf(exercise);
+  }
+
+  /** Opens one more hint, and returns all that are open. */
+  revealHint(exercise: Exercise): readonly string[] {
+    const hints = Math.min(exercise.hints.length, (this.#progress[exercise.name]?.hints ?? 0) + 1);
+    this.#saveProgress(exercise, { hints });
+    return exercise.hints.slice(0, hints);
+  }
+
+  get #progressFile(): string {
+    return join(PROJECT_ROOT, this.#root, 'progress.json');
+  }
+
+  get #progress(): Readonly<Record<string, ExerciseProgress>> {
+    try {
+      return JSON.parse(readFileSync(this.#progressFile, 'utf8'));
+    } catch {
+      return {};
+    }
+  }
+
+  #saveProgress(exercise: Exercise, update: Partial<ExerciseProgress>): void {
+    const progress = this.#progress;
+    const before = progress[exercise.name] ?? { isDone: false, hints: 0, source: hashOf(exercise) };
+    const updated = { ...progress, [exercise.name]: { ...before, ...update } };
+    writeFileSync(this.#progressFile, `${JSON.stringify(updated, undefined, 2)}\n`);
+  }
+}
+
+function hashOf(exercise: Exercise): string {
+  return createHash('sha256').update(sourceOf(exercise)).digest('hex').slice(0, 16);
+}
+
+/** The settings of the compiler for the learner's editor: those of the project, without its output. */
+export function tsconfigFor(...files: readonly string[]): string {
+  const { compilerOptions } = JSON.parse(readFileSync(join(PROJECT_ROOT, 'tsconfig.json'), 'utf8'));
+  const { composite, tsBuildInfoFile, outDir, rootDir, declaration, sourceMap, inlineSources, ...options } =
+    compilerOptions;
+  // A rule that is missing leaves variables unused.
+  Object.assign(options, { noEmit: true, noUnusedLocals: false, noUnusedParameters: false });
+  return `${JSON.stringify({ compilerOptions: options, files }, undefined, 2)}\n`;
+}

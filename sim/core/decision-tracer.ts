@@ -1,0 +1,61 @@
+import type { State } from '../../src/raft/state.ts';
+import type { DecisionStack } from './scene.ts';
+
+/** The methods of `State` with which a chapter makes a decision for its own node. */
+const DECISION_METHODS = ['setTermAndVote', 'truncate', 'commitTo', 'compact', 'restore'] as const;
+/** The methods with which it sends a message. */
+const SEND_METHODS = ['send', 'sendWhenDurable'] as const;
+
+/**
+ * Finds the line of code behind each decision. When a chapter calls one of these methods, the stack has the line. So the page
+ * can show it, and no list of lines has to be kept up to date.
+ */
+export class DecisionTracer {
+  /** Turns this off while nothing is shown, because a stack costs more than the decision. */
+  isDisabled = false;
+  readonly #stackByMessage = new WeakMap<object, DecisionStack>();
+  readonly #stackByNode = new Map<string, DecisionStack>();
+
+  instrument<Core extends { readonly state: State }>(core: Core): Core {
+    const { state } = core;
+    const methods = state as unknown as Record<string, (...args: unknown[]) => unknown>;
+    for (const name of SEND_METHODS) {
+      const send = state[name].bind(state) as (...args: unknown[]) => unknown;
+      methods[name] = (to, message) => {
+        if (!this.isDisabled) this.#stackByMessage.set(message as object, new Error(name) as DecisionStack);
+        return send(to, message);
+      };
+    }
+    for (const name of DECISION_METHODS) {
+      const decide = (state[name] as (...args: unknown[]) => unknown).bind(state);
+      methods[name] = (...args) => {
+        if (!this.isDisabled) this.#stackByNode.set(state.id, new Error(name) as DecisionStack);
+        return decide(...args);
+      };
+    }
+    this.#instrumentRole(state);
+    return core;
+  }
+
+  #instrumentRole(state: State): void {
+    let { role } = state;
+    Object.defineProperty(state, 'role', {
+      get: () => role,
+      set: (next: State['role']) => {
+        if (next !== role && !this.isDisabled)
+          this.#stackByNode.set(state.id, new Error('role') as DecisionStack);
+        role = next;
+      },
+    });
+  }
+
+  /** The stack of the decision to send a message. */
+  stackOfMessage(message: object): DecisionStack | undefined {
+    return this.#stackByMessage.get(message);
+  }
+
+  /** The stack of the last decision of a node for itself. */
+  stackOfNode(id: string): DecisionStack | undefined {
+    return this.#stackByNode.get(id);
+  }
+}

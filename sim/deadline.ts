@@ -1,0 +1,61 @@
+import { createHash } from 'node:crypto';
+import { availableParallelism, loadavg } from 'node:os';
+
+/** A fixed amount of work, and the milliseconds that it takes on an idle machine. */
+const CALIBRATION_INPUT = Buffer.alloc(4_194_304);
+const IDLE_CALIBRATION_MS = 12;
+
+/** Milliseconds for which a measurement is used. */
+const MEASUREMENT_TTL_MS = 5_000;
+
+let measuredAt = Number.NEGATIVE_INFINITY;
+let factor = 1;
+
+/**
+ * How many times slower this machine is now than an idle one; at least 1. The load average shows the last minute (Windows has
+ * none). The fixed work shows the current moment, and whether the processor is slow.
+ */
+export function slowdownFactor(): number {
+  const startedAt = performance.now();
+  if (startedAt - measuredAt < MEASUREMENT_TTL_MS) return factor;
+  createHash('sha512').update(CALIBRATION_INPUT).digest();
+  measuredAt = performance.now();
+  const [load = 0] = loadavg();
+  factor = Math.max(1, load / availableParallelism(), (measuredAt - startedAt) / IDLE_CALIBRATION_MS);
+  return factor;
+}
+
+/** A time limit, which is given for an idle machine, and is longer on a busy one. */
+export class Deadline {
+  readonly #startedAt = performance.now();
+  readonly #idleTimeoutMs: number;
+
+  constructor(idleTimeoutMs: number) {
+    this.#idleTimeoutMs = idleTimeoutMs;
+  }
+
+  /** The remaining milliseconds; 0 after the limit. */
+  get remainingMs(): number {
+    const elapsedMs = performance.now() - this.#startedAt;
+    if (elapsedMs < this.#idleTimeoutMs) return this.#idleTimeoutMs - elapsedMs;
+    return Math.max(0, this.#idleTimeoutMs * slowdownFactor() - elapsedMs);
+  }
+
+  /** The time limit in words, for errors. */
+  get elapsedText(): string {
+    return `${Math.round(performance.now() - this.#startedAt)} ms`;
+  }
+}
+
+/** Calls back after a time limit, which is given for an idle machine. Returns a function that cancels it. */
+export function onDeadline(idleTimeoutMs: number, onExpired: (elapsedText: string) => void): () => void {
+  const deadline = new Deadline(idleTimeoutMs);
+  let timer: NodeJS.Timeout;
+  const check = () => {
+    const { remainingMs } = deadline;
+    if (remainingMs === 0) onExpired(deadline.elapsedText);
+    else timer = setTimeout(check, remainingMs);
+  };
+  check();
+  return () => clearTimeout(timer);
+}

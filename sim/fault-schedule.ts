@@ -1,0 +1,234 @@
+import type { Rng } from './core/rng.ts';
+import { MS } from './event-loop.ts';
+import { HEALTHY_NETWORK, type NetworkConditions, type NetworkPath } from './network-path.ts';
+import type { SimNode } from './sim-node.ts';
+import type { World } from './world.ts';
+
+/** All faults, with their relative frequencies. */
+const FAULT_WEIGHTS = {
+  kill: 4,
+  'lose power': 4,
+  'lose all power': 0.6,
+  'kill all': 0.4,
+  pause: 4,
+  stall: 6,
+  'cut off': 4,
+  split: 4,
+  'one way': 4,
+  mesh: 2,
+  'break links': 3,
+  weather: 4,
+  'slow link': 3,
+  'slow disk': 3,
+  'stalled disk': 3,
+  'failing disk': 1.5,
+  'full disk': 2,
+  'hand over': 2,
+} as const;
+
+export type Fault = keyof typeof FAULT_WEIGHTS;
+export const ALL_FAULTS = Object.keys(FAULT_WEIGHTS) as Fault[];
+
+/**
+ * Makes the faults of a run. They come in storms, with quiet times between them, and each lasts for a while. Half of them
+ * affect the leader, where they matter most. Each seed has its own mix of faults.
+ */
+export class FaultSchedule {
+  readonly counts = new Map<Fault, number>();
+  readonly #world: World;
+  readonly #rng: Rng;
+  readonly #mix: readonly Fault[];
+  /** Roughly the milliseconds between two faults of a storm. */
+  readonly #meanIntervalMs: number;
+  #isStopped = false;
+
+  constructor(world: World, rng: Rng) {
+    this.#world = world;
+    this.#rng = rng;
+    this.#meanIntervalMs = rng.pick([150, 400, 1_000, 2_500]);
+    const enabled = new Set(rng.shuffled(ALL_FAULTS).slice(0, rng.between(4, ALL_FAULTS.length)));
+    this.#mix = ALL_FAULTS.flatMap(fault =>
+      Array<Fault>(enabled.has(fault) ? Math.round(FAULT_WEIGHTS[fault] * 10) : 0).fill(fault),
+    );
+    world.onFatal = node => this.#onFatal(node);
+    this.#scheduleQuietPeriod();
+  }
+
+  /** Ends the storm, and repairs all faults. */
+  stopAndHeal(): void {
+    this.#isStopped = true;
+    const { nodes, machines } = this.#world;
+    for (const link of machines.network.paths) {
+      link.conditions = HEALTHY_NETWORK;
+      link.heal();
+    }
+    for (const node of nodes) {
+      this.#repairDisk(node);
+      node.process?.loop.resume();
+      this.#world.start(node);
+    }
+  }
+
+  #after(delayMs: number, run: () => void): void {
+    this.#world.timeline.after(delayMs * MS, () => {
+      if (!this.#isStopped) run();
+    });
+  }
+
+  #scheduleQuietPeriod(): void {
+    this.#after(this.#rng.between(1_000, 4_000), () => {
+      const { timeline } = this.#world;
+      this.#injectUntil(timeline.now + this.#rng.between(2_000, 12_000) * MS);
+    });
+  }
+
+  #injectUntil(until: number): void {
+    this.#after(this.#rng.exponential(this.#meanIntervalMs) + 1, () => {
+      if (this.#world.timeline.now > until) {
+        this.#scheduleQuietPeriod();
+        return;
+      }
+      const fault = this.#rng.pick(this.#mix);
+      this.counts.set(fault, (this.counts.get(fault) ?? 0) + 1);
+      this.#inject(fault);
+      this.#injectUntil(until);
+    });
+  }
+
+  #inject(fault: Fault): void {
+    const world = this.#world;
+    const rng = this.#rng;
+    const node = (rng.chance(0.5) ? world.leader : undefined) ?? rng.pick(world.nodes);
+    const durationMs = rng.pick([50, 200, 600, 1_500, 4_000]) + rng.exponential(100);
+    world.report(`fault: ${fault} at ${node.id} for ${durationMs} ms`);
+    switch (fault) {
+      case 'kill':
+        world.kill(node);
+        this.#startLater(node, durationMs);
+        return;
+      case 'lose power':
+        world.losePower(node);
+        this.#startLater(node, durationMs);
+        return;
+      case 'lose all power':
+      case 'kill all':
+        for (const one of world.nodes) {
+          if (fault === 'kill all') world.kill(one);
+          else world.losePower(one);
+          this.#startLater(one, rng.exponential(300));
+        }
+        return;
+      case 'pause':
+        world.pause(node, durationMs);
+        return;
+      case 'stall':
+        world.pause(node, rng.between(1, 40));
+        return;
+      case 'hand over':
+        world.request(node, { op: 'transfer-leader', to: rng.pick(world.nodes).id });
+        return;
+      case 'slow disk':
+        node.disk.syncLatencyUs = rng.pick([5, 30, 200]) * MS;
+        this.#after(durationMs, () => this.#repairDisk(node));
+        return;
+      case 'stalled disk':
+        node.disk.stalls = () => true;
+        this.#after(durationMs, () => this.#repairDisk(node));
+        return;
+      case 'full disk':
+        node.disk.freeBytes = rng.below(1_000);
+        this.#after(durationMs, () => this.#repairDisk(node));
+        return;
+      case 'failing disk':
+        node.disk.failsNextSync = true;
+        return;
+      default:
+        this.#injectNetworkFault(fault, node, durationMs);
+    }
+  }
+
+  #injectNetworkFault(fault: Fault, node: SimNode, durationMs: number): void {
+    const { nodes, machines } = this.#world;
+    const links = machines.network.paths;
+    const rng = this.#rng;
+    const others = nodes.filter(other => other !== node);
+    const pathsBetween = (from: readonly SimNode[], to: readonly SimNode[]) =>
+      from.flatMap(one => to.flatMap(other => (one === other ? [] : [this.#world.path(one.id, other.id)])));
+    const cut = (cuts: ReturnType<typeof pathsBetween>) => {
+      const buffersMessages = rng.chance(0.3);
+      for (const link of cuts) link.cut(buffersMessages);
+      this.#after(durationMs, () => {
+        for (const link of cuts) link.heal();
+      });
+      if (!rng.chance(0.3)) return;
+      this.#after(rng.below(durationMs), () => {
+        for (const link of cuts) link.breakConnection();
+      });
+    };
+    switch (fault) {
+      case 'cut off':
+        cut([...pathsBetween([node], others), ...pathsBetween(others, [node])]);
+        return;
+      case 'split': {
+        const shuffled = rng.shuffled(nodes);
+        const [one, two] = [shuffled.slice(0, nodes.length >> 1), shuffled.slice(nodes.length >> 1)];
+        cut([...pathsBetween(one, two), ...pathsBetween(two, one)]);
+        return;
+      }
+      case 'one way':
+        cut(rng.chance(0.5) ? pathsBetween([node], others) : pathsBetween(others, [node]));
+        return;
+      case 'mesh':
+        cut(links.filter(() => rng.chance(0.4)));
+        return;
+      case 'break links':
+        for (const link of links) if (rng.chance(0.5)) link.breakConnection();
+        return;
+      case 'slow link':
+        this.#degradeNetwork(rng.pick([pathsBetween([node], others), [rng.pick(links)]]), durationMs, {
+          ...HEALTHY_NETWORK,
+          delayUs: 150 * MS,
+        });
+        return;
+      case 'weather':
+        this.#degradeNetwork(links, durationMs, {
+          delayUs: rng.pick([400, 3 * MS, 20 * MS]),
+          loss: rng.pick([0, 0.02, 0.2]),
+          duplication: rng.pick([0, 0.05, 0.3]),
+          reordering: rng.pick([0, 0.1, 0.5]),
+        });
+        return;
+      default:
+        throw new Error(`${fault} is not a fault of the network`);
+    }
+  }
+
+  #degradeNetwork(links: readonly NetworkPath[], durationMs: number, conditions: NetworkConditions): void {
+    for (const link of links) link.conditions = conditions;
+    this.#after(durationMs, () => {
+      for (const link of links) link.conditions = HEALTHY_NETWORK;
+    });
+  }
+
+  #startLater(node: SimNode, delayMs: number): void {
+    this.#after(delayMs, () => this.#world.start(node));
+  }
+
+  #repairDisk({ disk }: SimNode): void {
+    disk.syncLatencyUs = 400;
+    disk.freeBytes = Number.POSITIVE_INFINITY;
+    disk.failsNextSync = false;
+    disk.unstall();
+  }
+
+  /** A node stops when its disk fails. Unsynced data may be lost, as after a loss of power. */
+  #onFatal(node: SimNode): void {
+    const { incarnation } = node;
+    this.#world.timeline.after(0, () => {
+      if (node.incarnation !== incarnation) return;
+      this.#world.losePower(node);
+      this.#startLater(node, 1_000);
+      if (this.#isStopped) this.#world.start(node);
+    });
+  }
+}

@@ -1,0 +1,144 @@
+import { rmSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import type { Mutant } from './mutants/mutant.ts';
+import { CORES, forEachConcurrently, TaskWorker } from './pool.ts';
+import { SCENARIOS } from './scenarios.ts';
+import { DIST_DIR, makeVariant } from './variants.ts';
+import { NO_EXCEPTION_PROPERTY } from './violation.ts';
+import type { Finding, Task, TaskResult } from './worker.ts';
+
+/** The folders of compiled code that the simulator needs. */
+const COPIED_DIRECTORIES = ['src', 'stages', 'sim', 'tools/shared', 'test/shared'];
+
+/** What caught a planted bug. */
+export interface MutantResult {
+  readonly mutant: Mutant;
+  /** Undefined if nothing caught it. */
+  readonly killedBy: Task | undefined;
+  readonly finding: Finding | undefined;
+  /** Milliseconds of real time, and the number of scenarios and seeds that were run. */
+  readonly elapsedMs: number;
+  readonly runs: number;
+}
+
+/** Copies the compiled simulator and production code, puts one bug into the copy, and removes the copy after use. */
+async function withMutant<T>(mutant: Mutant, use: (tree: string) => Promise<T>): Promise<T> {
+  const root = join(DIST_DIR, 'planted', `${process.pid}-${mutant.name.replaceAll(/\W+/g, '-')}`);
+  const { caughtBy } = mutant;
+  const directories =
+    typeof caughtBy === 'string' ? COPIED_DIRECTORIES : [...COPIED_DIRECTORIES, dirname(caughtBy.file)];
+  try {
+    return await use(makeVariant(root, directories, [mutant]));
+  } finally {
+    rmSync(root, { recursive: true, force: true });
+  }
+}
+
+/** Whether a check of the simulator caught the bug. An exception does not count, since it needs no check. */
+function isKill({ finding }: TaskResult): boolean {
+  return finding !== undefined && finding.property !== NO_EXCEPTION_PROPERTY;
+}
+
+/** The code without a planted bug. A test that fails there catches nothing. */
+class Baseline {
+  readonly #worker = new TaskWorker();
+  readonly #results = new Map<string, Promise<TaskResult>>();
+  #lastRun: Promise<unknown> = Promise.resolve();
+
+  async assertPasses(task: Task): Promise<void> {
+    const taskKey = JSON.stringify(task);
+    const { finding } = await (this.#results.get(taskKey) ?? this.#enqueue(taskKey, task));
+    if (finding !== undefined)
+      throw new Error(`this fails without a planted bug, ${taskKey}: ${finding.message}`);
+  }
+
+  /** Runs each task once, one after the other. */
+  #enqueue(taskKey: string, task: Task): Promise<TaskResult> {
+    const result = this.#lastRun.then(() =>
+      task.kind === 'test' ? runInFreshWorker(task) : this.#worker.run(task),
+    );
+    this.#lastRun = result;
+    this.#results.set(taskKey, result);
+    return result;
+  }
+
+  close(): Promise<void> {
+    return this.#worker.terminate();
+  }
+}
+
+/** Runs a unit test in a thread of its own: a file defines its tests only when a thread loads it for the first time. */
+async function runInFreshWorker(task: Task): Promise<TaskResult> {
+  const worker = new TaskWorker();
+  try {
+    return await worker.run(task);
+  } finally {
+    await worker.terminate();
+  }
+}
+
+export interface MutationOptions {
+  /** Whether other tests show that all of this passes without planted bugs. */
+  readonly skipsBaseline?: boolean;
+  /** If the expected scenario does not catch a bug: tries all other scenarios, and then this many seeds. */
+  readonly fallbackSeeds?: number;
+}
+
+/** Runs the code with a planted bug until a test catches it. */
+function testMutant(
+  mutant: Mutant,
+  { fallbackSeeds, skipsBaseline }: MutationOptions,
+  baseline: Baseline,
+): Promise<MutantResult> {
+  return withMutant(mutant, async tree => {
+    const startedAt = performance.now();
+    // Without flags it reads no source maps, which takes a fifth of the time. Nobody reads a stack trace of this code.
+    const worker = new TaskWorker(pathToFileURL(join(tree, 'sim/worker.js')), { execArgv: [] });
+    let runs = 0;
+    try {
+      for (const task of tasksFor(mutant, fallbackSeeds)) {
+        runs += 1;
+        const result = await worker.run(task);
+        if (!isKill(result)) continue;
+        const elapsedMs = performance.now() - startedAt;
+        if (skipsBaseline !== true) await baseline.assertPasses(task);
+        return { mutant, killedBy: task, finding: result.finding, elapsedMs, runs };
+      }
+      return {
+        mutant,
+        killedBy: undefined,
+        finding: undefined,
+        elapsedMs: performance.now() - startedAt,
+        runs,
+      };
+    } finally {
+      await worker.terminate();
+    }
+  });
+}
+
+function* tasksFor({ caughtBy }: Mutant, seeds: number | undefined): Generator<Task> {
+  if (typeof caughtBy === 'string') yield { kind: 'scenario', name: caughtBy };
+  else yield { kind: 'test', ...caughtBy };
+  if (seeds === undefined) return;
+  for (const { name } of SCENARIOS) if (name !== caughtBy) yield { kind: 'scenario', name };
+  for (let seed = 1; seed <= seeds; seed += 1) yield { kind: 'seed', seed };
+}
+
+/** Tries planted bugs on all cores. */
+export async function testMutants(
+  mutants: readonly Mutant[],
+  options: MutationOptions,
+  onResult: (result: MutantResult) => void,
+): Promise<void> {
+  const baseline = new Baseline();
+  try {
+    await forEachConcurrently(mutants, CORES, async mutant => {
+      onResult(await testMutant(mutant, options, baseline));
+      return 'go on';
+    });
+  } finally {
+    await baseline.close();
+  }
+}

@@ -1,0 +1,91 @@
+import type { Rng } from './core/rng.ts';
+import type { Timeline } from './core/timeline.ts';
+
+/** How reliable the network between two machines is. The delay is in microseconds, and the other values are probabilities. */
+export interface NetworkConditions {
+  readonly delayUs: number;
+  /** Every message has exactly this delay. Otherwise it varies. */
+  readonly isConstantDelay?: boolean;
+  readonly loss: number;
+  readonly duplication: number;
+  readonly reordering: number;
+}
+
+export const HEALTHY_NETWORK: NetworkConditions = { delayUs: 400, loss: 0, duplication: 0, reordering: 0 };
+
+/** The network from one machine to another. */
+export class NetworkPath {
+  conditions: NetworkConditions = HEALTHY_NETWORK;
+  readonly #timeline: Timeline;
+  readonly #rng: Rng;
+  #isCut = false;
+  /** The messages that wait while the network is cut, if they are not lost. */
+  #held: (() => void)[] | undefined;
+  #lastArrival = 0;
+  /** The arrival time of the last message that must arrive once and in order, as over a connection. */
+  #lastInOrder = 0;
+  /** Breaks the connection that uses this road, if there is one. */
+  onBreak: () => void = () => {};
+
+  constructor(timeline: Timeline, rng: Rng) {
+    this.#timeline = timeline;
+    this.#rng = rng;
+  }
+
+  get isCut(): boolean {
+    return this.#isCut;
+  }
+
+  /** Cuts the network. With `holds`, messages wait for `mend`. Otherwise they are lost. */
+  cut(buffersMessages: boolean): void {
+    this.#isCut = true;
+    this.#held ??= buffersMessages ? [] : undefined;
+  }
+
+  heal(): void {
+    this.#isCut = false;
+    const held = this.#held ?? [];
+    this.#held = undefined;
+    for (const resend of held) resend();
+  }
+
+  /** Breaks the connection that uses this road. */
+  breakConnection(): void {
+    this.onBreak();
+  }
+
+  /** Sends a message. A `fragile` message may be lost, repeated or reordered, as the weather says. */
+  transmit(isUnreliable: boolean, deliver: () => void): void {
+    const isDuplicated = isUnreliable && this.#rng.chance(this.conditions.duplication);
+    if (isUnreliable && this.#rng.chance(this.conditions.loss)) return;
+    this.#scheduleDelivery(isUnreliable, deliver);
+    if (isDuplicated) this.#scheduleDelivery(isUnreliable, deliver);
+  }
+
+  #scheduleDelivery(isUnreliable: boolean, deliver: () => void): void {
+    if (this.#isCut) {
+      this.#held?.push(() => this.#scheduleDelivery(isUnreliable, deliver));
+      return;
+    }
+    let arrivesAt = this.#timeline.now + this.sampleDelay();
+    if (!isUnreliable) {
+      arrivesAt = Math.max(arrivesAt, this.#lastInOrder);
+      this.#lastInOrder = arrivesAt;
+    } else if (this.#rng.chance(this.conditions.reordering))
+      arrivesAt += this.#rng.exponential(this.conditions.delayUs * 20);
+    else arrivesAt = Math.max(arrivesAt, this.#lastArrival);
+    if (isUnreliable) this.#lastArrival = Math.max(arrivesAt, this.#lastArrival);
+    this.#timeline.after(arrivesAt - this.#timeline.now, deliver);
+  }
+
+  /** The delay of one message, in microseconds. */
+  sampleDelay(): number {
+    const { delayUs, isConstantDelay = false } = this.conditions;
+    return isConstantDelay ? delayUs : delayUs / 2 + this.#rng.exponential(delayUs);
+  }
+
+  /** True with this probability. */
+  chance(probability: number): boolean {
+    return this.#rng.chance(probability);
+  }
+}

@@ -1,0 +1,177 @@
+import { type MessageView, messageViewOf, type NodeView, viewOf } from '../src/replica/view.ts';
+import { type ProcessState, Scene, type SceneSource, type TimeControl } from './core/scene.ts';
+import { MS } from './event-loop.ts';
+import { playScenario } from './scenarios.ts';
+import type { SimNode } from './sim-node.ts';
+import { type SimulateOptions, simulate } from './simulate.ts';
+import type { World } from './world.ts';
+
+/** Milliseconds between two frames. */
+const FRAME_INTERVAL_MS = 10;
+const TICK_MS = 50;
+/** Milliseconds for which a message is shown. Simulated messages take less than a millisecond, too short to see. */
+const MESSAGE_DISPLAY_MS = 20;
+
+/** What changed at one moment. */
+interface Frame {
+  readonly at: number;
+  readonly nodes: readonly {
+    readonly id: string;
+    readonly process: ProcessState;
+    readonly view: NodeView | undefined;
+  }[];
+  readonly cuts: ReadonlySet<string>;
+}
+
+interface SentMessage extends MessageView {
+  readonly from: string;
+  readonly to: string;
+  readonly at: number;
+  readonly isLost: boolean;
+}
+
+/**
+ * The history of a seed or of a scenario, for the page of the lab. The simulation runs once to its end. Then the page can
+ * show any moment.
+ */
+export class Replay implements SceneSource, TimeControl {
+  pace = 0.1;
+  readonly end: number;
+  /** The message of the violation, if there is one. */
+  readonly violation: string | undefined;
+  /** What is shown, and how it ends. */
+  readonly description: string;
+  readonly #frames: Frame[] = [];
+  readonly #messages: SentMessage[] = [];
+  readonly #reports: { readonly at: number; readonly text: string }[] = [];
+  #scene = new Scene(8, TICK_MS);
+  /** The number of frames, messages and news that the scene has received. */
+  #cursor = { frames: 0, messages: 0, news: 0 };
+
+  /** `shown`: a seed, or the name of a scenario. `duration`: milliseconds with faults, as for `simulate`. */
+  constructor(seedOrScenario: number | string, options: Pick<SimulateOptions, 'duration'> = {}) {
+    let finish = () => 0;
+    const watch = (world: World) => {
+      finish = this.#record(world);
+    };
+    const violation =
+      typeof seedOrScenario === 'string'
+        ? playScenario(seedOrScenario, undefined, watch)
+        : simulate(seedOrScenario, { ...options, onWorld: watch }).violation;
+    this.violation = violation?.message;
+    const title =
+      typeof seedOrScenario === 'string'
+        ? `The scenario “${seedOrScenario}”: nodes with the whole production code.`
+        : `Seed ${seedOrScenario} of the simulator: nodes with the whole production code, under random faults.`;
+    this.description = `${title} ${this.violation ?? 'No rule was violated.'}`;
+    this.end = finish();
+  }
+
+  /** Records what happens. The returned function adds the last frame, and returns its moment. */
+  #record(world: World): () => number {
+    const lastFingerprints = new Map<string, string>();
+    const now = () => world.timeline.now / MS;
+    let cuts = '';
+    world.onSent = (from, to, message) => {
+      const isLost = world.path(from, to).isCut;
+      this.#messages.push({ ...messageViewOf(message), from, to, at: now(), isLost });
+    };
+    world.onReport = text => this.#reports.push({ at: now(), text });
+    const captureFrame = () => {
+      const nodes = world.nodes.flatMap(node => {
+        const fingerprint = fingerprintOf(node);
+        if (lastFingerprints.get(node.id) === fingerprint) return [];
+        lastFingerprints.set(node.id, fingerprint);
+        return [{ id: node.id, process: processOf(node), view: viewOfNode(node) }];
+      });
+      const ids = world.nodes.map(({ id }) => id);
+      const cut = ids.flatMap(a => ids.filter(b => b !== a && world.path(a, b).isCut).map(b => `${a} ${b}`));
+      if (nodes.length > 0 || cut.join() !== cuts)
+        this.#frames.push({ at: now(), nodes, cuts: new Set(cut) });
+      cuts = cut.join();
+      world.timeline.after(FRAME_INTERVAL_MS * MS, captureFrame);
+    };
+    captureFrame();
+    return () => {
+      captureFrame(); // a violation ends the simulation between two frames
+      return now();
+    };
+  }
+
+  get scene(): Scene {
+    return this.#scene;
+  }
+
+  get history(): TimeControl {
+    return this;
+  }
+
+  advance(milliseconds: number): void {
+    this.#playUntil(Math.min(this.end, this.#scene.now + milliseconds * this.pace));
+  }
+
+  goTo(at: number): void {
+    if (at < this.#scene.now) {
+      this.#scene = new Scene(8, TICK_MS);
+      this.#cursor = { frames: 0, messages: 0, news: 0 };
+    }
+    this.#playUntil(Math.min(this.end, Math.max(0, at)));
+  }
+
+  stepForward(): void {
+    const next = this.#frames[this.#cursor.frames];
+    if (next !== undefined) this.goTo(next.at);
+  }
+
+  stepBack(): void {
+    this.goTo(this.#frames[this.#cursor.frames - 2]?.at ?? 0);
+  }
+
+  /** Shows everything up to a moment. */
+  #playUntil(to: number): void {
+    const scene = this.#scene;
+    const cursor = this.#cursor;
+    for (;;) {
+      const frame = this.#frames[cursor.frames];
+      const report = this.#reports[cursor.news];
+      const isReportNext = report !== undefined && report.at < (frame?.at ?? Number.POSITIVE_INFINITY);
+      const next = isReportNext ? report : frame;
+      if (next === undefined || next.at > to) break;
+      scene.now = next.at;
+      if (isReportNext) {
+        scene.addEvent(report.text.startsWith('VIOLATED') ? 'alarm' : 'fault', report.text);
+        cursor.news += 1;
+      } else if (frame !== undefined) {
+        scene.cuts = frame.cuts;
+        for (const { id, process, view } of frame.nodes) scene.updateNode(id, process, view);
+        cursor.frames += 1;
+      }
+    }
+    scene.now = to;
+    for (let sent = this.#messages[cursor.messages]; sent !== undefined && sent.at <= to; ) {
+      if (sent.at > to - MESSAGE_DISPLAY_MS)
+        scene.addMessage({ ...sent, sent: sent.at, arrives: sent.at + MESSAGE_DISPLAY_MS });
+      cursor.messages += 1;
+      sent = this.#messages[cursor.messages];
+    }
+    scene.removeArrived();
+  }
+}
+
+function processOf({ isDecommissioned: isGone, process }: SimNode): ProcessState {
+  if (process === undefined) return isGone ? 'ended' : 'killed';
+  return process.loop.isPaused ? 'paused' : 'running';
+}
+
+/** The facts that a frame shows of a node. They are cheap to compare, and a new frame is made only if they change. */
+function fingerprintOf(node: SimNode): string {
+  const { state, election } = node.raft ?? {};
+  const { term, role, leader, votedFor, commitIndex: commit, log } = state ?? {};
+  const rev = node.replica?.store.rev;
+  const logAndTimer = `${log?.base.index} ${log?.last.index} ${log?.last.term} ${election?.timer.elapsed}`;
+  return `${processOf(node)} ${term} ${role} ${leader} ${votedFor} ${commit} ${logAndTimer} ${rev}`;
+}
+
+function viewOfNode({ raft, replica }: SimNode): NodeView | undefined {
+  return raft && replica && viewOf(raft, replica.store);
+}

@@ -1,0 +1,317 @@
+import type { NodeMessage } from '../src/peers/codec.ts';
+import type { KeyOp } from '../src/wire/key-ops.ts';
+import type { KeyWrite, Request } from '../src/wire/ops.ts';
+import type { Outcome } from '../src/wire/reply.ts';
+import { MS } from './event-loop.ts';
+import { markCondition } from './ledger.ts';
+import { HEALTHY_NETWORK } from './network-path.ts';
+import type { OrderedConnection } from './ordered-client.ts';
+import type { SimNode } from './sim-node.ts';
+import type { SimWatcher } from './sim-watcher.ts';
+import { Violation } from './violation.ts';
+import { type MessageFilter, World, type WorldOptions } from './world.ts';
+
+export type ScenarioDriverOptions = Pick<
+  WorldOptions,
+  'size' | 'segmentBytes' | 'limits' | 'timing' | 'trace'
+>;
+
+/** A schedule of faults that is written as code, for a case that random faults reach too rarely. */
+export interface Scenario extends Omit<ScenarioDriverOptions, 'trace'> {
+  /** The rule that the scenario proves, as a sentence. */
+  readonly name: string;
+  readonly play: (driver: ScenarioDriver) => void;
+}
+
+/** A request of a scenario, and its answer once there is one. */
+export interface RequestHandle {
+  outcome: Outcome | undefined;
+}
+
+/** Messages that a scenario delays. */
+export interface HeldMessages {
+  readonly count: () => number;
+  readonly some: (test: (message: NodeMessage) => boolean) => boolean;
+  /** Delivers the messages, and delays no more. */
+  readonly release: () => void;
+  /** Delivers copies of the messages: of all, or of the first ones. */
+  readonly deliverCopies: (maxCount?: number) => void;
+}
+
+/** Thrown to end a scenario after a violation. */
+class ScenarioAborted extends Error {}
+
+/** Runs a scenario: a schedule of faults and requests that is written as code. Nothing else goes wrong. */
+export class ScenarioDriver {
+  readonly world: World;
+  #markCount = 0;
+  #filters: MessageFilter[] = [];
+
+  constructor(options: ScenarioDriverOptions) {
+    this.world = new World({ segmentBytes: 200_000, ...options, seed: 1 });
+    this.world.filter = (from, to, message) => this.#filters.every(passes => passes(from, to, message));
+  }
+
+  get nodes(): readonly SimNode[] {
+    return this.world.nodes;
+  }
+
+  node(number: number): SimNode {
+    return this.world.node(`n${number}`);
+  }
+
+  start(): void {
+    for (const node of this.nodes) this.world.start(node);
+  }
+
+  /** Adds a machine. Its node becomes a learner, and gets everything that the others have. */
+  joinLearner(leader: SimNode): SimNode {
+    const node = this.world.machines.join();
+    this.world.start(node);
+    this.addLearner(leader, node);
+    return node;
+  }
+
+  /** Makes a new node a learner, and waits until it has everything that the others have. */
+  addLearner(leader: SimNode, { id, address }: SimNode): void {
+    this.expectOk(
+      this.request(leader, { op: 'add-learner', node: { id, address } }),
+      `${id} becomes a learner, which`,
+    );
+    this.waitForConvergence();
+  }
+
+  /** Requests other voters, with `force`: they may be unreachable. */
+  changeVoters(leader: SimNode, voters: readonly SimNode[]): RequestHandle {
+    return this.request(leader, {
+      op: 'change-membership',
+      members: voters.map(({ id }) => id),
+      force: true,
+    });
+  }
+
+  /** A client that watches a prefix. `at` says at which node, and may change. */
+  watch(prefix: string, candidateNodes: () => readonly SimNode[]): SimWatcher {
+    const watcher = this.world.addWatcher('w', prefix);
+    watcher.restrictTo(candidateNodes);
+    return watcher;
+  }
+
+  /** Lets time pass. */
+  elapse(durationMs: number): void {
+    if (!this.world.run(durationMs)) throw new ScenarioAborted();
+  }
+
+  /** Waits until a condition holds. It is a violation if that takes too long. */
+  waitUntil(condition: () => boolean, description: string, durationMs = 10_000): void {
+    if (this.world.runUntil(condition, durationMs)) return;
+    this.expect(false, `${description} (waited ${durationMs} ms)`);
+  }
+
+  expect(condition: boolean, description: string): void {
+    if (!condition) this.world.fail(new Violation('the scenario', description));
+    if (this.world.violation !== undefined) throw new ScenarioAborted();
+  }
+
+  /** From now on, loses the messages for which this returns true. */
+  dropMessages(isLost: (from: string, to: string, message: NodeMessage) => boolean): void {
+    this.#filters.push((from, to, message) => !isLost(from, to, message));
+  }
+
+  /** From now on, delays the messages for which this returns true. */
+  holdMessages(isHeld: (from: string, to: string, message: NodeMessage) => boolean): HeldMessages {
+    const held: { readonly from: string; readonly to: string; readonly message: NodeMessage }[] = [];
+    const filter: MessageFilter = (from, to, message) => {
+      if (!isHeld(from, to, message)) return true;
+      held.push({ from, to, message });
+      return false;
+    };
+    this.#filters.push(filter);
+    const deliver = (some: typeof held) => {
+      for (const { from, to, message } of some) {
+        const node = this.world.node(to);
+        this.world.trace(() => `${to} gets a delayed message of ${from}: ${message.type}`);
+        node.runIoCallback(() => node.onMessage(from, message));
+      }
+    };
+    return {
+      count: () => held.length,
+      some: test => held.some(({ message }) => test(message)),
+      release: () => {
+        this.#filters = this.#filters.filter(other => other !== filter);
+        deliver(held.splice(0));
+      },
+      deliverCopies: (maxCount = held.length) => deliver(held.slice(0, maxCount)),
+    };
+  }
+
+  /** No more messages are lost. */
+  clearFilters(): void {
+    this.#filters = [];
+  }
+
+  /** Makes a node the leader. Meanwhile no other node can ask for votes. The old leader is cut off if necessary. */
+  elect(node: SimNode): void {
+    const filters = [...this.#filters];
+    this.dropMessages((from, _to, message) => message.type === 'request-vote' && from !== node.id);
+    const old = this.world.leader;
+    if (old !== undefined && old !== node) this.dropMessages((from, to) => from === old.id || to === old.id);
+    this.waitUntil(() => node.raft?.state.role === 'leader', `${node.id} is elected`, 20_000);
+    this.#filters = filters;
+  }
+
+  /** Makes a node the leader, and waits until it has committed its no-op. */
+  establishLeader(node: SimNode): void {
+    this.elect(node);
+    this.waitUntil(() => isEstablished(node), `${node.id} commits its no-op`);
+  }
+
+  /** Sends a change to a node. */
+  write(node: SimNode, request: KeyWrite, login?: number): RequestHandle {
+    this.#markCount += 1;
+    return this.request(
+      node,
+      { ...request, if: [...(request.if ?? []), markCondition(`s${this.#markCount}`)] },
+      login,
+    );
+  }
+
+  set(node: SimNode, key: string, value: string): RequestHandle {
+    return this.write(node, { op: 'set', key, value });
+  }
+
+  transact(node: SimNode, steps: readonly KeyOp[]): RequestHandle {
+    this.#markCount += 1;
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    return this.request(node, { op: 'txn', if: [markCondition(`s${this.#markCount}`)], then: steps });
+  }
+
+  /** Opens a session; returns its number. */
+  openSession(node: SimNode, ttl: number): number {
+    return this.#requestId(node, { op: 'session', ttl }, 'session');
+  }
+
+  /** Asks for a lease; returns its number. */
+  grantLease(node: SimNode, ttl: number): number {
+    return this.#requestId(node, { op: 'grant', ttl }, 'lease');
+  }
+
+  #requestId(node: SimNode, request: Request, description: string): number {
+    const handle = this.request(node, request);
+    this.expectOk(handle, `a ${description}`);
+    return handle.outcome?.ok === true ? Number(handle.outcome[description]) : 0;
+  }
+
+  /** `login`: the login of the user. Without it, everything is allowed. */
+  request(node: SimNode, request: Request, login?: number): RequestHandle {
+    const handle: RequestHandle = { outcome: undefined };
+    const onReply = (outcome: Outcome) => {
+      handle.outcome = outcome;
+    };
+    this.world.request(node, request, onReply, login);
+    return handle;
+  }
+
+  /** Opens a connection for requests without ids, which are answered in order. */
+  connect(node: SimNode): OrderedConnection {
+    return this.world.connect(node);
+  }
+
+  /** Sends a request on a connection. */
+  sendInOrder(
+    connection: OrderedConnection,
+    request: { readonly key: string; readonly value: string } | Request,
+  ): RequestHandle {
+    const handle: RequestHandle = { outcome: undefined };
+    const onReply = (outcome: Outcome) => {
+      handle.outcome = outcome;
+    };
+    if ('op' in request) connection.send(request, onReply);
+    else connection.set(request.key, request.value, onReply);
+    return handle;
+  }
+
+  /** From now on, every message between two machines takes this many milliseconds. */
+  setLatency(durationMs: number): void {
+    const { nodes, world } = this;
+    for (const source of nodes)
+      for (const other of nodes)
+        if (source !== other)
+          world.path(source.id, other.id).conditions = {
+            ...HEALTHY_NETWORK,
+            delayUs: durationMs * MS,
+            isConstantDelay: true,
+          };
+  }
+
+  /** Waits for the reply, which must be an error with this code. */
+  expectRejected(handle: RequestHandle, code: string, description: string): void {
+    this.waitUntil(() => handle.outcome !== undefined, `${description} is answered`);
+    const { outcome } = handle;
+    const isExpectedError = outcome?.ok === false && outcome.error.code === code;
+    this.expect(isExpectedError, `${description} is refused with ${code}, not ${JSON.stringify(outcome)}`);
+  }
+
+  /** Waits for the reply, which must be `ok`. */
+  expectOk(handle: RequestHandle, description: string): void {
+    this.waitUntil(() => handle.outcome !== undefined, `${description} is answered`);
+    this.expect(handle.outcome?.ok === true, `${description} is done, not ${JSON.stringify(handle.outcome)}`);
+  }
+
+  cut(from: SimNode, to: SimNode): void {
+    this.world.path(from.id, to.id).cut(false);
+  }
+
+  /** Cuts a node off from all others. */
+  isolate(node: SimNode): void {
+    for (const other of this.nodes) {
+      if (other === node) continue;
+      this.cut(node, other);
+      this.cut(other, node);
+    }
+  }
+
+  healNetwork(): void {
+    this.clearFilters();
+    for (const path of this.world.machines.network.paths) path.heal();
+  }
+
+  waitForConvergence(): void {
+    this.waitUntil(() => this.world.isConverged, 'all members have applied the same entries', 20_000);
+  }
+
+  /** Repairs all faults, starts all nodes, and waits until they have equal states. */
+  recover(): void {
+    this.healNetwork();
+    for (const node of this.nodes) {
+      node.disk.unstall();
+      node.process?.loop.resume();
+      this.world.start(node);
+    }
+    this.waitForConvergence();
+    this.world.runFinalChecks();
+    this.expect(true, 'nothing was violated');
+  }
+}
+
+/** Whether a node leads and has committed its no-op. */
+export function isEstablished({ raft }: SimNode): boolean {
+  return (
+    raft?.state.role === 'leader' &&
+    raft.state.commitIndex >= raft.state.termStartIndex &&
+    raft.state.termStartIndex > 0
+  );
+}
+
+/** Runs a scenario to its end. Returns the violation, if there is one. */
+export function runScenario(
+  driver: ScenarioDriver,
+  scenario: (driver: ScenarioDriver) => void,
+): Violation | undefined {
+  try {
+    scenario(driver);
+  } catch (error) {
+    if (!(error instanceof ScenarioAborted)) throw error;
+  }
+  return driver.world.violation;
+}

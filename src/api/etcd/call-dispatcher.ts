@@ -1,0 +1,87 @@
+import type { Identity } from '../../ports/requests.ts';
+import type { Http2Connection } from '../lines/server.ts';
+import type { EtcdNode } from './call.ts';
+import type { Endpoint } from './endpoints.ts';
+import { EtcdError, errorFromFailure, errorFromThrown, invalidToken, noLeader } from './errors.ts';
+import type { ServerCall } from './server-call.ts';
+
+/** Milliseconds between two looks for a leader, and without one until clients are sent to another node. */
+const LEADER_CHECK_INTERVAL_MS = 500;
+const NO_LEADER_TIMEOUT_MS = 3_000;
+
+/**
+ * Begins each call when it is known who makes it: the user of its token, or of the certificate. The latest token of each
+ * connection is remembered, so that it is checked once. Whether its login has ended is checked with each request.
+ */
+export class CallDispatcher {
+  readonly #node: EtcdNode;
+  readonly #tokenCache = new WeakMap<
+    Http2Connection,
+    { readonly token: string; readonly identity: Identity }
+  >();
+
+  /** The calls that go on until somebody ends them. */
+  readonly #streams = new Set<ServerCall>();
+  #leaderCheckedAt = 0;
+  /** When this node was last seen to have a leader. */
+  #leaderSeenAt: number;
+
+  constructor(node: EtcdNode) {
+    this.#node = node;
+    this.#leaderSeenAt = node.server.now();
+  }
+
+  /** Begins a call. `token`: as Authenticate has answered it, with or without "Bearer" before it. */
+  dispatch(call: ServerCall, endpoint: Endpoint, token: string | undefined): void {
+    const { connection } = call;
+    const run = (identity: Identity) => {
+      call.identity = identity;
+      connection.recordCall(identity);
+      if (call.needsLeader && this.#isLeaderless) {
+        call.end(noLeader());
+        return;
+      }
+      if (endpoint.isStreaming) this.#streams.add(call);
+      call.run(endpoint);
+    };
+    const cached = this.#tokenCache.get(connection);
+    if (token === undefined) run(connection.identity);
+    else if (cached?.token === token) run(cached.identity);
+    else this.#identify(connection, token).then(run, error => call.end(errorFromThrown(error)));
+  }
+
+  /** Whether this node has had no leader for longer than an election takes. Then another node may serve its clients. */
+  get #isLeaderless(): boolean {
+    return (
+      this.#leaderCheckedAt - this.#leaderSeenAt >= NO_LEADER_TIMEOUT_MS && this.#node.status.leader === null
+    );
+  }
+
+  /** Forgets the streams that are over, and ends those that need a leader if there is none. Called regularly. */
+  sweep(now: number): void {
+    for (const call of this.#streams) if (call.isFinished) this.#streams.delete(call);
+    if (now - this.#leaderCheckedAt < LEADER_CHECK_INTERVAL_MS) return;
+    this.#leaderCheckedAt = now;
+    if (this.#node.status.leader !== null) this.#leaderSeenAt = now;
+    if (!this.#isLeaderless) return;
+    for (const call of this.#streams) if (call.needsLeader) call.abort(noLeader());
+  }
+
+  /** The node shuts down: clients go on to another one. */
+  shutDown(): void {
+    for (const call of this.#streams) call.abort(new EtcdError('UNAVAILABLE', 'etcdserver: server stopped'));
+  }
+
+  async #identify(connection: Http2Connection, token: string): Promise<Identity> {
+    const bare = token.replace(/^Bearer +/i, '');
+    // The request keeps arriving while the password in the token is checked, and may be too large for an anonymous client.
+    if (connection.account.isAnonymous && this.#node.server.service.recognizes?.(bare))
+      connection.account.logIn();
+    const identity = await connection.identify(`Bearer ${bare}`);
+    if ('code' in identity)
+      throw identity.code === 'UNAUTHENTICATED' ? invalidToken() : errorFromFailure(identity);
+    // Without access control a token means nothing, but it may later.
+    if (identity.login !== undefined) this.#tokenCache.set(connection, { token, identity });
+    return identity;
+  }
+}

@@ -1,0 +1,144 @@
+import type { Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
+import { type Failure, failure } from '../wire/errors.ts';
+import { encodeReply, failed } from '../wire/reply.ts';
+import type { OverflowConnections } from './client-limits.ts';
+import { type Alpn, TLS_HANDSHAKE, type Tls } from './tls.ts';
+
+/** The first bytes of every HTTP/2 connection (RFC 9113 §3.4). No request line begins with them. */
+const HTTP2_PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
+
+const TLS_REQUIRED = failure(
+  'TLS_REQUIRED',
+  'this node speaks TLS: write raftlines:// before its address, or use openssl s_client -quiet, or ncat --ssl',
+);
+
+/** The protocol of a connection. */
+export type Protocol = 'lines' | 'http2';
+
+/** The protocols that a new connection may use. */
+export interface ProtocolOptions {
+  readonly tls: Tls | undefined;
+  /** Whether the connection may be HTTP/2, which the first bytes show. */
+  readonly acceptsHttp2: boolean;
+  /** The protocol that a client can choose in its TLS handshake. */
+  readonly alpn: Alpn;
+  readonly overflowConnections: OverflowConnections;
+}
+
+/** A new connection. Its first bytes show whether it uses TLS and which protocol it speaks. */
+export class ProtocolSniffer {
+  readonly socket: Socket;
+  readonly #options: ProtocolOptions;
+  readonly #onReady: (socket: Socket, protocol: Protocol) => void;
+  #firstBytes = Buffer.alloc(0);
+  #firstByteAt: number | undefined;
+  readonly #now: () => number;
+
+  /**
+   * `ready` is called once, when the protocol is known and the TLS handshake is done. Its socket still has all bytes of
+   * the client.
+   */
+  constructor(
+    socket: Socket,
+    now: () => number,
+    options: ProtocolOptions,
+    onReady: (socket: Socket, protocol: Protocol) => void,
+  ) {
+    this.socket = socket;
+    this.#now = now;
+    this.#options = options;
+    this.#onReady = onReady;
+    socket.on('error', ignore);
+    socket.once('readable', this.#sniff);
+    socket.once('end', this.#onEnd);
+  }
+
+  /** The time of the first byte; undefined before it. */
+  get firstByteAt(): number | undefined {
+    return this.#firstByteAt;
+  }
+
+  /**
+   * Clients of HTTP/2 and TLS send their first bytes at once. So a client that has sent nothing gets the refusal as a
+   * line.
+   */
+  rejectOverLimit(): void {
+    this.#reject(this.#options.overflowConnections.rejection);
+  }
+
+  #reject(reason: Failure): void {
+    if (this.#firstByteAt !== undefined && this.#firstBytes[0] === TLS_HANDSHAKE) this.socket.destroy();
+    else if (this.socket.writable) this.socket.end(this.#formatRejection(reason));
+  }
+
+  /** A refusal in the protocol of the port. */
+  #formatRejection(reason: Failure): string {
+    if (this.#options.alpn === 'h2') return `${encodeReply(null, failed(reason))}\n`;
+    const message = reason === TLS_REQUIRED ? 'this port speaks TLS: ask for https://' : reason.message;
+    const headers = 'connection: close\r\ncontent-type: text/plain; charset=utf-8';
+    return `HTTP/1.1 400 Bad Request\r\n${headers}\r\n\r\n${reason.code}: ${message}\n`;
+  }
+
+  readonly #sniff = (): void => {
+    const chunk: Buffer | null = this.socket.read();
+    if (chunk !== null) this.#firstBytes = Buffer.concat([this.#firstBytes, chunk]);
+    if (this.#firstBytes.length > 0) this.#firstByteAt ??= this.#now();
+    const { tls, acceptsHttp2, alpn } = this.#options;
+    if (tls !== undefined && this.#firstBytes.length > 0) {
+      if (this.#firstBytes[0] === TLS_HANDSHAKE) {
+        this.#releaseSocket();
+        this.socket.on('error', ignore);
+        tls.accept(this.socket, alpn, socket => this.#onSecure(socket, tls));
+        return;
+      }
+      if (!tls.isOptional) {
+        // Reads and drops the input: closing the socket with unread input would reset the connection.
+        this.#reject(TLS_REQUIRED);
+        this.socket.resume();
+        return;
+      }
+    }
+    const comparedBytes = acceptsHttp2 ? Math.min(this.#firstBytes.length, HTTP2_PREFACE.length) : 0;
+    const matchesPreface =
+      acceptsHttp2 &&
+      this.#firstBytes.subarray(0, comparedBytes).equals(HTTP2_PREFACE.subarray(0, comparedBytes));
+    const needsMoreBytes = matchesPreface
+      ? comparedBytes < HTTP2_PREFACE.length
+      : this.#firstBytes.length === 0;
+    if (needsMoreBytes && !this.socket.destroyed) {
+      this.socket.once('readable', this.#sniff);
+      return;
+    }
+    this.#releaseSocket();
+    this.#onReady(this.socket, matchesPreface ? 'http2' : 'lines');
+  };
+
+  /** Puts the bytes back, and removes the listeners. */
+  #releaseSocket(): void {
+    if (this.#firstBytes.length > 0) this.socket.unshift(this.#firstBytes);
+    this.socket.off('error', ignore);
+    this.socket.off('end', this.#onEnd);
+  }
+
+  #onSecure(socket: TLSSocket, tls: Tls): void {
+    const rejection = tls.checkClientCertificate(socket);
+    const speaksHttp2 = socket.alpnProtocol === 'h2';
+    if (rejection === undefined) this.#onReady(socket, speaksHttp2 ? 'http2' : 'lines');
+    else {
+      socket.on('error', ignore);
+      if (speaksHttp2) socket.destroy();
+      else socket.end(this.#formatRejection(rejection));
+      socket.resume();
+    }
+  }
+
+  /** The client has closed its side before its protocol was known. */
+  readonly #onEnd = (): void => {
+    this.socket.end();
+  };
+}
+
+function ignore(): void {
+  // `close` follows.
+}

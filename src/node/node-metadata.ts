@@ -1,0 +1,111 @@
+import type { DataDirectory, Founding } from '../disk/data-directory.ts';
+import { diskFull, isNoSpace, isOutOfDescriptors } from '../disk/disk-errors.ts';
+import type { OpenedJournal } from '../disk/journal-open.ts';
+import type { LevelHold } from '../state/command-levels.ts';
+import { type Failure, failure } from '../wire/errors.ts';
+
+/** The failure if an error is a lack of disk space or file descriptors, which is temporary. */
+export function resourceShortageOf(error: unknown, id: string): Failure | undefined {
+  if (isNoSpace(error)) return diskFull(`the disk of ${id}`);
+  if (!isOutOfDescriptors(error)) return undefined;
+  return failure('BUSY', `${id} has no file descriptor left; it continues when some are free`);
+}
+
+/** What a member writes into its data directory beside the log, since the log may lose it, or earlier versions do not read it. */
+export class NodeMetadata {
+  readonly #id: string;
+  readonly #directory: DataDirectory;
+  readonly #directoryIds: Map<string, string>;
+  #isRemoved: boolean;
+  #isSoleFounder: boolean;
+  #absent: readonly string[];
+  #featureLevel: number;
+  #hold: LevelHold | undefined;
+
+  constructor(
+    id: string,
+    { directory, peers, recovered, level, hold, isSoleFounder, absent }: OpenedJournal,
+  ) {
+    this.#id = id;
+    this.#directory = directory;
+    this.#directoryIds = new Map(Object.entries(peers));
+    this.#isRemoved = recovered.wasMember === true;
+    this.#isSoleFounder = isSoleFounder;
+    this.#absent = absent;
+    this.#featureLevel = level;
+    this.#hold = hold;
+  }
+
+  /** The data-directory ids of other nodes, from their first handshakes. */
+  get directoryIds(): ReadonlyMap<string, string> {
+    return this.#directoryIds;
+  }
+
+  /** Whether this node bootstrapped its cluster from a `--nodes` that lists only itself. */
+  get isSoleFounder(): boolean {
+    return this.#isSoleFounder;
+  }
+
+  /** Whether `init --force` created the cluster without a node, and this node has not met it since. */
+  isAbsent(id: string): boolean {
+    return this.#absent.includes(id) && !this.#directoryIds.has(id);
+  }
+
+  /** The level of the cluster. */
+  get level(): number {
+    return this.#featureLevel;
+  }
+
+  /** The latest hold of the cluster's level. */
+  get hold(): LevelHold | undefined {
+    return this.#hold;
+  }
+
+  /** Calls `write`. False if the disk is full or no file descriptor is left. The caller must then try again later. */
+  tryWrite(write: () => void): boolean {
+    try {
+      write();
+      return true;
+    } catch (error) {
+      if (resourceShortageOf(error, this.#id) === undefined) throw error;
+      return false;
+    }
+  }
+
+  /** This node is now part of a cluster. `list`: the id that a cluster of its `--nodes` would have. */
+  joinCluster(cluster: string, nodeListId: string | undefined, founding: Founding = {}): void {
+    const { peers = {}, absent = [], soleFounder = false } = founding;
+    this.#directory.joinCluster(cluster, { ...founding, list: nodeListId });
+    this.#isSoleFounder ||= soleFounder;
+    if (absent.length > 0) this.#absent = absent;
+    for (const [id, directoryId] of Object.entries(peers)) this.#directoryIds.set(id, directoryId);
+  }
+
+  /** Throws if the disk is full, since an id that is not durable must not be used. */
+  saveDirectoryId(node: string, directoryId: string): void {
+    this.#directory.savePeerInstance(node, directoryId);
+    this.#directoryIds.set(node, directoryId);
+  }
+
+  /** This node was removed. The log may lose that information. */
+  saveRemoval(): void {
+    this.#isRemoved ||= this.tryWrite(() => this.#directory.setRemoved());
+  }
+
+  /**
+   * The cluster has a new level, so earlier versions must refuse to start on this directory. This blocks until the file is
+   * durable, which happens once for each level: when a cluster begins, and after an upgrade. Every change of this file
+   * replaces the whole file, so a write in the background could undo another change, such as that this node was removed.
+   */
+  saveFeatureLevel(level: number): void {
+    if (level > this.#featureLevel && this.tryWrite(() => this.#directory.setLevel(level)))
+      this.#featureLevel = level;
+  }
+
+  /** The level of the cluster is held. Throws if the disk is full. */
+  saveHold(hold: LevelHold): void {
+    if (hold.level <= (this.#hold?.level ?? 0)) return;
+    this.#directory.setHold(hold);
+    this.#hold = hold;
+  }
+}

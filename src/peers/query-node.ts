@@ -1,0 +1,194 @@
+import type { LookupFunction, Socket } from 'node:net';
+import split2 from 'split2';
+import { WholeLineStream } from '../net/line-input.ts';
+import { HandshakeInitiator, NO_SECURITY, type Security } from '../net/security.ts';
+import { describeTrustError } from '../net/tls.ts';
+import { type Failure, rejectRequest } from '../wire/errors.ts';
+import { LIMITS, MAX_TIMER_MS } from '../wire/limits.ts';
+import type { Outcome } from '../wire/reply.ts';
+import { AddressRotation, connectToNode, type PendingConnection } from './dialling.ts';
+
+/** How a connection to another node is protected: by TLS, and by a proof that this node knows the secret. */
+interface SecurityMode {
+  readonly isEncrypted: boolean;
+  readonly usesSecret: boolean;
+}
+
+/** The ways to try, in this order. There are several only while a cluster changes to TLS or to a secret. */
+function securityModesOf({ tls, secret, isInsecure }: Security): readonly SecurityMode[] {
+  const plain = { isEncrypted: false, usesSecret: secret !== undefined };
+  return [
+    ...(tls === undefined ? [] : [{ isEncrypted: true, usesSecret: false }]),
+    ...(tls === undefined || tls.isOptional ? [plain] : []),
+    ...(secret !== undefined && isInsecure ? [{ isEncrypted: false, usesSecret: false }] : []),
+  ];
+}
+
+/** A node to ask. Without an id, any node of the cluster may answer. */
+export interface TargetNode {
+  readonly id?: string;
+  readonly address: string;
+}
+
+export interface QueryOptions {
+  /** The certificates and the secret of this node. */
+  readonly security?: Security | undefined;
+  /** The HTTP proxy for connections to other nodes, if there is one. */
+  readonly proxy?: string | undefined;
+  /** The user as whom to log in before the request. */
+  readonly login?: { readonly user: string; readonly password: string } | undefined;
+  /** Ends the attempt. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** The other node answers, but one of the two nodes does not accept the other. The message follows the name of the node. */
+class PeerRejectedError extends Error {}
+
+/**
+ * Sends one request to another node, like a client. If this node has certificates or a secret, it proves that it is a
+ * node of the cluster. Throws NODE_UNREACHABLE if no answer comes within `timeout` milliseconds, or with the detail
+ * `rejected` if one of the two nodes does not accept the other. All addresses of the host name share the time.
+ */
+export async function queryNode(
+  node: TargetNode,
+  request: object,
+  timeoutMs: number,
+  { security = NO_SECURITY, proxy, login, signal }: QueryOptions = {},
+): Promise<Outcome> {
+  const addresses = new AddressRotation();
+  const modes = securityModesOf(security);
+  const url = proxy === undefined ? undefined : new URL(proxy);
+  const deadline = performance.now() + timeoutMs;
+  for (let addressIndex = 0; ; addressIndex += 1) {
+    const timeBudgetMs = () => (deadline - performance.now()) / Math.max(1, addresses.count - addressIndex);
+    let lastError: Error | undefined;
+    for (const mode of modes) {
+      try {
+        return await attemptQuery(node, request, {
+          security,
+          mode,
+          addresses,
+          proxy: url,
+          login,
+          timeBudgetMs,
+          signal,
+        });
+      } catch (error) {
+        signal?.throwIfAborted();
+        lastError = error instanceof Error ? error : new Error(String(error));
+      }
+    }
+    addresses.advance();
+    if (addressIndex + 1 < addresses.count) continue;
+    const name = node.id === undefined ? node.address : `${node.id} at ${node.address}`;
+    const details = { node: node.id ?? node.address };
+    if (lastError instanceof PeerRejectedError)
+      rejectRequest('NODE_UNREACHABLE', `${name} ${lastError.message}`, { ...details, rejected: true });
+    const errorMessage = `${name} does not answer (${lastError?.message}); start it, or correct its address`;
+    rejectRequest('NODE_UNREACHABLE', errorMessage, details);
+  }
+}
+
+interface Attempt {
+  readonly security: Security;
+  readonly mode: SecurityMode;
+  readonly addresses: AddressRotation;
+  readonly proxy: URL | undefined;
+  readonly login: QueryOptions['login'];
+  /** Milliseconds that are left for this attempt. */
+  readonly timeBudgetMs: () => number;
+  readonly signal: AbortSignal | undefined;
+}
+
+async function attemptQuery(node: TargetNode, request: object, attempt: Attempt): Promise<Outcome> {
+  const { security, mode, addresses, proxy, login, timeBudgetMs, signal } = attempt;
+  let connecting: PendingConnection | undefined;
+  let timer: NodeJS.Timeout | undefined;
+  const abort = () => connecting?.destroy(new Error('aborted'));
+  signal?.addEventListener('abort', abort);
+  try {
+    return await new Promise<Outcome>((resolve, reject) => {
+      const restartTimer = () => {
+        clearTimeout(timer);
+        const timeoutMs = Math.min(Math.ceil(timeBudgetMs()), MAX_TIMER_MS);
+        timer = setTimeout(() => reject(new Error(`no answer within ${timeoutMs} ms`)), timeoutMs);
+      };
+      restartTimer();
+      const lookup: LookupFunction = (name, options, done) =>
+        addresses.lookup(name, options, (...found) => {
+          restartTimer(); // the number of addresses, and so the share, is known now
+          done(...found);
+        });
+      const onOpen = (socket: Socket) => {
+        connecting = socket;
+        const { tls, id } = security;
+        const handshake = { op: 'peer', protocol: 1, from: id, to: node.id, asks: true };
+        const initiator = mode.usesSecret ? new HandshakeInitiator(handshake, security, false) : undefined;
+        const start = (readySocket: Socket) =>
+          exchangeMessages(readySocket, request, { initiator, login }).then(resolve, reject);
+        if (tls === undefined || !mode.isEncrypted) void start(socket);
+        else {
+          const tlsSocket = tls.connect(socket, node.id, () => void start(tlsSocket));
+          tlsSocket.once('error', error => {
+            const reason = describeTrustError(error);
+            reject(reason === undefined ? error : untrustedError(reason));
+          });
+        }
+      };
+      connecting = connectToNode(node.address, { lookup, proxy }, onOpen, reject);
+    });
+  } finally {
+    clearTimeout(timer);
+    signal?.removeEventListener('abort', abort);
+    connecting?.destroy();
+  }
+}
+
+interface Authentication {
+  readonly initiator: HandshakeInitiator | undefined;
+  readonly login: QueryOptions['login'];
+}
+
+/** Does the handshake and the login if there are any, sends the request, and resolves with the answer. */
+async function exchangeMessages(
+  socket: Socket,
+  request: object,
+  { initiator, login }: Authentication,
+): Promise<Outcome> {
+  const lines = socket.pipe(new WholeLineStream(LIMITS.line)).pipe(split2('\n', JSON.parse));
+  const send = (message: object) => socket.write(`${JSON.stringify(message)}\n`);
+  let handshakeMessage: object | undefined = initiator?.firstMessage;
+  let loginReply: Outcome | undefined;
+  const firstRequest = login === undefined ? request : { op: 'auth', ...login };
+  send(handshakeMessage ?? firstRequest);
+  for await (const reply of lines as AsyncIterable<Outcome>) {
+    if (handshakeMessage === undefined) {
+      // The node has not handled the request.
+      if (!reply.ok && reply.error.code === 'TLS_REQUIRED') throw rejectedError(reply.error);
+      if (login !== undefined && loginReply === undefined) {
+        loginReply = reply;
+        send(request);
+        continue;
+      }
+      // A cluster without users refuses every login, and then accepts the request.
+      const isUnauthenticated = !reply.ok && reply.error.code === 'UNAUTHENTICATED';
+      return isUnauthenticated && loginReply?.ok === false ? loginReply : reply;
+    }
+    if (!reply.ok) throw rejectedError(reply.error);
+    try {
+      handshakeMessage = initiator?.nextMessage(reply);
+    } catch (error) {
+      throw untrustedError((error as Error).message);
+    }
+    send(handshakeMessage ?? firstRequest);
+  }
+  throw new Error('it closed the connection');
+}
+
+function untrustedError(reason: string): PeerRejectedError {
+  return new PeerRejectedError(`is not trusted: ${reason}`);
+}
+
+function rejectedError({ message }: Failure): PeerRejectedError {
+  return new PeerRejectedError(`refuses this node: ${message}`);
+}

@@ -1,0 +1,107 @@
+import { Notification } from '../ports/requests.ts';
+import { fieldsOfAttribution, fieldsOfEvent } from '../state/change-list.ts';
+import type { Attribution, KeyEvent } from '../state/history.ts';
+import type { Work } from '../state/store.ts';
+
+/** Events that are serialised in one step. */
+const EVENTS_PER_STEP = 64;
+/** The cache begins a new generation when the current one has this many events. */
+const MAX_CACHED_EVENTS = 8_192;
+/** The same limit for the characters of the events. */
+const MAX_CACHED_CHARACTERS = 8_388_608;
+/**
+ * Events are cached only if their revision has at most this many. A larger revision would push out all other events.
+ */
+const MAX_CACHEABLE_REVISION_EVENTS = 1_024;
+/** Events in a chunk of a large revision, which a protocol encodes in one step. */
+const EVENTS_PER_CHUNK = 1_024;
+/** Characters of a part of a long text. */
+const PART_CHARACTERS = 65_536;
+/**
+ * The most characters that the events of one revision may take. More could fill the memory of this node and its
+ * clients.
+ */
+export const MAX_NOTIFICATION_CHARACTERS = 67_108_864;
+
+/** Events as JSON, with and without the previous value. */
+type JsonCache = Readonly<Record<'with' | 'without', Map<KeyEvent, string>>>;
+
+/** Serialises the events of watches. With its cache, each event is serialised once for all watchers. */
+export class EventSerializer {
+  /**
+   * The cache has two generations, and the older one is dropped as a whole. Deleting the oldest items of a `Map` one by
+   * one is slow.
+   */
+  #currentGeneration = emptyCache();
+  #previousGeneration = emptyCache();
+  #count = 0;
+  #characters = 0;
+
+  /**
+   * The notification with these events of a revision; undefined if it would be too large. `attribution` is set if the
+   * notification should include it.
+   */
+  *notificationOf(
+    rev: number,
+    events: readonly KeyEvent[],
+    withPrev: boolean,
+    attribution?: Attribution,
+  ): Work<Notification | undefined> {
+    const parts: string[] = [];
+    const header = { rev, ...(attribution && fieldsOfAttribution(attribution)) };
+    let part = attribution === undefined ? `"rev":${rev}` : JSON.stringify(header).slice(1, -1);
+    part += ',"events":[';
+    let size = 0;
+    for (let index = 0; index < events.length; index += 1) {
+      const event = events[index] as KeyEvent;
+      if (index > 0) part += ',';
+      part +=
+        events.length > MAX_CACHEABLE_REVISION_EVENTS
+          ? JSON.stringify(fieldsOfEvent(event, withPrev))
+          : this.#serializeEvent(event, withPrev);
+      if (part.length >= PART_CHARACTERS) {
+        size += part.length;
+        if (size > MAX_NOTIFICATION_CHARACTERS) return undefined;
+        parts.push(part);
+        part = '';
+        yield;
+      } else if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
+    }
+    parts.push(`${part}]`);
+    const fieldsOf = (some: readonly KeyEvent[]) => ({
+      ...header,
+      events: some.map(event => fieldsOfEvent(event, withPrev)),
+    });
+    const chunks = () => chunksOf(events, fieldsOf);
+    return new Notification(() => fieldsOf(events), parts, { rev, events: events.length, chunks });
+  }
+
+  #serializeEvent(event: KeyEvent, withPrev: boolean): string {
+    const kind = withPrev ? 'with' : 'without';
+    let json = this.#currentGeneration[kind].get(event);
+    if (json !== undefined) return json;
+    json = this.#previousGeneration[kind].get(event) ?? JSON.stringify(fieldsOfEvent(event, withPrev));
+    if (this.#count >= MAX_CACHED_EVENTS || this.#characters >= MAX_CACHED_CHARACTERS) {
+      this.#previousGeneration = this.#currentGeneration;
+      this.#currentGeneration = emptyCache();
+      this.#count = 0;
+      this.#characters = 0;
+    }
+    this.#currentGeneration[kind].set(event, json);
+    this.#count += 1;
+    this.#characters += json.length;
+    return json;
+  }
+}
+
+function* chunksOf<Chunk>(
+  events: readonly KeyEvent[],
+  convert: (some: readonly KeyEvent[]) => Chunk,
+): Generator<Chunk> {
+  for (let index = 0; index < events.length; index += EVENTS_PER_CHUNK)
+    yield convert(events.slice(index, index + EVENTS_PER_CHUNK));
+}
+
+function emptyCache(): JsonCache {
+  return { with: new Map(), without: new Map() };
+}

@@ -1,0 +1,457 @@
+import { diskFull } from '../disk/disk-errors.ts';
+import type { RequestForwarder } from '../peers/forwarding.ts';
+import { type Clock, TIME_SLICE_MS } from '../ports/clock.ts';
+import type { Pipeline, Responder } from '../ports/requests.ts';
+import type { Core } from '../raft/core.ts';
+import type { Entry, Proposal } from '../raft/log.ts';
+import type { State } from '../raft/state.ts';
+import {
+  type Command,
+  describeUnknownCommand,
+  isCommand,
+  loginField,
+  MAX_FEATURE_LEVEL,
+  OutdatedVersionError,
+  requiredFeatureLevel,
+} from '../state/command-levels.ts';
+import { apply, needsTime, startLongCommand } from '../state/commands.ts';
+import type { Work } from '../state/store.ts';
+import { type Failure, failure } from '../wire/errors.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
+import { IndexedQueue } from '../wire/indexed-queue.ts';
+import type { WriteRequest } from '../wire/ops.ts';
+import { failed, type Outcome } from '../wire/reply.ts';
+import { getOwn } from '../wire/text.ts';
+import type { ClusterFeatureLevel } from './cluster-level.ts';
+import type { ClusterTime } from './cluster-time.ts';
+import type { ReplicaContext } from './context.ts';
+import { isMemoryFull, memoryFullFailure, needsMemory } from './full-memory.ts';
+import {
+  isLeaderWaitOver,
+  leaderOf,
+  leaderWaitDeadline,
+  noLeader,
+  noQuorum,
+  notLeader,
+  type PendingRequest,
+  shuttingDown,
+} from './leadership.ts';
+
+/** Bytes of uncommitted changes that a leader accepts, unless its heap is small. */
+const MAX_UNCOMMITTED_BYTES = 67_108_864;
+/** Steps that a long command may take in one turn. */
+const MAX_STEPS_PER_CYCLE = 16;
+
+/** A change that this node has appended to its log as the leader of `term`. */
+interface ProposedWrite extends Omit<PendingRequest<WriteRequest>, 'request'> {
+  readonly term: number;
+  readonly size: number;
+}
+
+/**
+ * The changes of one pipeline that were forwarded to the leader of one term, and those that wait for their answers.
+ */
+interface ForwardQueue {
+  leader: string | null;
+  term: number;
+  /** Forwarded changes without an answer. */
+  inFlight: number;
+  /** Changes since `unanswered` was last 0. Each gets this number as its place. */
+  lastSequence: number;
+  /** Changes that the leader refused, or that came after the leader had changed, with their places in the series. */
+  readonly held: { readonly sequence: number; readonly pending: PendingRequest<WriteRequest> }[];
+}
+
+type Context = Pick<
+  ReplicaContext,
+  'store' | 'core' | 'state' | 'storage' | 'clock' | 'memory' | 'leaderTimeout' | 'scheduleTurn'
+>;
+
+/**
+ * The changes that are under way. The leader appends them to its log, and answers when their entries are applied.
+ * Other nodes forward them to the leader, and keep them while there is none.
+ *
+ * The changes of a pipeline take effect in the order in which they were sent, even if the leader changes. The rule:
+ * changes for the same leader in the same term are forwarded without waiting. A change for another leader or term
+ * waits until all before it are answered. Changes that a leader has refused are sent again, in their order, when it
+ * has answered all of them.
+ *
+ * This is correct because a leader accepts forwarded changes in order, and only for the term for which they were
+ * sent. So if it refuses one, it has accepted none behind it. And when an entry is replaced in the log, all entries
+ * behind it are replaced, too.
+ */
+export class Writes {
+  readonly #context: Context;
+  readonly #core: Core;
+  readonly #state: State;
+  readonly #clock: Clock;
+  readonly #forwarding: RequestForwarder;
+  readonly #time: ClusterTime;
+  readonly #featureLevel: ClusterFeatureLevel;
+  /** Changes that go into the log in this turn. */
+  #toPropose: PendingRequest<WriteRequest>[] = [];
+  /** Changes that wait until a leader is known, or until it accepts changes again. */
+  #awaitingLeader: PendingRequest<WriteRequest>[] = [];
+  readonly #forwardQueues = new WeakMap<Pipeline, ForwardQueue>();
+  /** Forwarded changes without an answer, in all pipelines. */
+  #forwardsInFlight = 0;
+  /** The series in which changes wait. */
+  readonly #blockedQueues = new Set<ForwardQueue>();
+  readonly #proposed = new IndexedQueue<ProposedWrite>();
+  #uncommittedBytes = 0;
+  readonly #maxUncommittedBytes: number;
+  /** The result of `isMemoryFull` at the last sweep. To ask all nodes again for each change would take too long. */
+  #isMemoryFull = false;
+  /** The command that is being applied, while it takes more than one turn. */
+  #longCommand: Work<Outcome> | undefined;
+
+  constructor(
+    context: Context,
+    forwarding: RequestForwarder,
+    time: ClusterTime,
+    featureLevel: ClusterFeatureLevel,
+  ) {
+    this.#context = context;
+    this.#core = context.core;
+    this.#state = context.state;
+    this.#clock = context.clock;
+    this.#forwarding = forwarding;
+    this.#time = time;
+    this.#featureLevel = featureLevel;
+    this.#maxUncommittedBytes = context.memory.capLimit(MAX_UNCOMMITTED_BYTES);
+  }
+
+  /** Takes a change from a client, or one that another node has forwarded. */
+  submit(request: WriteRequest, responder: Responder): void {
+    if (request.op === 'set-user' && request.password !== undefined) {
+      const message = 'a password is hashed by the node that a client talks to, and never forwarded';
+      responder.reply(failed(failure('BAD_REQUEST', message, { field: 'password' })));
+      return;
+    }
+    const until = leaderWaitDeadline(responder, this.#clock.now(), this.#context.leaderTimeout);
+    const pending = { request, responder, until };
+    const queue = this.#forwardsInFlight === 0 ? undefined : this.#forwardQueueOf(responder);
+    if (queue === undefined || this.#canSendNow(queue)) this.#route(pending);
+    else this.#hold(queue, this.#nextSequence(queue), pending);
+  }
+
+  #forwardQueueOf({ pipeline }: Responder): ForwardQueue | undefined {
+    return pipeline === undefined ? undefined : this.#forwardQueues.get(pipeline);
+  }
+
+  /** Whether the next change of a pipeline can be sent on, although earlier ones are not answered yet. */
+  #canSendNow({ inFlight, held, leader, term }: ForwardQueue): boolean {
+    const state = this.#state;
+    return inFlight === 0 || (held.length === 0 && leader === state.leader && term === state.term);
+  }
+
+  #nextSequence(queue: ForwardQueue): number {
+    queue.lastSequence += 1;
+    return queue.lastSequence;
+  }
+
+  #hold(queue: ForwardQueue, sequence: number, pending: PendingRequest<WriteRequest>): void {
+    queue.held.push({ sequence, pending });
+    this.#blockedQueues.add(queue);
+  }
+
+  /** Appends a change to the log if this node leads, or else forwards it to the leader, or lets it wait for one. */
+  #route(pending: PendingRequest<WriteRequest>): void {
+    const { request, responder } = pending;
+    const state = this.#state;
+    const { role, leader, transfer } = state;
+    const isLeader = role === 'leader' && (responder.term ?? state.term) === state.term;
+    const mustQueue = this.#awaitingLeader.length > 0 && (request.forward !== false || role === 'leader');
+    if (mustQueue || (isLeader && transfer !== undefined)) this.#awaitingLeader.push(pending);
+    else if (isLeader) this.#accept(pending);
+    else if (request.forward === false) responder.reply(failed(notLeader(leaderOf(state))));
+    else if (leader !== null) this.#forward(pending, leader);
+    else if (isLeaderWaitOver(this.#core, pending, this.#clock.now()))
+      responder.reply(failed(noLeader(this.#core)));
+    else this.#awaitingLeader.push(pending);
+  }
+
+  /** At the leader: a change goes into the log in this turn, unless there is a reason to refuse it. */
+  #accept(pending: PendingRequest<WriteRequest>): void {
+    const rejection = this.#checkAdmission(pending.request);
+    if (rejection === undefined) {
+      this.#toPropose.push(pending);
+      this.#context.scheduleTurn();
+    } else pending.responder.reply(failed(rejection));
+  }
+
+  #forward(pending: PendingRequest<WriteRequest>, leader: string): void {
+    const { request, responder } = pending;
+    const { configuration, term } = this.#state;
+    const rejection = this.#featureLevel.checkLeaderSupport(leader, request);
+    if (rejection === undefined) {
+      const address = getOwn(configuration.nodes, leader) ?? 'an unknown address';
+      this.#forwarding.forward(request, this.#forwardResponder(pending), { id: leader, address }, term);
+    } else responder.reply(failed(rejection));
+  }
+
+  /**
+   * Handles the answer to a forwarded change. If the other node does not lead (any more), the change waits here
+   * again.
+   */
+  #forwardResponder(pending: PendingRequest<WriteRequest>): Responder {
+    const { responder } = pending;
+    const queue = this.#trackForward(responder.pipeline);
+    const sequence = queue === undefined ? 0 : this.#nextSequence(queue);
+    return {
+      deadline: responder.deadline,
+      login: responder.login,
+      who: responder.who,
+      reply: outcome => {
+        const hasNoLeader =
+          !outcome.ok && (outcome.error.code === 'NOT_LEADER' || outcome.error.code === 'NO_LEADER');
+        const shouldRetry = hasNoLeader && outcome.error.definite && this.#clock.now() <= pending.until;
+        if (!shouldRetry) responder.reply(outcome);
+        else if (queue === undefined) this.#awaitingLeader.push(pending);
+        else this.#hold(queue, sequence, pending);
+        if (queue !== undefined) this.#onForwardReply(queue);
+      },
+    };
+  }
+
+  /** Counts a change of a pipeline that is forwarded to the leader. */
+  #trackForward(pipeline: Pipeline | undefined): ForwardQueue | undefined {
+    if (pipeline === undefined) return undefined;
+    let queue = this.#forwardQueues.get(pipeline);
+    if (queue === undefined) {
+      queue = { leader: null, term: 0, inFlight: 0, lastSequence: 0, held: [] };
+      this.#forwardQueues.set(pipeline, queue);
+    }
+    if (queue.inFlight === 0) {
+      const { leader, term } = this.#state;
+      queue.leader = leader;
+      queue.term = term;
+    }
+    queue.inFlight += 1;
+    this.#forwardsInFlight += 1;
+    return queue;
+  }
+
+  /** A forwarded change is answered. After the last answer of a series, the waiting changes are sent, in their order. */
+  #onForwardReply(queue: ForwardQueue): void {
+    queue.inFlight -= 1;
+    this.#forwardsInFlight -= 1;
+    if (queue.inFlight > 0) return;
+    queue.lastSequence = 0;
+    if (!this.#blockedQueues.delete(queue)) return;
+    const held = queue.held.splice(0).sort((a, b) => a.sequence - b.sequence);
+    const { leader, term } = this.#state;
+    // The same leader would refuse them again now. They wait for the next sweep.
+    const isSameLeader = leader === queue.leader && term === queue.term;
+    for (const { pending } of held) {
+      if (pending.responder.deadline <= this.#clock.now()) continue; // the client has got a timeout
+      if (isSameLeader) this.#awaitingLeader.push(pending);
+      else this.#route(pending);
+    }
+  }
+
+  /** Why this leader refuses a change; undefined when it accepts it. */
+  #checkAdmission(request: WriteRequest): Failure | undefined {
+    if (this.#context.storage.isFull) return diskFull("the leader's disk");
+    const { store, memory } = this.#context;
+    if (this.#isMemoryFull && needsMemory(request, store, memory)) return memoryFullFailure(store, memory);
+    if (!this.#state.hasQuorum) return noQuorum();
+    return undefined;
+  }
+
+  /** The leader has changed: sends it the changes that wait for a leader. */
+  onLeaderChange(): void {
+    if (this.#state.leader === null) return;
+    const awaitingLeader = this.#awaitingLeader;
+    this.#awaitingLeader = [];
+    for (const pending of awaitingLeader) this.#route(pending);
+  }
+
+  /** Appends the changes of this turn to the log, all at once. */
+  propose(): void {
+    const toPropose = this.#toPropose;
+    if (toPropose.length === 0) return;
+    const state = this.#state;
+    if (state.role !== 'leader' || state.transfer !== undefined) {
+      this.#toPropose = [];
+      for (const pending of toPropose) this.#route(pending);
+      return;
+    }
+    // A new leader knows the time, the level and the first user only when its no-op is applied.
+    if (!this.#time.canPropose) return;
+    this.#toPropose = [];
+    const clusterTime = this.#time.now();
+    const firstIndex = state.log.last.index + 1;
+    const proposals: Proposal[] = [];
+    const rejected: [Responder, Failure][] = [];
+    const accepted: ProposedWrite[] = [];
+    for (const { request, responder, until } of toPropose) {
+      const rejection = this.#checkProposal(request);
+      if (rejection !== undefined) {
+        rejected.push([responder, rejection]);
+        continue;
+      }
+      const command = this.#commandOf(request, responder, clusterTime);
+      // Asked only for a change that goes into the log, since the answer counts as written.
+      if (proposals.length === 0) Object.assign(command, this.#time.timeOfDay(clusterTime));
+      const proposal = this.#context.storage.encode(firstIndex + proposals.length, state.term, command);
+      proposals.push(proposal);
+      accepted.push({ responder, until, term: state.term, size: proposal.size });
+      this.#uncommittedBytes += proposal.size;
+    }
+    // The records contain their indexes. So nobody gets a reply, which could append to the log, before they are in it.
+    if (proposals.length > 0) this.#core.propose(proposals);
+    let index = firstIndex;
+    for (const proposed of accepted) {
+      this.#replyOutcomeUnknown(index, 'the leader changed');
+      this.#proposed.set(index, proposed);
+      index += 1;
+    }
+    for (const [responder, rejection] of rejected) responder.reply(failed(rejection));
+  }
+
+  /** Why a write cannot enter the log in this turn; undefined if it can. */
+  #checkProposal(request: WriteRequest): Failure | undefined {
+    if (!this.#featureLevel.allows(request)) return this.#featureLevel.rejectionFor(request);
+    if (this.#uncommittedBytes < this.#maxUncommittedBytes) return undefined;
+    return failure('BUSY', 'the leader has too many uncommitted writes; retry in a moment');
+  }
+
+  /** Applies an entry, and answers its client. False when the entry takes longer: call again in a later turn. */
+  apply({ index, term, command }: Entry): boolean {
+    const proposed = this.#proposed.get(index);
+    // This node knows the commands that it has proposed itself.
+    if (proposed?.term !== term && requiredFeatureLevel(command) > MAX_FEATURE_LEVEL)
+      throw new OutdatedVersionError(
+        this.#state.id,
+        `entry ${index} of the log holds ${describeUnknownCommand(command)}`,
+      );
+    const outcome = isCommand(command) ? this.#applyCommand(term, command) : undefined;
+    if (this.#longCommand !== undefined) return false;
+    if (proposed === undefined) return true;
+    this.#removeProposal(index, proposed);
+    if (proposed.term === term && outcome !== undefined) proposed.responder.reply(outcome);
+    else {
+      const message = 'the leader changed, and this was not done; try again';
+      proposed.responder.reply(failed(failure('NOT_LEADER', message, { leader: null })));
+    }
+    return true;
+  }
+
+  /** Applies a command. Undefined while `#longCommand` is not done. */
+  #applyCommand(term: number, command: Command): Outcome | undefined {
+    if (this.#longCommand === undefined) {
+      if (command.op !== 'upgrade' && command.at !== undefined)
+        this.#time.onTimeApplied(term, command.at, command.op === 'time');
+      this.#longCommand = startLongCommand(this.#context.store, command);
+      if (this.#longCommand === undefined) return apply(this.#context.store, command);
+    }
+    const deadline = this.#clock.now() + TIME_SLICE_MS;
+    for (let steps = 0; steps < MAX_STEPS_PER_CYCLE && this.#clock.now() < deadline; steps += 1) {
+      const { done, value } = this.#longCommand.next();
+      if (done !== true) continue;
+      this.#longCommand = undefined;
+      return value;
+    }
+    return undefined;
+  }
+
+  /** The command for the log: the request without the fields that only matter on the way to the leader. */
+  #commandOf(request: WriteRequest, { login, who }: Responder, clusterTime: number): object {
+    const { id, timeout, forward, ...command } = request;
+    const { store } = this.#context;
+    // Once there are users, every member knows the field.
+    if (login !== undefined && store.access.lastId > 0)
+      Object.assign(command, { [loginField(request.op)]: login });
+    if (who !== undefined && store.level >= FEATURE_LEVEL.auditLog) Object.assign(command, { who });
+    // Not `{ ...command, at }`, which would have a hidden class of its own each time.
+    return needsTime(request) ? Object.assign(command, { at: clusterTime }) : command;
+  }
+
+  /**
+   * A snapshot has replaced the entries up to an index. It does not show whether it includes the changes proposed
+   * here.
+   */
+  onSnapshotRestored(throughIndex: number): void {
+    this.#longCommand = undefined;
+    for (const [index] of this.#proposed) {
+      if (index <= throughIndex) this.#replyOutcomeUnknown(index, 'a snapshot came from another leader');
+    }
+  }
+
+  #removeProposal(index: number, { size }: ProposedWrite): void {
+    this.#proposed.delete(index);
+    this.#uncommittedBytes -= size;
+  }
+
+  /** Looks whether memory is full, and fails changes that have waited too long. */
+  sweep(): void {
+    const now = this.#clock.now();
+    this.#isMemoryFull = isMemoryFull(this.#state);
+    // A new leader may keep changes for long, if its no-op is not committed: their memory has no other bound.
+    if (this.#toPropose.length > 0)
+      this.#toPropose = this.#toPropose.filter(({ responder }) => responder.deadline > now);
+    this.#sweepAwaitingLeader(now);
+    this.#sweepProposed(now);
+  }
+
+  #sweepAwaitingLeader(now: number): void {
+    const awaitingLeader = this.#awaitingLeader;
+    if (awaitingLeader.length === 0) return;
+    this.#awaitingLeader = [];
+    for (const pending of awaitingLeader) {
+      if (pending.responder.deadline <= now) continue;
+      const { leader, transfer } = this.#state;
+      if (leader !== null && transfer === undefined) this.#route(pending);
+      else if (isLeaderWaitOver(this.#core, pending, now) || now > pending.until)
+        pending.responder.reply(failed(noLeader(this.#core)));
+      else this.#awaitingLeader.push(pending);
+    }
+  }
+
+  /**
+   * Answers changes whose outcome this node will not learn in time: it no longer leads, it has lost its majority, or
+   * its disk is full. So the client learns the reason, and need not wait for its timeout.
+   */
+  #sweepProposed(now: number): void {
+    const { role, hasQuorum } = this.#state;
+    const isLeader = role === 'leader' && hasQuorum;
+    if (isLeader && !this.#context.storage.isFull) return;
+    for (const [index, proposed] of this.#proposed) {
+      if (now <= proposed.until && hasQuorum) continue;
+      if (isLeader) this.#replyOutcomeUnknown(index, "the leader's disk became full", 'NO_SPACE');
+      else if (!hasQuorum) this.#replyOutcomeUnknown(index, 'the leader lost its majority', 'NO_QUORUM');
+      else this.#replyOutcomeUnknown(index, 'this node lost the lead');
+    }
+  }
+
+  /**
+   * Answers the change that was proposed at an index, if there is one, with an error that says that its outcome is
+   * unknown.
+   */
+  #replyOutcomeUnknown(
+    index: number,
+    reason: string,
+    code: 'NO_QUORUM' | 'NO_SPACE' | 'LEADER_LOST' = 'LEADER_LOST',
+  ): void {
+    const proposed = this.#proposed.get(index);
+    if (proposed === undefined) return;
+    this.#removeProposal(index, proposed);
+    const hint = code === 'NO_SPACE' ? 'free some space there, and ' : '';
+    const message = `${reason} before this was committed; it may or may not happen: ${hint}read before you repeat it`;
+    // The client can repeat the change at the leader, if one is known.
+    const leader = leaderOf(this.#state);
+    proposed.responder.reply(failed(failure(code, message, { definite: false, leader })));
+  }
+
+  /** This node stops. Changes that are not in the log were not applied. The outcome of the others is unknown. */
+  shutDown(): void {
+    const held = [...this.#blockedQueues].flatMap(queue => queue.held.splice(0).map(item => item.pending));
+    const pending = [...this.#toPropose, ...this.#awaitingLeader, ...held];
+    this.#toPropose = [];
+    this.#awaitingLeader = [];
+    this.#blockedQueues.clear();
+    for (const { responder } of pending) responder.reply(failed(shuttingDown()));
+    for (const [index] of this.#proposed) this.#replyOutcomeUnknown(index, 'this node shut down');
+  }
+}

@@ -1,0 +1,81 @@
+import { type Failure, failure } from '../wire/errors.ts';
+import { byCodePoint } from '../wire/text.ts';
+import { BTree } from './b-tree.ts';
+import type { Entry } from './history.ts';
+import type { KeyRange } from './key-range.ts';
+import type { Store, Work } from './store.ts';
+import type { WorkMeter } from './work.ts';
+
+/** The keys of a range as they were at an earlier revision: those of now, without what has happened since. */
+export class HistoricalKeys {
+  readonly #store: Store;
+  readonly #range: KeyRange;
+  /** The keys that have changed since, each with its entry at that revision. */
+  readonly #changed = new BTree<string, Entry | undefined>(undefined, byCodePoint);
+  /** How many more keys the range had then. */
+  #countDelta = 0;
+
+  private constructor(store: Store, range: KeyRange) {
+    this.#store = store;
+    this.#range = range;
+  }
+
+  *#readHistoryAfter(rev: number, meter: WorkMeter): Work<void> {
+    const { from, to } = this.#range;
+    for (let revision = rev + 1; revision <= this.#store.rev; revision += 1) {
+      for (const { key, entry, prev } of this.#store.history.at(revision) ?? []) {
+        if (meter.endsStep(1, key.length)) yield;
+        if (byCodePoint(key, from) < 0 || (to !== undefined && byCodePoint(key, to) >= 0)) continue;
+        // The first change of a key tells what the key was before.
+        this.#changed.setIfNotPresent(key, prev);
+        this.#countDelta += Number(prev !== undefined) - Number(entry !== undefined);
+      }
+    }
+  }
+
+  /** The keys at a revision, or why this node does not know them. */
+  static *atRevision(
+    store: Store,
+    range: KeyRange,
+    rev: number,
+    meter: WorkMeter,
+  ): Work<HistoricalKeys | Failure> {
+    const { compacted } = store.history;
+    if (rev > store.rev) {
+      const message = `the store is at revision ${store.rev}; ask for this one at most`;
+      return failure('FUTURE_REV', message, { rev: store.rev });
+    }
+    if (rev < compacted) {
+      const message = `the keys of revision ${rev} are forgotten: the oldest revision that is left is ${compacted}`;
+      return failure('COMPACTED', `${message}; start the nodes with a longer --history-time`, { compacted });
+    }
+    const keys = new HistoricalKeys(store, range);
+    yield* keys.#readHistoryAfter(rev, meter);
+    return keys;
+  }
+
+  /** Keys and entries in order, or with the last one first. */
+  *entries(isReversed: boolean): Generator<readonly [string, Entry]> {
+    const changed = isReversed ? this.#changed.entriesReversed() : this.#changed.entries();
+    let past = changed.next();
+    for (const present of this.#store.entriesInRange(this.#range, isReversed)) {
+      let hasChanged = false;
+      for (; past.done !== true; past = changed.next()) {
+        const [key, entry] = past.value;
+        const order = byCodePoint(key, present[0]);
+        if (isReversed ? order < 0 : order > 0) break;
+        hasChanged = order === 0;
+        if (entry !== undefined) yield [key, entry];
+      }
+      if (!hasChanged) yield present;
+    }
+    for (; past.done !== true; past = changed.next()) {
+      const [key, entry] = past.value;
+      if (entry !== undefined) yield [key, entry];
+    }
+  }
+
+  get count(): number {
+    return this.#store.count(this.#range) + this.#countDelta;
+  }
+}

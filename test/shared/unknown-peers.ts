@@ -1,0 +1,114 @@
+import { expect } from 'chai';
+import { deriveClusterId } from '../../src/disk/data-directory.ts';
+import type { RunningNode } from '../../src/node/options.ts';
+import { LineClient } from '../../tools/shared/line-client.ts';
+import { startNode } from './nodes.ts';
+
+const NODES = [
+  { id: 'n1', address: '127.0.0.1:1' },
+  { id: 'n2', address: '127.0.0.1:2' },
+];
+
+/**
+ * What comes of hostile words on the lines between the nodes of a stage that replicates naively. Where its nodes speak
+ * gRPC, nobody who greets by lines comes further than that.
+ */
+export function unknownPeerTests(stage: number, { takesLines }: { takesLines: boolean }): void {
+  describe('invalid messages from unknown peers', () => {
+    let node: RunningNode;
+
+    beforeEach(async () => {
+      node = await startNode(stage, { nodes: NODES });
+    });
+    afterEach(() => node.close());
+
+    async function connectAndSend(line: string): Promise<LineClient> {
+      const client = await LineClient.connect(node.address);
+      client.send(line);
+      return client;
+    }
+
+    async function expectHealthy(): Promise<void> {
+      expect(await LineClient.request(node.address, 'ping')).to.include({ ok: true });
+    }
+
+    const validHandshake: Readonly<Record<string, string>> = {
+      cluster: deriveClusterId(NODES),
+      from: 'n2',
+      to: 'n1',
+    };
+
+    it('a handshake with a long or deeply nested field is refused with a short error', async () => {
+      const deep = '['.repeat(200_000) + ']'.repeat(200_000);
+      const long = JSON.stringify('x'.repeat(500_000));
+      for (const field of ['protocol', 'cluster', 'from', 'to']) {
+        for (const content of [deep, long, '{}', 'null', '"../../x"', '1e999']) {
+          const hello = ['protocol', 'cluster', 'from', 'to']
+            .map(
+              name =>
+                `"${name}":${name === field ? content : name === 'protocol' ? '1' : `"${validHandshake[name]}"`}`,
+            )
+            .join(',');
+          const client = await connectAndSend(`{"op":"peer",${hello}}`);
+          const reply = await client.readLine();
+          expect(JSON.parse(reply).error.code, reply.slice(0, 200)).to.equal('CLUSTER_MISMATCH');
+          expect(reply.length).to.be.below(500);
+          await client.waitForClose();
+        }
+      }
+      await expectHealthy();
+    });
+
+    if (!takesLines) return;
+
+    const handshake = JSON.stringify({ op: 'peer', protocol: 1, ...validHandshake });
+
+    it('a received message is confirmed with a blank line', async () => {
+      const client = await connectAndSend(handshake);
+      expect(JSON.parse(await client.readLine())).to.include({ ok: true, receipts: true });
+      client.send('{"type":"forwarded","number":1,"outcome":{"ok":true}}');
+      expect(await client.readLine()).to.equal('');
+      client.send('[]');
+      expect(await client.readUntilClosed()).to.have.length.at.most(1);
+    });
+
+    it('an invalid message from a peer ends its connection, and the node continues', async () => {
+      const messages = [
+        '[]',
+        'null',
+        '{"type":"replicate","number":1}',
+        '{"type":"replicate","number":1,"command":{"op":"set","key":{"length":5},"value":1}}',
+        '{"type":"replicate","number":1,"command":{"op":"help"}}',
+        '{"type":"replicated"}',
+        '{"type":"forwarded","number":1,"outcome":null}',
+        '{"type":"forward","number":1,"patience":"long","request":{}}',
+        '{"type":"no such"}',
+        '{"lines":1e9}',
+      ];
+      for (const message of messages) {
+        const client = await connectAndSend(handshake);
+        expect(JSON.parse(await client.readLine())).to.include({ ok: true });
+        client.send(message);
+        await client.waitForClose();
+        await expectHealthy();
+      }
+      const client = await connectAndSend(handshake);
+      expect(JSON.parse(await client.readLine())).to.include({ ok: true });
+      client.send(
+        '{"type":"forward","number":1,"patience":1000,"request":{"op":"set","key":{"length":5},"value":1}}',
+      );
+      await expectHealthy();
+      await client.close();
+    });
+
+    it('a peer cannot send a message of unlimited length', async () => {
+      const client = await connectAndSend(handshake);
+      expect(JSON.parse(await client.readLine())).to.include({ ok: true });
+      client.send('{"type":"replicate","lines":60000}');
+      const line = 'x'.repeat(1_000_000);
+      for (let count = 0; count < 12; count += 1) client.send(line);
+      await client.waitForClose();
+      await expectHealthy();
+    });
+  });
+}

@@ -1,0 +1,36 @@
+import { expect } from 'chai';
+import { MUTANTS } from '../../sim/mutants.ts';
+import { testMutants } from '../../sim/mutation-testing.ts';
+import { applyPatch, patchedFile } from '../../sim/variants.ts';
+import { long } from '../shared/long.ts';
+
+long.describe('planted bugs', () => {
+  const caught = new Map<string, string>();
+
+  before(async function () {
+    this.timeout(300_000);
+    await testMutants(MUTANTS, { skipsBaseline: true }, ({ mutant: plant, finding }) => {
+      if (finding !== undefined) caught.set(plant.name, finding.property);
+    });
+  });
+
+  for (const { name, caughtBy } of MUTANTS) {
+    const by = typeof caughtBy === 'string' ? caughtBy : caughtBy.title;
+    it(`a planted bug is caught: ${name}, by "${by}"`, () => {
+      expect(caught.get(name)).to.be.a('string');
+    });
+  }
+});
+
+describe('the patches of planted bugs', () => {
+  it('every planted bug can be applied to the present code', () => {
+    for (const plant of MUTANTS) expect(patchedFile(plant)).to.be.a('string');
+  });
+
+  it('a patch that fits no place or several places is an error', () => {
+    const plant = { file: 'a.js', find: 'x', replace: 'y' };
+    expect(applyPatch('a x b', plant)).to.equal('a y b');
+    expect(() => applyPatch('a b', plant)).to.throw('0 places');
+    expect(() => applyPatch('x x', plant)).to.throw('2 places');
+  });
+});

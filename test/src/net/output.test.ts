@@ -1,0 +1,69 @@
+import type { Socket } from 'node:net';
+import { Duplex } from 'node:stream';
+import { expect } from 'chai';
+import { FlushThreshold, ReplyBacklog, ReplyWriter } from '../../../src/net/output.ts';
+
+/** The replies of a client that takes everything, and the sizes of the writes in which they came. */
+function outputOf(pieces: FlushThreshold) {
+  const writes: number[] = [];
+  const socket = new Duplex({
+    read: () => {},
+    write: (chunk: Buffer, _encoding, done) => {
+      writes.push(chunk.length);
+      done();
+    },
+  });
+  const taker = { disconnectSlowClient: () => {} };
+  return { output: new ReplyWriter(socket as Socket, taker, new ReplyBacklog(1_000_000), pieces), writes };
+}
+
+describe('the replies of one turn of the event loop', () => {
+  const LINE = 'x'.repeat(999); // and its newline
+
+  it('a few replies leave in one write at the end of the turn', () => {
+    const { output, writes } = outputOf(new FlushThreshold());
+    expect([output.add(LINE), output.add(LINE)]).to.deep.equal([true, false]);
+    expect(writes).to.deep.equal([]);
+    output.flush();
+    expect(writes).to.deep.equal([2_000]);
+  });
+
+  it('many replies leave in several writes: a small one early, then larger ones', () => {
+    const pieces = new FlushThreshold();
+    const [first, second] = [outputOf(pieces), outputOf(pieces)];
+    for (let count = 0; count < 30; count += 1) first.output.add(LINE);
+    for (let count = 0; count < 15; count += 1) second.output.add(LINE);
+    expect(first.writes).to.deep.equal([9_000, 17_000]);
+    expect(second.writes).to.deep.equal([]);
+    first.output.flush();
+    second.output.flush();
+    expect([first.writes, second.writes]).to.deep.equal([[9_000, 17_000, 4_000], [15_000]]);
+  });
+
+  it('every turn with many replies begins with a small early write', () => {
+    const { output, writes } = outputOf(new FlushThreshold());
+    for (let turn = 0; turn < 2; turn += 1) {
+      for (let count = 0; count < 10; count += 1) output.add(LINE);
+      output.flush();
+    }
+    expect(writes).to.deep.equal([9_000, 1_000, 9_000, 1_000]);
+  });
+});
+
+describe('the backlog of unread replies', () => {
+  it('a client that reads is neither stalled nor cut off, although it never catches up', () => {
+    const backlog = new ReplyBacklog(1_000_000);
+    const disconnected: string[] = [];
+    const clientOf = (name: string) => ({ disconnectSlowClient: () => void disconnected.push(name) });
+    const [reader, trickler] = [clientOf('reader'), clientOf('trickler')];
+    for (let sweep = 0; sweep < 50; sweep += 1) {
+      backlog.setUnread(reader, 500_000);
+      backlog.setUnread(trickler, 400_000 - sweep);
+      backlog.setUnread(reader, 400_000);
+      backlog.sweep();
+    }
+    expect([backlog.isStalled(reader), backlog.isStalled(trickler)]).to.deep.equal([false, true]);
+    backlog.setUnread(reader, 700_000);
+    expect(disconnected).to.deep.equal(['trickler']);
+  });
+});

@@ -1,3 +1,0 @@
-import { strangers } from '../../shared/strangers.ts';
-
-strangers(2, { takesLines: true });

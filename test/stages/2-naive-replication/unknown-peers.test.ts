@@ -1,0 +1,3 @@
+import { unknownPeerTests } from '../../shared/unknown-peers.ts';
+
+unknownPeerTests(2, { takesLines: true });

@@ -1,3 +1,0 @@
-import { strangers } from '../../shared/strangers.ts';
-
-strangers(3, { takesLines: false });

@@ -1,0 +1,43 @@
+import { expect } from 'chai';
+import { isExpectedCode } from '../../../tools/chaos/checks.ts';
+import { NodeConnection, type RequestOutcome } from '../../../tools/chaos/node-connection.ts';
+import type { Reply } from '../../../tools/shared/line-client.ts';
+import { startScriptedServer } from '../../shared/scripted-server.ts';
+
+const codeOf = (answer: RequestOutcome) => (typeof answer === 'string' ? answer : answer.error?.code);
+
+describe('invalid JSON from a node', () => {
+  it('an invalid line fails all pending requests with an error that no fault explains', async () => {
+    const server = await startScriptedServer((_request, socket, nth) => {
+      if (nth === 2) socket.write('{"id":1,"ok":tru\n');
+    });
+    const wire = new NodeConnection(server.address);
+    const answers = await Promise.all([wire.request({ op: 'ping' }), wire.request({ op: 'ping' })]);
+    expect(answers.map(codeOf)).to.deep.equal(['GARBLED', 'GARBLED']);
+    expect(isExpectedCode('GARBLED')).to.equal(false);
+    wire.close();
+    await server.close();
+  });
+
+  it('an incomplete line from a node that has stopped leaves the outcome of requests unknown', async () => {
+    const server = await startScriptedServer((_request, socket) => socket.end('{"id":1,"ok":tru'));
+    const wire = new NodeConnection(server.address);
+    const answer = await wire.request({ op: 'ping' });
+    await server.close();
+    expect(answer).to.equal('unknown');
+  });
+
+  it('an invalid line is reported to a watch', async () => {
+    const pushes: Reply[] = [];
+    const server = await startScriptedServer((request, socket) => {
+      socket.write(`{"id":${request.id},"ok":true}\n`);
+      setImmediate(() => socket.write('nonsense\n'));
+    });
+    const wire = new NodeConnection(server.address, push => pushes.push(push));
+    await wire.request({ op: 'watch', prefix: '/' });
+    while (pushes.length === 0) await new Promise(setImmediate);
+    expect(pushes[0]?.error).to.include({ code: 'GARBLED', message: 'nonsense' });
+    wire.close();
+    await server.close();
+  });
+});

@@ -1,0 +1,131 @@
+import { NodeConnection } from './node-connection.ts';
+
+/** Milliseconds between two probes of a node, and that one probe may take. */
+const PROBE_INTERVAL_MS = 50;
+const PROBE_TIMEOUT_MS = 1_000;
+/** Milliseconds without service that do not count as a disturbance. */
+const MAX_TOLERATED_GAP_MS = 500;
+/** Milliseconds between two checks whether this process itself was delayed. */
+const STALL_CHECK_INTERVAL_MS = 20;
+
+/**
+ * Measures when the cluster serves its clients. It sends small changes to every node all the time. Every acknowledged
+ * change counts as service, also those of other clients.
+ */
+export class AvailabilityMonitor {
+  readonly #connections = new Map<string, NodeConnection>();
+  readonly #addresses: () => readonly string[];
+  readonly #timers: NodeJS.Timeout[] = [];
+  #lastWriteAt = performance.now();
+  #maxGapMs = 0;
+  #maxGapSinceResetMs = 0;
+  #resetAt = performance.now();
+  /** When service was back after the last fault; undefined during a fault. */
+  #stableSince: number | undefined = performance.now();
+  #waiters: (() => void)[] = [];
+  #stallCheckedAt = performance.now();
+  #stalledMs = 0;
+  #isOpen = true;
+
+  constructor(addresses: () => readonly string[]) {
+    this.#addresses = addresses;
+    this.#timers.push(
+      setInterval(() => this.#probe(), PROBE_INTERVAL_MS),
+      setInterval(() => this.#measureStall(), STALL_CHECK_INTERVAL_MS),
+    );
+  }
+
+  /** The longest time without an acknowledged change, in milliseconds. */
+  get maxGapMs(): number {
+    return Math.max(this.#maxGapMs, performance.now() - this.#lastWriteAt);
+  }
+
+  get msSinceLastWrite(): number {
+    return performance.now() - this.#lastWriteAt;
+  }
+
+  /** The longest time without an acknowledged change since the last call, in milliseconds. */
+  takeMaxGap(): number {
+    const now = performance.now();
+    const maxGapMs = Math.max(this.#maxGapSinceResetMs, now - Math.max(this.#lastWriteAt, this.#resetAt));
+    this.#resetAt = now;
+    this.#maxGapSinceResetMs = 0;
+    return maxGapMs;
+  }
+
+  /** Milliseconds that this process was delayed since it began, because the machine was busy. */
+  get stalledMs(): number {
+    return this.#stalledMs;
+  }
+
+  /** Records that faults begin, or that they are over and service is back. */
+  setDisturbed(isDisturbed: boolean): void {
+    this.#stableSince = isDisturbed ? undefined : performance.now();
+  }
+
+  /** Whether there was no fault, and no gap in service, since then. */
+  isStableSince(time: number): boolean {
+    return this.#stableSince !== undefined && this.#stableSince < time;
+  }
+
+  /** Records an acknowledged change. */
+  recordWrite(): void {
+    const now = performance.now();
+    if (now - this.#lastWriteAt > MAX_TOLERATED_GAP_MS && this.#stableSince !== undefined)
+      this.#stableSince = now;
+    this.#maxGapMs = Math.max(this.#maxGapMs, now - this.#lastWriteAt);
+    this.#maxGapSinceResetMs = Math.max(
+      this.#maxGapSinceResetMs,
+      now - Math.max(this.#lastWriteAt, this.#resetAt),
+    );
+    this.#lastWriteAt = now;
+    for (const resolve of this.#waiters.splice(0)) resolve();
+  }
+
+  /** Waits for service, and resolves with the milliseconds that it took; undefined if it took too long. */
+  async waitForRecovery(timeoutMs: number): Promise<number | undefined> {
+    const startedAt = performance.now();
+    let timer: NodeJS.Timeout | undefined;
+    const timedOut = new Promise<'late'>(resolve => {
+      timer = setTimeout(() => resolve('late'), timeoutMs);
+    });
+    // The first acknowledgement may belong to an earlier request. The second one proves that there is service now.
+    const next = () => new Promise<void>(resolve => this.#waiters.push(resolve));
+    const outcome = await Promise.race([next().then(next), timedOut]);
+    clearTimeout(timer);
+    return outcome === 'late' ? undefined : performance.now() - startedAt;
+  }
+
+  close(): void {
+    this.#isOpen = false;
+    for (const timer of this.#timers) clearInterval(timer);
+    for (const connection of this.#connections.values()) connection.close();
+  }
+
+  #probe(): void {
+    for (const address of this.#addresses()) {
+      let connection = this.#connections.get(address);
+      if (connection === undefined) {
+        connection = new NodeConnection(address);
+        this.#connections.set(address, connection);
+      }
+      if (!connection.isBusy) this.#sendProbe(connection, address);
+    }
+  }
+
+  async #sendProbe(connection: NodeConnection, address: string): Promise<void> {
+    const reply = await connection.request({
+      op: 'set',
+      key: `/probe/${address}`,
+      value: '',
+      timeout: PROBE_TIMEOUT_MS,
+    });
+    if (this.#isOpen && typeof reply !== 'string' && reply.ok) this.recordWrite();
+  }
+
+  #measureStall(): void {
+    const now = performance.now();
+    this.#stalledMs += Math.max(0, now - this.#stallCheckedAt - 2 * STALL_CHECK_INTERVAL_MS);
+    this.#stallCheckedAt = now;
+  }
+}

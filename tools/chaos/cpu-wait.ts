@@ -1,0 +1,26 @@
+import { readFileSync } from 'node:fs';
+import type { NodeProcess } from '../../lab/cluster/node-process.ts';
+
+/** Milliseconds that each process has waited for a processor, by its process id. Only Linux reports them. */
+export type CpuWaits = ReadonlyMap<number, number>;
+
+/** How long these nodes have been ready to run, but had to wait because the machine was busy. */
+export function readCpuWaits(nodes: readonly NodeProcess[]): CpuWaits {
+  const waits = new Map<number, number>();
+  for (const { pid } of nodes) {
+    if (pid === undefined) continue;
+    try {
+      // The second number is nanoseconds spent waiting on a run queue.
+      const [, waited] = readFileSync(`/proc/${pid}/schedstat`, 'utf8').split(' ');
+      waits.set(pid, Number(waited) / 1_000_000);
+    } catch {
+      // Not every system has this file, and the process may have ended.
+    }
+  }
+  return waits;
+}
+
+/** The longest time that one process waited between two measurements, in milliseconds. */
+export function maxCpuWait(before: CpuWaits, after: CpuWaits): number {
+  return Math.max(0, ...[...after].map(([pid, waited]) => waited - (before.get(pid) ?? 0)));
+}

@@ -1,0 +1,50 @@
+/** The disk faults of one node from now on. Each order replaces the one before. */
+export interface DiskFaults {
+  /** Milliseconds by which every sync is delayed. */
+  readonly delay?: number;
+  /** No asynchronous sync ends until the next order. */
+  readonly stalled?: boolean;
+  /** Every sync fails, as after an I/O error. */
+  readonly failing?: boolean;
+  /** The disk lies: an asynchronous sync succeeds at once, but is never made. */
+  readonly lying?: boolean;
+  /** The disk is full: the next write is cut short, and later ones fail. */
+  readonly full?: boolean;
+  /** Power is lost now: the process ends, and a random part of what was not synced is lost. This is the seed. */
+  readonly powerCut?: number;
+  /** With `powerCut`: everything that was not synced is lost. */
+  readonly isAllLost?: boolean;
+}
+
+/** The options of `disk-preload.ts`, which it reads from the query of its own URL. */
+export interface DiskSetup {
+  /** The data directory. Other files are not affected. */
+  readonly data: string;
+  /** The socket on which `DiskControl` listens, and the id of this node. */
+  readonly control?: string;
+  readonly node?: string;
+  readonly orders?: DiskFaults;
+  /** The process kills itself at this file operation, counted from 1. */
+  readonly crashAt?: number;
+  readonly moment?: 'before' | 'after';
+  /** The crash is also a loss of power, with this seed. */
+  readonly powerCut?: number;
+  /** Files to which the process writes its file operations, and the events for an audit. */
+  readonly points?: string;
+  readonly trace?: string;
+}
+
+/** The flag of Node.js that loads `disk-preload.ts` with these options. */
+export function diskFlag(setup: DiskSetup): string {
+  const module = new URL('./disk-preload.js', import.meta.url);
+  module.searchParams.set('setup', JSON.stringify(setup));
+  return `--import=${module.href}`;
+}
+
+/** An event for the audit of durability. */
+export type TraceEvent = { readonly at: number } & (
+  | { readonly kind: 'write'; readonly path: string; readonly text: string }
+  | { readonly kind: 'sync'; readonly path: string; readonly call: number }
+  | { readonly kind: 'synced'; readonly call: number }
+  | { readonly kind: 'send'; readonly text: string }
+);

@@ -1,0 +1,65 @@
+import type { Random } from '../shared/random.ts';
+import { type LineRequest, NodeConnection, type RequestOutcome } from './node-connection.ts';
+
+/** The most milliseconds that a client pauses before it changes the node. */
+const MAX_FAILOVER_PAUSE_MS = 30;
+
+export const pause = (milliseconds: number) =>
+  new Promise<void>(resolve => setTimeout(resolve, milliseconds));
+
+/** The connection of a client to the cluster. It uses one node until a request fails there, and then another node. */
+export class FailoverConnection {
+  readonly #addresses: () => readonly string[];
+  readonly #rng: Random;
+  #connection: NodeConnection | undefined;
+
+  constructor(addresses: () => readonly string[], rng: Random) {
+    this.#addresses = addresses;
+    this.#rng = rng;
+  }
+
+  /** Sends a request once, without retries. */
+  async request(request: LineRequest): Promise<RequestOutcome> {
+    this.#connection ??= new NodeConnection(this.#rng.pick(this.#addresses()));
+    const connection = this.#connection;
+    const reply = await connection.request(request);
+    const shouldSwitch = shouldChangeNode(reply) || this.#rng.chance(0.01);
+    if (shouldSwitch && this.#connection === connection) this.#connection = undefined;
+    if (this.#connection !== connection && !connection.isBusy) connection.close();
+    if (shouldSwitch) await pause(this.#rng.below(MAX_FAILOVER_PAUSE_MS));
+    return reply;
+  }
+
+  close(): void {
+    this.#connection?.close();
+  }
+}
+
+/** Whether to try another node: the request was not answered, or failed for another reason than its condition. */
+function shouldChangeNode(reply: RequestOutcome): boolean {
+  return typeof reply === 'string' || (!reply.ok && reply.error?.code !== 'CONFLICT');
+}
+
+/** A client that works until it is stopped. */
+export interface WorkloadClient {
+  stop(): Promise<void>;
+}
+
+/** Repeats `step` until it is stopped, `depth` times in parallel. Then it calls `end`. */
+export function runInLoop(
+  step: () => Promise<void>,
+  depth = 1,
+  onStopped: () => void = () => {},
+): WorkloadClient {
+  let isStopped = false;
+  const run = async () => {
+    while (!isStopped) await step();
+  };
+  const runs = Promise.all(Array.from({ length: depth }, run)).then(onStopped);
+  return {
+    stop: () => {
+      isStopped = true;
+      return runs;
+    },
+  };
+}

@@ -1,0 +1,18 @@
+/** The node that a fault affects: its id, or `leader` for the node that leads when the fault begins. */
+export type Target = string;
+export const LEADER: Target = 'leader';
+
+/** What is decided at random about a fault. */
+export interface FaultPlan {
+  readonly on?: readonly Target[];
+  /** The node that leads when the fault begins is left out of `on`. */
+  readonly sparesLeader?: boolean;
+  readonly links?: readonly DirectedLink[];
+  /** When the fault begins, this node and the leader change places in `links`. So the fault affects the leader. */
+  readonly swapLeaderWith?: string;
+  /** Milliseconds, or the seed for what is decided when the fault begins. */
+  readonly amount?: number;
+}
+
+/** A link, in one direction. */
+export type DirectedLink = readonly [from: string, to: string];

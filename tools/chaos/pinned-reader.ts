@@ -1,0 +1,40 @@
+import type { ClientOptions } from './clients.ts';
+import type { WorkloadClient } from './failover-connection.ts';
+import { NodeConnection } from './node-connection.ts';
+
+/** Milliseconds between two reads, and that one read may take. */
+const READ_INTERVAL_MS = 40;
+const READ_TIMEOUT_MS = 5_000;
+/** The most pending reads at a node that does not answer. */
+const MAX_IN_FLIGHT = 100;
+
+/**
+ * Reads at one node all the time, without waiting for the replies. So some reads always arrive when the node has lost its
+ * leadership and does not know it yet. Each reply has the revision of the store. It must not be lower than a revision that
+ * any client saw before the read began.
+ */
+export function pinnedReader({ name, history }: ClientOptions, address: string): WorkloadClient {
+  const connection = new NodeConnection(address);
+  const inFlight = new Set<Promise<void>>();
+
+  const read = async () => {
+    const invoked = history.now();
+    const reply = await connection.request({ op: 'get', key: '/seen', timeout: READ_TIMEOUT_MS });
+    history.countOutcome('look', reply);
+    history.observeRevision('read', invoked, reply, `${name} looks at ${address}`);
+  };
+
+  const timer = setInterval(() => {
+    if (inFlight.size >= MAX_IN_FLIGHT) return;
+    const pendingRead: Promise<void> = read().finally(() => inFlight.delete(pendingRead));
+    inFlight.add(pendingRead);
+  }, READ_INTERVAL_MS);
+
+  return {
+    async stop() {
+      clearInterval(timer);
+      await Promise.all(inFlight);
+      connection.close();
+    },
+  };
+}

@@ -1,0 +1,141 @@
+import { spawn, spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { buildWithGo } from '../bench/etcd.ts';
+import type { Server, ServerRequirements } from './servers.ts';
+
+/** Clients of etcd that do the same at etcd and at raftline, and tell what they saw. */
+export interface CompatCase {
+  readonly name: string;
+  readonly description: string;
+  /** Finds, builds or installs the clients. Throws a `Missing` if that is impossible on this machine. */
+  prepare(options: CompatOptions): PreparedCase;
+}
+
+export interface CompatOptions {
+  /** The folder of a checkout of the client library `etcd3`. */
+  readonly checkout: string | undefined;
+}
+
+export interface PreparedCase {
+  readonly requirements?: ServerRequirements;
+  /** What the clients saw, line by line. `directory` is an empty one. */
+  run(server: Server, directory: string): Promise<readonly string[]>;
+}
+
+/** Something that a trial needs is not on this machine. The message says what it is, and where to get it. */
+export class MissingDependencyError extends Error {}
+
+/** The Go module with the clients that are written in Go. */
+const GO_MODULE = 'tools/compat/clients';
+
+/** Builds a Go program, and returns its path. */
+export function buildGoProgram(source: string, name: string): string {
+  const program = buildWithGo(GO_MODULE, source, name);
+  if (program === undefined)
+    throw new MissingDependencyError(`Go 1.26 or later, and once the network, to build ${name}`);
+  return program;
+}
+
+/**
+ * The folder that has all of these programs: one of the path, or one of its own, which micromamba fills once with packages of
+ * conda-forge.
+ */
+export function findPrograms(name: string, programs: readonly string[], packages: readonly string[]): string {
+  const home = fileURLToPath(new URL(`../../../.raftline/${name}`, import.meta.url));
+  const directories = [join(home, 'bin'), ...(process.env.PATH ?? '').split(':')];
+  const find = () =>
+    directories.find(directory => programs.every(program => existsSync(join(directory, program))));
+  if (find() === undefined) {
+    console.error(`installing ${packages.join(' and ')} with micromamba, once: this can take a minute`);
+    const args = ['create', '--yes', '--quiet', '--prefix', home, '--channel', 'conda-forge', ...packages];
+    spawnSync('micromamba', args, { stdio: 'ignore' });
+  }
+  const found = find();
+  if (found === undefined)
+    throw new MissingDependencyError(`${programs.join(', ')}, or micromamba to install them`);
+  return found;
+}
+
+/** Throws a `Missing` if the shell does not find this program. */
+export function requireProgram(name: string): void {
+  if (spawnSync(name, ['--version']).error !== undefined) throw new MissingDependencyError(name);
+}
+
+export interface ProgramOptions {
+  readonly env?: Readonly<Record<string, string>>;
+  readonly cwd?: string;
+  /** Milliseconds that the program may take. */
+  readonly timeout: number;
+  /** Whether an exit status other than 0 is no error. */
+  readonly mayFail?: boolean;
+}
+
+/**
+ * Runs a program, and resolves with the lines that it prints to standard output. When it ends, so do all processes that it has
+ * started.
+ */
+export async function runForLines(
+  command: string,
+  args: readonly string[],
+  { env, cwd, timeout, mayFail = false }: ProgramOptions,
+): Promise<string[]> {
+  const child = spawn(command, args, {
+    cwd,
+    env: { ...process.env, ...env },
+    stdio: ['ignore', 'pipe', 'pipe'],
+    detached: true, // a process group of its own
+  });
+  const killAll = () => {
+    try {
+      if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL');
+    } catch {
+      // Nothing of it is left.
+    }
+  };
+  let hasTimedOut = false;
+  const timer = setTimeout(() => {
+    hasTimedOut = true;
+    killAll();
+  }, timeout);
+  process.on('exit', killAll);
+  child.on('exit', killAll);
+  let [output, errors] = ['', ''];
+  child.stdout.setEncoding('utf8').on('data', text => {
+    output += text;
+  });
+  child.stderr.setEncoding('utf8').on('data', text => {
+    errors += text;
+  });
+  const status = await new Promise<number | null>((resolve, reject) => {
+    child.on('error', reject);
+    child.on('close', resolve);
+  });
+  clearTimeout(timer);
+  process.off('exit', killAll);
+  const reason = hasTimedOut ? `did not end within ${timeout / 1_000} s` : `ended with ${status}`;
+  if (hasTimedOut || (status !== 0 && !mayFail))
+    throw new Error(`${command} ${reason}: ${errors.slice(-2_000)}\n${output.slice(-2_000)}`);
+  return output.trimEnd().split('\n');
+}
+
+/** Waits until a condition holds. An error counts as no. */
+export async function until(
+  description: string,
+  holds: () => Promise<boolean>,
+  timeout = 30_000,
+): Promise<void> {
+  let lastError: unknown;
+  for (const deadline = performance.now() + timeout; performance.now() < deadline; ) {
+    try {
+      if (await holds()) return;
+    } catch (error) {
+      lastError = error;
+    }
+    await new Promise(resolve => setTimeout(resolve, 100));
+  }
+  throw new Error(
+    `not within ${timeout / 1_000} s: ${description}${lastError instanceof Error ? `, last ${lastError.message}` : ''}`,
+  );
+}
