@@ -354,6 +354,7 @@ async function test(selectors, flags) {
 /** The types are right already: every command first builds what has changed, and ends if the compiler finds an error. */
 async function check() {
   await tool('@biomejs/biome/bin/biome', 'ci', '.');
+  endUnlessZero(await status(process.execPath, [at('dist/tools/docs/main.js'), '--check']));
   // What the compiler does not check: the direction of imports, whether proto/ and PROTOCOL.md describe every operation,
   // whether an older node could get a command that it does not know, whether the simulator generates every command, and
   // whether each planted bug still has its place.
@@ -406,6 +407,7 @@ const usage = `usage: node tools/build/raftline.mjs COMMAND
   learn [EXERCISE] [FLAGS]  exercises: write the rules of Raft, and find bugs; see learn --help
   sim [FLAGS]               simulated clusters under random faults; see sim --help
   chaos [FLAGS]             real clusters under random faults; see chaos --help
+  docs [--check]            generates the references in docs/reference from the source
   mutate [TARGET…] [FLAGS]  mutation testing of Raft and the state machine; see mutate --help
   site [--serve]            the page with the sandbox, the tour and the simulator, as static files in site/
   client [--branch NAME]    packs the client library alone; with --branch, also as a branch that npm can install
@@ -433,6 +435,7 @@ const FLAGS = [
   'film',
   'list',
   'etcd',
+  'check',
   'checkout',
   'sample',
   'survivors',
@@ -456,6 +459,7 @@ const commands = {
   learn: () => becomeTool(at('dist/lab/exercises/main.js'), rest),
   sim: () => becomeTool(at('dist/sim/main.js'), rest),
   chaos: () => becomeTool(at('dist/tools/chaos/main.js'), rest),
+  docs: () => become(at('dist/tools/docs/main.js'), rest),
   mutate: () => becomeTool(at('dist/tools/mutation/main.js'), rest),
   site: () => site(rest),
   client: () => client(rest),

@@ -75,6 +75,13 @@ const VITALS_GAUGES: Readonly<
   ],
 };
 
+export interface MetricDefinition {
+  readonly name: string;
+  readonly type: 'counter' | 'gauge' | 'histogram' | 'summary';
+  readonly help: string;
+  readonly labelNames: readonly string[];
+}
+
 /** The metrics of a node for Prometheus. The gauges are updated only when the metrics are requested. */
 export class Metrics implements MetricsRecorder {
   readonly #registry = new Registry();
@@ -177,6 +184,12 @@ export class Metrics implements MetricsRecorder {
 
   recordSync(elapsedMs: number): void {
     this.#fsyncLatency.observe(elapsedMs / 1_000);
+  }
+
+  /** The registered metrics, for the generated reference. */
+  get definitions(): readonly MetricDefinition[] {
+    // prom-client's typings omit `labelNames`, and declare `type` as a numeric enum.
+    return this.#registry.getMetricsAsArray() as unknown as MetricDefinition[];
   }
 
   get contentType(): string {

@@ -1,0 +1,35 @@
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { Client } from '../../client/client.ts';
+import { clientApiPage } from '../../tools/docs/client-api.ts';
+import { helpBlocks, table } from '../../tools/docs/markdown.ts';
+
+describe('the reference generator', () => {
+  let page: string[];
+  before(() => {
+    page = clientApiPage(fileURLToPath(new URL('../../client', import.meta.url)));
+  });
+
+  it('the client API reference has a section for each member of the client', () => {
+    const members = Object.getOwnPropertyNames(Client.prototype).filter(name => name !== 'constructor');
+    const sections = page.filter(block => block.startsWith('### client.'));
+    expect(sections).to.have.members(members.map(name => `### client.${name}`));
+  });
+
+  it('the client API reference follows types across files, and omits internals', () => {
+    expect(page).to.include.members(['### SetOptions', '### Condition', '### ClientError', '### TestStore']);
+    expect(page.join('\n')).not.to.match(/#private|constructor\(|ClientContext/);
+  });
+
+  it('indented help lines become a code block, and the prose around them is escaped', () => {
+    expect(helpBlocks('Matches *.env\nin <DIR>:\n  raftline import *\n\nDone.')).to.deep.equal([
+      'Matches \\*.env in \\<DIR>:',
+      '```\nraftline import *\n```',
+      'Done.',
+    ]);
+  });
+
+  it('a pipe in a table cell does not start a new column', () => {
+    expect(table(['flag'], [['text|json']])).to.equal('| flag |\n|---|\n| text\\|json |');
+  });
+});

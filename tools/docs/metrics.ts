@@ -1,0 +1,24 @@
+/** The metrics reference, from the registry that serves `/metrics`. */
+import { Metrics } from '../../src/api/http/metrics.ts';
+import { code, escapeText, table } from './markdown.ts';
+
+export function metricsPage(): string[] {
+  const metrics = new Metrics('n1');
+  const definitions = metrics.definitions.filter(({ name }) => name.startsWith('raftline_'));
+  metrics.close();
+  return [
+    '# Metrics',
+    'A node started with `--http ADDRESS` serves these Prometheus metrics at `/metrics`, together with the standard `process_*` and `nodejs_*` metrics. [Monitoring](../guides/monitoring.md) describes the alerts and the dashboard.',
+    table(
+      ['metric', 'type', 'labels', 'description'],
+      definitions
+        .toSorted((a, b) => (a.name < b.name ? -1 : 1))
+        .map(({ name, type, labelNames, help }) => [
+          code(name),
+          type,
+          labelNames.map(code).join(', '),
+          escapeText(help),
+        ]),
+    ),
+  ];
+}
