@@ -278,7 +278,7 @@ export function describeSocketError(error: Error): string {
     UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNTRUSTED_CA_MESSAGE,
     CERT_NOT_YET_VALID: 'shows a certificate that is not valid yet: check the clocks of both machines',
     CERT_HAS_EXPIRED:
-      'shows a certificate that has ended, or whose authority has: renew it with raftline certs, or replace the authority (docs/security.md)',
+      'shows a certificate that has ended, or whose authority has: renew it with raftline certs, or replace the authority (docs/guides/security.md)',
   };
   const description = descriptions[code];
   return description === undefined ? `failed: ${error.message}` : `${description} (${code})`;

@@ -98,7 +98,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The certificate of {{ $labels.subject }} at {{ $labels.instance }} ends in {{ $value | humanizeDuration }}'
-          description: Renew the certificate of a node with raftline certs. Replace an authority as docs/security.md describes.
+          description: Renew the certificate of a node with raftline certs. Replace an authority as docs/guides/security.md describes.
 
       - alert: RaftlineBackupMissing
         # A nightly backup does not always take the same time. This also fires if there never was a backup.

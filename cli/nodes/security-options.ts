@@ -108,7 +108,7 @@ function rejectUnprotectedListener(address: string, hasPeers: boolean): never {
     : 'make a certificate with raftline certs';
   // With the secret alone, an upgraded node would refuse the others, and they could not prove anything to it.
   const upgradeHint = hasPeers
-    ? '. To upgrade a running cluster that has neither, start each node with --secret-file and --insecure first (docs/operating.md, "Restart and upgrade")'
+    ? '. To upgrade a running cluster that has neither, start each node with --secret-file and --insecure first (docs/guides/upgrades.md, "Upgrading from 0.1.0")'
     : '';
   const message = `other machines can reach ${address}, ${danger}`;
   rejectRequest(

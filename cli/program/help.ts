@@ -40,7 +40,7 @@ function formatCommandGroups(commands: readonly Command[]): string {
     .join('\n\n');
 }
 
-/** The same as in docs/command-line.md, in fewer words. Also used by the manual page. */
+/** The same as in docs/guides/command-line.md, in fewer words. Also used by the manual page. */
 export const EXIT_STATUS_HELP: readonly (readonly [status: string, about: string])[] = [
   ['0', 'the command has succeeded'],
   ['1', 'the key does not exist, a condition does not hold, or status finds a fault'],

@@ -186,7 +186,8 @@ export class Tls {
     for (const [index, x509] of this.#chain.entries()) {
       const label =
         index === 0 ? `the TLS certificate of ${this.#id}` : 'the authority of the TLS certificates';
-      const hint = index === 0 ? 'renew it with raftline certs' : 'replace it as docs/security.md describes';
+      const hint =
+        index === 0 ? 'renew it with raftline certs' : 'replace it as docs/guides/security.md describes';
       const reason = describeInvalidPeriod(x509);
       if (reason !== undefined) return `${label} ${reason}: ${hint}`;
       if (certificateExpiry(x509) - Date.now() < EXPIRY_WARNING_DAYS * DAY_MS)
@@ -270,7 +271,8 @@ export function certifiedNamesOf(socket: Socket): CertifiedNames | undefined {
 }
 
 /** What to do when a certificate has ended, or that of its authority. TLS does not tell which of them. */
-const RENEWAL_HINT = 'renew the certificate with raftline certs, or replace the authority (docs/security.md)';
+const RENEWAL_HINT =
+  'renew the certificate with raftline certs, or replace the authority (docs/guides/security.md)';
 
 /** What is wrong with the certificate of a client, and what to do. */
 function describeCertificateProblem(socket: Socket): string {

@@ -12,7 +12,7 @@ import { connectedLeader, eventually, startCluster } from '../shared/cluster.ts'
 import { PROGRAM } from '../shared/program.ts';
 import { collect } from '../shared/scripted-server.ts';
 
-const PAGE = fileURLToPath(new URL('../../../docs/coming-from-etcd-consul-redis.md', import.meta.url));
+const PAGE = fileURLToPath(new URL('../../../docs/guides/migration.md', import.meta.url));
 
 /** A command that goes on until Ctrl-C. */
 const ENDLESS = /^(raftline|etcdctl) (watch|elect|register)\b/;

@@ -10,10 +10,15 @@ import { long } from '../shared/long.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 
-/** The programs on a page that import what they need, and those that go on with the `client` of the first. */
-function programsOf(page: string): string[] {
+/** The JavaScript examples of a page, or of one of its sections. Those without imports assume a connected `client`. */
+function programsOf(page: string, heading?: string): string[] {
   const text = readFileSync(join(root, 'docs', page), 'utf8');
-  return [...text.matchAll(/^```js\n([\s\S]*?)\n```$/gm)].map(([, program = '']) => program);
+  const section = heading ? text.split(/^## /m).find(part => part.startsWith(`${heading}\n`)) : text;
+  const programs = [...(section ?? '').matchAll(/^```js\n([\s\S]*?)\n```$/gm)].map(
+    ([, program = '']) => program,
+  );
+  expect(programs, `examples of ${heading ?? page}`).not.to.deep.equal([]);
+  return programs;
 }
 
 long.describe('the programs in the documentation', function () {
@@ -35,14 +40,14 @@ long.describe('the programs in the documentation', function () {
   }
 
   it('the program for scheduled work does it once', () => {
-    const [first = ''] = programsOf('one-instance.md');
+    const [first = ''] = programsOf('guides/coordination.md', 'Run-once jobs');
     const program = `const makeReport = async ({ signal }) => 'aborted: ' + signal.aborted;\n${first}`;
     expect(run(program)).to.equal('the report was made here\n');
     expect(run(program)).to.equal('another instance has made the report\n');
   });
 
   it('the program for a leader leads until its client is closed', () => {
-    const lead = programsOf('one-instance.md').find(program => program.includes('client.lead')) ?? '';
+    const [lead = ''] = programsOf('guides/coordination.md', 'Leader election');
     const connected = `import { connect } from 'raftline'; const client = connect('${store.address}');`;
     const job = `const nextJob = async ({ guard }) => {
       await client.set('/jobs/last', '1', { if: guard });
@@ -53,7 +58,7 @@ long.describe('the programs in the documentation', function () {
   });
 
   it('the program for tests uses a store of its own', () => {
-    const [program = ''] = programsOf('testing.md');
+    const [program = ''] = programsOf('guides/testing.md');
     expect(
       run(program.replace('await client.close', `console.log((await client.get('/app/db')).value);$&`)),
     ).to.equal('pg\n');
@@ -63,18 +68,18 @@ long.describe('the programs in the documentation', function () {
   const printed = (program: string) =>
     [...program.matchAll(/console\.log\(.*\); \/\/ (.*)$/gm)].map(([, words = '']) => words);
 
-  for (const page of [
-    'applications.md',
-    'connecting.md',
-    'errors.md',
-    'keys.md',
-    'locks.md',
-    'services.md',
-    'settings.md',
-    'watches.md',
-  ])
-    it(`the programs of ${page} print what the page says`, () => {
-      for (const program of programsOf(page)) {
+  const pages: [page: string, heading?: string][] = [
+    ['guides/client-library.md'],
+    ['reference/errors.md'],
+    ['guides/keys-and-transactions.md'],
+    ['guides/coordination.md', 'Locks'],
+    ['guides/coordination.md', 'Service discovery'],
+    ['guides/settings.md'],
+    ['guides/watches.md'],
+  ];
+  for (const [page, heading] of pages)
+    it(`the examples of ${page}${heading ? ` (${heading})` : ''} print what their comments say`, () => {
+      for (const program of programsOf(page, heading)) {
         const begin = `import { connect } from 'raftline'; const client = connect('${store.address}');`;
         // A change reaches a cache, or a listener, a moment after the program has made it.
         const end = `const { setTimeout: pause } = await import('node:timers/promises');
@@ -91,7 +96,7 @@ long.describe('the programs in the documentation', function () {
     });
 
   it('a program from the documentation frees its locks when a signal ends it', async () => {
-    const [handler = ''] = programsOf('applications.md').filter(program => program.includes('SIGTERM'));
+    const [handler = ''] = programsOf('guides/client-library.md', 'Graceful shutdown');
     const begin = `import { connect } from 'raftline'; const client = connect('${store.address}');`;
     const program = `${begin}\n${handler}\nawait client.lock('dev'); console.log('held');`;
     const child = spawn(process.execPath, ['--input-type=module', '--eval', program], { cwd: root });

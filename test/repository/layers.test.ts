@@ -1,12 +1,4 @@
-import {
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -90,25 +82,5 @@ describe('the import rules of the source folders', () => {
       write('test/a/b.test.ts', "import '../../src/raft/a.ts';\nimport '../../stages/4-four/raft.ts';");
       expect(violations(tree)).to.deep.equal([]);
     });
-  });
-});
-
-describe('the documentation', () => {
-  it('the documentation links only to files that exist', () => {
-    const folders = ['docs', 'src', 'stages', 'tools'];
-    const below = folders.flatMap(folder =>
-      readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map(path => join(folder, path)),
-    );
-    const pages = [...readdirSync(root), ...below].filter(path => path.endsWith('.md'));
-    const broken = pages.flatMap(page => {
-      const links = readFileSync(join(root, page), 'utf8').matchAll(
-        /\]\((?!https?:|\.\.\/\.\.\/deployments\/)([^)#\s]+)/g,
-      );
-      const targets = [...links].map(([, target = '']) => target);
-      return targets
-        .filter(target => !existsSync(join(root, dirname(page), target)))
-        .map(target => `${page}: ${target}`);
-    });
-    expect(broken.join('\n')).to.equal('');
   });
 });

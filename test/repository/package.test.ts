@@ -52,7 +52,7 @@ describe('the files of the package', function () {
 
   it('the package contains no secrets or drafts that lie beside its files', function () {
     const wanted = [
-      'docs/operating.md',
+      'docs/guides/cluster-setup.md',
       'examples/deploy/compose.yaml',
       'examples/lock.js',
       'dist/raftline.1',
@@ -244,7 +244,7 @@ long.describe('the package', function () {
   ] as const) {
     it(`the documented line for ${name} does its work once`, async () => {
       take();
-      const page = readFileSync(join(root, 'docs', 'one-instance.md'), 'utf8');
+      const page = readFileSync(join(root, 'docs', 'guides', 'coordination.md'), 'utf8');
       const line = page.split('\n').find(text => text.startsWith(`${variable}.schedule`)) ?? '';
       const store = await startStore();
       try {

@@ -91,8 +91,8 @@ describe('the gRPC schema and the line protocol', () => {
     });
   }
 
-  it('docs/grpc.md has the gRPC status of every error', () => {
-    const page = readFileSync(new URL('../../../docs/grpc.md', import.meta.url), 'utf8');
+  it('docs/reference/grpc.md has the gRPC status of every error', () => {
+    const page = readFileSync(new URL('../../../docs/reference/grpc.md', import.meta.url), 'utf8');
     const listed = [...page.matchAll(/^\| `([A-Z_]+)` \| `([A-Z_]+)` \|/gm)].map(([, code, name]) => [
       code,
       name,

@@ -361,6 +361,7 @@ async function check() {
   await tool(
     'mocha/bin/mocha.js',
     'dist/test/repository/layers.test.js',
+    'dist/test/repository/links.test.js',
     'dist/test/repository/parity.test.js',
     'dist/test/released/levels.test.js',
     'dist/test/sim/generator.test.js',

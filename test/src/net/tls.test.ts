@@ -282,7 +282,7 @@ describe('TLS', () => {
         security.close();
       }
       expect(notices).to.deep.equal([
-        'the authority of the TLS certificates ends on DAY: replace it as docs/security.md describes',
+        'the authority of the TLS certificates ends on DAY: replace it as docs/guides/security.md describes',
         'the TLS certificate of n2 ends on DAY: renew it with raftline certs',
         undefined,
       ]);
