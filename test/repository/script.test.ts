@@ -179,12 +179,18 @@ long.describe('tools/build/raftline.mjs', function () {
   }
 
   it('a test run reports each file and each failure, and its exit status shows the result', async () => {
-    const parts = ['reporter', 'timeouts', 'long'].map(name => `test/shared/${name}.ts`);
+    const parts = ['reporter', 'timeouts', 'long', 'skip'].map(name => `test/shared/${name}.ts`);
     for (const file of ['.mocharc.json', 'sim/deadline.ts', ...parts])
       cpSync(join(root, file), join(house, file));
     write(
       'test/stages/2-two/good.test.ts',
-      "it('is well', () => {});\nit.skip('is for another day', () => {});\n",
+      `import { skip } from '../../shared/skip.ts';
+      it('is well', () => {});
+      it('is for another day', function () { skip(this, 'needs a tool'); });\n`,
+    );
+    write(
+      'test/stages/2-two/slow.test.ts',
+      "import { long } from '../../shared/long.ts';\nlong.it('takes long', () => {});\n",
     );
     write(
       'test/stages/1-one/bad.test.ts',
@@ -193,15 +199,17 @@ long.describe('tools/build/raftline.mjs', function () {
     const script = new Script(house, ['test']);
     expect(await script.exit, script.output).to.equal(1);
     expect(script.output)
-      .to.match(/✔ stages\/2-two\/good: 1 passed, 1 skipped/)
+      .to.match(/✔ stages\/2-two\/good: 1 passed, 1 skipped \(needs a tool\)/)
       .and.match(/✖ a › is not\n +Error: why\n/)
       .and.match(/✖ stages\/1-one\/bad: 1 of 1 failed\n/)
       .and.match(/1 passing .*\n +1 pending\n +1 failing\n/)
-      .and.contain('bad.test.ts:3:');
-    const single = new Script(house, ['test', '--all', '2-two/good']);
+      .and.contain('bad.test.ts:3:')
+      .and.not.contain('2-two/slow');
+    const single = new Script(house, ['test', '--all', '2-two']);
     expect(await single.exit, single.output).to.equal(0);
     expect(single.output)
       .to.match(/2-two\/good: 1 passed/)
+      .and.match(/2-two\/slow: 1 passed/)
       .and.not.contain('1-one');
   });
 

@@ -2,14 +2,14 @@
 export const RUNS_LONG_TESTS = process.env.RAFTLINE_TEST === 'all';
 
 /**
- * `long.it(…)` and `long.describe(…)` are for long tests, which run only with `npm test -- --all`. Mocha creates a new `it` for
- * each file, so they find it when they are called.
+ * `long.it(…)` and `long.describe(…)` declare tests only with `npm test -- --all`. A test is long if it takes more than
+ * about a second of CPU time, or waits for real timeouts. Every feature keeps at least one quick test.
  */
 export const long = {
-  get it(): Mocha.TestFunction | Mocha.PendingTestFunction {
-    return RUNS_LONG_TESTS ? it : it.skip;
+  it(title: string, test: (this: Mocha.Context) => unknown): void {
+    if (RUNS_LONG_TESTS) it(title, test);
   },
-  get describe(): Mocha.SuiteFunction | Mocha.PendingSuiteFunction {
-    return RUNS_LONG_TESTS ? describe : describe.skip;
+  describe(title: string, declare: (this: Mocha.Suite) => void): void {
+    if (RUNS_LONG_TESTS) describe(title, declare);
   },
 };

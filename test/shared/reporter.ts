@@ -7,12 +7,13 @@ const { Base } = Mocha.reporters;
 const EVENTS = Mocha.Runner.constants;
 const TEST_ROOT = fileURLToPath(new URL('..', import.meta.url));
 
-/** What has come of one file of tests so far. */
+/** The results of one test file so far. */
 class Tally {
   readonly file: string;
   passed = 0;
   failed = 0;
   skipped = 0;
+  readonly skipReasons = new Set<string>();
   /** Milliseconds that its tests and hooks took. */
   elapsedMs = 0;
 
@@ -23,8 +24,10 @@ class Tally {
   get line(): string {
     const { file, passed, failed, skipped, elapsedMs } = this;
     const tests = passed + failed;
+    const reasons = this.skipReasons.size > 0 ? ` (${[...this.skipReasons].join('; ')})` : '';
+    if (tests === 0) return `  - ${file}: ${skipped} skipped${reasons}`;
     const count = failed > 0 ? `${failed} of ${tests} failed` : `${tests} passed`;
-    const skippedNote = skipped > 0 ? `, ${skipped} skipped` : '';
+    const skippedNote = skipped > 0 ? `, ${skipped} skipped${reasons}` : '';
     const time = elapsedMs < 1_000 ? '' : `, ${Math.round(elapsedMs / 1_000)} s`;
     const mark = failed > 0 ? Base.color('fail', Base.symbols.err) : Base.color('checkmark', Base.symbols.ok);
     return `  ${mark} ${file}: ${count}${skippedNote}${Base.color('light', time)}`;
@@ -32,8 +35,8 @@ class Tally {
 }
 
 /**
- * Tells of each file in a line when it is done, of each failure as soon as it is known, and of all at the end: files
- * run side by side, and what the tests of one have come to is only known when it has ended.
+ * Prints one line for each file, each failure as soon as it is known, and a summary. Files run in parallel, and a
+ * worker reports its results only when its file has finished.
  */
 class PerFileReporter extends Base {
   #tally: Tally | undefined;
@@ -44,7 +47,10 @@ class PerFileReporter extends Base {
       this.#tallyFor(test).passed += 1;
     });
     runner.on(EVENTS.EVENT_TEST_PENDING, test => {
-      this.#tallyFor(test).skipped += 1;
+      const tally = this.#tallyFor(test);
+      tally.skipped += 1;
+      const reason = / \[skipped: (.*)\]$/.exec(test.title)?.[1]; // see skip.ts
+      if (reason !== undefined) tally.skipReasons.add(reason);
     });
     runner.on(EVENTS.EVENT_TEST_FAIL, (test, error) => {
       this.#tallyFor(test).failed += 1;
@@ -55,7 +61,7 @@ class PerFileReporter extends Base {
       this.#tallyFor(test).elapsedMs += test.duration ?? 0;
     });
     runner.on(EVENTS.EVENT_HOOK_END, hook => {
-      // One that a helper brings with it does not say whose it is; neither does it come between two files.
+      // A hook without a file belongs to the current one.
       const tally = hook.file === undefined ? this.#tally : this.#tallyFor(hook);
       if (tally !== undefined) tally.elapsedMs += hook.duration ?? 0;
     });
@@ -65,7 +71,7 @@ class PerFileReporter extends Base {
     runner.once(EVENTS.EVENT_RUN_END, () => {
       this.#flushTally();
       this.epilogue();
-      if (!RUNS_LONG_TESTS && this.stats.pending > 0) print('  Long tests run with npm test -- --all\n');
+      if (!RUNS_LONG_TESTS) print('  Long tests run with npm test -- --all\n');
     });
   }
 
@@ -84,7 +90,7 @@ class PerFileReporter extends Base {
   }
 }
 
-/** The first line that says something. From another process an error comes as an object that is like it. */
+/** The first informative line of an error. An error from a worker is a plain object. */
 function firstLine({ stack, message }: Error): string {
   const lines = (stack ?? message).split('\n');
   return lines.find(line => !/^(\w*Error:)?\s*$/.test(line)) ?? '';
