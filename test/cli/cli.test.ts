@@ -20,6 +20,7 @@ import type { RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { VERSION } from '../../src/wire/version.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
+import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import {
   PROGRAM,
@@ -31,6 +32,7 @@ import {
   startProgram,
 } from '../shared/program.ts';
 import { rejection, reply, type ScriptedServer, startScriptedServer } from '../shared/scripted-server.ts';
+import { skip } from '../shared/skip.ts';
 
 describe('the command line', () => {
   let node: RunningNode;
@@ -140,12 +142,9 @@ describe('the command line', () => {
     }
   });
 
-  it('columns, colours and questions appear at a terminal only, never in a pipe', async function () {
+  long.it('columns, colours and questions appear at a terminal only, never in a pipe', async function () {
     if (spawnSync('script', ['-qec', 'true', '/dev/null']).status !== 0) {
-      process.stderr.write(
-        '      skipped: there is no program that makes a terminal (script, of util-linux)\n',
-      );
-      this.skip();
+      skip(this, 'there is no program that makes a terminal (script, of util-linux)');
     }
     for (let n = 0; n < 12; n += 1) await run(['set', `/person/${n}`, 'v']);
     const atTerminal = async (line: string, answer = '', more = {}) => {
@@ -316,8 +315,7 @@ describe('the command line', () => {
 
   it('arguments that are not UTF-8 are refused', function () {
     if (process.platform !== 'linux') {
-      process.stderr.write('      skipped: only Linux tells a program the bytes it was started with\n');
-      this.skip();
+      skip(this, 'only Linux tells a program the bytes it was started with');
     }
     const { status, stderr } = spawnSync('sh', [
       '-c',
@@ -331,7 +329,7 @@ describe('the command line', () => {
     });
   });
 
-  it('list prints all pages of a long list, and ends quietly when its pipe is closed', async () => {
+  long.it('list prints all pages of a long list, and ends quietly when its pipe is closed', async () => {
     const client = connect(node.address, { timeout: 60_000 });
     await Promise.all(Array.from({ length: 20_000 }, (_, n) => client.set(`/long/${n}`, '')));
     await client.close();
@@ -366,7 +364,7 @@ describe('the command line', () => {
     }
   });
 
-  it('every verb has a help page', async function () {
+  long.it('every verb has a help page', async function () {
     this.timeout(20_000);
     const clientVerbs = await loadClientCommands();
     expect(clientVerbs.map(verb => verb.name)).to.deep.equal(Object.keys(CLIENT_COMMANDS));
@@ -476,8 +474,7 @@ describe('the command line', () => {
     expect(found.out).to.match(new RegExp(`^pong from ${node.address} after \\d+\\.\\d ms\n$`));
     const six = await startNode(0, { listen: parseAddress('[::1]:0') }).catch(() => undefined);
     if (six === undefined) {
-      process.stderr.write('      skipped in part: this machine has no IPv6 loopback\n');
-      this.skip();
+      skip(this, 'this machine has no IPv6 loopback');
     }
     expect((await run(['set', '/six', '6', '--address', six.address])).status).to.equal(0);
     await six.close();
@@ -490,7 +487,7 @@ describe('the command line', () => {
       .and.include('role     single');
   });
 
-  it('status --watch refreshes each second until Ctrl-C', async function () {
+  long.it('status --watch refreshes each second until Ctrl-C', async function () {
     if (process.platform === 'win32') this.skip(); // only a console can send Ctrl-C there
     const child = startProgram(['status', '--watch'], { RAFTLINE_ADDRESS: node.address });
     let looks = 0;

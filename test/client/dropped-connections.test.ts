@@ -47,7 +47,7 @@ for (const transport of TRANSPORTS)
         expect(balancer.accepted).to.be.at.least(2);
       });
 
-      it('a dropped connection causes no error, even for a request with a short timeout', async () => {
+      long.it('a dropped connection causes no error, even for a request with a short timeout', async () => {
         const user = client();
         for (const timeout of [5_000, 2_000].map(quiet => Math.ceil(quiet * timeoutFactor()))) {
           await user.get('/forgotten/any');
@@ -66,35 +66,38 @@ for (const transport of TRANSPORTS)
         expect(await user.get('/forgotten/alone')).to.include({ value: '1', version: version + 1 });
       });
 
-      it('watches, caches and service lists miss no change when their connection is dropped', async () => {
-        const writer = real.client();
-        const user = client();
-        const cache = user.cached('/forgotten/cached/');
-        const services = user.services('forgotten');
-        const seen: string[] = [];
-        const watching = (async () => {
-          for await (const update of user.watch('/forgotten/watched/'))
-            if (update.type === 'events')
-              for (const event of update.events) if (event.type === 'set') seen.push(event.value);
-        })();
-        await Promise.all([cache.ready, services.ready]);
-        await eventually('the watch has begun', async () => {
-          await writer.set('/forgotten/watched/key', 'first');
-          return seen.length > 0;
-        });
-        balancer.blackholeConnections();
-        await writer.set('/forgotten/watched/key', 'last');
-        await writer.set('/forgotten/cached/key', 'new');
-        await writer.register('forgotten', { id: 'one', address: '127.0.0.1:80' });
-        await eventually('all of them have heard', () => {
-          const isCached = cache.get('/forgotten/cached/key') === 'new';
-          return seen.at(-1) === 'last' && isCached && services.list().length === 1;
-        });
-        await user.close();
-        await watching;
-      });
+      long.it(
+        'watches, caches and service lists miss no change when their connection is dropped',
+        async () => {
+          const writer = real.client();
+          const user = client();
+          const cache = user.cached('/forgotten/cached/');
+          const services = user.services('forgotten');
+          const seen: string[] = [];
+          const watching = (async () => {
+            for await (const update of user.watch('/forgotten/watched/'))
+              if (update.type === 'events')
+                for (const event of update.events) if (event.type === 'set') seen.push(event.value);
+          })();
+          await Promise.all([cache.ready, services.ready]);
+          await eventually('the watch has begun', async () => {
+            await writer.set('/forgotten/watched/key', 'first');
+            return seen.length > 0;
+          });
+          balancer.blackholeConnections();
+          await writer.set('/forgotten/watched/key', 'last');
+          await writer.set('/forgotten/cached/key', 'new');
+          await writer.register('forgotten', { id: 'one', address: '127.0.0.1:80' });
+          await eventually('all of them have heard', () => {
+            const isCached = cache.get('/forgotten/cached/key') === 'new';
+            return seen.at(-1) === 'last' && isCached && services.list().length === 1;
+          });
+          await user.close();
+          await watching;
+        },
+      );
 
-      it('leases and locks with a short ttl survive a dropped connection', async () => {
+      long.it('leases and locks with a short ttl survive a dropped connection', async () => {
         const user = client();
         const times = timeoutFactor();
         const lease = await user.lease(Math.ceil(2 * times));

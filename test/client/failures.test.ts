@@ -433,7 +433,7 @@ describe('the client during failures', () => {
     expect(error.message).to.include('sent a line of more than');
   });
 
-  it('a client buffers little for a node that does not read, and its requests time out', async () => {
+  long.it('a client buffers little for a node that does not read, and its requests time out', async () => {
     const deaf = await server((request, socket) => {
       if (request.op === 'ping') reply(socket, request.id);
       else socket.pause();
@@ -492,7 +492,7 @@ describe('the client during failures', () => {
       await user.close();
     });
 
-    it('a closed client keeps no process alive', async () => {
+    long.it('a closed client keeps no process alive', async () => {
       const node = closing(await startNode(0));
       const library = new URL('../../client/client.js', import.meta.url).href;
       const program = `

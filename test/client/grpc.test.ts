@@ -11,6 +11,7 @@ import { STAGES } from '../../stages/stages.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { eventually } from '../shared/cluster.ts';
+import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { type RunResult, raftline } from '../shared/program.ts';
 
@@ -114,7 +115,7 @@ describe('the client over gRPC', function () {
     expect(err).to.contain('127.0.0.1:1 refused the connection (ECONNREFUSED)');
   });
 
-  it('the error for an address of the other transport says how to write it', async () => {
+  long.it('the error for an address of the other transport says how to write it', async () => {
     const lines = `grpc://${node.address}`;
     const grpc = node.grpcAddress ?? '';
     for (const [args, words] of [

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { type ClientError, connect } from '../../client/client.ts';
 import { eventually, timeoutFactor } from '../shared/cluster.ts';
+import { long } from '../shared/long.ts';
 import { collect, failureOf } from '../shared/scripted-server.ts';
 import { RealCluster } from './recipes/real-cluster.ts';
 
@@ -8,7 +9,7 @@ describe('the short ways to a key', function () {
   this.timeout(90_000).slow(20_000);
   const real = RealCluster.forSuite();
 
-  it('a key can be written for a time, and a refused write leaves no lease behind', async () => {
+  long.it('a key can be written for a time, and a refused write leaves no lease behind', async () => {
     const client = real.client();
     await client.set('/short/ttl', '1', { ttl: Math.ceil(timeoutFactor()) });
     expect((await client.get('/short/ttl')).lease).to.be.a('number');

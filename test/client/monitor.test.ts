@@ -4,6 +4,7 @@ import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
+import { long } from '../shared/long.ts';
 import { RealCluster } from './recipes/real-cluster.ts';
 
 const CLIENT = new URL('../../client/client.js', import.meta.url).href;
@@ -32,7 +33,7 @@ describe('the events of a client', function () {
     expect(events, 'closing it is no news').to.have.length(length);
   });
 
-  it('an unreachable cluster is reported once', async () => {
+  long.it('an unreachable cluster is reported once', async () => {
     const addresses = [await freeAddress(), await freeAddress()];
     const client = connect(addresses, { timeout: 300 });
     const reasons: string[] = [];
@@ -42,7 +43,7 @@ describe('the events of a client', function () {
     await client.close();
   });
 
-  it('an event reports each new leader until its listener is removed', async () => {
+  long.it('an event reports each new leader until its listener is removed', async () => {
     const [leader = ''] = await real.idsFromLeader();
     const client = real.client(real.cluster.ids.filter(id => id !== leader));
     const leaders: (string | null)[] = [];

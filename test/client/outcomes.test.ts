@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { ClientError } from '../../client/client.ts';
+import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { RealCluster } from './recipes/real-cluster.ts';
 
@@ -7,17 +8,20 @@ describe('the outcome of changes when leaders fail', function () {
   this.timeout(90_000).slow(20_000);
   const real = RealCluster.forSuite();
 
-  it('a change at a leader that becomes isolated fails with LEADER_LOST and an unknown outcome', async () => {
-    const [leader = '', ...others] = await real.idsFromLeader();
-    const user = real.client([leader], { session: false, timeout: 30_000 });
-    await user.set('/cut/a', '1');
-    real.cluster.partition([[leader], others]);
-    const lost = await failureOf<ClientError>(user.set('/cut/a', '2'));
-    expect(lost).to.include({ code: 'LEADER_LOST', definite: false });
-    expect(lost.failure.leader).to.equal(null);
-  });
+  long.it(
+    'a change at a leader that becomes isolated fails with LEADER_LOST and an unknown outcome',
+    async () => {
+      const [leader = '', ...others] = await real.idsFromLeader();
+      const user = real.client([leader], { session: false, timeout: 30_000 });
+      await user.set('/cut/a', '1');
+      real.cluster.partition([[leader], others]);
+      const lost = await failureOf<ClientError>(user.set('/cut/a', '2'));
+      expect(lost).to.include({ code: 'LEADER_LOST', definite: false });
+      expect(lost.failure.leader).to.equal(null);
+    },
+  );
 
-  it('the outcome of a change is unknown if it was sent, and definite if it was not', async () => {
+  long.it('the outcome of a change is unknown if it was sent, and definite if it was not', async () => {
     const user = real.client();
     await user.set('/honest/a', '1');
     for (const node of real.cluster.nodes) node.pause();

@@ -9,7 +9,9 @@ import { expect } from 'chai';
 import { type Client, connect } from '../../client/client.ts';
 import { startStore, type TestStore } from '../../client/testing.ts';
 import { eventually } from '../shared/cluster.ts';
+import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
+import { collectProcessWarnings } from '../shared/warnings.ts';
 
 /** The variable that names the folder for temporary files. */
 const TEMPORARY = process.platform === 'win32' ? 'TEMP' : 'TMPDIR';
@@ -39,6 +41,8 @@ describe('startStore: a store for the tests of a program', function () {
     for (const child of children.splice(0)) child.kill('SIGKILL');
     rmSync(folder, { recursive: true, force: true });
   });
+
+  collectProcessWarnings(/^ExperimentalWarning: The MockTimers API/);
 
   async function start(): Promise<TestStore> {
     const store = await startStore();
@@ -81,7 +85,7 @@ describe('startStore: a store for the tests of a program', function () {
     await store.close();
   });
 
-  it('a store ignores the RAFTLINE variables of the process that starts it', async () => {
+  long.it('a store ignores the RAFTLINE variables of the process that starts it', async () => {
     process.env.RAFTLINE_USER = 'nobody';
     process.env.RAFTLINE_DATA = join(folder, 'precious');
     process.env.NODE_OPTIONS = '--no-such-option';
@@ -114,13 +118,13 @@ describe('startStore: a store for the tests of a program', function () {
     expect(await failureOf(clientOf({ address }).ping())).to.include({ code: 'NODE_UNREACHABLE' });
   }
 
-  it('a store that is never closed does not keep its process alive, and ends with it', async () => {
+  long.it('a store that is never closed does not keep its process alive, and ends with it', async () => {
     const { exit, address } = await forgetful('');
     expect(await exit).to.deep.equal([0, null]);
     await isGone(address);
   });
 
-  it('a store ends when the process that has started it is killed', async () => {
+  long.it('a store ends when the process that has started it is killed', async () => {
     const { child, exit, address } = await forgetful('setInterval(() => {}, 1_000);');
     await clientOf({ address }).set('/a', '1');
     child.kill('SIGKILL');

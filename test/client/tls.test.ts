@@ -5,6 +5,7 @@ import { RawLineConnection } from '../../cli/prompt/prompt.ts';
 import { connect } from '../../client/client.ts';
 import type { RunningNode } from '../../src/node/options.ts';
 import { TestCertificates } from '../shared/certificates.ts';
+import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { raftline, runInProcess } from '../shared/program.ts';
 
@@ -110,7 +111,7 @@ describe('a client over TLS', () => {
         .with.property('code', 'BAD_REQUEST');
   });
 
-  it('a command started by raftline does not inherit the TLS flags', async () => {
+  long.it('a command started by raftline does not inherit the TLS flags', async () => {
     const { ca, cert, key } = certificates.files('app');
     const flags = ['--tls-ca', ca, '--tls-cert', cert, '--tls-key', key];
     const command = [process.execPath, '-p', '"TLS: " + (process.env.RAFTLINE_TLS ?? "as it was")'];

@@ -248,7 +248,7 @@ describe('the client with a user and password', function () {
     },
   );
 
-  it('reset-user in the data directory of a node restores access after a lost password', async () => {
+  long.it('reset-user in the data directory of a node restores access after a lost password', async () => {
     await node.close();
     const { status } = await raftline(['reset-user', 'rescued', '--data', data], { input: 'again\n' });
     expect(status).to.equal(0);

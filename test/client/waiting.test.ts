@@ -5,6 +5,7 @@ import { slowdownFactor } from '../../sim/deadline.ts';
 import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
+import { collectProcessWarnings } from '../shared/warnings.ts';
 import { RealCluster } from './recipes/real-cluster.ts';
 
 /** Milliseconds that a request may take here, so that a test sees what happens after that. */
@@ -14,10 +15,7 @@ describe('a client that starts before its cluster', function () {
   this.timeout(90_000).slow(20_000);
   const real = RealCluster.forSuite();
 
-  const warnings: string[] = [];
-  const hear = ({ name, message }: Error) => warnings.push(`${name}: ${message}`);
-  before(() => process.on('warning', hear));
-  after(() => process.off('warning', hear));
+  const warnings = collectProcessWarnings(/^RaftlineWarning: /);
 
   long.it(
     'without a timeout, caches, watches, services, registrations, candidates and work for one instance wait for the cluster, with a warning',
@@ -86,28 +84,31 @@ describe('a client that starts before its cluster', function () {
     for (const failure of await failures) expect(failure).to.include({ code: 'SHUTTING_DOWN' });
   });
 
-  it('an explicit timeout ends the wait of a caller, but settings, lead, once and a cache that nobody awaits keep trying', async () => {
-    await real.client().set('/late/size', '7');
-    await Promise.all(real.cluster.nodes.map(node => node.kill()));
-    const client = real.client(undefined, { timeout: shortTimeout() }).namespace('/late/');
-    const cache = client.cached('');
-    const settings = client.settings('/', { size: 1 });
-    const work = [client.lead('a', 'me', async () => true), client.once('a', 'run', () => {})];
-    const calls = [
-      client.cached('/a').ready,
-      client.services('a').ready,
-      client.watch('/a').next(),
-      client.watchCluster().next(),
-      client.register('a', { id: 'a', address: 'a' }),
-      client.elect('a', 'me'),
-    ];
-    for (const failure of await Promise.all(calls.map(call => failureOf<ClientError>(call))))
-      expect(failure).to.include({ code: 'NODE_UNREACHABLE' });
+  long.it(
+    'an explicit timeout ends the wait of a caller, but settings, lead, once and a cache that nobody awaits keep trying',
+    async () => {
+      await real.client().set('/late/size', '7');
+      await Promise.all(real.cluster.nodes.map(node => node.kill()));
+      const client = real.client(undefined, { timeout: shortTimeout() }).namespace('/late/');
+      const cache = client.cached('');
+      const settings = client.settings('/', { size: 1 });
+      const work = [client.lead('a', 'me', async () => true), client.once('a', 'run', () => {})];
+      const calls = [
+        client.cached('/a').ready,
+        client.services('a').ready,
+        client.watch('/a').next(),
+        client.watchCluster().next(),
+        client.register('a', { id: 'a', address: 'a' }),
+        client.elect('a', 'me'),
+      ];
+      for (const failure of await Promise.all(calls.map(call => failureOf<ClientError>(call))))
+        expect(failure).to.include({ code: 'NODE_UNREACHABLE' });
 
-    await Promise.all(real.cluster.nodes.map(node => node.start()));
-    expect(await Promise.all(work)).to.deep.equal([true, true]);
-    await eventually('both are loaded', () => cache.get('size') === '7' && settings.size === 7);
-  });
+      await Promise.all(real.cluster.nodes.map(node => node.start()));
+      expect(await Promise.all(work)).to.deep.equal([true, true]);
+      await eventually('both are loaded', () => cache.get('size') === '7' && settings.size === 7);
+    },
+  );
 
   long.it(
     'a standby with an explicit timeout campaigns again after an outage that outlasts its lease',
@@ -141,7 +142,7 @@ describe('a client that starts before its cluster', function () {
       expect(failure).to.include({ code: 'NODE_UNREACHABLE' });
   });
 
-  it('a cache without a reachable node keeps its entries, and is marked as not current', async () => {
+  long.it('a cache without a reachable node keeps its entries, and is marked as not current', async () => {
     const client = real.client();
     await client.set('/kept/a', '1');
     const cache = client.cached('/kept/');

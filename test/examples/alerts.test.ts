@@ -18,6 +18,7 @@ import { issueCertificate } from '../shared/issuer.ts';
 import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { PROGRAM, raftline } from '../shared/program.ts';
+import { skip } from '../shared/skip.ts';
 
 const RULES = fileURLToPath(new URL('../../../examples/alerts.yaml', import.meta.url));
 const LOCAL = { host: '127.0.0.1', port: 0 };
@@ -99,8 +100,7 @@ long.describe('examples/alerts.yaml', function () {
 
   before(function () {
     if (spawnSync('promtool', ['--version']).status === 0) return;
-    process.stderr.write('skipped: this needs the program promtool, from the package prometheus\n');
-    this.skip();
+    skip(this, 'needs the program promtool, from the package prometheus');
   });
   beforeEach(() => {
     folder = mkdtempSync(join(tmpdir(), 'raftline-alerts-'));
@@ -316,8 +316,7 @@ long.describe('examples/alerts.yaml', function () {
     const data = join(folder, 'data');
     const mount = `mkdir -p ${data}; mount -t tmpfs -o size=32m none ${data}`;
     if (spawnSync('unshare', ['--mount', 'sh', '-ec', mount]).status !== 0) {
-      process.stderr.write('skipped: this needs the right to mount a small disk\n');
-      this.skip();
+      skip(this, 'needs the right to mount a small disk');
     }
     const node = await serve(`${mount}; head -c 30m /dev/zero > ${data}/other`);
     await backUp(node);

@@ -9,8 +9,10 @@ import { type Client, connect } from '../../client/client.ts';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { connectedLeader, eventually, startCluster } from '../shared/cluster.ts';
+import { long } from '../shared/long.ts';
 import { PROGRAM } from '../shared/program.ts';
 import { collect } from '../shared/scripted-server.ts';
+import { skip } from '../shared/skip.ts';
 
 const PAGE = fileURLToPath(new URL('../../../docs/guides/migration.md', import.meta.url));
 
@@ -70,13 +72,8 @@ describe('the page for users of other stores', function () {
     chmodSync(join(folder, path), 0o755);
   }
 
-  /** Whether the programs are there; says what is left out without them. */
-  function has(...programs: string[]): boolean {
-    const missing = programs.filter(name => spawnSync('sh', ['-c', `command -v ${name}`]).status !== 0);
-    if (missing.length > 0)
-      process.stderr.write(`      skipped in part: ${missing.join(' and ')} is not here\n`);
-    return missing.length === 0;
-  }
+  const has = (...programs: string[]) =>
+    programs.every(name => spawnSync('sh', ['-c', `command -v ${name}`]).status === 0);
 
   /** Runs a line as a shell does; one without an end gets Ctrl-C once it has printed something. */
   async function run(line: string): Promise<string> {
@@ -141,7 +138,7 @@ describe('the page for users of other stores', function () {
     expect(Object.fromEntries(found.map(({ key, value }) => [key, value]))).to.deep.equal(ODD);
   }
 
-  it('the commands for users of etcd work, and all keys can be moved there and back', async () => {
+  it('the commands for users of etcd work, and all keys can be moved there and back', async function () {
     const isHere = has('etcd', 'etcdctl', 'jq');
     if (isHere) {
       const [clients = '', peers = ''] = (await freeAddresses(2)).map(address => `http://${address}`);
@@ -160,7 +157,7 @@ describe('the page for users of other stores', function () {
     await client.set('/first', '');
     const { rows, from, to } = sectionOf('etcd');
     await runBoth(rows, isHere);
-    if (!isHere) return;
+    if (!isHere) skip(this, 'the comparison needs etcd, etcdctl and jq');
     await fill();
     await run(to);
     await client.remove({ prefix: '' });
@@ -168,11 +165,11 @@ describe('the page for users of other stores', function () {
     await expectAll();
   });
 
-  it('the commands for users of Consul work, and keys can be exported and imported', async () => {
+  long.it('the commands for users of Consul work, and keys can be exported and imported', async function () {
     await client.register('other', { id: 'one', address: '10.0.0.1:80' });
     const { rows, from, to } = sectionOf('Consul');
     for (const [, ours] of rows) await run(ours);
-    if (!has('jq')) return;
+    if (!has('jq')) skip(this, 'export and import need jq');
     // It keeps what `consul kv import` gets, and gives it back as `consul kv export` does.
     program('bin/consul', 'case "$2" in import) cat > kv.json;; export) cat kv.json;; *) exit 1;; esac');
     await fill();
@@ -188,26 +185,29 @@ describe('the page for users of other stores', function () {
     await expectAll();
   });
 
-  it('the commands for users of Redis work, and all keys can be moved there and back', async () => {
-    const isHere = has('redis-server', 'redis-cli', 'jq');
-    if (isHere) {
-      const [address = ''] = await freeAddresses(1);
-      const port = address.split(':')[1] ?? '';
-      servers.push(
-        spawn('redis-server', ['--port', port, '--bind', '127.0.0.1', '--save', ''], { stdio: 'ignore' }),
-      );
-      const real = String(spawnSync('sh', ['-c', 'command -v redis-cli']).stdout).trim();
-      program('bin/redis-cli', `exec ${real} -p ${port} "$@"`);
-      await eventually('Redis answers', () => spawnSync('redis-cli', ['ping'], { env }).status === 0);
-    }
-    const { rows, from, to } = sectionOf('Redis');
-    await runBoth(rows, isHere);
-    if (!isHere) return;
-    await fill();
-    await run('redis-cli FLUSHALL');
-    await run(to);
-    await client.remove({ prefix: '' });
-    await run(from);
-    await expectAll();
-  });
+  long.it(
+    'the commands for users of Redis work, and all keys can be moved there and back',
+    async function () {
+      const isHere = has('redis-server', 'redis-cli', 'jq');
+      if (isHere) {
+        const [address = ''] = await freeAddresses(1);
+        const port = address.split(':')[1] ?? '';
+        servers.push(
+          spawn('redis-server', ['--port', port, '--bind', '127.0.0.1', '--save', ''], { stdio: 'ignore' }),
+        );
+        const real = String(spawnSync('sh', ['-c', 'command -v redis-cli']).stdout).trim();
+        program('bin/redis-cli', `exec ${real} -p ${port} "$@"`);
+        await eventually('Redis answers', () => spawnSync('redis-cli', ['ping'], { env }).status === 0);
+      }
+      const { rows, from, to } = sectionOf('Redis');
+      await runBoth(rows, isHere);
+      if (!isHere) skip(this, 'the comparison needs Redis and jq');
+      await fill();
+      await run('redis-cli FLUSHALL');
+      await run(to);
+      await client.remove({ prefix: '' });
+      await run(from);
+      await expectAll();
+    },
+  );
 });

@@ -8,6 +8,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { slowdownFactor } from '../../sim/deadline.ts';
 import { startCluster } from '../shared/cluster.ts';
+import { long } from '../shared/long.ts';
 
 const folder = fileURLToPath(new URL('../../../examples/', import.meta.url));
 
@@ -123,7 +124,7 @@ describe('the examples', function () {
     expect(files.sort()).to.deep.equal([...Object.keys(EXAMPLES), ...Object.keys(SCRIPTS)].sort());
   });
 
-  it('the shell examples print what is expected', async function () {
+  long.it('the shell examples print what is expected', async function () {
     if (process.platform === 'win32') this.skip(); // they need a Unix shell
     const files = Object.keys(SCRIPTS);
     const ran: Record<string, object> = {};
@@ -136,8 +137,8 @@ describe('the examples', function () {
       expect(ran[file], file).to.deep.equal({ status: 0, errors: '', lines });
   });
 
-  for (const [file, lines] of Object.entries(EXAMPLES)) {
-    it(`${file} prints what is expected, also when it is run again`, async () => {
+  for (const [index, [file, lines]] of Object.entries(EXAMPLES).entries()) {
+    long.unless(index === 0)(`${file} prints what is expected, also when it is run again`, async () => {
       for (let n = 0; n < 2; n += 1) {
         const { lines: found, ...end } = await outputOf(process.execPath, [join(folder, file)]);
         expect(end, found.join('\n')).to.deep.equal({ status: 0, errors: '' });

@@ -3,6 +3,7 @@ import { fileURLToPath } from 'node:url';
 
 import { expect } from 'chai';
 import { slowdownFactor } from '../../sim/deadline.ts';
+import { long } from '../shared/long.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 /** Uses what differs most between runtimes: sockets, timers, child processes and the end of the process. */
@@ -28,7 +29,7 @@ describe('other runtimes than Node.js', function () {
     ['Bun', 'bun', 'run', '-'],
     ['Deno', 'deno', 'run', '--allow-all', '-'],
   ] as const) {
-    it(`a program in ${name} uses the library and the command line, and ends by itself`, function () {
+    long.it(`a program in ${name} uses the library and the command line, and ends by itself`, function () {
       const options = { cwd: root, encoding: 'utf8', timeout: Math.ceil(30_000 * slowdownFactor()) } as const;
       const { status, stdout, stderr, error } = spawnSync(command, args, { ...options, input: PROGRAM });
       if (error !== undefined && 'code' in error && error.code === 'ENOENT') {

@@ -12,4 +12,8 @@ export const long = {
   describe(title: string, declare: (this: Mocha.Suite) => void): void {
     if (RUNS_LONG_TESTS) describe(title, declare);
   },
+  /** For a table of cases of which only some are quick: `long.unless(level === 1)(title, test)`. */
+  unless(isQuick: boolean): (title: string, test: (this: Mocha.Context) => unknown) => void {
+    return isQuick ? it : long.it;
+  },
 };

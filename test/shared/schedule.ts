@@ -1,6 +1,7 @@
 import { CoreCluster, type CoreClusterOptions } from '../../sim/core/core-cluster.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import { Random } from '../../tools/shared/random.ts';
+import { RUNS_LONG_TESTS } from './long.ts';
 
 /** The faults of a schedule. Each stage is tested only with faults that it can handle. */
 export interface Faults {
@@ -14,7 +15,7 @@ export interface Faults {
 }
 
 /** The number of schedules in a test. SCHEDULES=… changes it. */
-const SCHEDULE_COUNT = Number(process.env.SCHEDULES ?? 40);
+const SCHEDULE_COUNT = Number(process.env.SCHEDULES ?? (RUNS_LONG_TESTS ? 40 : 10));
 const STEPS_PER_SCHEDULE = 600;
 
 /** Runs schedules one after the other; a failure names the seed that repeats it. */

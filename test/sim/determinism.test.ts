@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { expect } from 'chai';
 import { simulate } from '../../sim/simulate.ts';
+import { long } from '../shared/long.ts';
 
 const SIMULATE = new URL('../../sim/simulate.js', import.meta.url).href;
 
@@ -14,7 +15,7 @@ function traceOf(seed: number): string {
 }
 
 describe('determinism of the simulator', () => {
-  it('equal seeds give identical traces, also in another process', () => {
+  long.it('equal seeds give identical traces, also in another process', () => {
     const first = traceOf(7);
     expect(first.length).to.be.greaterThan(10_000);
     expect(traceOf(8) === first).to.equal(false);

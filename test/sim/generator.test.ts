@@ -6,6 +6,7 @@ import { CONDITION_FIELDS, KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { checkRequest } from '../../src/wire/request.ts';
+import { long } from '../shared/long.ts';
 import { generateLog, LEVELS, startLog } from './generated-log.ts';
 
 type Content = Readonly<Record<string, unknown>>;
@@ -57,7 +58,7 @@ describe('the generator of commands', () => {
     expect(missing, 'add these to sim/generator, and their rules to sim/model').to.deep.equal([]);
   });
 
-  it('a node accepts every generated request, and some reach its size limits', () => {
+  long.it('a node accepts every generated request, and some reach its size limits', () => {
     const { model, generator } = startLog({ seed: 4, length: 0, largeShare: 0.02, bulkShare: 0.01 });
     let longestLine = 0;
     for (let count = 0; count < 600; count += 1) {

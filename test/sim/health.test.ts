@@ -4,6 +4,7 @@ import { runScenario, ScenarioDriver, type ScenarioDriverOptions } from '../../s
 import type { SimNode } from '../../sim/sim-node.ts';
 import type { NodeStatus } from '../../src/api/lines/status.ts';
 import { addEventsListener } from '../../src/ports/events.ts';
+import { long } from '../shared/long.ts';
 
 /** A stall must be reported within this time. */
 const REPORT_WITHIN_MS = 8_000;
@@ -112,7 +113,7 @@ describe('health is derived from progress', () => {
     expect(log).to.include.members(warnings.map(line => line.replace(/^warn (n\d): /, 'info $1: solved: ')));
   });
 
-  it('one write that cannot be committed is enough to report a stall', () => {
+  long.it('one write that cannot be committed is enough to report a stall', () => {
     simulate((cluster, n1, n2, n3) => {
       stallDisk(n2);
       stallDisk(n3);
@@ -122,7 +123,7 @@ describe('health is derived from progress', () => {
     });
   });
 
-  it('a leader whose own disk stalls reports only that, since its followers still commit', () => {
+  long.it('a leader whose own disk stalls reports only that, since its followers still commit', () => {
     simulate((cluster, n1) => {
       stallDisk(n1);
       cluster.write();
@@ -154,7 +155,7 @@ describe('health is derived from progress', () => {
     });
   });
 
-  it('disks that work, but are too slow for writes to succeed, are reported without flapping', () => {
+  long.it('disks that work, but are too slow for writes to succeed, are reported without flapping', () => {
     simulate((cluster, ...nodes) => {
       const { syncLatencyUs: latency } = (nodes[0] as SimNode).disk;
       for (const { disk } of nodes) disk.syncLatencyUs = 8_000 * MS;
@@ -177,7 +178,7 @@ describe('health is derived from progress', () => {
     });
   });
 
-  it('a follower stays stuck while its connection breaks again and again', () => {
+  long.it('a follower stays stuck while its connection breaks again and again', () => {
     simulate((cluster, _n1, _n2, n3) => {
       let isBroken = false;
       cluster.driver.dropMessages(
@@ -190,7 +191,7 @@ describe('health is derived from progress', () => {
     });
   });
 
-  it('a follower that hears its leader, but is not heard, knows it even in an idle cluster', () => {
+  long.it('a follower that hears its leader, but is not heard, knows it even in an idle cluster', () => {
     simulate((cluster, _n1, _n2, n3) => {
       cluster.driver.dropMessages(from => from === n3.id);
       cluster.driver.elapse(REPORT_WITHIN_MS);
@@ -198,7 +199,7 @@ describe('health is derived from progress', () => {
     });
   });
 
-  it('a follower whose memory is used up is stuck, and does not blame the network', () => {
+  long.it('a follower whose memory is used up is stuck, and does not blame the network', () => {
     simulate((cluster, _n1, _n2, n3) => {
       n3.memory.isExhausted = true;
       cluster.write();
@@ -208,7 +209,7 @@ describe('health is derived from progress', () => {
     });
   });
 
-  it('a follower that never completes a snapshot is stuck', () => {
+  long.it('a follower that never completes a snapshot is stuck', () => {
     simulate(
       (cluster, _n1, _n2, n3) => {
         cluster.leaveThirdBehind();
@@ -223,7 +224,7 @@ describe('health is derived from progress', () => {
     );
   });
 
-  it('a follower that receives a snapshot slowly but steadily raises no alarm', () => {
+  long.it('a follower that receives a snapshot slowly but steadily raises no alarm', () => {
     simulate(
       (cluster, n1, _n2, n3) => {
         const { driver } = cluster;
@@ -241,7 +242,7 @@ describe('health is derived from progress', () => {
     );
   });
 
-  it('an idle cluster, slow disks and slow links raise no alarm', () => {
+  long.it('an idle cluster, slow disks and slow links raise no alarm', () => {
     const { warnings } = simulate((cluster, ...nodes) => {
       cluster.driver.elapse(15_000);
       for (const { disk } of nodes) disk.syncLatencyUs = 500 * MS;

@@ -53,12 +53,15 @@ function compareWithModel(workload: Workload): Set<string> {
 
 describe('the store compared with the model', () => {
   for (const level of LEVELS) {
-    it(`random commands and reads get the replies of the model at feature level ${level}`, () => {
-      compareWithModel({ seed: level, length: 500, level });
-    });
+    long.unless(level === LEVELS.at(-1))(
+      `random commands and reads get the replies of the model at feature level ${level}`,
+      () => {
+        compareWithModel({ seed: level, length: 500, level });
+      },
+    );
   }
 
-  it('random commands reach every error of the store, and agree with the model', () => {
+  long.it('random commands reach every error of the store, and agree with the model', () => {
     const codes = [11, 12, 13, 14].flatMap(seed => [...compareWithModel({ seed, length: 1_000 })]);
     expect(codes).to.include.members([
       ...['BAD_REQUEST', 'TOO_LARGE', 'CONFLICT', 'COMPACTED', 'FUTURE_REV', 'KEY_NOT_FOUND'],
@@ -67,11 +70,11 @@ describe('the store compared with the model', () => {
     ]);
   });
 
-  it('values of up to 1 MB get the replies of the model', () => {
+  long.it('values of up to 1 MB get the replies of the model', () => {
     compareWithModel({ seed: 21, length: 200, largeShare: 0.15 });
   });
 
-  it('ranges with hundreds of keys get the replies of the model', () => {
+  long.it('ranges with hundreds of keys get the replies of the model', () => {
     compareWithModel({ seed: 24, length: 80, bulkShare: 0.15 });
   });
 

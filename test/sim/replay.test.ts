@@ -86,16 +86,19 @@ function trimmed(store: Store): Store {
 
 describe('replaying a log across snapshots', () => {
   for (const level of LEVELS) {
-    it(`replies and state do not depend on snapshots or local settings at feature level ${level}`, () => {
-      compareReplays({ seed: 30 + level, length: 700, level });
-    });
+    long.unless(level === LEVELS.at(-1))(
+      `replies and state do not depend on snapshots or local settings at feature level ${level}`,
+      () => {
+        compareReplays({ seed: 30 + level, length: 700, level });
+      },
+    );
   }
 
-  it('replies and state do not depend on snapshots or local settings in a long log', () => {
+  long.it('replies and state do not depend on snapshots or local settings in a long log', () => {
     compareReplays({ seed: 41, length: 3_000 });
   });
 
-  it('replies and state do not depend on snapshots or local settings with large values', () => {
+  long.it('replies and state do not depend on snapshots or local settings with large values', () => {
     compareReplays({ seed: 42, length: 150, largeShare: 0.08 });
   });
 

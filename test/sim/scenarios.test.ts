@@ -1,9 +1,11 @@
 import { expect } from 'chai';
 import { playScenario, SCENARIOS } from '../../sim/scenarios.ts';
+import { long } from '../shared/long.ts';
 
 describe('scenarios in the simulator', () => {
-  for (const { name } of SCENARIOS) {
-    it(name, () => {
+  // Scenarios are ordered by subject, so every tenth is a sample of all subjects.
+  for (const [index, { name }] of SCENARIOS.entries()) {
+    long.unless(index % 10 === 0)(name, () => {
       expect(playScenario(name)?.message).to.equal(undefined);
     });
   }

@@ -5,8 +5,8 @@ import type { TaskResult } from '../../sim/worker.ts';
 import { RUNS_LONG_TESTS } from '../shared/long.ts';
 
 /** How many worlds are simulated, and the seconds of storms in each. They are the same worlds on every machine. */
-const SEEDS = RUNS_LONG_TESTS ? 60 : 2;
-const STORMS = RUNS_LONG_TESTS ? 60 : 20;
+const SEEDS = RUNS_LONG_TESTS ? 60 : 1;
+const STORMS = RUNS_LONG_TESTS ? 60 : 5;
 
 describe('random simulations', () => {
   it('simulated clusters keep every invariant through random faults, and recover', async function () {
@@ -19,8 +19,5 @@ describe('random simulations', () => {
     const seeds = Array.from({ length: SEEDS }, (_, at) => at + 1);
     await runSeeds(seeds, onResult, { duration: STORMS * 1_000 });
     expect(summary.findings.map(describeFinding).join('\n')).to.equal('');
-    process.stdout.write(
-      `    ${summary.seeds} simulated clusters, ${STORMS} s of storms each; npm run sim runs more\n`,
-    );
   });
 });

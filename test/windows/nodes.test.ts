@@ -17,6 +17,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { long } from '../shared/long.ts';
+import { skip } from '../shared/skip.ts';
 
 const CLUSTER = fileURLToPath(new URL('cluster.js', import.meta.url));
 
@@ -63,8 +64,7 @@ describe('nodes on Windows', () => {
     async function () {
       const node = nodeForWindows();
       if (node === undefined) {
-        process.stderr.write('skipped: this needs wine, and node.exe for Windows in PATH\n');
-        this.skip();
+        skip(this, 'needs wine, and node.exe for Windows in PATH');
       }
       const [program = '', ...args] = node;
       const data = join(folder, 'data');

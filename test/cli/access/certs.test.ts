@@ -6,6 +6,7 @@ import { expect } from 'chai';
 import { makeCertificates } from '../../../cli/access/certificates.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
 
 describe('raftline certs', () => {
@@ -138,7 +139,7 @@ describe('raftline certs', () => {
     expect(readdirSync(folder)).to.include('app.crt');
   });
 
-  it('the printed commands begin with npx if certs was started with it', async () => {
+  long.it('the printed commands begin with npx if certs was started with it', async () => {
     const folder = join(directory, '..', 'clone');
     const made = new Program(['certs', folder, '--nodes', 'n1=127.0.0.1:7001'], 'ignore', {
       npm_command: 'exec',
@@ -147,7 +148,7 @@ describe('raftline certs', () => {
     expect(made.output).to.include('\n  npx raftline serve --id n1 ').and.include('\n  npx raftline status ');
   });
 
-  it('the printed commands work when they are pasted into a shell', async () => {
+  long.it('the printed commands work when they are pasted into a shell', async () => {
     const folder = join(directory, '..', 'pasted');
     // An npx that runs these tests would make the commands begin with npx.
     const made = new Program(['certs', folder, '--nodes', `n1=${await freeAddress()}`], 'ignore', {

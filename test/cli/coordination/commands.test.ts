@@ -8,6 +8,7 @@ import { slowdownFactor } from '../../../sim/deadline.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { RealCluster } from '../../client/recipes/real-cluster.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import {
   isAlive,
   PROGRAM,
@@ -17,6 +18,7 @@ import {
   runInProcess,
 } from '../../shared/program.ts';
 import { collect } from '../../shared/scripted-server.ts';
+import { skip } from '../../shared/skip.ts';
 
 /** A program that runs on, with what it has printed so far. */
 interface Running {
@@ -156,7 +158,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(watch.err).to.deep.equal([]);
     });
 
-    it('watch --json prints events as JSON, and continues when the leader is killed', async () => {
+    long.it('watch --json prints events as JSON, and continues when the leader is killed', async () => {
       const [leader = '', ...others] = await real.idsFromLeader();
       const addresses = [leader, ...others].map(id => real.cluster.node(id).address).join(',');
       const { mod } = JSON.parse((await run(['set', '/wj/a', '1', '--json'])).out);
@@ -245,30 +247,33 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect((await run(['lock', 'cli', 'ls'])).err).to.include('put the command after --');
     });
 
-    it('lock waits for the previous holder, forwards signals, and releases when its command has ended', async () => {
-      const script = 'trap "echo over; exit 5" TERM; echo in; while :; do sleep 0.05; done';
-      const first = begin('lock', 'signal', '--', 'sh', '-c', script);
-      await eventually('it runs', () => first.out.includes('in'));
-      const wait = String(Math.ceil(slowdownFactor()));
-      const refused = await run(['lock', 'signal', '--wait', wait, '--', 'echo', 'never']);
-      expect(refused).to.include({ status: 75, out: '' });
-      expect(refused.err).to.include(`held by another, ${hostname()} ${first.child.pid}`);
-      const second = begin('lock', 'signal', '--', 'echo', 'mine');
-      const user = real.client();
-      await eventually('it waits', async () => (await collect(user.list('/locks/signal/'))).length === 2);
-      first.child.kill('SIGTERM');
-      expect(await first.ended).to.deep.equal({ status: 5, signal: null });
-      expect(first.out).to.deep.equal(['in', 'over']);
-      expect(await second.ended).to.deep.equal({ status: 0, signal: null });
-      expect(second.out).to.deep.equal(['mine']);
-    });
+    long.it(
+      'lock waits for the previous holder, forwards signals, and releases when its command has ended',
+      async () => {
+        const script = 'trap "echo over; exit 5" TERM; echo in; while :; do sleep 0.05; done';
+        const first = begin('lock', 'signal', '--', 'sh', '-c', script);
+        await eventually('it runs', () => first.out.includes('in'));
+        const wait = String(Math.ceil(slowdownFactor()));
+        const refused = await run(['lock', 'signal', '--wait', wait, '--', 'echo', 'never']);
+        expect(refused).to.include({ status: 75, out: '' });
+        expect(refused.err).to.include(`held by another, ${hostname()} ${first.child.pid}`);
+        const second = begin('lock', 'signal', '--', 'echo', 'mine');
+        const user = real.client();
+        await eventually('it waits', async () => (await collect(user.list('/locks/signal/'))).length === 2);
+        first.child.kill('SIGTERM');
+        expect(await first.ended).to.deep.equal({ status: 5, signal: null });
+        expect(first.out).to.deep.equal(['in', 'over']);
+        expect(await second.ended).to.deep.equal({ status: 0, signal: null });
+        expect(second.out).to.deep.equal(['mine']);
+      },
+    );
 
     for (const [end, script, stop] of [
       ['a signal', 'sleep 600 & echo $!; wait', 'SIGTERM'],
       ['its own end', 'sleep 600 & echo $!', undefined],
       ['kill -9 of raftline, before another may have the lock', 'sleep 600 & echo $!; wait', 'SIGKILL'],
     ] as const) {
-      it(`the child processes of a lock command end at ${end}`, async function () {
+      long.it(`the child processes of a lock command end at ${end}`, async function () {
         this.retries(2); // raftline may be killed in the moment between the start of its command and that of its guard
         const name = `children-${stop}`;
         const lock = begin('lock', name, '--ttl', '60', '--', 'sh', '-c', script);
@@ -281,10 +286,9 @@ describe('the command line of transactions, watches, leases, locks, elections an
       });
     }
 
-    it('Ctrl-C at a terminal reaches the command of a lock only once', async function () {
+    long.it('Ctrl-C at a terminal reaches the command of a lock only once', async function () {
       if (spawnSync('script', ['-qec', 'true', '/dev/null']).status !== 0) {
-        process.stderr.write('skipped: there is no program that makes a terminal (script, of util-linux)\n');
-        this.skip();
+        skip(this, 'there is no program that makes a terminal (script, of util-linux)');
       }
       const command = `trap 'echo told; told=1' INT; echo ready; while [ -z "$told" ]; do sleep 0.1; done; sleep 0.5; exit 9`;
       // With `exec`, no shell is left that Ctrl-C would end as well: not every shell replaces itself by its last command.
@@ -303,7 +307,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(out.match(/told/g)).to.have.length(1);
     });
 
-    it('Ctrl-C ends a lock together with its command, and a waiting lock leaves the queue', async () => {
+    long.it('Ctrl-C ends a lock together with its command, and a waiting lock leaves the queue', async () => {
       const user = real.client();
       const queue = () => collect(user.list('/locks/leave/'));
       const held = begin('lock', 'leave', '--', 'sleep', '60');
@@ -354,7 +358,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(isMine, 'programs know the same runs').to.equal(false);
     });
 
-    it('Ctrl-C ends lock --once when its command has succeeded and no node can be told', async () => {
+    long.it('Ctrl-C ends lock --once when its command has succeeded and no node can be told', async () => {
       const command = ['--', 'sh', '-c', 'echo in; read -r _'];
       const timeout = ['--timeout', String(Math.ceil(500 * slowdownFactor()))];
       const lock = begin('lock', 'untold', '--once', '1', '--ttl', '60', ...timeout, ...command);
@@ -366,7 +370,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(await lock.ended).to.deep.equal({ status: 130, signal: null });
     });
 
-    it('an unreachable cluster is not reported as a lock that is held', async () => {
+    long.it('an unreachable cluster is not reported as a lock that is held', async () => {
       const [, ...others] = await real.idsFromLeader();
       for (const id of others) real.cluster.node(id).pause();
       const waits = await run(['lock', 'silent', '--wait', '1', '--', 'echo', 'never']);
@@ -377,7 +381,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(asks.err).not.to.include('held by another');
     });
 
-    it('a lost lock ends its command', async () => {
+    long.it('a lost lock ends its command', async () => {
       const script = 'trap "" TERM; echo in; while :; do sleep 0.05; done';
       const lock = begin('lock', 'lost', '--ttl', '2', '--', 'sh', '-c', script);
       await eventually('it runs', () => lock.out.includes('in'));
@@ -435,7 +439,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect((await run(['elect', 'command'])).status).to.equal(1);
     });
 
-    it('elect exits with 3 when the leadership is lost', async () => {
+    long.it('elect exits with 3 when the leadership is lost', async () => {
       const lead = begin('elect', 'lost', 'one', '--ttl', '60');
       await eventually('it leads', () => lead.out.length === 1);
       const user = real.client();
@@ -475,7 +479,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(follow.out).to.deep.equal([up, 'up\tone\telsewhere', 'down\tone', up, 'down\tone']);
     });
 
-    it('an instance is withdrawn while its check fails, and before its command ends', async () => {
+    long.it('an instance is withdrawn while its check fails, and before its command ends', async () => {
       const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
       const healthy = join(folder, 'healthy');
       const services = async () => (await run(['services', 'checked'])).out;

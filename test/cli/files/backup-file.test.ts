@@ -177,7 +177,7 @@ describe('the file that raftline backup writes', function () {
     expect(readdirSync(folder)).to.deep.equal(['circle']);
   });
 
-  it('a closed pipe makes a backup to standard output fail', async () => {
+  long.it('a closed pipe makes a backup to standard output fail', async () => {
     let begin = () => {};
     node = await served(({ op, id }, socket) => {
       if (op !== 'backup') reply(socket, id, OK);
@@ -195,7 +195,7 @@ describe('the file that raftline backup writes', function () {
     expect([status, words]).to.satisfy(() => status !== 0 && words.startsWith('raftline: backup'));
   });
 
-  it('an interrupted backup leaves the previous file unchanged', async () => {
+  long.it('an interrupted backup leaves the previous file unchanged', async () => {
     node = await served(({ op, id }, socket) => {
       if (op === 'backup') socket.write(CHUNK);
       else reply(socket, id, OK);

@@ -21,6 +21,7 @@ import { ChangeTracker } from '../../../cli/watching/watch.ts';
 import { type Cached, type Client, connect } from '../../../client/client.ts';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { connectedLeader, eventually, startCluster, timeoutFactor } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import {
   PROGRAM,
   Program,
@@ -418,17 +419,20 @@ describe('managing configuration from the command line', function () {
       expect((await run(...args)).out).to.equal('leased\t/compared/same\ta\ta\n');
     });
 
-    it('import reads a pipe that is larger than its memory, and the last value of a repeated key counts', async () => {
-      const value = 'x'.repeat(250_000);
-      const lines = Array.from({ length: 80 }, (_, n) =>
-        JSON.stringify({ key: `/pipe/${n % 79}`, value: `${n}${value}` }),
-      );
-      const heap = { ...env, NODE_OPTIONS: '--max-old-space-size=40' };
-      const ran = await raftline(['import'], { input: `[${lines.join(',\n')}]`, env: heap });
-      expect(ran).to.deep.equal({ status: 0, out: '79 keys imported\n', err: '' });
-      expect((await client.get('/pipe/0')).value?.slice(0, 3)).to.equal('79x');
-      await client.remove({ prefix: '/pipe/' });
-    });
+    long.it(
+      'import reads a pipe that is larger than its memory, and the last value of a repeated key counts',
+      async () => {
+        const value = 'x'.repeat(250_000);
+        const lines = Array.from({ length: 80 }, (_, n) =>
+          JSON.stringify({ key: `/pipe/${n % 79}`, value: `${n}${value}` }),
+        );
+        const heap = { ...env, NODE_OPTIONS: '--max-old-space-size=40' };
+        const ran = await raftline(['import'], { input: `[${lines.join(',\n')}]`, env: heap });
+        expect(ran).to.deep.equal({ status: 0, out: '79 keys imported\n', err: '' });
+        expect((await client.get('/pipe/0')).value?.slice(0, 3)).to.equal('79x');
+        await client.remove({ prefix: '/pipe/' });
+      },
+    );
 
     it('import writes many keys in few revisions', async () => {
       const before = await revision();
@@ -482,7 +486,7 @@ describe('managing configuration from the command line', function () {
     );
   });
 
-  it('set --ttl writes a key that expires', async () => {
+  long.it('set --ttl writes a key that expires', async () => {
     const ttl = Math.ceil(timeoutFactor());
     expect((await run('set', '/ttl/a', 'x', '--ttl', String(ttl))).out).to.match(
       new RegExp(`^/ttl/a is set, mod \\d+, for ${ttl} s\n$`),
@@ -549,7 +553,7 @@ describe('managing configuration from the command line', function () {
     expect(String(spawnSync('sh', ['-c', script]).stdout)).to.equal(`'"$${texts.D}${texts.C}`);
   });
 
-  it('env forwards a signal even if it comes as soon as its command has begun', async () => {
+  long.it('env forwards a signal even if it comes as soon as its command has begun', async () => {
     await client.set('/early/port', '80');
     const command = ['sh', '-c', 'kill $PPID; exec sleep 60'];
     // Several at once keep the machine busy, so that a command may be faster than the program that runs it.
@@ -617,40 +621,43 @@ describe('managing configuration from the command line', function () {
     expect((await run('env', '/again', '--watch')).err).to.include('put it after --');
   });
 
-  it('a SIGHUP during a restart of env --watch ends it if the command has no handler for that signal', async () => {
-    await client.set('/hangup/port', '80');
-    const restarted = async (port: number, onHangup: string) => {
-      const script = `process.on('SIGTERM', () => console.log('ends')); ${onHangup}
+  long.it(
+    'a SIGHUP during a restart of env --watch ends it if the command has no handler for that signal',
+    async () => {
+      await client.set('/hangup/port', '80');
+      const restarted = async (port: number, onHangup: string) => {
+        const script = `process.on('SIGTERM', () => console.log('ends')); ${onHangup}
         setInterval(() => {}, 1_000); console.log('port', process.env.PORT);`;
-      const command = [process.execPath, '-e', script];
-      const running = new Program(['env', '/hangup', '--watch', '--', ...command], 'ignore', env);
-      await running.waitForOutput(/port \d+\n/);
-      await client.set('/hangup/port', String(port));
-      await running.waitForOutput(/ends\n/);
-      running.child.kill('SIGHUP');
-      return running;
-    };
-    const ended = await restarted(81, '');
-    try {
-      const isOver = () => ended.child.exitCode !== null || ended.output.includes('port 81');
-      await eventually('it has ended or restarted', isOver);
-      expect(ended.output).to.equal('port 80\nends\n');
-      expect(await ended.exit).to.deep.equal({ status: 129, signal: null });
-    } finally {
-      await ended.end();
-    }
-    // A server that reads its settings again at SIGHUP has the latest ones after the restart.
-    const reloaded = await restarted(82, "process.on('SIGHUP', () => process.exit());");
-    try {
-      await reloaded.waitForOutput(/port 82\n/);
-      reloaded.child.kill('SIGHUP');
-      expect((await reloaded.exit).status).to.equal(0);
-    } finally {
-      await reloaded.end();
-    }
-  });
+        const command = [process.execPath, '-e', script];
+        const running = new Program(['env', '/hangup', '--watch', '--', ...command], 'ignore', env);
+        await running.waitForOutput(/port \d+\n/);
+        await client.set('/hangup/port', String(port));
+        await running.waitForOutput(/ends\n/);
+        running.child.kill('SIGHUP');
+        return running;
+      };
+      const ended = await restarted(81, '');
+      try {
+        const isOver = () => ended.child.exitCode !== null || ended.output.includes('port 81');
+        await eventually('it has ended or restarted', isOver);
+        expect(ended.output).to.equal('port 80\nends\n');
+        expect(await ended.exit).to.deep.equal({ status: 129, signal: null });
+      } finally {
+        await ended.end();
+      }
+      // A server that reads its settings again at SIGHUP has the latest ones after the restart.
+      const reloaded = await restarted(82, "process.on('SIGHUP', () => process.exit());");
+      try {
+        await reloaded.waitForOutput(/port 82\n/);
+        reloaded.child.kill('SIGHUP');
+        expect((await reloaded.exit).status).to.equal(0);
+      } finally {
+        await reloaded.end();
+      }
+    },
+  );
 
-  it('env --splay may be 0, or longer than the longest timer', async () => {
+  long.it('env --splay may be 0, or longer than the longest timer', async () => {
     await client.set('/splay/port', '80');
     const script = `"${process.execPath}" "${PROGRAM}" set /splay/port 81 --quiet; "${process.execPath}" "${PROGRAM}" get /splay/port`;
     const watched = (splay: string, ...command: string[]) =>
@@ -701,7 +708,7 @@ describe('managing configuration from the command line', function () {
       expect(statSync('/dev/null').isFile()).to.equal(false);
     });
 
-    it('render writes into a file that is mounted by itself, as in a container', async function () {
+    long.it('render writes into a file that is mounted by itself, as in a container', async function () {
       const out = write('mounted.conf', 'old');
       if (spawnSync('mount', ['--bind', out, out]).status !== 0) this.skip();
       try {
@@ -714,22 +721,25 @@ describe('managing configuration from the command line', function () {
       }
     });
 
-    it('a mounted file that belongs to another user is written, too, if its mode allows that', function () {
-      const place = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
-      const file = join(place, 'file');
-      writeFileSync(file, 'old');
-      for (const path of [place, file]) chmodSync(path, 0o777);
-      if (spawnSync('mount', ['--bind', file, file]).status !== 0) this.skip();
-      process.seteuid?.(12_345);
-      try {
-        stageIfChanged(file, 'new', { mayOverwrite: true })?.commit();
-      } finally {
-        process.seteuid?.(0);
-        spawnSync('umount', [file]);
-      }
-      expect(readFileSync(file, 'utf8')).to.equal('new');
-      rmSync(place, { recursive: true });
-    });
+    long.it(
+      'a mounted file that belongs to another user is written, too, if its mode allows that',
+      function () {
+        const place = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
+        const file = join(place, 'file');
+        writeFileSync(file, 'old');
+        for (const path of [place, file]) chmodSync(path, 0o777);
+        if (spawnSync('mount', ['--bind', file, file]).status !== 0) this.skip();
+        process.seteuid?.(12_345);
+        try {
+          stageIfChanged(file, 'new', { mayOverwrite: true })?.commit();
+        } finally {
+          process.seteuid?.(0);
+          spawnSync('umount', [file]);
+        }
+        expect(readFileSync(file, 'utf8')).to.equal('new');
+        rmSync(place, { recursive: true });
+      },
+    );
 
     it('a file that this user may write, in a folder where they may create none, is overwritten', function () {
       if (process.getuid?.() !== 0) this.skip();
@@ -831,7 +841,7 @@ describe('managing configuration from the command line', function () {
       expect((await run('render', write('loop.liquid', piped))).out).to.equal('a|b');
     });
 
-    it('render --watch continues after a key was missing', async () => {
+    long.it('render --watch continues after a key was missing', async () => {
       const template = write('watched.liquid', '{{ "/watched/a" | key }}{{ "/watched/b" | key }}');
       const out = at('watched.conf');
       await client.set('/watched/a', '1');
@@ -885,36 +895,39 @@ describe('managing configuration from the command line', function () {
     expect(getEventListeners(signal, 'abort')).to.have.length(0);
   });
 
-  it('watch with a command runs it once at a time, always for the last change, and reports its failures', async () => {
-    await client.set('/run/n', '0');
-    const log = at('runs');
-    const wait = `while [ ! -e ${at('go')} ]; do sleep 0.05; done`;
-    const script = `echo "begin $RAFTLINE_REV" >> ${log}; cat >> ${log}; ${wait}; echo end >> ${log}; exit 5`;
-    const child = startProgram(['watch', '/run/', '--', 'sh', '-c', script], env);
-    let err = '';
-    child.stderr.on('data', text => {
-      err += text;
-    });
-    const lines = () => (existsSync(log) ? readFileSync(log, 'utf8').split('\n').slice(0, -1) : []);
-    await eventually('it runs at the start', () => lines().length >= 2);
-    let mod = 0;
-    for (let n = 1; n <= 20; n += 1) mod = (await client.set('/run/n', String(n))).mod;
-    expect(lines(), 'the first run has not ended').to.have.length(2);
-    write('go', '');
-    const last = JSON.stringify({ key: '/run/n', value: '20', mod });
-    await eventually(
-      'it has run with the last value',
-      () => lines().at(-1) === 'end' && lines().includes(last),
-    );
-    await client.remove({ prefix: '/run/' });
-    await eventually('it runs without keys', () => /\nbegin \d+\nend$/.test(lines().join('\n')));
-    child.kill('SIGINT');
-    expect(await new Promise(resolve => child.on('close', resolve))).to.equal(0);
-    const kinds = lines().map(line => line.replace(/ .*|\{.*/, ''));
-    expect(kinds.filter(kind => kind !== '').join(' ')).to.match(/^(begin end ?)+$/);
-    expect(kinds.filter(kind => kind === 'end').length).to.be.within(3, 6);
-    expect(err).to.match(/^raftline: watch \/run\/: sh exited with 5 at revision \d+\n/);
-    const missing = await run('watch', '/run/', '--', '/no/such/command');
-    expect(missing.status).to.equal(127);
-  });
+  long.it(
+    'watch with a command runs it once at a time, always for the last change, and reports its failures',
+    async () => {
+      await client.set('/run/n', '0');
+      const log = at('runs');
+      const wait = `while [ ! -e ${at('go')} ]; do sleep 0.05; done`;
+      const script = `echo "begin $RAFTLINE_REV" >> ${log}; cat >> ${log}; ${wait}; echo end >> ${log}; exit 5`;
+      const child = startProgram(['watch', '/run/', '--', 'sh', '-c', script], env);
+      let err = '';
+      child.stderr.on('data', text => {
+        err += text;
+      });
+      const lines = () => (existsSync(log) ? readFileSync(log, 'utf8').split('\n').slice(0, -1) : []);
+      await eventually('it runs at the start', () => lines().length >= 2);
+      let mod = 0;
+      for (let n = 1; n <= 20; n += 1) mod = (await client.set('/run/n', String(n))).mod;
+      expect(lines(), 'the first run has not ended').to.have.length(2);
+      write('go', '');
+      const last = JSON.stringify({ key: '/run/n', value: '20', mod });
+      await eventually(
+        'it has run with the last value',
+        () => lines().at(-1) === 'end' && lines().includes(last),
+      );
+      await client.remove({ prefix: '/run/' });
+      await eventually('it runs without keys', () => /\nbegin \d+\nend$/.test(lines().join('\n')));
+      child.kill('SIGINT');
+      expect(await new Promise(resolve => child.on('close', resolve))).to.equal(0);
+      const kinds = lines().map(line => line.replace(/ .*|\{.*/, ''));
+      expect(kinds.filter(kind => kind !== '').join(' ')).to.match(/^(begin end ?)+$/);
+      expect(kinds.filter(kind => kind === 'end').length).to.be.within(3, 6);
+      expect(err).to.match(/^raftline: watch \/run\/: sh exited with 5 at revision \d+\n/);
+      const missing = await run('watch', '/run/', '--', '/no/such/command');
+      expect(missing.status).to.equal(127);
+    },
+  );
 });

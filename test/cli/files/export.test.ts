@@ -6,6 +6,7 @@ import { connect } from '../../../client/client.ts';
 import { startStore, type TestStore } from '../../../client/testing.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { raftline, runInProcess } from '../../shared/program.ts';
 
@@ -47,7 +48,7 @@ describe('raftline export and import', () => {
     expect(await raftline(['list', '--values', ...address])).to.deep.equal(before);
   });
 
-  it('import --json prints its counts as JSON, and export prints the same with --json', async () => {
+  long.it('import --json prints its counts as JSON, and export prints the same with --json', async () => {
     await fill(KEYS);
     const { status, out } = await raftline(['export', '--json', ...address]);
     expect(status).to.equal(0);
@@ -86,7 +87,7 @@ describe('raftline export and import', () => {
     expect(refused).to.include({ status: 2, out: '' });
   });
 
-  it('an invalid line makes import fail with its number, and nothing is written', async () => {
+  long.it('an invalid line makes import fail with its number, and nothing is written', async () => {
     const good = (at: number) => JSON.stringify({ key: `/k/${at}`, value: 'v' });
     const cases: readonly (readonly [input: string | Buffer, words: RegExp])[] = [
       [`${good(1)}\n{"key":"/x",\n${good(2)}\n`, /line 2 is not JSON/],
@@ -108,16 +109,16 @@ describe('raftline export and import', () => {
         .and.to.match(/^raftline: import.*nothing was written\n$/);
     }
     expect((await raftline(['list', ...address])).out).to.equal('');
-  }).timeout(60_000);
+  });
 
-  it('--progress reports how many keys were read and imported', async () => {
+  long.it('--progress reports how many keys were read and imported', async () => {
     const input = Array.from({ length: 5_000 }, (_, at) => `{"key":"/k/${at}","value":"v"}\n`).join('');
     const { status, err } = await raftline(['import', '--progress', ...address], { input });
     expect(status).to.equal(0);
     expect(err).to.match(/^([\d,]+ keys? read\n)*([\d,]+ of 5,000 keys imported\n)+$/);
   });
 
-  it('a node that does not answer makes export exit with 3', async () => {
+  long.it('a node that does not answer makes export exit with 3', async () => {
     const { status, err } = await raftline(['export', '--address', '127.0.0.1:1']);
     expect(status).to.equal(3);
     expect(err).to.include('127.0.0.1:1');
@@ -138,7 +139,7 @@ describe('raftline export --from a backup', function () {
     rmSync(folder, { recursive: true, force: true });
   });
 
-  it('an export from a backup is the same as from its cluster, and asks no node', async () => {
+  long.it('an export from a backup is the same as from its cluster, and asks no node', async () => {
     const client = connect(node.address);
     for (const [key, value] of KEYS) await client.set(key, value);
     await client.set('/app/leased', 'x', { ttl: 600 });

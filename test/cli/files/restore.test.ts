@@ -20,6 +20,7 @@ import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { type RunResult, raftline, runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
@@ -128,7 +129,7 @@ describe('raftline restore', function () {
     expect(statSync(join(owned, 'deep')).uid).to.equal(12_345);
   });
 
-  it('restore fills a volume, and begins again after an interrupted restore', async () => {
+  long.it('restore fills a volume, and begins again after an interrupted restore', async () => {
     const data = join(folder, 'volume');
     mkdirSync(join(data, 'lost+found'), { recursive: true });
     mkdirSync(join(data, 'restoring', 'log'), { recursive: true });
@@ -166,7 +167,7 @@ describe('raftline restore', function () {
     expect(readFileSync(join(data, 'vote.ndjson'), 'utf8')).to.equal('a vote');
   });
 
-  it('restore reads a backup from a pipe, and one that gzip has compressed', async () => {
+  long.it('restore reads a backup from a pipe, and one that gzip has compressed', async () => {
     const text = readFileSync(backup);
     const compressed = join(folder, 'backup.ndjson.gz');
     writeFileSync(compressed, gzipSync(text));
@@ -234,49 +235,52 @@ describe('raftline restore', function () {
     }
   });
 
-  it('restore refuses a directory that is not empty, a damaged file and an invalid list of nodes', async () => {
-    const data = join(folder, 'taken');
-    mkdirSync(data);
-    writeFileSync(join(data, 'mine.txt'), 'mine');
-    const list = ['--id', 'a', '--nodes', 'a=127.0.0.1:1'];
-    const taken = await raftline(['restore', backup, '--data', data, ...list]);
-    expect(taken).to.include({ status: 2, out: '' });
-    expect(taken.err).to.include('is not empty');
+  long.it(
+    'restore refuses a directory that is not empty, a damaged file and an invalid list of nodes',
+    async () => {
+      const data = join(folder, 'taken');
+      mkdirSync(data);
+      writeFileSync(join(data, 'mine.txt'), 'mine');
+      const list = ['--id', 'a', '--nodes', 'a=127.0.0.1:1'];
+      const taken = await raftline(['restore', backup, '--data', data, ...list]);
+      expect(taken).to.include({ status: 2, out: '' });
+      expect(taken.err).to.include('is not empty');
 
-    const broken = join(folder, 'broken.ndjson');
-    writeFileSync(broken, readFileSync(backup));
-    flip(broken, 400);
-    const target = join(folder, 'never');
-    const damaged = await raftline(['restore', broken, '--data', target, ...list]);
-    expect(damaged.status).to.equal(2);
-    expect(damaged.err)
-      .to.include(broken)
-      .and.to.match(/damaged at byte \d+/);
+      const broken = join(folder, 'broken.ndjson');
+      writeFileSync(broken, readFileSync(backup));
+      flip(broken, 400);
+      const target = join(folder, 'never');
+      const damaged = await raftline(['restore', broken, '--data', target, ...list]);
+      expect(damaged.status).to.equal(2);
+      expect(damaged.err)
+        .to.include(broken)
+        .and.to.match(/damaged at byte \d+/);
 
-    const exported = join(folder, 'exported.ndjson');
-    writeFileSync(exported, '{"key":"/a","value":"1"}\n');
-    const other = await raftline(['restore', exported, '--data', target, ...list]);
-    expect(other).to.include({ status: 2 });
-    expect(other.err).to.include(`${exported} is what raftline export prints: use raftline import`);
+      const exported = join(folder, 'exported.ndjson');
+      writeFileSync(exported, '{"key":"/a","value":"1"}\n');
+      const other = await raftline(['restore', exported, '--data', target, ...list]);
+      expect(other).to.include({ status: 2 });
+      expect(other.err).to.include(`${exported} is what raftline export prints: use raftline import`);
 
-    const missing = await raftline(['restore', join(folder, 'none'), '--data', target, ...list]);
-    expect(missing).to.deep.equal({
-      status: 2,
-      out: '',
-      err: `raftline: restore: ${join(folder, 'none')} is not there (ENOENT): check the name\n`,
-    });
-    const stranger = await raftline([
-      'restore',
-      backup,
-      '--data',
-      target,
-      '--id',
-      'z',
-      '--nodes',
-      'a=127.0.0.1:1',
-    ]);
-    expect(stranger.status).to.equal(2);
-    expect(stranger.err).to.include('which of a');
-    expect(existsSync(target)).to.equal(false);
-  });
+      const missing = await raftline(['restore', join(folder, 'none'), '--data', target, ...list]);
+      expect(missing).to.deep.equal({
+        status: 2,
+        out: '',
+        err: `raftline: restore: ${join(folder, 'none')} is not there (ENOENT): check the name\n`,
+      });
+      const stranger = await raftline([
+        'restore',
+        backup,
+        '--data',
+        target,
+        '--id',
+        'z',
+        '--nodes',
+        'a=127.0.0.1:1',
+      ]);
+      expect(stranger.status).to.equal(2);
+      expect(stranger.err).to.include('which of a');
+      expect(existsSync(target)).to.equal(false);
+    },
+  );
 });

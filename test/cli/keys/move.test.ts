@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { startStore, type TestStore } from '../../../client/testing.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { runInProcess, startProgram } from '../../shared/program.ts';
 
@@ -66,28 +67,31 @@ describe('raftline move', function () {
     expect(await entries()).to.deep.equal({ '/b/x': '/a/x', '/b/y': '/a/y', '/b/z': '/b/z' });
   });
 
-  it('a move that is killed and run again loses no key, and no change that others make meanwhile', async () => {
-    const names = Array.from({ length: 600 }, (_, at) => String(at));
-    await Promise.all(names.map(name => client.set(`/a/${name}`, '0')));
-    let added = 0;
-    let isOver = false;
-    /** Counts in the old keys all the time, as a program does that does not know the new names yet. */
-    const counting = (async () => {
-      for (; !isOver; added += 1) await client.add(`/a/${(added * 7) % 50}`, 1);
-    })();
-    const killed = startProgram(['move', '/a/', '/b/', '--address', store.address]);
-    await eventually('some are renamed', async () => (await client.get('/b/10')).value !== null);
-    killed.kill('SIGKILL');
-    await once(killed, 'exit');
-    isOver = true;
-    await counting;
-    const sum = async () => Object.values(await entries()).reduce((all, value) => all + Number(value), 0);
-    expect(await sum()).to.equal(added);
-    // What was written under old names again is not thrown away for the sake of the new ones, nor the other way round.
-    const again = await move('/a/', '/b/');
-    if (again.status !== 0) expect(again.err).to.include('would be replaced');
-    expect(await sum()).to.equal(added);
-    const found = new Set(Object.keys(await entries()).map(key => key.slice('/a/'.length)));
-    expect(found.size).to.equal(names.length);
-  });
+  long.it(
+    'a move that is killed and run again loses no key, and no change that others make meanwhile',
+    async () => {
+      const names = Array.from({ length: 600 }, (_, at) => String(at));
+      await Promise.all(names.map(name => client.set(`/a/${name}`, '0')));
+      let added = 0;
+      let isOver = false;
+      /** Counts in the old keys all the time, as a program does that does not know the new names yet. */
+      const counting = (async () => {
+        for (; !isOver; added += 1) await client.add(`/a/${(added * 7) % 50}`, 1);
+      })();
+      const killed = startProgram(['move', '/a/', '/b/', '--address', store.address]);
+      await eventually('some are renamed', async () => (await client.get('/b/10')).value !== null);
+      killed.kill('SIGKILL');
+      await once(killed, 'exit');
+      isOver = true;
+      await counting;
+      const sum = async () => Object.values(await entries()).reduce((all, value) => all + Number(value), 0);
+      expect(await sum()).to.equal(added);
+      // What was written under old names again is not thrown away for the sake of the new ones, nor the other way round.
+      const again = await move('/a/', '/b/');
+      if (again.status !== 0) expect(again.err).to.include('would be replaced');
+      expect(await sum()).to.equal(added);
+      const found = new Set(Object.keys(await entries()).map(key => key.slice('/a/'.length)));
+      expect(found.size).to.equal(names.length);
+    },
+  );
 });

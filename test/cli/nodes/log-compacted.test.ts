@@ -1,5 +1,6 @@
 import { statSync } from 'node:fs';
 import { expect } from 'chai';
+import { long } from '../../shared/long.ts';
 import { raftline } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { Scratch } from '../../src/disk/journal-kit.ts';
@@ -44,12 +45,12 @@ describe('raftline log after a compaction', () => {
     expect(rest.at(-1)).to.match(/committed up to 60$/);
   });
 
-  it('--from prints entries before the snapshot while they are still on the disk', async () => {
+  long.it('--from prints entries before the snapshot while they are still on the disk', async () => {
     const { out } = await raftline(['log', '--data', await compacted(), '--from', '10']);
     expect(out.split('\n')[2]).to.match(/^ +10 {2}term 1/);
   });
 
-  it('the output shows where the log restarts behind an installed snapshot', async () => {
+  long.it('the output shows where the log restarts behind an installed snapshot', async () => {
     const path = await begunAnew();
     const whole = await raftline(['log', '--data', path, '--from', '1']);
     expect(whole.out).to.include('the log restarts after a snapshot of entry 70 of term 2\n      71  term 2');
@@ -58,7 +59,7 @@ describe('raftline log after a compaction', () => {
     expect(left.out).not.to.match(/^ +5 /m);
   });
 
-  it('a damaged snapshot is skipped with a warning if the log does not need it', async () => {
+  long.it('a damaged snapshot is skipped with a warning if the log does not need it', async () => {
     const path = await compacted();
     const [name = ''] = snapshotsIn(path);
     flip(`${path}/snapshots/${name}`, 20);
@@ -68,15 +69,18 @@ describe('raftline log after a compaction', () => {
     expect(out).to.match(/^ +1 {2}term 1/m);
   });
 
-  it('a damaged snapshot that the log needs is reported with the error that serve would give', async () => {
-    const path = await begunAnew();
-    const [name = ''] = snapshotsIn(path);
-    const file = `${path}/snapshots/${name}`;
-    flip(file, statSync(file).size - 20);
-    const { message } = await failureOf(scratch.open(path));
-    expect(message).to.include(name).and.include('the log does not go on from no older one');
-    const { status, out, err } = await raftline(['log', '--data', path]);
-    expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
-    expect(out).to.include('a snapshot replaces the log up to entry 70 of term 2');
-  });
+  long.it(
+    'a damaged snapshot that the log needs is reported with the error that serve would give',
+    async () => {
+      const path = await begunAnew();
+      const [name = ''] = snapshotsIn(path);
+      const file = `${path}/snapshots/${name}`;
+      flip(file, statSync(file).size - 20);
+      const { message } = await failureOf(scratch.open(path));
+      expect(message).to.include(name).and.include('the log does not go on from no older one');
+      const { status, out, err } = await raftline(['log', '--data', path]);
+      expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
+      expect(out).to.include('a snapshot replaces the log up to entry 70 of term 2');
+    },
+  );
 });

@@ -60,28 +60,33 @@ describe('raftline serve', () => {
     });
   }
 
-  it('a node continues when its parent process disconnects while watching it in slow motion', async () => {
-    const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    const child = spawn(process.execPath, [PROGRAM, 'serve', '--listen', '127.0.0.1:0', '--data', data], {
-      stdio: ['ignore', 'pipe', 'inherit', 'ipc'],
-    });
-    const exit = once(child, 'exit');
-    const [line] = await once(child.stdout as Readable, 'data');
-    const address = / listens on (\S+)/.exec(String(line))?.[1] ?? '';
-    child.send({ raftline: 'look', every: 1, isDetailed: true, pace: 0.1 });
-    await once(child, 'message');
-    // Its view changes from now on, and so there is something to report.
-    child.disconnect();
-    expect(
-      await requestOnce(address, JSON.stringify({ op: 'init', nodes: { n1: address } }), 30_000),
-    ).to.contain('"ok":true');
-    expect(await requestOnce(address, '{"op":"set","key":"/a","value":"1"}', 10_000)).to.contain('"ok":true');
-    child.kill();
-    expect(await exit).to.deep.equal([0, null]);
-    rmSync(data, { recursive: true, force: true });
-  });
+  long.it(
+    'a node continues when its parent process disconnects while watching it in slow motion',
+    async () => {
+      const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+      const child = spawn(process.execPath, [PROGRAM, 'serve', '--listen', '127.0.0.1:0', '--data', data], {
+        stdio: ['ignore', 'pipe', 'inherit', 'ipc'],
+      });
+      const exit = once(child, 'exit');
+      const [line] = await once(child.stdout as Readable, 'data');
+      const address = / listens on (\S+)/.exec(String(line))?.[1] ?? '';
+      child.send({ raftline: 'look', every: 1, isDetailed: true, pace: 0.1 });
+      await once(child, 'message');
+      // Its view changes from now on, and so there is something to report.
+      child.disconnect();
+      expect(
+        await requestOnce(address, JSON.stringify({ op: 'init', nodes: { n1: address } }), 30_000),
+      ).to.contain('"ok":true');
+      expect(await requestOnce(address, '{"op":"set","key":"/a","value":"1"}', 10_000)).to.contain(
+        '"ok":true',
+      );
+      child.kill();
+      expect(await exit).to.deep.equal([0, null]);
+      rmSync(data, { recursive: true, force: true });
+    },
+  );
 
-  it('SIGHUP does not stop a node', async () => {
+  long.it('SIGHUP does not stop a node', async () => {
     const node = serve();
     const address = await listening(node);
     node.child.kill('SIGHUP');
@@ -103,7 +108,7 @@ describe('raftline serve', () => {
     expect(records).to.have.length(2);
   });
 
-  it('a node can be stopped while its start hangs', async () => {
+  long.it('a node can be stopped while its start hangs', async () => {
     const hang = "import{Server}from'node:net';Server.prototype.listen=()=>setInterval(()=>{},1000)";
     const args = ['serve', '--stage', '0', '--listen', '127.0.0.1:0', '--stop-with-stdin'];
     const preload = `--import=data:text/javascript,${encodeURIComponent(hang)}`;
@@ -131,7 +136,7 @@ describe('raftline serve', () => {
     });
   }
 
-  it('a second signal ends a node at once', async () => {
+  long.it('a second signal ends a node at once', async () => {
     const node = serve();
     const address = await listening(node);
     // A client that stays makes the shutdown wait for a while.
@@ -166,7 +171,7 @@ describe('raftline serve', () => {
     });
   }
 
-  it('a node that npm has started as a daemon outlives npm', () => {
+  long.it('a node that npm has started as a daemon outlives npm', () => {
     const module = JSON.stringify(new URL('../../../cli/program/npm.js', import.meta.url).href);
     const code = `import(${module}).then(npm => console.log(String(npm.endWithNpm())))`;
     for (const [script, endsWithNpm] of [
@@ -188,7 +193,7 @@ describe('raftline serve', () => {
     expect((await node.exit).status).to.equal(0);
   });
 
-  it('a node continues when its standard input, output and error are closed', async () => {
+  long.it('a node continues when its standard input, output and error are closed', async () => {
     const node = serve();
     const address = await listening(node);
     node.child.stdin?.end();
@@ -288,33 +293,36 @@ describe('raftline serve', () => {
     });
   }
 
-  it('a node without data asks the others through --peer-proxy, so it begins no cluster while they are cut off', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    const board = new Switchboard();
-    await board.open();
-    try {
-      const [one, two] = (await freePorts(2)).map(port => `127.0.0.1:${port}`) as [string, string];
-      board.register('n1', one);
-      board.register('n2', two);
-      board.partition([['n1'], ['n2']]);
-      const start = async (id: string) => {
-        const own = ['--id', id, '--data', join(folder, id), '--peer-proxy', board.proxyOf(id)];
-        const node = new Program(['serve', '--nodes', `n1=${one},n2=${two}`, ...own]);
-        started.push(node);
-        await node.waitForOutput(/listens on/);
-      };
-      const status = async () => JSON.parse(await requestOnce(one, 'status', 30_000));
-      await start('n2');
-      await start('n1');
-      await eventually('n1 gets no answer', async () => /waits for n2/.test((await status()).notice));
-      board.heal();
-      await eventually('they begin a cluster', async () => (await status()).leader !== null);
-    } finally {
-      await Promise.all(started.splice(0).map(node => node.end()));
-      await board.close();
-      rmSync(folder, { recursive: true, force: true });
-    }
-  });
+  long.it(
+    'a node without data asks the others through --peer-proxy, so it begins no cluster while they are cut off',
+    async () => {
+      const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+      const board = new Switchboard();
+      await board.open();
+      try {
+        const [one, two] = (await freePorts(2)).map(port => `127.0.0.1:${port}`) as [string, string];
+        board.register('n1', one);
+        board.register('n2', two);
+        board.partition([['n1'], ['n2']]);
+        const start = async (id: string) => {
+          const own = ['--id', id, '--data', join(folder, id), '--peer-proxy', board.proxyOf(id)];
+          const node = new Program(['serve', '--nodes', `n1=${one},n2=${two}`, ...own]);
+          started.push(node);
+          await node.waitForOutput(/listens on/);
+        };
+        const status = async () => JSON.parse(await requestOnce(one, 'status', 30_000));
+        await start('n2');
+        await start('n1');
+        await eventually('n1 gets no answer', async () => /waits for n2/.test((await status()).notice));
+        board.heal();
+        await eventually('they begin a cluster', async () => (await status()).leader !== null);
+      } finally {
+        await Promise.all(started.splice(0).map(node => node.end()));
+        await board.close();
+        rmSync(folder, { recursive: true, force: true });
+      }
+    },
+  );
 
   it('serve runs the last stage by default', async () => {
     const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));

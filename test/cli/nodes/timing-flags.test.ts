@@ -8,6 +8,7 @@ import { parseInvocation } from '../../../cli/program/arguments.ts';
 import { Cluster } from '../../../lab/cluster/cluster.ts';
 import { DEFAULT_HISTORY } from '../../../src/state/history.ts';
 import { requesterFor } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 
 const read = (flags: Record<string, number>) => readTiming({ args: [], flags, childArgv: [] });
 
@@ -55,7 +56,7 @@ describe('the timing flags of serve', function () {
     expect(() => read({ heartbeat: 400 })).to.throw('--election-timeout');
   });
 
-  it('a long --election-timeout delays the first election', async () => {
+  long.it('a long --election-timeout delays the first election', async () => {
     const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const flags = ['--election-timeout', '600000'];
     const cluster = await Cluster.start({ stage: 6, nodes: 3, data, flags });

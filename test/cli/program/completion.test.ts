@@ -3,6 +3,7 @@ import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
 import { connect } from '../../../client/client.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
+import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { PROGRAM, raftline } from '../../shared/program.ts';
 
@@ -81,7 +82,7 @@ describe('shell completion', () => {
     expect(await run('zsh', '')).to.deep.equal([]);
   });
 
-  it('PowerShell completes verbs, flags, flag values, and keys one level at a time', async function () {
+  long.it('PowerShell completes verbs, flags, flag values, and keys one level at a time', async function () {
     if (spawnSync('pwsh', ['-v']).status !== 0) this.skip();
     const lines = cases.map(([line]) => {
       const text = `'raftline ${line}'`;

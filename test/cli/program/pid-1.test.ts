@@ -5,8 +5,10 @@ import { type AddressInfo, createServer } from 'node:net';
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { PROGRAM } from '../../shared/program.ts';
+import { skip } from '../../shared/skip.ts';
 
 /** Runs a program as the first process of its own process namespace, as in a container. */
 const AS_FIRST = ['--pid', '--fork', '--mount-proc', '--kill-child'];
@@ -14,8 +16,7 @@ const AS_FIRST = ['--pid', '--fork', '--mount-proc', '--kill-child'];
 describe('raftline as process 1 of a container', () => {
   before(function () {
     if (spawnSync('unshare', [...AS_FIRST, 'true']).status === 0) return;
-    process.stderr.write('skipped: this needs the program unshare, and the right to make namespaces\n');
-    this.skip();
+    skip(this, 'needs the program unshare, and the right to make namespaces');
   });
 
   it('SIGTERM ends the program, although the kernel ignores it for process 1 by default', async () => {
@@ -40,7 +41,7 @@ describe('raftline as process 1 of a container', () => {
     }
   });
 
-  it('a warning names the missing init process when a command leaves processes behind', async () => {
+  long.it('a warning names the missing init process when a command leaves processes behind', async () => {
     const node = await startNode(0);
     await LineClient.request(node.address, { op: 'set', key: '/a', value: '1' });
     try {

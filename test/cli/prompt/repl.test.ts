@@ -10,9 +10,11 @@ import { connect } from '../../../client/client.ts';
 import { slowdownFactor } from '../../../sim/deadline.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { PROGRAM, type RunResult, raftline, startProgram } from '../../shared/program.ts';
 import { failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
+import { skip } from '../../shared/skip.ts';
 
 describe('the prompt', () => {
   let node: RunningNode;
@@ -77,7 +79,7 @@ describe('the prompt', () => {
     ).to.equal(0);
   });
 
-  it('input in UTF-16 is accepted, and a line that is not text ends the prompt', async () => {
+  long.it('input in UTF-16 is accepted, and a line that is not text ends the prompt', async () => {
     const text = '\ufeffset /saved ä\r\nget /saved';
     const { status, out } = await raftline(['repl', '--address', node.address], {
       input: Buffer.from(text, 'utf16le'),
@@ -167,64 +169,66 @@ describe('the prompt', () => {
     expect(nowhere.load()).to.deep.equal([]);
   });
 
-  it('raftline without a verb opens the prompt, with history, completion, Ctrl-C and Ctrl-D', async function () {
-    if (spawnSync('script', ['--version']).status !== 0) {
-      process.stderr.write('      skipped: needs script (util-linux) for a pseudo-terminal\n');
-      this.skip();
-    }
-    const command = `'${process.execPath}' '${PROGRAM}' --address ${node.address}`;
-    const terminal = spawn('script', ['--quiet', '--return', '--command', command, '/dev/null'], {
-      env: { ...process.env, XDG_STATE_HOME: folder, TERM: 'xterm' },
-      timeout: Math.ceil(30_000 * slowdownFactor()),
-    });
-    let screen = '';
-    terminal.stdout.on('data', chunk => {
-      screen += chunk;
-    });
-    /** Waits until the terminal shows something, and forgets what came before. */
-    const shows = async (text: string) => {
-      await eventually(
-        () => `the terminal shows ${JSON.stringify(text)} in ${JSON.stringify(screen)}`,
-        () => screen.includes(text),
-      );
-      screen = screen.slice(screen.indexOf(text) + text.length);
-    };
-    await shows('n1 answers (stage 0, single)');
-    await shows(`${node.address}> `);
-    terminal.stdin.write('set /app/db "my host"\r');
-    await shows('/app/db is set, mod 1');
-    await shows(`${node.address}> `);
-    terminal.stdin.write('ge');
-    await shows('ge');
-    terminal.stdin.write('\t');
-    await shows('t ');
-    terminal.stdin.write('/a');
-    await shows('/a');
-    terminal.stdin.write('\t');
-    await shows('pp/');
-    terminal.stdin.write('\t');
-    await shows('db ');
-    terminal.stdin.write('\r');
-    await shows('my host');
-    await shows(`${node.address}> `);
-    terminal.stdin.write('half a line');
-    await shows('half a line');
-    terminal.stdin.write('\u0003');
-    await shows(`${node.address}> `);
-    terminal.stdin.write('\u0003');
-    await shows('quit or Ctrl-D leaves');
-    await shows(`${node.address}> `);
-    terminal.stdin.write('status --watch\r');
-    await shows('REACHABLE');
-    terminal.stdin.write('\u0003');
-    await shows(`${node.address}> `);
-    terminal.stdin.write('get /none\r');
-    await shows('there is no such key');
-    await shows(`${node.address}> `);
-    terminal.stdin.write('\u0004');
-    const [status] = await once(terminal, 'close');
-    expect(status, 'the status of the last line').to.equal(1);
-    const kept = readFileSync(join(folder, 'raftline', 'history'), 'utf8');
-    expect(kept).to.equal('set /app/db "my host"\nget /app/db \nstatus --watch\nget /none\n');
-  });
+  long.it(
+    'raftline without a verb opens the prompt, with history, completion, Ctrl-C and Ctrl-D',
+    async function () {
+      if (spawnSync('script', ['--version']).status !== 0) {
+        skip(this, 'needs script (util-linux) for a pseudo-terminal');
+      }
+      const command = `'${process.execPath}' '${PROGRAM}' --address ${node.address}`;
+      const terminal = spawn('script', ['--quiet', '--return', '--command', command, '/dev/null'], {
+        env: { ...process.env, XDG_STATE_HOME: folder, TERM: 'xterm' },
+        timeout: Math.ceil(30_000 * slowdownFactor()),
+      });
+      let screen = '';
+      terminal.stdout.on('data', chunk => {
+        screen += chunk;
+      });
+      /** Waits until the terminal shows something, and forgets what came before. */
+      const shows = async (text: string) => {
+        await eventually(
+          () => `the terminal shows ${JSON.stringify(text)} in ${JSON.stringify(screen)}`,
+          () => screen.includes(text),
+        );
+        screen = screen.slice(screen.indexOf(text) + text.length);
+      };
+      await shows('n1 answers (stage 0, single)');
+      await shows(`${node.address}> `);
+      terminal.stdin.write('set /app/db "my host"\r');
+      await shows('/app/db is set, mod 1');
+      await shows(`${node.address}> `);
+      terminal.stdin.write('ge');
+      await shows('ge');
+      terminal.stdin.write('\t');
+      await shows('t ');
+      terminal.stdin.write('/a');
+      await shows('/a');
+      terminal.stdin.write('\t');
+      await shows('pp/');
+      terminal.stdin.write('\t');
+      await shows('db ');
+      terminal.stdin.write('\r');
+      await shows('my host');
+      await shows(`${node.address}> `);
+      terminal.stdin.write('half a line');
+      await shows('half a line');
+      terminal.stdin.write('\u0003');
+      await shows(`${node.address}> `);
+      terminal.stdin.write('\u0003');
+      await shows('quit or Ctrl-D leaves');
+      await shows(`${node.address}> `);
+      terminal.stdin.write('status --watch\r');
+      await shows('REACHABLE');
+      terminal.stdin.write('\u0003');
+      await shows(`${node.address}> `);
+      terminal.stdin.write('get /none\r');
+      await shows('there is no such key');
+      await shows(`${node.address}> `);
+      terminal.stdin.write('\u0004');
+      const [status] = await once(terminal, 'close');
+      expect(status, 'the status of the last line').to.equal(1);
+      const kept = readFileSync(join(folder, 'raftline', 'history'), 'utf8');
+      expect(kept).to.equal('set /app/db "my host"\nget /app/db \nstatus --watch\nget /none\n');
+    },
+  );
 });

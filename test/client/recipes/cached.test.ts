@@ -58,35 +58,38 @@ describe('caches and watches of a real cluster', function () {
     expect(await failureOf<ClientError>(late.ready)).to.include({ code: 'SHUTTING_DOWN' });
   });
 
-  it('a watch gets every revision once and in order, although all nodes are killed and restarted', async () => {
-    const user = real.client();
-    const { rev } = await user.set('/every/0', '0');
-    const heard: WatchUpdate[] = [];
-    const abort = new AbortController();
-    const watching = (async () => {
-      for await (const update of real.client().watch('/every/', { from: rev, signal: abort.signal })) {
-        heard.push(update);
+  long.it(
+    'a watch gets every revision once and in order, although all nodes are killed and restarted',
+    async () => {
+      const user = real.client();
+      const { rev } = await user.set('/every/0', '0');
+      const heard: WatchUpdate[] = [];
+      const abort = new AbortController();
+      const watching = (async () => {
+        for await (const update of real.client().watch('/every/', { from: rev, signal: abort.signal })) {
+          heard.push(update);
+        }
+      })();
+      const written: number[] = [rev];
+      const write = async (times: number) => {
+        const replies = await Promise.all(
+          Array.from({ length: times }, (_, n) => user.txn(both(n), { timeout: 60_000 })),
+        );
+        for (const reply of replies) written.push(reply.rev);
+      };
+      await write(50);
+      await Promise.all(real.cluster.nodes.map(node => node.kill()));
+      await Promise.all(real.cluster.nodes.map(node => node.start()));
+      await write(50);
+      await eventually('all has been heard', () => heard.length === written.length);
+      expect(heard.map(update => update.rev)).to.deep.equal(written.sort((a, b) => a - b));
+      for (const update of heard.slice(1)) {
+        expect(update.type === 'events' && update.events.length, 'both keys of each').to.equal(2);
       }
-    })();
-    const written: number[] = [rev];
-    const write = async (times: number) => {
-      const replies = await Promise.all(
-        Array.from({ length: times }, (_, n) => user.txn(both(n), { timeout: 60_000 })),
-      );
-      for (const reply of replies) written.push(reply.rev);
-    };
-    await write(50);
-    await Promise.all(real.cluster.nodes.map(node => node.kill()));
-    await Promise.all(real.cluster.nodes.map(node => node.start()));
-    await write(50);
-    await eventually('all has been heard', () => heard.length === written.length);
-    expect(heard.map(update => update.rev)).to.deep.equal(written.sort((a, b) => a - b));
-    for (const update of heard.slice(1)) {
-      expect(update.type === 'events' && update.events.length, 'both keys of each').to.equal(2);
-    }
-    abort.abort();
-    expect(await failureOf<ClientError>(watching)).to.include({ name: 'AbortError' });
-  });
+      abort.abort();
+      expect(await failureOf<ClientError>(watching)).to.include({ name: 'AbortError' });
+    },
+  );
 
   /** Makes more revisions than the nodes keep. */
   const compactThePast = (user: Client) =>

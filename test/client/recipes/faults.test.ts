@@ -1,6 +1,6 @@
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { TRANSPORTS, type TransportName } from '../../../src/node/options.ts';
-import { RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { long } from '../../shared/long.ts';
 import { RealCluster } from './real-cluster.ts';
 import { TRIALS, TTL } from './trials.ts';
 
@@ -11,17 +11,17 @@ const FAULTS = {
 } as const;
 
 /** Over gRPC, where less is its own, what happens to connections is enough. */
-const STRIKES: Readonly<Record<TransportName, readonly (keyof typeof FAULTS)[]>> = RUNS_LONG_TESTS
-  ? { lines: ['is killed', 'is cut off', 'stands still'], grpc: ['is killed', 'is cut off'] }
-  : { lines: ['is killed'], grpc: [] };
+const STRIKES: Readonly<Record<TransportName, readonly (keyof typeof FAULTS)[]>> = {
+  lines: ['is killed', 'is cut off', 'stands still'],
+  grpc: ['is killed', 'is cut off'],
+};
 
 /** Milliseconds that a request may take here: what comes of it matters, and not when on a machine with much to do. */
 const TIMEOUT = 30_000;
 
 for (const transport of TRANSPORTS)
-  describe(`the recipes over ${transport}`, function () {
+  long.describe(`the recipes over ${transport}`, function () {
     this.timeout(120_000).slow(20_000);
-    if (STRIKES[transport].length === 0) return;
     const real = RealCluster.forSuites({ transport });
 
     for (const fault of STRIKES[transport])

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { type ClientError, connect, type LeaseStatus } from '../../../client/client.ts';
 import { slowdownFactor } from '../../../sim/deadline.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { collect, failureOf, rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { RealCluster } from './real-cluster.ts';
 
@@ -31,7 +32,7 @@ describe('leases in the client', function () {
     await Promise.all(granted.map(({ lease }) => user.revoke(lease)));
   });
 
-  it('a lease that is not renewed expires, but not before its time', async () => {
+  long.it('a lease that is not renewed expires, but not before its time', async () => {
     const [owner, user] = [real.client(), real.client()];
     const began = performance.now();
     const { lease } = await owner.grant(2);
@@ -40,7 +41,7 @@ describe('leases in the client', function () {
     expect(performance.now() - began).to.be.above(2_000);
   });
 
-  it('a lease is renewed at another node if its own node answers the renewal with errors', async () => {
+  long.it('a lease is renewed at another node if its own node answers the renewal with errors', async () => {
     const closing: { close(): Promise<void> }[] = [];
     try {
       const useless = await startScriptedServer(({ op, id }, socket) =>
@@ -66,7 +67,7 @@ describe('leases in the client', function () {
     }
   });
 
-  it('a lease is reported as lost before it can expire if no node can be reached', async () => {
+  long.it('a lease is reported as lost before it can expire if no node can be reached', async () => {
     const user = real.client();
     const lease = await user.lease(3);
     const lost = new Promise<number>(resolve =>

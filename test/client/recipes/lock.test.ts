@@ -12,6 +12,7 @@ import type { ClientContext } from '../../../client/recipes/context.ts';
 import { LockQueue, type QueueEntry } from '../../../client/recipes/lock.ts';
 import { slowdownFactor } from '../../../sim/deadline.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { RealCluster } from './real-cluster.ts';
 
@@ -93,7 +94,7 @@ describe('locks and elections in the client', function () {
     expect(await waiting(user, 'work')).to.equal(0);
   });
 
-  it('an error of the protected work is not hidden by a failed release', async () => {
+  long.it('an error of the protected work is not hidden by a failed release', async () => {
     const failed = new Error('the migration is wrong');
     const work = async () => {
       await Promise.all(real.cluster.nodes.map(node => node.kill()));
@@ -170,23 +171,26 @@ describe('locks and elections in the client', function () {
     await leads.resign();
   });
 
-  it('a release that no node receives is retried, and its error says when the lock expires', async () => {
-    const user = real.client(undefined, { timeout: Math.ceil(500 * slowdownFactor()) });
-    const lock = await user.lock('unheard', { ttl: 60 });
-    for (const node of real.cluster.nodes) node.pause();
-    const began = Date.now();
-    const error = await failureOf<ClientError>(lock.release());
-    expect(error).to.include({ definite: false, retry: true });
-    expect(error.message).to.include('not released yet').and.include(String(error.failure.until));
-    expect(Date.parse(String(error.failure.until))).to.be.within(began + 60_000, Date.now() + 62_000);
-    const closing = connect(real.cluster.addresses);
-    for (const node of real.cluster.nodes) node.resume();
-    await eventually('it is released', async () => (await waiting(closing, 'unheard')) === 0);
-    await closing.lock('unclosed', { ttl: 60 });
-    for (const node of real.cluster.nodes) node.pause();
-    await closing.close();
-    expect(closing.unreleased?.failure).to.have.property('until');
-  });
+  long.it(
+    'a release that no node receives is retried, and its error says when the lock expires',
+    async () => {
+      const user = real.client(undefined, { timeout: Math.ceil(500 * slowdownFactor()) });
+      const lock = await user.lock('unheard', { ttl: 60 });
+      for (const node of real.cluster.nodes) node.pause();
+      const began = Date.now();
+      const error = await failureOf<ClientError>(lock.release());
+      expect(error).to.include({ definite: false, retry: true });
+      expect(error.message).to.include('not released yet').and.include(String(error.failure.until));
+      expect(Date.parse(String(error.failure.until))).to.be.within(began + 60_000, Date.now() + 62_000);
+      const closing = connect(real.cluster.addresses);
+      for (const node of real.cluster.nodes) node.resume();
+      await eventually('it is released', async () => (await waiting(closing, 'unheard')) === 0);
+      await closing.lock('unclosed', { ttl: 60 });
+      for (const node of real.cluster.nodes) node.pause();
+      await closing.close();
+      expect(closing.unreleased?.failure).to.have.property('until');
+    },
+  );
 
   it('a waiting client leaves the queue when it aborts or closes', async () => {
     const [one, two, three, four] = [real.client(), real.client(), real.client(), real.client()];
@@ -219,7 +223,7 @@ describe('locks and elections in the client', function () {
     expect(told).to.deep.equal(['second']);
   });
 
-  it('a paused holder loses its lock, and its late write is refused', async function () {
+  long.it('a paused holder loses its lock, and its late write is refused', async function () {
     if (process.platform === 'win32') this.skip(); // it cannot pause a process
     const still = holder('paused', Math.ceil(2 * slowdownFactor()));
     const { fence } = await still.hears('fence');
@@ -240,7 +244,7 @@ describe('locks and elections in the client', function () {
     expect((await user.get('/guarded')).value).to.equal('of the next');
   });
 
-  it('the lock of a killed process passes to the next client when its lease expires', async () => {
+  long.it('the lock of a killed process passes to the next client when its lease expires', async () => {
     const killed = holder('killed', 2);
     await killed.hears('fence');
     killed.child.kill('SIGKILL');
@@ -266,7 +270,7 @@ describe('locks and elections in the client', function () {
     'its key was removed': (user: Client, { key }: Entry) => user.remove(key),
     'its lease was revoked': (user: Client, { lease = 0 }: Entry) => user.revoke(lease),
   })) {
-    it(`a waiting client joins the end of the queue again if ${how}`, async () => {
+    long.it(`a waiting client joins the end of the queue again if ${how}`, async () => {
       const users = [real.client(), real.client(), real.client()] as const;
       const [one, two, three] = users;
       const queue = () => collect(one.list('/locks/again/', { values: true }));

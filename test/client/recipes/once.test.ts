@@ -5,6 +5,7 @@ import split2 from 'split2';
 import type { Client, ClientError, Turn } from '../../../client/client.ts';
 import { slowdownFactor } from '../../../sim/deadline.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { RealCluster } from './real-cluster.ts';
 
@@ -52,7 +53,7 @@ describe('once: work that is done by one instance', function () {
     expect(await real.client().once('shared', 'next run', async () => {})).to.equal(true);
   });
 
-  it('another instance takes over when the process that does the work is killed', async () => {
+  long.it('another instance takes over when the process that does the work is killed', async () => {
     const first = worker('killed');
     await first.says('began');
     const fences: number[] = [];
@@ -64,7 +65,7 @@ describe('once: work that is done by one instance', function () {
     expect(fences[0]).to.be.greaterThan(Number(first.said[0]?.began));
   });
 
-  it('the lock is renewed while the work takes longer than its ttl', async () => {
+  long.it('the lock is renewed while the work takes longer than its ttl', async () => {
     const user = real.client();
     const ttl = Math.ceil(timeoutFactor());
     const began = performance.now();
@@ -78,7 +79,7 @@ describe('once: work that is done by one instance', function () {
     expect((await user.get('/once/long/run')).value).to.match(/^done by /);
   });
 
-  it('a paused instance cannot write after another one has taken over', async function () {
+  long.it('a paused instance cannot write after another one has taken over', async function () {
     if (process.platform === 'win32') this.skip(); // it cannot pause a process
     const first = worker('paused', 1);
     await first.says('began');
@@ -94,7 +95,7 @@ describe('once: work that is done by one instance', function () {
     expect((await user.get('/done/paused')).value).to.equal(value);
   });
 
-  it('work that is completed after its lock was lost is not done again', async () => {
+  long.it('work that is completed after its lock was lost is not done again', async () => {
     const user = real.client(undefined, { timeout: Math.ceil(1_000 * slowdownFactor()) });
     let runs = 0;
     const work = async ({ signal }: Turn) => {
@@ -200,7 +201,7 @@ describe('lead: work that is done by the leader', function () {
     expect((await user.get('/lead-test/guarded')).value).to.equal('2');
   });
 
-  it('the work begins again after an outage that is longer than the timeout of a request', async () => {
+  long.it('the work begins again after an outage that is longer than the timeout of a request', async () => {
     const user = real.client(undefined, { timeout: Math.ceil(600 * slowdownFactor()) });
     let runs = 0;
     const work = async ({ signal }: Turn) => {

@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process';
 import { expect } from 'chai';
 import { type ClientError, connect, type Instance } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { PROGRAM } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { RealCluster } from './real-cluster.ts';
@@ -53,7 +54,7 @@ describe('service discovery in the client', function () {
     }
   });
 
-  it('an instance of a killed process disappears when its lease expires', async () => {
+  long.it('an instance of a killed process disappears when its lease expires', async () => {
     const services = real.client().services('killed');
     await services.ready;
     const args = [
@@ -72,7 +73,7 @@ describe('service discovery in the client', function () {
     await eventually('it is gone', () => services.list().length === 0);
   });
 
-  it('an instance is registered again after a long failure of the cluster', async () => {
+  long.it('an instance is registered again after a long failure of the cluster', async () => {
     const services = real.client().services('back');
     await services.ready;
     const registration = await real.client().register('back', { id: 'me', address: 'a' }, { ttl: 2 });

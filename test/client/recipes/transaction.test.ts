@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { type ClientError, connect, type Transaction } from '../../../client/client.ts';
 import { slowdownFactor } from '../../../sim/deadline.ts';
+import { long } from '../../shared/long.ts';
 import { collect, failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { RealCluster } from './real-cluster.ts';
 
@@ -32,7 +33,7 @@ describe('transactions in the client', function () {
     expect(new Set(entries.map(({ mod }) => mod)), 'one revision').to.have.property('size', 1);
   });
 
-  it('add counts without a transaction, and its key expires with its ttl', async () => {
+  long.it('add counts without a transaction, and its key expires with its ttl', async () => {
     const user = real.client();
     await user.remove({ prefix: '/count/' });
     const sums = await Promise.all(Array.from({ length: 100 }, () => user.add('/count/a', 1, { ttl: 600 })));

@@ -7,6 +7,7 @@ import { Cluster, type ClusterOptions } from '../../../lab/cluster/cluster.ts';
 import { type NodeProcess, requestOnce, StartFailure } from '../../../lab/cluster/node-process.ts';
 import { FIRST_STAGE_WITH_DATA, STAGES } from '../../../stages/stages.ts';
 import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { isAlive } from '../../shared/program.ts';
 
 const has = (stage: number) => STAGES.some(each => each.number === stage);
@@ -62,7 +63,7 @@ describe('a test cluster of real processes', () => {
     expect((failure as StartFailure).message).to.contain('there is no such transport');
   });
 
-  it('the ports of a node that is down are not used by other clusters', async () => {
+  long.it('the ports of a node that is down are not used by other clusters', async () => {
     const one = await start({ stage: 0 });
     await one.node('n1').kill();
     const two = await start({ stage: 0, firstPort: Number(one.addresses[0]?.split(':')[1]) });
@@ -88,7 +89,7 @@ describe('a test cluster of real processes', () => {
     }
   });
 
-  it('a restart reports that the address of the node is in use', async () => {
+  long.it('a restart reports that the address of the node is in use', async () => {
     const cluster = await start({ stage: 0 });
     const node = cluster.node('n1');
     await node.kill();
@@ -105,7 +106,7 @@ describe('a test cluster of real processes', () => {
     await node.restart();
   });
 
-  it('a cluster without a running node has no leader', async () => {
+  long.it('a cluster without a running node has no leader', async () => {
     const cluster = await start({ stage: 0 });
     expect((await cluster.waitForLeader())?.id).to.equal('n1');
     await cluster.node('n1').kill();
@@ -121,7 +122,7 @@ describe('a test cluster of real processes', () => {
     expect(cluster.node('n1').exit).to.deep.equal({ status: 0, signal: null });
   });
 
-  it('a node can be paused where the system has no SIGSTOP', async () => {
+  long.it('a node can be paused where the system has no SIGSTOP', async () => {
     const system = Object.getOwnPropertyDescriptor(process, 'platform') as PropertyDescriptor;
     Object.defineProperty(process, 'platform', { ...system, value: 'win32' });
     try {
@@ -193,7 +194,7 @@ describe('a test cluster of real processes', () => {
       rmSync(data, { recursive: true });
     });
 
-    it('a cluster with a data directory keeps its data when every node is killed', async () => {
+    long.it('a cluster with a data directory keeps its data when every node is killed', async () => {
       const cluster = await start({ stage: stage ?? 6, nodes: 3, data }, startCluster);
       expect(await set(cluster.node('n2'), 'kept')).to.contain('"ok":true');
       await Promise.all(cluster.nodes.map(node => node.kill()));
@@ -207,7 +208,7 @@ describe('a test cluster of real processes', () => {
       expect(existsSync(join(data, 'n3', 'node.json'))).to.equal(true);
     });
 
-    it('the larger side of a partition elects another leader', async () => {
+    long.it('the larger side of a partition elects another leader', async () => {
       const cluster = await start({ stage: stage ?? 6, nodes: 3, data }, startCluster);
       const leader = cluster.node(await connectedLeader(cluster));
       await set(leader, 'before');

@@ -80,7 +80,7 @@ describe('raftline lab', () => {
       await program.sendAndWait('@n1 {"op":"get","key":"/a # b"}', /n1 .*"key":"\/a # b"/);
     });
 
-    it('--secure starts nodes that require TLS and a client certificate', async () => {
+    long.it('--secure starts nodes that require TLS and a client certificate', async () => {
       const program = await lab(['8', '--nodes', '1', '--secure']);
       await program.sendAndWait('whoami', /admin may do everything/);
       await program.sendAndWait('set /a 1', /"mod":\d/);
@@ -160,7 +160,7 @@ describe('raftline lab', () => {
       await program.sendAndWait('ping', /"pong":true/);
     });
 
-    it('a node that ends by itself is reported with its last output', async () => {
+    long.it('a node that ends by itself is reported with its last output', async () => {
       const program = await lab(['0']);
       process.kill(program.nodes[0]?.pid ?? 0, 'SIGKILL');
       await program.waitForOutput(/n1 was ended by SIGKILL, and nobody here stopped it/);
@@ -249,7 +249,7 @@ describe('raftline lab', () => {
       }
     });
 
-    it('killing the lab ends all its nodes, even paused ones', async () => {
+    long.it('killing the lab ends all its nodes, even paused ones', async () => {
       const program = await lab(['0']);
       await program.sendAndWait('pause n1', /n1 is paused/);
       program.child.kill('SIGKILL');
@@ -257,7 +257,7 @@ describe('raftline lab', () => {
       await program.waitForNodesToExit();
     });
 
-    it('killing a lab that is still starting ends its nodes', async function () {
+    long.it('killing a lab that is still starting ends its nodes', async function () {
       if (childrenOf(process.pid) === undefined) return this.skip();
       const program = new Program(['lab', '0'], 'ignore');
       const children = () => childrenOf(program.pid);
@@ -297,7 +297,7 @@ describe('raftline lab', () => {
       if ((STAGES.at(-1)?.number ?? 0) < FIRST_STAGE_WITH_DATA) this.skip();
     });
 
-    it('the lab deletes its temporary data directory, and keeps one given with --data', async () => {
+    long.it('the lab deletes its temporary data directory, and keeps one given with --data', async () => {
       const own = await lab(['--nodes', '1']);
       const [, folder = ''] = /^data: (.*) \(removed at the end\)$/m.exec(own.output) ?? [];
       expect(existsSync(join(folder, 'n1', 'node.json'))).to.equal(true);
@@ -324,7 +324,7 @@ describe('raftline lab', () => {
     expect(setting).to.equal('export RAFTLINE_ADDRESS=127.0.0.1:7101,127.0.0.1:7102    # for npx raftline');
   });
 
-  it('the lab names a way in that needs neither nc nor a Unix shell on Windows', async () => {
+  long.it('the lab names a way in that needs neither nc nor a Unix shell on Windows', async () => {
     const program = await lab(['--nodes', '1', '--secure']);
     const variables = program.output.matchAll(/^ {2}export (RAFTLINE_TLS_\w+)=(.+)$/gm);
     const certificate = Object.fromEntries(Array.from(variables, ([, name, value]) => [name, value]));

@@ -17,7 +17,7 @@ function storyOf(film: Replay): string[] {
 }
 
 describe('the film of a simulated cluster', () => {
-  it('a film shows the election of a leader, and can be played backwards', () => {
+  long.it('a film shows the election of a leader, and can be played backwards', () => {
     const film = new Replay(3, SHORT);
     film.goTo(film.end);
     expect(film.scene.leaders).to.have.length(1);

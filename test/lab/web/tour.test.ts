@@ -48,13 +48,15 @@ async function playAll(play: (tour: Tour, seed: number) => Promise<void>, tour: 
 
 describe('each step of the tour shows what its text says, whichever node leads', () => {
   for (const tour of TOURS) {
-    it(`the tour of stage ${tour.stage} shows what it says: ${tour.title}`, () => playAll(play, tour, SEEDS));
+    const test = long.unless(tour === TOURS[0]);
+    test(`the tour of stage ${tour.stage} shows what it says: ${tour.title}`, () =>
+      playAll(play, tour, SEEDS));
     long.it(`the tour of stage ${tour.stage} works in ${MORE_SEEDS} clusters`, () =>
       playAll(play, tour, MORE_SEEDS),
     );
     const { next } = tour;
     if (next === undefined) continue;
-    it(`the fault of the tour does not occur at stage ${next.stage}`, () => playAll(playNext, tour, SEEDS));
+    test(`the fault of the tour does not occur at stage ${next.stage}`, () => playAll(playNext, tour, SEEDS));
     long.it(`the fault of the tour does not occur at stage ${next.stage}, in ${MORE_SEEDS} clusters`, () =>
       playAll(playNext, tour, MORE_SEEDS),
     );
@@ -76,7 +78,9 @@ describe('each step of the tour shows what its text says, whichever node leads',
 
 describe('the first tour, whichever node leads', () => {
   for (const tour of [...FIRST_TOUR, ...Object.values(ELECTION_TOURS)]) {
-    it(`the first tour shows what it says: ${tour.title}`, () => playAll(play, tour, SEEDS));
+    long.unless(tour === FIRST_TOUR[0])(`the first tour shows what it says: ${tour.title}`, () =>
+      playAll(play, tour, SEEDS),
+    );
     long.it(`the first tour works in ${MORE_SEEDS} clusters: ${tour.title}`, () =>
       playAll(play, tour, MORE_SEEDS),
     );

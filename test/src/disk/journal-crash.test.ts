@@ -4,7 +4,8 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Entry, Vote } from '../../../src/raft/log.ts';
-import { RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { skip } from '../../shared/skip.ts';
 import { FaultyDisk } from './journal-faults.ts';
 import { type Bench, entry, Scratch, texts, turn } from './journal-kit.ts';
 
@@ -141,10 +142,9 @@ describe('the journal: loss of power', () => {
 describe('the journal: real processes and system calls', () => {
   const writer = fileURLToPath(new URL('./journal-writer.js', import.meta.url));
 
-  it('a write is reported durable only after an fdatasync that began after it', function () {
+  long.it('a write is reported durable only after an fdatasync that began after it', function () {
     if (spawnSync('strace', ['-V']).error !== undefined) {
-      process.stderr.write('skipped: strace is not installed, and shows what a process asks of its disk\n');
-      this.skip();
+      skip(this, 'strace is not installed, and shows what a process asks of its disk');
     }
     const path = scratch.directory();
     const trace = join(dirname(path), 'trace');

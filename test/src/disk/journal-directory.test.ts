@@ -9,6 +9,8 @@ import { DataDirectoryError } from '../../../src/disk/disk-errors.ts';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { encodeRecord } from '../../../src/disk/record.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
+import { long } from '../../shared/long.ts';
+import { skip } from '../../shared/skip.ts';
 import { FaultyDisk } from './journal-faults.ts';
 import { type BenchOptions, contents, entries, entry, Scratch } from './journal-kit.ts';
 
@@ -61,8 +63,7 @@ describe('the data directory: its owner and its creation', () => {
 
   it('a node refuses a data directory in which it cannot create files', async function () {
     if (process.getuid?.() === 0) {
-      process.stderr.write('skipped: root may make files in any directory\n');
-      this.skip();
+      skip(this, 'root may make files in any directory');
     }
     const path = scratch.directory();
     await (await scratch.open(path)).close();
@@ -258,12 +259,11 @@ describe('the data directory: its lock', () => {
     await scratch.open(path);
   });
 
-  it('only one of several containers that share a volume can open the directory', async function () {
+  long.it('only one of several containers that share a volume can open the directory', async function () {
     // Without a network and process ids in common, as containers are.
     const apart = ['--map-root-user', '--net', '--pid', '--fork', '--kill-child'];
     if (spawnSync('unshare', [...apart, 'true']).status !== 0) {
-      process.stderr.write('skipped: this system does not let us make namespaces\n');
-      this.skip();
+      skip(this, 'this system does not let us make namespaces');
     }
     const path = scratch.directory();
     for (let round = 0; round < 2; round += 1) {
@@ -290,7 +290,7 @@ describe('the data directory: its lock', () => {
 });
 
 describe('the journal: real processes', () => {
-  it('kill -9 loses nothing that was reported durable', async () => {
+  long.it('kill -9 loses nothing that was reported durable', async () => {
     const path = scratch.directory();
     let known = 0;
     for (let round = 0; round < 4; round += 1) {

@@ -4,6 +4,7 @@ import { type NodeAddress, parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 /** A request waits four election timeouts for a leader, so with this timing nearly for ever. */
@@ -82,7 +83,7 @@ describe('the first start of a cluster with --nodes', function () {
     expect(error?.message).to.contain('add it with raftline add-learner --node n4=');
   });
 
-  it('init --force begins a cluster without a missing node, which can join later', async () => {
+  long.it('init --force begins a cluster without a missing node, which can join later', async () => {
     await start('n1');
     await start('n2');
     const refused = await cluster.ask('n1', { op: 'init', nodes: list() });
@@ -97,28 +98,32 @@ describe('the first start of a cluster with --nodes', function () {
     await cluster.agree('n1', 'n2', 'n3');
   });
 
-  it('nodes that have lost their data one after the other do not begin a new cluster on their own', async () => {
-    await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
-    await Promise.all(['n1', 'n2', 'n3'].map(isMember));
-    expect(await cluster.set('n1', '/a', '1')).to.include({ ok: true });
-    for (const id of ['n1', 'n2', 'n3']) {
-      await cluster.stop(id);
-      cluster.wipe(id);
-      await start(id);
-      if (id !== 'n3') await eventually(`${id} knows`, async () => (await cluster.status(id)).lost === true);
-    }
-    await eventually('n3 says why it waits', async () =>
-      /since n1, n2 lost that of an earlier one/.test((await cluster.status('n3')).notice),
-    );
-    const refused = await cluster.ask('n3', { op: 'init', nodes: list() });
-    expect(refused.error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
-    for (const id of ['n1', 'n2', 'n3'])
-      expect(await cluster.status(id)).to.include({ role: 'uninitialised' });
-    expect((await cluster.ask('n3', { op: 'init', nodes: list(), force: true })).ok).to.equal(true);
-    await Promise.all(['n1', 'n2', 'n3'].map(isMember));
-  });
+  long.it(
+    'nodes that have lost their data one after the other do not begin a new cluster on their own',
+    async () => {
+      await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
+      await Promise.all(['n1', 'n2', 'n3'].map(isMember));
+      expect(await cluster.set('n1', '/a', '1')).to.include({ ok: true });
+      for (const id of ['n1', 'n2', 'n3']) {
+        await cluster.stop(id);
+        cluster.wipe(id);
+        await start(id);
+        if (id !== 'n3')
+          await eventually(`${id} knows`, async () => (await cluster.status(id)).lost === true);
+      }
+      await eventually('n3 says why it waits', async () =>
+        /since n1, n2 lost that of an earlier one/.test((await cluster.status('n3')).notice),
+      );
+      const refused = await cluster.ask('n3', { op: 'init', nodes: list() });
+      expect(refused.error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
+      for (const id of ['n1', 'n2', 'n3'])
+        expect(await cluster.status(id)).to.include({ role: 'uninitialised' });
+      expect((await cluster.ask('n3', { op: 'init', nodes: list(), force: true })).ok).to.equal(true);
+      await Promise.all(['n1', 'n2', 'n3'].map(isMember));
+    },
+  );
 
-  it('init is refused while a node still has the data that most others have lost', async () => {
+  long.it('init is refused while a node still has the data that most others have lost', async () => {
     await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
     await Promise.all(['n1', 'n2', 'n3'].map(isMember));
     await cluster.set('n1', '/a', '1');

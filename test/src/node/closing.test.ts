@@ -5,6 +5,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually, healCluster, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 
 describe('a node of a cluster', function () {
   this.timeout(60_000);
@@ -62,17 +63,20 @@ describe('a node of a cluster', function () {
     await client.close();
   });
 
-  it('a leader that stops without a majority reports an unknown outcome for its pending changes', async () => {
-    const client = await LineClient.connect(cluster.node(leader).address);
-    cluster.partition([[leader]]);
-    // At once: a leader that has missed its majority for a while refuses the change.
-    client.send({ op: 'ping' }, { op: 'set', key: '/a', value: '1' });
-    await client.readLine();
-    const stopped = cluster.node(leader).stop();
-    const [reply] = (await client.readUntilClosed()).map(line => JSON.parse(line));
-    expect(reply.error).to.include({ definite: false });
-    await stopped;
-  });
+  long.it(
+    'a leader that stops without a majority reports an unknown outcome for its pending changes',
+    async () => {
+      const client = await LineClient.connect(cluster.node(leader).address);
+      cluster.partition([[leader]]);
+      // At once: a leader that has missed its majority for a while refuses the change.
+      client.send({ op: 'ping' }, { op: 'set', key: '/a', value: '1' });
+      await client.readLine();
+      const stopped = cluster.node(leader).stop();
+      const [reply] = (await client.readUntilClosed()).map(line => JSON.parse(line));
+      expect(reply.error).to.include({ definite: false });
+      await stopped;
+    },
+  );
 
   it('a follower names the leader for a request that must not be forwarded', async () => {
     const expected = {
@@ -96,7 +100,7 @@ describe('a node of a cluster', function () {
     expect(await ask(leader, { op: 'get', key: '/a', forward: false })).to.include({ ok: true });
   });
 
-  it('a leader stays in office while a client requests more pages than it reads', async () => {
+  long.it('a leader stays in office while a client requests more pages than it reads', async () => {
     const client = await LineClient.connect(cluster.node(leader).address);
     const value = 'x'.repeat(500);
     for (let key = 0; key < 2_000; key += 1) client.send({ id: key, op: 'set', key: `/k/${key}`, value });

@@ -5,6 +5,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { NodeProcess } from '../../../lab/cluster/node-process.ts';
 import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { contents, segments } from '../disk/journal-kit.ts';
@@ -91,7 +92,7 @@ describe('a single node with a damaged disk', function () {
     expect((await ask('n1', { op: 'get', key: '/kept/12' })).value).to.equal('again');
   });
 
-  it('raftline recover replaces a lost or damaged vote file of a single node', async () => {
+  long.it('raftline recover replaces a lost or damaged vote file of a single node', async () => {
     rmSync(join(data, 'vote.ndjson'));
     expect(await refusal()).to.include('and with it the vote of this node');
     expect((await recover()).out)
@@ -103,7 +104,7 @@ describe('a single node with a damaged disk', function () {
     expect((await ask('n1', { op: 'get', key: '/kept/20' })).value).to.equal('of 20');
   });
 
-  it('raftline recover rebuilds node.json of a single node from its log', async () => {
+  long.it('raftline recover rebuilds node.json of a single node from its log', async () => {
     writeFileSync(join(data, 'node.json'), 'not a record\n');
     expect(await refusal()).to.include('node.json is damaged at byte 0');
     expect((await recover()).out)
@@ -127,7 +128,7 @@ describe('a single node with a damaged disk', function () {
     expect(contents(data)).to.deep.equal(before);
   });
 
-  it('the user of a node can still read its files after root has recovered them', async function () {
+  long.it('the user of a node can still read its files after root has recovered them', async function () {
     if (process.getuid?.() !== 0) this.skip();
     const user = 12_345;
     const files = () =>
@@ -144,7 +145,7 @@ describe('a single node with a damaged disk', function () {
 describe('a member with a damaged disk in a cluster that has a leader', function () {
   this.timeout(60_000);
 
-  it('a damaged member can join again under its id with an empty data directory', async () => {
+  long.it('a damaged member can join again under its id with an empty data directory', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const cluster = await startCluster({ nodes: 3, data: folder });
     const ask = requesterFor(() => cluster);

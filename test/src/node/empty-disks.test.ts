@@ -5,6 +5,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import type { NodeProcess } from '../../../lab/cluster/node-process.ts';
 import { eventually, leaderOf, requesterFor, retryUntilFinal, startCluster } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { raftline } from '../../shared/program.ts';
 
 describe('nodes with empty data directories', function () {
@@ -61,7 +62,7 @@ describe('nodes with empty data directories', function () {
     expect((await ask('n1', { op: 'get', key: '/app/db', read: 'stale' })).value).to.equal('pg');
   });
 
-  it('nodes without data wait for a node that may have it', async () => {
+  long.it('nodes without data wait for a node that may have it', async () => {
     await cluster.node('n1').kill();
     await Promise.all(['n2', 'n3'].map(wipe));
     await Promise.all(['n2', 'n3'].map(id => cluster.node(id).start()));
@@ -89,7 +90,7 @@ describe('nodes with empty data directories', function () {
     });
   });
 
-  it('a node that has lost its data joins again after remove-node, without a restart', async () => {
+  long.it('a node that has lost its data joins again after remove-node, without a restart', async () => {
     await wipe('n3');
     await cluster.node('n3').start();
     await isLost('n3');
@@ -104,17 +105,20 @@ describe('nodes with empty data directories', function () {
     await eventually('n3 is a member', async () => (await statusOf('n3')).leader !== null);
   });
 
-  it('over gRPC, a removed node without data joins again as quickly, despite its old connections', async () => {
-    await end();
-    await begin(['--transport', 'grpc']);
-    const leader = await leaderOf(cluster.ids, ask);
-    const lost = cluster.ids.find(id => id !== leader) ?? '';
-    await wipe(lost);
-    await cluster.node(lost).start();
-    await isLost(lost);
-    expect(await retryUntilFinal(ask, leader, { op: 'remove-node', node: lost })).to.include({ ok: true });
-    await eventually(`${lost} has the data`, async () => (await statusOf(lost)).keys === 1);
-  });
+  long.it(
+    'over gRPC, a removed node without data joins again as quickly, despite its old connections',
+    async () => {
+      await end();
+      await begin(['--transport', 'grpc']);
+      const leader = await leaderOf(cluster.ids, ask);
+      const lost = cluster.ids.find(id => id !== leader) ?? '';
+      await wipe(lost);
+      await cluster.node(lost).start();
+      await isLost(lost);
+      expect(await retryUntilFinal(ask, leader, { op: 'remove-node', node: lost })).to.include({ ok: true });
+      await eventually(`${lost} has the data`, async () => (await statusOf(lost)).keys === 1);
+    },
+  );
 });
 
 describe('a node of stage 6 with an empty data directory', function () {
@@ -147,14 +151,17 @@ describe('a node of stage 6 with an empty data directory', function () {
     await Promise.all(ids.map(id => cluster.node(id).start()));
   }
 
-  it('a former leader without data gets everything from a majority, and waits if there is none', async () => {
-    const leader = await leaderOf(cluster.ids, ask);
-    await wipe(leader);
-    await eventually('it has the data again', async () => (await statusOf(leader)).keys === 1);
-    const [lost = '', other = '', last = ''] = cluster.ids;
-    await wipe(lost, other);
-    await eventually('it says that it waits', async () => (await statusOf(lost)).notice !== undefined);
-    expect(await statusOf(lost)).to.include({ role: 'uninitialised' });
-    expect((await statusOf(last)).log.last).to.be.above(1);
-  });
+  long.it(
+    'a former leader without data gets everything from a majority, and waits if there is none',
+    async () => {
+      const leader = await leaderOf(cluster.ids, ask);
+      await wipe(leader);
+      await eventually('it has the data again', async () => (await statusOf(leader)).keys === 1);
+      const [lost = '', other = '', last = ''] = cluster.ids;
+      await wipe(lost, other);
+      await eventually('it says that it waits', async () => (await statusOf(lost)).notice !== undefined);
+      expect(await statusOf(lost)).to.include({ role: 'uninitialised' });
+      expect((await statusOf(last)).log.last).to.be.above(1);
+    },
+  );
 });

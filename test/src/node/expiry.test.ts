@@ -13,6 +13,7 @@ import {
   startCluster,
   timeoutFactor,
 } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 
 const TTL = 3;
 
@@ -60,7 +61,7 @@ describe('leases and sessions of real nodes', function () {
     });
   }
 
-  it('a lease keeps its time when the leader dies, and expires afterwards', async () => {
+  long.it('a lease keeps its time when the leader dies, and expires afterwards', async () => {
     const [survivor = ''] = others();
     const ttl = Math.round(TTL * patience());
     const { lease } = await answered(leader, { op: 'grant', ttl });
@@ -79,30 +80,33 @@ describe('leases and sessions of real nodes', function () {
     await hashesAgree();
   });
 
-  it('a lease that is renewed during a pause of the leader is still valid when that leader continues', async () => {
-    const [survivor = ''] = others();
-    // Long enough for an election on a machine that is busy.
-    const ttl = Math.ceil(2 * TTL * patience());
-    const { lease } = await answered(survivor, { op: 'grant', ttl });
-    await answered(survivor, { op: 'set', key: '/leased', value: '', lease });
-    cluster.node(leader).pause();
-    const end = performance.now() + ttl * 1_000 + 2_000;
-    // What is passed on to a leader that sleeps is not answered: it has to be asked again before the time is up.
-    const renewal = { op: 'renew', lease, timeout: 500 };
-    for (; performance.now() < end; await pause(100))
-      expect(await answered(survivor, renewal)).to.include({ ok: true });
-    cluster.node(leader).resume();
-    for (const id of cluster.ids) {
-      expect(await answered(id, { op: 'get', key: '/leased' }), id).to.include({ value: '', lease });
-    }
-    const sent = performance.now();
-    await answered(leader, renewal);
-    const { missed } = await gone(leader, '/leased');
-    expect(missed - sent, 'too early').to.be.at.least(ttl * 1_000);
-    await hashesAgree();
-  });
+  long.it(
+    'a lease that is renewed during a pause of the leader is still valid when that leader continues',
+    async () => {
+      const [survivor = ''] = others();
+      // Long enough for an election on a machine that is busy.
+      const ttl = Math.ceil(2 * TTL * patience());
+      const { lease } = await answered(survivor, { op: 'grant', ttl });
+      await answered(survivor, { op: 'set', key: '/leased', value: '', lease });
+      cluster.node(leader).pause();
+      const end = performance.now() + ttl * 1_000 + 2_000;
+      // What is passed on to a leader that sleeps is not answered: it has to be asked again before the time is up.
+      const renewal = { op: 'renew', lease, timeout: 500 };
+      for (; performance.now() < end; await pause(100))
+        expect(await answered(survivor, renewal)).to.include({ ok: true });
+      cluster.node(leader).resume();
+      for (const id of cluster.ids) {
+        expect(await answered(id, { op: 'get', key: '/leased' }), id).to.include({ value: '', lease });
+      }
+      const sent = performance.now();
+      await answered(leader, renewal);
+      const { missed } = await gone(leader, '/leased');
+      expect(missed - sent, 'too early').to.be.at.least(ttl * 1_000);
+      await hashesAgree();
+    },
+  );
 
-  it('a lease expires only when a majority is available', async () => {
+  long.it('a lease expires only when a majority is available', async () => {
     const ttl = Math.round(patience());
     const { lease } = await answered(leader, { op: 'grant', ttl });
     expect(await answered(leader, { op: 'set', key: '/leased', value: '', lease })).to.include({ ok: true });

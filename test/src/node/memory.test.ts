@@ -149,34 +149,37 @@ describe('a node with little memory', function () {
     expect((await final({ op: 'get', key: '/count' })).value).to.equal('300');
   });
 
-  it('a node with little memory refuses new data before its heap is full, and restarts with all its data', async () => {
-    const { count, refusal } = await within(async ask => {
-      for (let number = 0; ; number += 1) {
-        const reply = await ask({ op: 'set', key: `/k/${number}`, value: `${number}${VALUE}` });
-        if (!reply.ok) return { count: number, refusal: reply.error };
+  long.it(
+    'a node with little memory refuses new data before its heap is full, and restarts with all its data',
+    async () => {
+      const { count, refusal } = await within(async ask => {
+        for (let number = 0; ; number += 1) {
+          const reply = await ask({ op: 'set', key: `/k/${number}`, value: `${number}${VALUE}` });
+          if (!reply.ok) return { count: number, refusal: reply.error };
+        }
+      });
+      expect(refusal).to.include({ code: 'NO_SPACE', definite: true, retry: true });
+      expect(count * VALUE.length).to.be.greaterThan((HEAP / 4) * 1_000_000);
+      for (let start = 0; start < 2; start += 1) {
+        await node.kill();
+        await node.start();
       }
-    });
-    expect(refusal).to.include({ code: 'NO_SPACE', definite: true, retry: true });
-    expect(count * VALUE.length).to.be.greaterThan((HEAP / 4) * 1_000_000);
-    for (let start = 0; start < 2; start += 1) {
-      await node.kill();
-      await node.start();
-    }
-    await within(async ask => {
-      let reply: Reply;
-      // It has to be elected again first, and then waits until everything that was acknowledged is applied.
-      do reply = await ask({ op: 'get', key: `/k/${count - 1}` });
-      while (reply.error?.retry === true);
-      expect(reply.value).to.have.length.greaterThan(VALUE.length);
-      let status = await ask({ op: 'status' });
-      expect(status.keys).to.equal(count);
-      expect(await ask({ op: 'remove', prefix: '/k/' })).to.include({ ok: true });
-      // How much is free again the node finds out at its next look.
-      do reply = await ask({ op: 'set', key: '/new', value: VALUE });
-      while (reply.error?.code === 'NO_SPACE');
-      expect(reply).to.include({ ok: true });
-      do status = await ask({ op: 'status' });
-      while (status.notice !== undefined);
-    });
-  });
+      await within(async ask => {
+        let reply: Reply;
+        // It has to be elected again first, and then waits until everything that was acknowledged is applied.
+        do reply = await ask({ op: 'get', key: `/k/${count - 1}` });
+        while (reply.error?.retry === true);
+        expect(reply.value).to.have.length.greaterThan(VALUE.length);
+        let status = await ask({ op: 'status' });
+        expect(status.keys).to.equal(count);
+        expect(await ask({ op: 'remove', prefix: '/k/' })).to.include({ ok: true });
+        // How much is free again the node finds out at its next look.
+        do reply = await ask({ op: 'set', key: '/new', value: VALUE });
+        while (reply.error?.code === 'NO_SPACE');
+        expect(reply).to.include({ ok: true });
+        do status = await ask({ op: 'status' });
+        while (status.notice !== undefined);
+      });
+    },
+  );
 });

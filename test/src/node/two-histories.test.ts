@@ -6,6 +6,7 @@ import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import type { NodeProcess } from '../../../lab/cluster/node-process.ts';
 import type { Reply } from '../../../tools/shared/line-client.ts';
 import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 
 /**
@@ -80,7 +81,7 @@ describe('two histories after an old copy of a data directory was restored', fun
     }
   }
 
-  it('the node whose state differs from the majority stops, and refuses to start again', async () => {
+  long.it('the node whose state differs from the majority stops, and refuses to start again', async () => {
     await divide();
     await start(...cluster.ids);
     const node = cluster.node('n1');

@@ -8,6 +8,7 @@ import { expect } from 'chai';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { PROGRAM } from '../../shared/program.ts';
+import { skip } from '../../shared/skip.ts';
 
 const WRITER = fileURLToPath(new URL('../../shared/steady-writer.js', import.meta.url));
 const IDS = [1, 2, 3] as const;
@@ -33,8 +34,7 @@ long.describe(
     before(function () {
       writeFileSync(secret, 'the secret that all nodes share\n');
       if (spawnSync('sh', ['-c', CABLE, 'sh', MACHINES, ELSEWHERE]).status === 0) return;
-      process.stderr.write('skipped: this needs the program ip, and the right to make network namespaces\n');
-      this.skip();
+      skip(this, 'needs the program ip, and the right to make network namespaces');
     });
     after(async () => {
       for (const child of started) {

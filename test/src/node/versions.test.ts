@@ -56,31 +56,34 @@ describe('stage 8: two versions of the program in one cluster', function () {
     );
   }
 
-  it('a new operation is accepted once every member knows it, and then works under any leader', async () => {
-    await upgrade('n1');
-    await lead('n1');
-    await hasLevel('n2', MAX_FEATURE_LEVEL);
-    await eventually('status at n1 says which nodes run an earlier version', async () =>
-      /^n2, n3 run an earlier version/.test((await ask('n1', { op: 'status' })).notice),
-    );
-    const { error } = await ask('n1', PUT);
-    expect(error).to.include({ code: 'CHANGE_IN_PROGRESS', definite: true, retry: true });
-    expect(error?.nodes).to.deep.equal(['n2', 'n3']);
-    expect((await ask('n1', { op: 'set', key: '/old', value: '1' })).ok).to.equal(true);
-    await upgrade('n2');
-    await lead('n3');
-    expect((await ask('n1', PUT)).error, 'through a follower that knows more than its leader').to.include({
-      code: 'CHANGE_IN_PROGRESS',
-      definite: true,
-    });
-    await upgrade('n3');
-    await hasLevel('n1', MAX_FEATURE_LEVEL + 1);
-    expect((await retryUntilFinal(ask, 'n1', PUT)).ok).to.equal(true);
-    for (const id of MEMBERS) {
-      await lead(id);
-      expect((await ask(id, { op: 'get', key: PUT.key })).value).to.equal(PUT.value);
-    }
-  });
+  long.it(
+    'a new operation is accepted once every member knows it, and then works under any leader',
+    async () => {
+      await upgrade('n1');
+      await lead('n1');
+      await hasLevel('n2', MAX_FEATURE_LEVEL);
+      await eventually('status at n1 says which nodes run an earlier version', async () =>
+        /^n2, n3 run an earlier version/.test((await ask('n1', { op: 'status' })).notice),
+      );
+      const { error } = await ask('n1', PUT);
+      expect(error).to.include({ code: 'CHANGE_IN_PROGRESS', definite: true, retry: true });
+      expect(error?.nodes).to.deep.equal(['n2', 'n3']);
+      expect((await ask('n1', { op: 'set', key: '/old', value: '1' })).ok).to.equal(true);
+      await upgrade('n2');
+      await lead('n3');
+      expect((await ask('n1', PUT)).error, 'through a follower that knows more than its leader').to.include({
+        code: 'CHANGE_IN_PROGRESS',
+        definite: true,
+      });
+      await upgrade('n3');
+      await hasLevel('n1', MAX_FEATURE_LEVEL + 1);
+      expect((await retryUntilFinal(ask, 'n1', PUT)).ok).to.equal(true);
+      for (const id of MEMBERS) {
+        await lead(id);
+        expect((await ask(id, { op: 'get', key: PUT.key })).value).to.equal(PUT.value);
+      }
+    },
+  );
 
   long.it(
     'a member or a new node whose version is too old for the level of the cluster is refused',

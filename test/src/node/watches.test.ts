@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
-import { RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 
 const WATCHERS = RUNS_LONG_TESTS ? 300 : 100;
 const PATIENCE = 20_000;
@@ -103,7 +103,7 @@ describe('watches of real nodes', function () {
     );
   });
 
-  it('after a restart of the whole cluster, a watch can begin at an earlier revision', async () => {
+  long.it('after a restart of the whole cluster, a watch can begin at an earlier revision', async () => {
     const first = await set([leader], '/a', 'one');
     const last = await set([leader], '/a', 'two');
     await Promise.all(cluster.nodes.map(node => node.kill()));
@@ -119,7 +119,7 @@ describe('watches of real nodes', function () {
     }
   });
 
-  it('a watch of the cluster shows the leader and each new one', async () => {
+  long.it('a watch of the cluster shows the leader and each new one', async () => {
     const [id = ''] = others();
     const watcher = await connect(id);
     await watcher.request({ op: 'watch', cluster: true });
@@ -152,38 +152,41 @@ describe('watches of real nodes', function () {
     expect(seen[0]).to.have.length(20);
   });
 
-  it('a watch whose client does not read ends with SLOW_CONSUMER, and delays no other watch', async () => {
-    const [id = ''] = others();
-    const [deaf, quick] = [await connect(id), await connect(id)];
-    for (const watcher of [deaf, quick]) await watcher.request({ op: 'watch', prefix: '/a' });
-    deaf.socket.pause();
-    const first = await set([leader], '/a', '');
-    const value = 'x'.repeat(400_000);
-    const values = 100;
-    let last = 0;
-    for (let n = 0; n < values; n += 1) last = await set([leader], '/a', value);
-    expect(await eventsUpTo(quick, last)).to.have.length(values + 1);
-    await eventually(
-      'the stalled watch is closed',
-      async () => (await ask(id, { op: 'status' })).watches === 1,
-    );
-    // What has reached this end of the connection is no longer the node's: the rest goes on, and the watch does not.
-    deaf.socket.resume();
-    const seen: Reply[] = [];
-    while (seen.at(-1)?.closed === undefined) seen.push(await deaf.readReply(PATIENCE));
-    const { code, resume } = seen.pop()?.closed ?? {};
-    expect(code).to.equal('SLOW_CONSUMER');
-    expect(seen.map(({ rev }) => rev)).to.deep.equal(
-      Array.from({ length: seen.length }, (_, n) => first + n),
-    );
-    expect(resume).to.equal(first + seen.length);
-    expect(await deaf.request({ op: 'get', key: '/a' })).to.include({ mod: last });
-    expect(await deaf.request({ op: 'watch', prefix: '/a', from: resume })).to.include({
-      ok: true,
-      watch: 2,
-    });
-    expect(await eventsUpTo(deaf, last)).to.have.length(last - resume + 1);
-  });
+  long.it(
+    'a watch whose client does not read ends with SLOW_CONSUMER, and delays no other watch',
+    async () => {
+      const [id = ''] = others();
+      const [deaf, quick] = [await connect(id), await connect(id)];
+      for (const watcher of [deaf, quick]) await watcher.request({ op: 'watch', prefix: '/a' });
+      deaf.socket.pause();
+      const first = await set([leader], '/a', '');
+      const value = 'x'.repeat(400_000);
+      const values = 100;
+      let last = 0;
+      for (let n = 0; n < values; n += 1) last = await set([leader], '/a', value);
+      expect(await eventsUpTo(quick, last)).to.have.length(values + 1);
+      await eventually(
+        'the stalled watch is closed',
+        async () => (await ask(id, { op: 'status' })).watches === 1,
+      );
+      // What has reached this end of the connection is no longer the node's: the rest goes on, and the watch does not.
+      deaf.socket.resume();
+      const seen: Reply[] = [];
+      while (seen.at(-1)?.closed === undefined) seen.push(await deaf.readReply(PATIENCE));
+      const { code, resume } = seen.pop()?.closed ?? {};
+      expect(code).to.equal('SLOW_CONSUMER');
+      expect(seen.map(({ rev }) => rev)).to.deep.equal(
+        Array.from({ length: seen.length }, (_, n) => first + n),
+      );
+      expect(resume).to.equal(first + seen.length);
+      expect(await deaf.request({ op: 'get', key: '/a' })).to.include({ mod: last });
+      expect(await deaf.request({ op: 'watch', prefix: '/a', from: resume })).to.include({
+        ok: true,
+        watch: 2,
+      });
+      expect(await eventsUpTo(deaf, last)).to.have.length(last - resume + 1);
+    },
+  );
 
   it('a node that stops ends its watches with the revision at which to resume', async () => {
     const [id = ''] = others();
@@ -197,7 +200,7 @@ describe('watches of real nodes', function () {
   });
 
   // The last one, since it has a cluster of its own.
-  it('a watch before the oldest revision of --history-revisions gets COMPACTED', async () => {
+  long.it('a watch before the oldest revision of --history-revisions gets COMPACTED', async () => {
     await cluster.stop();
     cluster = await startCluster({
       stage: 6,

@@ -17,6 +17,7 @@ import { Store } from '../../../src/state/store.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { raftline } from '../../shared/program.ts';
 import { OK, rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
@@ -132,7 +133,7 @@ describe('backups of a real cluster', function () {
     expect(text.trimEnd().split('\n').length).to.be.greaterThan(3_000);
   });
 
-  it('a slow backup needs little memory, and the node answers other requests meanwhile', async () => {
+  long.it('a slow backup needs little memory, and the node answers other requests meanwhile', async () => {
     const slow = createConnection({ ...parseAddress(cluster.node(leader).address) });
     slow.write('{"op":"backup","timeout":30000}\n'); // and nothing is read until somebody listens
     for (let at = 0; at < 20; at += 1) {
@@ -146,26 +147,37 @@ describe('backups of a real cluster', function () {
     expect(JSON.parse(last)).to.include({ ok: true });
   });
 
-  it('a backup goes to the next address if a node is down, and leaves no file if none answers', async () => {
-    const file = join(folder, 'second.ndjson');
-    const ran = await raftline(['backup', file, '--address', `127.0.0.1:1,${cluster.node('n2').address}`]);
-    expect(ran.status, ran.err).to.equal(0);
-    expect(readFileSync(file, 'utf8').split('\n').length).to.be.greaterThan(3_000);
-    const none = join(folder, 'none.ndjson');
-    const failed = await raftline(['backup', none, '--address', '127.0.0.1:1']);
-    expect(failed.status).to.equal(3);
-    expect(failed.err).to.include('127.0.0.1:1');
-    expect(readdirSync(folder).filter(name => name.startsWith('none'))).to.deep.equal([]);
-  });
+  long.it(
+    'a backup goes to the next address if a node is down, and leaves no file if none answers',
+    async () => {
+      const file = join(folder, 'second.ndjson');
+      const ran = await raftline(['backup', file, '--address', `127.0.0.1:1,${cluster.node('n2').address}`]);
+      expect(ran.status, ran.err).to.equal(0);
+      expect(readFileSync(file, 'utf8').split('\n').length).to.be.greaterThan(3_000);
+      const none = join(folder, 'none.ndjson');
+      const failed = await raftline(['backup', none, '--address', '127.0.0.1:1']);
+      expect(failed.status).to.equal(3);
+      expect(failed.err).to.include('127.0.0.1:1');
+      expect(readdirSync(folder).filter(name => name.startsWith('none'))).to.deep.equal([]);
+    },
+  );
 
-  it('without a majority, backup reports what the last node has answered, and not that none does', async () => {
-    const node = await startScriptedServer(({ op, id }, socket) =>
-      reply(socket, id, op === 'backup' ? rejection('NO_LEADER', true, true) : OK),
-    );
-    const addresses = `127.0.0.1:1,${node.address},127.0.0.1:1`;
-    const { status, err } = await raftline(['backup', join(folder, 'alone.ndjson'), '--address', addresses]);
-    await node.close();
-    expect(status).to.equal(3);
-    expect(err).to.include('NO_LEADER').and.not.include('no node answers');
-  });
+  long.it(
+    'without a majority, backup reports what the last node has answered, and not that none does',
+    async () => {
+      const node = await startScriptedServer(({ op, id }, socket) =>
+        reply(socket, id, op === 'backup' ? rejection('NO_LEADER', true, true) : OK),
+      );
+      const addresses = `127.0.0.1:1,${node.address},127.0.0.1:1`;
+      const { status, err } = await raftline([
+        'backup',
+        join(folder, 'alone.ndjson'),
+        '--address',
+        addresses,
+      ]);
+      await node.close();
+      expect(status).to.equal(3);
+      expect(err).to.include('NO_LEADER').and.not.include('no node answers');
+    },
+  );
 });

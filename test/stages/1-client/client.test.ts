@@ -6,6 +6,7 @@ import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { collect, failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
+import { skip } from '../../shared/skip.ts';
 
 describe('the client', () => {
   let node: RunningNode;
@@ -220,8 +221,7 @@ describe('the client', () => {
   it('a client can connect to an IPv6 address', async function () {
     const six = await startNode(0, { listen: parseAddress('[::1]:0') }).catch(() => undefined);
     if (six === undefined) {
-      process.stderr.write('      skipped: this machine has no IPv6 loopback\n');
-      this.skip();
+      skip(this, 'this machine has no IPv6 loopback');
     }
     const other = connect(six.address);
     await other.set('/six', '6');

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { eventually, healCluster, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 
 /** The faults of stage 2, in the same words, with the outcome turned round; and what still breaks. */
 describe('log replication between real nodes', function () {
@@ -61,7 +62,7 @@ describe('log replication between real nodes', function () {
     await allAgree();
   });
 
-  it('a follower that was down for long forwards a change and gets its reply', async () => {
+  long.it('a follower that was down for long forwards a change and gets its reply', async () => {
     await write('1');
     await cluster.node('n5').kill();
     // Long enough for the leader to call it seldom.
@@ -85,17 +86,20 @@ describe('log replication between real nodes', function () {
     expect(there).to.deep.equal(here);
   });
 
-  it('one of two concurrent updates with the same condition succeeds, and the other gets CONFLICT', async () => {
-    await write('7');
-    const { mod } = await ask('n1', { op: 'get', key: '/a' });
-    for (const id of ['n2', 'n3', 'n4', 'n5']) cluster.delay(id, 150);
-    const replies = await Promise.all([
-      ask('n1', { op: 'set', key: '/a', value: '8 by one', if: { mod } }),
-      ask('n1', { op: 'set', key: '/a', value: '8 by another', if: { mod } }),
-    ]);
-    expect(replies.map(reply => reply.ok).sort()).to.deep.equal([false, true]);
-    expect(replies.find(reply => !reply.ok)?.error).to.include({ code: 'CONFLICT', definite: true });
-  });
+  long.it(
+    'one of two concurrent updates with the same condition succeeds, and the other gets CONFLICT',
+    async () => {
+      await write('7');
+      const { mod } = await ask('n1', { op: 'get', key: '/a' });
+      for (const id of ['n2', 'n3', 'n4', 'n5']) cluster.delay(id, 150);
+      const replies = await Promise.all([
+        ask('n1', { op: 'set', key: '/a', value: '8 by one', if: { mod } }),
+        ask('n1', { op: 'set', key: '/a', value: '8 by another', if: { mod } }),
+      ]);
+      expect(replies.map(reply => reply.ok).sort()).to.deep.equal([false, true]);
+      expect(replies.find(reply => !reply.ok)?.error).to.include({ code: 'CONFLICT', definite: true });
+    },
+  );
 
   it('still breaks: no change is possible while the fixed leader is down', async () => {
     await write('1');

@@ -5,6 +5,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually, healCluster, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 
 describe('heartbeats between real nodes', function () {
   this.timeout(60_000);
@@ -64,7 +65,7 @@ describe('heartbeats between real nodes', function () {
     expect(await ask('n3', { op: 'get', key: '/a', read: 'stale' })).to.include({ value: '1' });
   });
 
-  it('status at a follower shows how long its leader has been silent', async () => {
+  long.it('status at a follower shows how long its leader has been silent', async () => {
     expect((await ask('n2', { op: 'status' })).silence).to.be.a('number');
     cluster.node('n1').pause();
     await eventually('n2 counts', async () => (await ask('n2', { op: 'status' })).silence >= 500);

@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { STAGES } from '../../../stages/stages.ts';
 import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
-import { RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
 /** How often a leader is killed, and at which stage, by how the nodes speak to each other. */
@@ -78,7 +78,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
     // What follows asks nothing of how messages travel.
     if (transport !== 'lines') return;
 
-    it('a cluster of five works without two nodes, and answers NO_LEADER without three', async () => {
+    long.it('a cluster of five works without two nodes, and answers NO_LEADER without three', async () => {
       const leader = await leaderOf(cluster.ids, ask);
       const [second, third, fourth] = cluster.ids.filter(id => id !== leader);
       const rest = cluster.ids.filter(id => ![leader, second, third].includes(id));
@@ -107,7 +107,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
       expect(await ask(leader, { op: 'get', key: '/a' })).to.include({ value: '2' });
     });
 
-    it('no acknowledged write is lost when all nodes are killed at once', async () => {
+    long.it('no acknowledged write is lost when all nodes are killed at once', async () => {
       const leader = await leaderOf(cluster.ids, ask);
       for (let number = 0; number < 20; number += 1) {
         expect((await ask(leader, { op: 'set', key: `/a/${number}`, value: `${number}` })).ok).to.equal(true);

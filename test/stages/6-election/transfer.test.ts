@@ -5,6 +5,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 
 describe('leadership transfer between real nodes', function () {
   this.timeout(60_000);
@@ -59,7 +60,7 @@ describe('leadership transfer between real nodes', function () {
     expect(reply.leader.id).to.not.equal(leader);
   });
 
-  it('a transfer to an unreachable node times out, and the leader continues', async () => {
+  long.it('a transfer to an unreachable node times out, and the leader continues', async () => {
     const leader = await leaderOf(cluster.ids, ask);
     const [away = ''] = cluster.ids.filter(id => id !== leader);
     await cluster.node(away).kill();
@@ -90,7 +91,7 @@ describe('leadership transfer between real nodes', function () {
     expect(await ask(leader, { op: 'status' })).to.include({ role: 'leader', term });
   });
 
-  it('a leader that can send but not receive is replaced', async () => {
+  long.it('a leader that can send but not receive is replaced', async () => {
     const leader = await leaderOf(cluster.ids, ask);
     for (const id of cluster.ids) if (id !== leader) cluster.cut(id, leader);
     const others = cluster.ids.filter(id => id !== leader);
@@ -101,7 +102,7 @@ describe('leadership transfer between real nodes', function () {
     expect((await ask(leader, { op: 'status' })).role).to.not.equal('leader');
   });
 
-  it('a leader that can receive but not send is replaced', async () => {
+  long.it('a leader that can receive but not send is replaced', async () => {
     const leader = await leaderOf(cluster.ids, ask);
     for (const id of cluster.ids) if (id !== leader) cluster.cut(leader, id);
     const others = cluster.ids.filter(id => id !== leader);

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { ClientError } from '../../../client/errors.ts';
+import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { MemberCluster } from './member-cluster.ts';
 
@@ -73,7 +74,7 @@ describe('stage 8: replacing nodes during writes', function () {
     await cluster.agree('n4', 'n5', 'n6');
   });
 
-  it('the nodes of a cluster can be replaced one by one while a client writes', async () => {
+  long.it('the nodes of a cluster can be replaced one by one while a client writes', async () => {
     for (const id of ['n4', 'n5', 'n6']) await cluster.start(id);
     const writing = writer(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
     let voters = ['n1', 'n2', 'n3'];

@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { TRANSPORTS } from '../../../src/node/options.ts';
 import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
-import { RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
 for (const transport of RUNS_LONG_TESTS ? TRANSPORTS : ['lines'])
@@ -65,7 +65,7 @@ for (const transport of RUNS_LONG_TESTS ? TRANSPORTS : ['lines'])
       expect((await ask(any, { op: 'remove', prefix: '/w/' })).removed).to.equal(written);
     });
 
-    it('restarting all nodes at once loses nothing', async () => {
+    long.it('restarting all nodes at once loses nothing', async () => {
       const leader = await leaderOf(cluster.ids, ask);
       await eventually(
         'it takes changes',

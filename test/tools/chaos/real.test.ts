@@ -23,6 +23,7 @@ import { Verdicts } from '../../../tools/chaos/verdicts.ts';
 import { Workload } from '../../../tools/chaos/workload.ts';
 import { World } from '../../../tools/chaos/world.ts';
 import { long } from '../../shared/long.ts';
+import { skip } from '../../shared/skip.ts';
 
 const stage = STAGES.at(-1)?.number ?? 0;
 
@@ -107,8 +108,7 @@ long.describe('chaos on real processes', function () {
 
   it('answers that leave before their fsync are found in the system calls', async function () {
     if (!canTrace()) {
-      process.stderr.write('skipped: strace cannot trace processes here\n');
-      this.skip();
+      skip(this, 'strace cannot trace processes here');
     }
     const verdicts = new Verdicts();
     const setting = { stage, folder, verdicts, say: () => {}, note: () => {} };

@@ -6,6 +6,7 @@ import { WaitQueue } from '../../../../src/api/etcd/queue.ts';
 import { failure } from '../../../../src/wire/errors.ts';
 import type { Request } from '../../../../src/wire/ops.ts';
 import { eventually } from '../../../shared/cluster.ts';
+import { long } from '../../../shared/long.ts';
 import { EtcdCluster } from './etcd-cluster.ts';
 import { type RawCall, RawClient } from './raw-client.ts';
 
@@ -127,7 +128,7 @@ describe('the lock service of etcd', function () {
     await unlock(key);
   });
 
-  it('the first of the waiters gets the lock when the holder and the leader were killed', async () => {
+  long.it('the first of the waiters gets the lock when the holder and the leader were killed', async () => {
     const leader = await cluster.leader();
     const [one = '', other = ''] = cluster.nodes.ids.filter(id => id !== leader);
     // The lease must last until both wait, also on a busy machine.

@@ -2,6 +2,7 @@ import { Client, credentials, Metadata } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { Etcd3 } from 'etcd3';
 import { eventually } from '../../../shared/cluster.ts';
+import { long } from '../../../shared/long.ts';
 import { connectWithLongTimeout } from '../../../shared/patient-client.ts';
 import { EtcdCluster } from './etcd-cluster.ts';
 
@@ -17,7 +18,7 @@ describe('watches of etcd clients when nodes fail', function () {
 
   after(() => cluster.close());
 
-  it('a watch continues at another node, and gets each change once', async () => {
+  long.it('a watch continues at another node, and gets each change once', async () => {
     const etcd = new Etcd3({ hosts: IDS.map(id => cluster.address(id)) });
     const writer = connectWithLongTimeout(cluster.nodes.addresses);
     try {
@@ -42,49 +43,52 @@ describe('watches of etcd clients when nodes fail', function () {
     }
   });
 
-  it('without a leader, a stream that needs one ends, and another one begins further watches', async () => {
-    const client = new Client(cluster.address('n1'), credentials.createInsecure());
-    const bytes = (each: Buffer) => each;
-    const open = (metadata: Metadata) =>
-      client.makeBidiStreamRequest('/etcdserverpb.Watch/Watch', bytes, bytes, metadata);
-    const needsLeader = new Metadata();
-    needsLeader.set('hasleader', 'true');
-    const [strict, lenient] = [open(needsLeader), open(new Metadata())];
-    const ending = new Promise(resolve => strict.on('error', resolve));
-    lenient.on('error', () => {});
-    /** Creates a watch of the key "a", and resolves with the answer. */
-    const watch = (stream: typeof strict) => {
-      const answer = new Promise<Buffer>(resolve => stream.once('data', resolve));
-      stream.write(Buffer.of(0x0a, 3, 0x0a, 1, 0x61));
-      return answer;
-    };
-    await Promise.all([watch(strict), watch(lenient)]);
-    await Promise.all(['n2', 'n3'].map(id => cluster.nodes.node(id).kill()));
-    expect(await ending).to.include({ code: 14, details: 'etcdserver: no leader' });
-    const created = Buffer.of(0x10, 1, 0x18, 1); // the watch 1 is created
-    expect((await watch(lenient)).includes(created)).to.equal(true);
-    lenient.cancel();
+  long.it(
+    'without a leader, a stream that needs one ends, and another one begins further watches',
+    async () => {
+      const client = new Client(cluster.address('n1'), credentials.createInsecure());
+      const bytes = (each: Buffer) => each;
+      const open = (metadata: Metadata) =>
+        client.makeBidiStreamRequest('/etcdserverpb.Watch/Watch', bytes, bytes, metadata);
+      const needsLeader = new Metadata();
+      needsLeader.set('hasleader', 'true');
+      const [strict, lenient] = [open(needsLeader), open(new Metadata())];
+      const ending = new Promise(resolve => strict.on('error', resolve));
+      lenient.on('error', () => {});
+      /** Creates a watch of the key "a", and resolves with the answer. */
+      const watch = (stream: typeof strict) => {
+        const answer = new Promise<Buffer>(resolve => stream.once('data', resolve));
+        stream.write(Buffer.of(0x0a, 3, 0x0a, 1, 0x61));
+        return answer;
+      };
+      await Promise.all([watch(strict), watch(lenient)]);
+      await Promise.all(['n2', 'n3'].map(id => cluster.nodes.node(id).kill()));
+      expect(await ending).to.include({ code: 14, details: 'etcdserver: no leader' });
+      const created = Buffer.of(0x10, 1, 0x18, 1); // the watch 1 is created
+      expect((await watch(lenient)).includes(created)).to.equal(true);
+      lenient.cancel();
 
-    // Further calls that need a leader are refused at once, while others wait for an election.
-    const refused: string[] = [];
-    const read = (name: string, metadata: Metadata) =>
-      new Promise<void>(resolve => {
-        const done = (error: unknown) => {
-          expect(error).to.include({ code: 14, details: 'etcdserver: no leader' });
-          refused.push(name);
-          resolve();
-        };
-        client.makeUnaryRequest(
-          '/etcdserverpb.KV/Range',
-          bytes,
-          bytes,
-          Buffer.of(0x0a, 1, 0x61),
-          metadata,
-          done,
-        );
-      });
-    await Promise.all([read('lenient', new Metadata()), read('strict', needsLeader)]);
-    expect(refused).to.deep.equal(['strict', 'lenient']);
-    client.close();
-  });
+      // Further calls that need a leader are refused at once, while others wait for an election.
+      const refused: string[] = [];
+      const read = (name: string, metadata: Metadata) =>
+        new Promise<void>(resolve => {
+          const done = (error: unknown) => {
+            expect(error).to.include({ code: 14, details: 'etcdserver: no leader' });
+            refused.push(name);
+            resolve();
+          };
+          client.makeUnaryRequest(
+            '/etcdserverpb.KV/Range',
+            bytes,
+            bytes,
+            Buffer.of(0x0a, 1, 0x61),
+            metadata,
+            done,
+          );
+        });
+      await Promise.all([read('lenient', new Metadata()), read('strict', needsLeader)]);
+      expect(refused).to.deep.equal(['strict', 'lenient']);
+      client.close();
+    },
+  );
 });

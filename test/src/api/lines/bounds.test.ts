@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { MEBIBYTE } from '../../../shared/hostile/target.ts';
+import { long } from '../../../shared/long.ts';
 import { type ForkedNode, forkNode, type TestOptions } from '../../../shared/nodes.ts';
 
 describe('the memory and connection limits of a server', function () {
@@ -83,37 +84,40 @@ describe('the memory and connection limits of a server', function () {
     expect((await client.readReply()).pong).to.equal(true);
   });
 
-  it('unsent replies have a limit, beyond which the clients that have not read for longest are disconnected', async () => {
-    await start({ maxUnsentChars: 4 * MEBIBYTE });
-    const reader = await connect();
-    const value = 'v'.repeat(500_000);
-    reader.send({ op: 'set', key: '/1', value }, { op: 'set', key: '/2', value });
-    await reader.readReplies(2);
-    const page = { op: 'list', values: true };
-    const deaf: LineClient[] = [];
-    for (let n = 0; n < 20; n += 1) {
-      const client = await connect();
-      client.socket.pause();
-      client.send(...Array.from({ length: 20 }, () => page));
-      deaf.push(client);
-      // Who reads gets every reply, however many do not.
-      expect((await reader.request(page)).entries).to.have.length(2);
-    }
-    const connections = async () => (await reader.request('status')).connections;
-    await eventually('those beyond the bound are cut off', async () => (await connections()) <= 6);
-    expect((await node?.usage())?.rss).to.be.lessThan(192 * MEBIBYTE);
+  long.it(
+    'unsent replies have a limit, beyond which the clients that have not read for longest are disconnected',
+    async () => {
+      await start({ maxUnsentChars: 4 * MEBIBYTE });
+      const reader = await connect();
+      const value = 'v'.repeat(500_000);
+      reader.send({ op: 'set', key: '/1', value }, { op: 'set', key: '/2', value });
+      await reader.readReplies(2);
+      const page = { op: 'list', values: true };
+      const deaf: LineClient[] = [];
+      for (let n = 0; n < 20; n += 1) {
+        const client = await connect();
+        client.socket.pause();
+        client.send(...Array.from({ length: 20 }, () => page));
+        deaf.push(client);
+        // Who reads gets every reply, however many do not.
+        expect((await reader.request(page)).entries).to.have.length(2);
+      }
+      const connections = async () => (await reader.request('status')).connections;
+      await eventually('those beyond the bound are cut off', async () => (await connections()) <= 6);
+      expect((await node?.usage())?.rss).to.be.lessThan(192 * MEBIBYTE);
 
-    const last = deaf.at(-1);
-    last?.socket.resume();
-    for (const reply of (await last?.readReplies(20)) ?? []) expect(reply.ok).to.equal(true);
-    const first = deaf.at(0);
-    first?.socket.resume();
-    await first?.waitForClose();
-    for (const client of deaf) client.socket.destroy();
-    await eventually('all are forgotten', async () => (await connections()) === 1);
-    // Their room is free again: four times the bound passes.
-    for (let n = 0; n < 16; n += 1) expect((await reader.request(page)).ok).to.equal(true);
-  });
+      const last = deaf.at(-1);
+      last?.socket.resume();
+      for (const reply of (await last?.readReplies(20)) ?? []) expect(reply.ok).to.equal(true);
+      const first = deaf.at(0);
+      first?.socket.resume();
+      await first?.waitForClose();
+      for (const client of deaf) client.socket.destroy();
+      await eventually('all are forgotten', async () => (await connections()) === 1);
+      // Their room is free again: four times the bound passes.
+      for (let n = 0; n < 16; n += 1) expect((await reader.request(page)).ok).to.equal(true);
+    },
+  );
 
   it('a connection beyond the limit gets BUSY, but may still ask for the status', async () => {
     await start({ maxConnections: 3 });
@@ -137,7 +141,7 @@ describe('the memory and connection limits of a server', function () {
     expect((await (await connect()).request('ping')).pong).to.equal(true);
   });
 
-  it('a server at its connection limit answers status, however many idle clients connect', async () => {
+  long.it('a server at its connection limit answers status, however many idle clients connect', async () => {
     await start({ maxConnections: 3 });
     const idle = await Promise.all(Array.from({ length: 100 }, connect));
     expect((await (await connect()).request('status')).ok).to.equal(true);
@@ -149,7 +153,7 @@ describe('the memory and connection limits of a server', function () {
     }
   });
 
-  it('64 file descriptors stay reserved for files, however many clients connect', async function () {
+  long.it('64 file descriptors stay reserved for files, however many clients connect', async function () {
     if (process.platform !== 'linux') this.skip(); // only there the system says how many are left
     const node = await start({}, 256);
     const refused = new Set<LineClient>();
