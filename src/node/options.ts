@@ -1,4 +1,4 @@
-import type { ServerOptions } from '../api/lines/server.ts';
+import type { ServerOptions } from '../net/frontend.ts';
 import type { Timing } from '../raft/core.ts';
 import type { CompactionLimits } from '../replica/compaction.ts';
 import type { NodeView } from '../replica/view.ts';

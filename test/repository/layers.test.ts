@@ -39,6 +39,7 @@ describe('the import rules of the source folders', () => {
       ['src/kv/store.ts', "import type { Leases } from '../state/leases.ts';", 'src/state/leases.ts'],
       ['src/wire/ops.ts', "export { a } from '../kv/a.ts';", 'src/kv/a.ts'],
       ['src/net/tls.ts', "import { a } from '../api/lines/a.ts';", 'src/api/lines/a.ts'],
+      ['src/api/http/a.ts', "import { a } from '../lines/a.ts';", 'src/api/lines/a.ts'],
       ['src/node/host.ts', "const a: import('../../client/a.ts').A = 1;", 'client/a.ts'],
       ['src/attic/a.ts', "import '../wire/a.ts';", 'src/wire/a.ts'],
       ['client/client.ts', "import {\n  a,\n  b,\n} from '../src/kv/a.ts';", 'src/kv/a.ts'],

@@ -94,6 +94,7 @@ function mayImport(file: string, imported: string): boolean {
   const [to = '', toModule = ''] = imported.split('/');
   switch (from) {
     case 'src':
+      if (adapterOf(file) && adapterOf(imported)) return adapterOf(file) === adapterOf(imported);
       return to === 'src' && (fromModule === toModule || isBelow(toModule, fromModule));
     case 'client':
       return to === 'client' || imported.startsWith('src/wire/');
@@ -114,6 +115,11 @@ function mayImport(file: string, imported: string): boolean {
     default:
       return from === 'test';
   }
+}
+
+/** The protocol adapter that a file belongs to, if any. Adapters do not import each other. */
+function adapterOf(file: string): string | undefined {
+  return /^src\/api\/([^/]+)\//.exec(file)?.[1];
 }
 
 function mayImportInLab(part: string, imported: string): boolean {

@@ -1,4 +1,5 @@
-import { LineServer, type ServerOptions } from '../../src/api/lines/server.ts';
+import { LineServer } from '../../src/api/lines/server.ts';
+import type { ServerOptions } from '../../src/net/frontend.ts';
 import type { Responder, Service } from '../../src/ports/requests.ts';
 import { formatAddress } from '../../src/wire/address.ts';
 import type { Request } from '../../src/wire/ops.ts';

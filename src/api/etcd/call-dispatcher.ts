@@ -1,5 +1,5 @@
+import type { HttpConnection } from '../../net/http-connection.ts';
 import type { Identity } from '../../ports/requests.ts';
-import type { Http2Connection } from '../lines/server.ts';
 import type { EtcdNode } from './call.ts';
 import type { Endpoint } from './endpoints.ts';
 import { EtcdError, errorFromFailure, errorFromThrown, invalidToken, noLeader } from './errors.ts';
@@ -16,7 +16,7 @@ const NO_LEADER_TIMEOUT_MS = 3_000;
 export class CallDispatcher {
   readonly #node: EtcdNode;
   readonly #tokenCache = new WeakMap<
-    Http2Connection,
+    HttpConnection,
     { readonly token: string; readonly identity: Identity }
   >();
 
@@ -72,7 +72,7 @@ export class CallDispatcher {
     for (const call of this.#streams) call.abort(new EtcdError('UNAVAILABLE', 'etcdserver: server stopped'));
   }
 
-  async #identify(connection: Http2Connection, token: string): Promise<Identity> {
+  async #identify(connection: HttpConnection, token: string): Promise<Identity> {
     const bare = token.replace(/^Bearer +/i, '');
     // The request keeps arriving while the password in the token is checked, and may be too large for an anonymous client.
     if (connection.account.isAnonymous && this.#node.server.service.recognizes?.(bare))

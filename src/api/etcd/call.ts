@@ -1,10 +1,11 @@
 import { setImmediate as turn } from 'node:timers/promises';
+import type { Frontend } from '../../net/frontend.ts';
+import type { HttpConnection } from '../../net/http-connection.ts';
 import type { Client, Identity } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
 import type { Request } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
 import type { Status } from '../../wire/status.ts';
-import type { Http2Connection, LineServer } from '../lines/server.ts';
 import type { EtcdError } from './errors.ts';
 import type { ResponseHeader } from './schema.ts';
 
@@ -15,7 +16,7 @@ export interface Call {
   /** In milliseconds of `performance.now()`; infinite if the client has set none. */
   readonly deadline: number;
   /** The connection, for the list of clients and for backpressure. */
-  readonly connection: Http2Connection;
+  readonly connection: HttpConnection;
   /**
    * Calls the listener once when the client cancels the call, or its connection closes. A call can have several. Returns
    * a function that removes the listener: the requests of a long stream must not add up.
@@ -68,7 +69,7 @@ export type Service = Readonly<Record<string, UnaryMethod<any, any> | StreamingM
 
 /** The node, as the services of etcd see it. */
 export interface EtcdNode {
-  readonly server: LineServer;
+  readonly server: Frontend;
   /**
    * Sends a request of the line protocol, after the checks that a line has, and resolves with its successful outcome.
    * Rejects with an `EtcdError`, also when the client has cancelled the call. `client`: gets the notifications of a watch.

@@ -1,7 +1,8 @@
+import type { Frontend } from '../../net/frontend.ts';
 import type { Headers } from '../../net/hpack.ts';
+import type { HttpConnection } from '../../net/http-connection.ts';
 import { Http2Session, type Stream, type StreamHandler } from '../../net/http2.ts';
 import type { Release } from '../../net/reply-budget.ts';
-import type { Http2Connection, LineServer } from '../lines/server.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
 import { crossOriginError, EtcdError, errorFromThrown } from './errors.ts';
@@ -21,22 +22,22 @@ const CHECK_INTERVAL_MS = 5_000;
 
 /** Serves the methods of etcd over gRPC. */
 export class GrpcServer {
-  readonly #server: LineServer;
+  readonly #server: Frontend;
   readonly #endpoints: ReadonlyMap<string, Endpoint>;
   readonly #dispatcher: CallDispatcher;
-  readonly #sessions = new Map<Http2Connection, Http2Session>();
+  readonly #sessions = new Map<HttpConnection, Http2Session>();
   #isShuttingDown = false;
   #checkedAt = 0;
 
   /** `endpoints`: by the paths of their calls. */
-  constructor(server: LineServer, endpoints: ReadonlyMap<string, Endpoint>, dispatcher: CallDispatcher) {
+  constructor(server: Frontend, endpoints: ReadonlyMap<string, Endpoint>, dispatcher: CallDispatcher) {
     this.#server = server;
     this.#endpoints = endpoints;
     this.#dispatcher = dispatcher;
   }
 
   /** Begins HTTP/2 on a connection. */
-  accept(connection: Http2Connection): void {
+  accept(connection: HttpConnection): void {
     const { socket } = connection;
     let countedUnread = 0;
     const session = new Http2Session(
@@ -52,7 +53,7 @@ export class GrpcServer {
     socket.once('close', () => this.#sessions.delete(connection));
   }
 
-  #startCall(stream: Stream, headers: Headers, connection: Http2Connection): StreamHandler {
+  #startCall(stream: Stream, headers: Headers, connection: HttpConnection): StreamHandler {
     const call = new GrpcCall(this.#server, stream, connection, headers);
     const path = headers.get(':path') ?? '';
     const endpoint = this.#endpoints.get(path);
@@ -106,7 +107,7 @@ class GrpcCall extends ServerCall implements StreamHandler {
   #incompleteSince: number | undefined;
   #releaseReply: Release | undefined;
 
-  constructor(server: LineServer, stream: Stream, connection: Http2Connection, headers: Headers) {
+  constructor(server: Frontend, stream: Stream, connection: HttpConnection, headers: Headers) {
     const deadline = server.now() + parseGrpcTimeout(headers.get('grpc-timeout'));
     super(connection, deadline, headers.get('hasleader') === 'true');
     this.#stream = stream;

@@ -1,8 +1,8 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import type { HttpConnection } from '../../net/http-connection.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
-import { rejectOtherProtocols } from '../lines/other-protocols.ts';
-import type { Http2Connection } from '../lines/server.ts';
+import { rejectOtherProtocols } from '../other-protocols.ts';
 import { unreadyReason } from '../readiness.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
@@ -53,7 +53,7 @@ export class JsonServer {
   readonly #endpoints: ReadonlyMap<string, Endpoint>;
   readonly #dispatcher: CallDispatcher;
   readonly #http: Server;
-  readonly #connections = new WeakMap<Socket, Http2Connection>();
+  readonly #connections = new WeakMap<Socket, HttpConnection>();
   #isShuttingDown = false;
 
   /** `endpoints`: by their paths, such as `/v3/kv/range`. */
@@ -74,7 +74,7 @@ export class JsonServer {
   }
 
   /** Begins HTTP on a connection. */
-  accept(connection: Http2Connection): void {
+  accept(connection: HttpConnection): void {
     this.#connections.set(connection.socket, connection);
     this.#http.emit('connection', connection.socket);
   }
@@ -142,7 +142,7 @@ class JsonCall extends ServerCall {
   #replyParts: Buffer[] | undefined;
   #unreadBytes = 0;
 
-  constructor(request: IncomingMessage, response: ServerResponse, connection: Http2Connection) {
+  constructor(request: IncomingMessage, response: ServerResponse, connection: HttpConnection) {
     super(connection, Number.POSITIVE_INFINITY);
     this.#request = request;
     this.#response = response;

@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto';
+import type { Frontend } from '../../net/frontend.ts';
 import type { Client, Identity } from '../../ports/requests.ts';
 import { type Failure, RaftlineError } from '../../wire/errors.ts';
 import { OPS, type Request } from '../../wire/ops.ts';
 import type { Outcome, Success } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
 import type { Status } from '../../wire/status.ts';
-import { PendingRequest } from '../lines/pending-request.ts';
-import type { LineServer } from '../lines/server.ts';
+import { PendingRequest } from '../pending-request.ts';
 import { localStatus } from '../readiness.ts';
 import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
 import { EtcdError, errorFromFailure, invalidToken, noLeader } from './errors.ts';
@@ -22,7 +22,7 @@ const BOOTSTRAP_KEY = 'the first revision, for the clients of etcd';
 
 /** The requests that etcd clients cause at this node. */
 export class RequestBridge implements EtcdNode {
-  readonly server: LineServer;
+  readonly server: Frontend;
   readonly #memberId: number;
   #clusterId = 0;
   readonly #pending = new Set<EtcdRequest>();
@@ -33,7 +33,7 @@ export class RequestBridge implements EtcdNode {
   #bootstrapping: Promise<void> | undefined;
 
   /** `id`: of this node. */
-  constructor(server: LineServer, id: string) {
+  constructor(server: Frontend, id: string) {
     this.server = server;
     this.#memberId = numericIdOf(id);
   }
@@ -146,7 +146,7 @@ class EtcdRequest extends PendingRequest {
   readonly #onOutcome: (outcome: Outcome) => void;
 
   constructor(
-    server: LineServer,
+    server: Frontend,
     request: Request,
     call: Call,
     client: Client | undefined,

@@ -1,7 +1,7 @@
+import type { HttpConnection } from '../../net/http-connection.ts';
 import type { Identity } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
 import type { Request } from '../../wire/ops.ts';
-import type { Http2Connection } from '../lines/server.ts';
 import {
   runInSteps,
   type StreamCall,
@@ -34,7 +34,7 @@ export function isLargeReply(reply: object): boolean {
 export abstract class ServerCall implements StreamCall<object, object>, UnaryCall {
   identity: Identity;
   readonly deadline: number;
-  readonly connection: Http2Connection;
+  readonly connection: HttpConnection;
   /** Whether the client wants to stay only at a node that has a leader. */
   readonly needsLeader: boolean;
   /** Set once it is known who calls. */
@@ -48,7 +48,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   #onDrain: (() => void) | undefined;
   readonly #cancelListeners = new Set<() => void>();
 
-  constructor(connection: Http2Connection, deadline: number, needsLeader = false) {
+  constructor(connection: HttpConnection, deadline: number, needsLeader = false) {
     this.connection = connection;
     this.identity = connection.identity;
     this.deadline = deadline;

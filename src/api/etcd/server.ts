@@ -1,8 +1,9 @@
 import { createServer, type Server, type Socket } from 'node:net';
+import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
+import type { HttpConnection } from '../../net/http-connection.ts';
 import { openPort } from '../../net/open-port.ts';
 import type { Protocol } from '../../net/protocol-sniffer.ts';
 import type { Address } from '../../wire/address.ts';
-import type { Http2Connection, LineServer, ProtocolListener } from '../lines/server.ts';
 import { createAuthService } from './auth.ts';
 import { CallDispatcher } from './call-dispatcher.ts';
 import { createElectionService } from './election.ts';
@@ -21,7 +22,7 @@ const TCP_KEEP_ALIVE_MS = 60_000;
 
 /** A port for the clients of etcd. Its services turn their calls into requests of the line protocol. */
 export class EtcdListener implements ProtocolListener {
-  readonly #server: LineServer;
+  readonly #server: Frontend;
   readonly #requests: RequestBridge;
   readonly #dispatcher: CallDispatcher;
   readonly #grpc: GrpcServer;
@@ -29,7 +30,7 @@ export class EtcdListener implements ProtocolListener {
   readonly #listener: Server;
 
   /** `id`: of this node. */
-  constructor(server: LineServer, id: string) {
+  constructor(server: Frontend, id: string) {
     this.#server = server;
     const requests = new RequestBridge(server, id);
     this.#requests = requests;
@@ -57,7 +58,7 @@ export class EtcdListener implements ProtocolListener {
       const start = (readySocket: Socket, protocol: Protocol, isOverflow: boolean) => {
         const isGrpc = protocol === 'http2';
         const protocolServer = isGrpc ? this.#grpc : this.#json;
-        const serve = (connection: Http2Connection) => protocolServer.accept(connection);
+        const serve = (connection: HttpConnection) => protocolServer.accept(connection);
         server.addHttpConnection(readySocket, isOverflow, serve, isGrpc ? 'grpc' : 'http');
       };
       server.admit(socket, start, { acceptsHttp2: true, alpn: 'both' });

@@ -6,6 +6,8 @@ import {
   type sendUnaryData,
 } from '@grpc/grpc-js';
 import type { Reservable } from '../../net/client-limits.ts';
+import type { Frontend } from '../../net/frontend.ts';
+import type { HttpConnection } from '../../net/http-connection.ts';
 import type { Release } from '../../net/reply-budget.ts';
 import {
   type Client,
@@ -30,8 +32,7 @@ import { LIMITS } from '../../wire/limits.ts';
 import type { Request } from '../../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
-import { PendingRequest } from '../lines/pending-request.ts';
-import type { Http2Connection, LineServer } from '../lines/server.ts';
+import { PendingRequest } from '../pending-request.ts';
 
 /** A received request: its fields as a request line has them, or why it is invalid. */
 export type IncomingRequest =
@@ -68,7 +69,7 @@ const DISCONNECTED_IDENTITY: Identity = { isRemote: true };
 const earlyChecks = new WeakMap<Metadata, Promise<Identity | Failure>>();
 
 /** Starts to check the `authorization` of a call before its request is received. Undefined if it has none. */
-export function identifyEarly(metadata: Metadata, connection: Http2Connection): Promise<unknown> | undefined {
+export function identifyEarly(metadata: Metadata, connection: HttpConnection): Promise<unknown> | undefined {
   const [authorization] = metadata.get('authorization');
   if (authorization === undefined) return undefined;
   const check = connection.identify(String(authorization));
@@ -81,10 +82,10 @@ export function identifyEarly(metadata: Metadata, connection: Http2Connection): 
  * first. `patience`: the most milliseconds that the client waits.
  */
 function serveCall(
-  server: LineServer,
+  server: Frontend,
   { request: incoming, metadata }: { readonly request: IncomingRequest; readonly metadata: Metadata },
   pending: UnaryCall | StreamCall,
-  connection: Http2Connection | undefined,
+  connection: HttpConnection | undefined,
   timeoutMs = Number.POSITIVE_INFINITY,
 ): void {
   const { service, log } = server;
@@ -125,8 +126,8 @@ function serveCall(
 /** A call with one reply. It counts towards the same limits as a request line. */
 export class UnaryCall extends PendingRequest {
   readonly #method: Method;
-  readonly #server: LineServer;
-  readonly #connection: Http2Connection | undefined;
+  readonly #server: Frontend;
+  readonly #connection: HttpConnection | undefined;
   readonly #done: sendUnaryData<Buffer>;
   readonly #received: Reservable;
   readonly #size: number;
@@ -138,8 +139,8 @@ export class UnaryCall extends PendingRequest {
     method: Method,
     call: ServerUnaryCall<IncomingRequest, Buffer>,
     done: sendUnaryData<Buffer>,
-    server: LineServer,
-    connection: Http2Connection | undefined,
+    server: Frontend,
+    connection: HttpConnection | undefined,
   ) {
     super(server, { op: method.op });
     this.#method = method;
@@ -246,8 +247,8 @@ const encodedNotifications = new WeakMap<
 export class StreamCall extends PendingRequest implements Client {
   readonly #method: Method;
   readonly #call: ServerWritableStream<IncomingRequest, Buffer>;
-  readonly #server: LineServer;
-  readonly #connection: Http2Connection | undefined;
+  readonly #server: Frontend;
+  readonly #connection: HttpConnection | undefined;
   #listener: ClientListener | undefined;
   identity: Identity;
   #isFinished = false;
@@ -258,8 +259,8 @@ export class StreamCall extends PendingRequest implements Client {
   constructor(
     method: Method,
     call: ServerWritableStream<IncomingRequest, Buffer>,
-    server: LineServer,
-    connection: Http2Connection | undefined,
+    server: Frontend,
+    connection: HttpConnection | undefined,
   ) {
     super(server, { op: method.op });
     this.#method = method;

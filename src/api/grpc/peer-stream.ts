@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
+import type { HttpConnection } from '../../net/http-connection.ts';
 import type { PeerAcceptor, PeerConnection, PeerSession } from '../../net/security.ts';
 import { Outbox } from '../../peers/outbox.ts';
 import { logger } from '../../ports/events.ts';
@@ -18,7 +19,6 @@ import {
   validateEncoding,
 } from '../../wire/grpc.ts';
 import type { Outcome } from '../../wire/reply.ts';
-import type { Http2Connection } from '../lines/server.ts';
 import { serviceErrorOf } from './calls.ts';
 
 /**
@@ -145,12 +145,12 @@ type Stream = ServerDuplexStream<PeerMessages, PeerMessages>;
 export class RaftCall implements PeerConnection {
   readonly #stream: Stream;
   readonly #acceptor: PeerAcceptor;
-  readonly #connection: Http2Connection | undefined;
+  readonly #connection: HttpConnection | undefined;
   readonly #outbox = new Outbox(encodeFrame);
   #session: PeerSession | undefined;
   #isClosed = false;
 
-  constructor(stream: Stream, acceptor: PeerAcceptor, connection: Http2Connection | undefined) {
+  constructor(stream: Stream, acceptor: PeerAcceptor, connection: HttpConnection | undefined) {
     this.#stream = stream;
     this.#acceptor = acceptor;
     this.#connection = connection;

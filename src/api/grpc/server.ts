@@ -21,11 +21,12 @@ import descriptor, {
   type IFileDescriptorProto,
 } from 'protobufjs/ext/descriptor/index.js';
 import { ALWAYS_SERVED_OPS } from '../../net/client-limits.ts';
+import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
+import type { HttpConnection } from '../../net/http-connection.ts';
 import { openPort } from '../../net/open-port.ts';
 import type { Address } from '../../wire/address.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { CLIENT_SERVICES, METHODS, type Method, RAFT_SERVICE, schema, serviceOf } from '../../wire/grpc.ts';
-import type { Http2Connection, LineServer, ProtocolListener } from '../lines/server.ts';
 import { localStatus, unreadyReason } from '../readiness.ts';
 import {
   type IncomingRequest,
@@ -61,14 +62,14 @@ interface PendingCall {
   timeOut(): void;
 }
 
-/** Serves gRPC on connections that the `LineServer` hands over, and turns calls into requests of the service. */
+/** Serves gRPC on connections that the `Frontend` hands over, and turns calls into requests of the service. */
 export class GrpcServer implements ProtocolListener {
-  readonly #server: LineServer;
+  readonly #server: Frontend;
   readonly #grpc: Server;
   readonly #injector: ConnectionInjector;
   readonly #admission: AdmissionControl;
   readonly #health: HealthService;
-  readonly #http2Connections = new Map<string, Http2Connection>();
+  readonly #http2Connections = new Map<string, HttpConnection>();
   readonly #calls = new Set<PendingCall>();
   readonly #streams = new Set<StreamCall>();
   #healthCheckedAt = 0;
@@ -76,7 +77,7 @@ export class GrpcServer implements ProtocolListener {
   #isIdle = false;
 
   /** `hasPeers`: the server also accepts other nodes. */
-  constructor(server: LineServer, hasPeers: boolean) {
+  constructor(server: Frontend, hasPeers: boolean) {
     this.#server = server;
     this.#admission = new AdmissionControl(
       () => server.now(),
@@ -154,7 +155,7 @@ export class GrpcServer implements ProtocolListener {
   }
 
   /** Starts to serve gRPC on a connection. */
-  accept(connection: Http2Connection): void {
+  accept(connection: HttpConnection): void {
     const { name, socket } = connection;
     // This name is all that gRPC tells about the connection of a call, so it must be unique. Two connections have the
     // same name if a client connects from one port to two addresses of this machine.
@@ -210,11 +211,11 @@ export class GrpcServer implements ProtocolListener {
 
 /** Serves clients over gRPC on a port of its own. */
 export class GrpcListener implements ProtocolListener {
-  readonly #server: LineServer;
+  readonly #server: Frontend;
   readonly #grpc: GrpcServer;
   readonly #listener: NetServer;
 
-  constructor(server: LineServer) {
+  constructor(server: Frontend) {
     this.#server = server;
     this.#grpc = new GrpcServer(server, false);
     this.#listener = createServer({
@@ -275,7 +276,7 @@ class AdmissionControl {
   /** The start time of each call, the oldest first. */
   readonly #receivingSince = new Map<ServerInterceptingCallInterface, number>();
   readonly #anonymous = new Map<ServerInterceptingCallInterface, number>();
-  readonly #connectionOf: (peer: string) => Http2Connection | undefined;
+  readonly #connectionOf: (peer: string) => HttpConnection | undefined;
   readonly #now: () => number;
   readonly #rejectionFor: (path: string, peer: string) => Failure | undefined;
 
@@ -283,7 +284,7 @@ class AdmissionControl {
   constructor(
     now: () => number,
     rejection: (path: string, peer: string) => Failure | undefined,
-    connectionOf: (peer: string) => Http2Connection | undefined,
+    connectionOf: (peer: string) => HttpConnection | undefined,
   ) {
     this.#connectionOf = connectionOf;
     this.#now = now;
@@ -366,7 +367,7 @@ const [KV_SERVICE, CLUSTER_SERVICE] = CLIENT_SERVICES;
  * calls. `Kv` is healthy while this node is ready, so that a load balancer chooses nodes that can answer.
  */
 class HealthService {
-  readonly #server: LineServer;
+  readonly #server: Frontend;
   readonly #health = new HealthImplementation({
     '': 'SERVING',
     [CLUSTER_SERVICE]: 'SERVING',
@@ -375,7 +376,7 @@ class HealthService {
   #isServing: boolean | undefined;
   #isShutDown = false;
 
-  constructor(server: LineServer) {
+  constructor(server: Frontend) {
     this.#server = server;
   }
 

@@ -1,4 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Frontend } from '../../net/frontend.ts';
+import type { HttpConnection } from '../../net/http-connection.ts';
 import {
   type Client,
   type ClientListener,
@@ -12,8 +14,7 @@ import { LIMITS, MAX_TIMER_MS } from '../../wire/limits.ts';
 import type { Request } from '../../wire/ops.ts';
 import { encodeReply, failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
-import { PendingRequest } from '../lines/pending-request.ts';
-import type { Http2Connection, LineServer } from '../lines/server.ts';
+import { PendingRequest } from '../pending-request.ts';
 
 /** The paths that belong to keys: their values, and what has happened to them. */
 export type KeyPath = '/keys' | '/changes';
@@ -129,10 +130,10 @@ const HTTP_STATUS: { readonly [Code in ErrorCode]?: number } = {
 
 /** Answers requests for keys. Each is an operation of the line protocol, with the same rights and the same limits. */
 export class KeyRoutes {
-  readonly #server: LineServer;
+  readonly #server: Frontend;
   readonly #longPolls = new Set<LongPoll>();
 
-  constructor(server: LineServer) {
+  constructor(server: Frontend) {
     this.#server = server;
   }
 
@@ -143,7 +144,7 @@ export class KeyRoutes {
     query: string,
     request: IncomingMessage,
     response: ServerResponse,
-    connection: Http2Connection,
+    connection: HttpConnection,
   ): Promise<void> {
     const outcome = await this.#handle(basePath, path, query, request, response, connection).catch(
       outcomeOfError,
@@ -163,7 +164,7 @@ export class KeyRoutes {
     query: string,
     { headers }: IncomingMessage,
     response: ServerResponse,
-    connection: Http2Connection,
+    connection: HttpConnection,
   ): Promise<Outcome> {
     const { socket, identity } = connection;
     const { overflowConnections, service } = this.#server;
@@ -201,7 +202,7 @@ export class KeyRoutes {
     waitTimeout: number,
     identity: Identity,
     response: ServerResponse,
-    { receivers }: Http2Connection,
+    { receivers }: HttpConnection,
   ): Promise<Failure | undefined> {
     const longPoll = new LongPoll();
     this.#longPolls.add(longPoll);
@@ -236,7 +237,7 @@ class HttpRequest extends PendingRequest {
   readonly #timer: NodeJS.Timeout;
 
   constructor(
-    server: LineServer,
+    server: Frontend,
     request: Request,
     identity: Identity,
     client: Client | undefined,

@@ -2,11 +2,11 @@ import type { StatsFs } from 'node:fs';
 import { statfs } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
+import type { Frontend } from '../../net/frontend.ts';
 import { addEventsListener } from '../../ports/events.ts';
 import type { HealthMetrics, MetricsRecorder } from '../../ports/requests.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import { STALLS, type Status } from '../../wire/status.ts';
-import type { LineServer } from '../lines/server.ts';
 
 /**
  * The buckets of the histograms, in seconds. A read from memory takes less than the first. A change takes one or two
@@ -19,7 +19,7 @@ const STATFS_TIMEOUT_MS = 1_000;
 
 /** Values that are read from `status` and from the server when the metrics are requested. */
 const GAUGES: Readonly<
-  Record<string, readonly [help: string, read: (status: Status, server: LineServer) => number]>
+  Record<string, readonly [help: string, read: (status: Status, server: Frontend) => number]>
 > = {
   raftline_leader: ['1 if this node leads', ({ role }) => Number(role === 'leader')],
   raftline_has_leader: ['1 if this node knows a leader', ({ leader }) => Number(leader !== null)],
@@ -197,7 +197,7 @@ export class Metrics implements MetricsRecorder {
   }
 
   /** All metrics in the text format of Prometheus. */
-  async render(status: Status, server: LineServer): Promise<string> {
+  async render(status: Status, server: Frontend): Promise<string> {
     for (const [name, [, read]] of Object.entries(GAUGES)) this.#gauges.get(name)?.set(read(status, server));
     for (const [name, count] of this.#replyCounts) {
       const [op = '', code = 'OK'] = name.split(' ');
@@ -218,7 +218,7 @@ export class Metrics implements MetricsRecorder {
     return this.#registry.metrics();
   }
 
-  #updateVitals({ service: { vitals }, security }: LineServer): void {
+  #updateVitals({ service: { vitals }, security }: Frontend): void {
     for (const [name, [, read]] of Object.entries(VITALS_GAUGES))
       this.#gauges.get(name)?.set(vitals === undefined ? Number.NaN : read(vitals));
     for (const metric of [this.#memberConnected, this.#certificateExpiry]) metric.reset();

@@ -1,10 +1,11 @@
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { isIP, type Socket } from 'node:net';
+import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
+import type { HttpConnection } from '../../net/http-connection.ts';
 import { openPort } from '../../net/open-port.ts';
 import { type Address, isLoopback } from '../../wire/address.ts';
-import { rejectOtherProtocols } from '../lines/other-protocols.ts';
-import type { Http2Connection, LineServer, ProtocolListener } from '../lines/server.ts';
+import { rejectOtherProtocols } from '../other-protocols.ts';
 import { localStatus, unreadyReason } from '../readiness.ts';
 import { type KeyPath, KeyRoutes } from './keys.ts';
 import { Metrics } from './metrics.ts';
@@ -25,19 +26,19 @@ const KEY_PATHS: readonly KeyPath[] = ['/keys', '/changes'];
 
 /**
  * Serves HTTP on a separate port: health, metrics, and the keys, which can only be read. Connections count towards
- * the limits of the `LineServer`, and requests are handled like all others.
+ * the limits of the `Frontend`, and requests are handled like all others.
  */
 export class HttpListener implements ProtocolListener {
-  readonly #server: LineServer;
+  readonly #server: Frontend;
   readonly #http: Server;
   readonly #keyRoutes: KeyRoutes;
   readonly #metrics: Metrics;
-  readonly #connections = new WeakMap<Socket, Http2Connection>();
+  readonly #connections = new WeakMap<Socket, HttpConnection>();
   #isLocal = true;
   #isShuttingDown = false;
 
   /** `node`: its id. `data`: its data directory, if it has one. */
-  constructor(server: LineServer, node: string, dataDir?: string) {
+  constructor(server: Frontend, node: string, dataDir?: string) {
     this.#server = server;
     this.#keyRoutes = new KeyRoutes(server);
     this.#metrics = new Metrics(node, dataDir);
@@ -54,12 +55,12 @@ export class HttpListener implements ProtocolListener {
       });
     });
     rejectOtherProtocols(this.#http, 'HTTP', server);
-    // The `LineServer` counts each connection and does its TLS handshake. Then HTTP begins.
+    // The `Frontend` counts each connection and does its TLS handshake. Then HTTP begins.
     const [startHttp] = this.#http.listeners('connection');
     this.#http.removeAllListeners('connection').on('connection', (socket: Socket) => {
       socket.on('error', error => server.log('%s', error.message));
       const start = (readySocket: Socket, _protocol: unknown, isOverflow: boolean) => {
-        const serve = (connection: Http2Connection) => {
+        const serve = (connection: HttpConnection) => {
           this.#connections.set(readySocket, connection);
           startHttp?.call(this.#http, readySocket);
         };
@@ -136,7 +137,7 @@ export class HttpListener implements ProtocolListener {
    * point to this machine, and so reads data that only the user can reach. Such a request comes from this machine, with
    * a foreign host name. It can have any header, but no valid login, so it only matters while access control is off.
    */
-  #mayBeDnsRebinding({ headers }: IncomingMessage, { identity, socket }: Http2Connection): boolean {
+  #mayBeDnsRebinding({ headers }: IncomingMessage, { identity, socket }: HttpConnection): boolean {
     const { security, service } = this.#server;
     const isLocalOnly = this.#isLocal || (identity.isRemote !== true && !security.isInsecure);
     if (!isLocalOnly || 'encrypted' in socket || service.isAccessControlOn) return false;

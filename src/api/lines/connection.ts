@@ -5,28 +5,19 @@ import {
   MAX_PENDING_CHARS,
   MAX_PENDING_LISTS,
   MAX_PENDING_REQUESTS,
-  type OverflowConnections,
 } from '../../net/client-limits.ts';
-import { ClientRecord, type ConnectedClient } from '../../net/client-list.ts';
+import { ClientRecord } from '../../net/client-list.ts';
+import type { Frontend, LineConnection } from '../../net/frontend.ts';
 import { type InputFault, type LineHandler, LineInput } from '../../net/line-input.ts';
-import { type FlushThreshold, type Recipient, type ReplyBacklog, ReplyWriter } from '../../net/output.ts';
-import {
-  afterWrites,
-  LARGE_REPLY_BYTES,
-  type Release,
-  type ReplyBudget,
-  ReplyQueue,
-} from '../../net/reply-budget.ts';
-import type { PeerAcceptor, PeerSession, Security } from '../../net/security.ts';
-import type { Log } from '../../ports/events.ts';
+import { type FlushThreshold, type Recipient, ReplyWriter } from '../../net/output.ts';
+import { afterWrites, LARGE_REPLY_BYTES, type Release, ReplyQueue } from '../../net/reply-budget.ts';
+import type { PeerSession } from '../../net/security.ts';
+import { MAX_PEER_LINE_BYTES, parseHandshake, sendReceipts } from '../../peers/incoming-lines.ts';
 import {
   type Client,
   type ClientListener,
   type Identity,
-  type MetricsRecorder,
   type Notification,
-  type Responder,
-  type Service,
   timeoutOf,
   timeoutOutcome,
 } from '../../ports/requests.ts';
@@ -38,50 +29,19 @@ import { isBlank, isHelpWord, isHttp, parseRequestLine, startsLikeObject } from 
 import { LineRequest, PendingSet, Pipeline, type PipelineOwner } from './pipeline.ts';
 import { helpText } from './status.ts';
 
-/** What the connections of a server share. */
-export interface ConnectionHost {
-  readonly service: Service;
-  /** The certificates and the secret of the node. */
-  readonly security: Security;
-  /** Accepts the connections of other nodes; undefined for a node without a cluster. */
-  readonly peers: PeerAcceptor | undefined;
-  readonly log: Log;
-  /** The memory for large replies that are being built or sent. */
-  readonly replies: ReplyBudget;
-  /** The replies that clients have not read. */
-  readonly backlog: ReplyBacklog;
-  /** Decides which replies are written before the end of the turn. */
+/** What the connections of a `LineServer` share. */
+export interface ConnectionHost extends Frontend {
   readonly flushThreshold: FlushThreshold;
-  /** The connections beyond the limit for clients. */
-  readonly overflowConnections: OverflowConnections;
-  /** Whether nodes speak gRPC to each other at this address. */
-  readonly acceptsHttp2: boolean;
-  readonly meter: MetricsRecorder | undefined;
-  /** Milliseconds on a clock that never jumps. */
-  now(): number;
-  /** Carries out a request, or refuses it. */
-  serve(request: Request, responder: Responder): void;
-  /**
-   * Flushes the connection at the end of the turn of the event loop, so that all replies of a turn need only a few
-   * writes.
-   */
+  /** Flushes the connection at the end of this event-loop iteration, so that its replies share a few writes. */
   flushLater(connection: Connection): void;
 }
 
-/** The most milliseconds until this node confirms that data from another node has arrived. */
-const RECEIPT_DELAY_MS = 250;
-/** Milliseconds within which a client must close its side after it has read the last reply. */
+/** How long a client has to close its side after reading the last reply. */
 const LINGER_MS = 2_000;
-/**
- * Milliseconds for which a client that must disconnect still gets an error for each request, so that it can close the
- * connection itself.
- */
+/** How long a client that must disconnect keeps getting errors, so that it can close the connection itself. */
 const DISCONNECT_GRACE_MS = 250;
 
-/** The most bytes of a line between nodes: a request line, and the log record around it. */
-const MAX_PEER_LINE_BYTES = LIMITS.line + 65_536;
-
-/** The last error on a connection that is closed because of its input. */
+/** The final reply on a connection that is closed because of its input. */
 const INPUT_FAILURES: Readonly<Record<InputFault, Failure>> = {
   LINE_TOO_LONG: failure(
     'LINE_TOO_LONG',
@@ -105,12 +65,11 @@ const EVICTED = failure(
 const SHUTTING_DOWN = failure('SHUTTING_DOWN', 'this node is shutting down; ask another');
 
 /**
- * The connection of a client. It reads request lines, passes the requests to the service, and writes the replies. It
- * stops reading while too much is pending or unread (backpressure). If the first line is the handshake of another node,
- * this becomes that node's connection.
+ * A client connection: reads request lines, passes them to the service and writes the replies. It applies backpressure
+ * while too much is pending or unread. If the first line is a peer handshake, the rest goes to a `PeerSession`.
  */
 export class Connection
-  implements Recipient, Client, ConnectedClient, LineHandler, PipelineOwner, MemoryHolder
+  implements Recipient, Client, LineConnection, LineHandler, PipelineOwner, MemoryHolder
 {
   readonly protocol = 'lines';
   readonly record: ClientRecord;
@@ -118,27 +77,23 @@ export class Connection
   readonly socket: Socket;
   readonly #input: LineInput;
   readonly #output: ReplyWriter;
-  /** The memory for request lines that are half-received or not yet answered. */
   readonly #account: Account;
   /** Created for the first large reply. */
   #replies: ReplyQueue | undefined;
-  /** A request waits for the memory for its reply. No line is read meanwhile. */
+  /** A request is waiting for reply memory. Reading is paused meanwhile. */
   #isReserving = false;
-  /** Requests without an id. While one of them waits for earlier ones, no line is read. */
+  /** Requests without an id. Reading is paused while one is blocked behind earlier ones. */
   readonly pipeline: Pipeline;
-  /** Pending requests that have an id. */
   readonly #pendingWithId = new PendingSet();
   /** The watches and backups that push to this client. */
   #listener: ClientListener | undefined;
   #pendingChars = 0;
   #pendingLists = 0;
-  /** What the client has told about itself so far. */
   identity: Identity;
-  /** Pending logins. No line is read meanwhile, since the requests after a login are sent by its user. */
+  /** Reading is paused during a login, because later requests must run as the new user. */
   #pendingLogins = 0;
   /** A line is being handled; `#updateFlowControl` is called afterwards. */
   #isHandlingLine = false;
-  /** The socket is closed. */
   #isClosed = false;
   /** No further line is handled, and the connection closes after its last reply. */
   #isClosing = false;
@@ -148,11 +103,10 @@ export class Connection
   #endedAt: number | undefined;
   #isFlushed = false;
   #lastActiveAt: number;
-  /** How many parts of a long line waited at the last sweep, and when the client last read one. */
+  /** How many parts of a long line were queued at the last sweep, and when the client last read one. */
   #waitingParts = 0;
   #lastPartReadAt = 0;
   #isFirstLine = true;
-  /** Set once a handshake has made this the connection of another node. */
   #peerSession: PeerSession | undefined;
 
   constructor(server: ConnectionHost, socket: Socket, account: Account) {
@@ -178,7 +132,7 @@ export class Connection
       else this.#onDrain();
     });
     socket.on('error', error => server.log('%s: %s', socket.remoteAddress, error.message));
-    // The client has disconnected, so a request that has not begun is not carried out.
+    // Requests that have not started are dropped when the client disconnects.
     socket.once('close', () => {
       this.#isClosed = true;
       this.#isClosing = true;
@@ -190,7 +144,6 @@ export class Connection
     });
   }
 
-  /** True once this is the connection of another node. */
   get isPeer(): boolean {
     return this.#peerSession !== undefined;
   }
@@ -203,7 +156,6 @@ export class Connection
     return [this];
   }
 
-  /** Requests that have no reply yet. */
   get pending(): number {
     return this.pipeline.size + this.#pendingWithId.size;
   }
@@ -226,7 +178,7 @@ export class Connection
     if (!startsLikeObject(line)) {
       if (isBlank(line)) return;
       if (isHttp(line)) {
-        this.#server.log('%s speaks HTTP: closed', this.socket.remoteAddress);
+        this.#server.log('closing %s: it sent an HTTP request', this.socket.remoteAddress);
         this.#isClosing = true;
         // A browser gets no reply. A client that has sent valid requests before still gets theirs.
         if (this.#isFirstLine) this.destroy();
@@ -249,7 +201,7 @@ export class Connection
     this.#updateFlowControl();
   }
 
-  /** Makes this the connection of another node when its first line is a handshake that is accepted. */
+  /** Returns false if the line is not a peer handshake. An accepted handshake turns this into a peer connection. */
   #tryPeerHandshake(line: string): boolean {
     this.#isFirstLine = false;
     const handshake = this.#server.peers === undefined ? undefined : parseHandshake(line);
@@ -296,7 +248,7 @@ export class Connection
     else this.#startWhenReserved(request, size, replyBytes);
   }
 
-  /** The timeout of the request starts after the wait, as it does for the lines that are not read meanwhile. */
+  /** The request's timeout starts after the wait, as it does for the lines that remain unread meanwhile. */
   #startWhenReserved(request: Request, size: number, replyBytes: number): void {
     this.#isReserving = true;
     this.#replies ??= new ReplyQueue(this.#server.replies, this, this.socket);
@@ -329,7 +281,7 @@ export class Connection
     }
   }
 
-  /** Called by `LineRequest` when its reply is known. The reply is sent when its turn has come. */
+  /** Called by `LineRequest` with its outcome. A pipelined reply is held back until those before it are sent. */
   onReplied(pending: LineRequest, outcome: Outcome): void {
     const { meter } = this.#server;
     if (meter !== undefined) {
@@ -395,7 +347,6 @@ export class Connection
     listener?.onClose();
   }
 
-  /** Writes the replies of this turn. The server calls this at the end of the turn. */
   flush(): void {
     const wasInLongLine = this.#output.isInLongLine;
     if (this.#output.flush()) this.#server.flushLater(this);
@@ -417,7 +368,7 @@ export class Connection
     if (isFull !== this.#input.isPaused) {
       if (isFull) this.#input.pause();
       else {
-        this.#lastActiveAt = this.#server.now(); // a client that was not read cannot have stood still
+        this.#lastActiveAt = this.#server.now(); // time spent paused does not count as idle
         this.#input.resume();
       }
     }
@@ -435,15 +386,15 @@ export class Connection
     if (this.#endedAt !== undefined) return;
     this.#endedAt = this.#server.now();
     this.#detachListener();
-    // Further input is read and thrown away. Closing the socket while input comes would reset the connection, and the
-    // client could lose the last reply.
+    // Further input is read and discarded. Closing a socket with unread input resets the connection, and the client
+    // could lose the last reply.
     this.socket.end(() => {
       this.#endedAt = this.#server.now();
       this.#isFlushed = true;
     });
   }
 
-  /** Enforces the time limits: for pending requests, half-sent lines, and clients that do not read or do not close. */
+  /** Enforces the timeouts for pending requests, partial lines, and clients that do not read or do not close. */
   sweep(now: number, idleTimeoutMs: number): void {
     if (
       this.#disconnecting !== undefined &&
@@ -458,7 +409,7 @@ export class Connection
       return;
     }
     if (this.socket.writableLength > 0 && !this.#isClosed) this.#output.updateBacklog();
-    // The waiting parts of a long line do not count into the backlog, so a time limit frees their memory.
+    // The queued parts of a long line are not counted in the backlog, so only this timeout frees their memory.
     const { waitingParts } = this.#output;
     if (waitingParts === 0 || waitingParts !== this.#waitingParts) this.#lastPartReadAt = now;
     else if (now - this.#lastPartReadAt > idleTimeoutMs) {
@@ -467,7 +418,7 @@ export class Connection
     }
     this.#waitingParts = waitingParts;
     if (this.#input.partialBytes > 0 && now - this.#lastActiveAt > idleTimeoutMs && !this.#input.isPaused) {
-      this.#server.log('%s idle in mid-line: closed', this.socket.remoteAddress);
+      this.#server.log('closing %s: timed out in the middle of a line', this.socket.remoteAddress);
       this.socket.destroy();
       return;
     }
@@ -480,7 +431,7 @@ export class Connection
     }
   }
 
-  /** Refuses further requests, and closes the connection after the replies to pending ones. */
+  /** Rejects new requests, and closes the connection once the pending ones have their replies. */
   shutDown(): void {
     this.#listener?.onShutDown();
     this.#startDisconnect(SHUTTING_DOWN);
@@ -492,7 +443,6 @@ export class Connection
     this.#disconnecting ??= { reason, since: this.#server.now() };
   }
 
-  /** Tells the client that the limit for connections is reached, and closes the connection shortly after. */
   rejectOverLimit(): void {
     if (this.#disconnecting !== undefined || this.#isClosing) return;
     const { rejection } = this.#server.overflowConnections;
@@ -502,47 +452,21 @@ export class Connection
   }
 
   disconnectSlowClient(): void {
-    this.#server.log('%s does not read its replies: closed', this.socket.remoteAddress);
+    this.#server.log('closing %s: it is not reading its replies', this.socket.remoteAddress);
     this.destroy();
   }
 
   evict(): void {
-    this.#server.log('%s has not logged in: closed', this.socket.remoteAddress);
+    this.#server.log('closing %s: it has not logged in', this.socket.remoteAddress);
     this.send(encodeReply(null, failed(EVICTED)));
     this.#output.flush();
     this.destroy();
   }
 
   destroy(): void {
-    // Set before `close` is emitted, so that no more replies are built in this turn.
+    // Set before `close` is emitted, so that no more replies are encoded in this event-loop iteration.
     this.#isClosed = true;
     this.#input.destroy();
     this.socket.destroy();
-  }
-}
-
-/**
- * Confirms with a blank line now and then that the messages of another node arrive. Their answers are sent over this
- * node's own connection, so nothing else is sent back on this one. TCP alone would notice a loss too late: after a
- * partition, the kernel may wait as long as the partition lasted before it sends again.
- */
-function sendReceipts(socket: Socket): void {
-  let receiptTimer: NodeJS.Timeout | undefined;
-  socket.on('data', () => {
-    receiptTimer ??= setTimeout(() => {
-      receiptTimer = undefined;
-      if (socket.writable) socket.write('\n');
-    }, RECEIPT_DELAY_MS).unref();
-  });
-  socket.once('close', () => clearTimeout(receiptTimer));
-}
-
-/** The handshake in a line; undefined if the line is no handshake. */
-function parseHandshake(line: string): Readonly<Record<string, unknown>> | undefined {
-  if (!line.startsWith('{"op":"peer",')) return undefined;
-  try {
-    return JSON.parse(line) as Readonly<Record<string, unknown>>;
-  } catch {
-    return undefined;
   }
 }

@@ -2,7 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import { slowdownFactor } from '../../../../sim/deadline.ts';
 import type { Connection } from '../../../../src/api/lines/connection.ts';
-import type { ServerOptions } from '../../../../src/api/lines/server.ts';
+import type { ServerOptions } from '../../../../src/net/frontend.ts';
 import { Notification } from '../../../../src/ports/requests.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';

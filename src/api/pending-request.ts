@@ -1,7 +1,7 @@
-import { type Responder, timeoutOf, timeoutOutcome } from '../../ports/requests.ts';
-import type { Request } from '../../wire/ops.ts';
-import type { Outcome } from '../../wire/reply.ts';
-import type { LineServer } from './server.ts';
+import type { Frontend } from '../net/frontend.ts';
+import { type Responder, timeoutOf, timeoutOutcome } from '../ports/requests.ts';
+import type { Request } from '../wire/ops.ts';
+import type { Outcome } from '../wire/reply.ts';
 
 /**
  * A pending request that did not come on a line. Only its first outcome counts: that of the service, or the timeout when
@@ -10,7 +10,7 @@ import type { LineServer } from './server.ts';
  * Requests on lines do the same in `LineRequest`, a leaner object. Made from this class, it took a fifth longer.
  */
 export abstract class PendingRequest implements Responder {
-  readonly #server: LineServer;
+  readonly #server: Frontend;
   readonly #startedAt: number;
   /** For a call whose request is invalid, only the operation. */
   request: Pick<Request, 'op' | 'timeout'>;
@@ -19,7 +19,7 @@ export abstract class PendingRequest implements Responder {
   login: number | undefined = undefined;
   #hasReplied = false;
 
-  constructor(server: LineServer, request: Pick<Request, 'op' | 'timeout'>) {
+  constructor(server: Frontend, request: Pick<Request, 'op' | 'timeout'>) {
     this.#server = server;
     this.#startedAt = server.now();
     this.request = request;

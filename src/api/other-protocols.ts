@@ -1,7 +1,7 @@
 import type { Server, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { failure } from '../../wire/errors.ts';
-import { encodeReply, failed } from '../../wire/reply.ts';
+import { failure } from '../wire/errors.ts';
+import { encodeReply, failed } from '../wire/reply.ts';
 
 /** Milliseconds that a client has to close a connection that was refused. */
 const LINGER_MS = 2_000;
@@ -23,7 +23,7 @@ type ClientError = NodeJS.ErrnoException & { readonly rawPacket?: Buffer };
 export function rejectOtherProtocols(
   http: Server,
   protocolName: string,
-  lineServer: { readonly port: number | undefined },
+  frontend: { readonly port: number | undefined },
 ): void {
   const lastResponses = new WeakMap<Duplex, ServerResponse>();
   http.on('request', ({ socket }, response) => lastResponses.set(socket, response));
@@ -36,7 +36,7 @@ export function rejectOtherProtocols(
       socket.destroy(error);
       return;
     }
-    const message = `this port speaks ${protocolName}, and takes no lines: send them to port ${lineServer.port} (serve --listen)`;
+    const message = `this port speaks ${protocolName}, and takes no lines: send them to port ${frontend.port} (serve --listen)`;
     const isNotHttp = response === undefined && error.code === 'HPE_INVALID_METHOD';
     if (isNotHttp && isLineProtocol(error.rawPacket))
       socket.end(`${encodeReply(null, failed(failure('BAD_REQUEST', message)))}\n`);

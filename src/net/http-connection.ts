@@ -1,0 +1,205 @@
+import type { ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import type { Client, Identity, Service } from '../ports/requests.ts';
+import { type Failure, failure } from '../wire/errors.ts';
+import type { Request } from '../wire/ops.ts';
+import type { Account, MemoryHolder } from './anonymous-clients.ts';
+import type { OverflowConnections } from './client-limits.ts';
+import { ClientRecord, type ConnectedClient } from './client-list.ts';
+import type { Recipient, ReplyBacklog } from './output.ts';
+import { LARGE_REPLY_BYTES, type Release, type ReplyBudget, ReplyQueue } from './reply-budget.ts';
+import type { Security } from './security.ts';
+
+/** What an anonymous client is charged for its connection, and for each open call. */
+const SESSION_BYTES = 16_384;
+const CALL_BYTES = 16_384;
+/** Node.js keeps reading pipelined HTTP/1.1 requests regardless of backpressure. */
+const MAX_PIPELINED_REQUESTS = 4_096;
+/** Longer credentials cannot be valid, and must not occupy the queue of password checks. */
+const MAX_AUTHORIZATION_LENGTH = 4_096;
+const OVERSIZED_CREDENTIALS = failure('UNAUTHENTICATED', 'the user name, password or token is too long');
+
+/** The part of the `Frontend` that a connection depends on. */
+interface Host {
+  readonly service: Service;
+  readonly security: Security;
+  readonly replies: ReplyBudget;
+  readonly backlog: ReplyBacklog;
+  readonly overflowConnections: OverflowConnections;
+  now(): number;
+}
+
+/** The identity and memory accounting of one gRPC or HTTP connection. */
+export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder {
+  readonly socket: Socket;
+  readonly protocol: 'grpc' | 'http';
+  readonly record: ClientRecord;
+  readonly identity: Identity;
+  /** The identity of the latest call, which may carry its own credentials. Only used by `clients`. */
+  caller: Identity;
+  /** The calls that have a watch. */
+  readonly receivers = new Set<Client>();
+  readonly account: Account;
+  readonly #service: Service;
+  readonly #replyBudget: ReplyBudget;
+  /** Created for the first large reply. */
+  #replies: ReplyQueue | undefined;
+  /** The close handlers of the open HTTP/1.1 responses. */
+  readonly #responses = new Set<() => void>();
+  #openCalls = 0;
+  /** For an anonymous client: `bytesRead` when it last had no open call, and its message charges since then. */
+  #idleBytesRead: number | undefined;
+  #messageBytes = 0;
+  readonly #backlog: ReplyBacklog;
+  readonly #overflowConnections: OverflowConnections;
+  #isPeer = false;
+  #unreadBytes = 0;
+  /** The `authorization` of the latest call, if it was accepted. */
+  #acceptedAuthorization: string | undefined;
+
+  constructor(socket: Socket, protocol: 'grpc' | 'http', server: Host, account: Account) {
+    this.account = account;
+    this.#replyBudget = server.replies;
+    this.socket = socket;
+    this.protocol = protocol;
+    this.record = new ClientRecord(server.now());
+    this.identity = server.security.identityOf(socket);
+    this.caller = this.identity;
+    this.#service = server.service;
+    this.#backlog = server.backlog;
+    this.#overflowConnections = server.overflowConnections;
+    account.holder = this;
+    if (account.isAnonymous) this.#idleBytesRead = 0;
+    socket.on('close', () => {
+      this.#backlog.setUnread(this, 0);
+      for (const close of this.#responses) close();
+    });
+  }
+
+  /** The HTTP and gRPC libraries hide their buffers, so all input since the connection was last idle is counted. */
+  get heldBytes(): number {
+    const { bytesRead, writableLength } = this.socket;
+    this.#idleBytesRead ??= bytesRead;
+    const input = bytesRead - this.#idleBytesRead + this.#messageBytes;
+    return SESSION_BYTES + this.#openCalls * CALL_BYTES + input + Math.max(this.#unreadBytes, writableLength);
+  }
+
+  beginCall(): void {
+    this.#openCalls += 1;
+    this.account.check();
+  }
+
+  endCall(): void {
+    this.#openCalls -= 1;
+    if (this.#openCalls > 0) return;
+    this.#idleBytesRead = this.account.isAnonymous ? this.socket.bytesRead : undefined;
+    this.#messageBytes = 0;
+  }
+
+  /** Charges an anonymous client for the memory that a message ties up, which can far exceed its size. */
+  chargeMessage(bytes: number): void {
+    if (!this.account.isAnonymous) return;
+    this.#messageBytes += bytes;
+    this.account.check();
+  }
+
+  /**
+   * Counts an HTTP/1.1 request as a call until its response closes. `onClosed` also runs for a pipelined response whose
+   * connection closes before it is sent, for which Node.js emits no event.
+   */
+  trackResponse(response: ServerResponse, onClosed?: () => void): void {
+    const close = () => {
+      if (!this.#responses.delete(close)) return;
+      this.endCall();
+      onClosed?.();
+    };
+    this.#responses.add(close);
+    response.once('close', close);
+    this.beginCall();
+    if (this.#responses.size > MAX_PIPELINED_REQUESTS) this.disconnectSlowClient();
+  }
+
+  /** The estimated size of the reply to these requests, capped at `maxBytes`; 0 if it needs no reservation. */
+  bytesToReserve(requests: readonly Request[], maxBytes?: number): number {
+    if (this.account.isAnonymous) return 0;
+    let bytes = 0;
+    for (const request of requests) {
+      bytes += this.#service.estimateReply?.(request, maxBytes) ?? 0;
+      if (maxBytes !== undefined && bytes >= maxBytes) return maxBytes;
+    }
+    return bytes < LARGE_REPLY_BYTES ? 0 : bytes;
+  }
+
+  /** Calls `start` once memory for a large reply is reserved. */
+  reserveReply(bytes: number, start: (release: Release) => void): Release {
+    this.#replies ??= new ReplyQueue(this.#replyBudget, this, this.socket);
+    return this.#replies.reserve(bytes, start);
+  }
+
+  /** Like `reserveReply`, for HTTP/1.1. A pipelined response must not take memory that earlier ones are waiting for. */
+  reserveResponse(response: ServerResponse, bytes: number, start: () => void): void {
+    const reserve = () => response.once('close', this.reserveReply(bytes, start));
+    if (response.socket === null) response.once('socket', reserve);
+    else reserve();
+  }
+
+  /** Authenticates a call by its `authorization` header. */
+  async identify(authorization: string): Promise<Identity | Failure> {
+    if (authorization.length > MAX_AUTHORIZATION_LENGTH)
+      return this.#service.isAccessControlOn ? OVERSIZED_CREDENTIALS : this.identity;
+    const isRepeat = authorization === this.#acceptedAuthorization;
+    // A proxy may send guesses over the connection of a legitimate client. They must not be compared with its password.
+    if (!isRepeat) this.#acceptedAuthorization = undefined;
+    const result =
+      (await this.#service.authenticate?.(authorization, this.identity.address ?? '', isRepeat)) ?? {};
+    if ('code' in result) return result;
+    if (result.login !== undefined) {
+      this.#acceptedAuthorization = authorization;
+      this.account.logIn();
+    }
+    return { ...this.identity, ...result };
+  }
+
+  recordCall(caller: Identity): void {
+    this.record.countRequest();
+    this.caller = caller;
+  }
+
+  /** The client's address, formatted like gRPC's `getPeer()`. */
+  get name(): string {
+    return `${this.socket.remoteAddress}:${this.socket.remotePort}`;
+  }
+
+  get isPeer(): boolean {
+    return this.#isPeer;
+  }
+
+  becomePeer(): void {
+    this.#isPeer = true;
+    this.account.logIn();
+    this.#overflowConnections.release(this.socket);
+  }
+
+  /** Adds to the bytes that the client has not read yet. `bytes` is negative when the client has read some. */
+  addUnread(bytes: number): void {
+    this.#unreadBytes += bytes;
+    if (!this.socket.destroyed) this.#backlog.setUnread(this, this.#unreadBytes);
+  }
+
+  get hasReadAll(): boolean {
+    return this.#unreadBytes === 0;
+  }
+
+  /** HTTP/2 has no connection-level error message. Calls are rejected individually. */
+  rejectOverLimit(): void {
+    this.socket.destroy();
+  }
+
+  disconnectSlowClient(): void {
+    this.socket.destroy();
+  }
+
+  evict(): void {
+    this.socket.destroy();
+  }
+}

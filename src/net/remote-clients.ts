@@ -1,0 +1,53 @@
+import type { Responder, Service } from '../ports/requests.ts';
+import { type Failure, failure } from '../wire/errors.ts';
+import { OPS, type Request } from '../wire/ops.ts';
+import { failed } from '../wire/reply.ts';
+import type { Security } from './security.ts';
+
+/**
+ * Passes a request to the service. While access control is off, only local clients are served, so that a node is never
+ * exposed to the network by accident.
+ */
+export function serveRequest(
+  service: Service,
+  security: Security,
+  request: Request,
+  responder: Responder,
+): void {
+  const { isRemote = false, node, user } = responder.identity ?? {};
+  const { isAccessControlOn = false } = service;
+  // A `user` comes from a client certificate signed by the cluster's CA.
+  const isUnprotected = !isAccessControlOn && !security.isInsecure && user === undefined;
+  // `auth` needs no permission, but logging in would not help here. The rejection explains what does.
+  const isPublicOp = OPS[request.op].right === 'none' && request.op !== 'auth';
+  if (isRemote && isUnprotected && node === undefined && !isPublicOp)
+    rejectRemote(service, request, responder);
+  else service.execute(request, responder);
+}
+
+/**
+ * Rejects a remote client, after confirming with the cluster that access control is off. This node's copy may be stale:
+ * it may have lost its data or not have joined yet, in which case the client should fail over to another node.
+ */
+function rejectRemote(service: Service, request: Request, responder: Responder): void {
+  const reject = () =>
+    responder.reply(failed(service.notMemberFailure ?? remoteClientRejection(service.stage)));
+  const isAboutNode = OPS[request.op].kind === 'node' && request.op !== 'auth';
+  if (isAboutNode || service.catchUp === undefined) {
+    reject();
+    return;
+  }
+  void service.catchUp().then(catchUpFailure => {
+    if (catchUpFailure !== undefined) responder.reply(failed(catchUpFailure));
+    else if (service.isAccessControlOn) service.execute(request, responder);
+    else reject();
+  });
+}
+
+function remoteClientRejection(stage: number): Failure {
+  const reason = 'without access control, this node serves only clients on its own machine';
+  const accessHint =
+    'there, make a user who may do everything (raftline user set NAME --all) and turn it on (raftline access on), or ';
+  const hint = `${stage < OPS.access.stage ? '' : accessHint}start the node with --insecure`;
+  return failure('UNAUTHENTICATED', `${reason}: ${hint}`);
+}

@@ -1,0 +1,33 @@
+/* The accepting side of a peer connection over the line protocol. It starts out as a client connection. */
+import type { Socket } from 'node:net';
+import { LIMITS } from '../wire/limits.ts';
+
+/** A request line, plus the log record around it. */
+export const MAX_PEER_LINE_BYTES = LIMITS.line + 65_536;
+const RECEIPT_DELAY_MS = 250;
+
+/**
+ * Acknowledges a peer's data with an occasional blank line. Replies travel over this node's own outgoing connection, so
+ * the peer would otherwise hear nothing on this one. TCP alone detects a loss too late: after a partition, its
+ * retransmission backoff can last as long as the partition did.
+ */
+export function sendReceipts(socket: Socket): void {
+  let receiptTimer: NodeJS.Timeout | undefined;
+  socket.on('data', () => {
+    receiptTimer ??= setTimeout(() => {
+      receiptTimer = undefined;
+      if (socket.writable) socket.write('\n');
+    }, RECEIPT_DELAY_MS).unref();
+  });
+  socket.once('close', () => clearTimeout(receiptTimer));
+}
+
+/** Returns undefined if the line is not a peer handshake. */
+export function parseHandshake(line: string): Readonly<Record<string, unknown>> | undefined {
+  if (!line.startsWith('{"op":"peer",')) return undefined;
+  try {
+    return JSON.parse(line) as Readonly<Record<string, unknown>>;
+  } catch {
+    return undefined;
+  }
+}
