@@ -4,7 +4,7 @@ import { DISK_MUTANTS } from './mutants/disks.ts';
 import { MEMBERSHIP_MUTANTS } from './mutants/members.ts';
 import type { Mutant } from './mutants/mutant.ts';
 import { SNAPSHOT_MUTANTS } from './mutants/snapshots.ts';
-import { STORE_PLANTS } from './mutants/store.ts';
+import { STORE_MUTANTS } from './mutants/store.ts';
 
 /** Bugs that real projects had, or nearly had. They measure the simulator: it should find all of them. */
 export const MUTANTS: readonly Mutant[] = [
@@ -13,5 +13,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...SNAPSHOT_MUTANTS,
   ...MEMBERSHIP_MUTANTS,
   ...APPLICATION_MUTANTS,
-  ...STORE_PLANTS,
+  ...STORE_MUTANTS,
 ];

@@ -1,16 +1,16 @@
 import type { EventKind } from '../../sim/core/scene.ts';
 
 /**
- * The line of code that causes each kind of event, found by a part of its text. This is for the nodes of a lab, which report what
- * they did, but not where in the code.
+ * The source line behind each kind of event, identified by a snippet. Used for real nodes, which report events without a stack
+ * trace.
  */
 export const DEFAULT_RULE_LOCATIONS: Readonly<
-  Partial<Record<EventKind, readonly [file: string, words: string]>>
+  Partial<Record<EventKind, readonly [file: string, snippet: string]>>
 > = {
   leader: ['stages/6-election/election.ts', "this.#state.role = 'leader'"],
-  stands: ['stages/6-election/election.ts', 'if (!pre) state.cast(state.term + 1, state.id)'],
-  vote: ['stages/6-election/election.ts', 'const granted = isFree && isUpToDate'],
+  stands: ['stages/6-election/election.ts', 'if (!pre) state.setTermAndVote(state.term + 1, state.id)'],
+  vote: ['stages/6-election/election.ts', 'const granted = canVote && isUpToDate'],
   log: ['stages/4-log-replication/replication.ts', 'state.truncate('],
   snapshot: ['stages/7-compaction/snapshots.ts', 'this.#state.compact(snapshot)'],
-  members: ['stages/8-membership/membership.ts', 'this.#adopt(jointConfiguration('],
+  members: ['stages/8-membership/membership.ts', 'this.#appendConfiguration(jointConfiguration('],
 };

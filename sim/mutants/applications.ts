@@ -172,7 +172,7 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
     find: `if (ready.committed.length > 0)
             this.#entriesToApply = ready.committed;`,
     replace: `const early = this.#state.role === 'leader' ? [] : ready.entries;
-        const due = [...new Set([...ready.committed, ...early])].filter(({ index }) => index > this.#state.onApplied);
+        const due = [...new Set([...ready.committed, ...early])].filter(({ index }) => index > this.#state.lastApplied);
         if (due.length > 0)
             this.#entriesToApply = due;`,
     caughtBy: 'a watch at a follower receives only committed changes',

@@ -94,7 +94,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     name: 'entries are acknowledged before they are durable',
     file: REPLICATION_FILE,
     find: "state.sendWhenDurable(from, { type: 'appended', term, match: matchIndex });",
-    replace: "state.send(from, { type: 'appended', term, match });",
+    replace: "state.send(from, { type: 'appended', term, match: matchIndex });",
     caughtBy: 'a new leader commits the entries that it has, without any request',
   },
   {
@@ -146,7 +146,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     name: "a heartbeat has a commit index beyond the follower's log",
     file: HEARTBEATS_FILE,
     find: 'const commit = Math.min(state.commitIndex, progress.matchIndex);',
-    replace: 'const commitIndex = state.commitIndex;',
+    replace: 'const commit = state.commitIndex;',
     caughtBy: 'a longer log of an older term does not lead',
   },
   {

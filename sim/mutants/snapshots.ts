@@ -11,7 +11,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     name: 'a snapshot claims entries that are not applied',
     file: COMPACTION_FILE,
     find: 'const header = { ...this.#positionOf(index), configuration',
-    replace: 'const header = { ...this.#positionOf(raftLog.snapshotBytes.index), configuration',
+    replace: 'const header = { ...this.#positionOf(raftLog.last.index), configuration',
     caughtBy: 'a snapshot covers only applied entries',
   },
   {

@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts';
 
 /** Bugs in the state machine, and in the size of its commands. */
-export const STORE_PLANTS: readonly Mutant[] = [
+export const STORE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a batched renewal answers OK and renews nothing',
     file: 'src/state/lease-writes.js',

@@ -29,16 +29,16 @@ export async function buildSite(
 /** Bundles the simulator with two versions of the production code, since some seeds upgrade their nodes. */
 async function bundleSimulator(root, { dist, replay, outfile }, temporary) {
   const variants = await import(pathToFileURL(join(dist, 'sim', 'variants.js')));
-  const next = variants.makeVariant(temporary, ['src', 'stages'], variants.NEXT_VERSION);
-  const program = (tree, name) => `
+  const next = variants.makeVariant(temporary, ['src', 'stages'], variants.NEXT_VERSION_PATCHES);
+  const importBuild = (tree, name) => `
     import { openLocked as ${name}1 } from ${JSON.stringify(join(tree, 'src/disk/journal-open.js'))};
     import { RaftNode as ${name}2 } from ${JSON.stringify(join(tree, 'src/node/raft-node.js'))};
     import { isMutating as ${name}3, OPS as ${name}4 } from ${JSON.stringify(join(tree, 'src/wire/ops.js'))};
     import { Raft as ${name}5 } from ${JSON.stringify(join(tree, 'stages/8-membership/raft.js'))};
     const ${name} = { openLocked: ${name}1, RaftNode: ${name}2, isMutating: ${name}3, OPS: ${name}4, Raft: ${name}5 };`;
-  const programs = `${program(dist, 'own')}${program(next, 'later')}
-    export const THIS_VERSION = own;
-    export const nextVersion = () => later;`;
+  const builds = `${importBuild(dist, 'own')}${importBuild(next, 'later')}
+    export const CURRENT_BUILD = own;
+    export const nextBuild = () => later;`;
   const replaced = [...builtinModules.map(name => `node:${name}`), 'split2'];
   await build({
     absWorkingDir: root,
@@ -57,14 +57,14 @@ async function bundleSimulator(root, { dist, replay, outfile }, temporary) {
       {
         name: 'node in a browser',
         setup({ onResolve, onLoad }) {
-          onResolve({ filter: /sim\/programs\.js$|^\.\/programs\.js$/ }, () => ({
-            path: 'programs',
-            namespace: 'made',
+          onResolve({ filter: /sim\/builds\.js$|^\.\/builds\.js$/ }, () => ({
+            path: 'builds',
+            namespace: 'generated',
           }));
           onResolve({ filter: /./ }, ({ path }) =>
             replaced.includes(path) ? { path, namespace: 'node' } : undefined,
           );
-          onLoad({ filter: /./, namespace: 'made' }, () => ({ contents: programs, resolveDir: root }));
+          onLoad({ filter: /./, namespace: 'generated' }, () => ({ contents: builds, resolveDir: root }));
           onLoad({ filter: /./, namespace: 'node' }, ({ path }) => ({
             contents: `module.exports = require('./tools/build/node-in-browser.cjs')[${JSON.stringify(path)}] ?? {};`,
             resolveDir: root,

@@ -22,30 +22,30 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       'This must happen before the message is handled: the vote of the new term is still free.',
-      'this.#follow(message.term);',
+      'this.#becomeFollower(message.term);',
     ],
     production:
-      'One line in one place, before any chapter sees the message. A message of an earlier term never gets that far, and its sender is told the current term. There are two exceptions, which protect a working leader: a mere question (PreVote) changes no term, and a node that hears its leader ignores candidates.',
+      'One line in one place, before any chapter sees the message. A message of an earlier term never gets that far, and its sender is told the current term. There are two exceptions, which protect a working leader: a PreVote request changes no term, and a node that hears its leader ignores candidates.',
   },
   {
     name: '6/patience',
     kind: 'write the rule',
-    title: 'let chance decide who stands first',
+    title: 'randomize the election timeout',
     paper: '§5.2, the paragraph on randomized election timeouts',
     story:
-      'The leader dies. All followers have heard its last heartbeat at the same moment, so they lose patience at the same moment, too. Each votes for itself, and nobody wins. Then they try again, all at the same moment.',
+      'The leader dies. All followers have heard its last heartbeat at the same moment, so they time out at the same moment, too. Each votes for itself, and nobody wins. Then they try again, all at the same moment.',
     file: ELECTION_SOURCE,
     rule: 'a node waits for a random time between one and two election timeouts. `this.#random()` is evenly distributed in [0, 1). Time is counted in whole ticks.',
     code: 'this.#electionTimeout = electionTicks + Math.floor(this.#random() * (electionTicks + 1));',
     stub: 'this.#electionTimeout = electionTicks;',
     tests: [PAPER_TESTS],
     hints: [
-      'The shortest time stays as it is: a node must not lose patience with a leader that works.',
+      'The shortest time stays as it is: a node must not time out while its leader works.',
       'Add a random number of ticks, from 0 to `electionTicks`.',
       'electionTicks + Math.floor(this.#random() * (electionTicks + 1))',
     ],
     production:
-      'A new time is drawn whenever the node begins to wait, so two unlucky nodes do not stay in step. The core has no dice of its own: `random` comes from outside. So the simulator can repeat every election exactly.',
+      'A new timeout is drawn whenever the node begins to wait, so two unlucky nodes do not stay in step. The core has no random number generator of its own: `random` is injected, so the simulator can replay every election exactly.',
   },
   {
     name: '6/one-vote',
@@ -65,7 +65,7 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
       'state.votedFor === from || state.votedFor === null, and the second case only without a leader.',
     ],
     production:
-      'The vote is a field of the state that is on the disk. `State.setTermAndVote` checks the rule once more, and throws when a second vote would be given: a cluster with two leaders in one term loses data, so the node rather stops.',
+      'The vote is a field of the state that is on the disk. `State.setTermAndVote` checks the rule once more, and throws when a second vote would be given: a cluster with two leaders in one term loses data, so the node stops instead.',
   },
   {
     name: '6/up-to-date',
@@ -73,7 +73,7 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     title: 'vote only for a candidate whose log is at least as up to date',
     paper: '§5.4.1, last paragraph',
     story:
-      'A node was away while others committed entries. Now it is back, and it is the first to lose patience. If it became the leader, it would make all logs equal to its own, and what was committed would be gone.',
+      'A node was away while others committed entries. Now it is back, and it is the first to time out. If it became the leader, it would make all logs equal to its own, and what was committed would be gone.',
     file: ELECTION_SOURCE,
     rule: 'vote only for a candidate whose log is at least as up to date as that of this node. The log of the candidate ends with `lastIndex` and `lastTerm`, and this one with `lastEntry`.',
     code: `const isUpToDate =
@@ -86,7 +86,7 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
       'With equal terms the longer log wins, and with equal length, too, the vote is given: "at least as up to date".',
     ],
     production:
-      'Every committed entry is on a majority of the nodes, and a candidate needs the votes of a majority. So one voter has the entry, and it refuses every candidate that lacks it. Nobody has to know which entries are committed. That is the idea by which Raft needs no transfer of entries to a new leader.',
+      'Every committed entry is on a majority of the nodes, and a candidate needs the votes of a majority. So one voter has the entry, and it rejects every candidate that lacks it. Nobody has to know which entries are committed. That is the idea by which Raft needs no transfer of entries to a new leader.',
   },
   {
     name: '6/own-term',
@@ -124,9 +124,9 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     code: 'this.state.termStartIndex = this.#replication.propose([NO_OP]);',
     stub: '',
     tests: [PAPER_TESTS, SCHEDULE_TESTS],
-    hints: ['One statement does both.', 'this.state.leadsFrom = this.#replication.propose([NO_OP]);'],
+    hints: ['One statement does both.', 'this.state.termStartIndex = this.#replication.propose([NO_OP]);'],
     production:
-      'The entry costs a few bytes in each term. Three rules rest on it: earlier entries are committed with it, reads wait for it, and from stage 8 on no change of the members begins before it.',
+      'The entry costs a few bytes in each term. Three rules rest on it: earlier entries are committed with it, reads wait for it, and from stage 8 on no membership change starts before it.',
   },
   {
     name: '6/two-leaders',
@@ -140,10 +140,10 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     hints: [
       'How can a node forget its vote, if the vote is written to the disk?',
       'It has told the candidate, and then the power failed. Was the vote on the disk at that moment?',
-      '`State` has two ways to send. Compare the answers in `onRequestVote`.',
+      '`State` has two ways to send. Compare the responses in `#onRequestVote`.',
     ],
     production:
-      'Only a granted vote waits for the disk. A refusal promises nothing, and leaves at once. The candidate follows the same rule: it asks for votes only when its own vote is durable.',
+      'Only a granted vote waits for the disk. A rejection promises nothing, and is sent at once. The candidate follows the same rule: it asks for votes only when its own vote is durable.',
   },
   {
     name: '6/old-votes',
@@ -157,10 +157,10 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       'A majority has to vote in the same term.',
-      'Where are the votes kept that a candidate has got, and what happens to them when it stands again?',
-      'Compare `#campaign` with its comment about `#votes`: "the answers to this node\'s current request".',
+      'Where are the votes kept that a candidate has got, and what happens to them when it campaigns again?',
+      '`#votes` must hold only the responses to the current request. Read `#campaign`.',
     ],
     production:
-      'Every request for votes begins with no votes at all, the own one included: that one counts when it is durable. Also the answers to a mere question (PreVote) are no votes.',
+      'Every request for votes begins with no votes at all, the own one included: that one counts when it is durable. PreVote responses do not count as votes either.',
   },
 ];

@@ -6,7 +6,7 @@ const PAPER_TESTS = { file: 'stages/8-membership/paper' };
 const SNAPSHOT_SCHEDULE_TESTS = { file: 'stages/7-compaction/schedules' };
 const MEMBERSHIP_SCHEDULE_TESTS = { file: 'stages/8-membership/schedules' };
 
-/** Stages 7 and 8: snapshots, and changes of the members. */
+/** Stages 7 and 8: snapshots, and membership changes. */
 export const MEMBER_EXERCISES: readonly Exercise[] = [
   {
     name: '7/what-stays',
@@ -16,7 +16,7 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
     story:
       'A follower has got a snapshot up to entry 80 from its leader. Its own log goes up to 90. Are the last ten entries the continuation of that snapshot, or are they left over from a leader that had lost its majority?',
     file: 'src/raft/state.ts',
-    rule: 'the log fits if it has the last entry of the snapshot: the same index, and the same term. Then the entries after it stay. Otherwise the whole log is discarded.',
+    rule: 'the log matches if it has the last entry of the snapshot: the same index, and the same term. Then the entries after it stay. Otherwise the whole log is discarded.',
     code: 'const logMatches = this.log.termAt(index) === term;',
     stub: 'const logMatches = this.log.last.index >= index;',
     tests: [
@@ -27,7 +27,7 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
     hints: [
       'You know this comparison from stage 4: a message names the entry before its entries.',
       '`this.log.termAt(index)` is the term of the entry that this log has there.',
-      'const fits = this.log.termAt(index) === term;',
+      'const logMatches = this.log.termAt(index) === term;',
     ],
     production:
       'The snapshot is the entry before, and the Log Matching Property does the rest. The entries that stay may have been acknowledged to the leader. If the follower discarded them, a committed entry could lose its majority.',
@@ -52,7 +52,7 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
     hints: [
       'The line before does the same for a node that is getting a snapshot: it names the index of that snapshot.',
       'The log is not held for a node that is down, or it would grow for as long as that node is away.',
-      'return isHeldFor(id) ? [match] : [];',
+      'return isHeldFor(id) ? [matchIndex] : [];',
     ],
     production:
       'The log is kept for every node that is reachable and behind, up to 1 GiB (`serve --catch-up-bytes`). This limit matters as much as the rule: one slow node must not fill the disk of the leader.',
@@ -73,10 +73,10 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
     hints: [
       'Somebody has to ask whether the snapshot has anything new. Which method is that?',
       'What does this node know for certain, and up to which index? All of that is in its own state already.',
-      'Look at `wants`: compare the index of the snapshot with the commit index.',
+      'Look at `needsSnapshot`: compare the index of the snapshot with the commit index.',
     ],
     production:
-      'Only a snapshot that goes beyond the commit index is installed. The question is asked when the transfer is complete, since the log may have grown in the meantime. `State.restore` checks it once more, and rather stops the node than let it go back.',
+      'Only a snapshot that goes beyond the commit index is installed. The question is asked when the transfer is complete, since the log may have grown in the meantime. `State.restore` checks it once more, and stops the node rather than roll it back.',
   },
   {
     name: '8/joint',
@@ -106,19 +106,19 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
   {
     name: '8/one-change',
     kind: 'write the rule',
-    title: 'change the members once at a time',
+    title: 'allow one membership change at a time',
     paper: '§6; thesis §4.1',
     story:
       'The change from {1,2,3} to {3,4,5} is under way, and somebody asks for {5,6,7}. Two majorities must always share a node. Do those of the first and the last set?',
     file: 'stages/8-membership/membership.ts',
-    rule: 'the last change is settled when its configuration is committed, and is not a joint one.',
+    rule: 'the last change is stable when its configuration is committed, and is not a joint one.',
     code: 'const isStable = commitIndex >= configurationIndex && configuration.old === undefined;',
     stub: 'const isStable = true;',
     tests: [PAPER_TESTS, MEMBERSHIP_SCHEDULE_TESTS],
     hints: [
       'A change takes two entries: the joint configuration, and then the final one.',
       '`configurationIndex` is the entry of the latest configuration, and `configuration.old` is set while it is joint.',
-      'commit >= configurationIndex && configuration.old === undefined',
+      'commitIndex >= configurationIndex && configuration.old === undefined',
     ],
     production:
       'Before this rule there is another one: the leader must have committed an entry of its own term. Without that, its latest configuration may be one that is about to be lost. The first version of the one-server change lacked it, and nobody noticed for a year (Ongaro, raft-dev 2015).',

@@ -17,7 +17,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     story:
       'A leader sends entries, and names the one just before them by its index and term. The follower was away for a while. Perhaps it lacks that entry, or has one of another leader in its place. If it appended the new entries all the same, its log would have a gap or a false past.',
     file: REPLICATION_SOURCE,
-    rule: 'refuse if this log has no entry at `prevIndex`, or one that is not of the term `prevTerm`.',
+    rule: 'reject the request if this log has no entry at `prevIndex`, or one that is not of the term `prevTerm`.',
     code: 'if (log.termAt(prevIndex) !== prevTerm) {',
     stub: 'if (prevIndex > log.last.index) {',
     tests: [PAPER_TESTS, SCHEDULE_TESTS],
@@ -27,7 +27,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
       '`log.termAt(index)` returns the term of an entry, and undefined where there is none.',
     ],
     production:
-      'One comparison does both, since a missing entry has the term `undefined`. By induction it makes whole logs equal: the entry before matches, and the one before that was compared when it came. This is the Log Matching Property. The refusal also says where the search should go on, so that the leader skips a whole term with each message.',
+      'One comparison does both, since a missing entry has the term `undefined`. By induction it makes whole logs equal: the entry before matches, and the one before that was compared when it came. This is the Log Matching Property. The rejection also says where the search should go on, so that the leader skips a whole term with each message.',
   },
   {
     name: '4/conflict',
@@ -37,7 +37,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     story:
       'Entries arrive, and the follower may have some of them already. The simplest way would be to cut the log off there and to append what came. Your file does that. But messages can be late: an old one brings entries 1 to 3, while the log has been acknowledged up to 9.',
     file: REPLICATION_SOURCE,
-    rule: 'find the first of the new entries that this log lacks, or has in another term. The log is replaced from there on. The result is the place of that entry in `entries`, or -1 when all of them are there already.',
+    rule: 'find the first of the new entries that this log lacks, or has in another term. The log is replaced from there on. The result is the position of that entry in `entries`, or -1 when all of them are there already.',
     code: 'const firstNewOffset = entries.findIndex(entry => log.termAt(entry.index) !== entry.term);',
     stub: 'const firstNewOffset = entries.length > 0 ? 0 : -1;',
     tests: [PAPER_TESTS, { scenario: 'old messages change nothing' }, SCHEDULE_TESTS],
@@ -70,7 +70,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     tests: [{ file: 'stages/4-log-replication/log' }, PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       'In the example it is 7: three of five logs have the entry 7, and only one has 9.',
-      'Sort the numbers. Which place has the answer?',
+      'Sort the numbers. Which position has the answer?',
       'Sorted from high to low, it is at Math.floor(length / 2). With 4 nodes, three of them must have the entry.',
     ],
     production:
@@ -86,12 +86,12 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     mutant: 'a follower commits entries that no message has verified',
     tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
-      'The bug is at a follower. Read `onAppend` from its beginning to its end, and compare it with the five steps of Figure 2.',
+      'The bug is at a follower. Read `#onAppendEntries` from its beginning to its end, and compare it with the five steps of Figure 2.',
       'A message proves that the two logs are equal up to its own last entry. It says nothing about the entries after that.',
       'Which index may the commit index of the leader not exceed here? It has a name in this method.',
     ],
     production:
-      'The commit index follows the leader only up to `match`, the last entry that this message has compared. A heartbeat that brings no entries proves nothing about the entries after `prevIndex`, although the log may have some.',
+      'The commit index follows the leader only up to `matchIndex`, the last entry that this message has compared. A heartbeat that brings no entries proves nothing about the entries after `prevIndex`, although the log may have some.',
   },
   {
     name: '4/acknowledged-and-lost',
@@ -105,7 +105,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     hints: [
       'The leader believes what followers say. When may a follower say that it has an entry?',
       '`State` has two ways to send a message. Read what their comments promise.',
-      'Look at the last line of `onAppend`.',
+      'Look at the last line of `#onAppendEntries`.',
     ],
     production:
       'An acknowledgement waits for the fsync of its entries. The leader sends entries while its own disk still writes them, since that promises nothing. So a write costs one fsync of time, and not two. `npm run chaos -- --durability` proves the order with a trace of system calls.',
@@ -127,10 +127,10 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     hints: [
       '`quorum.hasMajority(test)` tells whether the voters that pass a test are a majority.',
       '`progress.get(voter)?.isActive` is true when that node has sent something since the last count.',
-      'quorum.agrees(voter => voter === id || …)',
+      'quorum.hasMajority(voter => voter === id || …)',
     ],
     production:
-      'In stage 5 such a leader refuses requests at once, with an error that says why. From stage 6 on it steps down, so that its clients look for the leader that the other side may have elected.',
+      'In stage 5 such a leader rejects requests at once, with an error that says why. From stage 6 on it steps down, so that its clients look for the leader that the other side may have elected.',
   },
   {
     name: '5/stale-read',
@@ -152,7 +152,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     hints: [
       'Each heartbeat has the number of its round, and each answer repeats it. An answer to round 7 proves that the node followed this leader after round 7 began.',
       'The read came before the round began. So the answer must be to that round or a later one.',
-      'quorum.agrees(voter => voter === id || (progress.get(voter)?.round ?? 0) >= reached)',
+      'quorum.hasMajority(voter => voter === id || (progress.get(voter)?.ackedRound ?? 0) >= roundNumber)',
     ],
     production:
       'One round confirms all reads that came before it, so thousands of reads cost one heartbeat to each node. Nothing is written to the log. Production uses no clocks for this: a lease of the leader would save the round, but a clock that runs too slowly would then return old values.',
@@ -160,7 +160,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
   {
     name: '5/wrong-round',
     kind: 'find the bug',
-    title: 'now and then, a read is old',
+    title: 'some reads are stale',
     paper: '§8, last paragraph; thesis §6.4, step 3',
     story:
       'The rule of the exercise before is there, and it is correct. Still some reads return old values. It happens when a read arrives while the answers to a heartbeat are on their way.',
@@ -172,6 +172,6 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
       'Look at what `broadcast` notes for the reads that wait.',
     ],
     production:
-      'The reads are bound to the round that begins after they came. Its number is the one that the heartbeats of this very turn carry. An earlier answer may have left its node before the new leader was elected.',
+      'The reads are bound to the round that begins after they came. Its number is the one that the heartbeats of the same Ready cycle carry. An earlier answer may have left its node before the new leader was elected.',
   },
 ];

@@ -21,7 +21,7 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     hints: [
       '`store.get(key)` returns the entry of a key, or undefined.',
       'An entry has `value`, `create`, `mod`, `version`, and perhaps `lease`. `ABSENT_ENTRY` above has the fields of a key that does not exist.',
-      'Spread the entry, or ABSENT if there is none: { ok: true, rev: store.rev, key, ...(entry ?? ABSENT) }.',
+      'Spread the entry, or ABSENT_ENTRY if there is none: { ok: true, rev: store.rev, key, ...(entry ?? ABSENT_ENTRY) }.',
     ],
     production:
       'Production names each field. So an entry can get a field that clients must not see, and V8 makes all replies of one shape, which is faster. `rev` is the revision of the whole store, so a client can compare two replies and knows which is newer.',
@@ -29,10 +29,10 @@ export const STORE_EXERCISES: readonly Exercise[] = [
   {
     name: '0/compare-and-set',
     kind: 'write the rule',
-    title: 'refuse a write whose condition does not hold',
+    title: 'reject a write whose condition does not hold',
     paper: '§8, "linearizable semantics"; conditions are described in PROTOCOL.md, "Keys"',
     story:
-      'Two programs read a key at revision 41, and both want to change it. Both send "if":{"mod":41}. The first one succeeds, and the key is at 42 from then on. The second one has to be refused, or the first change is lost and nobody notices.',
+      'Two programs read a key at revision 41, and both want to change it. Both send "if":{"mod":41}. The first one succeeds, and the key is at 42 from then on. The second one has to be rejected, or the first change is lost and nobody notices.',
     file: 'src/state/conditions.ts',
     rule: '`condition.mod` is the revision at which the writer has read the key, and `mod` the one at which it is now. If they differ, return the name of the test that failed, "mod". A condition without `mod` does not compare them.',
     code: "  if (condition.mod !== undefined && !comparisonHolds(mod - condition.mod, comparison)) return 'mod';",
@@ -49,7 +49,7 @@ export const STORE_EXERCISES: readonly Exercise[] = [
   {
     name: '1/send-again',
     kind: 'write the rule',
-    title: 'send again only what does no harm when it happens twice',
+    title: 'retry only idempotent requests',
     paper: '§8: "if the leader crashes after committing the log entry but before responding to the client"',
     story:
       'A connection breaks, and some requests have no answer yet. Perhaps the node has carried them out, and perhaps not: from here both cases look the same. Your file gives up all of them, even those that could simply be sent again.',
@@ -104,7 +104,7 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     story:
       'Between nodes, each part of a message begins with its length. Most lengths are small, and some are not. So protobuf gives a number as many bytes as it needs. Your file reads only the first of them, and a message of 128 bytes or more falls to pieces.',
     file: 'src/wire/grpc.ts',
-    rule: 'the number begins at `from`. Each byte has 7 bits of it, the lowest bits first. If the highest bit of the byte is set, another byte follows. Return the number, and the place after its last byte.',
+    rule: 'the number begins at `from`. Each byte has 7 bits of it, the lowest bits first. If the highest bit of the byte is set, another byte follows. Return the number, and the offset after its last byte.',
     code: `  let value = 0;
   for (let offset = from, scale = 1; ; offset += 1, scale *= 128) {
     const byte = bytes[offset] ?? 0;
@@ -127,9 +127,9 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     title: 'keep keys apart that a decoder would mix up',
     paper: 'nothing; see stages/3-protobuf/README.md, "What proto3 cannot express"',
     story:
-      'A program writes two keys whose bytes are not valid text. Protobuf decoders repair such bytes silently, and put the same sign in their place. So the two keys become one, and the second write replaces the first. Nobody gets an error.',
+      'A program writes two keys whose bytes are not valid text. Protobuf decoders repair such bytes silently, and put the same replacement character in their place. So the two keys become one, and the second write replaces the first. Nobody gets an error.',
     file: 'src/wire/grpc.ts',
-    rule: 'refuse a field of the type `string` whose `content` is not UTF-8, with the error BAD_ENCODING. Its details name the field: `rejectRequest(code, message, { field: field.jsonName })`.',
+    rule: 'reject a field of the type `string` whose `content` is not UTF-8, with the error BAD_ENCODING. Its details name the field: `rejectRequest(code, message, { field: field.jsonName })`.',
     code: `        if (field.type === 'string' && !isUtf8(content)) {
           rejectRequest('BAD_ENCODING', \`"\${field.jsonName}" is not UTF-8\`, { field: field.jsonName });
         }`,
@@ -138,7 +138,7 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     hints: [
       'Node.js can tell whether bytes are valid: the first line of the file imports `isUtf8`.',
       'A field of the type `bytes` may have any content, and so may a message.',
-      "if (field.type === 'string' && !isUtf8(content)) refuse('BAD_ENCODING', …, { field: field.key });",
+      "if (field.type === 'string' && !isUtf8(content)) rejectRequest('BAD_ENCODING', …, { field: field.jsonName });",
     ],
     production:
       'The bytes are checked before they are decoded, because afterwards it is too late. The same check finds fields that this version does not know. A decoder skips them, but one may be a condition on which a newer client relies.',
