@@ -20,7 +20,7 @@ const MEASUREMENT_OVERHEAD_MS = 60;
 const SUBJECT_START_MS = 2_500;
 
 /** Tables that compare with etcd. */
-const ETCD_TABLES = ['etcd', 'bound', 'open', 'values'];
+const ETCD_TABLES = ['etcd', 'open', 'values'];
 
 const USAGE = `usage: npm run bench -- [--quick] [--table NAME,…] [--only WORD,…] [--etcd PATH] [--directory DIR]
                             [--json FILE] [--markdown FILE]
@@ -32,8 +32,8 @@ process of its own, and syncs to a real disk. The speed of a machine changes fro
 measured in turns, and what counts is the ratio between them: the median of the rounds, with the lowest and the highest.
 
   --quick          short and few rounds, for a first look
-  --table NAME,…   only these tables: limit, etcd, bound, open, values, nodes, security, page, start, replay,
-                   logins, snapshots, crowds
+  --table NAME,…   only these tables: limit, etcd, open, values, nodes, security, page, start, replay, logins,
+                   snapshots, crowds
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with
   --etcd PATH      the etcd program to compare with. The default is one that Go builds, or else the one on the path
   --directory DIR  where the nodes keep their data during the run. It must be on a real disk, or fsync costs nothing

@@ -1,4 +1,3 @@
-import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { makeCertificates } from '../../cli/access/certificates.ts';
@@ -57,40 +56,6 @@ export function cluster(
     name: `${size === 1 ? '1 node' : `${size} nodes`}${nameSuffix}`,
     start: directory => startNodes(size, all, directory, undefined, program),
   };
-}
-
-/** A leader and two followers that only copy lines to their disks (see `bare-leader.ts`). */
-export const bareLeader = bare('bare leader');
-
-/** The same with what a store cannot do without: checksums, values in memory, and snapshots. */
-export const bareStore = bare('bare store', ['--store']);
-
-function bare(name: string, flags: readonly string[] = []): Subject {
-  const start = async (directory: string): Promise<RunningSubject> => {
-    mkdirSync(directory, { recursive: true });
-    const script = fileURLToPath(new URL('bare-leader.js', import.meta.url));
-    const startBareProcess = async (name: string, ports: readonly string[]) => {
-      const { child, line } = await startProcess(process.execPath, [
-        script,
-        ...flags,
-        join(directory, name),
-        ...ports,
-      ]);
-      return { child, address: line.replace('listens on ', '') };
-    };
-    const followers = [await startBareProcess('follower-1', []), await startBareProcess('follower-2', [])];
-    const ports = followers.map(({ address }) => address.replace(/.*:/, ''));
-    const leader = await startBareProcess('leader', ports);
-    const all = [leader, ...followers].map(({ child }) => child);
-    return {
-      address: leader.address,
-      pids: all.map(({ pid = 0 }) => pid),
-      stop: async () => {
-        await Promise.all(all.map(stopProcess));
-      },
-    };
-  };
-  return { name, start };
 }
 
 /** A cluster whose nodes and clients speak TLS. */

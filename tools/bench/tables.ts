@@ -1,8 +1,6 @@
 import type { Etcd } from './etcd.ts';
 import type { ClientKind, Operation } from './requests.ts';
 import {
-  bareLeader,
-  bareStore,
   cluster,
   echo,
   encrypted,
@@ -142,33 +140,6 @@ function etcdTable(etcd: Etcd): Table {
         : []),
       ...(etcd.hasGoClient ? labelled('Node client', rowsOf(other, 'etcd3')) : []),
     ],
-  };
-}
-
-function boundTable(etcd: Etcd | undefined): Table {
-  const sizes = [
-    ['', DEFAULT_VALUE_CHARS] as const,
-    ...VALUE_SIZES.slice(1).map(([label, size]) => [`, ${label}`, size] as const),
-  ];
-  return {
-    name: 'bound',
-    title: 'What bounds a write',
-    about:
-      'Compared with a leader and two followers on the same platform that only write each line to their disks, and sync ' +
-      'it. The bare store also has checksums, keeps the values in memory, and writes snapshots. Each caller of raftline ' +
-      'has its own socket. Values have 100 bytes, or as many as the row says.',
-    loads: CLOSED_LOOP_LOADS.slice(0, 2),
-    shows: 'ratio',
-    rows: sizes.flatMap(([label, size]) => {
-      const writes = (subject: Subject, clientKind: ClientKind) =>
-        rowsOf(subject, clientKind, size)
-          .filter(({ op }) => op === 'set')
-          .map(row => ({ ...row, name: `${row.name}${label}` }));
-      const others = etcd === undefined ? [] : writes(etcdCluster(etcd, 3), etcdClientKind(etcd));
-      const stores = [...writes(bareStore, 'lines'), ...writes(cluster(3), 'lines')];
-      const compared = comparedWith(`${bareLeader.name}${label}`, [...stores, ...others]);
-      return [...writes(bareLeader, 'lines'), ...compared];
-    }),
   };
 }
 
@@ -326,7 +297,6 @@ export function allTables(etcd: Etcd | undefined): Table[] {
   return [
     limitTable(),
     ...(etcd === undefined ? [] : [etcdTable(etcd)]),
-    boundTable(etcd),
     openTable(etcd),
     valuesTable(etcd),
     nodesTable(),
