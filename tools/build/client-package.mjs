@@ -1,4 +1,4 @@
-// `npm run client`: the client library as a package of its own, `raftline-client`, for those who want nothing else.
+// `npm run client`: builds `raftline-client`, a package that contains only the client library.
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -7,30 +7,37 @@ import { dirname, join, relative, resolve } from 'node:path';
 const NAME = 'raftline-client';
 const ENTRY = 'dist/client/client';
 
-/** Writes the package as an archive into a folder, and returns the path of the archive. `npm`: the command that runs npm. */
-export function packClient(root, destination, [command, ...args] = ['npm']) {
-  return withPackage(root, folder => {
-    const packed = run(command, [...args, 'pack', '--json', '--pack-destination', destination], folder);
+/**
+ * Packs the client package, and returns the path of the tarball.
+ * @param {string} root
+ * @param {string} destination
+ * @param {readonly string[]} npm the command line that runs npm
+ */
+export function packClient(root, destination, npm = ['npm']) {
+  const [command = 'npm', ...args] = npm;
+  return withPackage(root, directory => {
+    const packed = run(command, [...args, 'pack', '--json', '--pack-destination', destination], directory);
     return join(destination, JSON.parse(packed)[0].filename);
   });
 }
 
 /**
- * Commits the files of the package to a branch, and returns the commit. npm cannot install a folder of a repository, but it
- * can install a branch: `npm install git+https://…#BRANCH`. The files of this clone and its index stay as they are.
+ * Commits the package to a branch, and returns the commit. npm cannot install a subdirectory of a repository, but it can
+ * install a branch: `npm install git+https://…#BRANCH`. The work tree and index of this clone are not touched.
+ * @param {string} root
+ * @param {string} branch
  */
 export function commitClient(root, branch) {
-  return withPackage(root, (folder, { version }) => {
-    const git = (args, env = {}) => run('git', args, root, env).trim();
-    const index = join(dirname(folder), 'index');
-    const own = {
-      GIT_INDEX_FILE: index,
-      GIT_WORK_TREE: folder,
+  return withPackage(root, (directory, version) => {
+    const git = (/** @type {string[]} */ args, env = {}) => run('git', args, root, env).trim();
+    const packageEnv = {
+      GIT_INDEX_FILE: join(dirname(directory), 'index'),
+      GIT_WORK_TREE: directory,
       GIT_DIR: git(['rev-parse', '--absolute-git-dir']),
     };
-    // Some of the files are ignored where they are built.
-    run('git', ['add', '--all', '--force', '.'], folder, own);
-    const tree = git(['write-tree'], own);
+    // --force, because build output is git-ignored.
+    run('git', ['add', '--all', '--force', '.'], directory, packageEnv);
+    const tree = git(['write-tree'], packageEnv);
     const [parent] = git(['for-each-ref', '--format=%(objectname)', `refs/heads/${branch}`]).split('\n');
     if (parent && git(['rev-parse', `${parent}^{tree}`]) === tree) return parent;
     const parents = parent ? ['-p', parent] : [];
@@ -41,43 +48,51 @@ export function commitClient(root, branch) {
   });
 }
 
-/** Calls `use` with a temporary folder that has the files of the package. */
+/**
+ * Calls `use` with a temporary directory that contains the package.
+ * @param {string} root
+ * @param {(directory: string, version: string) => string} use
+ */
 function withPackage(root, use) {
   const temporary = mkdtempSync(join(tmpdir(), 'raftline-client-'));
   try {
-    const folder = join(temporary, NAME);
-    const manifest = writePackage(root, folder);
-    return use(folder, manifest);
+    const directory = join(temporary, NAME);
+    return use(directory, writePackage(root, directory).version);
   } finally {
     rmSync(temporary, { recursive: true, force: true });
   }
 }
 
-function writePackage(root, folder) {
-  const code = reach(root, `${ENTRY}.js`);
-  const types = reach(root, `${ENTRY}.d.ts`);
+/** @param {string} root @param {string} directory */
+function writePackage(root, directory) {
+  const code = importGraph(root, `${ENTRY}.js`);
+  const types = importGraph(root, `${ENTRY}.d.ts`);
   const commonJs = [`${ENTRY}.cjs`, `${ENTRY}.d.cts`];
   for (const file of [...code.files, ...types.files, ...commonJs]) {
-    mkdirSync(dirname(join(folder, file)), { recursive: true });
+    mkdirSync(dirname(join(directory, file)), { recursive: true });
     const text = readFileSync(join(root, file), 'utf8')
       // The source maps are larger than everything else, and are in the package `raftline`.
       .replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
-      // gRPC may be missing, and bundlers would refuse that. They do not follow an expression.
+      // gRPC is an optional dependency. Bundlers fail on a missing module, but do not resolve an expression.
       .replace(
         /\bimport\(('[^']*grpc[^']*')\)/,
         'import(/* webpackIgnore: true */ /* @vite-ignore */ $1.trim())',
       );
-    writeFileSync(join(folder, file), text);
+    writeFileSync(join(directory, file), text);
   }
-  cpSync(join(root, 'proto'), join(folder, 'proto'), { recursive: true });
-  copyFileSync(join(root, 'LICENSE'), join(folder, 'LICENSE'));
-  copyFileSync(join(root, 'client', 'README.md'), join(folder, 'README.md'));
+  cpSync(join(root, 'proto'), join(directory, 'proto'), { recursive: true });
+  copyFileSync(join(root, 'LICENSE'), join(directory, 'LICENSE'));
+  copyFileSync(join(root, 'client', 'README.md'), join(directory, 'README.md'));
   const manifest = manifestOf(JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')), code);
-  writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
+  writeFileSync(join(directory, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   return manifest;
 }
 
-/** What is loaded only on demand, which is gRPC, has to be installed only by those who use it. */
+/**
+ * Packages that are only imported dynamically (gRPC) become optional peer dependencies.
+ * @param {Record<'version' | 'license' | 'type', string> & Record<'engines' | 'exports' | 'dependencies', Record<string, unknown>>} manifest
+ * @param {{ needed: string[], onDemand: string[] }} packages
+ */
 function manifestOf({ version, license, type, engines, exports, dependencies }, { needed, onDemand }) {
   const optional = onDemand.filter(name => !needed.includes(name));
   return {
@@ -96,33 +111,41 @@ function manifestOf({ version, license, type, engines, exports, dependencies }, 
 }
 
 /**
- * All files that a built file imports, directly or not, and the packages: those that it needs, and those that it loads on
- * demand.
+ * The files and packages that a built file imports, transitively. `needed` lists the packages that are imported statically.
+ * @param {string} root
+ * @param {string} entry
  */
-function reach(root, entry) {
+function importGraph(root, entry) {
+  /** @type {Set<string>} */
   const files = new Set();
+  /** @type {Set<string>} */
   const packages = new Set();
-  const later = [];
+  /** @type {[from: string, name: string][]} */
+  const dynamicImports = [];
+  /** @param {string} from @param {string} name */
   const follow = (from, name) => {
     if (name.startsWith('.')) visit(relative(root, resolve(root, dirname(from), name)));
-    else if (!name.startsWith('node:')) packages.add(/^(?:@[^/]+\/)?[^/]+/.exec(name)[0]);
+    else if (!name.startsWith('node:')) packages.add(/^(?:@[^/]+\/)?[^/]+/.exec(name)?.[0] ?? name);
   };
+  /** @param {string} path */
   const visit = path => {
-    // Declarations name the sources of others.
+    // Declaration files import each other by their source names.
     const file = path.replace(/(?<!\.d)\.ts$/, '.d.ts');
     if (files.has(file)) return;
     files.add(file);
     const text = readFileSync(join(root, file), 'utf8');
-    for (const [, name] of text.matchAll(/\bimport\(['"]([^'"]+)['"]\)/g)) later.push([file, name]);
-    for (const [, name] of text.matchAll(/^(?:import|export)\b[^'"`;=()]*['"]([^'"]+)['"]/gm))
+    for (const [, name = ''] of text.matchAll(/\bimport\(['"]([^'"]+)['"]\)/g))
+      dynamicImports.push([file, name]);
+    for (const [, name = ''] of text.matchAll(/^(?:import|export)\b[^'"`;=()]*['"]([^'"]+)['"]/gm))
       follow(file, name);
   };
   visit(entry);
   const needed = [...packages];
-  for (const [from, name] of later) follow(from, name);
+  for (const [from, name] of dynamicImports) follow(from, name);
   return { files, needed, onDemand: [...packages] };
 }
 
+/** @param {string} command @param {string[]} args @param {string} cwd */
 function run(command, args, cwd, env = {}) {
   const { status, stdout, stderr, error } = spawnSync(command, args, {
     cwd,

@@ -1,17 +1,18 @@
-// The parts of Node.js that a simulated node needs, for the simulator in a browser. The
-// simulated world replaces disks, sockets and processes, so most of these are never called.
+// Browser shims for the Node.js modules that a simulated node imports. The simulator replaces disks, sockets and processes,
+// so most of these are never called.
 const { sha256 } = require('@noble/hashes/sha2.js');
 const { Buffer } = require('buffer');
 
 function missing() {
-  throw new Error('this function of Node.js does not exist in a browser');
+  throw new Error('this Node.js function is not available in a browser');
 }
 
 class Hash {
   #hash = sha256.create();
 
-  update(text) {
-    this.#hash.update(typeof text === 'string' ? Buffer.from(text) : text);
+  /** @param {string | Uint8Array} data */
+  update(data) {
+    this.#hash.update(typeof data === 'string' ? Buffer.from(data) : data);
     return this;
   }
 
@@ -21,24 +22,27 @@ class Hash {
     return copy;
   }
 
+  /** @param {BufferEncoding} encoding */
   digest(encoding) {
     return Buffer.from(this.#hash.digest()).toString(encoding);
   }
 }
 
-const TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {
+const CRC_TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {
   let rest = byte;
   for (let bit = 0; bit < 8; bit += 1) rest = rest & 1 ? (rest >>> 1) ^ 0xedb88320 : rest >>> 1;
   return rest;
 });
 
+/** @param {string | Uint8Array} data */
 function crc32(data, start = 0) {
   let sum = ~start;
   for (const byte of typeof data === 'string' ? Buffer.from(data) : data)
-    sum = TABLE[(sum ^ byte) & 255] ^ (sum >>> 8);
+    sum = (CRC_TABLE[(sum ^ byte) & 255] ?? 0) ^ (sum >>> 8);
   return ~sum >>> 0;
 }
 
+/** @param {unknown} a @param {unknown} b @returns {boolean} */
 function isDeepStrictEqual(a, b) {
   if (Object.is(a, b)) return true;
   if (typeof a !== 'object' || typeof b !== 'object' || a === null || b === null) return false;
@@ -46,25 +50,30 @@ function isDeepStrictEqual(a, b) {
   return (
     Array.isArray(a) === Array.isArray(b) &&
     names.length === Object.keys(b).length &&
-    names.every(name => Object.hasOwn(b, name) && isDeepStrictEqual(a[name], b[name]))
+    names.every(
+      name => Object.hasOwn(b, name) && isDeepStrictEqual(Reflect.get(a, name), Reflect.get(b, name)),
+    )
   );
 }
 
-const join = (...parts) => parts.join('/').replace(/\/+/g, '/');
-const dirname = path => path.replace(/\/[^/]*$/, '') || '/';
+const join = (/** @type {string[]} */ ...parts) => parts.join('/').replace(/\/+/g, '/');
+const dirname = (/** @type {string} */ path) => path.replace(/\/[^/]*$/, '') || '/';
 
 module.exports = {
-  'node:buffer': { isAscii: bytes => bytes.every(byte => byte < 128), isUtf8: missing },
+  'node:buffer': {
+    isAscii: (/** @type {Uint8Array} */ bytes) => bytes.every(byte => byte < 128),
+    isUtf8: missing,
+  },
   'node:child_process': { spawn: missing },
   'node:crypto': {
     createHash: () => new Hash(),
-    randomBytes: count => Buffer.from(crypto.getRandomValues(new Uint8Array(count))),
+    randomBytes: (/** @type {number} */ count) => Buffer.from(crypto.getRandomValues(new Uint8Array(count))),
   },
   'node:dns': {},
   'node:events': { once: missing },
   'node:fs': { readFileSync: () => '{"name":"raftline","version":"simulated"}' },
   'node:module': { createRequire: () => () => require('sorted-btree') },
-  'node:net': { isIP: text => (/^[\d.]+$/.test(text) ? 4 : 0) },
+  'node:net': { isIP: (/** @type {string} */ text) => (/^[\d.]+$/.test(text) ? 4 : 0) },
   'node:path': { join, dirname },
   'node:perf_hooks': {},
   'node:stream': { Transform: class {} },

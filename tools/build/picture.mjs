@@ -5,16 +5,21 @@ import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
-const load = path => import(pathToFileURL(join(root, 'dist', path)));
+const load = (/** @type {string} */ path) => import(pathToFileURL(join(root, 'dist', path)).href);
+/** @type {typeof import('../../lab/cluster/page-server.ts')} */
 const { PageServer } = await load('lab/cluster/page-server.js');
+/** @type {typeof import('../../test/lab/web/browser.ts')} */
 const { openBrowser } = await load('test/lab/web/browser.js');
 
 /** With this seed the same nodes lead in every picture. */
 const SEED = 7;
 const [file = join(root, 'docs', 'picture.webp')] = process.argv.slice(2);
 
-/** A PNG of a whole page is too large for a README. The browser converts it to a smaller format. */
-async function packed(png) {
+/**
+ * A PNG of the whole page is too large for a README, so the browser converts it.
+ * @param {Buffer} png
+ */
+async function toWebp(png) {
   const page = await browser.newPage();
   const url = await page.evaluate(
     async source => {
@@ -24,7 +29,7 @@ async function packed(png) {
       const canvas = document.createElement('canvas');
       canvas.width = image.width;
       canvas.height = image.height;
-      canvas.getContext('2d').drawImage(image, 0, 0);
+      canvas.getContext('2d')?.drawImage(image, 0, 0);
       return canvas.toDataURL('image/webp', 0.92);
     },
     `data:image/png;base64,${png.toString('base64')}`,
@@ -38,7 +43,7 @@ const browser = await openBrowser();
 try {
   const page = await browser.newPage({ viewport: { width: 1280, height: 720 }, colorScheme: 'light' });
   await page.goto(`${address}#stage-8-${SEED}`);
-  const type = async line => {
+  const type = async (/** @type {string} */ line) => {
     await page.fill('#line', line);
     await page.press('#line', 'Enter');
     await page.waitForTimeout(150);
@@ -65,7 +70,7 @@ try {
   await page.locator('body').click({ position: { x: 5, y: 300 } });
   await page.keyboard.press('Space');
   await page.waitForTimeout(300);
-  writeFileSync(file, await packed(await page.screenshot()));
+  writeFileSync(file, await toWebp(await page.screenshot()));
 } finally {
   await browser.close();
   await server.close();

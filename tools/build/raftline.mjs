@@ -1,5 +1,5 @@
-// Runs `npm start`, `npm test`, `npm run check` and the other scripts. It first installs packages and builds, if necessary,
-// and says so. This is plain JavaScript, because it runs before any build.
+// Runs `npm start`, `npm test`, `npm run check` and the other scripts. It first installs packages and builds, if necessary.
+// This is plain JavaScript because it runs before any build; `npm run check` checks its JSDoc types.
 import { spawn, spawnSync } from 'node:child_process';
 import {
   chmodSync,
@@ -19,15 +19,17 @@ import { dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { buildPage, pageFiles } from './page.mjs';
 
-const say = text => console.error(`raftline: ${text}`);
+const log = (/** @type {string} */ message) => console.error(`raftline: ${message}`);
+const codeOf = (/** @type {unknown} */ error) => /** @type {NodeJS.ErrnoException} */ (error).code;
+const load = (/** @type {string} */ path) => import(pathToFileURL(path).href);
 
-/** Prints an error, and ends with this status. */
-function fail(text, status = 1) {
-  say(text);
+/** @param {string} message @returns {never} */
+function fail(message, status = 1) {
+  log(message);
   process.exit(status);
 }
 
-const [major, minor] = process.versions.node.split('.').map(Number);
+const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
 if (major < 20 || (major === 20 && minor < 19)) {
   fail(
     `needs Node 20.19 or newer, and this is ${process.versions.node}: see https://nodejs.org, or nvm install 20`,
@@ -35,12 +37,13 @@ if (major < 20 || (major === 20 && minor < 19)) {
 }
 
 const root = resolve(fileURLToPath(new URL('../..', import.meta.url)));
-const at = (...path) => join(root, ...path);
+const at = (/** @type {string[]} */ ...path) => join(root, ...path);
 const sources = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bin', 'tools', 'test'];
 const stamp = at('dist', '.built');
 /**
- * The bundled files. The program has its start, the verbs that only send requests, and everything else. The library is for
- * `require` where that cannot load ES modules, as in Jest.
+ * Bundles by entry point. The CLI is split into its entry, the commands that only send requests, and the rest. The library is
+ * bundled for a `require` that cannot load ES modules, as in Jest.
+ * @type {Record<string, string>}
  */
 const bundles = {
   'bin/raftline.js': 'raftline.cjs',
@@ -59,71 +62,94 @@ const npm = isWindows
 
 /**
  * Runs a command in this terminal, forwards signals to it, and resolves with its exit status. With `isGroup`, the signals also
- * go to the processes that it has started. When the command ends, the remaining ones are killed. Windows does all of this itself:
+ * go to the processes that it has started. When the command exits, the remaining ones are killed. Windows does all of this itself:
  * Ctrl-C reaches each process of a console, and children end with their parent.
+ * @param {string} command
+ * @param {string[]} args
+ * @returns {Promise<number>}
  */
-function status(command, args, { isGroup = false } = {}) {
+function run(command, args, { isGroup = false } = {}) {
   return new Promise(resolve => {
     const child = spawn(command, args, { cwd: root, stdio: 'inherit', detached: isGroup && !isWindows });
-    let handedOn;
-    const handOn = signal => {
-      handedOn = signal;
+    /** @type {NodeJS.Signals | undefined} */
+    let forwarded;
+    const forward = (/** @type {NodeJS.Signals} */ signal) => {
+      forwarded = signal;
       if (isWindows) return;
       // Ctrl-C in a terminal reaches the child, too. Forwarding it would send a second signal, and cut its shutdown short.
       if (isGroup) killGroup(child, signal);
       else if (signal !== 'SIGINT' || !process.stdin.isTTY) child.kill(signal);
     };
     const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'];
-    for (const signal of signals) process.on(signal, handOn);
-    const done = code => {
-      for (const signal of signals) process.off(signal, handOn);
+    for (const signal of signals) process.on(signal, forward);
+    const done = (/** @type {number} */ code) => {
+      for (const signal of signals) process.off(signal, forward);
       if (isGroup && !isWindows) killGroup(child, 'SIGKILL');
       resolve(code);
     };
     child.on('error', error => {
-      say(`cannot run ${command}: ${error.message}`);
+      log(`cannot run ${command}: ${error.message}`);
       done(127);
     });
     child.on('exit', (code, signal) => {
       // An interrupted test runner may end with status 0.
-      const cause = isGroup && handedOn !== undefined ? handedOn : signal;
-      done(cause === null ? code : 128 + constants.signals[cause]);
+      const cause = isGroup && forwarded !== undefined ? forwarded : signal;
+      done(cause === null ? (code ?? 1) : 128 + constants.signals[cause]);
     });
   });
 }
 
-/** Sends a signal to the process group of a child, if the group still exists. */
+/**
+ * Sends a signal to the process group of a child, if the group still exists.
+ * @param {import('node:child_process').ChildProcess} child
+ * @param {NodeJS.Signals} signal
+ */
 function killGroup({ pid }, signal) {
   try {
     if (pid !== undefined) process.kill(-pid, signal);
   } catch (error) {
-    if (error.code !== 'ESRCH') throw error;
+    if (codeOf(error) !== 'ESRCH') throw error;
   }
 }
 
-/** Runs a tool of node_modules. If it fails, this process ends with the same status. */
+/**
+ * Runs a tool from node_modules. If it fails, this process exits with the same status.
+ * @param {string} name
+ * @param {string[]} args
+ */
 async function tool(name, ...args) {
-  endUnlessZero(await status(process.execPath, [at('node_modules', name), ...args]));
+  exitOnFailure(await run(process.execPath, [at('node_modules', name), ...args]));
 }
 
-function endUnlessZero(code) {
+/** @param {number} code */
+function exitOnFailure(code) {
   if (code !== 0) process.exit(code);
 }
 
-/** The path of a file relative to a folder, with `/` on every system. */
-const pathIn = (folder, file) => relative(folder, file).replaceAll(sep, '/');
+/**
+ * The path of a file relative to a directory, with `/` on every system.
+ * @param {string} directory
+ * @param {string} file
+ */
+const pathIn = (directory, file) => relative(directory, file).replaceAll(sep, '/');
 
-/** Every file below a folder, as paths relative to the root. */
-function files(folder) {
-  if (!existsSync(at(folder))) return [];
-  return readdirSync(at(folder), { recursive: true, withFileTypes: true })
+/**
+ * Every file below a directory, as paths relative to the root.
+ * @param {string} directory
+ */
+function files(directory) {
+  if (!existsSync(at(directory))) return [];
+  return readdirSync(at(directory), { recursive: true, withFileTypes: true })
     .filter(entry => entry.isFile())
     .map(entry => pathIn(root, join(entry.parentPath, entry.name)));
 }
 
-const time = path => (existsSync(path) ? statSync(path).mtimeMs : 0);
+const mtime = (/** @type {string} */ path) => (existsSync(path) ? statSync(path).mtimeMs : 0);
 
-/** The packages of a lock file, by their paths; none if the file is missing or invalid. */
+/**
+ * The packages of a lock file, by their paths; none if the file is missing or invalid.
+ * @param {string} path
+ */
 function packages(path) {
   try {
     return Object.entries(JSON.parse(readFileSync(path, 'utf8')).packages).filter(([name]) => name !== '');
@@ -134,19 +160,19 @@ function packages(path) {
 
 /** Whether node_modules has every package of the lock file, in the right version. */
 function isInstalled() {
-  const there = new Map(packages(at('node_modules', '.package-lock.json')));
+  const installed = new Map(packages(at('node_modules', '.package-lock.json')));
   return (
     packages(at('package-lock.json')).every(
-      ([path, { version, optional }]) => optional || there.get(path)?.version === version,
-    ) && [...there.keys()].every(path => existsSync(at(path, 'package.json')))
+      ([path, { version, optional }]) => optional || installed.get(path)?.version === version,
+    ) && [...installed.keys()].every(path => existsSync(at(path, 'package.json')))
   );
 }
 
 async function install() {
-  say('installing packages (npm ci), once');
+  log('installing packages (npm ci), once');
   const flags = ['--no-fund', '--no-audit', '--include=dev', '--ignore-scripts', '--loglevel=error'];
-  const [command, ...args] = [...npm, 'ci', ...flags];
-  const code = await status(command, args);
+  const [command = 'npm', ...args] = [...npm, 'ci', ...flags];
+  const code = await run(command, args);
   if (code > 128) process.exit(code);
   if (code !== 0 || !isInstalled())
     fail('the packages are not installed. This needs npm and, once, its registry: go online and try again');
@@ -155,37 +181,39 @@ async function install() {
 const wantedSources = () => sources.flatMap(files).filter(file => file.endsWith('.ts'));
 /** The types that are written by hand. The compiler does not copy them. */
 const declarations = () => files('client').filter(file => file.endsWith('.d.cts'));
-const outputOf = file => at('dist', file.replace(/(?<!\.d)\.ts$/, '.js'));
+const outputOf = (/** @type {string} */ file) => at('dist', file.replace(/(?<!\.d)\.ts$/, '.js'));
 
 /** Whether the last build is complete, and no source was changed, added or removed since. */
 function isBuilt() {
-  const built = time(stamp);
+  const built = mtime(stamp);
   const wanted = wantedSources();
   return (
     built > 0 &&
     readFileSync(stamp, 'utf8') === wanted.sort().join('\n') &&
     [...wanted, ...declarations(), ...pageFiles(root), 'tsconfig.json', 'package-lock.json'].every(
-      file => time(at(file)) <= built,
+      file => mtime(at(file)) <= built,
     ) &&
     wanted.every(file => existsSync(outputOf(file))) &&
     Object.values(bundles).every(file => existsSync(at('dist', file)))
   );
 }
 
+/** @param {boolean} isForced */
 async function build(isForced) {
-  say('building (tsc)');
+  log('building (tsc)');
   const wanted = wantedSources();
   // Without its stamp, a build counts as unfinished. So an interrupted build is repeated.
   rmSync(stamp, { force: true });
   // With its old build information, the compiler would not write files again that were deleted from dist.
   if (isForced || !wanted.every(file => existsSync(outputOf(file))))
-    for (const notes of ['.tsbuildinfo', '.tsbuildinfo-page']) rmSync(at('dist', notes), { force: true });
+    for (const buildInfo of ['.tsbuildinfo', '.tsbuildinfo-page'])
+      rmSync(at('dist', buildInfo), { force: true });
   const known = new Set(wanted);
   for (const file of files('dist')) {
     const source = pathIn('dist', file).replace(/(\.d)?\.(ts|js)(\.map)?$/, '.ts');
     if (/\.(ts|js)(\.map)?$/.test(file) && !known.has(source)) rmSync(at(file));
   }
-  const began = new Date();
+  const startedAt = new Date();
   await tool('typescript/bin/tsc', '-p', '.');
   for (const file of declarations()) copyFileSync(at(file), at('dist', file));
   await bundle();
@@ -195,13 +223,13 @@ async function build(isForced) {
     await buildPage(root);
   }
   writeFileSync(stamp, wanted.sort().join('\n'));
-  utimesSync(stamp, began, began); // so a source that was saved during the build counts as newer
+  utimesSync(stamp, startedAt, startedAt); // so a source that was saved during the build counts as newer
 }
 
 /** Bundles the program into a few files. Loading a hundred modules would take longer than most commands. */
 async function bundle() {
   const { build: bundleFile } = await import('esbuild');
-  /** A part that is loaded only when it is needed stays in its own file. */
+  /** Keeps dynamically imported bundles in their own files. @type {import('esbuild').Plugin} */
   const parts = {
     name: 'parts',
     setup: ({ onResolve }) =>
@@ -236,8 +264,11 @@ async function bundle() {
   if (status === 0) writeFileSync(at('dist', 'raftline.1'), stdout);
 }
 
-/** Installs packages and builds, if necessary. If several processes do this at the same time, all but one wait. */
-async function makeReady(isForced) {
+/**
+ * Installs packages and builds, if necessary. If several processes do this at the same time, all but one wait.
+ * @param {boolean} isForced
+ */
+async function ensureBuilt(isForced) {
   if (!isForced && isInstalled() && isBuilt()) return;
   const release = await takeLock();
   if (!isInstalled()) await install();
@@ -256,10 +287,10 @@ async function takeLock() {
       linkSync(mine, lock);
       break;
     } catch (error) {
-      if (error.code !== 'EEXIST') throw error;
+      if (codeOf(error) !== 'EEXIST') throw error;
     }
     if (!isHeld()) rmSync(lock, { force: true });
-    else if (isFirst) say('another process installs or builds: waiting for it');
+    else if (isFirst) log('another process installs or builds: waiting for it');
     await new Promise(resolve => setTimeout(resolve, 100));
   }
   rmSync(mine);
@@ -279,32 +310,39 @@ function isHeld() {
     return true;
   } catch (error) {
     // A lock that has just been released is not removed here: by now it may be that of another process.
-    return error.code === 'EPERM' || error.code === 'ENOENT';
+    return codeOf(error) === 'EPERM' || codeOf(error) === 'ENOENT';
   }
 }
 
-/** Runs another program in this process, so that it gets the signals and the terminal, and sets the exit status. */
-async function become(program, args) {
+/**
+ * Runs another program in this process, so that it gets the signals and the terminal, and sets the exit status.
+ * @param {string} program
+ * @param {string[]} args
+ */
+async function runInProcess(program, args) {
   process.argv = [process.execPath, program, ...args];
-  await import(pathToFileURL(program));
+  await load(program);
 }
 
 /** Ends this process when npm ends, since npm does not always forward signals. `raftline` itself does this already. */
 async function endWithNpm() {
-  const npm = await import(pathToFileURL(at('dist/cli/program/npm.js')));
+  /** @type {typeof import('../../cli/program/npm.ts')} */
+  const npm = await load(at('dist/cli/program/npm.js'));
   npm.endWithNpm();
 }
 
-async function becomeTool(program, args) {
+/** @param {string} program @param {string[]} args */
+async function runToolInProcess(program, args) {
   await endWithNpm();
-  await become(program, args);
+  await runInProcess(program, args);
 }
 
 /** The directories with the slowest tests. They run first, so that no slow test runs alone at the end. */
 const SLOW_TESTS = ['sim', 'tools', 'client', 'lab', 'src/node', 'cli', 'stages'];
 
+/** @param {string[]} specs */
 function slowestFirst(specs) {
-  const rank = spec => {
+  const rank = (/** @type {string} */ spec) => {
     const index = SLOW_TESTS.findIndex(directory => spec.startsWith(`dist/test/${directory}/`));
     return index === -1 ? SLOW_TESTS.length : index;
   };
@@ -325,19 +363,24 @@ function leaveCertificatesToNpm() {
 /** The number of test files that run in parallel. They mostly wait, so it is more than the number of cores. */
 const JOBS = 2 * availableParallelism() + 1;
 
-/** The compiled tests of a directory or file below test/. A number stands for the directory of that stage: `6/failover`. */
+/**
+ * The compiled tests of a directory or file below test/. A number stands for the directory of that stage: `6/failover`.
+ * @param {string[]} specs
+ * @param {string} selector
+ */
 function selectSpecs(specs, selector) {
   const name = selector.replace(/^test\//, '').replace(/(\.test\.ts|\/)$/, '');
   const pattern = name.replace(/[^\w/-]/g, '\\$&').replace(/^(\d+)(-[^/]*)?(?=\/|$)/, 'stages/$1-[^/]+');
   const selected = specs.filter(spec => new RegExp(`^dist/test/${pattern}(/|\\.test\\.js$)`).test(spec));
   if (selected.length > 0) return selected;
-  const suites = new Set(specs.map(spec => /^dist\/test\/(?:stages\/)?([^/]+)/.exec(spec)[1]));
+  const suites = new Set(specs.map(spec => /^dist\/test\/(?:stages\/)?([^/]+)/.exec(spec)?.[1]));
   fail(
     `no tests match ${selector}. Name a stage, or a directory or file below test/: ${[...suites].join(', ')}`,
     2,
   );
 }
 
+/** @param {string[]} selectors @param {string[]} flags */
 async function test(selectors, flags) {
   const all = files('dist/test')
     .filter(path => path.endsWith('.test.js'))
@@ -348,16 +391,17 @@ async function test(selectors, flags) {
   const ways = specs.length > 1 ? ['--parallel', '--jobs', String(JOBS)] : [];
   await endWithNpm();
   const mocha = [at('node_modules', 'mocha', 'bin', 'mocha.js'), ...ways, ...specs, ...flags];
-  endUnlessZero(await status(process.execPath, mocha, { isGroup: true }));
+  exitOnFailure(await run(process.execPath, mocha, { isGroup: true }));
 }
 
-/** The types are right already: every command first builds what has changed, and ends if the compiler finds an error. */
+/** The build has already type-checked everything but these scripts. */
 async function check() {
+  await tool('typescript/bin/tsc', '-p', 'tools/build');
   await tool('@biomejs/biome/bin/biome', 'ci', '.');
-  endUnlessZero(await status(process.execPath, [at('dist/tools/docs/main.js'), '--check']));
+  exitOnFailure(await run(process.execPath, [at('dist/tools/docs/main.js'), '--check']));
   // What the compiler does not check: the direction of imports, whether proto/ and PROTOCOL.md describe every operation,
   // whether an older node could get a command that it does not know, whether the simulator generates every command, and
-  // whether each planted bug still has its place.
+  // whether each mutant still applies.
   await tool(
     'mocha/bin/mocha.js',
     'dist/test/repository/layers.test.js',
@@ -372,29 +416,34 @@ async function check() {
 /** The port of `site --serve`. The simulator prints links to it. */
 const SITE_PORT = 7080;
 
+/** @param {string[]} flags */
 async function site(flags) {
   const { buildSite } = await import('./site.mjs');
-  const folder = await buildSite(root);
-  say(`the page is in ${relative(process.cwd(), folder) || '.'}; any web server can serve it`);
+  const directory = await buildSite(root);
+  log(`the page is in ${relative(process.cwd(), directory) || '.'}; any web server can serve it`);
   if (!flags.includes('--serve')) return;
-  const { PageServer } = await import(pathToFileURL(at('dist/lab/cluster/page-server.js')));
+  /** @type {typeof import('../../lab/cluster/page-server.ts')} */
+  const { PageServer } = await load(at('dist/lab/cluster/page-server.js'));
   const port = flags.includes('--port') ? Number(flags[flags.indexOf('--port') + 1]) : SITE_PORT;
-  const server = new PageServer({ root: folder, port });
+  const server = new PageServer({ root: directory, port });
   try {
-    say(`it is at ${await server.open()} until Ctrl-C`);
+    log(`it is at ${await server.open()} until Ctrl-C`);
   } catch (error) {
-    fail(`port ${port} cannot be used (${error.code}): choose another with --port`);
+    fail(`port ${port} cannot be used (${codeOf(error)}): choose another with --port`);
   }
   await endWithNpm();
 }
 
-/** Packs the client library alone. With `--branch NAME`, it is also committed there, so that npm can install it from git. */
+/**
+ * Packs the client library alone. With `--branch NAME`, it is also committed there, so that npm can install it from git.
+ * @param {string[]} flags
+ */
 async function client(flags) {
   const { commitClient, packClient } = await import('./client-package.mjs');
   const branch = flags.includes('--branch') ? flags[flags.indexOf('--branch') + 1] : undefined;
   if (flags.length > 0 && !branch) fail('client takes only --branch NAME', 2);
-  say(`the client alone is in ${relative(process.cwd(), packClient(root, process.cwd(), npm))}`);
-  if (branch) say(`it is on the branch ${branch}, as commit ${commitClient(root, branch).slice(0, 12)}`);
+  log(`the client alone is in ${relative(process.cwd(), packClient(root, process.cwd(), npm))}`);
+  if (branch) log(`it is on the branch ${branch}, as commit ${commitClient(root, branch).slice(0, 12)}`);
 }
 
 const usage = `usage: node tools/build/raftline.mjs COMMAND
@@ -403,8 +452,8 @@ const usage = `usage: node tools/build/raftline.mjs COMMAND
   test PATH…                a directory or file below test/: test src/state, test 6/failover
   test [STAGE…] --all       also the long tests: more seeds, faults and crash points
   check                     types, lint, format, direction of imports, and whether every operation is described
-  bench [FLAGS]             measures raftline beside an echo server and etcd; see bench --help
-  compat [TRIAL…] [FLAGS]   the clients of etcd against etcd and raftline; see compat --help
+  bench [FLAGS]             measures raftline against an echo server and etcd; see bench --help
+  compat [CASE…] [FLAGS]    the clients of etcd against etcd and raftline; see compat --help
   learn [EXERCISE] [FLAGS]  exercises: write the rules of Raft, and find bugs; see learn --help
   sim [FLAGS]               simulated clusters under random faults; see sim --help
   chaos [FLAGS]             real clusters under random faults; see chaos --help
@@ -443,9 +492,10 @@ const FLAGS = [
   'file',
 ];
 
-const [command, ...rest] = process.argv.slice(2);
+const [command = '', ...rest] = process.argv.slice(2);
+/** @type {Record<string, () => unknown>} */
 const commands = {
-  start: () => become(at('dist/raftline.cjs'), ['lab', ...rest]),
+  start: () => runInProcess(at('dist/raftline.cjs'), ['lab', ...rest]),
   test: () => {
     // test/shared/long.ts reads this variable, and then runs the long tests.
     if (rest.includes('--all')) process.env.RAFTLINE_TEST = 'all';
@@ -455,19 +505,19 @@ const commands = {
     return test(words.slice(0, split), words.slice(split));
   },
   check,
-  bench: () => becomeTool(at('dist/tools/bench/bench.js'), rest),
-  compat: () => becomeTool(at('dist/tools/compat/compat.js'), rest),
-  learn: () => becomeTool(at('dist/lab/exercises/main.js'), rest),
-  sim: () => becomeTool(at('dist/sim/main.js'), rest),
-  chaos: () => becomeTool(at('dist/tools/chaos/main.js'), rest),
-  docs: () => become(at('dist/tools/docs/main.js'), rest),
-  mutate: () => becomeTool(at('dist/tools/mutation/main.js'), rest),
+  bench: () => runToolInProcess(at('dist/tools/bench/bench.js'), rest),
+  compat: () => runToolInProcess(at('dist/tools/compat/compat.js'), rest),
+  learn: () => runToolInProcess(at('dist/lab/exercises/main.js'), rest),
+  sim: () => runToolInProcess(at('dist/sim/main.js'), rest),
+  chaos: () => runToolInProcess(at('dist/tools/chaos/main.js'), rest),
+  docs: () => runInProcess(at('dist/tools/docs/main.js'), rest),
+  mutate: () => runToolInProcess(at('dist/tools/mutation/main.js'), rest),
   site: () => site(rest),
   client: () => client(rest),
   build: () => {},
   prepare: () => {},
 };
-if (!Object.hasOwn(commands, command ?? '')) {
+if (!Object.hasOwn(commands, command)) {
   console.error(usage);
   process.exit(command === '--help' ? 0 : 2);
 }
@@ -480,8 +530,8 @@ if (lost !== undefined) {
     2,
   );
 }
-// npm runs this after an installation in the clone, and before it packs. An installation without the packages that build
-// is one for which somebody has built already.
+// npm runs `prepare` after an install in the clone, and before it packs. An install without dev dependencies cannot build,
+// and is assumed to be built already.
 if (command === 'prepare' && !isInstalled()) process.exit(0);
-await makeReady(command === 'build' && rest.includes('--force'));
-await commands[command]();
+await ensureBuilt(command === 'build' && rest.includes('--force'));
+await commands[command]?.();

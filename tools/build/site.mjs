@@ -1,4 +1,4 @@
-// `npm run site`: the page as static files, for any web server, with the simulator in it.
+// `npm run site`: the page and the simulator as static files, for any web server.
 import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { builtinModules } from 'node:module';
 import { tmpdir } from 'node:os';
@@ -7,8 +7,10 @@ import { pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
 
 /**
- * Writes the page and the simulator into a folder, and returns it. `dist`: the compiled code that is simulated. `replay`: the
- * module that has the class `Replay` for the page.
+ * Writes the page and the simulator into the directory `site`, and returns it.
+ * @param {string} root
+ * @param {string} site
+ * @param {{ dist?: string, replay?: string }} options the compiled code to simulate, and the module that exports `Replay`
  */
 export async function buildSite(
   root,
@@ -26,10 +28,17 @@ export async function buildSite(
   return site;
 }
 
-/** Bundles the simulator with two versions of the production code, since some seeds upgrade their nodes. */
+/**
+ * Bundles the simulator with two versions of the production code, since some seeds run a rolling upgrade.
+ * @param {string} root
+ * @param {Record<'dist' | 'replay' | 'outfile', string>} paths
+ * @param {string} temporary
+ */
 async function bundleSimulator(root, { dist, replay, outfile }, temporary) {
-  const variants = await import(pathToFileURL(join(dist, 'sim', 'variants.js')));
+  /** @type {typeof import('../../sim/variants.ts')} */
+  const variants = await import(pathToFileURL(join(dist, 'sim', 'variants.js')).href);
   const next = variants.makeVariant(temporary, ['src', 'stages'], variants.NEXT_VERSION_PATCHES);
+  /** @param {string} tree @param {string} name */
   const importBuild = (tree, name) => `
     import { openLocked as ${name}1 } from ${JSON.stringify(join(tree, 'src/disk/journal-open.js'))};
     import { RaftNode as ${name}2 } from ${JSON.stringify(join(tree, 'src/node/raft-node.js'))};
