@@ -8,11 +8,11 @@ import { Raft as Raft8 } from './8-membership/raft.ts';
 
 type CoreFactory = RaftStage['makeCore'];
 
-/** The Raft of each stage from 4 on, for its nodes and for the page that shows them. */
+/** The Raft core of each stage from 4 on, used by real nodes and by the lab's web page. */
 export const RAFT_STAGES: readonly {
   readonly number: number;
   readonly title: string;
-  /** Makes the core of a node. Stages 4 and 5 need to know the leader, which never changes there. */
+  /** Stages 4 and 5 need the id of their fixed leader; later stages ignore it. */
   readonly make: (leader: string) => CoreFactory;
 }[] = [
   {

@@ -9,9 +9,10 @@ import type { Codec, Frame } from '../ports/transport.ts';
 import type { Entry } from '../raft/log.ts';
 import type { AppendEntries, InstallSnapshot, Message } from '../raft/messages.ts';
 import { type ForwardMessage, isForwardMessage } from './forwarding.ts';
+import type { ExtendedHeartbeat, ExtendedHeartbeatResponse } from './heartbeat-extensions.ts';
 
 /** The messages between nodes, from stage 4 on. */
-export type NodeMessage = Message | ForwardMessage;
+export type NodeMessage = Message | ExtendedHeartbeat | ExtendedHeartbeatResponse | ForwardMessage;
 
 /** The fields that each message must have. */
 export const MESSAGE_FIELDS: {

@@ -1,27 +1,26 @@
 import { MAX_TIMER_MS } from '../wire/limits.ts';
 
 /**
- * The most milliseconds that one kind of long work may take in a turn of the event loop. Several kinds, and a garbage
- * collection, can fall into one turn. So a request may wait for a multiple of this time.
+ * How long one kind of background work may run in an event-loop iteration. Several kinds and a garbage collection can
+ * share an iteration, so a request may wait for a multiple of this.
  */
 export const TIME_SLICE_MS = 4;
 
-/** A scheduled call that can be stopped. */
 export interface Timer {
   stop(): void;
 }
 
 /** Time and timers. A node has no other source of either, so that a simulation can control both. */
 export interface Clock {
-  /** The time of day, in milliseconds since 1970. It can jump, so it is only for people to read. */
+  /** Wall-clock time in milliseconds since the epoch. It can jump, so never use it for timeouts. */
   date(): number;
-  /** Milliseconds on a monotonic clock. Only the difference of two values has a meaning. */
+  /** Monotonic time in milliseconds. */
   now(): number;
-  /** Runs a function once, at the end of this turn of the event loop, after all input that has arrived. */
+  /** Runs a callback at the end of this event-loop iteration, after all pending input. */
   soon(callback: () => void): void;
-  /** Runs a function once, after this many milliseconds, unless the timer is stopped before. */
+  /** Like `setTimeout`. */
   after(milliseconds: number, callback: () => void): Timer;
-  /** Runs a function about every so many milliseconds, until the timer is stopped. */
+  /** Like `setInterval`. */
   every(milliseconds: number, callback: () => void): Timer;
 }
 
@@ -87,21 +86,19 @@ export class PacedClock implements Clock {
   }
 }
 
-/** The calls of `decideSoon`. They run first at the end of this turn of the event loop. */
 let decideQueue: (() => void)[] = [];
-/** The calls of `sendSoon`. They run after those of `decideSoon`. */
 let sendQueue: (() => void)[] = [];
 let isFlushScheduled = false;
 
-/** Runs a function at the end of this turn of the event loop, after all input that has arrived. */
+/** Runs a callback at the end of this event-loop iteration, after all pending input. */
 export function decideSoon(callback: () => void): void {
   decideQueue.push(callback);
   scheduleFlush();
 }
 
 /**
- * Runs a function after all calls of `decideSoon`, so that all messages of a turn are sent in one write. With a
- * `setImmediate` of its own, the write would wait for the next turn of the event loop.
+ * Runs a callback after all `decideSoon` callbacks, so that the messages of one iteration leave in one write. A
+ * separate `setImmediate` would delay the write until the next iteration.
  */
 export function sendSoon(callback: () => void): void {
   sendQueue.push(callback);
@@ -116,7 +113,7 @@ function scheduleFlush(): void {
 
 function flushQueues(): void {
   isFlushScheduled = false;
-  // Calls that are added to `deciding` from here on run in the next turn.
+  // Callbacks added to `decideQueue` from here on run in the next iteration.
   const decisions = decideQueue;
   decideQueue = [];
   try {
@@ -125,7 +122,7 @@ function flushQueues(): void {
     sendQueue = [];
     for (const callback of sends) callback();
   } finally {
-    // After an error the remaining calls still run, in the next turn.
+    // If a callback throws, the remaining ones run in the next iteration.
     if (decisions.length > 0) decideQueue = [...decisions, ...decideQueue];
     if (decisions.length > 0 || sendQueue.length > 0) scheduleFlush();
   }

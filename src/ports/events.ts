@@ -3,11 +3,11 @@ import { createRequire } from 'node:module';
 import { format } from 'node:util';
 import type debug from 'debug';
 
-/** An event in the life of a node, reported to its operator. */
+/** A structured log event for the operator. */
 export interface NodeEvent {
-  /** The kind of event: a fixed word that programs can search for. */
+  /** A stable identifier that tools can match on. */
   readonly event: string;
-  /** `warn`: the operator should do something about it. `error`: the node ends. */
+  /** `warn`: the operator should act. `error`: the node is exiting. */
   readonly level: 'info' | 'warn' | 'error';
   /** The node that the message is about, if it is about one. */
   readonly node?: string;
@@ -25,7 +25,7 @@ export function addEventsListener(listener: (event: NodeEvent) => void): () => v
   return () => listeners.delete(listener);
 }
 
-/** Whether there are listeners. Without them, nodes need not look for events. */
+/** Lets a node skip detecting events when nobody is listening. */
 export function hasListeners(): boolean {
   return listeners.size > 0;
 }
@@ -36,10 +36,7 @@ export function emitEvent(event: NodeEvent): void {
   if (listeners.size === 0 && event.level !== 'info') printErrorSync(`raftline: ${event.message}`);
 }
 
-/**
- * Writes a line to standard error synchronously, since the process may be about to end. If that fails, the line is
- * lost.
- */
+/** Writes to stderr synchronously, since the process may be about to exit. Failures are ignored. */
 export function printErrorSync(line: string): void {
   try {
     writeSync(2, `${line}\n`);
@@ -48,10 +45,7 @@ export function printErrorSync(line: string): void {
   }
 }
 
-/**
- * The most bytes that may wait for a reader of standard error. Beyond that, lines are dropped, and the next line says
- * how many.
- */
+/** When this much output is waiting for the reader of stderr, further lines are dropped and counted. */
 const MAX_BUFFERED_STDERR_BYTES = 1_048_576;
 
 /** Logs a line, formatted like `util.format`. */
@@ -59,12 +53,9 @@ export type Log = (...parts: unknown[]) => void;
 
 let droppedLines = 0;
 
-/**
- * A logger of the namespace `raftline:NAME`, silent unless `DEBUG` asks for it (`DEBUG=raftline:*`). When standard
- * error is not read, lines are dropped, so that they do not fill the memory.
- */
+/** A `debug` logger for the namespace `raftline:NAME`, enabled with `DEBUG=raftline:*`. */
 export function logger(name: string): Log {
-  // Loading the package would take a tenth of the time in which a node starts.
+  // Loading the package would add about 10% to the startup time.
   if (!process.env.DEBUG) return () => {};
   const createDebug = createRequire(import.meta.url)('debug') as typeof debug;
   const log = createDebug(`raftline:${name}`);

@@ -1,16 +1,16 @@
-/** Tells whether the memory of a node is full, so that the node can refuse changes before V8 ends the process. */
+/** Tracks heap usage, so that a node can reject writes before V8 runs out of memory. */
 export interface MemoryMonitor {
   readonly isFull: boolean;
-  /** Whether this node can apply nothing more. Even removing keys needs some memory first. */
+  /** Whether the node can no longer apply anything. Even removing keys allocates first. */
   readonly isExhausted: boolean;
-  /** Roughly the bytes that are in use besides the store, mostly by connections and watches. */
+  /** Approximate bytes used outside the store, mostly by connections and watches. */
   readonly others: number;
-  /** Bytes in use without garbage, and the most that there may be. */
+  /** The live heap size, and its limit. */
   readonly usedBytes: number;
   readonly maxBytes: number;
-  /** Called regularly. The store knows roughly how many bytes it takes. */
+  /** Called periodically, with the store's estimate of its own size. */
   sample(store: { readonly bytes: number }): void;
-  /** A limit in bytes: the usual one, or less if the memory is small. */
+  /** Scales a byte limit down if the heap is small. */
   capLimit(defaultLimit: number): number;
 }
 

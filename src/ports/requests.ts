@@ -3,12 +3,11 @@ import { defaultTimeoutMs } from '../wire/limits.ts';
 import { isMutating, OPS, type Request } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 
-/** Milliseconds that a request may take. */
 export function timeoutOf({ op, timeout }: Pick<Request, 'op' | 'timeout'>): number {
   return timeout ?? defaultTimeoutMs(op);
 }
 
-/** The outcome of a request whose deadline has passed. A change that has begun may still take effect. */
+/** The outcome of a request whose deadline has passed. A write that has started may still take effect. */
 export function timeoutOutcome(request: Pick<Request, 'op' | 'timeout'>, hasStarted: boolean): Outcome {
   const { op } = request;
   const timeout = timeoutOf(request);
@@ -23,43 +22,42 @@ export function timeoutOutcome(request: Pick<Request, 'op' | 'timeout'>, hasStar
 
 /** Collects the metrics of a node. */
 export interface MetricsRecorder {
-  /** Records a reply, and the milliseconds since its request arrived. */
   recordReply(op: string, outcome: Outcome, elapsedMs: number): void;
-  /** Records how many milliseconds a sync of the log took. */
+  /** Records the duration of a log fsync. */
   recordSync(elapsedMs: number): void;
 }
 
-/** What can become a problem soon, for the metrics. */
+/** Leading indicators of trouble, exported as metrics. */
 export interface HealthMetrics {
   /** The other members, and whether this node is connected to each. */
   readonly connected: readonly (readonly [member: string, isConnected: boolean])[];
-  /** Bytes of the heap in use without garbage, and the most that there may be. */
+  /** The live heap size and its limit, in bytes. */
   readonly heap: { readonly used: number; readonly most: number };
-  /** Whether the disk or the memory is full, so that changes which add data are refused. */
+  /** Whether the disk or memory is full, so that writes which add data are rejected. */
   readonly isFull: boolean;
   /**
-   * When the last backup was complete, in milliseconds since 1970; 0 before the first. Undefined while the level of the
-   * cluster is too low to know it.
+   * When the last backup completed, in milliseconds since the epoch; 0 if never. Undefined below the feature level
+   * that records it.
    */
   readonly backedUp: number | undefined;
 }
 
-/** Carries out the requests that a server receives, and answers each of them, at once or later. */
+/** Executes the requests that a server receives, and replies to each, synchronously or later. */
 export interface Service {
   readonly stage: number;
   /** Whether access control is on. Missing in stages without access control. */
   readonly isAccessControlOn?: boolean;
-  /** The present term of Raft. Missing in stages without a log. */
+  /** The current Raft term. Missing in stages without a log. */
   readonly term?: number;
   /** The latest revision that this node has applied. Missing in stages without a log. */
   readonly rev?: number;
-  /** The last revision whose changes this node has forgotten; 0 if it knows all. Missing in stages without a log. */
+  /** The last revision that was compacted out of the history; 0 if none. Missing in stages without a log. */
   readonly compactedRev?: number;
-  /** Why this node serves no clients: it belongs to no cluster. Undefined while it does. */
+  /** Why this node cannot serve clients yet, because it belongs to no cluster. Undefined once it does. */
   readonly notMemberFailure?: Failure | undefined;
   /** Undefined while this node belongs to no cluster. */
   readonly vitals?: HealthMetrics | undefined;
-  /** Resolves when this node has applied all that is committed by now, or with the reason why it has not. */
+  /** Resolves once this node has applied everything committed so far, or with the failure that prevented it. */
   catchUp?(): Promise<Failure | undefined>;
   /**
    * Checks the `authorization` of a gRPC call or an HTTP request ("Basic …", or "Bearer …" with a token), and resolves
@@ -68,21 +66,21 @@ export interface Service {
    */
   authenticate?(authorization: string, address: string, isRepeat?: boolean): Promise<Identity | Failure>;
   /**
-   * A token that every node accepts in place of a user and a password, until the login ends; undefined when it has.
-   * `password` is the one that the client has just logged in with.
+   * Issues a token that every node accepts instead of a user and password until the login expires; undefined if it
+   * already has. `password` is the one that the client has just logged in with.
    */
   issueToken?(login: number, password: string): string | undefined;
   /** Whether this node can tell at once that an identity or a token belongs to a user or a node. */
   recognizes?(credential: Identity | string): boolean;
   /**
-   * About how many bytes the reply to a request will have. `maxBytes`: the `room` of its responder. Missing in stages
+   * Estimates the size of the reply to a request. `maxBytes` is its responder's `maxReplyBytes`. Missing in stages
    * without a log.
    */
   estimateReply?(request: Request, maxBytes?: number): number;
   execute(request: Request, responder: Responder): void;
 }
 
-/** The requests of one connection that have no id: they take effect, and are answered, in the order sent. */
+/** The requests without an id on one connection. They take effect, and get their replies, in the order sent. */
 export interface Pipeline {
   /** The highest revision in the replies so far. No later reply may show an earlier state. */
   readonly rev: number;
@@ -101,27 +99,27 @@ export interface Responder {
   /** Logs in the connection: its further requests are sent by the user of this login. */
   logIn?(login: number): void;
   /**
-   * The login that the request is sent with (see `kv/access.ts`); undefined without a user. The node that receives the
-   * request sets it, and forwards it with the request.
+   * The login that the request runs under; undefined without a user. The receiving node sets it, and forwards it with
+   * the request.
    */
   login?: number | undefined;
   /** The name in the certificate of the client, if no user has this name. It is forwarded with the request, too. */
   who?: string | undefined;
-  /** The most bytes of the reply to `range` or `list`. Without it, the reply fits on a line. */
+  /** The size limit for the reply to `range` or `list`. By default the reply has to fit on a line. */
   readonly maxReplyBytes?: number | undefined;
-  /** Set for a change that another node forwarded. Only the leader of this term may carry it out. */
+  /** Set on a forwarded write: only the leader of this term may execute it. */
   readonly term?: number | undefined;
   /** `onSent` is called when the reply has been sent. Notifications that are pushed from then on follow the reply. */
   reply(outcome: Outcome, onSent?: () => void): void;
 }
 
 /**
- * Who is at the other end of a connection. `user`: the user in the client certificate. `node`: another node of the
- * cluster, which sends requests like a client. `login`: the login of a client that has sent a user and a password.
+ * The peer of a connection. `user`: the user named by the client certificate. `node`: a cluster member that is acting
+ * as a client. `login`: the id of a password login.
  */
 export interface Identity {
   readonly user?: string | undefined;
-  /** The user in a client certificate that is no login, since the node runs without --tls-client-auth. */
+  /** The user in a client certificate that does not authenticate, because --tls-client-auth is off. */
   readonly ignoredUser?: string | undefined;
   readonly node?: string | undefined;
   readonly login?: number | undefined;
@@ -137,19 +135,19 @@ export interface Client {
   /** Sends a notification. `watch`: the number of its watch. */
   push(notification: Notification, watch?: number): void;
   /**
-   * Encodes a large revision (see `Notification.isLarge`) for this client's protocol. The caller runs these steps in
-   * short turns, and then calls `push`.
+   * Encodes a large revision (see `Notification.isLarge`) for this client's protocol. The caller drives the generator
+   * in time slices, and then calls `push`.
    */
   prepare?(notification: Notification, watch: number): Generator<void, void, void>;
   /** Backpressure: true while the client has so much unread that nothing more should be pushed. */
   readonly isFull: boolean;
   /** True once the connection is closed. */
   readonly isClosed: boolean;
-  /** Calls the listener when the client can take more again, and when it has disconnected. A client has only one. */
+  /** A client has only one listener. */
   setListener(listener: ClientListener): void;
 }
 
-/** Pushes notifications to a client, for example a watch. */
+/** Connection events for a source of notifications, such as a watch. */
 export interface ClientListener {
   /** `isFull` has become false. */
   onDrain(): void;
@@ -160,9 +158,8 @@ export interface ClientListener {
 }
 
 /**
- * The route of a request: changes go through the log, and linearizable reads are confirmed by the leader. Requests on
- * the same route keep their order without waiting. A request without a route waits until all requests before it are
- * answered.
+ * The route of a request: writes go through the log, and linearizable reads are confirmed by the leader. Requests on
+ * the same route stay in order without waiting for each other. A request without a route waits for all earlier ones.
  */
 export function routeOf(request: Request): 'log' | 'leader' | undefined {
   const { kind } = OPS[request.op];
@@ -182,9 +179,8 @@ const MAX_EVENTS_PER_TURN = 20_000;
 /** The events of a notification. */
 export interface NotifiedRevision {
   readonly rev: number;
-  /** How many there are. */
   readonly events: number;
-  /** The fields of the notification with a few of the events at a time, in order. */
+  /** Yields the notification's fields in order, with a few events at a time. */
   chunks(): Iterable<Fields>;
 }
 
@@ -196,8 +192,8 @@ export class Notification {
   readonly revision: NotifiedRevision | undefined;
 
   /**
-   * `parts`: the fields as JSON without the outer braces, if the caller has already serialised them. A long text has
-   * several parts. `fields` may then be a function, which is called only when the fields are needed.
+   * `parts`: the fields as JSON without the outer braces, if the caller has already serialised them. `fields` may
+   * then be a function, which is called lazily.
    */
   constructor(
     fields: Fields | (() => Fields),
@@ -219,20 +215,17 @@ export class Notification {
     return this.#fields;
   }
 
-  /**
-   * The fields as JSON without the outer braces. A long text has several parts, so that it can be written part by part.
-   */
+  /** The fields as JSON without the outer braces. Long JSON is split, so that it can be written incrementally. */
   get parts(): readonly string[] {
     this.#parts ??= [JSON.stringify(this.fields).slice(1, -1)];
     return this.#parts;
   }
 
-  /** The parts in one string. */
   get text(): string {
     return this.parts.length === 1 ? (this.parts[0] as string) : this.parts.join('');
   }
 
-  /** Characters of the text. */
+  /** The length of `text`. */
   get size(): number {
     return this.parts.reduce((sum, { length }) => sum + length, 0);
   }

@@ -1,28 +1,20 @@
 import type { Configuration } from '../raft/configuration.ts';
 import type { Entry, Position, Proposal, Vote } from '../raft/log.ts';
 
-/** The data that one turn of the core has to make durable: first the vote, then the entries. */
+/** What one Ready cycle has to make durable: first the vote, then the entries. */
 export interface Batch {
-  /**
-   * The number of the batch, with which `onDurable` reports it. A batch with only a commit index repeats the last
-   * number.
-   */
+  /** The sequence number that `onDurable` reports. A batch with only a commit index repeats the previous one. */
   readonly mark: number;
   readonly vote: Vote | undefined;
-  /**
-   * The log restarts after this position, which a durable snapshot includes. All earlier entries are discarded (§7).
-   */
+  /** Resets the log to this position, which a durable snapshot covers, discarding all entries (§7). */
   readonly begins?: Position | undefined;
   /** Consecutive entries. The first replaces the entry of the same index, if there is one, and all after it. */
   readonly entries: readonly Entry[];
-  /**
-   * The commit index, if it has changed. After a restart the node applies entries up to there at once. It need not be
-   * durable.
-   */
+  /** The commit index, if it has changed. It lets a restarted node apply entries sooner, and need not be durable. */
   readonly commit: number | undefined;
 }
 
-/** The state that a node finds on its disk when it starts. */
+/** The state recovered from disk at startup. */
 export interface RecoveredState {
   readonly vote: Vote;
   /** The index and term just before the first entry. Both are 0 as long as the log was never compacted. */
@@ -53,27 +45,27 @@ export interface LogExtent {
 export interface Storage<State = unknown> {
   /** Called when batches are durable. The host sets it before it writes. */
   listener: StorageListener | undefined;
-  /** Encodes a command as the entry at a position, which gives its exact size. */
+  /** Encodes a command as a log entry, which also gives its exact size. */
   encode(index: number, term: number, command: object): Proposal;
   write(batch: Batch): void;
-  /** Reads entries from `from` up to `to`, at most `bytes` bytes of them, but at least one. */
+  /** Reads the entries from `from` to `to`, limited to `maxBytes` but at least one. */
   read(from: number, to: number, maxBytes: number): readonly Entry[];
   readonly extent: LogExtent;
   readonly snapshots: SnapshotStorage<State>;
   /**
-   * Drops the entries up to `base`, which the newest snapshot includes. Those after the snapshot before it stay on the
-   * disk, in case the newest gets damaged.
+   * Discards the entries up to `base`, which the newest snapshot covers. Entries after the previous snapshot stay on
+   * disk, as a fallback if the newest gets corrupted.
    */
   compact(base: Position): void;
-  /** The entry after which the log has at most `bytes` bytes. */
+  /** The index after which the log holds at most `maxBytes`. */
   indexWithinBytes(maxBytes: number): number;
-  /** True while the disk is full. Batches then wait, and the node must accept no new changes. */
+  /** True while the disk is full. Batches are then queued, and the node must not accept new writes. */
   readonly isFull: boolean;
   /** Resolves when everything written is durable and the files are closed. */
   close(): Promise<void>;
 }
 
-/** Called by a storage, but never during a call of `write`. */
+/** Never called synchronously from `write`. */
 export interface StorageListener {
   /** All batches up to the one with this `mark` are durable. */
   onDurable(mark: number): void;
@@ -94,37 +86,31 @@ export interface SnapshotChunk {
   readonly hash: string;
 }
 
-/** The first line of a snapshot: the last entry that it includes, and more. */
+/** The first line of a snapshot. Its position is the last entry that the snapshot covers. */
 export interface SnapshotHeader extends Position {
   /** The members at that entry. */
   readonly configuration: Configuration;
-  /**
-   * The position just before the first log entry of the node that wrote the snapshot. That log begins a little earlier
-   * than the snapshot ends, for followers that are behind.
-   */
+  /** The log base of the node that wrote the snapshot. It trails the snapshot, for the sake of lagging followers. */
   readonly base: Position;
 }
 
-/** A snapshot that is being received from a leader, piece by piece. */
+/** A snapshot that is being received from the leader in chunks. */
 export interface SnapshotReceiver<State> {
   readonly position: Position;
   readonly hash: string;
-  /** Bytes received. The next piece must begin at this offset. */
+  /** Bytes received, and thus the offset of the next chunk. */
   readonly size: number;
   /** Whether the snapshot is complete and is being made durable. */
   readonly isSaving: boolean;
-  /** The snapshot, once its last piece has arrived. */
+  /** The snapshot, once its last chunk has arrived. */
   readonly loaded: { readonly head: SnapshotHeader; readonly state: State } | undefined;
   /** Appends the next lines; false if the disk is full. Throws if the lines do not belong to this snapshot. */
   append(lines: readonly string[]): boolean;
 }
 
-/** The text of a snapshot, which is read a few lines at a time. */
+/** A serialised snapshot, read a few lines at a time. */
 export interface SnapshotStream {
-  /**
-   * Returns the next lines, with their newlines: at least one, and more until `isEnough` returns true. Returns an empty
-   * text at the end.
-   */
+  /** Returns the next lines with their newlines: at least one, and more until `isEnough`. Returns '' at the end. */
   read(isEnough: (characters: number) => boolean): string;
   /** Identifies the snapshot; undefined until its last line was read. */
   readonly hash: string | undefined;
@@ -137,9 +123,9 @@ export interface SnapshotStorage<State = unknown> {
   /** The last entry of the snapshot before the newest. The log files keep the entries after it. */
   readonly logRetentionIndex: number;
   /**
-   * Writes a snapshot in short slices, and calls `done` when it is durable. `done` gets undefined if the disk was full
-   * or the write was cancelled. The new snapshot is used only after `promote`. While `isServing` returns true, the slices
-   * leave most of the time to requests.
+   * Writes a snapshot in time slices and calls `done` when it is durable, or with undefined if the disk filled up or
+   * the write was cancelled. The snapshot is not used until `promote`. While `isServing` returns true, requests get
+   * most of the time.
    */
   write(
     header: SnapshotHeader,
@@ -147,7 +133,7 @@ export interface SnapshotStorage<State = unknown> {
     done: (written: SnapshotInfo | undefined) => void,
     isServing?: () => boolean,
   ): void;
-  /** The text of a snapshot that is not written to the disk, for a backup. */
+  /** Serialises a snapshot without writing it to disk, for a backup. */
   openStream(header: SnapshotHeader, records: Iterator<unknown>): SnapshotStream;
   /** Cancels the snapshot that is being written, if there is one. */
   cancelWrite(): void;
@@ -155,9 +141,9 @@ export interface SnapshotStorage<State = unknown> {
   promote(snapshotInfo: SnapshotInfo, isLocal: boolean): void;
   /** Removes all snapshots except the newest two and those in `needed`. */
   prune(needed: readonly Position[]): void;
-  /** Reads about `most` bytes of lines, beginning at `offset`; undefined if the file is missing or damaged. */
-  readChunk(position: Position, offset: number, most: number): SnapshotChunk | undefined;
-  /** Begins to receive a snapshot, and discards any other that was being received; undefined if the disk is full. */
+  /** Reads about `maxBytes` of whole lines from `offset`; undefined if the file is missing or corrupt. */
+  readChunk(position: Position, offset: number, maxBytes: number): SnapshotChunk | undefined;
+  /** Starts receiving a snapshot, discarding any other in progress; undefined if the disk is full. */
   receive(position: Position, hash: string): SnapshotReceiver<State> | undefined;
   /** Makes a complete snapshot durable under its name. */
   save(incoming: SnapshotReceiver<State>, done: (snapshotInfo: SnapshotInfo) => void): void;

@@ -3,7 +3,7 @@
  * message comes from the node that it names, and that it was sent to this node in this cluster.
  */
 export interface Transport<Message> {
-  /** Sends a message, or drops it. False if it is already clear that the message will not arrive. */
+  /** Best effort. Returns false if the message is known to have been dropped. */
   send(to: string, message: Message): boolean;
   /** True while there is a connection to this node. */
   isUp(to: string): boolean;
@@ -14,8 +14,8 @@ export interface TransportListener<Message> {
   /** A connection to a node, or from it, is open again. */
   onLinkUp(to: string): void;
   /**
-   * The connection to a node broke. Messages that it has not answered may or may not have arrived. If `wasUp` is false, the
-   * connection was never open, and no message has left.
+   * The connection to a node was lost. Unacknowledged messages may or may not have arrived. If `wasUp` is false, the
+   * connection never opened and nothing was sent.
    */
   onLinkDown(to: string, wasUp: boolean): void;
 }
@@ -26,11 +26,11 @@ export interface Frame {
   readonly lines: readonly string[];
   /** The lines joined with newlines, if the sender has them in that form. */
   readonly text?: string;
-  /** Each line with its newline, as bytes, if some are long. Then `lines` is only made for a transport that reads it. */
+  /** Each line with its newline, as bytes, if some are long. `lines` is then computed lazily. */
   readonly bytes?: readonly Uint8Array[];
   /** The bytes of all lines, if the sender knows them. */
   readonly size?: number;
-  /** `entries`: clients wait for them. `news`: only the commit index, which the next entries bring, too. */
+  /** `entries`: urgent, since clients are waiting. `news`: only a commit index, which the next append supersedes. */
   readonly brings?: 'entries' | 'news';
 }
 

@@ -1,18 +1,18 @@
-/** The members of a cluster. A configuration is an entry of the log. */
+/** The membership of a cluster. Configurations are stored as log entries (§6). */
 export interface Configuration {
   readonly op: 'configure';
   /** The address of each member, by its id. Members that do not vote are learners. */
   readonly nodes: Readonly<Record<string, string>>;
   readonly voters: readonly string[];
-  /** Set while the configuration is joint (§6): the previous voters. A majority of them must agree, too. */
+  /** The outgoing voters (C_old). Set only during joint consensus, when a majority of them must agree too (§6). */
   readonly old?: readonly string[];
   /** The data-directory id of each node that was added to a running cluster. */
   readonly instances?: Readonly<Record<string, string>>;
-  /** A random number from the first leader. It tells this cluster from another that began with the same list of nodes. */
+  /** A random id chosen by the first leader. It distinguishes clusters bootstrapped from the same node list. */
   readonly origin?: string;
 }
 
-/** The configuration of a node without a cluster: there are no voters, so nothing can be decided. */
+/** The configuration of a node that has not joined a cluster. With no voters, it never has a quorum. */
 export const NO_CONFIGURATION: Configuration = { op: 'configure', nodes: {}, voters: [] };
 
 /** The configuration of a new cluster: all nodes vote. */
@@ -30,7 +30,7 @@ export function isConfiguration(command: unknown): command is Configuration {
   return typeof command === 'object' && command !== null && 'op' in command && command.op === 'configure';
 }
 
-/** The joint configuration between two sets of voters: a majority of each must agree (§6). */
+/** The joint configuration C_old,new, in which decisions need a majority of both voter sets (§6). */
 export function jointConfiguration(from: Configuration, to: Configuration): Configuration {
   return configurationOf({
     nodes: { ...from.nodes, ...to.nodes },
@@ -41,7 +41,7 @@ export function jointConfiguration(from: Configuration, to: Configuration): Conf
   });
 }
 
-/** The configuration after a joint one. Nodes that voted only in the old set are no longer members. */
+/** The configuration C_new that follows a joint one. Nodes that voted only in C_old leave the cluster. */
 export function finalConfiguration({
   nodes,
   voters,
@@ -58,10 +58,9 @@ export function finalConfiguration({
   });
 }
 
-/** What a configuration is made of. */
 type ConfigurationFields = Omit<Configuration, 'op' | 'origin'> & { readonly origin?: string | undefined };
 
-/** Makes a configuration for the log, without its empty fields. */
+/** Builds a configuration entry, omitting empty fields. */
 export function configurationOf({
   nodes,
   voters,
@@ -88,8 +87,8 @@ export function quorumOf({ voters, old }: Configuration): Quorum {
 }
 
 /**
- * The voters whose majority decides. While the configuration is joint (§6), a majority of the old voters and a majority of
- * the new ones must agree. A quorum never changes: a new configuration has a new one.
+ * Majority arithmetic over the voters of one configuration. Joint consensus (§6) requires separate majorities of the
+ * old and the new voters. Immutable: each configuration gets its own.
  */
 export class Quorum {
   readonly #voterSets: readonly (readonly string[])[];
@@ -106,17 +105,17 @@ export class Quorum {
     return this.voters.includes(id);
   }
 
-  /** Whether the voters that pass the test can decide. */
+  /** Whether the voters that satisfy the predicate form a majority. */
   hasMajority(predicate: (id: string) => boolean): boolean {
     return this.#voterSets.every(voters => voters.filter(predicate).length * 2 > voters.length);
   }
 
-  /** Whether so many voters have refused that the others can no longer decide. */
+  /** Whether so many voters have rejected that the rest cannot form a majority. */
   isMajorityImpossible(hasRejected: (id: string) => boolean): boolean {
     return !this.hasMajority(id => !hasRejected(id));
   }
 
-  /** The highest number that a majority has reached. */
+  /** The highest value that a majority has reached, such as the match index that can be committed. */
   majorityValue(valueFor: (id: string) => number): number {
     let lowest = Number.POSITIVE_INFINITY;
     for (const voters of this.#voterSets)
@@ -125,7 +124,7 @@ export class Quorum {
   }
 }
 
-/** The highest number that more than half have reached. It does not sort, since it runs for each answer and the list is short. */
+/** Quadratic, but cheaper than sorting: it runs for every append response, on a handful of values. */
 function highestMajorityValue(values: readonly number[]): number {
   let highest = 0;
   for (const candidate of values) {

@@ -4,15 +4,14 @@ import type { Message, Ready } from './messages.ts';
 import type { LogRetention } from './progress.ts';
 import type { State } from './state.ts';
 
-/** How long things take, in ticks. */
 export interface Timing {
-  /** Milliseconds of a tick; the core itself only counts. */
+  /** Duration of a tick in milliseconds. The core itself only counts ticks. */
   readonly tick: number;
-  /** Between two heartbeats. */
+  /** The heartbeat interval. */
   readonly heartbeatTicks: number;
   /**
-   * The election timeout. A follower that has heard nothing from its leader for this long may vote for another node. It asks
-   * for votes itself after 1 to 2 times as long.
+   * The minimum election timeout. A follower that has not heard from its leader for this long may vote for another
+   * node. It campaigns itself after a random timeout of 1 to 2 times this value.
    */
   readonly electionTicks: number;
 }
@@ -20,19 +19,19 @@ export interface Timing {
 /** Heartbeats every 100 ms, elections after 500 to 1,000 ms. */
 export const DEFAULT_TIMING: Timing = { tick: 50, heartbeatTicks: 2, electionTicks: 10 };
 
-/** What the wiring of every stage from 4 on offers: one replicated log. */
+/** The interface that every stage from 4 on implements: a replicated log. */
 export interface LogCore {
   readonly state: State;
-  /** Handles a message of another node. */
+  /** Handles a message from a peer. */
   step(from: string, message: Message): void;
   tick(): void;
-  /** At the leader: appends commands to the log, and returns the index of the first. */
+  /** Leader only: appends commands to the log and returns the index of the first. */
   propose(proposals: readonly Proposal[]): number;
-  /** Everything up to this mark is durable. */
+  /** Reports that all batches up to `mark` are durable. */
   onDurable(mark: number): void;
-  /** The connection to another node is open again. */
+  /** Reports that the connection to a peer has been (re-)established. */
   onLinkUp(peer: string): void;
-  /** Returns what the host has to send, to write and to apply. */
+  /** Returns what the host has to send, persist and apply. */
   ready(): Ready;
 }
 
@@ -48,49 +47,47 @@ export interface Chapters {
   readonly membership: MembershipCore;
 }
 
-/** The complete Raft core, as its host uses it. For an earlier stage, `completed` adds the missing chapters. */
+/** The complete Raft core as the host sees it. `withDefaultChapters` completes the core of an earlier stage. */
 export interface Core extends LogCore, Chapters {}
 
-/** Confirms reads with a majority, and knows how long the leader was silent. */
+/** Leader liveness and linearizable reads. */
 export interface HeartbeatsCore {
-  /** At a follower: ticks since it last heard its leader. */
+  /** Undefined at the leader. */
   readonly ticksSinceLeader: number | undefined;
-  /** Asks for the index that the reads with this number have to wait for. The answer comes with `ready()`. */
+  /** Requests the read index for a batch of reads. The result arrives in `Ready.reads`. */
   requestReadIndex(readId: number): void;
 }
 
 export interface ElectionCore {
-  /** Ticks since this node last heard from a leader, and after how many it asks for votes. */
+  /** The election timer, in ticks. */
   readonly timer: { readonly elapsed: number; readonly timeout: number } | undefined;
-  /** At the leader: transfers leadership. */
+  /** Ignored unless this node is the leader. */
   transferLeadership(to: string): void;
 }
 
-/** Changes of the members, at the leader. */
+/** Membership changes (§6). */
 export interface MembershipCore {
-  /** The other nodes that this one keeps a connection to, and their addresses. */
+  /** The peers to stay connected to, by id. */
   readonly peerAddresses: Readonly<Record<string, string>>;
-  /** Whether this node may ask for votes. */
   readonly mayCampaign: boolean;
-  /** The log index of the configuration that made this node a member; 0 if it is none. */
+  /** The index of the latest configuration that includes this node; 0 if none does. */
   readonly memberSince: number;
-  /** This node was a member, and was removed. */
   readonly isRemoved: boolean;
   /** Whether a node is or was a member, as far as this log shows. */
   isOrWasMember(id: string): boolean;
-  /** Another member has said that this node was removed. */
+  /** Records a peer's report that this node has been removed. */
   markRemoved(): void;
-  /** Why the members cannot be changed now; undefined when they can. */
+  /** Why a membership change cannot start now; undefined if it can. */
   readonly changeBlocker: ChangeBlocker | undefined;
-  /** The new voters that a change of the members waits for, since they lag behind. Undefined while no change waits. */
+  /** The new voters that the pending change is waiting for. Undefined if no change is pending. */
   readonly laggingVoters: readonly string[] | undefined;
-  /** `force`: the change does not wait until new voters have caught up. */
+  /** `force` skips waiting for the new voters to catch up. */
   proposeChange(to: Configuration, force: boolean): void;
-  /** Cancels a change of the members that still waits. */
+  /** Cancels the pending change, unless it has reached the log. */
   cancelChange(): void;
 }
 
-/** Decides where the log is cut, and which snapshots are sent and installed. `Snapshots` in stage 7 describes each method. */
+/** Log compaction and snapshot transfer. `Snapshots` in stage 7 documents each method. */
 export interface SnapshotCore {
   readonly inFlight: readonly Position[];
   compact(snapshot: Position): void;
@@ -103,20 +100,19 @@ export interface SnapshotCore {
 }
 
 /**
- * Why the members cannot be changed now: this node does not lead, its no-op is not committed, another change is under way,
- * or it transfers leadership.
+ * Why a membership change cannot start: this node is not the leader, its no-op is not committed yet, another change
+ * is in progress, or a leadership transfer is in progress.
  */
 export type ChangeBlocker = 'not-leading' | 'no-op' | 'change' | 'transfer';
 
-/** Stands for what a later stage adds. Nothing calls it in an early stage. */
+/** The host never takes snapshots before stage 7. */
 function unsupported(): never {
   throw new Error('broken invariant: this stage has no snapshots');
 }
 
 /**
- * Completes the Raft of an early stage, so that the same host can run every stage. Without the later chapters, each node
- * answers reads by itself, the leader never changes, the log is never compacted, and the members stay as they were at the
- * beginning.
+ * Fills in the chapters that an early stage lacks, so that one host can run every stage. With these defaults each
+ * node serves reads locally, the leader never changes, the log is never compacted, and membership is static.
  */
 export function withDefaultChapters(raft: LogCore & Partial<Chapters>): Core {
   const { state } = raft;

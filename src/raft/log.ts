@@ -2,24 +2,29 @@
 export interface Entry {
   readonly index: number;
   readonly term: number;
-  /** The command. `null` stands for the no-op. */
+  /** `null` is the no-op. */
   readonly command: unknown;
-  /** The bytes of its record in the log and on the wire. Batches and windows are limited by this size. */
+  /** The size of the encoded record in bytes. It counts against batch and flow-control limits. */
   readonly size: number;
-  /** The entry as a line of the log file. It is made when first needed, and then used unchanged on every node. */
+  /** The encoded log record. It is serialised once, on first use, and every node stores it verbatim. */
   line?: string | undefined;
-  /** The same line with its newline, as bytes, if a long entry was encoded for other nodes, or has come from one. */
+  /**
+   * The same record with its newline, as bytes. Set only for large entries that were sent to or received from a peer.
+   */
   bytes?: Uint8Array | undefined;
 }
 
-/** The term and the vote. They must be on the disk before this node answers anybody (Figure 2, "persistent state"). */
+/**
+ * `currentTerm` and `votedFor` (Figure 2, "Persistent state"). They must be durable before responses that rely on
+ * them.
+ */
 export interface Vote {
   readonly term: number;
   /** The candidate that got this node's vote in this term, or null. */
   readonly votedFor: string | null;
 }
 
-/** The index and term of an entry. They tell which of two logs is more up to date (§5.4.1), and where a log begins. */
+/** The index and term that identify a log entry. */
 export interface Position {
   readonly index: number;
   readonly term: number;
@@ -28,7 +33,7 @@ export interface Position {
 /** A command for the log with its size, and with its record if that is already encoded. */
 export type Proposal = Omit<Entry, keyof Position>;
 
-/** The first entry of each elected leader. When it is committed, everything before it is committed, too (§8). */
+/** The first entry of every elected leader. Committing it commits all entries of earlier terms (§8). */
 export const NO_OP: Proposal = { command: null, size: 32 };
 
 /** Consecutive entries of one term, by their first index. */
@@ -37,15 +42,15 @@ interface TermRun {
   readonly term: number;
 }
 
-/** While the cache holds fewer bytes than this, nothing is removed from it: that would copy the entries that stay. */
+/** Eviction copies the remaining entries, which is not worthwhile for a cache smaller than this. */
 const MIN_CACHE_BYTES_TO_EVICT = 262_144;
 
 /**
- * The log in memory: the term of every entry since the base, and a cache of the latest entries. Older entries are only on
- * the disk, and the host reads them there when a follower needs them. Terms are kept as runs, since there are few.
+ * The in-memory view of the log: the term of every entry after the base, run-length encoded, and a cache of the most
+ * recent entries. The host reads older entries from disk when a follower needs them.
  */
 export class Log {
-  /** The position just before the first entry. A snapshot holds everything up to there (§7). 0 and 0 without one. */
+  /** The position just before the first entry, covered by a snapshot (§7). Index 0 and term 0 if never compacted. */
   #base: Position;
   readonly #termRuns: TermRun[] = [];
   #cache: Entry[] = [];
@@ -67,7 +72,7 @@ export class Log {
     return this.#last;
   }
 
-  /** The first index whose entry is in memory; one beyond the last when none is. */
+  /** The index of the first cached entry; `last.index + 1` if the cache is empty. */
   get firstCachedIndex(): number {
     return this.#cache[0]?.index ?? this.#last.index + 1;
   }
@@ -76,7 +81,7 @@ export class Log {
     return this.#cacheBytes;
   }
 
-  /** The term of an entry, or of the base; undefined outside. */
+  /** The term of an entry or of the base; undefined if the index is out of range. */
   termAt(index: number): number | undefined {
     if (index === this.#last.index) return this.#last.term;
     if (index === this.#base.index) return this.#base.term;
@@ -84,16 +89,14 @@ export class Log {
     return this.#termRuns[this.#findRun(index)]?.term;
   }
 
-  /** Adds entries, each at the index after the one before. */
+  /** Appends entries, whose indexes must continue the log without a gap. */
   append(entries: readonly Entry[]): void {
     for (const entry of entries) {
       if (entry.index !== this.#last.index + 1) {
-        throw new Error(
-          `broken invariant: entry ${entry.index} cannot follow ${this.#last.index} in the log`,
-        );
+        throw new Error(`broken invariant: entry ${entry.index} cannot follow entry ${this.#last.index}`);
       }
       if (entry.term < this.#last.term) {
-        throw new Error(`broken invariant: terms fall from ${this.#last.term} to ${entry.term} in the log`);
+        throw new Error(`broken invariant: log term decreases from ${this.#last.term} to ${entry.term}`);
       }
       if (entry.term !== this.#termRuns.at(-1)?.term)
         this.#termRuns.push({ firstIndex: entry.index, term: entry.term });
@@ -105,7 +108,7 @@ export class Log {
 
   /** Removes the entry at this index and all that follow it. */
   truncate(from: number): void {
-    if (from <= this.#base.index) throw new Error(`broken invariant: ${from} lies before the log's base`);
+    if (from <= this.#base.index) throw new Error(`broken invariant: entry ${from} is compacted`);
     if (from > this.#last.index) return;
     const term = this.termAt(from - 1) ?? this.#base.term;
     while ((this.#termRuns.at(-1)?.firstIndex ?? 0) >= from) this.#termRuns.pop();
@@ -120,11 +123,11 @@ export class Log {
     this.#last = { index: from - 1, term };
   }
 
-  /** Removes the entries up to an index, which a snapshot now replaces. Later entries stay (§7). */
+  /** Discards the entries up to and including `index`, which a snapshot covers (§7). */
   compact(index: number): void {
     if (index <= this.#base.index) return;
     const term = this.termAt(index);
-    if (term === undefined) throw new Error(`broken invariant: ${index} lies beyond the end of the log`);
+    if (term === undefined) throw new Error(`broken invariant: index ${index} is past the end of the log`);
     const obsoleteRuns = this.#termRuns.findIndex(
       (_, runIndex) => (this.#termRuns[runIndex + 1]?.firstIndex ?? this.#last.index + 1) > index + 1,
     );
@@ -135,7 +138,7 @@ export class Log {
     this.#base = { index, term };
   }
 
-  /** Removes everything, and restarts after a snapshot that this log does not match (§7). */
+  /** Discards the whole log and restarts it after a snapshot that it does not match (§7). */
   resetTo(base: Position): void {
     this.#termRuns.length = 0;
     this.#cache = [];
@@ -144,7 +147,7 @@ export class Log {
     this.#last = base;
   }
 
-  /** Entries of a range: at most `bytes` bytes, but at least one entry. None when the first is not in memory. */
+  /** The entries from `from` to `to`, limited to `maxBytes` but at least one. Empty if the first is not cached. */
   cachedEntries(from: number, to: number, maxBytes: number): Entry[] {
     const first = this.firstCachedIndex;
     const maxEnd = Math.min(to, this.#last.index) + 1 - first;
@@ -157,15 +160,15 @@ export class Log {
     return this.#cache.slice(from - first, end);
   }
 
-  /** All entries of a range. Throws when the first is not in memory. */
+  /** The entries from `from` to `to`, inclusive. Throws if the first is not cached. */
   range(from: number, to: number): Entry[] {
     const first = this.firstCachedIndex;
     if (from < first)
-      throw new Error(`broken invariant: entry ${from} is not in memory, whose first is ${first}`);
+      throw new Error(`broken invariant: entry ${from} is not in memory; the cache starts at ${first}`);
     return this.#cache.slice(from - first, to + 1 - first);
   }
 
-  /** Removes entries up to an index from memory, if they are at least half of the cache: the others are copied. */
+  /** Evicts the entries up to an index, but only if they are at least half of the cache, since the rest is copied. */
   evictThrough(throughIndex: number): void {
     const count = Math.min(throughIndex, this.#last.index) + 1 - this.firstCachedIndex;
     if (this.#cacheBytes < MIN_CACHE_BYTES_TO_EVICT || count < this.#cache.length - count) return;
@@ -174,8 +177,8 @@ export class Log {
   }
 
   /**
-   * Removes entries up to an index from memory, oldest first, when the cache is a quarter larger than `bytes`. Their terms
-   * stay known. It does not happen sooner, since the entries that stay are copied.
+   * Evicts the oldest entries, up to `throughIndex` at most, until the cache fits in `maxBytes`. It first lets the
+   * cache grow 25% over the limit, to amortise the cost of copying the rest.
    */
   shrinkCache(throughIndex: number, maxBytes: number): void {
     if (this.#cacheBytes < maxBytes * 1.25) return;
@@ -190,8 +193,8 @@ export class Log {
   }
 
   /**
-   * The last index up to `index` whose term is at most `term`. Two logs cannot agree after it. The leader and the follower
-   * both use it to search for the last entry that they share, and skip a whole term with each message (§5.3).
+   * The last index at or before `index` whose term is at most `term`; the two logs cannot match beyond it. Leader and
+   * follower both use it to skip a whole term per round trip while searching for their last common entry (§5.3).
    */
   findConflictByTerm(index: number, term: number): number {
     let candidate = Math.min(index, this.#last.index);
@@ -201,7 +204,7 @@ export class Log {
     return Math.max(candidate, this.#base.index);
   }
 
-  /** The number of the run that holds an index. */
+  /** Binary search for the run that contains an index. */
   #findRun(index: number): number {
     let low = 0;
     let high = this.#termRuns.length - 1;
@@ -214,7 +217,6 @@ export class Log {
   }
 }
 
-/** Whether a value is a whole number of at least 0, like an index or a term. */
 export function isNonNegativeInteger(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }

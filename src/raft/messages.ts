@@ -5,16 +5,15 @@ interface MessageBase {
   readonly term: number;
 }
 
-/** Entries that the leader has only on its disk, by their first and last index. */
+/** An inclusive range of entries that the leader has evicted from memory. */
 export interface StoredEntryRange {
   readonly from: number;
   readonly to: number;
 }
 
 /**
- * AppendEntries (Figure 2): the entries after `prevIndex`, for a follower whose entry there has `prevTerm`. If the entries
- * are no longer in memory, `stored` says which the host has to read from the disk. The host puts a batch of them into
- * `entries`.
+ * AppendEntries (Figure 2). If the entries are no longer in memory, the core sets `stored` instead, and the host
+ * fills `entries` from disk before sending.
  */
 export interface AppendEntries extends MessageBase {
   readonly type: 'append';
@@ -26,15 +25,15 @@ export interface AppendEntries extends MessageBase {
   readonly commit: number;
 }
 
-/** The follower's log is equal to the leader's up to `match`, and durable. */
+/** The follower's log durably matches the leader's up to index `match`. */
 export interface AppendEntriesAccepted extends MessageBase {
   readonly type: 'appended';
   readonly match: number;
 }
 
 /**
- * The follower has no entry with the term `prevTerm` at `prevIndex`. `hint` is the last index at which its log can be equal
- * to the leader's, and `hintTerm` is the term of its entry there.
+ * The consistency check failed: the follower has no entry with `prevTerm` at `prevIndex`. `hint` is the last index at
+ * which the logs might match, and `hintTerm` is the follower's term at that index.
  */
 export interface AppendEntriesRejected extends MessageBase {
   readonly type: 'append-refused';
@@ -44,49 +43,32 @@ export interface AppendEntriesRejected extends MessageBase {
 }
 
 /**
- * What hosts tell each other about their states, as a part of a heartbeat or of its answer. Raft ignores it, and earlier
- * versions omit it. The leader asks for the hash of the state after the entry `at`, and a follower answers with it. If the
- * leader adds a hash, that is the right one, and a node with another has to stop. `most`: a majority of the voters has it.
+ * A heartbeat. `commit` never exceeds the follower's match index. `round` is a sequence number: responses to round n
+ * from a majority prove that the sender was still the leader when that round started.
  */
-export interface StateHashCheck {
-  readonly at: number;
-  readonly hash?: string;
-  readonly most?: boolean;
-}
-
-/**
- * The leader is alive. `commit` is never beyond the entries that this follower is known to have. `round` counts the leader's
- * heartbeats. Answers of a majority to round n prove that the leader still led when round n began.
- */
-export interface Heartbeat extends MessageBase, Partial<StateHashCheck> {
+export interface Heartbeat extends MessageBase {
   readonly type: 'heartbeat';
   readonly commit: number;
   readonly round: number;
-  /** The leader cannot commit. Like `stuck`, this is only for health checks: Raft ignores it, and earlier versions omit it. */
-  readonly stalled?: boolean;
-  /** The leader has seen no progress from the receiver for several seconds. */
-  readonly stuck?: boolean;
 }
 
-export interface HeartbeatResponse extends MessageBase, Partial<Omit<StateHashCheck, 'most'>> {
+export interface HeartbeatResponse extends MessageBase {
   readonly type: 'heartbeat-answer';
   readonly round: number;
-  /** The follower's memory is full. Omitted when it is not, and by earlier versions. */
+  /** Set while the follower's memory is full. Earlier versions never send it. */
   readonly full?: boolean;
-  /** Logins that the follower has refused, as JSON (see `RefusedLoginReports`). */
-  readonly refused?: string;
 }
 
 /**
- * A follower asks for the index that its reads have to wait for (thesis §6.4). It uses each `number` once, even across
- * restarts, since the answer to an earlier question may still arrive.
+ * A follower requests the read index for a batch of reads (thesis §6.4). It never reuses a `number`, even across
+ * restarts, because the response to an earlier request may still arrive.
  */
 export interface ReadIndex extends MessageBase {
   readonly type: 'read-index';
   readonly number: number;
 }
 
-/** The leader's answer: the reads with this `number` may be answered once `index` is applied. */
+/** The reads of batch `number` may be served once `index` is applied. */
 export interface ReadIndexResponse extends MessageBase {
   readonly type: 'read-index-answer';
   readonly number: number;
@@ -94,8 +76,8 @@ export interface ReadIndexResponse extends MessageBase {
 }
 
 /**
- * RequestVote (Figure 2). `pre`: the sender only asks whether it would get the vote in this term, and has not begun the term
- * (PreVote, thesis §9.6). `transfer`: the leader has asked for this election (thesis §3.10).
+ * RequestVote (Figure 2). With `pre`, the sender has not entered `term` and only checks whether it could win
+ * (PreVote, thesis §9.6). `transfer` marks an election that the leader requested (thesis §3.10).
  */
 export interface RequestVote extends MessageBase {
   readonly type: 'request-vote';
@@ -105,21 +87,21 @@ export interface RequestVote extends MessageBase {
   readonly lastTerm: number;
 }
 
-/** `term` is the term of the voter. In a granted pre-vote it is the term of the request. */
+/** `term` is the voter's term, except in a granted pre-vote, which echoes the term of the request. */
 export interface RequestVoteResponse extends MessageBase {
   readonly type: 'vote';
   readonly pre: boolean;
   readonly granted: boolean;
 }
 
-/** The leader transfers leadership: the receiver begins an election at once (thesis §3.10). */
+/** Leadership transfer: the receiver starts an election immediately (thesis §3.10). */
 export interface TimeoutNow extends MessageBase {
   readonly type: 'timeout-now';
 }
 
 /**
- * InstallSnapshot (§7, Figure 13): a piece of a snapshot of everything up to `lastIndex`, which begins at the byte `offset`
- * of the file. The host fills in `piece`, `bytes` and `hash`.
+ * InstallSnapshot (§7, Figure 13): the chunk at byte `offset` of the snapshot that covers the log up to `lastIndex`.
+ * The host fills in `piece` (the lines of the chunk), `bytes` and `hash`.
  */
 export interface InstallSnapshot extends MessageBase {
   readonly type: 'install';
@@ -127,12 +109,12 @@ export interface InstallSnapshot extends MessageBase {
   readonly lastTerm: number;
   readonly offset: number;
   readonly piece: readonly string[];
-  /** The size and the checksum of the whole file, so that pieces of two files are never mixed. */
+  /** The size and hash of the whole file, so that chunks of different files are never mixed. */
   readonly bytes: number;
   readonly hash: string;
 }
 
-/** The follower has the first `offset` bytes of the snapshot: the next piece has to begin there. */
+/** The follower has the first `offset` bytes of the snapshot, and expects the next chunk to start there. */
 export interface InstallSnapshotResponse extends MessageBase {
   readonly type: 'installed';
   readonly lastIndex: number;
@@ -154,37 +136,36 @@ export type Message =
   | InstallSnapshot
   | InstallSnapshotResponse;
 
-/** A message and its receiver. */
 export interface Envelope {
   readonly to: string;
   readonly message: Message;
 }
 
-/** The reads with this `number` may be answered once `index` is applied here (thesis §6.4). */
+/** The reads of batch `number` may be served once `index` is applied locally (thesis §6.4). */
 export interface ReadGrant {
   readonly number: number;
   readonly index: number;
 }
 
-/** What the host has to do after a turn of the core. It sends, writes and applies in any order, except as noted. */
+/** The output of one Ready cycle. The host may send, persist and apply in any order, except as noted. */
 export interface Ready {
-  /** The number of the batch to write. The host calls `stored(mark)` when the batch is durable. */
+  /** The sequence number of the batch to persist. The host calls `onDurable(mark)` once it is durable. */
   readonly mark: number;
-  /** To write. It must be durable before `entries` are. */
+  /** To persist, before `entries`. */
   readonly vote: Vote | undefined;
-  /** The log restarts after this position, since it does not match the snapshot there (§7). To write before `entries`. */
+  /** To persist, before `entries`: the log is reset to this snapshot position, which it did not match (§7). */
   readonly begins: Position | undefined;
-  /** To write. If the log has an entry at the index of the first, that entry and all after it are replaced. */
+  /** To persist. They replace any existing entries from the first one's index on. */
   readonly entries: readonly Entry[];
-  /** The commit index, if it has changed. To write, but nothing has to wait for it. */
+  /** The commit index, if it has changed. To persist, but nothing waits for it. */
   readonly commit: number | undefined;
-  /** To send at once. */
+  /** To send immediately. */
   readonly messages: readonly Envelope[];
   /** To send when the batch `mark` is durable. */
   readonly answers: readonly Envelope[];
   /** To apply, in order. */
   readonly committed: readonly Entry[];
   readonly reads: readonly ReadGrant[];
-  /** Pieces of a snapshot that have arrived. */
+  /** Snapshot chunks received from the leader. */
   readonly pieces: readonly InstallSnapshot[];
 }

@@ -1,25 +1,25 @@
 import type { Position } from './log.ts';
 
-/** A snapshot that is being sent to another node. */
+/** The state of a snapshot transfer to a follower. */
 export interface PendingSnapshot {
   readonly snapshot: Position;
-  /** Bytes of its file that have arrived. */
+  /** Bytes that the follower has acknowledged. */
   offset: number;
-  /** The byte at which the next piece begins. Undefined while the host reads a piece, and after the last one. */
+  /** The offset of the next chunk to send. Undefined while the host reads a chunk, and after the last one. */
   next: number | undefined;
-  /** How often the leader has started again since the last piece arrived. */
+  /** Restarts of the transfer since it last made progress. */
   retries: number;
 }
 
-/** For which nodes the leader keeps more of its log than it needs itself. */
+/** How much log the leader retains for lagging followers when it compacts. */
 export interface LogRetention {
-  /** Entries before this one are not kept for any node. */
+  /** Entries before this index are not retained for any follower. */
   readonly least: number;
-  /** Whether the log is kept for a node that gets entries. For a node that gets a snapshot it always is. */
+  /** Whether to retain entries for this follower. They are always retained for one that is receiving a snapshot. */
   isHeldFor(id: string): boolean;
 }
 
-/** The best node to transfer leadership to: one that answers, and of these the one with the longest log. */
+/** The best target for a leadership transfer: the active node with the highest match index. */
 export function bestSuccessor(
   progress: ReadonlyMap<string, Progress>,
   mayLead: (id: string) => boolean,
@@ -31,35 +31,34 @@ export function bestSuccessor(
   return best?.[0];
 }
 
-/** What a leader knows of the log of another node, and how it sends to that node. */
+/** The leader's replication state for one follower, modelled on etcd's `Progress`. */
 export class Progress {
-  /** The highest index that is known to be durable there. */
+  /** The highest index known to be durable on the follower. */
   matchIndex = 0;
   /** The index of the next entry to send. */
   nextIndex: number;
   /**
-   * `probe`: the leader does not know yet how far the logs agree, and sends one message at a time. `stream`: it knows, and
-   * sends entries without waiting for answers, up to the size of the window. `snapshot`: the log no longer has the next
-   * entry for this node, so the leader sends a snapshot (§7), in pieces and also up to a window.
+   * - `probe`: the match point is unknown, so the leader sends one AppendEntries at a time.
+   * - `stream`: the logs match, so the leader pipelines entries up to the in-flight limit.
+   * - `snapshot`: the next entry has been compacted, so the leader sends a snapshot in chunks (§7).
    */
   mode: 'probe' | 'stream' | 'snapshot' = 'probe';
-  /** In `snapshot`: the snapshot that is being sent. */
   pendingSnapshot: PendingSnapshot | undefined;
-  /** In `probe` and `snapshot`: the leader waits for an answer. In `stream`: the host is reading entries from the disk. */
+  /** In `probe` and `snapshot`: a response is outstanding. In `stream`: the host is reading entries from disk. */
   isWaiting = false;
-  /** In `stream`: the messages without an answer, oldest first. */
+  /** In `stream`: the unacknowledged messages, oldest first. */
   readonly #inFlight: { readonly lastIndex: number; readonly size: number }[] = [];
   #inFlightBytes = 0;
   /** The commit index that the last message carried. */
   sentCommitIndex = 0;
-  /** Ticks without progress, while the leader waits for an answer. */
+  /** Counts only while a response is outstanding. */
   ticksWithoutProgress = 0;
-  /** The node has said that its memory is full. */
+  /** The follower has reported that its memory is full. */
   isFull = false;
-  /** Whether the node has sent anything since the leader last counted its majority, and in the period before that. */
+  /** Whether the follower was heard from in the current CheckQuorum period, and in the previous one. */
   isActive = true;
   wasActive = true;
-  /** The latest round of heartbeats that it has answered. */
+  /** The latest heartbeat round that the follower has acknowledged. */
   ackedRound = 0;
 
   constructor(nextIndex: number) {
@@ -80,13 +79,13 @@ export class Progress {
     this.nextIndex = lastIndex + 1;
   }
 
-  /** In `stream`: the host has read entries from the disk, up to this one, and sent them. */
+  /** In `stream`: the host has read the entries up to `lastIndex` from disk and sent them. */
   onStoredEntriesSent(lastIndex: number, size: number): void {
     this.isWaiting = false;
     this.onEntriesSent(lastIndex, size);
   }
 
-  /** Everything up to an index has arrived, which makes room in the window. */
+  /** Records that the follower has everything up to `matchIndex`, which frees in-flight capacity. */
   acknowledge(matchIndex: number): void {
     this.matchIndex = Math.max(this.matchIndex, matchIndex);
     this.ticksWithoutProgress = 0;
@@ -102,14 +101,13 @@ export class Progress {
     this.nextIndex = Math.max(this.nextIndex, this.matchIndex + 1);
   }
 
-  /** Starts again at an index, one message at a time. */
   becomeProbe(nextIndex: number): void {
     this.mode = 'probe';
     this.#resetInFlight();
     this.nextIndex = Math.max(nextIndex, this.matchIndex + 1);
   }
 
-  /** Starts to send a snapshot, or continues after the last piece that arrived. */
+  /** Starts or resumes a snapshot transfer. */
   becomeSnapshot(pending: PendingSnapshot): void {
     this.mode = 'snapshot';
     this.#resetInFlight();
@@ -117,7 +115,7 @@ export class Progress {
     this.nextIndex = this.matchIndex + 1;
   }
 
-  /** Everything that was sent and not answered may be lost. */
+  /** Assumes that all unacknowledged messages are lost. */
   #resetInFlight(): void {
     this.isWaiting = false;
     this.ticksWithoutProgress = 0;

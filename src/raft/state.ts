@@ -6,15 +6,15 @@ import { CommittedEntryConflictError } from './safety-errors.ts';
 
 export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader';
 
-/** What a node starts with: the content of its disk, and its configuration. */
+/** The state that a node starts from, as recovered from disk. */
 export interface InitialState {
   readonly id: string;
   /** The configuration in force at the base. */
   readonly configuration: Configuration;
   readonly vote: Vote;
-  /** Where the log begins: the entry just before its first. */
+  /** The position just before the first log entry. */
   readonly base: Position;
-  /** The last entry in the newest snapshot, if there is one. Everything up to there is applied. It is not before the base. */
+  /** The last entry covered by the newest snapshot, if any. It counts as applied, and is never before the base. */
   readonly snapshot?: Position;
   /** The entries after the base, all durable. */
   readonly entries: readonly Entry[];
@@ -30,22 +30,21 @@ export interface IndexedConfiguration {
   readonly configuration: Configuration;
 }
 
-/** A leader transfers leadership to another node (thesis §3.10). */
+/** A leadership transfer in progress (thesis §3.10). */
 export interface LeadershipTransfer {
   readonly to: string;
-  /** Ticks since the transfer began. */
+  /** Ticks since the transfer started. */
   ticks: number;
-  /** The other node was told to begin its election. */
   isTimeoutNowSent: boolean;
 }
 
-/** Bytes of applied entries that stay in memory, for followers that do not have them yet. */
+/** How much of the applied log stays in memory for lagging followers. */
 const MAX_CACHE_BYTES = 8 * 1_048_576;
 
 /**
- * The state of Figure 2, which all chapters share, and what they want to send and to store in this turn. It decides
- * nothing. It checks the rules that no chapter may break: terms and the commit index never go back, and a committed entry
- * is never removed.
+ * The state of Figure 2, shared by all chapters, and the output that they accumulate for the next `Ready`. It makes
+ * no protocol decisions, but enforces the invariants: the term and the commit index never decrease, a node votes once
+ * per term, and a committed entry is never removed.
  */
 export class State {
   readonly id: string;
@@ -53,19 +52,19 @@ export class State {
   role: Role = 'follower';
   /** The leader of this term, as far as this node knows. */
   leader: string | null = null;
-  /** At the leader: what it knows of every other node. */
+  /** Leader only: the replication progress of each peer. */
   readonly progress = new Map<string, Progress>();
-  /** At the leader, while it transfers leadership. It appends no new commands meanwhile. */
+  /** Leader only. No proposals are appended during a transfer. */
   transfer: LeadershipTransfer | undefined;
-  /** False at a leader that a majority does not answer. In stage 5 it goes on leading. From stage 6 on, it steps down. */
+  /** False at a leader that has lost contact with a majority. From stage 6 on, such a leader steps down. */
   hasQuorum = true;
-  /** The memory of this node is full. When too many nodes are full, the leader refuses changes that add data. */
+  /** This node's memory is full. When too many nodes are full, the leader rejects writes that add data. */
   isFull = false;
-  /** The highest index that the host has applied to the state machine (`lastApplied` in Figure 2). */
+  /** The highest index that the host has applied to the state machine. */
   lastApplied: number;
   /**
-   * At the leader: once this entry is committed, the leader knows everything that was committed before it led (§8). It is the
-   * leader's no-op. Before stage 6 there is none, and it is the last entry that the log had at the start.
+   * Leader only: the index of its no-op. Once that is committed, the leader's commit index covers all earlier terms
+   * (§8). Stages 4 and 5 have no no-op, and use the last index at startup.
    */
   termStartIndex = 0;
 
@@ -81,7 +80,7 @@ export class State {
 
   #unsavedEntries: Entry[] = [];
   #savedCommitIndex: number;
-  /** The last batch that `ready` has returned, the one that has the vote, and the last that is durable. */
+  /** Batch numbers: the last one returned by `ready`, the one that carries the vote, and the last durable one. */
   #mark = 0;
   #voteMark = 0;
   #durableMark = 0;
@@ -93,31 +92,22 @@ export class State {
   #snapshotChunks: InstallSnapshot[] = [];
   #logResetPosition: Position | undefined;
 
-  constructor({
-    id,
-    configuration,
-    vote,
-    base,
-    snapshot = base,
-    entries,
-    commit: commitIndex,
-    wasMember,
-  }: InitialState) {
+  constructor({ id, configuration, vote, base, snapshot = base, entries, commit, wasMember }: InitialState) {
     this.id = id;
     this.#wasMember = wasMember === true;
     this.#vote = vote;
     this.log = new Log(base, entries);
     this.#snapshot = snapshot;
-    this.#commitIndex = Math.max(commitIndex, snapshot.index);
+    this.#commitIndex = Math.max(commit, snapshot.index);
     this.#savedCommitIndex = this.#commitIndex;
     this.#applyingIndex = snapshot.index;
     this.lastApplied = snapshot.index;
     this.#durableIndex = this.log.last.index;
     this.#setConfigurations([{ index: base.index, configuration }, ...configurationsIn(entries)]);
     if (this.#commitIndex > this.log.last.index)
-      throw new Error('broken invariant: committed beyond the end of the log');
+      throw new Error('broken invariant: commit index is past the end of the log');
     if (this.log.last.term > vote.term)
-      throw new Error(`broken invariant: an entry of term ${this.log.last.term}, and a vote of ${vote.term}`);
+      throw new Error(`broken invariant: log term ${this.log.last.term} exceeds current term ${vote.term}`);
   }
 
   /** The configuration at the base, and those in the log after it, oldest first. */
@@ -130,7 +120,7 @@ export class State {
     return this.#wasMember;
   }
 
-  /** The latest configuration in the log. It counts, committed or not (§6). */
+  /** The latest configuration in the log. It is in effect whether or not it is committed (§6). */
   get configuration(): Configuration {
     return this.#latestConfiguration.configuration;
   }
@@ -145,7 +135,6 @@ export class State {
     return this.#indexedConfigurationAt(this.#commitIndex).index;
   }
 
-  /** The latest committed configuration. */
   get committedConfiguration(): Configuration {
     return this.#indexedConfigurationAt(this.#commitIndex).configuration;
   }
@@ -156,12 +145,11 @@ export class State {
     return latest;
   }
 
-  /** The voters whose majority decides. */
   get quorum(): Quorum {
     return this.#quorum;
   }
 
-  /** All other nodes that get the log: voters and learners. */
+  /** All other members: voters and learners. */
   get peers(): readonly string[] {
     return this.#peers;
   }
@@ -170,7 +158,6 @@ export class State {
     return this.#vote.term;
   }
 
-  /** The candidate that has this node's vote in this term. */
   get votedFor(): string | null {
     return this.#vote.votedFor;
   }
@@ -179,7 +166,6 @@ export class State {
     return this.#commitIndex;
   }
 
-  /** Whether the term and the vote are on the disk. */
   get isVoteDurable(): boolean {
     return this.#voteMark <= this.#durableMark;
   }
@@ -194,33 +180,33 @@ export class State {
     return this.#applyingIndex;
   }
 
-  /** The host has not applied all entries that it got. It gets no more until it has. */
+  /** The host is still applying the last batch of committed entries, and gets no more until it is done. */
   get isApplying(): boolean {
     return this.lastApplied < this.#applyingIndex;
   }
 
-  /** The last entry in the newest snapshot of this node; 0 and 0 without one. */
+  /** The last entry covered by this node's newest snapshot; index 0 if there is none. */
   get snapshot(): Position {
     return this.#snapshot;
   }
 
-  /** The configuration at an entry, for a snapshot of everything up to there. */
+  /** The configuration in effect at an index, which a snapshot at that index has to record. */
   configurationAt(index: number): Configuration {
     return this.#indexedConfigurationAt(index).configuration;
   }
 
   #indexedConfigurationAt(index: number): IndexedConfiguration {
     const found = this.#configurations.findLast(indexed => indexed.index <= index);
-    if (found === undefined) throw new Error(`broken invariant: ${index} lies before the log's base`);
+    if (found === undefined) throw new Error(`broken invariant: entry ${index} is compacted`);
     return found;
   }
 
-  /** Enters a term, or votes in it. Messages that depend on that are sent when it is durable. */
+  /** Messages that depend on the new term or vote must be sent with `sendWhenDurable`. */
   setTermAndVote(term: number, votedFor: string | null): void {
     const isSecondVote = term === this.term && this.votedFor !== null && votedFor !== this.votedFor;
     if (term < this.term || isSecondVote) {
       throw new Error(
-        `broken invariant: ${this.id} voted for ${this.votedFor} in term ${this.term}, and now for ${votedFor} in ${term}`,
+        `broken invariant: ${this.id} voted for ${this.votedFor} in term ${this.term}, and cannot vote for ${votedFor} in ${term}`,
       );
     }
     if (term > this.term) this.leader = null;
@@ -229,20 +215,20 @@ export class State {
   }
 
   /**
-   * Throws when the leader has another entry at an index that is committed here. A committed entry never changes (§5.4), so
-   * the leader and its followers have lost it. This node may be the last to have it, and must not overwrite it.
+   * Throws if the leader's entry conflicts with one that is committed here. Committed entries never change (§5.4), so
+   * the rest of the cluster has lost it, and this node must not overwrite what may be the last copy.
    */
   checkCommitted(leader: string, { index, term }: Position): void {
     const { id, commitIndex, log } = this;
     if (index > commitIndex) return;
-    // For compacted entries only the term of the last is known. The terms before it are not higher.
+    // Of the compacted entries only the last term is known, which is an upper bound for the others.
     const isConflict = index < log.base.index ? term > log.base.term : log.termAt(index) !== term;
     if (isConflict) throw new CommittedEntryConflictError(id, leader, { index, term }, commitIndex);
   }
 
   append(entries: readonly Entry[]): void {
     this.log.append(entries);
-    // Not `push(...entries)`: there may be more entries than a call can have arguments.
+    // `push(...entries)` could exceed the maximum number of arguments.
     for (const entry of entries) this.#unsavedEntries.push(entry);
     const configurations = configurationsIn(entries);
     if (configurations.length > 0) this.#setConfigurations([...this.#configurations, ...configurations]);
@@ -253,7 +239,7 @@ export class State {
     if (from <= this.#commitIndex)
       throw new Error(`broken invariant: ${from} is committed and cannot be truncated`);
     if (this.role === 'leader' && from <= this.log.last.index)
-      throw new Error(`broken invariant: ${this.id} leads, and would remove ${from} from its own log`);
+      throw new Error(`broken invariant: leader ${this.id} cannot truncate its own log at ${from}`);
     this.log.truncate(from);
     this.#durableIndex = Math.min(this.#durableIndex, from - 1);
     for (const batch of this.#pendingBatches) batch.last = Math.min(batch.last, from - 1);
@@ -262,23 +248,23 @@ export class State {
       this.#setConfigurations(this.#configurations.filter(indexed => indexed.index < from));
   }
 
-  /** This node has made a snapshot of everything up to an entry. */
+  /** Records a snapshot that this node has taken. */
   compact(snapshot: Position): void {
     const { index, term } = snapshot;
     if (index <= this.#snapshot.index) return;
     if (index > this.#applyingIndex)
       throw new Error(
-        `broken invariant: ${index} is compacted, and no more than ${this.#applyingIndex} is applied`,
+        `broken invariant: snapshot index ${index} exceeds applied index ${this.#applyingIndex}`,
       );
     if (this.log.termAt(index) !== term)
-      throw new Error(`broken invariant: a snapshot of ${index} in term ${term} is not of this log`);
+      throw new Error(`broken invariant: snapshot at index ${index}, term ${term} does not match the log`);
     this.#snapshot = snapshot;
   }
 
-  /** Removes the entries up to an index from the log. A snapshot has them. */
+  /** Discards the entries up to `base`, which the snapshot must cover. */
   compactLog(base: number): void {
     if (base > this.#snapshot.index)
-      throw new Error(`broken invariant: the log would begin after ${base}, beyond the snapshot`);
+      throw new Error(`broken invariant: cannot compact the log to ${base}, past the snapshot`);
     if (base <= this.log.base.index) return;
     this.log.compact(base);
     this.#setConfigurations(
@@ -287,20 +273,21 @@ export class State {
   }
 
   /**
-   * Installs a durable snapshot from the leader, which has more than this node. If the log has the last entry of the
-   * snapshot, the entries after it stay; otherwise the whole log is discarded (§7). Returns whether the log on the disk
-   * continues; if not, it restarts after the snapshot.
+   * Installs a durable snapshot from the leader. If the log contains the snapshot's last entry, the entries after it
+   * are retained; otherwise the whole log is discarded (§7). Returns false if the log on disk has to be reset.
    */
   restore(snapshot: Position, configuration: Configuration): boolean {
     const { index, term } = snapshot;
     if (index <= this.#commitIndex || this.role === 'leader')
-      throw new Error(`broken invariant: ${this.id} would go back to ${index} from ${this.#commitIndex}`);
+      throw new Error(
+        `broken invariant: ${this.id} cannot restore snapshot ${index} at commit index ${this.#commitIndex}`,
+      );
     const logMatches = this.log.termAt(index) === term;
     const laterConfigurations = logMatches
       ? this.#configurations.filter(indexed => indexed.index > index)
       : [];
     this.#setConfigurations([{ index, configuration }, ...laterConfigurations]);
-    // If that entry is not written yet, the log on the disk may have another in its place, and must restart.
+    // If that entry has not been persisted yet, the disk may hold a conflicting one, so the log on disk is reset.
     const firstUnsaved = this.#unsavedEntries[0]?.index ?? Number.POSITIVE_INFINITY;
     const logContinues = logMatches && firstUnsaved > index;
     if (logMatches) this.log.compact(index);
@@ -319,7 +306,7 @@ export class State {
     return logContinues;
   }
 
-  /** Replaces the configurations. The latest counts from now on. */
+  /** The last configuration takes effect immediately. */
   #setConfigurations(configurations: readonly IndexedConfiguration[]): void {
     this.#wasMember ||= this.#configurations.some(
       ({ index, configuration }) => index <= this.#commitIndex && Object.hasOwn(configuration.nodes, this.id),
@@ -341,22 +328,22 @@ export class State {
     this.#messages.push({ to, message });
   }
 
-  /** Sends a message when everything up to now is durable: a vote, or an acknowledgement of entries. */
+  /** Sends a message once all state changes so far are durable, as votes and append acknowledgements require. */
   sendWhenDurable(to: string, message: Message): void {
     this.#messagesAfterSync.push({ to, message });
   }
 
-  /** Allows the host to answer the reads with a number. */
+  /** Allows the host to serve a batch of reads. */
   grantRead(read: ReadGrant): void {
     this.#reads.push(read);
   }
 
-  /** Passes a piece of a snapshot to the host. */
+  /** Passes a snapshot chunk to the host. */
   receiveChunk(chunk: InstallSnapshot): void {
     this.#snapshotChunks.push(chunk);
   }
 
-  /** Everything up to a mark is durable. */
+  /** Records that all batches up to `mark` are durable. */
   onDurable(mark: number): void {
     this.#durableMark = Math.max(this.#durableMark, mark);
     for (
@@ -370,8 +357,8 @@ export class State {
   }
 
   /**
-   * The last entry that every node has. Entries up to there are removed from memory at once, so that V8 frees them cheaply,
-   * as young objects.
+   * The last index that every follower has. Entries up to it are evicted early, while they are still in V8's young
+   * generation and cheap to collect.
    */
   get #minMatchIndex(): number {
     let minMatchIndex = Number.POSITIVE_INFINITY;
@@ -381,7 +368,7 @@ export class State {
     return minMatchIndex;
   }
 
-  /** Returns what the host has to do after this turn, and forgets it. */
+  /** Takes the output accumulated since the last call. */
   ready(): Ready {
     const vote = this.#voteMark > this.#mark ? this.#vote : undefined;
     const entries = this.#unsavedEntries;

@@ -1,4 +1,4 @@
-import type { StateHashCheck } from '../raft/messages.ts';
+import type { StateHashCheck } from '../peers/heartbeat-extensions.ts';
 import { StateDivergedError } from '../raft/safety-errors.ts';
 import type { ReplicaContext } from './context.ts';
 

@@ -1,4 +1,4 @@
-import type { Heartbeat } from '../raft/messages.ts';
+import type { ExtendedHeartbeat } from '../peers/heartbeat-extensions.ts';
 import type { Progress } from '../raft/progress.ts';
 import type { Stall } from '../wire/status.ts';
 import type { ReplicaContext } from './context.ts';
@@ -35,7 +35,7 @@ export class Health {
   /** At the leader: the timers of its term. */
   #currentTermTimers: LeaderTimers | undefined;
   /** At a follower: the last heartbeat of its leader, and for how long the heartbeats have called it stuck. */
-  #heartbeat: Heartbeat | undefined;
+  #heartbeat: ExtendedHeartbeat | undefined;
   #reportedStuckMs = 0;
 
   constructor(context: Context) {
@@ -100,18 +100,18 @@ export class Health {
     return progress && this.#leaderTimers?.members.get(progress);
   }
 
-  get #leaderReport(): Heartbeat | undefined {
+  get #leaderReport(): ExtendedHeartbeat | undefined {
     const { leader, term } = this.#context.state;
     return leader !== null && this.#heartbeat?.term === term ? this.#heartbeat : undefined;
   }
 
   /** At a follower: takes note of what a heartbeat reports. */
-  onHeartbeat(heartbeat: Heartbeat): void {
+  onHeartbeat(heartbeat: ExtendedHeartbeat): void {
     if (heartbeat.term === this.#context.state.term) this.#heartbeat = heartbeat;
   }
 
   /** At the leader: adds what a member cannot find out by itself. The heartbeats of a healthy cluster are unchanged. */
-  annotate(to: string, heartbeat: Heartbeat): Heartbeat {
+  annotate(to: string, heartbeat: ExtendedHeartbeat): ExtendedHeartbeat {
     const timer = this.#timerOf(to);
     const stuck = timer !== undefined && (timer.isStuck || timer.isSilent);
     const stalled = this.#isCommitStalled;

@@ -1,5 +1,6 @@
 import type { NodeMessage } from '../peers/codec.ts';
 import { RequestForwarder } from '../peers/forwarding.ts';
+import type { ExtendedHeartbeat, ExtendedHeartbeatResponse } from '../peers/heartbeat-extensions.ts';
 import { type Clock, TIME_SLICE_MS } from '../ports/clock.ts';
 import { type MemoryMonitor, UNLIMITED_MEMORY } from '../ports/memory.ts';
 import type { Client, HealthMetrics, Service } from '../ports/requests.ts';
@@ -8,14 +9,7 @@ import type { Transport, TransportListener } from '../ports/transport.ts';
 import { NO_CONFIGURATION } from '../raft/configuration.ts';
 import { type Core, DEFAULT_TIMING, type Timing } from '../raft/core.ts';
 import type { Entry } from '../raft/log.ts';
-import type {
-  AppendEntries,
-  Envelope,
-  Heartbeat,
-  HeartbeatResponse,
-  Message,
-  StoredEntryRange,
-} from '../raft/messages.ts';
+import type { AppendEntries, Envelope, Message, StoredEntryRange } from '../raft/messages.ts';
 import type { InitialState, State } from '../raft/state.ts';
 import { isCommand, type LevelHold } from '../state/command-levels.ts';
 import { DEFAULT_HISTORY, type HistoryBounds } from '../state/history.ts';
@@ -255,12 +249,15 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     if (message.type === 'forward' || message.type === 'forwarded') this.#forwarding.step(from, message);
     else if (!this.#isStopped && !(carriesData(message) && this.#memory.isExhausted)) {
       this.core.step(from, message);
-      if (isHeartbeat(message) && message.at !== undefined) this.#consistency.onHashCheck(from, message);
-      if (message.type === 'heartbeat') this.health.onHeartbeat(message);
-      if (message.type === 'heartbeat-answer' && message.refused !== undefined)
-        this.#failedLogins.receive(message.refused);
+      if (isHeartbeat(message)) this.#onHeartbeatExtensions(from, message);
       this.#scheduleReadyCycle();
     }
+  }
+
+  #onHeartbeatExtensions(from: string, message: ExtendedHeartbeat | ExtendedHeartbeatResponse): void {
+    if (message.at !== undefined) this.#consistency.onHashCheck(from, message);
+    if (message.type === 'heartbeat') this.health.onHeartbeat(message);
+    else if (message.refused !== undefined) this.#failedLogins.receive(message.refused);
   }
 
   onLinkUp(to: string): void {
@@ -578,7 +575,7 @@ function carriesData(message: Message): boolean {
   return (message.type === 'append' && message.entries.length > 0) || message.type === 'install';
 }
 
-function isHeartbeat(message: Message): message is Heartbeat | HeartbeatResponse {
+function isHeartbeat(message: Message): message is ExtendedHeartbeat | ExtendedHeartbeatResponse {
   return message.type === 'heartbeat' || message.type === 'heartbeat-answer';
 }
 

@@ -6,36 +6,36 @@ import type { KeyWrite } from '../../src/wire/ops.ts';
 import { renderOutcome } from '../../src/wire/rejection-messages.ts';
 import { failed, type Outcome } from '../../src/wire/reply.ts';
 
-/** A change from the leader, and the answer of a follower that has written it. */
+/** A write from the leader, and a follower's acknowledgement. */
 export type NaiveMessage =
   | { readonly type: 'replicate'; readonly number: number; readonly command: KeyWrite }
   | { readonly type: 'replicated'; readonly number: number };
 
 export interface NaiveOptions {
   readonly store: Store;
-  /** At the leader: the other nodes. At a follower: empty. */
+  /** Empty at a follower. */
   readonly followers: readonly string[];
-  /** Returns false if the node is not connected, so the message cannot arrive. */
+  /** Returns false if the node is not connected. */
   readonly send: (to: string, message: NaiveMessage) => boolean;
 }
 
-/** A pending change: the followers that have written it, and those that cannot be reached. */
+/** A pending write, with the followers that have acknowledged it and those that are unreachable. */
 interface Proposal {
   readonly command: KeyWrite;
-  readonly answer: (outcome: Outcome) => void;
+  readonly reply: (outcome: Outcome) => void;
   readonly written: Set<string>;
-  readonly missing: Set<string>;
+  readonly unreachable: Set<string>;
 }
 
 /**
- * Naive replication, as most people would first try it. The leader sends each change to all followers. When a majority of the
- * nodes has the change, counting the leader, the leader writes it to its own store and answers. This is unsafe. Later chapters
- * solve each of these problems:
+ * Replication as most people would first try it. The leader sends each write to all followers. Once a majority has
+ * it, counting the leader, the leader applies it to its own store and replies. This is unsafe in three ways, which
+ * later stages fix:
  *
- * - When a change fails, the followers that have already written it keep it.
- * - A follower that was unreachable or down never gets the changes that it missed.
- * - Changes have no order. Once two nodes differ, they never become equal again. And a condition that the leader has checked
- *   may no longer hold when the answers arrive.
+ * - When a write fails, the followers that have already applied it keep it.
+ * - A follower that was unreachable or down never receives the writes that it missed.
+ * - Writes are not ordered, so nodes that diverge never converge again. And a condition that the leader has checked
+ *   may no longer hold when the acknowledgements arrive.
  */
 export class NaiveReplication {
   readonly #store: Store;
@@ -50,7 +50,9 @@ export class NaiveReplication {
     this.#send = send;
   }
 
-  /** At the leader: sends a change to the followers. Returns its number for `onTimeout`; undefined if it is already answered. */
+  /**
+   * Leader only: replicates a write. Returns its number for `onTimeout`, or undefined if it has already been decided.
+   */
   propose(command: KeyWrite, reply: (outcome: Outcome) => void): number | undefined {
     const conflictRejection = checkConditions(this.#store, command.if, command.key);
     if (conflictRejection) {
@@ -62,14 +64,14 @@ export class NaiveReplication {
     const number = this.#lastProposalId;
     const proposal = {
       command: unconditional,
-      answer: reply,
+      reply,
       written: new Set<string>(),
-      missing: new Set<string>(),
+      unreachable: new Set<string>(),
     };
     this.#proposals.set(number, proposal);
     for (const follower of this.#followers) {
       if (!this.#send(follower, { type: 'replicate', number, command: unconditional })) {
-        proposal.missing.add(follower);
+        proposal.unreachable.add(follower);
       }
     }
     this.#resolveIfDecided(number, proposal);
@@ -91,16 +93,16 @@ export class NaiveReplication {
     }
   }
 
-  /** Called when the connection to a follower is lost: it will not answer. */
+  /** Called when the connection to a follower is lost, so that no acknowledgement will come. */
   onFollowerDown(follower: string): void {
     for (const [number, proposal] of this.#proposals) {
       if (proposal.written.has(follower)) continue;
-      proposal.missing.add(follower);
+      proposal.unreachable.add(follower);
       this.#resolveIfDecided(number, proposal);
     }
   }
 
-  /** Called when a change has waited too long: it fails. */
+  /** Fails a write that has not reached a majority in time. */
   onTimeout(number: number): void {
     const proposal = this.#proposals.get(number);
     if (proposal === undefined) return;
@@ -113,16 +115,16 @@ export class NaiveReplication {
     const majority = Math.floor(clusterSize / 2) + 1;
     if (proposal.written.size + 1 >= majority) {
       this.#proposals.delete(number);
-      proposal.answer(apply(this.#store, proposal.command));
-    } else if (clusterSize - proposal.missing.size < majority) {
-      this.#failProposal(number, proposal, [...proposal.missing]);
+      proposal.reply(apply(this.#store, proposal.command));
+    } else if (clusterSize - proposal.unreachable.size < majority) {
+      this.#failProposal(number, proposal, [...proposal.unreachable]);
     }
   }
 
-  #failProposal(number: number, { answer: reply }: Proposal, unresponsive: readonly string[]): void {
+  #failProposal(number: number, { reply }: Proposal, unresponsive: readonly string[]): void {
     this.#proposals.delete(number);
-    const hint = 'restart or reconnect them. A node that has written the change keeps it';
-    const message = `no majority has the change: ${unresponsive.join(', ')} did not answer; ${hint}`;
+    const hint = 'restart or reconnect them. Nodes that have applied the write keep it';
+    const message = `the write did not reach a majority: ${unresponsive.join(', ')} did not respond; ${hint}`;
     reply(failed(failure('NO_QUORUM', message, { definite: false })));
   }
 }

@@ -23,7 +23,6 @@ import { type NaiveMessage, NaiveReplication } from './naive-replication.ts';
 
 type Message = NaiveMessage | ForwardMessage;
 
-/** Milliseconds that the leader waits for a majority. */
 const MAJORITY_TIMEOUT_MS = 2_000;
 
 const codec: Codec<Message> = {
@@ -31,16 +30,16 @@ const codec: Codec<Message> = {
   decode(header) {
     if (isForwardMessage(header)) return header;
     const { type, number, command } = header;
-    if (!Number.isSafeInteger(number)) throw new Error('a message has a number');
+    if (!Number.isSafeInteger(number)) throw new Error('message has no valid number');
     if (type === 'replicated') return { type, number: number as number };
-    if (type !== 'replicate' || typeof command !== 'object') throw new Error('there is no such message');
+    if (type !== 'replicate' || typeof command !== 'object') throw new Error('unknown message type');
     const request = checkRequest({ ...command }, 2);
-    if (!isKeyWrite(request)) throw new Error(`${request.op} changes nothing`);
+    if (!isKeyWrite(request)) throw new Error(`${request.op} is not a write`);
     return { type, number: number as number, command: request };
   },
 };
 
-/** A node of a cluster whose first node always leads. Each node answers reads from its own store, and the reply says so. */
+/** A node of a cluster whose first node is always the leader. Every node serves reads locally, marked as stale. */
 class NaiveNode implements Service, TransportListener<Message> {
   readonly stage: number;
   readonly #self: NodeAddress;
@@ -89,7 +88,7 @@ class NaiveNode implements Service, TransportListener<Message> {
     return { ...addresses, inside: this.#inspector, close: () => this.#close() };
   }
 
-  /** What the page of the lab shows. `setPace` does nothing, since this stage has no timers to slow down. */
+  /** For the lab's web page. `setPace` does nothing, since this stage has no timers to slow down. */
   get #inspector(): NodeInspector {
     const role = this.#isLeader ? 'leader' : 'follower';
     return {
@@ -125,7 +124,7 @@ class NaiveNode implements Service, TransportListener<Message> {
     }
   }
 
-  /** A node never gets the changes that it missed while it was away. */
+  /** There is no catch-up: a node never receives the writes that it missed. */
   onLinkUp(_to: string): void {}
 
   onLinkDown(to: string, wasUp: boolean): void {

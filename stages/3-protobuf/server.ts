@@ -1,7 +1,7 @@
 import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { start as startNaive } from '../2-naive-replication/server.ts';
 
-/** Starts a node of stage 3. It is the node of stage 2, but the nodes speak gRPC to each other, and clients may, too. */
+/** Starts a stage 3 node: the stage 2 node with gRPC between peers, and as an option for clients. */
 export function start(options: NodeOptions): Promise<RunningNode> {
   return startNaive({ ...options, transport: 'grpc' }, 3);
 }

@@ -8,41 +8,40 @@ import type {
 import { Progress } from '../../src/raft/progress.ts';
 import type { State } from '../../src/raft/state.ts';
 
-/** Bytes of entries in one message. */
+/** The limit for the entries of one AppendEntries. */
 const MAX_BATCH_BYTES = 262_144;
-/** Messages, and bytes of entries, that may be sent to one node without an answer. */
+/** Flow control: the limits for unacknowledged messages to one follower. */
 const MAX_INFLIGHT_MESSAGES = 128;
 const MAX_INFLIGHT_BYTES = 4 * 1_048_576;
-/** Bytes of entries in a message that will perhaps be refused. */
+/** Probes are small, since they may well be rejected. */
 const MAX_PROBE_BYTES = 4_096;
-/** Entries that are read from the disk for one message. */
 const MAX_ENTRIES_PER_DISK_READ = 4_096;
 
 export interface ReplicationOptions {
   /**
-   * Stages 4 and 5, where the leader never changes. After a crash it leads again, in the same term. If it had sent an entry
-   * and then lost it, another entry could get the same index and term. So it sends entries only when they are durable on its
-   * own disk. An elected leader comes back as a follower, and need not wait.
+   * True in stages 4 and 5. After a crash, a fixed leader resumes in the same term. Had it sent an entry and then
+   * lost it, it could give a different entry the same index and term, so it sends only entries that are durable on
+   * its own disk. An elected leader restarts as a follower, and can write and send in parallel.
    */
   readonly hasFixedLeader: boolean;
-  /** Called for a node that needs entries which this log does not have. By default that is a broken invariant. */
+  /** Called when a follower needs entries that have been compacted. Throws by default. */
   readonly onSnapshotNeeded?: (progress: Progress) => void;
 }
 
 /**
  * Log replication (§5.3).
  *
- * The problem: in stage 2 the leader sent each change by itself. A node that missed one was different for ever.
+ * The problem: in stage 2 the leader sent each write independently, so a node that missed one diverged forever.
  *
- * The rule: all changes form one sequence, the log, and every log becomes equal to the leader's. Each message names the
- * entry just before the entries that it brings. A follower without that entry refuses. Then the leader goes back, until it
- * finds an entry that both logs have, and replaces what the follower has after it.
+ * The rule: all writes form one sequence, the log, and every log converges on the leader's. Each AppendEntries names
+ * the entry that precedes the ones it carries, and a follower that lacks that entry rejects it. The leader then backs
+ * up until it finds an entry that both logs share, and overwrites the follower's log from there.
  *
- * So two logs that have an entry with the same index and term are equal up to that entry (the Log Matching Property). One
- * number, `match`, is all that the leader has to know about a follower's log. An entry that is on a majority of the disks is
- * committed: it cannot be lost or replaced, and may be applied.
+ * So two logs that have an entry with the same index and term are identical up to that entry (the Log Matching
+ * Property), and one number, `matchIndex`, is all that the leader needs to know about a follower. An entry that is
+ * durable on a majority is committed: it can no longer be lost or replaced, and may be applied.
  *
- * This is correct only if each term has one leader, and if a follower answers only when the entries are durable.
+ * This is correct only if each term has one leader, and if followers acknowledge entries only once they are durable.
  */
 export class Replication {
   readonly #state: State;
@@ -55,13 +54,13 @@ export class Replication {
     this.#onSnapshotNeeded = onSnapshotNeeded;
   }
 
-  /** Begins to lead. The other logs are unknown, so the search for the last common entry starts at the end of this log. */
+  /** The followers' logs are unknown to a new leader, so probing starts at the end of its own. */
   becomeLeader(): void {
     const { log, progress, peers } = this.#state;
     this.#state.termStartIndex = log.last.index;
     progress.clear();
     for (const id of peers) progress.set(id, new Progress(log.last.index + 1));
-    // A cluster of one node: what is on the disk is committed, and no answer will come that says so.
+    // In a single-node cluster, durable entries are already committed, and no response will trigger the check.
     this.advanceCommitIndex();
   }
 
@@ -79,10 +78,10 @@ export class Replication {
     }
   }
 
-  /** At the leader: appends commands to the log, and returns the index of the first. */
+  /** Leader only: appends commands to the log and returns the index of the first. */
   propose(proposals: readonly Proposal[]): number {
     const { log, term, role } = this.#state;
-    if (role !== 'leader') throw new Error(`broken invariant: ${this.#state.id} proposes and does not lead`);
+    if (role !== 'leader') throw new Error(`broken invariant: only the leader can propose`);
     const firstIndex = log.last.index + 1;
     const entries = proposals.map(
       ({ command, size, line, bytes }, offset): Entry => ({
@@ -98,7 +97,7 @@ export class Replication {
     return firstIndex;
   }
 
-  /** Sends new entries to all nodes. Called once a turn, so all commands of the turn travel in one message. */
+  /** Sends new entries to all followers. Called once per Ready cycle, which batches the proposals of that cycle. */
   broadcast(): void {
     for (const [id, progress] of this.#state.progress) {
       if (progress.mode === 'probe') this.#probe(id, progress);
@@ -106,10 +105,10 @@ export class Replication {
     }
   }
 
-  /** The connection to a node is open again, or messages to it may be lost: compares the logs again. */
+  /** Probes a follower again after a reconnect, or when messages to it may have been lost. */
   restartProbe(id: string): void {
     const progress = this.#state.progress.get(id);
-    // While the search goes on, `match` is 0. Starting there would send the whole log to a node that was away for a moment.
+    // While probing, `matchIndex` may still be 0. Restarting there would resend the whole log after a brief outage.
     progress?.becomeProbe(progress.mode === 'probe' ? progress.nextIndex : progress.matchIndex + 1);
   }
 
@@ -137,7 +136,7 @@ export class Replication {
     ) {
       this.#sendEntries(id, progress);
     }
-    // A new commit index travels with the next entries. Without any, it needs a message of its own.
+    // A new commit index is piggybacked on the next entries. If there are none, it needs an empty AppendEntries.
     if (
       progress.mode === 'stream' &&
       progress.inFlight === 0 &&
@@ -147,7 +146,7 @@ export class Replication {
     }
   }
 
-  /** Sends the next entries. Without any, the message still compares the logs, and brings the commit index. */
+  /** Sends one AppendEntries. Even an empty one runs the consistency check and carries the commit index. */
   #sendEntries(id: string, progress: Progress): void {
     const { log, term, commitIndex } = this.#state;
     const { nextIndex } = progress;
@@ -159,7 +158,7 @@ export class Replication {
     }
     progress.sentCommitIndex = commitIndex;
     if (progress.mode === 'stream' && nextIndex <= log.last.index && nextIndex < log.firstCachedIndex) {
-      // The entries are no longer in memory: the host reads a batch from the disk, and tells `progress` how much it sent.
+      // The entries have been evicted. The host reads them from disk, then calls `progress.onStoredEntriesSent`.
       progress.isWaiting = true;
       const to = Math.min(log.firstCachedIndex - 1, nextIndex + MAX_ENTRIES_PER_DISK_READ - 1);
       const stored = { from: nextIndex, to };
@@ -190,20 +189,20 @@ export class Replication {
     this.#state.send(id, { type: 'append', term, prevIndex, prevTerm, commit: commitIndex, entries });
   }
 
-  /** At a follower: receives entries (Figure 2, "AppendEntries RPC, receiver implementation"). */
+  /** Figure 2, "AppendEntries RPC, receiver implementation". */
   #onAppendEntries(
     from: string,
     { prevIndex, prevTerm, entries, commit: leaderCommit }: AppendEntries,
   ): void {
     const state = this.#state;
     const { log, term } = state;
-    // In a correct cluster no leader contradicts what is committed here. This node would rather stop than overwrite it.
+    // A correct leader never contradicts a committed entry. If this one does, stop rather than overwrite it.
     state.checkCommitted(from, { index: prevIndex, term: prevTerm });
     for (const entry of entries) {
       if (entry.index > state.commitIndex) break;
       state.checkCommitted(from, entry);
     }
-    // An old message. Everything up to the commit index is equal in this log and in the leader's.
+    // A stale message about compacted entries. The logs are known to match up to the commit index.
     if (prevIndex < log.base.index) {
       state.sendWhenDurable(from, { type: 'appended', term, match: state.commitIndex });
       return;
@@ -214,14 +213,14 @@ export class Replication {
       state.sendWhenDurable(from, { type: 'append-refused', term, prevIndex, hint, hintTerm });
       return;
     }
-    // Entries that match stay. If they were truncated, an old message could remove newer entries (§5.3).
+    // Truncate only at a conflict. Otherwise a delayed message could remove newer entries (§5.3).
     const firstNewOffset = entries.findIndex(entry => log.termAt(entry.index) !== entry.term);
     if (firstNewOffset !== -1) {
       state.truncate(prevIndex + 1 + firstNewOffset);
       state.append(entries.slice(firstNewOffset));
     }
     const matchIndex = prevIndex + entries.length;
-    // Not beyond the entries of this message: later ones may come from another leader.
+    // Entries beyond this message are unverified: they may come from an earlier leader.
     state.commitTo(Math.min(leaderCommit, matchIndex));
     state.sendWhenDurable(from, { type: 'appended', term, match: matchIndex });
   }
@@ -229,7 +228,7 @@ export class Replication {
   #onAppendAccepted(from: string, { match: matchIndex }: AppendEntriesAccepted): void {
     const progress = this.#state.progress.get(from);
     if (progress === undefined) return;
-    // No node confirms entries that its leader does not have, unless a disk has forgotten some (see `Contradiction`).
+    // Possible only if the leader's disk has lost entries (see `CommittedEntryConflictError`).
     if (matchIndex > this.#state.log.last.index) return;
     progress.acknowledge(matchIndex);
     progress.mode = 'stream';
@@ -238,10 +237,10 @@ export class Replication {
 
   #onAppendRejected(from: string, { prevIndex, hint, hintTerm }: AppendEntriesRejected): void {
     const progress = this.#state.progress.get(from);
-    if (progress === undefined || prevIndex <= progress.matchIndex) return; // an old answer
-    if (progress.mode === 'probe' && prevIndex !== progress.nextIndex - 1) return; // an old answer
+    if (progress === undefined || prevIndex <= progress.matchIndex) return; // stale response
+    if (progress.mode === 'probe' && prevIndex !== progress.nextIndex - 1) return; // stale response
     const { log } = this.#state;
-    // The last common entry lies before this log.
+    // The last common entry has been compacted.
     if (hint < log.base.index || prevIndex <= log.base.index) this.#onSnapshotNeeded(progress);
     else progress.becomeProbe(log.findConflictByTerm(hint, hintTerm) + 1);
   }
@@ -253,7 +252,7 @@ export class Replication {
     const index = state.quorum.majorityValue(id =>
       id === state.id ? state.durableIndex : (state.progress.get(id)?.matchIndex ?? 0),
     );
-    // Only an entry of the leader's own term is committed by counting. It commits all entries before it (§5.4.2, Figure 8).
+    // Only entries of the current term are committed by counting replicas; earlier ones follow (§5.4.2, Figure 8).
     if (index <= state.commitIndex || log.termAt(index) !== state.term) return;
     state.commitTo(index);
   }
@@ -261,6 +260,6 @@ export class Replication {
 
 function throwTooFarBehind({ matchIndex }: Progress): never {
   throw new Error(
-    `broken invariant: a node needs entry ${matchIndex + 1}, and the leader's log begins later`,
+    `broken invariant: a follower needs entry ${matchIndex + 1}, which the leader has compacted`,
   );
 }

@@ -11,15 +11,15 @@ import type { State } from '../../src/raft/state.ts';
 import type { Replication } from '../4-log-replication/replication.ts';
 
 /**
- * The latest question of each node that has reads, by the node that asked; undefined stands for this node. Its answer counts
- * for the earlier questions of that node, too. So they do not pile up while the leader cannot answer.
+ * The latest ReadIndex request of each node; the key undefined is this node. Granting a request also grants that
+ * node's earlier ones, so requests do not pile up while the leader cannot confirm them.
  */
 type PendingReads = Map<string | undefined, number>;
 
 /** A round of heartbeats, and the reads that it confirms. */
 interface HeartbeatRound {
   readonly number: number;
-  /** The commit index when the round began. Everything that any client was told before is at or below it. */
+  /** The read index: the commit index when the round started, which covers every write acknowledged before then. */
   readonly index: number;
   readonly reads: PendingReads;
 }
@@ -27,14 +27,15 @@ interface HeartbeatRound {
 /**
  * Heartbeats (§5.2) and linearizable reads (ReadIndex, §8 and thesis §6.4).
  *
- * The problem: a follower cannot tell an idle leader from a dead one. A lost message stays unnoticed until the next one
- * arrives. And a leader that was cut off does not know it, and answers reads with old values.
+ * The problem: a follower cannot tell an idle leader from a dead one. A lost message goes unnoticed until the next
+ * one arrives. And a partitioned leader does not know that it is, and serves stale reads.
  *
- * The rule: the leader sends a heartbeat to every node in each round, and counts the answers. A node that does not answer
- * counts as unreachable. If a majority does not answer, the leader refuses requests, so that they do not wait for ever.
+ * The rule: in each round the leader sends a heartbeat to every node and counts the responses. If it does not hear
+ * from a majority, it rejects requests instead of letting them hang.
  *
- * A read is answered only when a majority has answered a round that began after the read came. Then there was no newer
- * leader at that moment, so this node knows all that was committed. One round confirms all reads that came before it.
+ * A read is served only after a majority has acknowledged a round that started after the read arrived. That proves
+ * that no newer leader existed at the time, so this node's commit index was current. One round confirms all earlier
+ * reads.
  */
 export class Heartbeats {
   readonly #state: State;
@@ -42,7 +43,6 @@ export class Heartbeats {
   readonly #timing: Timing;
   #ticksSinceRound = 0;
   #ticksSinceQuorumCheck = 0;
-  /** Ticks since the leader last sent something. */
   #ticksSinceLeader = 0;
   #round = 0;
   #pendingReads: PendingReads = new Map();
@@ -54,12 +54,12 @@ export class Heartbeats {
     this.#timing = timing;
   }
 
-  /** At a follower: ticks since its leader last sent something. */
+  /** Undefined at the leader. */
   get ticksSinceLeader(): number | undefined {
     return this.#state.role === 'leader' ? undefined : this.#ticksSinceLeader;
   }
 
-  /** Begins to lead. Drops the reads from an earlier term of this leader. The nodes that still wait for them ask again. */
+  /** Drops reads left over from an earlier term. Nodes that still wait for them will retry. */
   becomeLeader(): void {
     this.#ticksSinceRound = this.#timing.heartbeatTicks;
     this.#ticksSinceQuorumCheck = 0;
@@ -68,7 +68,7 @@ export class Heartbeats {
     this.#unconfirmedRounds = [];
   }
 
-  /** Called for every message of another node. */
+  /** Called for every message from a peer. */
   recordActivity(from: string): void {
     if (from === this.#state.leader) this.#ticksSinceLeader = 0;
     const progress = this.#state.progress.get(from);
@@ -107,7 +107,7 @@ export class Heartbeats {
     }
   }
 
-  /** Counts the nodes that have sent something since the last count. */
+  /** Checks whether a majority has been heard from since the last check. */
   #checkQuorum(): void {
     const { id, quorum, progress } = this.#state;
     this.#ticksSinceQuorumCheck = 0;
@@ -119,22 +119,22 @@ export class Heartbeats {
       peer.isActive = false;
     }
     if (this.#state.hasQuorum) return;
-    // This may last long, and reads must not pile up. The nodes that still wait for them ask again.
+    // The outage may last, and reads must not pile up. Nodes that still wait for them will retry.
     this.#pendingReads = new Map();
     this.#unconfirmedRounds = [];
   }
 
-  /** Asks for the index that new reads have to wait for. Called once a turn, for all reads of the turn. */
+  /** Requests the read index for a batch of reads. Called at most once per Ready cycle. */
   requestReadIndex(number: number): void {
     const { role, leader, term } = this.#state;
     if (role === 'leader') this.#pendingReads.set(undefined, number);
     else if (leader !== null) this.#state.send(leader, { type: 'read-index', term, number });
   }
 
-  /** Begins a round when it is due, or when reads wait for it. */
+  /** Starts a heartbeat round when one is due, or early when reads are waiting. */
   broadcast(): void {
     const state = this.#state;
-    // A new leader does not know yet which entries of its log are committed, and `commit` may be too low (§8).
+    // Until a new leader has committed an entry of its own term, its commit index may be too low for reads (§8).
     const shouldConfirmReads = this.#pendingReads.size > 0 && state.commitIndex >= state.termStartIndex;
     if (!shouldConfirmReads && this.#ticksSinceRound < this.#timing.heartbeatTicks) return;
     this.#ticksSinceRound = 0;
@@ -179,7 +179,7 @@ export class Heartbeats {
     this.#state.grantRead({ number, index });
   }
 
-  /** Grants the reads of each round that a majority has answered. An answer to a later round counts for earlier ones, too. */
+  /** Grants the reads of each round that a majority has acknowledged. A later round acknowledges earlier ones too. */
   #confirmReads(): void {
     const { id, quorum, progress, term } = this.#state;
     for (let round = this.#unconfirmedRounds[0]; round !== undefined; round = this.#unconfirmedRounds[0]) {

@@ -18,7 +18,7 @@ export class Raft {
     this.state = new State(initialState);
     this.#replication = new Replication(this.state, { hasFixedLeader: true });
     this.heartbeats = new Heartbeats(this.state, this.#replication, timing);
-    // The leader is stored as a vote. So this node refuses another leader after a restart, too.
+    // Recording the leader as this node's vote makes it reject a different leader after a restart.
     if (this.state.votedFor !== leader) this.state.setTermAndVote(ONLY_TERM, leader);
     this.state.leader = leader;
     if (leader === this.state.id) this.#becomeLeader();

@@ -5,31 +5,31 @@ import type { State } from '../../src/raft/state.ts';
 
 export interface ElectionOptions {
   readonly timing: Timing;
-  /** Evenly distributed in [0, 1). */
+  /** Uniformly distributed in [0, 1). */
   readonly random: () => number;
   /** This node has become the leader of its term. */
   readonly onElected: () => void;
-  /** Whether this node may ask for votes. By default it may if it is a voter. */
+  /** Defaults to whether this node is a voter. */
   readonly mayCampaign?: () => boolean;
 }
 
 /**
  * Leader election (§5.2, §5.4.1).
  *
- * The problem: when the only possible leader dies, nothing is ever committed again.
+ * The problem: when the fixed leader dies, nothing is ever committed again.
  *
- * The rule: time is divided into terms. A node that has heard nothing from a leader for a random time becomes a candidate: it
- * enters the next term and asks for votes. Each node has one vote in a term, and a majority makes a leader. Two majorities
- * always share a node, so a term has at most one leader.
+ * The rule: time is divided into terms. A node that has not heard from a leader for a randomised timeout becomes a
+ * candidate: it enters the next term and requests votes. Each node has one vote per term, and a majority elects the
+ * leader. Any two majorities overlap, so a term has at most one leader.
  *
- * A node votes only for a candidate whose log is at least as up to date as its own. Every committed entry is on a majority of
- * the nodes, so at least one voter has it, and the new leader has it, too. Nothing committed is lost.
+ * A node votes only for a candidate whose log is at least as up to date as its own. Every committed entry is on a
+ * majority, so at least one of the winner's voters has it, and therefore the winner does (Leader Completeness).
  *
- * This is correct only if a vote is durable before the node sends it. A node that forgets its vote could vote twice.
+ * This is correct only if a vote is durable before it is sent. Otherwise a node could restart and vote twice.
  *
- * Three additions keep a working leader from being replaced (thesis §6.2, §9.6, §4.2.3). A node first asks whether it would
- * get the votes, and raises its term only then (PreVote). A leader that a majority does not answer steps down
- * (CheckQuorum). And a node that hears from its leader refuses to vote for another.
+ * Three extensions improve availability. A node checks that it could win before it increments its term (PreVote,
+ * thesis §9.6). A leader that loses contact with a majority steps down (CheckQuorum, thesis §6.2). And a node that
+ * has recently heard from its leader ignores RequestVote (leader stickiness, thesis §4.2.3).
  */
 export class Election {
   readonly #state: State;
@@ -37,10 +37,10 @@ export class Election {
   readonly #random: () => number;
   readonly #onElected: () => void;
   readonly #mayCampaign: () => boolean;
-  /** Ticks since this node last heard from a leader, gave its vote, or asked for votes. */
+  /** Ticks since this node last heard from a leader, granted a vote, or campaigned. */
   #electionElapsed = 0;
   #electionTimeout = 0;
-  /** The answers to this node's current request for votes. */
+  /** The responses in the current campaign. */
   readonly #votes = new Map<string, boolean>();
 
   constructor(
@@ -55,7 +55,7 @@ export class Election {
     this.#restartTimer();
   }
 
-  /** Ticks since this node last heard a leader, and after how many it asks to be elected. */
+  /** The election timer, in ticks. */
   get timer(): { readonly elapsed: number; readonly timeout: number } {
     return { elapsed: this.#electionElapsed, timeout: this.#electionTimeout };
   }
@@ -68,20 +68,17 @@ export class Election {
     this.#electionElapsed += 1;
     if (this.#electionElapsed < this.#electionTimeout && !this.#isSoleVoter) return;
     if (this.#mayCampaign()) this.#campaign(true, false);
-    // It cannot be elected. But it must not send clients to a leader that has been silent for so long.
+    // A node that cannot campaign must still stop redirecting clients to a silent leader.
     else this.#state.leader = null;
   }
 
-  /** Whether there is nobody to wait for: this node is a majority by itself, and follows no leader. */
+  /** A leaderless node that is a majority by itself need not wait for the election timeout. */
   get #isSoleVoter(): boolean {
     const { role, leader, quorum, id } = this.#state;
     return role === 'follower' && leader === null && quorum.hasMajority(voter => voter === id);
   }
 
-  /**
-   * Compares the term of a message with this node's own (§5.1), before the message is handled. Returns false when it must be
-   * ignored.
-   */
+  /** Applies the term rules of §5.1 before a message is handled. Returns false if the message must be dropped. */
   checkTerm(from: string, message: Message): boolean {
     const { term } = this.#state;
     if (message.term < term) {
@@ -90,7 +87,7 @@ export class Election {
     }
     if (message.term > term) {
       if (message.type === 'request-vote' && !message.transfer && this.#hasRecentLeader()) return false;
-      // A pre-vote and its grant are about a term that has not begun (thesis §9.6).
+      // A pre-vote and its grant refer to a term that has not started (thesis §9.6).
       if (message.type === 'request-vote' && message.pre) return true;
       if (message.type === 'vote' && message.pre && message.granted) return true;
       this.#becomeFollower(message.term);
@@ -99,7 +96,7 @@ export class Election {
     return true;
   }
 
-  /** Answers a message of an old term, so that its sender learns the current one. */
+  /** Responds to a message from an earlier term, so that its sender learns the current one. */
   #rejectStaleTerm(from: string, message: Message): void {
     const { term } = this.#state;
     switch (message.type) {
@@ -159,7 +156,7 @@ export class Election {
     this.#state.hasQuorum = true;
   }
 
-  /** Stops leading, since a majority no longer answers (CheckQuorum, thesis §6.2). */
+  /** Gives up leadership, after losing the quorum (CheckQuorum, thesis §6.2) or being removed. */
   stepDown(): void {
     this.#becomeFollower(this.#state.term);
   }
@@ -170,7 +167,7 @@ export class Election {
     this.#electionTimeout = electionTicks + Math.floor(this.#random() * (electionTicks + 1));
   }
 
-  /** Asks for votes. `pre`: only asks whether this node would get them. */
+  /** Starts an election, or with `pre` only the PreVote phase. */
   #campaign(pre: boolean, transfer: boolean): void {
     const state = this.#state;
     this.#restartTimer();
@@ -182,13 +179,16 @@ export class Election {
     const request: RequestVote = { type: 'request-vote', term, pre, transfer, lastIndex, lastTerm };
     this.#votes.clear();
     for (const voter of state.quorum.voters) {
-      // The candidate votes for itself, and must not forget that: the request leaves when its own vote is durable.
+      // The new term and the candidate's own vote must be durable before the request is sent.
       if (voter !== state.id) state.sendWhenDurable(voter, request);
     }
     if (pre) this.#recordVote(state.id, true);
   }
 
-  /** The candidate's own vote counts when it is durable. Otherwise it could lead a term, crash, and not remember it. */
+  /**
+   * The candidate's own vote counts only once it is durable. Otherwise it could win, crash, and vote again in that
+   * term.
+   */
   onDurable(): void {
     const { role, id, isVoteDurable } = this.#state;
     if (role === 'candidate' && isVoteDurable && !this.#votes.has(id)) this.#recordVote(id, true);
@@ -244,18 +244,18 @@ export class Election {
     this.#onElected();
   }
 
-  /** Begins to transfer leadership (thesis §3.10). When the other node has the whole log, it is told to ask for votes. */
+  /** Starts a leadership transfer (thesis §3.10). `advanceTransfer` completes it once the target has caught up. */
   transferLeadership(to: string): void {
     const { role, quorum, id } = this.#state;
     if (role !== 'leader' || to === id || !quorum.has(to)) return;
-    // A second request for the same node does not extend the time. Otherwise repeated requests would stop all writes.
+    // Repeating the request must not extend the deadline, or retries could block writes indefinitely.
     if (this.#state.transfer?.to === to) return;
     this.#state.transfer = { to, ticks: 0, isTimeoutNowSent: false };
   }
 
   /**
-   * Tells the other node to ask for votes, as soon as it has the whole log and all of it is committed. So every client that
-   * waits here for a change has its answer before the new leader begins.
+   * Sends TimeoutNow once the target has the whole log and all of it is committed, so that pending writes get their
+   * replies before the leader changes.
    */
   advanceTransfer(): void {
     const { transfer, progress, log, term, commitIndex } = this.#state;
@@ -265,7 +265,7 @@ export class Election {
     this.#state.send(transfer.to, { type: 'timeout-now', term });
   }
 
-  /** Cancels a transfer that takes longer than an election timeout, and accepts changes again. */
+  /** Aborts a transfer that takes longer than an election timeout, which unblocks writes. */
   #tickTransfer(): void {
     const { transfer } = this.#state;
     if (transfer === undefined) return;
@@ -279,7 +279,7 @@ export class Election {
   }
 }
 
-/** What only the leader of a term sends. */
+/** Whether only a leader sends this type of message. */
 export function isFromLeader({ type }: Message): boolean {
   return type === 'append' || type === 'heartbeat' || type === 'install';
 }

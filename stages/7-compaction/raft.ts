@@ -7,7 +7,7 @@ import { Heartbeats } from '../5-heartbeats/heartbeats.ts';
 import { Election } from '../6-election/election.ts';
 import { Snapshots } from './snapshots.ts';
 
-/** Raft so far: a replicated log with an elected leader, and snapshots that replace its beginning. */
+/** Raft so far: a replicated log with an elected leader, and snapshots that replace its prefix. */
 export class Raft {
   readonly state: State;
   readonly #replication: Replication;

@@ -9,32 +9,32 @@ import type {
 import type { LogRetention, Progress } from '../../src/raft/progress.ts';
 import type { State } from '../../src/raft/state.ts';
 
-/** How many election timeouts may pass without progress before the leader sends a newer snapshot instead. */
+/** How many election timeouts a transfer may stall before the leader switches to a newer snapshot. */
 const MAX_SNAPSHOT_RETRIES = 20;
-/** Bytes of a snapshot that may be sent to one node without an answer. The last turn may exceed it. */
+/** The limit for unacknowledged snapshot data to one follower. The last batch of chunks may overshoot it. */
 const MAX_INFLIGHT_BYTES = 4 * 1_048_576;
 
 /**
  * Log compaction (§7).
  *
- * The problem: the log grows for ever, and a node that starts has to apply all of it.
+ * The problem: the log grows without bound, and a restarting node has to replay all of it.
  *
- * The rule: a node writes its state to the disk, as a snapshot. Then it may remove the log entries that made this state. When
- * it starts again, it loads the snapshot and applies the entries after it. Each node does this by itself: applied entries
- * are committed, so no leader can change them.
+ * The rule: a node writes its state to disk as a snapshot, and may then discard the entries that the snapshot covers.
+ * On restart it loads the snapshot and replays only the entries after it. Each node compacts independently: applied
+ * entries are committed, so no leader can change them.
  *
- * A follower may need entries that the leader has removed. Then the leader sends its snapshot instead, in pieces. If the
- * follower's log has the last entry of the snapshot, it keeps the entries after it. Otherwise it discards its whole log.
+ * If a follower needs entries that the leader has discarded, the leader sends its snapshot instead (InstallSnapshot).
+ * If the follower's log contains the snapshot's last entry, it retains the entries after it. Otherwise it discards
+ * its whole log.
  *
- * This is correct only if the snapshot is durable before the entries are removed, and if a follower replaces nothing before it
- * has the whole snapshot. Until then it answers and votes with the log that it has.
+ * This is correct only if the snapshot is durable before entries are discarded, and if a follower replaces nothing
+ * until it has the whole snapshot. Until then it responds and votes on the basis of its existing log.
  *
- * The leader sends several pieces without waiting for answers, up to the size of a window. Each answer says how many bytes
- * have arrived without a gap, and after a loss the leader continues there. Heartbeats and entries travel between the
- * pieces.
+ * The snapshot is sent in chunks, pipelined up to an in-flight limit and interleaved with heartbeats. Each response
+ * reports how many contiguous bytes have arrived, and after a loss the leader resumes there.
  *
- * Only `cut` decides which entries are removed, in memory and on the disk. It keeps those that a node will need after its
- * snapshot.
+ * `compactLog` alone decides which entries are discarded, in memory and on disk. It retains those that a follower
+ * will need once its snapshot is installed.
  */
 export class Snapshots {
   readonly #state: State;
@@ -43,11 +43,11 @@ export class Snapshots {
     this.#state = state;
   }
 
-  /** At the leader: a node needs entries that the log no longer has, so it gets the snapshot. */
+  /** Leader only: starts or resumes a snapshot transfer to a follower that needs compacted entries. */
   startSending(progress: Progress): void {
     const { snapshot } = this.#state;
     const { pendingSnapshot: pending } = progress;
-    // A snapshot that is being sent is finished, even if there is a newer one. Otherwise, where snapshots are made faster than
+    // Finish the current transfer even if there is a newer snapshot. Otherwise, if snapshots are taken faster than
     // they can be sent, none would ever arrive.
     const shouldResume =
       pending !== undefined &&
@@ -59,21 +59,21 @@ export class Snapshots {
     );
   }
 
-  /** At the leader: the snapshots that are being sent. Their files must stay. */
+  /** Leader only: the snapshots being sent, whose files must not be deleted. */
   get inFlight(): readonly Position[] {
     return [...this.#state.progress.values()].flatMap(({ mode, pendingSnapshot: pending }) =>
       mode === 'snapshot' && pending !== undefined ? [pending.snapshot] : [],
     );
   }
 
-  /** At the leader: the file of a snapshot is damaged. The nodes that were to get it get another one. */
+  /** Leader only: abandons the transfers of a corrupt snapshot file. They restart with another snapshot. */
   onSnapshotCorrupt({ index }: Position): void {
     for (const progress of this.#state.progress.values()) {
       if (progress.pendingSnapshot?.snapshot.index === index) progress.pendingSnapshot = undefined;
     }
   }
 
-  /** Sends the next piece to each node that gets a snapshot, if there is room in its window. */
+  /** Sends the next chunk of each transfer that is within its in-flight limit. */
   broadcast(): void {
     const { progress: progressByNode, term } = this.#state;
     for (const [id, progress] of progressByNode) {
@@ -93,15 +93,15 @@ export class Snapshots {
     }
   }
 
-  /** At the leader: the host has sent some pieces. `next` is the byte after them; undefined at the end of the file. */
+  /** Leader only: the host has sent the chunks up to `nextOffset`, which is undefined at the end of the file. */
   onChunksSent(to: string, snapshotIndex: number, nextOffset: number | undefined): void {
     const pending = this.#state.progress.get(to)?.pendingSnapshot;
     if (pending?.snapshot.index === snapshotIndex) pending.next = nextOffset;
   }
 
   /**
-   * Handles the messages of this chapter, and the answers of nodes that get a snapshot. Returns whether it has handled the
-   * message.
+   * Handles the messages of this chapter, and intercepts append responses from followers that are receiving a
+   * snapshot. Returns whether the message was consumed.
    */
   step(from: string, message: Message): boolean {
     switch (message.type) {
@@ -114,19 +114,19 @@ export class Snapshots {
       case 'appended':
         return this.#onAppendAccepted(from, message);
       case 'append-refused':
-        // An old answer must not stop the snapshot that is being sent.
+        // A stale rejection must not abort the transfer.
         return this.#state.progress.get(from)?.mode === 'snapshot';
       default:
         return false;
     }
   }
 
-  /** Returns false for a node that can go on with the entries of the log. */
+  /** Returns false if the follower can continue with normal log replication. */
   #onAppendAccepted(from: string, { match: matchIndex }: AppendEntriesAccepted): boolean {
     const progress = this.#state.progress.get(from);
     if (progress?.mode !== 'snapshot' || matchIndex >= this.#state.log.base.index) return false;
-    // The node has the whole snapshot, but the log no longer has the entry after it. So the node needs the next snapshot.
-    // A lower `match` is an old answer.
+    // The follower has installed the snapshot, but the entries after it have since been compacted, so it needs a
+    // newer one. A lower `matchIndex` is a stale response.
     if (matchIndex >= (progress.pendingSnapshot?.snapshot.index ?? Number.POSITIVE_INFINITY)) {
       progress.acknowledge(matchIndex);
       this.startSending(progress);
@@ -137,7 +137,7 @@ export class Snapshots {
   #onInstallSnapshot(from: string, message: InstallSnapshot): void {
     const { commitIndex, term } = this.#state;
     this.#state.checkCommitted(from, { index: message.lastIndex, term: message.lastTerm });
-    // This node has committed everything that the snapshot has.
+    // Everything in the snapshot is already committed here.
     if (message.lastIndex <= commitIndex)
       this.#state.sendWhenDurable(from, { type: 'appended', term, match: commitIndex });
     else this.#state.receiveChunk(message);
@@ -147,9 +147,9 @@ export class Snapshots {
     const progress = this.#state.progress.get(from);
     const pending = progress?.pendingSnapshot;
     if (progress?.mode !== 'snapshot' || pending?.snapshot.index !== lastIndex) return;
-    // No progress: the answer is old, a piece was lost, or the node cannot take more yet.
+    // No progress: the response is stale, a chunk was lost, or the follower cannot accept more yet.
     if (offset === pending.offset) return;
-    // The node has more than this leader sent, from an earlier leader, or it has lost what it had.
+    // The follower is ahead, thanks to an earlier leader, or it has lost what it had received.
     const isOutsideWindow = offset < pending.offset || offset > (pending.next ?? offset);
     if (isOutsideWindow) pending.next = offset;
     pending.offset = offset;
@@ -157,22 +157,19 @@ export class Snapshots {
     progress.ticksWithoutProgress = 0;
   }
 
-  /** At a follower: it has the first `offset` bytes of a snapshot. */
+  /** Follower only: acknowledges the first `offset` bytes of a snapshot. */
   acknowledgeChunks({ index: lastIndex, term: lastTerm }: Position, offset: number): void {
     const { leader, role, term } = this.#state;
     if (leader === null || role !== 'follower') return;
     this.#state.send(leader, { type: 'installed', term, lastIndex, lastTerm, offset });
   }
 
-  /** Whether a snapshot has more than this node. */
+  /** Whether a snapshot is ahead of this node's commit index. */
   needsSnapshot({ index }: Position): boolean {
     return this.#state.role !== 'leader' && index > this.#state.commitIndex;
   }
 
-  /**
-   * Installs a durable snapshot from the leader. Returns whether the log on the disk continues, since it has the last entry of
-   * the snapshot. If not, the log has to restart after the snapshot.
-   */
+  /** Installs a durable snapshot from the leader. Returns false if the log on disk has to be reset to it. */
   restore(snapshot: Position, configuration: Configuration): boolean {
     const logContinues = this.#state.restore(snapshot, configuration);
     const { leader, term } = this.#state;
@@ -181,14 +178,14 @@ export class Snapshots {
     return logContinues;
   }
 
-  /** This node has made a snapshot, and it is durable. */
+  /** Records a durable snapshot that this node has taken. */
   compact(snapshot: Position): void {
     this.#state.compact(snapshot);
   }
 
   /**
-   * Removes entries from the log, and returns the position after which it then begins. This node no longer needs the entries
-   * up to `through`. The leader keeps more for nodes that are catching up, but no entries up to `least`.
+   * Discards the entries up to `throughIndex` and returns the new base of the log. A leader retains more for
+   * followers that are catching up, but nothing before `minIndex`.
    */
   compactLog(throughIndex: number, { least: minIndex, isHeldFor }: LogRetention): Position {
     const { progress, log } = this.#state;
@@ -196,7 +193,7 @@ export class Snapshots {
       if (mode === 'snapshot' && pending !== undefined) return [pending.snapshot.index];
       return isHeldFor(id) ? [matchIndex] : [];
     });
-    // If the log cannot reach back far enough for a node, the rest is of no use to that node.
+    // A follower that needs even older entries will get a snapshot anyway, so nothing is retained for it.
     const retainedIndexes = neededIndexes.filter(index => index >= Math.max(minIndex, log.base.index));
     this.#state.compactLog(Math.min(throughIndex, ...retainedIndexes));
     return log.base;

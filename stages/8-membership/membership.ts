@@ -11,12 +11,12 @@ import type { IndexedConfiguration, State } from '../../src/raft/state.ts';
 import type { Replication } from '../4-log-replication/replication.ts';
 import { type Election, isFromLeader } from '../6-election/election.ts';
 
-/** For how many election timeouts the leader still sends the log to a removed node, so that the node learns of its removal. */
+/** How long the leader keeps replicating to a removed node, so that the node learns of its removal. */
 const REMOVAL_GRACE_ELECTION_TIMEOUTS = 4;
 
-/** How far a new voter has caught up: it is ready when a whole round took less than an election timeout. */
+/** A new voter has caught up when a round of replication takes less than an election timeout (thesis §4.2.1). */
 interface CatchUpRound {
-  /** The end of the leader's log when the round began. */
+  /** The leader's last index when the round started. */
   targetIndex: number;
   ticks: number;
   isCaughtUp: boolean;
@@ -29,23 +29,24 @@ interface PendingChange {
 }
 
 /**
- * Membership (§6).
+ * Membership changes by joint consensus (§6).
  *
- * The problem: the nodes cannot all change from the old set of voters to the new one at the same moment. Meanwhile each set
- * could elect its own leader.
+ * The problem: the nodes cannot all switch from the old voters to the new ones at the same instant. In between, each
+ * set could elect its own leader.
  *
- * The rule: the cluster first changes to a joint configuration, in which every decision needs a majority of the old voters and
- * a majority of the new ones. A configuration is an entry of the log. Each node uses the latest one in its log, committed or
- * not. If that entry is truncated, the one before it counts again. When the joint configuration is committed, neither set
- * can decide alone. Then the leader appends the new configuration. When that is committed, the change is done.
+ * The rule: the cluster first moves to a joint configuration, in which every decision needs a majority of both the
+ * old and the new voters. Configurations are log entries. Each node uses the latest one in its log, committed or not,
+ * and falls back to the previous one if that entry is truncated. Once the joint configuration is committed, neither
+ * set can decide alone, and the leader appends the new configuration. Committing that completes the change.
  *
- * This is correct only if there is one change at a time, and if a leader has first committed an entry of its own term.
- * Before that, its latest configuration may come from an earlier leader, and may still be lost (Ongaro, raft-dev 2015).
+ * This is correct only if there is one change at a time, and if the leader has first committed an entry of its own
+ * term. Until then, its latest configuration may come from an earlier leader and still be lost (Ongaro, raft-dev
+ * 2015).
  *
- * New nodes begin as learners: they get the log, and do not vote. They become voters when they have caught up (thesis
- * §4.2.1), so that commits need not wait for them. A leader that the change removes leads until the new configuration is
- * committed, without counting itself, and then transfers leadership (thesis §4.2.2). A removed node still gets the log for a
- * short time, so that it learns of its removal. After that it asks for no votes (thesis §4.2.3).
+ * New nodes start as learners, which receive the log but do not vote. They are promoted once they have caught up, so
+ * that they do not stall commits (thesis §4.2.1). A leader that is being removed keeps leading, without counting
+ * itself, until the new configuration is committed, and then transfers leadership (thesis §4.2.2). A removed node
+ * receives the log for a short grace period, so that it learns of its removal and stops campaigning (thesis §4.2.3).
  */
 export class Membership {
   readonly #state: State;
@@ -56,7 +57,7 @@ export class Membership {
   /** The removed nodes, each with the ticks since its removal was committed. */
   readonly #ticksSinceRemoval = new Map<string, number>();
   #isReportedRemoved = false;
-  /** This leader no longer votes, and transfers leadership. */
+  /** This leader is no longer a voter, and is transferring leadership. */
   #isRetiring = false;
 
   constructor(state: State, replication: Replication, election: Election, timing: Timing) {
@@ -67,8 +68,8 @@ export class Membership {
   }
 
   /**
-   * The other nodes that this one keeps a connection to, and their addresses: the members, those that become members again if
-   * a configuration is rolled back, and those that a leader has yet to tell of their removal.
+   * The peers to stay connected to: the members, nodes that become members again if an uncommitted configuration is
+   * rolled back, and removed nodes in their grace period.
    */
   get peerAddresses(): Readonly<Record<string, string>> {
     const { id: selfId, configurations, committedConfigurationIndex: committedIndex, progress } = this.#state;
@@ -82,8 +83,8 @@ export class Membership {
   }
 
   /**
-   * Whether this node may ask for votes. It may if it is a voter, and also if a configuration that is not committed yet
-   * removes it: perhaps no other node has that configuration (thesis §4.2.2). Then its own vote does not count.
+   * Voters may campaign. So may a node whose removal is not committed yet, because it may be the only one with that
+   * configuration (thesis §4.2.2). Its own vote then does not count.
    */
   get mayCampaign(): boolean {
     const { id, configurations, committedConfigurationIndex: committedIndex } = this.#state;
@@ -103,7 +104,6 @@ export class Membership {
     return this.#state.configurations.some(({ configuration }) => Object.hasOwn(configuration.nodes, id));
   }
 
-  /** This node was a member, and was removed. */
   get isRemoved(): boolean {
     if (this.#isReportedRemoved) return true;
     const { id, configuration, configurationIndex, commitIndex, wasMember } = this.#state;
@@ -111,7 +111,7 @@ export class Membership {
     return !isMember && (wasMember || this.isOrWasMember(id)) && configurationIndex <= commitIndex;
   }
 
-  /** Another member has said that this node was removed. It counts until a leader sends something again. */
+  /** Records a peer's report that this node was removed. The next message from a leader overrides it. */
   markRemoved(): void {
     this.#isReportedRemoved = true;
   }
@@ -121,14 +121,14 @@ export class Membership {
     if (isFromLeader(message)) this.#isReportedRemoved = false;
   }
 
-  /** Begins to lead. A change that waited at the former leader is forgotten. */
+  /** Drops any change that was still pending in an earlier term. */
   becomeLeader(): void {
     this.#pendingChange = undefined;
     this.#ticksSinceRemoval.clear();
     this.#isRetiring = false;
   }
 
-  /** Why no change can begin now; undefined when one can. */
+  /** Why a membership change cannot start now; undefined if it can. */
   get changeBlocker(): ChangeBlocker | undefined {
     const { role, commitIndex, termStartIndex, configuration, configurationIndex } = this.#state;
     if (role !== 'leader') return 'not-leading';
@@ -138,7 +138,7 @@ export class Membership {
     return this.#state.transfer === undefined ? undefined : 'transfer';
   }
 
-  /** The new voters that a change waits for, since they lag behind. Undefined while no change waits. */
+  /** The new voters that the pending change is waiting for. Undefined if no change is pending. */
   get laggingVoters(): readonly string[] | undefined {
     if (this.#pendingChange === undefined) return undefined;
     return [...this.#pendingChange.rounds]
@@ -146,12 +146,12 @@ export class Membership {
       .map(([id]) => id);
   }
 
-  /** Begins to change the members. `force`: it does not wait until new voters have caught up. */
+  /** Starts a membership change. `force` skips waiting for the new voters to catch up. */
   proposeChange(to: Configuration, force: boolean): void {
     const { configuration: from, log } = this.#state;
     if (this.changeBlocker !== undefined)
       throw new Error(`broken invariant: ${this.#state.id} cannot change the members: ${this.changeBlocker}`);
-    if (to.voters.length === 0) throw new Error('broken invariant: a cluster in which nobody votes');
+    if (to.voters.length === 0) throw new Error('broken invariant: configuration has no voters');
     if (haveSameVoters(from, to)) {
       this.#appendConfiguration(to);
       return;
@@ -162,7 +162,7 @@ export class Membership {
     this.#enterJointIfCaughtUp();
   }
 
-  /** Cancels a change that still waits. */
+  /** Cancels the pending change, unless it has reached the log. */
   cancelChange(): void {
     this.#pendingChange = undefined;
   }
@@ -172,7 +172,6 @@ export class Membership {
     return isCaughtUp && progress !== undefined && (progress.isActive || progress.wasActive);
   }
 
-  /** Begins the joint configuration when all new voters have caught up. */
   #enterJointIfCaughtUp(): void {
     if (this.#pendingChange === undefined) return;
     const { progress, log, configuration } = this.#state;
@@ -188,13 +187,13 @@ export class Membership {
     this.#appendConfiguration(jointConfiguration(configuration, to));
   }
 
-  /** Appends a configuration, which counts at once, and begins to send the log to new members. */
+  /** Appends a configuration, which takes effect immediately, and starts replicating to new members. */
   #appendConfiguration(configuration: Configuration): void {
     const { progress, log } = this.#state;
     const size = 64 * (Object.keys(configuration.nodes).length + 1);
     this.#replication.propose([{ command: configuration, size }]);
     for (const id of this.#state.peers) {
-      // A node that was removed and is added again may have another data directory, and so another log.
+      // A node that is re-added may have a new data directory, so its old progress is invalid.
       const isReadded = this.#ticksSinceRemoval.delete(id);
       if (progress.has(id) && !isReadded) continue;
       progress.set(id, new Progress(log.last.index + 1));
@@ -205,7 +204,7 @@ export class Membership {
     }
   }
 
-  /** At the leader, once a turn: takes the next step when the step before it is committed. */
+  /** Leader only, once per Ready cycle: moves the change to its next phase when the previous one is committed. */
   advance(): void {
     this.#enterJointIfCaughtUp();
     const { configuration, configurationIndex, commitIndex, termStartIndex, quorum, id } = this.#state;
@@ -222,7 +221,7 @@ export class Membership {
     if (successor !== undefined) this.#election.transferLeadership(successor);
   }
 
-  /** At the leader, at the end of a turn: a removed leader steps down, once another node was told to ask for votes. */
+  /** Leader only, at the end of a Ready cycle: a removed leader steps down once it has sent TimeoutNow. */
   stepDownIfRemoved(): void {
     if (!this.#isRetiring) return;
     const { transfer } = this.#state;

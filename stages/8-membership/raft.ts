@@ -8,7 +8,7 @@ import { Election } from '../6-election/election.ts';
 import { Snapshots } from '../7-compaction/snapshots.ts';
 import { Membership } from './membership.ts';
 
-/** Raft, complete: a replicated log with an elected leader, snapshots, and members that can be changed. */
+/** Raft, complete: a replicated log with an elected leader, snapshots, and membership changes. */
 export class Raft {
   readonly state: State;
   readonly #replication: Replication;

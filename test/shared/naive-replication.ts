@@ -104,7 +104,7 @@ export function naiveReplication(stage: number): void {
       for (const id of ['n3', 'n4', 'n5']) await cluster.node(id).kill();
       const { error } = await ask('n1', { op: 'set', key: '/failed', value: 'failed' });
       expect(error).to.include({ code: 'NO_QUORUM', definite: false });
-      expect(error?.message).to.match(/n3, n4, n5 did not answer; restart or reconnect them/);
+      expect(error?.message).to.match(/n3, n4, n5 did not respond; restart or reconnect them/);
       expect(await valueAt('n1', '/failed')).to.equal('old');
       await eventually('n2 keeps it', async () => (await valueAt('n2', '/failed')) === 'failed');
     });

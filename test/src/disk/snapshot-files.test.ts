@@ -146,7 +146,7 @@ describe('snapshot files', () => {
     expect(error.file).to.equal(newest);
     expect(error.message)
       .to.match(/damaged at byte \d+/)
-      .and.to.include('join again with another, empty directory');
+      .and.to.include('rejoin it with a new, empty directory');
     expect(contents(path)).to.deep.equal(before);
   });
 

@@ -93,7 +93,7 @@ describe('two histories after an old copy of a data directory was restored', fun
       return node.exit !== undefined;
     });
     expect(node.stderr.join('\n'))
-      .to.include('n1 stops, and keeps its data: it has another state')
+      .to.include('n1 is stopping with its data intact: it has diverged')
       .and.not.include('bug');
     const leader = await leaderOf(['n2', 'n3'], ask);
     await eventually(
@@ -104,11 +104,11 @@ describe('two histories after an old copy of a data directory was restored', fun
 
     const refusal = await node.start().catch((error: Error) => error.message);
     expect(refusal)
-      .to.include('n1 has another state after entry')
+      .to.include('n1 has diverged from the majority of voters at entry')
       .and.to.include('keep this directory'.slice(1));
     const { status, out, err } = await runInProcess(['log', '--data', dataOf('n1')]);
     expect(status).to.equal(1);
     expect(out).to.include('"value":"A"');
-    expect(err).to.include('n1 has another state after entry');
+    expect(err).to.include('n1 has diverged from the majority of voters at entry');
   });
 });

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
+import type { StateHashCheck } from '../../../src/peers/heartbeat-extensions.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
 import { configurationOf } from '../../../src/raft/configuration.ts';
-import type { StateHashCheck } from '../../../src/raft/messages.ts';
 import { StateDivergedError } from '../../../src/raft/safety-errors.ts';
 import { State } from '../../../src/raft/state.ts';
 import { ConsistencyChecker } from '../../../src/replica/consistency.ts';

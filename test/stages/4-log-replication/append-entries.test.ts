@@ -77,7 +77,7 @@ describe('stage 4: where a leader resumes replication', () => {
   it('without snapshots, a follower that needs a compacted entry is a broken invariant', () => {
     const node = leader(0, AFTER_SNAPSHOT);
     expect(() => node.receive('n2', { type: 'append-refused', prevIndex: 5, hint: 0, hintTerm: 0 })).to.throw(
-      'a node needs entry 1,',
+      'a follower needs entry 1,',
     );
   });
 });

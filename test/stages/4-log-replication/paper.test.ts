@@ -102,11 +102,11 @@ describe('stage 4: the rules of the paper for followers', () => {
     const server = new Server([1, 2, 2, 2], { term: 4, commit: 3 });
     expect(() => server.receive(1, 1, [4])).to.throw(
       CommittedEntryConflictError,
-      /n1 stops, and keeps its data: .* up to entry 3, .* n2, has another entry 2, of term 4/,
+      /n1 is stopping with its data intact: .* up to entry 3, .* n2, has a conflicting entry 2 of term 4/,
     );
     expect(() => server.receive(3, 3, [4])).to.throw(
       CommittedEntryConflictError,
-      /another entry 3, of term 3/,
+      /a conflicting entry 3 of term 3/,
     );
     expect(server.terms).to.deep.equal([1, 2, 2, 2]);
     expect(server.receive(3, 2, [4])).to.include({ type: 'appended', match: 4 });
@@ -120,7 +120,7 @@ describe('stage 4: the rules of the paper for followers', () => {
     expect(server.receive(1, 1, [2, 2])).to.include({ type: 'appended', match: 4 });
     expect(() => server.receive(1, 1, [4])).to.throw(
       CommittedEntryConflictError,
-      /another entry 2, of term 4/,
+      /a conflicting entry 2 of term 4/,
     );
   });
 

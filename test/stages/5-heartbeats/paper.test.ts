@@ -93,7 +93,7 @@ describe('stage 5: lost messages', () => {
     const lie = { type: 'heartbeat', term: 1, commit: 9, round: 1 } as const;
     expect(() => cluster.step('n1', 'n2', lie)).to.throw(
       LostEntriesError,
-      /acknowledged entry 9, and has none beyond 2/,
+      /acknowledged entry 9, but its log ends at 2/,
     );
   });
 

@@ -126,7 +126,7 @@ describe('stage 6: terms (§5.1)', () => {
     const cluster = ledCluster();
     expect(() => cluster.step('n3', 'n1', { type: 'heartbeat', term: 1, commit: 0, round: 1 })).to.throw(
       TwoLeadersError,
-      /n1 stops, and keeps its data: it leads term 1, and so does n3.*old copy/,
+      /n1 is stopping with its data intact: it and n3 are both leaders of term 1.*old copy/,
     );
   });
 });

@@ -15,7 +15,7 @@ describe('stage 7: the snapshot of a leader', () => {
       new Snapshots(state).step('n2', {
         ...{ type: 'install', term: 2, lastIndex: 2, lastTerm, offset: 0, piece: [], bytes: 0, hash: '' },
       });
-    expect(() => receive(2)).to.throw(CommittedEntryConflictError, /n2, has another entry 2, of term 2/);
+    expect(() => receive(2)).to.throw(CommittedEntryConflictError, /n2, has a conflicting entry 2 of term 2/);
     receive(1);
     expect(state.ready().answers[0]?.message).to.include({ type: 'appended', match: 3 });
   });

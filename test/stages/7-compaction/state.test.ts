@@ -25,8 +25,8 @@ function follower(): State {
 
 describe('stage 7: the invariants of compaction (§7)', () => {
   it('a snapshot has only applied entries of this log', () => {
-    expect(() => follower().compact({ index: 4, term: 2 })).to.throw('no more than 3 is applied');
-    expect(() => follower().compact({ index: 3, term: 1 })).to.throw('is not of this log');
+    expect(() => follower().compact({ index: 4, term: 2 })).to.throw('exceeds applied index 3');
+    expect(() => follower().compact({ index: 3, term: 1 })).to.throw('does not match the log');
   });
 
   it('a snapshot that is finished late does not replace a newer one', () => {
@@ -39,7 +39,7 @@ describe('stage 7: the invariants of compaction (§7)', () => {
   it('the log is never cut beyond the snapshot', () => {
     const state = follower();
     state.compact({ index: 2, term: 2 });
-    expect(() => state.compactLog(3)).to.throw('beyond the snapshot');
+    expect(() => state.compactLog(3)).to.throw('past the snapshot');
   });
 
   it('cutting the log keeps the configuration in force at the new base, and the later ones', () => {
@@ -52,7 +52,7 @@ describe('stage 7: the invariants of compaction (§7)', () => {
     expect(configurationIndexes(state)).to.deep.equal([6, 7]);
     state.compactLog(2);
     expect(configurationIndexes(state)).to.deep.equal([6, 7]);
-    expect(() => state.configurationAt(5)).to.throw("5 lies before the log's base");
+    expect(() => state.configurationAt(5)).to.throw('entry 5 is compacted');
   });
 
   it('a compacted entry may have any term up to that of the base, and the base only its own', () => {

@@ -96,7 +96,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
       start()
         .lead()
         .raft.membership.proposeChange({ ...THREE, voters: [] }, true),
-    ).to.throw('nobody votes');
+    ).to.throw('has no voters');
   });
 
   it('a forced change appends the joint configuration at once, although the learner lags', () => {

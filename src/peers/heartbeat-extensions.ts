@@ -1,0 +1,29 @@
+import type { Heartbeat, HeartbeatResponse } from '../raft/messages.ts';
+
+/*
+ * Fields that replicas piggyback on Raft's heartbeats. The Raft core neither sets nor reads them, and earlier versions
+ * omit them. Their names are part of the peer protocol.
+ */
+
+/**
+ * One step of the consistency check. The leader requests the state hash after entry `at`, and the follower responds
+ * with it. A `hash` from the leader is authoritative: a node with a different one must stop.
+ */
+export interface StateHashCheck {
+  readonly at: number;
+  readonly hash?: string;
+  /** A majority of the voters has this hash. */
+  readonly most?: boolean;
+}
+
+export interface ExtendedHeartbeat extends Heartbeat, Partial<StateHashCheck> {
+  /** The leader cannot commit. */
+  readonly stalled?: boolean;
+  /** The receiver has made no progress for several seconds. */
+  readonly stuck?: boolean;
+}
+
+export interface ExtendedHeartbeatResponse extends HeartbeatResponse, Partial<Omit<StateHashCheck, 'most'>> {
+  /** Failed logins at the follower, as JSON (see `FailedLoginReports`). */
+  readonly refused?: string;
+}
