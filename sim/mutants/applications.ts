@@ -42,8 +42,8 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a change goes to the new leader while earlier ones are still at the old one',
     file: 'src/replica/writes.js',
-    find: 'return inFlight === 0 || (held.length === 0',
-    replace: 'return true || (held.length === 0',
+    find: 'if (inFlight === 0)',
+    replace: 'if (inFlight >= 0)',
     caughtBy: 'changes of one connection keep their order when the leader changes',
   },
   {

@@ -129,10 +129,7 @@ export class Writes {
       return;
     }
     const until = leaderWaitDeadline(responder, this.#clock.now(), this.#context.leaderTimeout);
-    const pending = { request, responder, until };
-    const queue = this.#forwardsInFlight === 0 ? undefined : this.#forwardQueueOf(responder);
-    if (queue === undefined || this.#canSendNow(queue)) this.#route(pending);
-    else this.#hold(queue, this.#nextSequence(queue), pending);
+    this.#route({ request, responder, until });
   }
 
   #forwardQueueOf({ pipeline }: Responder): ForwardQueue | undefined {
@@ -141,8 +138,10 @@ export class Writes {
 
   /** Whether the next change of a pipeline can be sent on, although earlier ones are not answered yet. */
   #canSendNow({ inFlight, held, leader, term }: ForwardQueue): boolean {
-    const state = this.#state;
-    return inFlight === 0 || (held.length === 0 && leader === state.leader && term === state.term);
+    if (inFlight === 0) return true;
+    // In `#awaitingLeader` the write would overtake those in flight, which join that queue if the leader rejects them.
+    if (held.length > 0 || this.#awaitingLeader.length > 0) return false;
+    return leader === this.#state.leader && term === this.#state.term;
   }
 
   #nextSequence(queue: ForwardQueue): number {
@@ -158,6 +157,11 @@ export class Writes {
   /** Appends a change to the log if this node leads, or else forwards it to the leader, or lets it wait for one. */
   #route(pending: PendingRequest<WriteRequest>): void {
     const { request, responder } = pending;
+    const queue = this.#forwardsInFlight === 0 ? undefined : this.#forwardQueueOf(responder);
+    if (queue !== undefined && !this.#canSendNow(queue)) {
+      this.#hold(queue, this.#nextSequence(queue), pending);
+      return;
+    }
     const state = this.#state;
     const { role, leader, transfer } = state;
     const isLeader = role === 'leader' && (responder.term ?? state.term) === state.term;

@@ -1,0 +1,40 @@
+import { expect } from 'chai';
+import { UNLIMITED_MEMORY } from '../../../src/ports/memory.ts';
+import type { Pipeline, Responder } from '../../../src/ports/requests.ts';
+import { Writes } from '../../../src/replica/writes.ts';
+import { failure } from '../../../src/wire/errors.ts';
+import { failed } from '../../../src/wire/reply.ts';
+
+describe('writes that a follower forwards', () => {
+  it('a pipeline keeps its order when a write of another client waits for a leader', () => {
+    const state = { role: 'follower', leader: 'n2', term: 1, configuration: { nodes: {} } };
+    const context = { state, clock: { now: () => 0 }, memory: UNLIMITED_MEMORY, leaderTimeout: 1_000 };
+    const inFlight = new Map<string, Responder>();
+    const forwarder = {
+      forward: ({ key }: { key: string }, responder: Responder) => inFlight.set(key, responder),
+    };
+    const featureLevel = { checkLeaderSupport: () => undefined };
+    const writes = new Writes(context as never, forwarder as never, {} as never, featureLevel as never);
+    const submit = (key: string, pipeline?: Pipeline) =>
+      writes.submit(
+        { op: 'set', key, value: '' },
+        { deadline: 5_000, reply: () => {}, ...(pipeline && { pipeline }) },
+      );
+    const rejectAsDeposed = (key: string) => {
+      const responder = inFlight.get(key);
+      inFlight.delete(key);
+      responder?.reply(failed(failure('NOT_LEADER', 'deposed')));
+    };
+
+    const pipeline = { rev: 0 };
+    submit('/other');
+    submit('/first', pipeline);
+    rejectAsDeposed('/other');
+    submit('/second', pipeline);
+    rejectAsDeposed('/first');
+    Object.assign(state, { leader: 'n3', term: 2 });
+    writes.onLeaderChange();
+
+    expect([...inFlight.keys()]).to.deep.equal(['/other', '/first', '/second']);
+  });
+});
