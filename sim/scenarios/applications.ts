@@ -398,13 +398,13 @@ function exhaustedMemory(driver: ScenarioDriver): void {
   driver.expectOk(driver.set(leader, '/a', 'there'), 'a change');
   driver.elapse(500);
   const before = small.replica?.store.rev;
-  Object.assign(small.memory, { isFull: true, isUsedUp: true });
+  Object.assign(small.memory, { isFull: true, isExhausted: true });
   for (let count = 0; count < 20; count += 1)
     driver.expectOk(driver.set(leader, '/b', `${count}`), 'a change');
   driver.elapse(3_000);
   driver.expect(small.replica?.store.rev === before, 'the node takes on nothing more');
   driver.expect(small.replica?.core.state.leader === leader.id, 'the node still follows its leader');
-  Object.assign(small.memory, { isFull: false, isUsedUp: false });
+  Object.assign(small.memory, { isFull: false, isExhausted: false });
   driver.recover();
 }
 

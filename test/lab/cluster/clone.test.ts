@@ -36,6 +36,6 @@ describe('a clone on Windows', () => {
   it('the scripts of npm need no Unix shell', () => {
     const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
     for (const [name, script] of Object.entries(scripts))
-      expect(script, name).to.match(/^node scripts\/raftline\.mjs [a-z]+(?: --[a-z]+)?$/);
+      expect(script, name).to.match(/^node tools\/build\/raftline\.mjs [a-z]+(?: --[a-z]+)?$/);
   });
 });

@@ -31,7 +31,7 @@ describe('the memory limit for the data of a node', () => {
   /** The room in mebibytes that a process with these flags finds. */
   function roomWith(...flags: string[]): number {
     const heap = new URL('../../../src/net/heap.js', import.meta.url);
-    const script = `import(${JSON.stringify(heap)}).then(({ heapRoom }) => console.log(heapRoom() / 2 ** 20))`;
+    const script = `import(${JSON.stringify(heap)}).then(({ heapCapacity }) => console.log(heapCapacity() / 2 ** 20))`;
     const { status, stdout, stderr } = spawnSync(process.execPath, [...flags, '-e', script], {
       encoding: 'utf8',
     });

@@ -97,7 +97,7 @@ describe('stage 4: the entries that a node keeps in memory', () => {
     });
     if (matches.length > 0) state.role = 'leader';
     for (const [at, match] of matches.entries())
-      state.progress.set(`n${at + 2}`, Object.assign(new Progress(match + 1), { match }));
+      state.progress.set(`n${at + 2}`, Object.assign(new Progress(match + 1), { matchIndex: match }));
     state.ready();
     state.lastApplied = commit;
     state.ready();
