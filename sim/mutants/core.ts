@@ -132,7 +132,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     replace: 'if (entries.length > 0 ? log.termAt(prevIndex) !== prevTerm : prevIndex > log.last.index)',
     caughtBy: {
       file: 'test/stages/4-log-replication/append-entries.test.js',
-      title: 'a follower rejects an empty append whose previous entry has another term, and commits nothing',
+      title:
+        'a follower rejects an empty AppendEntries whose previous entry has another term, and commits nothing',
     },
   },
   {

@@ -87,7 +87,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     // Each change waits for the previous one, so no log in a simulation has two configurations that can be truncated.
     caughtBy: {
       file: 'test/stages/8-membership/paper.test.js',
-      title: 'a configuration whose entry is truncated no longer counts, even if there were two',
+      title: 'a configuration whose entry is truncated is reverted, even if two are truncated at once',
     },
   },
   {

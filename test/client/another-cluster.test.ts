@@ -90,7 +90,7 @@ describe('a client whose node now belongs to another cluster', function () {
     });
   }
 
-  it('after a restore from a backup, a watch resets to the restored keys, and fences keep rising', async () => {
+  it('after a restore from a backup, a watch resets to the restored keys, and fencing tokens keep increasing', async () => {
     const user = closing(connect(address));
     await user.set('/app/db', 'kept');
     const { index, term } = await user.request('snapshot');

@@ -135,7 +135,7 @@ describe('the client over gRPC', function () {
     expect(() => connect('grpc://localhost')).to.throw(/has no port/);
   });
 
-  it('a client can have many pending calls, and refuses new ones after it is closed', async () => {
+  it('a client can have many pending calls, and rejects new ones after it is closed', async () => {
     const client = connect(address);
     const changes = Array.from({ length: 50 }, (_, n) => client.set(`/many/${n}`, `${n}`));
     await Promise.all(changes);

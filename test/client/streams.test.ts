@@ -99,7 +99,7 @@ describe('streams of pushes in the client', () => {
     expect(pushes).to.deep.equal([]);
   });
 
-  it('a refused stream ends with the error', async () => {
+  it('a rejected stream ends with the error', async () => {
     const node = await server((request, socket) =>
       reply(socket, request.id, rejection('COMPACTED', true, false, { compacted: 9 })),
     );
@@ -168,7 +168,7 @@ describe('streams of pushes in the client', () => {
     await eventually('the connection is closed', () => lost.sockets.size === 0);
   });
 
-  it('a stream leaves a node that does not answer', async () => {
+  it('a stream leaves a node that does not respond', async () => {
     const hung = await server((request, socket) => {
       if (request.op === 'watch') reply(socket, request.id, { ok: true, rev: 4, watch: 1 });
     });

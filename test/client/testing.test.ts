@@ -18,7 +18,7 @@ const TEMPORARY = process.platform === 'win32' ? 'TEMP' : 'TMPDIR';
 const MODULE = new URL('../../client/testing.js', import.meta.url).href;
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 
-describe('startStore: a store for the tests of a program', function () {
+describe('startStore: a store for application tests', function () {
   this.timeout(90_000).slow(10_000);
   const settings = [TEMPORARY, 'RAFTLINE_USER', 'RAFTLINE_DATA', 'NODE_OPTIONS'];
   const before = settings.map(name => [name, process.env[name]] as const);
@@ -56,7 +56,7 @@ describe('startStore: a store for the tests of a program', function () {
     return client;
   }
 
-  it('a new store accepts changes at once, and several stores have separate data', async () => {
+  it('a new store accepts writes at once, and several stores have separate data', async () => {
     const both = await Promise.all([start(), start()]);
     for (const [at, store] of both.entries()) await clientOf(store).set('/which', String(at));
     const values = both.map(async store => (await clientOf(store).get('/which')).value);
@@ -118,13 +118,13 @@ describe('startStore: a store for the tests of a program', function () {
     expect(await failureOf(clientOf({ address }).ping())).to.include({ code: 'NODE_UNREACHABLE' });
   }
 
-  long.it('a store that is never closed does not keep its process alive, and ends with it', async () => {
+  long.it('a store that is never closed does not keep its process alive, and exits with it', async () => {
     const { exit, address } = await forgetful('');
     expect(await exit).to.deep.equal([0, null]);
     await isGone(address);
   });
 
-  long.it('a store ends when the process that has started it is killed', async () => {
+  long.it('a store exits when the process that has started it is killed', async () => {
     const { child, exit, address } = await forgetful('setInterval(() => {}, 1_000);');
     await clientOf({ address }).set('/a', '1');
     child.kill('SIGKILL');

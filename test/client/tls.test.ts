@@ -79,7 +79,7 @@ describe('a client over TLS', () => {
     line.close();
   });
 
-  it('a client refuses a node whose certificate comes from an unknown authority', async () => {
+  it('a client rejects a node whose certificate comes from an unknown authority', async () => {
     const unknown = await refusal(`raftlines://${node.address}`, {
       ca: readFileSync(strangers.path('ca.crt')),
     });
@@ -92,7 +92,7 @@ describe('a client over TLS', () => {
     expect(await refusal(`raftlines://${node.address}`, { ca })).to.include({ code: 'UNAUTHENTICATED' });
   });
 
-  it('certificates may be in UTF-16, and invalid ones are refused before connecting', async () => {
+  it('certificates may be in UTF-16, and invalid ones are rejected before connecting', async () => {
     const { ca, cert, key } = pem();
     const utf16 = (text: Buffer) => Buffer.from(`\ufeff${text}`, 'utf16le');
     const tls = { ca: utf16(ca), cert: utf16(cert), key: utf16(key) };

@@ -78,7 +78,7 @@ describe('the client with a user and password', function () {
   }
 
   for (const way of ['lines', 'gRPC']) {
-    it(`locks, elections, services and caches need rights to their own prefixes only, over ${way}`, async () => {
+    it(`locks, elections, services and caches need permissions for their own prefixes only, over ${way}`, async () => {
       const address = way === 'gRPC' ? `grpc://${node.grpcAddress}` : `raftline://${node.address}`;
       const app = clientOf({ user: 'app', password: 'first' }, address);
       const cache = app.cached('/jobs/');
@@ -102,7 +102,7 @@ describe('the client with a user and password', function () {
     });
   }
 
-  it('a wrong password fails with UNAUTHENTICATED, and is not tried again and again', async () => {
+  it('a wrong password fails with UNAUTHENTICATED, and is not retried in a loop', async () => {
     const stranger = clientOf({ user: 'app', password: 'wrong' });
     const { code, message } = (await failureOf(stranger.get('/jobs/last'))) as ClientError;
     expect(code).to.equal('UNAUTHENTICATED');
@@ -137,7 +137,7 @@ describe('the client with a user and password', function () {
     }
   });
 
-  it('a request that was refused for an old login is sent again after the new one', async () => {
+  it('a request that was rejected for an old login is sent again after the new one', async () => {
     const file = join(data, 'next-password');
     const ended = rejection('UNAUTHENTICATED', true, false);
     let password = '';
@@ -195,7 +195,7 @@ describe('the client with a user and password', function () {
     expect([listed, denied, who, wrong].map(({ err }) => err).join()).not.to.include('typed');
   });
 
-  it('whoami says that a login was refused', async () => {
+  it('whoami says that a login was rejected', async () => {
     const env = { RAFTLINE_ADDRESS: node.address, RAFTLINE_PASSWORD: 'wrong' };
     const wrong = await run(['whoami', '--user', 'app'], { env });
     expect(wrong.out).to.equal('nobody: the login as app was refused; check the name and the password\n');
@@ -231,7 +231,7 @@ describe('the client with a user and password', function () {
   });
 
   long.it(
-    'a login that takes longer than the usual timeout of a request is not taken for a refused one',
+    'a login that takes longer than the usual timeout of a request is not taken for a rejected one',
     async () => {
       await must({ op: 'set-user', user: 'patient', hash: cheapHash('right'), roles: ['jobs'] });
       // Each of these passwords takes a fifth of a second, and they are checked one after the other.
@@ -266,7 +266,7 @@ describe('the client with a user and password', function () {
     await stranger.close();
   });
 
-  long.it('a client gets all its changes applied during a flood of logins', async () => {
+  long.it('a client gets all its writes applied during a flood of logins', async () => {
     const port = await freePort();
     const nodes = [{ id: 'n1', address: `127.0.0.1:${port}` }];
     const listen = { host: '127.0.0.1', port };

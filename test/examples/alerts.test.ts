@@ -152,7 +152,7 @@ long.describe('examples/alerts.yaml', function () {
     expect(readFileSync(RULES, 'utf8').match(/- alert:/g)).to.have.length(12);
   });
 
-  it('a healthy cluster fires no alert, and a member that is away fires one', async () => {
+  it('a healthy cluster fires no alert, and a member that is down fires one', async () => {
     const nodes = await startAll(3);
     const [first, second, third] = nodes as [RunningNode, RunningNode, RunningNode];
     await backUp(first);
@@ -240,7 +240,7 @@ long.describe('examples/alerts.yaml', function () {
     });
   });
 
-  it('a cluster without a complete backup fires one alert, and a backup that broke off does not count', async () => {
+  it('a cluster without a complete backup fires one alert, and an interrupted backup does not count', async () => {
     const [node] = (await startAll(1)) as [RunningNode];
     let text = '';
     await eventually('the cluster counts backups', async () => {
@@ -253,7 +253,7 @@ long.describe('examples/alerts.yaml', function () {
     expectAlerts(folder, [text], ['RaftlineBackupMissing', ...alertsOfThisDisk()]);
   });
 
-  it('a certificate that ends soon fires its alert, and the node needs attention', async () => {
+  it('a certificate that expires soon fires its alert, and the node needs attention', async () => {
     const authority = await issueCertificate('authority', { isAuthority: true, to: 300 });
     const own = await issueCertificate('n1', { issuer: authority, nodes: ['n1'], to: 5 });
     const files = { cert: own.cert, key: own.key, ca: authority.cert };

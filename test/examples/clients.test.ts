@@ -81,7 +81,7 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
     });
     after(() => rmSync(folder, { recursive: true, force: true }));
 
-    it(`the client for ${language} applies every change once, and misses no event, when the leader is killed`, async () => {
+    it(`the client for ${language} applies every write once, and misses no event, when the leader is killed`, async () => {
       const cluster = await startCluster({ nodes: 3, data: join(folder, 'data') });
       try {
         const ask = requesterFor(() => cluster);
@@ -101,7 +101,7 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
       }
     });
 
-    it(`the client for ${language} speaks TLS, accepts only nodes of its authority, and logs in`, async () => {
+    it(`the client for ${language} speaks TLS, accepts only nodes signed by its CA, and logs in`, async () => {
       const certificates = await TestCertificates.make();
       const others = await TestCertificates.make();
       const listen = { host: '127.0.0.1', port: await freePort() };

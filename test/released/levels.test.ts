@@ -7,16 +7,16 @@ const folder = fileURLToPath(new URL('../../../test/released/', import.meta.url)
 
 const releases = readdirSync(folder).filter(name => existsSync(`${folder}${name}/levels.json`));
 
-describe('the levels of log commands', () => {
+describe('the feature levels of log commands', () => {
   for (const release of releases) {
     const known: Record<string, number> = JSON.parse(readFileSync(`${folder}${release}/levels.json`, 'utf8'));
     const highest = Math.max(...Object.values(known));
 
-    it(`the level of every command of version ${release} is unchanged`, () => {
+    it(`the feature level of every command of version ${release} is unchanged`, () => {
       for (const [name, level] of Object.entries(known)) expect(COMMAND_LEVELS[name], name).to.equal(level);
     });
 
-    it(`every newer command has a level above ${highest}, so that version ${release} never receives it`, () => {
+    it(`every newer command has a feature level above ${highest}, so that version ${release} never receives it`, () => {
       const added = Object.keys(COMMAND_LEVELS).filter(name => known[name] === undefined);
       // A command needs the highest level of its fields. The field "op" has that of the command itself.
       const levelWith = (name: string) =>

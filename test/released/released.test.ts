@@ -37,7 +37,7 @@ for (const release of foldersIn(releases))
     const at = (...path: readonly string[]) => join(releases, release, ...path);
     const { numbered, ...content } = JSON.parse(readFileSync(at('content.json'), 'utf8'));
 
-    it('a data directory opens with all its data, and a repeated change is not applied again', () =>
+    it('a data directory opens with all its data, and a repeated write is not applied again', () =>
       withFolder(async folder => {
         const data = join(folder, 'n1');
         cpSync(at('data'), data, { recursive: true });
@@ -64,7 +64,7 @@ for (const release of foldersIn(releases))
         });
       }));
 
-    it('a node answers each line as the protocol of that release shows', () =>
+    it('a node replies to each line as the protocol of that release shows', () =>
       withFolder(async folder => {
         const address = `127.0.0.1:${await freePort()}`;
         const data = join(folder, 'n1');

@@ -7,15 +7,15 @@ import { circles, violations } from './layers.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 
-describe('the import rules of the source folders', () => {
-  it('the folders import each other in one direction only', () => {
+describe('the import rules of the source directories', () => {
+  it('the directories import each other in one direction only', () => {
     const words = violations(root).map(
       ({ file, line, imported }) => `${file}:${line} must not import ${imported}`,
     );
     expect(words.join('\n')).to.equal('');
   });
 
-  it('no files import each other in a circle', () => {
+  it('there are no import cycles between files', () => {
     expect(circles(root).join('\n')).to.equal('');
   });
 
@@ -65,7 +65,7 @@ describe('the import rules of the source folders', () => {
       });
     }
 
-    it('the check finds a circle of three files', () => {
+    it('the check finds a cycle of three files', () => {
       write('src/kv/a.ts', "import { b } from './b.ts';");
       write('src/kv/b.ts', "import type { C } from '../wire/c.ts';");
       write('src/wire/c.ts', "export { a } from '../kv/a.ts';");

@@ -301,7 +301,7 @@ long.describe('the package', function () {
     }
   });
 
-  it('the types work in CommonJS modules, also where these may not import an ES module', () => {
+  it('the types work in CommonJS modules, even where these may not import an ES module', () => {
     writeFileSync(
       join(project, 'use.cts'),
       `import { type Client, ClientError, connect, type GetReply } from 'raftline';

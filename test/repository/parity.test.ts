@@ -64,7 +64,7 @@ describe('the gRPC schema and the line protocol', () => {
 
   const built = METHODS.filter(({ op }) => Object.hasOwn(OPS, op));
   for (const { op, service, name, request, impliedFields: fixed } of built) {
-    it(`${op} has the same fields on lines and in ${service}.${name}`, () => {
+    it(`${op} has the same fields in the line protocol and in ${service}.${name}`, () => {
       const { required, optional }: Op = OPS[op as keyof typeof OPS];
       const names = Object.keys({ ...required, ...optional, ...COMMON_FIELDS });
       // What a method of its own says needs no field there, and what is of the other method has none here.
@@ -125,7 +125,7 @@ describe('the gRPC schema and the line protocol', () => {
     }
   });
 
-  it('every operation that the leader answers can be forwarded', () => {
+  it('every operation that the leader serves can be forwarded', () => {
     const [requests, replies] = ['AnyRequest', 'AnyReply'].map(name => messageTypeOf(name).variants);
     const ofLeader = (Object.entries(OPS) as [string, Op][]).filter(
       ([op, { kind }]) => ['read', 'change', 'cluster'].includes(kind) && !OPS_OF_ONE_NODE.includes(op),

@@ -22,14 +22,14 @@ const locked = ['lock', 'job', '--address', address, '--', 'echo', 'held'];
 console.log(execFileSync(process.execPath, ['dist/raftline.cjs', ...locked], { encoding: 'utf8' }).trim());
 `;
 
-describe('other runtimes than Node.js', function () {
+describe('runtimes other than Node.js', function () {
   this.timeout(60_000).slow(10_000);
 
   for (const [name, command, ...args] of [
     ['Bun', 'bun', 'run', '-'],
     ['Deno', 'deno', 'run', '--allow-all', '-'],
   ] as const) {
-    long.it(`a program in ${name} uses the library and the command line, and ends by itself`, function () {
+    long.it(`a program in ${name} uses the library and the command line, and exits on its own`, function () {
       const options = { cwd: root, encoding: 'utf8', timeout: Math.ceil(30_000 * slowdownFactor()) } as const;
       const { status, stdout, stderr, error } = spawnSync(command, args, { ...options, input: PROGRAM });
       if (error !== undefined && 'code' in error && error.code === 'ENOENT') {

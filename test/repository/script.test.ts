@@ -61,7 +61,7 @@ describe('a fresh clone', () => {
 });
 
 describe('flags that npm consumes', () => {
-  it('a flag that npm has consumed is refused with the correct command', () => {
+  it('a flag that npm has consumed is rejected with the correct command', () => {
     const script = join(root, 'tools', 'build', 'raftline.mjs');
     const env = { ...process.env, npm_config_secure: 'true' };
     const { status, stderr } = spawnSync(process.execPath, [script, 'start', '0'], { encoding: 'utf8', env });
@@ -137,7 +137,7 @@ long.describe('tools/build/raftline.mjs', function () {
     expect(existsSync(join(house, '.raftline', 'lock'))).to.equal(false);
   });
 
-  it('build ignores a lock whose process has ended', async () => {
+  it('build ignores a lock whose process has exited', async () => {
     const owner = spawn(process.execPath, ['-e', '']);
     await once(owner, 'close');
     write('.raftline/lock', String(owner.pid));
@@ -213,7 +213,7 @@ long.describe('tools/build/raftline.mjs', function () {
       .and.not.contain('1-one');
   });
 
-  it('an unknown test suite is refused with a list of the existing ones', async () => {
+  it('an unknown test suite is rejected with a list of the existing ones', async () => {
     write('test/stages/2-two/a.test.ts', 'describe("nothing", () => {});\n');
     const script = new Script(house, ['test', '3']);
     expect(await script.exit).to.equal(2);

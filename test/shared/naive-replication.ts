@@ -37,7 +37,7 @@ export function naiveReplication(stage: number): void {
       }
     }
 
-    it('a change at any node reaches every node', async () => {
+    it('a write at any node reaches every node', async () => {
       expect(await ask('n4', { op: 'set', key: '/brought/a', value: '1' })).to.include({ ok: true });
       for (const id of cluster.ids) {
         await eventually(`${id} has it`, async () => (await valueAt(id, '/brought/a')) === '1');
@@ -46,7 +46,7 @@ export function naiveReplication(stage: number): void {
       await eventually('n2 has lost it', async () => (await valueAt('n2', '/brought/a')) === null);
     });
 
-    it('a node that was down for long accepts changes again at once', async () => {
+    it('a node accepts writes at once after a long outage', async () => {
       for (const id of ['n1', 'n4']) {
         await cluster.node(id).kill();
         // Long enough for the others to call it seldom.
@@ -59,21 +59,21 @@ export function naiveReplication(stage: number): void {
       }
     });
 
-    it('changes and reads work with two of five nodes down', async () => {
+    it('writes and reads work with two of five nodes down', async () => {
       await cluster.node('n2').kill();
       await cluster.node('n4').kill();
       expect(await ask('n5', { op: 'set', key: '/two-away', value: '1' })).to.include({ ok: true });
       expect(await valueAt('n1', '/two-away')).to.equal('1');
     });
 
-    it('a read is marked as local, and a linearizable one is refused', async () => {
+    it('a read is marked as local, and a linearizable one is rejected', async () => {
       expect(await ask('n3', { op: 'get', key: '/a' })).to.include({ ok: true, local: true });
       expect(await ask('n3', { op: 'list' })).to.include({ ok: true, local: true });
       const reply = await ask('n3', { op: 'get', key: '/a', read: 'linearizable' });
       expect(reply.error).to.include({ code: 'WRONG_STAGE', stage: 5 });
     });
 
-    it('with forward: false, a follower names the leader', async () => {
+    it('with forward: false, a follower redirects to the leader', async () => {
       const { error } = await ask('n2', { op: 'set', key: '/a', value: '1', forward: false });
       expect(error).to.deep.include({
         code: 'NOT_LEADER',
@@ -82,7 +82,7 @@ export function naiveReplication(stage: number): void {
       });
     });
 
-    it('without a leader, a change gets a definite NO_LEADER', async () => {
+    it('without a leader, a write gets a definite NO_LEADER', async () => {
       await cluster.node('n1').kill();
       await eventually('n2 has noticed', async () => {
         const { error } = await ask('n2', { op: 'set', key: '/unled', value: '1' });
@@ -91,7 +91,7 @@ export function naiveReplication(stage: number): void {
       expect(await valueAt('n2', '/unled')).to.equal(null);
     });
 
-    it('a change whose leader dies meanwhile has an unknown outcome', async () => {
+    it('a write whose leader dies meanwhile has an unknown outcome', async () => {
       await cluster.node('n1').pause();
       const reply = ask('n2', { op: 'set', key: '/open', value: '1', timeout: 10_000 });
       await eventually('the request is under way', async () => (await ask('n2', { op: 'ping' })).pong);
@@ -99,7 +99,7 @@ export function naiveReplication(stage: number): void {
       expect((await reply).error).to.include({ code: 'LEADER_LOST', definite: false });
     });
 
-    it('fault: a failed change stays on the nodes that have applied it', async () => {
+    it('fault: a failed write stays on the nodes that have applied it', async () => {
       await ask('n1', { op: 'set', key: '/failed', value: 'old' });
       for (const id of ['n3', 'n4', 'n5']) await cluster.node(id).kill();
       const { error } = await ask('n1', { op: 'set', key: '/failed', value: 'failed' });

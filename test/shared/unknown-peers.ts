@@ -38,7 +38,7 @@ export function unknownPeerTests(stage: number, { takesLines }: { takesLines: bo
       to: 'n1',
     };
 
-    it('a handshake with a long or deeply nested field is refused with a short error', async () => {
+    it('a handshake with a long or deeply nested field is rejected with a short error', async () => {
       const deep = '['.repeat(200_000) + ']'.repeat(200_000);
       const long = JSON.stringify('x'.repeat(500_000));
       for (const field of ['protocol', 'cluster', 'from', 'to']) {
@@ -63,7 +63,7 @@ export function unknownPeerTests(stage: number, { takesLines }: { takesLines: bo
 
     const handshake = JSON.stringify({ op: 'peer', protocol: 1, ...validHandshake });
 
-    it('a received message is confirmed with a blank line', async () => {
+    it('a received message is acknowledged with a blank line', async () => {
       const client = await connectAndSend(handshake);
       expect(JSON.parse(await client.readLine())).to.include({ ok: true, receipts: true });
       client.send('{"type":"forwarded","number":1,"outcome":{"ok":true}}');
@@ -72,7 +72,7 @@ export function unknownPeerTests(stage: number, { takesLines }: { takesLines: bo
       expect(await client.readUntilClosed()).to.have.length.at.most(1);
     });
 
-    it('an invalid message from a peer ends its connection, and the node continues', async () => {
+    it('an invalid message from a peer closes its connection, and the node continues', async () => {
       const messages = [
         '[]',
         'null',

@@ -93,7 +93,7 @@ function simulate(
 }
 
 describe('health is derived from progress', () => {
-  it('when fsync stalls on both followers, every node reports it, and logs once when it begins and when it ends', () => {
+  it('when fsync stalls on both followers, every node reports it, and logs once when it starts and when it ends', () => {
     const { log, warnings } = simulate((cluster, _n1, n2, n3) => {
       stallDisk(n2);
       stallDisk(n3);
@@ -169,7 +169,7 @@ describe('health is derived from progress', () => {
     });
   });
 
-  it('a follower that gets heartbeats but no entries is stuck, and knows it', () => {
+  it('a follower that gets heartbeats but no entries is stuck, and reports it', () => {
     simulate((cluster, _n1, _n2, n3) => {
       cluster.driver.dropMessages((_from, to, { type }) => to === n3.id && type === 'append');
       cluster.write();
@@ -178,7 +178,7 @@ describe('health is derived from progress', () => {
     });
   });
 
-  long.it('a follower stays stuck while its connection breaks again and again', () => {
+  long.it('a follower stays stuck while its connection breaks repeatedly', () => {
     simulate((cluster, _n1, _n2, n3) => {
       let isBroken = false;
       cluster.driver.dropMessages(
@@ -191,13 +191,16 @@ describe('health is derived from progress', () => {
     });
   });
 
-  long.it('a follower that hears its leader, but is not heard, knows it even in an idle cluster', () => {
-    simulate((cluster, _n1, _n2, n3) => {
-      cluster.driver.dropMessages(from => from === n3.id);
-      cluster.driver.elapse(REPORT_WITHIN_MS);
-      expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
-    });
-  });
+  long.it(
+    'a follower that receives from its leader but cannot reach it reports that, even in an idle cluster',
+    () => {
+      simulate((cluster, _n1, _n2, n3) => {
+        cluster.driver.dropMessages(from => from === n3.id);
+        cluster.driver.elapse(REPORT_WITHIN_MS);
+        expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
+      });
+    },
+  );
 
   long.it('a follower whose memory is used up is stuck, and does not blame the network', () => {
     simulate((cluster, _n1, _n2, n3) => {

@@ -177,7 +177,7 @@ describe('the linearizability checker', () => {
     'a removal of nothing that removed something': [op(1, 2, ...remove(1))],
   };
   for (const [words, history] of Object.entries(bad)) {
-    it(`the checker refuses ${words}`, () => {
+    it(`the checker rejects ${words}`, () => {
       expect(checkLinearizable(history)).to.include({ ok: false, isUndecided: false, key: 'k' });
     });
   }

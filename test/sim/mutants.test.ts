@@ -4,7 +4,7 @@ import { testMutants } from '../../sim/mutation-testing.ts';
 import { applyPatch, patchedFile } from '../../sim/variants.ts';
 import { long } from '../shared/long.ts';
 
-long.describe('planted bugs', () => {
+long.describe('mutants', () => {
   const caught = new Map<string, string>();
 
   before(async function () {
@@ -16,18 +16,18 @@ long.describe('planted bugs', () => {
 
   for (const { name, caughtBy } of MUTANTS) {
     const by = typeof caughtBy === 'string' ? caughtBy : caughtBy.title;
-    it(`a planted bug is caught: ${name}, by "${by}"`, () => {
+    it(`a mutant is caught: ${name}, by "${by}"`, () => {
       expect(caught.get(name)).to.be.a('string');
     });
   }
 });
 
-describe('the patches of planted bugs', () => {
-  it('every planted bug can be applied to the present code', () => {
+describe('the patches of mutants', () => {
+  it('every mutant can be applied to the current code', () => {
     for (const plant of MUTANTS) expect(patchedFile(plant)).to.be.a('string');
   });
 
-  it('a patch that fits no place or several places is an error', () => {
+  it('a patch that matches no location or several is an error', () => {
     const plant = { file: 'a.js', find: 'x', replace: 'y' };
     expect(applyPatch('a x b', plant)).to.equal('a y b');
     expect(() => applyPatch('a b', plant)).to.throw('0 places');

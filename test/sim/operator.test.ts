@@ -4,7 +4,7 @@ import { Operator } from '../../sim/operator.ts';
 import { World } from '../../sim/world.ts';
 
 describe('the simulated operator', () => {
-  it('no node is removed before the cluster has begun', () => {
+  it('no node is removed before the cluster has bootstrapped', () => {
     for (let seed = 1; seed <= 50; seed += 1) {
       const world = new World({ seed, size: 3 });
       const operator = new Operator(world, new Rng(seed));

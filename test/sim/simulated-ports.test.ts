@@ -49,7 +49,7 @@ function remains(path: string, prepare: (machine: Machine) => void): Set<string 
 }
 
 describe('the simulated disk', () => {
-  it('a crash keeps synced bytes and any part of the later ones, sometimes with NUL bytes behind them', () => {
+  it('a crash keeps synced bytes and any part of the later ones, sometimes with NUL bytes after them', () => {
     const left = remains('/a', ({ files }) => {
       const fd = files.open('/a', 'a');
       write(files, fd, 'kept', 0);
@@ -89,7 +89,7 @@ describe('the simulated disk', () => {
     expect([...left]).to.have.members(['old', 'new']);
   });
 
-  it('a sync covers only what was written before it began', () => {
+  it('a sync covers only what was written before it started', () => {
     const left = remains('/a', ({ files, timeline }) => {
       const fd = files.open('/a', 'a');
       files.fsyncNow(files.open('/', 'r'));
@@ -141,7 +141,7 @@ describe('the simulated process', () => {
     expect(seen).to.deep.equal(['tick', 'message']);
   });
 
-  it('a process that has ended runs no callbacks', () => {
+  it('a process that has exited runs no callbacks', () => {
     const { loop: process, timeline, seen } = loop(1);
     process.clock.after(10, () => seen.push('timer'));
     process.clock.soon(() => seen.push('soon'));

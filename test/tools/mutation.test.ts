@@ -66,7 +66,7 @@ describe('mutation testing', () => {
     });
   });
 
-  it('state that one mutant has damaged does not kill the next', async () => {
+  it('state that one mutant has corrupted does not kill the next', async () => {
     const found = await verdicts(
       `export let isBroken = false;
        export function touch() { isBroken ||= false; }

@@ -60,7 +60,7 @@ describe('nodes on Windows', () => {
   afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
   long.it(
-    'a cluster on Windows loses no change when its leader is killed, and all nodes end with equal states',
+    'a cluster on Windows loses no write when its leader is killed, and all nodes end with equal states',
     async function () {
       const node = nodeForWindows();
       if (node === undefined) {

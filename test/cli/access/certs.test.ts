@@ -31,7 +31,7 @@ describe('raftline certs', () => {
     for (const file of files) expect(statSync(join(directory, file)).mode & 0o777, file).to.equal(0o600);
   });
 
-  it('one authority signs all certificates', () => {
+  it('one CA signs all certificates', () => {
     const authority = read('ca');
     for (const name of ['n1', 'n2', 'admin'])
       expect(read(name).verify(authority.publicKey), name).to.equal(true);
@@ -46,7 +46,7 @@ describe('raftline certs', () => {
     expect(read('admin').subject).to.equal('CN=admin');
   });
 
-  it('existing certificates are renewed by the same authority, and a conflicting name is refused', async () => {
+  it('existing certificates are renewed by the same CA, and a conflicting name is rejected', async () => {
     const before = ['ca', 'n1', 'admin'].map(name => read(name).serialNumber);
     expect(await makeCertificates(directory, { days: 60 })).to.have.members(['n1', 'n2', 'admin']);
     const [ca, n1, admin] = ['ca', 'n1', 'admin'].map(name => read(name).serialNumber);
@@ -66,7 +66,7 @@ describe('raftline certs', () => {
     expect(await refusal({ users: ['app'] })).to.match(/ca\.key is missing/);
   });
 
-  describe('replacing the authority', () => {
+  describe('replacing the CA', () => {
     let folder: string;
     const files = (name: string) => readFileSync(join(folder, name));
     const make = (options = {}) => makeCertificates(folder, { days: 30, ...options });
@@ -77,7 +77,7 @@ describe('raftline certs', () => {
     });
     afterEach(() => rmSync(folder, { recursive: true }));
 
-    it('new certificates are signed by the authority whose key is present, wherever it is in ca.crt', async () => {
+    it('new certificates are signed by the CA whose key is present, wherever it is in ca.crt', async () => {
       const own = files('ca.crt');
       const earlier = readFileSync(join(directory, 'ca.crt'));
       for (const both of [`${earlier}${own}`, `${own}${earlier}`]) {
@@ -88,7 +88,7 @@ describe('raftline certs', () => {
       }
     });
 
-    it('a copy of the previous authority is left unchanged', async () => {
+    it('a copy of the previous CA is left unchanged', async () => {
       writeFileSync(join(folder, 'old-ca.crt'), readFileSync(join(directory, 'ca.crt')));
       expect(await make()).to.have.members(['n1', 'n2', 'admin']);
       expect(files('old-ca.crt')).to.deep.equal(readFileSync(join(directory, 'ca.crt')));
@@ -97,7 +97,7 @@ describe('raftline certs', () => {
       );
     });
 
-    it('a key of another authority or with a password is refused', async () => {
+    it('a key of another CA or with a password is rejected', async () => {
       const key = createPrivateKey(files('ca.key'));
       writeFileSync(join(folder, 'ca.key'), files('n1.key'));
       expect(await make().catch(error => error.message)).to.match(

@@ -22,7 +22,7 @@ describe('managing a cluster from the command line', function () {
     rmSync(data, { recursive: true, force: true });
   });
 
-  it('the verbs init, members and transfer-leader manage a cluster', async () => {
+  it('the commands init, members and transfer-leader manage a cluster', async () => {
     const list = `a=${address(0)},b=http://${address(1)}`;
     const init = () => run(['init', '--address', address(1), '--nodes', list]);
     let began = await init();
@@ -44,7 +44,7 @@ describe('managing a cluster from the command line', function () {
     expect(again.err).to.contain('ALREADY_INITIALISED');
   });
 
-  it('init refuses an invalid list of nodes, and says why', async () => {
+  it('init rejects an invalid list of nodes, and says why', async () => {
     for (const [list, words] of [
       ['a', 'is not id=host:port'],
       [`a=${address(0)},a=${address(1)}`, 'a is listed twice'],

@@ -63,7 +63,7 @@ describe('discovery through another cluster', function () {
     expect(wiped.errors).to.contain('lost its data').and.contain('new --id');
   });
 
-  it('nodes that expect different numbers of founders do not begin a cluster', async () => {
+  it('nodes that expect different numbers of initial members do not bootstrap a cluster', async () => {
     await discover('a', 1).waitForOutput(/1 of 3/);
     const other = discover('b', 2, 5);
     expect((await other.exit).status).to.equal(2);
@@ -90,7 +90,7 @@ describe('discovery through another cluster', function () {
   });
 
   // The last one, since it ends the registry.
-  it('the first three nodes found the cluster, a fourth becomes a learner, and a restarted node is recognised', async () => {
+  it('the first three nodes bootstrap the cluster, a fourth becomes a learner, and a restarted node is recognised', async () => {
     const [a, b] = [discover('a', 1), discover('b', 2)];
     await a.waitForOutput(/2 of 3 have registered/);
     const c = discover('c', 3);

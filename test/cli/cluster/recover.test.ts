@@ -53,7 +53,7 @@ describe('raftline recover --survivor', function () {
     expect((await ask('n1', { op: 'get', key: '/kept/7' })).value).to.equal('7');
   });
 
-  it('recover refuses the directory of a running node, and one that is no data directory', async () => {
+  it('recover rejects the directory of a running node, and one that is no data directory', async () => {
     const running = await recover('--survivor', '--yes');
     expect(running.status).to.equal(2);
     expect(running.err).to.match(/a node runs on .*: .*stop every node first/);

@@ -96,7 +96,7 @@ describe('the output of raftline status', () => {
     ]);
   });
 
-  it('status fails when most disks are stalled, although a leader of an earlier version reports nothing', () => {
+  it('status fails when most disks are stalled, although a leader of an older version reports nothing', () => {
     const stalled = (id: string) => statusOf(id, { stalled: ['disk'] });
     const statuses = seen({ n1, n2: stalled('n2'), n3: stalled('n3') });
     expect(isClusterAvailable(n1, statuses)).to.equal(false);
@@ -105,7 +105,7 @@ describe('the output of raftline status', () => {
     ]);
   });
 
-  it('status names what is refused while the level is held', () => {
+  it('status names what is rejected while the feature level is held', () => {
     const hold = { since: Date.UTC(2026, 11, 24, 2, 10), refused: ['add', 'set-role limits'] };
     const statuses = seen({ n1, n2: statusOf('n2', { level: 3, hold }), n3 });
     expect(collectFindings(n1, statuses)).to.deep.equal([
@@ -288,7 +288,7 @@ describe('the output of raftline status', () => {
     ).to.equal(false);
   });
 
-  it('status reports two clusters that began with the same list of nodes as a fault', () => {
+  it('status reports two clusters that were bootstrapped with the same list of nodes as a fault', () => {
     const [first, second] = [statusOf('n1', { origin: 'o1' }), statusOf('n2', { origin: 'o2' })];
     const statuses = seen({ n1: first, n2: second, n3: statusOf('n3', { origin: 'o1' }) });
     expect(isClusterAvailable(first, statuses)).to.equal(false);
@@ -322,7 +322,7 @@ describe('the output of raftline status', () => {
     expect(collectFindings(waiting, seen({ n1: waiting }))[0]).to.include('belongs to no cluster yet');
   });
 
-  it('status asks every member, and names one that does not answer', async () => {
+  it('status queries every member, and names one that does not respond', async () => {
     const dead = await freeAddress();
     const members: MemberStatus[] = [];
     const statusHere = (id: string) => statusOf(id, { members, address: '' });

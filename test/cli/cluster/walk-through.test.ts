@@ -76,7 +76,7 @@ describe('managing a cluster with processes and the command line', function () {
     );
   }
 
-  it('init begins a cluster of two waiting nodes, and a third node becomes a learner and then a voter', async () => {
+  it('init bootstraps a cluster of two waiting nodes, and a third node becomes a learner and then a voter', async () => {
     const nodes = await Promise.all(['1', '2', '3'].map((id, index) => serve(id, index)));
     await Promise.all(nodes.map(node => node.waitForOutput(/ waits for a cluster: add it to one/)));
     await raftline('init', '--address', at(0), '--nodes', `1=http://${at(0)},2=http://${at(1)}`);
@@ -156,7 +156,7 @@ describe('managing a cluster with processes and the command line', function () {
     expect((await again.exit).status).to.equal(0);
   });
 
-  it('serve --join asks the members through --peer-proxy, also when it has to log in', async () => {
+  it('serve --join contacts the members through --peer-proxy, even when it has to log in', async () => {
     await serve('n1', 0, '--nodes', `n1=${at(0)}`);
     await eventually(
       'it leads',
@@ -244,7 +244,7 @@ describe('managing a cluster with processes and the command line', function () {
     expect(await roles()).to.deep.equal({ n1: 'voter', n2: 'voter' });
   });
 
-  long.it('serve --join ends with the reason when the cluster refuses the node', async () => {
+  long.it('serve --join exits with the reason when the cluster rejects the node', async () => {
     await serve('n1', 0, '--nodes', `n1=${at(0)}`);
     await serve('m1', 1, '--nodes', `m1=${at(1)}`);
     await eventually('they lead', async () => {

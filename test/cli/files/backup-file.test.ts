@@ -158,7 +158,7 @@ describe('the file that raftline backup writes', function () {
     expect(err).to.include('(BUSY)');
   });
 
-  it('an invalid file name is refused before a node is asked', async () => {
+  it('an invalid file name is rejected before a node is contacted', async () => {
     symlinkSync('circle', join(folder, 'circle'));
     for (const [path, words] of [
       [folder, `backup: ${folder} is a directory: name a file`],
@@ -224,7 +224,7 @@ describe('the file that raftline backup writes', function () {
     expect(existsSync(`${file}.tmp`)).to.equal(false);
   });
 
-  it('a backup uses the next node when the first one does not answer', async () => {
+  it('a backup uses the next node when the first one does not respond', async () => {
     const mute = await served(null);
     const ran = await backUp(file, `${mute.address},${node.address}`);
     expect(ran, ran.err).to.include({ status: 0, err: '' });
@@ -243,7 +243,7 @@ describe('the file that raftline backup writes', function () {
     expect(dead.received.map(({ op }) => op)).to.include('ping');
   });
 
-  long.it('a backup waits for a slow node that still answers other requests', async () => {
+  long.it('a backup waits for a slow node that still serves other requests', async () => {
     const slow = await served((request, socket) => {
       if (request.op === 'backup') setTimeout(() => socket.write(CHUNK + DONE), 14_000);
       else reply(socket, request.id, OK);
@@ -300,7 +300,7 @@ describe('raftline backup --check', () => {
   });
   afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-  it('a sound backup is described, compressed or not, from a file or a pipe, without a node or a login', async () => {
+  it('a valid backup is described, compressed or not, from a file or a pipe, without a node or a login', async () => {
     const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
     const content = `revision 2, 2 keys, ${Buffer.byteLength(whole)} bytes`;
     expect(await runInProcess(['backup', '--check', file], env)).to.deep.equal({
@@ -326,7 +326,7 @@ describe('raftline backup --check', () => {
     expect(whole).to.include(sha256);
   });
 
-  it('a damaged backup is refused with the place and the reason, and exit status 2', async () => {
+  it('a corrupt backup is rejected with the position and the reason, and exit status 2', async () => {
     const lines = whole.split('\n');
     const third = Buffer.byteLength(lines.slice(0, 2).join('\n')) + 1;
     for (const [content, words] of [

@@ -118,7 +118,7 @@ describe('raftline export and import', () => {
     expect(err).to.match(/^([\d,]+ keys? read\n)*([\d,]+ of 5,000 keys imported\n)+$/);
   });
 
-  long.it('a node that does not answer makes export exit with 3', async () => {
+  long.it('a node that does not respond makes export exit with 3', async () => {
     const { status, err } = await raftline(['export', '--address', '127.0.0.1:1']);
     expect(status).to.equal(3);
     expect(err).to.include('127.0.0.1:1');
@@ -139,7 +139,7 @@ describe('raftline export --from a backup', function () {
     rmSync(folder, { recursive: true, force: true });
   });
 
-  long.it('an export from a backup is the same as from its cluster, and asks no node', async () => {
+  long.it('an export from a backup is the same as from its cluster, and contacts no node', async () => {
     const client = connect(node.address);
     for (const [key, value] of KEYS) await client.set(key, value);
     await client.set('/app/leased', 'x', { ttl: 600 });

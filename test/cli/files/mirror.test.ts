@@ -187,7 +187,7 @@ describe('raftline mirror', function () {
     expect(new Set(seen).size, seen.join()).to.equal(seen.length);
   });
 
-  it('a mirror whose source has forgotten the changes since writes only the differences, removals too', async () => {
+  it('a mirror whose source has compacted the missed changes writes only the differences, including removals', async () => {
     const { client } = source;
     for (const key of ['/app/gone', '/app/same', '/app/changed']) await client.set(key, '1');
     const first = mirror(source, target);
@@ -215,7 +215,7 @@ describe('raftline mirror', function () {
     await eventually('the second has written it', () => second.mirror.progress.written > 0);
   });
 
-  it('other keys under the name of the copy, and a copy of something else, are replaced only when told so', async () => {
+  it('foreign keys under the target prefix, or a copy of another source, are replaced only on request', async () => {
     await source.client.set('/app/a', '1');
     await target.client.set('/app/mine', 'x');
     const refused = async (running: Running) => {
@@ -239,7 +239,7 @@ describe('raftline mirror', function () {
     expect(await target.content()).to.deep.equal({ '/app/a': '1' });
   });
 
-  it('a copy of other keys cannot lie in another copy, since each mirror would remove keys of the other', async () => {
+  it('a mirror target cannot lie inside the target of another source, since each mirror would remove the other’s keys', async () => {
     const { client } = source;
     for (const key of ['/app/a', '/web/b']) await client.set(key, '1');
     const refused = async ({ ended }: Running, words: string) => {
@@ -269,7 +269,7 @@ describe('raftline mirror', function () {
     await eventually('the second works, too', () => inner.told.includes('0 written, 0 removed'));
   });
 
-  it('--compare names what differs, and --status says how far the copy is behind', async () => {
+  it('--compare names what differs, and --status reports the lag of the copy', async () => {
     for (const key of ['/app/a', '/app/b', '/app/c']) await source.client.set(key, '1');
     expect((await verb('--status')).status).to.equal(1);
     const first = mirror(source, target);
@@ -290,7 +290,7 @@ describe('raftline mirror', function () {
     expect(compared).to.include({ status: 1, out: 'extra\t/app/a\ndifferent\t/app/b\nmissing\t/app/d\n' });
   });
 
-  it('each cluster has its own user, who needs only the rights to the keys', async () => {
+  it('each cluster has its own user, who needs permissions only for the keys', async () => {
     const own = await Promise.all([Store.start('--temporary'), Store.start('--temporary')]);
     const [one, other] = own;
     const rights = [{ read: ['/app/'] }, { write: ['/copy/', '/mirrors/copy/'] }];
@@ -322,7 +322,7 @@ describe('raftline mirror', function () {
     }
   });
 
-  it('a mirror whose user has few rights refuses to copy into a larger copy, or says that there may be one', async () => {
+  it('a mirror with limited permissions refuses to copy into a larger copy, or warns that there may be one', async () => {
     const own = await Store.start('--temporary');
     let program: Program | undefined;
     try {

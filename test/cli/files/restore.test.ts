@@ -129,7 +129,7 @@ describe('raftline restore', function () {
     expect(statSync(join(owned, 'deep')).uid).to.equal(12_345);
   });
 
-  long.it('restore fills a volume, and begins again after an interrupted restore', async () => {
+  long.it('restore fills a volume, and starts again after an interrupted restore', async () => {
     const data = join(folder, 'volume');
     mkdirSync(join(data, 'lost+found'), { recursive: true });
     mkdirSync(join(data, 'restoring', 'log'), { recursive: true });
@@ -154,7 +154,7 @@ describe('raftline restore', function () {
     expect(readdirSync(data).sort()).to.deep.equal(['lock', 'restoring']);
   });
 
-  it('restore changes nothing in a directory that a node has begun to use while the backup was read', async () => {
+  it('restore changes nothing in a directory that a node has started to use while the backup was read', async () => {
     const data = join(folder, 'begun');
     const options = { backup, data, id: 'n1', nodes: [{ id: 'n1', address: '127.0.0.1:1' }] };
     mkdirSync(data);
@@ -167,7 +167,7 @@ describe('raftline restore', function () {
     expect(readFileSync(join(data, 'vote.ndjson'), 'utf8')).to.equal('a vote');
   });
 
-  long.it('restore reads a backup from a pipe, and one that gzip has compressed', async () => {
+  long.it('restore reads a backup from a pipe, and a gzipped one', async () => {
     const text = readFileSync(backup);
     const compressed = join(folder, 'backup.ndjson.gz');
     writeFileSync(compressed, gzipSync(text));
@@ -188,7 +188,7 @@ describe('raftline restore', function () {
     expect(readdirSync(join(folder, 'piped')).sort()).to.deep.equal(['gzip', 'named', 'plain']);
   });
 
-  it('restore accepts changed line ends and encodings, and refuses changed content', async () => {
+  it('restore accepts changed line ends and encodings, and rejects changed content', async () => {
     const text = readFileSync(backup, 'utf8');
     const restore = async (name: string, content: string | Buffer) => {
       const file = join(folder, name);
@@ -236,7 +236,7 @@ describe('raftline restore', function () {
   });
 
   long.it(
-    'restore refuses a directory that is not empty, a damaged file and an invalid list of nodes',
+    'restore rejects a directory that is not empty, a corrupt file and an invalid list of nodes',
     async () => {
       const data = join(folder, 'taken');
       mkdirSync(data);

@@ -165,7 +165,7 @@ describe('reading settings from configuration files', () => {
     ['env', 'A="C:\\\\new"', 'line 1 has \\\\ in a value'],
   ];
   for (const [format, text, words] of refused)
-    it(`an ambiguous ${format} file is refused: ${JSON.stringify(text)}`, async () => {
+    it(`an ambiguous ${format} file is rejected: ${JSON.stringify(text)}`, async () => {
       expect(await refusal(text, format)).to.include(words);
     });
 

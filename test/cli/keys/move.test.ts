@@ -56,7 +56,7 @@ describe('raftline move', function () {
     expect(Object.keys(await entries())).to.deep.equal(['/ab', '/c', '/c/x']);
   });
 
-  it('a key that exists at the new place is replaced only with --overwrite', async () => {
+  it('a key that exists at the destination is replaced only with --overwrite', async () => {
     for (const key of ['/a/x', '/a/y', '/b/x', '/b/z']) await client.set(key, key);
     const before = await entries();
     const refused = await move('/a/', '/b/');

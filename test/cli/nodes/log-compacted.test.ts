@@ -50,7 +50,7 @@ describe('raftline log after a compaction', () => {
     expect(out.split('\n')[2]).to.match(/^ +10 {2}term 1/);
   });
 
-  long.it('the output shows where the log restarts behind an installed snapshot', async () => {
+  long.it('the output shows where the log restarts after an installed snapshot', async () => {
     const path = await begunAnew();
     const whole = await raftline(['log', '--data', path, '--from', '1']);
     expect(whole.out).to.include('the log restarts after a snapshot of entry 70 of term 2\n      71  term 2');
@@ -59,7 +59,7 @@ describe('raftline log after a compaction', () => {
     expect(left.out).not.to.match(/^ +5 /m);
   });
 
-  long.it('a damaged snapshot is skipped with a warning if the log does not need it', async () => {
+  long.it('a corrupt snapshot is skipped with a warning if the log does not need it', async () => {
     const path = await compacted();
     const [name = ''] = snapshotsIn(path);
     flip(`${path}/snapshots/${name}`, 20);
@@ -70,7 +70,7 @@ describe('raftline log after a compaction', () => {
   });
 
   long.it(
-    'a damaged snapshot that the log needs is reported with the error that serve would give',
+    'a corrupt snapshot that the log needs is reported with the error that serve would give',
     async () => {
       const path = await begunAnew();
       const [name = ''] = snapshotsIn(path);

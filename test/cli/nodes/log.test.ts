@@ -118,7 +118,7 @@ describe('raftline log', () => {
     expect(err).to.include(last).and.to.include(`byte ${size}`);
   });
 
-  it('a damaged record is named, the records behind it are printed, and the exit status is 1', async () => {
+  it('a corrupt record is named, the records after it are printed, and the exit status is 1', async () => {
     const path = await running();
     const [first = ''] = segments(path);
     const bytes = readFileSync(first);
@@ -174,7 +174,7 @@ describe('raftline log', () => {
     });
   }
 
-  it('a missing --data and a directory of another kind are refused', async () => {
+  it('a missing --data and a directory of another kind are rejected', async () => {
     const { status, err } = await run({});
     expect(status).to.equal(2);
     expect(err).to.include('--data');

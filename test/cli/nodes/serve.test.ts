@@ -43,7 +43,7 @@ describe('raftline serve', () => {
     for (const program of started.splice(0)) await program.end();
   });
 
-  it('serve prints one line when it listens, and then answers requests', async () => {
+  it('serve prints one line when it listens, and then serves requests', async () => {
     const node = serve();
     const address = await listening(node);
     expect(await requestOnce(address, 'ping', 30_000)).to.equal('{"ok":true,"rev":0,"pong":true}');
@@ -120,7 +120,7 @@ describe('raftline serve', () => {
   });
 
   for (const transport of ['lines', 'grpc']) {
-    it(`a start that fails after the sockets are open ends with exit status 3 and the reason, over ${transport}`, async () => {
+    it(`a start that fails after the sockets are open exits with status 3 and the reason, over ${transport}`, async () => {
       const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
       const fault = 'Math.random=()=>{throw new Error("a planted fault")}';
       const preload = `--import=data:text/javascript,${encodeURI(fault)}`;
@@ -136,7 +136,7 @@ describe('raftline serve', () => {
     });
   }
 
-  long.it('a second signal ends a node at once', async () => {
+  long.it('a second signal terminates a node at once', async () => {
     const node = serve();
     const address = await listening(node);
     // A client that stays makes the shutdown wait for a while.
@@ -213,7 +213,7 @@ describe('raftline serve', () => {
       'n1 stops: /data/node.json cannot be read or written (EIO): check the disk',
     ],
   ] as const)
-    it(`${name} is reported, and ends the node with exit status 1`, async () => {
+    it(`${name} is reported, and the node exits with status 1`, async () => {
       const error = `Object.assign(new Error("a planted fault"),${fields})`;
       const fault = `data:text/javascript,process.once("SIGUSR2",()=>{throw ${error}})`;
       const args = ['serve', '--stage', '0', '--listen', '127.0.0.1:0', '--stop-with-stdin'];
@@ -284,7 +284,7 @@ describe('raftline serve', () => {
     ],
   ];
   for (const [title, flags, words] of wrong) {
-    it(`serve refuses ${title} with exit status 2`, async () => {
+    it(`serve rejects ${title} with exit status 2`, async () => {
       const node = serve(...flags);
       expect((await node.exit).status).to.equal(2);
       expect(node.errors)
@@ -294,7 +294,7 @@ describe('raftline serve', () => {
   }
 
   long.it(
-    'a node without data asks the others through --peer-proxy, so it begins no cluster while they are cut off',
+    'a node without data contacts the others through --peer-proxy, so it bootstraps no cluster while they are cut off',
     async () => {
       const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
       const board = new Switchboard();

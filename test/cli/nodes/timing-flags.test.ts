@@ -35,7 +35,7 @@ describe('the history flags of serve', () => {
     expect(history({ 'history-size': 9 })).to.deep.equal({ revisions, characters: 9 });
   });
 
-  it('an invalid --history-time is refused', () => {
+  it('an invalid --history-time is rejected', () => {
     for (const text of ['', '0', 'h', '1.5h', '-1s', '1w'])
       expect(() => history({ 'history-time': text }), text).to.throw('a time such as');
   });
@@ -52,7 +52,7 @@ describe('the timing flags of serve', function () {
     expect(read({ tick: 100, heartbeat: 1 })).to.include({ heartbeatTicks: 1 });
   });
 
-  it('an election timeout that is too close to the heartbeat interval is refused', () => {
+  it('an election timeout that is too close to the heartbeat interval is rejected', () => {
     expect(() => read({ heartbeat: 400 })).to.throw('--election-timeout');
   });
 

@@ -13,13 +13,13 @@ import { skip } from '../../shared/skip.ts';
 /** Runs a program as the first process of its own process namespace, as in a container. */
 const AS_FIRST = ['--pid', '--fork', '--mount-proc', '--kill-child'];
 
-describe('raftline as process 1 of a container', () => {
+describe('raftline as PID 1 of a container', () => {
   before(function () {
     if (spawnSync('unshare', [...AS_FIRST, 'true']).status === 0) return;
     skip(this, 'needs the program unshare, and the right to make namespaces');
   });
 
-  it('SIGTERM ends the program, although the kernel ignores it for process 1 by default', async () => {
+  it('SIGTERM terminates the program, although the kernel ignores it for PID 1 by default', async () => {
     // A server that never answers, so that the program waits.
     const server = createServer(() => {}).listen(0, '127.0.0.1');
     await once(server, 'listening');

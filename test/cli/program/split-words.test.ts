@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { splitWords, withoutComment } from '../../../cli/program/split-words.ts';
 
 describe('comments at the prompt', () => {
-  it('a comment begins at a # that begins a word outside quotes', () => {
+  it('a comment starts at a # that starts a word outside quotes', () => {
     for (const [line, words] of [
       ['set /a pg   # note', ['set', '/a', 'pg']],
       ['# nothing', []],

@@ -5,7 +5,7 @@ import { formatLocalTime, parseSeconds, parseTime } from '../../../cli/program/t
 const NOW = new Date(2026, 11, 22, 12, 30, 15);
 const HOUR = 3_600_000;
 
-describe('times as people type them', () => {
+describe('parsing human-readable times', () => {
   for (const [text, expected] of [
     ['yesterday', new Date(2026, 11, 21)],
     ['today', new Date(2026, 11, 22)],
@@ -42,7 +42,7 @@ describe('times as people type them', () => {
       '2026-12-22 18:00 x',
     ],
   ]) {
-    it(`${JSON.stringify(text)} is no time`, () => {
+    it(`${JSON.stringify(text)} is not a valid time`, () => {
       expect(parseTime(text, NOW)).to.equal(undefined);
     });
   }

@@ -64,7 +64,7 @@ describe('the command line on Windows', () => {
     expect(JSON.parse(stdout)).to.deep.equal(words);
   });
 
-  it('a line break cannot begin another command in a batch file', () => {
+  it('a line break cannot start another command in a batch file', () => {
     expect(() => start('npm', 'a\ncalc')).to.throw('no argument with a line break');
     expect(start('node', 'a\nb').args).to.deep.equal(['a\nb']);
   });
@@ -106,7 +106,7 @@ describe('the command line on Windows', () => {
     expect(findGitBashMangledArg(['get', '/usr/bin/x'], { SHELL: '/usr/bin/bash' })).to.equal(undefined);
   });
 
-  it('JSON without its quotes is explained by the shell of Windows', () => {
+  it('the error for JSON that lost its quotes points to the Windows shell', () => {
     for (const text of ['{a:1}', "'{then:[]}'", '{ a-b : x }']) {
       expect(strippedQuotesHint(text, 'win32'), text).to.include('write \\" for each');
       expect(strippedQuotesHint(text, 'linux')).to.equal('');
@@ -115,7 +115,7 @@ describe('the command line on Windows', () => {
       expect(strippedQuotesHint(text, 'win32'), text).to.equal('');
   });
 
-  it('JSON in ASCII has the same meaning', () => {
+  it('JSON escaped to ASCII parses to the same value', () => {
     const json = JSON.stringify({ key: '/ü', value: 'a\t😀' });
     expect(escapeNonAscii(json)).to.match(/^[\x20-\x7e]+$/);
     expect(JSON.parse(escapeNonAscii(json))).to.deep.equal(JSON.parse(json));

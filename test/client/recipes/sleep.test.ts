@@ -1,8 +1,8 @@
 import { expect } from 'chai';
 import { sleep } from '../../../client/recipes/context.ts';
 
-describe('pauses beyond the longest timer of Node.js', () => {
-  it('a pause of 30 days does not end at once, but when its signal is aborted', async () => {
+describe('sleeps beyond the longest timer of Node.js', () => {
+  it('a sleep of 30 days does not return early, and ends when its signal is aborted', async () => {
     const abort = new AbortController();
     let isOver = false;
     const pause = sleep(30 * 86_400_000, abort.signal).then(() => {

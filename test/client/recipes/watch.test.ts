@@ -34,7 +34,7 @@ describe('watches in the client', () => {
   }
   const revs = (updates: readonly WatchUpdate[]) => updates.map(({ rev }) => rev);
 
-  it('a watch begins at the given revision, or else at the present one', async () => {
+  it('a watch starts at the given revision, or else at the current one', async () => {
     const node = await server((request, socket) => {
       opened(socket, request, 41);
       push(socket, request.from === undefined ? 42 : Number(request.from));
@@ -47,7 +47,7 @@ describe('watches in the client', () => {
     expect(asked[1]).to.include({ op: 'watch', key: '/a/k', from: 7, prev: true });
   });
 
-  it('a watch ends without an error when its client is closed, and a new one is refused', async () => {
+  it('a watch ends without an error when its client is closed, and a new one is rejected', async () => {
     const node = await server((request, socket) => {
       opened(socket, request, 10);
       push(socket, 11);
@@ -62,7 +62,7 @@ describe('watches in the client', () => {
     expect(await failureOf<ClientError>(user.watch('/a/').next())).to.include({ code: 'SHUTTING_DOWN' });
   });
 
-  it('a watch resumes behind its last revision when its connection is lost', async () => {
+  it('a watch resumes after its last revision when its connection is lost', async () => {
     const node = await server((request, socket, nth) => {
       opened(socket, request, 10);
       if (nth === 1) {
@@ -78,7 +78,7 @@ describe('watches in the client', () => {
     expect(node.received.map(({ from }) => from)).to.deep.equal([undefined, 14]);
   });
 
-  it('a watch resumes behind the last progress message, or behind its beginning', async () => {
+  it('a watch resumes after the last progress message, or from its start revision', async () => {
     const node = await server((request, socket, nth) => {
       opened(socket, request, 10 * nth);
       if (nth === 2) socket.write('{"watch":1,"rev":500,"progress":true}\n');
@@ -89,7 +89,7 @@ describe('watches in the client', () => {
     expect(node.received.map(({ from }) => from)).to.deep.equal([undefined, 11, 501]);
   });
 
-  it('a watch resumes at another node when its own has gone', async () => {
+  it('a watch resumes at another node when its own goes down', async () => {
     const other = await server((request, socket) => {
       opened(socket, request, 20);
       push(socket, 12);
@@ -124,7 +124,7 @@ describe('watches in the client', () => {
     await watching;
   });
 
-  it('a watch resumes where the node says after it was too slow', async () => {
+  it('a watch that was cancelled as too slow resumes at the revision that the node reports', async () => {
     const node = await server((request, socket, nth) => {
       opened(socket, request, 10);
       if (nth === 2) push(socket, 12);
@@ -151,7 +151,7 @@ describe('watches in the client', () => {
     });
   }
 
-  it('a watch that was interrupted waits for a place if its user has too many, and a new one is refused', async () => {
+  it('an interrupted watch waits if its user is at the watch quota, and a new one is rejected', async () => {
     const full = rejection('LIMIT_REACHED', true, false, { resource: 'watches' });
     const node = await server((request, socket, nth) => {
       if (nth === 2 || nth === 3 || request.prefix === '/new/') reply(socket, request.id, full);
@@ -169,7 +169,7 @@ describe('watches in the client', () => {
   const ENTRY = { key: '/a/k', value: 'now', create: 3, mod: 60, version: 4 };
 
   for (const how of ['as a refusal', 'as a push'] as const) {
-    it(`a watch whose revision was compacted resets to the present keys, reported ${how}`, async () => {
+    it(`a watch whose revision was compacted resets to the current keys, reported ${how}`, async () => {
       let isLost = false;
       const node = await server((request, socket) => {
         const error = { code: 'COMPACTED', message: 'gone', definite: true, retry: false, compacted: 50 };
@@ -200,7 +200,7 @@ describe('watches in the client', () => {
     expect(await failureOf(both.next())).to.include({ code: 'BAD_REQUEST' });
   });
 
-  it('a watch with initial: true begins with the present keys', async () => {
+  it('a watch with initial: true begins with the current keys', async () => {
     const node = await server((request, socket) => {
       if (request.op === 'get') reply(socket, request.id, { ok: true, rev: 60, ...ENTRY });
       else {

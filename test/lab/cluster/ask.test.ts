@@ -5,7 +5,7 @@ import { NoReplyError } from '../../../lab/cluster/commands.ts';
 import { requestOnce } from '../../../lab/cluster/node-process.ts';
 
 describe('a single request to a node', () => {
-  it('an incomplete reply from a node that has stopped counts as no answer', async () => {
+  it('an incomplete reply from a node that has stopped counts as no reply', async () => {
     const server = createServer(socket => socket.end('{"ok":tru')).listen(0, '127.0.0.1');
     await once(server, 'listening');
     const { port } = server.address() as AddressInfo;

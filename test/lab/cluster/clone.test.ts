@@ -8,7 +8,7 @@ import { expect } from 'chai';
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
 
 describe('a clone on Windows', () => {
-  it('files keep their line ends when git converts those of text', function () {
+  it('files keep their line ends when git converts line ends in text files', function () {
     const folder = mkdtempSync(join(tmpdir(), 'raftline-line-ends-'));
     const git = (...args: string[]) => spawnSync('git', ['-C', folder, '-c', 'core.autocrlf=true', ...args]);
     try {
@@ -25,7 +25,7 @@ describe('a clone on Windows', () => {
     }
   });
 
-  it('a flag that npm has consumed is refused with a command that PowerShell passes on', () => {
+  it('a flag that npm has consumed is rejected with a command that PowerShell passes on', () => {
     const windows = 'data:text/javascript,Object.defineProperty(process,"platform",{value:"win32"})';
     const args = ['--import', windows, join(root, 'tools', 'build', 'raftline.mjs'), 'start'];
     const env = { ...process.env, npm_config_nodes: 'true' };

@@ -34,7 +34,7 @@ describe('a test cluster of real processes', () => {
       timeout + 1_000,
     );
 
-  it('a node process shows whether it was stopped, was killed or ended by itself', async () => {
+  it('a node process shows whether it was stopped, was killed or exited on its own', async () => {
     const ends: string[] = [];
     const cluster = await start({ stage: 0, onEnd: node => ends.push(node.id) });
     const node = cluster.node('n1');
@@ -71,7 +71,7 @@ describe('a test cluster of real processes', () => {
     await one.node('n1').restart();
   });
 
-  it('ports that the system keeps for itself are left out', async () => {
+  it('ports that the OS reserves are skipped', async () => {
     const refused: unknown[] = [];
     const { listen } = Server.prototype;
     Server.prototype.listen = function (this: Server, ...args: unknown[]) {
@@ -169,7 +169,7 @@ describe('a test cluster of real processes', () => {
       await eventually('n2 hears of it', async () => (await value(n2)) === 'new');
     });
 
-    it('an invalid partition is refused, and cuts no link', async () => {
+    it('an invalid partition is rejected, and cuts no link', async () => {
       const cluster = await start({ stage: 2, nodes: 3 });
       expect(() => cluster.partition([['n1'], ['n4']])).to.throw('there is no node "n4"');
       expect(() => cluster.partition([['n1'], ['n1', 'n2']])).to.throw('n1 cannot be on two sides');

@@ -152,7 +152,7 @@ describe('raftline lab', () => {
       await program.sendAndWait('kill n1', /n1 does not run: it is stopped/);
     });
 
-    it('a paused node does not answer until it is resumed', async () => {
+    it('a paused node does not respond until it is resumed', async () => {
       const program = await lab(['0']);
       await program.sendAndWait('pause n1', /n1 is paused/);
       await program.sendAndWait('@n1 {"op":"ping","timeout":1}', /n1 \(it is paused\): no answer within/);
@@ -160,7 +160,7 @@ describe('raftline lab', () => {
       await program.sendAndWait('ping', /"pong":true/);
     });
 
-    long.it('a node that ends by itself is reported with its last output', async () => {
+    long.it('a node that exits on its own is reported with its last output', async () => {
       const program = await lab(['0']);
       process.kill(program.nodes[0]?.pid ?? 0, 'SIGKILL');
       await program.waitForOutput(/n1 was ended by SIGKILL, and nobody here stopped it/);
@@ -219,7 +219,7 @@ describe('raftline lab', () => {
       ['add', /members change from stage 8 on; this cluster runs stage 0/],
       ['__proto__', /there is no command __proto__/],
     ];
-    it('an invalid command is answered with advice, and the lab continues', async () => {
+    it('an invalid command gets a hint, and the lab continues', async () => {
       const program = await lab(['0']);
       for (const [line, words] of mistakes) await program.sendAndWait(line, words);
       await program.sendAndWait('help', /partition n1,n2 \| n3,n4,n5/);
@@ -319,27 +319,30 @@ describe('raftline lab', () => {
     });
   });
 
-  it('at other ports than the usual ones, the lab says what npx raftline needs', () => {
+  it('on non-default ports, the lab prints the flags that npx raftline needs', () => {
     const [setting] = connectionExamples(['127.0.0.1:7101', '127.0.0.1:7102'], {}, 'linux');
     expect(setting).to.equal('export RAFTLINE_ADDRESS=127.0.0.1:7101,127.0.0.1:7102    # for npx raftline');
   });
 
-  long.it('the lab names a way in that needs neither nc nor a Unix shell on Windows', async () => {
-    const program = await lab(['--nodes', '1', '--secure']);
-    const variables = program.output.matchAll(/^ {2}export (RAFTLINE_TLS_\w+)=(.+)$/gm);
-    const certificate = Object.fromEntries(Array.from(variables, ([, name, value]) => [name, value]));
-    const addresses = program.nodes.map(({ address }) => address);
-    const [command = '', ...lines] = connectionExamples(addresses, certificate, 'win32');
-    const words = Array.from(
-      command.matchAll(/"([^"]+)"|(\S+)/g),
-      ([, quoted, word]) => quoted ?? word ?? '',
-    );
-    expect(words.slice(0, 2)).to.deep.equal(['npx', 'raftline']);
-    const raftline = new Program(words.slice(2), 'pipe');
-    raftline.child.stdin?.end(`${lines.join('\n')}\n`);
-    expect((await raftline.exit).status, raftline.errors).to.equal(0);
-    expect(raftline.output).to.contain('"value":"pg"');
-  });
+  long.it(
+    'on Windows, the lab suggests a way to connect that needs neither nc nor a Unix shell',
+    async () => {
+      const program = await lab(['--nodes', '1', '--secure']);
+      const variables = program.output.matchAll(/^ {2}export (RAFTLINE_TLS_\w+)=(.+)$/gm);
+      const certificate = Object.fromEntries(Array.from(variables, ([, name, value]) => [name, value]));
+      const addresses = program.nodes.map(({ address }) => address);
+      const [command = '', ...lines] = connectionExamples(addresses, certificate, 'win32');
+      const words = Array.from(
+        command.matchAll(/"([^"]+)"|(\S+)/g),
+        ([, quoted, word]) => quoted ?? word ?? '',
+      );
+      expect(words.slice(0, 2)).to.deep.equal(['npx', 'raftline']);
+      const raftline = new Program(words.slice(2), 'pipe');
+      raftline.child.stdin?.end(`${lines.join('\n')}\n`);
+      expect((await raftline.exit).status, raftline.errors).to.equal(0);
+      expect(raftline.output).to.contain('"value":"pg"');
+    },
+  );
 
   describe('under npm start', () => {
     before(function () {
@@ -374,7 +377,7 @@ describe('raftline lab', () => {
     ['several nodes at stage 0', ['0', '--nodes', '3'], /stage 0 \(.*\) runs one node/],
   ];
   for (const [title, args, words] of wrong) {
-    it(`raftline lab refuses ${title} with exit status 2`, async () => {
+    it(`raftline lab rejects ${title} with exit status 2`, async () => {
       const program = new Program(['lab', ...args]);
       expect((await program.exit).status).to.equal(2);
       expect(program.errors).to.match(words);
@@ -382,7 +385,7 @@ describe('raftline lab', () => {
   }
 
   describe('with several nodes', () => {
-    it('a node far away knows the new user of a certificate when it turns access control on', async () => {
+    it('a high-latency node knows the new user of a certificate when it enables access control', async () => {
       const program = await lab(['8', '--nodes', '3', '--secure']);
       const [, leader = ''] = await status(program, /(n\d) .*running +leader/);
       const far = leader === 'n3' ? 'n2' : 'n3';

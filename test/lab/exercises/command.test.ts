@@ -109,7 +109,7 @@ long.describe('npm run learn', function () {
     expect(await run.exit, run.output).to.equal(0);
   });
 
-  it('hints open one by one', async () => {
+  it('hints are revealed one at a time', async () => {
     const [first = '', second = ''] = EXERCISES.find(({ name }) => name === '2/majority')?.hints ?? [];
     const words = (text: string) => text.slice(0, 30);
     const one = learn('2/majority', '--hint');
@@ -120,7 +120,7 @@ long.describe('npm run learn', function () {
     expect(two.output).to.include(words(first)).and.include(words(second));
   });
 
-  it('a file is kept when its exercise begins again', async () => {
+  it('a file is kept when its exercise starts again', async () => {
     await learn('2/majority', '--hint').exit;
     edit(WRONG, RIGHT);
     await learn('2/majority', '--again', '--hint').exit;
@@ -128,7 +128,7 @@ long.describe('npm run learn', function () {
     expect(readFileSync(`${FILE}.old`, 'utf8')).to.include(RIGHT);
   });
 
-  it('an unknown exercise or flag is refused, and makes no file', async () => {
+  it('an unknown exercise or flag is rejected, and makes no file', async () => {
     for (const args of [['9/nothing'], ['2/majority', '--solve']]) {
       const run = learn(...args);
       expect(await run.exit).to.equal(2);

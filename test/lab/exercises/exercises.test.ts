@@ -93,7 +93,7 @@ const MISTAKES: readonly (readonly [name: string, code: string])[] = [
 describe('the exercises', () => {
   after(() => rmSync(BUILD_COPIES_DIR, { recursive: true, force: true }));
 
-  it('every exercise has its place in the sources, and its tests exist', () => {
+  it('every exercise matches a location in the source, and its tests exist', () => {
     for (const exercise of EXERCISES) {
       expect(brokenSourceOf(exercise), exercise.name).to.not.equal(sourceOf(exercise));
       for (const trial of testsOf(exercise)) {
@@ -107,7 +107,7 @@ describe('the exercises', () => {
     }
   });
 
-  it('the place of a rule has its text, and the place of a bug shows nothing', () => {
+  it('the location of a rule is marked with its description, and that of a bug is not marked', () => {
     for (const exercise of EXERCISES) {
       const lines = brokenSourceOf(exercise).split('\n');
       expect(lines.filter(line => / ;?$/.test(line))).to.deep.equal([]);
@@ -157,7 +157,7 @@ describe('the exercises', () => {
   });
 
   long.it(
-    'the film of a bug names the rule that is broken, and its page has the learner’s file',
+    'the replay of a bug names the violated invariant, and its page has the learner’s file',
     async () => {
       const exercise = EXERCISES.find(({ name }) => name === '6/old-votes') as Exercise;
       const text = `${brokenSourceOf(exercise)}// a line of the learner\n`;
@@ -178,7 +178,7 @@ describe('the exercises', () => {
     },
   );
 
-  long.it('the film of a broken rule ends with the violation', async () => {
+  long.it('the replay of a broken rule ends with the violation', async () => {
     const exercise = EXERCISES.find(({ name }) => name === '6/old-votes') as Exercise;
     const text = brokenSourceOf(exercise);
     const attempt = { text, directory: directoryOf(exercise), path: fileOf(exercise) };
@@ -223,7 +223,7 @@ describe('the exercises', () => {
       return { exercise, text: sourceOf(exercise).replace(exercise.code, () => code) };
     };
 
-    it('a failure names the line of an exception, also where paths have backslashes', async () => {
+    it('a failure names the line of an exception, even where paths have backslashes', async () => {
       const stack = 'Error: mine\n    at C:\\raftline\\src\\kv\\queries.ts:7:3';
       const code = `throw Object.assign(new Error('mine'), { stack: ${JSON.stringify(stack)} });`;
       const { exercise, text } = solved('0/get', code);

@@ -19,9 +19,9 @@ const ADDRESSES: Readonly<Record<string, Route>> = {
   '#scenario=a%20leader&at=5s': { show: 'film', of: 'a leader', at: 5_000 },
 };
 
-describe('addresses within the page', () => {
+describe('URL fragments of the page', () => {
   for (const [address, place] of Object.entries(ADDRESSES)) {
-    it(`the address ${address || 'without #'} still shows the same`, () => {
+    it(`the address ${address || 'without #'} still opens the same view`, () => {
       expect(parseRoute(address)).to.deep.equal(place);
     });
   }

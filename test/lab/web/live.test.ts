@@ -35,7 +35,7 @@ describe('the page of a lab', () => {
     expect(lab.scene.leaders).to.deep.equal([]);
   });
 
-  it('the page names no leader while the lab does not answer', () => {
+  it('the page names no leader while the lab does not respond', () => {
     const lab = labWith({ n1: 'running' });
     lab.handleEvent(view('n1', LEADS));
     expect(describeLeadership(lab.scene)).to.equal('n1 leads term 2.');
@@ -47,7 +47,7 @@ describe('the page of a lab', () => {
     expect(describeLeadership(lab.scene)).to.equal('n1 leads term 2.');
   });
 
-  it('the request for votes is listed before the votes, and these before the leader', () => {
+  it('the request for votes is listed before the votes, and the votes before the leader', () => {
     const lab = labWith({ n1: 'running', n2: 'running', n3: 'running' });
     for (const id of ['n1', 'n2', 'n3']) lab.handleEvent(view(id, FOLLOWS));
     lab.handleEvent(view('n2', { ...FOLLOWS, term: 2, votedFor: 'n1' }));

@@ -59,11 +59,11 @@ describe('the server of the page', () => {
       expect((await ask(path)).status, path).to.be.within(400, 599);
   });
 
-  it('a request with another host name is refused, against DNS rebinding', async () => {
+  it('a request with another host name is rejected, against DNS rebinding', async () => {
     expect((await ask('/', { headers: { host: `evil.example:${port}` } })).status).to.equal(421);
   });
 
-  it('a command from another origin or without the token is refused', async () => {
+  it('a command from another origin or without the token is rejected', async () => {
     const command = { method: 'POST', body: 'kill n1' };
     const origin = `http://127.0.0.1:${port}`;
     const path = `/command?token=${TOKEN}`;

@@ -94,7 +94,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await lab?.waitForNodesToExit();
     });
 
-    it('a click kills the leader, another node is elected, and all nodes get later changes', async () => {
+    it('a click kills the leader, another node is elected, and all nodes get later writes', async () => {
       const [leader = ''] = await leaders(page);
       await page.click(`[data-node=${leader}]`);
       await page.click('#actions button:has-text("Kill")');
@@ -144,7 +144,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       expect(await page.title()).to.match(/^raftline/);
     });
 
-    it('a button begins and ends continuous writing', async () => {
+    it('a button starts and ends continuous writing', async () => {
       await page.click('#actions button:has-text("Keep writing")');
       const counter = async () => Number((await valuesOf(page, '/load/1'))[0]);
       await until('a key has changed again', async () => (await counter()) > 4);
@@ -246,7 +246,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       });
     });
 
-    it('one large button begins the first tour, which leads to the game about votes', async () => {
+    it('one large button starts the first tour, which leads to the game about votes', async () => {
       await show('');
       expect(await page.locator('#guide').textContent()).to.match(/^Five computers keep the same data/);
       await page.click('#guide .large');
@@ -271,14 +271,14 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       expect(await leaders(page)).to.deep.equal(['n1', 'n2']);
     });
 
-    it('a failed computer gives no answer in the first tour, which does not look like an empty log', async () => {
+    it('a failed computer gives no reply in the first tour, which does not look like an empty log', async () => {
       await show('first-tour');
       await page.click('#guide .ask button:text-is("No answer")');
       await page.click('#guide button:has-text("Do it")');
       await page.locator('#changes-card tr:has-text("n1") td:text-is("no answer")').waitFor();
     });
 
-    it('a command is executed when time continues, also after a click on a slider', async () => {
+    it('a command is executed when time continues, even after a click on a slider', async () => {
       await showCluster();
       await type(page, 'speed 1');
       // The click stops the time; the page then draws the moment that was clicked.

@@ -16,8 +16,8 @@ function storyOf(film: Replay): string[] {
   return film.scene.events.map(({ at, text }) => `${at.toFixed(3)} ${text}`);
 }
 
-describe('the film of a simulated cluster', () => {
-  long.it('a film shows the election of a leader, and can be played backwards', () => {
+describe('the replay of a simulated cluster', () => {
+  long.it('a replay shows the election of a leader, and can be played backwards', () => {
     const film = new Replay(3, SHORT);
     film.goTo(film.end);
     expect(film.scene.leaders).to.have.length(1);

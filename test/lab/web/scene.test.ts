@@ -8,7 +8,7 @@ import { type Clock, PacedClock } from '../../../src/ports/clock.ts';
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
 
 describe('the simulated cluster in the browser', () => {
-  it('time that is turned back repeats the same history until a new command is given', async () => {
+  it('rewinding time replays the same history until a new command is given', async () => {
     const sandbox = new Sandbox({ stage: 8, size: 5, seed: 4 });
     sandbox.goTo(1_500);
     void sandbox.execute('set /a 1');
@@ -37,7 +37,7 @@ describe('the simulated cluster in the browser', () => {
     expect(sandbox.scene.leaders, 'nobody is killed this time').to.deep.equal([leader]);
   });
 
-  it('a request is answered even if time was turned back meanwhile', async () => {
+  it('a request is answered even if time was rewound meanwhile', async () => {
     const sandbox = new Sandbox({ stage: 8, size: 3, seed: 1 });
     sandbox.goTo(2_000);
     const answer = sandbox.execute('set /a 1');

@@ -13,7 +13,7 @@ export function conditions({ connect, uniquePrefix }: Subject): void {
       return { key, create, mod };
     }
 
-    it('a change is applied if all its conditions are true', async () => {
+    it('a write is applied if all its conditions are true', async () => {
       const client = await connect();
       const { key, create, mod } = await setUpKey(client);
       const absent = `${key}/absent`;
@@ -41,7 +41,7 @@ export function conditions({ connect, uniquePrefix }: Subject): void {
       expect(await client.request({ op: 'set', key, value: 'new', if: { mod } })).to.include({ ok: true });
     });
 
-    it('a change with a false condition gets CONFLICT with the key and its revision', async () => {
+    it('a write with a false condition gets CONFLICT with the key and its revision', async () => {
       const client = await connect();
       const { key, create, mod } = await setUpKey(client);
       for (const condition of [
@@ -112,7 +112,7 @@ export function conditions({ connect, uniquePrefix }: Subject): void {
       expect((await client.request({ op: 'list', prefix: keyPrefix })).keys).to.have.length(3);
     });
 
-    it('an invalid condition is refused', async () => {
+    it('an invalid condition is rejected', async () => {
       const client = await connect();
       const { key, mod } = await setUpKey(client);
       for (const condition of [{}, [], [{}], { key }, [{ mod }, { key }], { rev: 1 }, { __proto__x: 1 }]) {

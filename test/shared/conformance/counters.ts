@@ -19,7 +19,7 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
       );
     });
 
-    it('an add answers with the new number, and an absent key counts as 0', async () => {
+    it('an add returns the new number, and an absent key counts as 0', async () => {
       const key = `${uniquePrefix()}a`;
       const first = await client.request({ op: 'add', key, by: 5 });
       const mod = first.mod ?? 0;
@@ -36,7 +36,7 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
       expect(await client.request({ op: 'add', key, by: 2 })).to.include({ value: '42' });
     });
 
-    it('every add of clients that count at the same time is counted', async () => {
+    it('concurrent adds lose no increment', async () => {
       const key = `${uniquePrefix()}a`;
       const others = await Promise.all(Array.from({ length: 10 }, () => connect()));
       const all = others.map(async other => {
@@ -47,7 +47,7 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
       expect(sums).to.deep.equal(Array.from({ length: 200 }, (_, n) => n + 1));
     });
 
-    it('a value that is no integer stays as it is, and the error says so', async () => {
+    it('an add to a non-integer value fails and leaves the value unchanged', async () => {
       const key = `${uniquePrefix()}a`;
       for (const value of [
         'pg',
@@ -69,7 +69,7 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
       }
     });
 
-    it('a counter stays within the range of exact integers', async () => {
+    it('a counter stays within the range of safe integers', async () => {
       const key = `${uniquePrefix()}a`;
       for (const extreme of [MAX_INTEGER, -MAX_INTEGER]) {
         await client.request({ op: 'remove', key });
@@ -117,14 +117,14 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
     });
 
     if (stage < 6) {
-      it('a counter has no ttl before there are leases', async () => {
+      it('a counter rejects a ttl in stages without leases', async () => {
         const reply = await client.request({ op: 'add', key: `${uniquePrefix()}a`, by: 1, ttl: 5 });
         expectRejection(reply, 'WRONG_STAGE');
       });
       return;
     }
 
-    it('a new counter gets a lease of its ttl, and an existing one keeps the lease that it has', async () => {
+    it('a new counter gets a lease for its ttl, and an existing one keeps the lease that it has', async () => {
       const keyPrefix = uniquePrefix();
       const add = { op: 'add', by: 1, ttl: 1_000 };
       await client.request({ ...add, key: `${keyPrefix}new` });
@@ -156,7 +156,7 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
       expect(await client.request({ op: 'get', key: `${keyPrefix}new` })).to.include({ lease: lease + 1 });
     });
 
-    it('an add in a session counts once, however often it is sent', async () => {
+    it('an add in a session is applied once, however often it is retried', async () => {
       const key = `${uniquePrefix()}a`;
       const { session } = await client.request({ op: 'session' });
       const write = { op: 'add', key, by: 1, session, seq: 1 };

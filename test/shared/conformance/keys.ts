@@ -22,7 +22,7 @@ export function keys({ connect, uniquePrefix, exceptions }: Subject): void {
       });
     });
 
-    it('each set adds one revision, and the versions of a key begin with 1', async () => {
+    it('each set increments the revision, and the versions of a key start at 1', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const base = await setAll(client, [`${key}/before`]);
@@ -48,7 +48,7 @@ export function keys({ connect, uniquePrefix, exceptions }: Subject): void {
       });
     });
 
-    it('a change of one key does not change the revisions of another', async () => {
+    it('a write of one key does not change the revisions of another', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const mod = await setAll(client, [`${keyPrefix}a`]);
@@ -57,7 +57,7 @@ export function keys({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(reply).to.include({ mod, create: mod, version: 1, rev: mod + 1 });
     });
 
-    it('a removed key that is set again begins with version 1', async () => {
+    it('a removed key that is set again starts at version 1', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       await setAll(client, [key, key, key]);
@@ -74,7 +74,7 @@ export function keys({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(await client.request({ op: 'get', key })).to.include({ create: mod, mod, version: 1 });
     });
 
-    it('removing nothing adds no revision', async () => {
+    it('removing an absent key does not increment the revision', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const mod = await setAll(client, [`${keyPrefix}a`]);

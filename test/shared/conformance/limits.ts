@@ -18,7 +18,7 @@ function nested(levels: number): string {
 /** Each limit: what is exactly at it passes, and one more does not. */
 export function limits({ connect, uniquePrefix }: Subject): void {
   describe('limits', () => {
-    it('a line of 1 MiB is accepted, and a longer one ends the connection with LINE_TOO_LONG', async () => {
+    it('a line of 1 MiB is accepted, and a longer one closes the connection with LINE_TOO_LONG', async () => {
       for (const ending of ['\n', '']) {
         const client = await connect();
         client.sendBytes(ping(MAX_LINE_BYTES) + ending);
@@ -49,7 +49,7 @@ export function limits({ connect, uniquePrefix }: Subject): void {
       [2, 'é'],
       [4, '\u{1f600}'],
     ] as const) {
-      it(`a key has at most 1,024 bytes, in characters of ${bytes}`, async () => {
+      it(`a key has at most 1,024 bytes, in ${bytes}-byte characters`, async () => {
         const client = await connect();
         const keyPrefix = uniquePrefix();
         const paddedPrefix = keyPrefix.padEnd(
@@ -73,14 +73,14 @@ export function limits({ connect, uniquePrefix }: Subject): void {
       });
 
       if (bytes === 1)
-        it('a value that does not fit on a line with its key is refused', async () => {
+        it('a value that does not fit on a line with its key is rejected', async () => {
           const client = await connect();
           const value = '\u0001'.repeat(173_000); // six bytes each, as JSON
           const reply = await client.request({ op: 'set', key: `${uniquePrefix()}big`, value });
           expect(expectRejection(reply, 'TOO_LARGE')).to.include({ field: 'value' });
         });
 
-      it(`a value has at most 1 MB, in characters of ${bytes}`, async () => {
+      it(`a value has at most 1 MB, in ${bytes}-byte characters`, async () => {
         const client = await connect();
         const key = `${uniquePrefix()}big`;
         const value = unit.repeat(MAX_VALUE_BYTES / bytes) + 'x'.repeat(MAX_VALUE_BYTES % bytes);

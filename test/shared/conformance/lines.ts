@@ -26,7 +26,7 @@ export function lines({ connect, uniquePrefix }: Subject): void {
       expect(await client.request({ op: 'nope' })).to.not.have.property('id');
     });
 
-    it('an invalid id is refused, and the reply has the id null', async () => {
+    it('an invalid id is rejected, and the reply has the id null', async () => {
       const client = await connect();
       for (const id of [
         '1.5',
@@ -142,7 +142,7 @@ export function lines({ connect, uniquePrefix }: Subject): void {
       ]);
     });
 
-    it('the word help prints an example line for every operation', async () => {
+    it('a bare help prints an example line for every operation', async () => {
       const client = await connect();
       client.sendBytes('ping\n help\r\n{"op":"help"}\n');
       client.end();
@@ -154,7 +154,7 @@ export function lines({ connect, uniquePrefix }: Subject): void {
       for (const [at, line] of lines.entries()) if (at % 2 === 1) expect(line).to.match(/^ {4}\w/);
     });
 
-    it('an invalid line is answered with the id null, and the connection stays open', async () => {
+    it('an invalid line gets an error with the id null, and the connection stays open', async () => {
       const client = await connect();
       for (const line of [
         '{',

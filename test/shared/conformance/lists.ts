@@ -119,7 +119,7 @@ export function lists({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(await list('', 2 ** 53 - 1)).to.deep.equal(keys);
     });
 
-    it('a list by age has the keys created since a revision, or before it, from there on', async () => {
+    it('a list ordered by age returns the keys created since a revision oldest first, or those before it newest first', async () => {
       const client = await connect();
       const prefix = uniquePrefix();
       const created: number[] = [];
@@ -151,7 +151,7 @@ export function lists({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(entries).to.have.length(2);
     });
 
-    it('next of one page is after of the following one', async () => {
+    it('passing next as after returns the following page', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const keys = ['a', 'b', 'c/1', 'c/2', 'd', 'e/1'].map(key => keyPrefix + key);

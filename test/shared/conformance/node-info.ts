@@ -33,7 +33,7 @@ const FIRST_STAGE_BY_OP: Readonly<Record<string, number>> = {
 
 /** `help`, `hello`, `ping`, `status`, `quit`, and what a stage does not have yet. */
 export function nodeInfo({ connect, address }: Subject): void {
-  describe('about the node', () => {
+  describe('node information', () => {
     it('a node sends nothing before the first request', async () => {
       const client = await connect();
       const reply = await client.request('ping');
@@ -53,7 +53,7 @@ export function nodeInfo({ connect, address }: Subject): void {
       }
     });
 
-    it('hello shows the node, its limits and exactly the operations of its stage', async () => {
+    it('hello reports the node, its limits and exactly the operations of its stage', async () => {
       const hello = await (await connect()).request({ op: 'hello' });
       expect(hello).to.have.all.keys(
         ...['ok', 'rev', 'name', 'version', 'protocol', 'node', 'cluster', 'stage', 'role', 'leader'],
@@ -140,7 +140,7 @@ export function nodeInfo({ connect, address }: Subject): void {
       expect(replies.at(-1)).to.have.all.keys('ok', 'rev');
     });
 
-    it('an operation of a later stage is refused with the number of that stage', async () => {
+    it('an operation of a later stage is rejected with the number of that stage', async () => {
       const client = await connect();
       const { stage } = await client.request({ op: 'hello' });
       for (const [op, from] of Object.entries(FIRST_STAGE_BY_OP).filter(([, from]) => from > stage)) {

@@ -4,7 +4,7 @@ import { expectRejection, type Subject, setAll, txn } from './subject.ts';
 /** `range`, and what transactions, `set` and `remove` can do with ranges and present keys. */
 export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
   describe('ranges', () => {
-    it('range reads the keys between two ends, and counts them', async () => {
+    it('range reads the keys between two bounds, and counts them', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const mod = await setAll(client, [`${keyPrefix}c`, `${keyPrefix}a`, `${keyPrefix}b`]);
@@ -36,7 +36,7 @@ export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
       }
     });
 
-    it('a page of a range continues behind its last key', async () => {
+    it('a page of a range continues after its last key', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`, `${keyPrefix}c`], 'x'.repeat(400_000));
@@ -54,7 +54,7 @@ export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
       await client.request({ op: 'remove', prefix: keyPrefix });
     });
 
-    it('remove takes a range, and returns what it has removed', async () => {
+    it('remove accepts a range, and returns what it has removed', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const mod = await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`, `${keyPrefix}c`]);
@@ -127,7 +127,7 @@ export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(expectRejection(await client.request(one), 'BAD_REQUEST').message).to.contain('"to"');
     });
 
-    it('the conditions of an inner transaction are checked before the first change', async () => {
+    it('the conditions of an nested transaction are checked before the first write', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const mod = await setAll(client, [`${keyPrefix}a`]);

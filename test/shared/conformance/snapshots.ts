@@ -45,7 +45,7 @@ export function snapshots({ connect, uniquePrefix }: Subject): void {
       if (applied === line.applied) expect(hash).to.equal(line.hash);
     });
 
-    it('snapshot and backup refuse unknown fields', async () => {
+    it('snapshot and backup reject unknown fields', async () => {
       const client = await connect();
       expectRejection(await client.request({ op: 'snapshot', index: 1 }), 'BAD_REQUEST');
       expectRejection(await client.request({ op: 'backup', prefix: '/a' }), 'BAD_REQUEST');

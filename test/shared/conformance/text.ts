@@ -25,7 +25,7 @@ const TRICKY_STRINGS: readonly string[][] = [
 
 /** Keys and values come back code point for code point, or are refused; never repaired. */
 export function strings({ connect, uniquePrefix }: Subject): void {
-  describe('text', () => {
+  describe('Unicode', () => {
     for (const [name = '', tricky = ''] of TRICKY_STRINGS) {
       it(`a key and a value keep ${name} unchanged`, async () => {
         const client = await connect();
@@ -70,7 +70,7 @@ export function strings({ connect, uniquePrefix }: Subject): void {
       for (const key of keys) expect((await client.request({ op: 'get', key })).value).to.equal(key);
     });
 
-    it('a lone surrogate is refused in every field', async () => {
+    it('a lone surrogate is rejected in every field', async () => {
       const client = await connect();
       const at = uniquePrefix();
       for (const lone of ['\ud800', 'a\udc00', '\udc00\ud800', '\ud83dx']) {
@@ -94,7 +94,7 @@ export function strings({ connect, uniquePrefix }: Subject): void {
       expect((await client.request({ op: 'list', prefix: at })).keys).to.deep.equal([]);
     });
 
-    it('an empty key is refused', async () => {
+    it('an empty key is rejected', async () => {
       const client = await connect();
       for (const request of [
         { op: 'get', key: '' },

@@ -88,7 +88,7 @@ export function transactions({ connect, uniquePrefix }: Subject): void {
       expect((await client.request({ op: 'list', prefix: keyPrefix })).keys).to.have.length(128);
     });
 
-    it('a transaction whose result does not fit on a line is refused, and changes nothing', async () => {
+    it('a transaction whose result does not fit on a line is rejected, and changes nothing', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const mod = await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`], 'x'.repeat(600_000));
@@ -99,7 +99,7 @@ export function transactions({ connect, uniquePrefix }: Subject): void {
       await client.request({ op: 'remove', prefix: keyPrefix });
     });
 
-    it('an invalid operation in a transaction is refused with its position', async () => {
+    it('an invalid operation in a transaction is rejected with its position', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const set = { op: 'set', key, value: '' };

@@ -79,7 +79,7 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(third).to.include({ value: 'three', version: 1, prev: null });
     });
 
-    it('a watch can begin at an earlier revision, and then continues with new ones', async () => {
+    it('a watch can start at an earlier revision, and then continues with new ones', async () => {
       const [client, writer] = [await connect(), await connect()];
       const keyPrefix = uniquePrefix();
       const first = await setAll(writer, [`${keyPrefix}0`]);
@@ -151,7 +151,7 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       }
     });
 
-    it('a connection can have several watches, each with its own number', async () => {
+    it('a connection can have several watches, each with its own id', async () => {
       const [client, writer] = [await connect(), await connect()];
       const keyPrefix = uniquePrefix();
       expect(await client.request({ op: 'watch', prefix: keyPrefix })).to.include({ watch: 1 });
@@ -171,7 +171,7 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       while ((await writer.request('status')).watches > 0) await writer.request('ping');
     });
 
-    it('progress comes behind the changes that it counts', async () => {
+    it('a progress notification follows the events that it covers', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const { rev } = await client.request({ op: 'set', key: `${keyPrefix}a`, value: 'v' });
@@ -186,7 +186,7 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(lines.at(-1)?.rev).to.be.at.least((rev ?? 0) + 1);
     });
 
-    it('a watch begins behind the changes that were sent before it on the same connection', async () => {
+    it('a watch starts after the writes that were sent before it on the same connection', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       client.send({ op: 'set', key, value: 'v' }, { op: 'watch', key }, { op: 'set', key, value: 'w' });
@@ -197,7 +197,7 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(lines.slice(0, 2)).to.not.include(push);
     });
 
-    it('a watch beyond the next revision is refused', async () => {
+    it('a watch beyond the next revision is rejected', async () => {
       const client = await connect();
       const { rev = 0 } = await client.request({ op: 'set', key: `${uniquePrefix()}a`, value: '' });
       const reply = await client.request({ op: 'watch', prefix: '', from: rev + 1_000_000 });
@@ -206,7 +206,7 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       );
     });
 
-    it('a watch of the cluster sends the leader and the members, and then every change of them', async () => {
+    it('a cluster watch sends the leader and the members, and then every change to them', async () => {
       const client = await connect();
       expect(await client.request({ op: 'watch', cluster: true })).to.include({ ok: true, watch: 1 });
       const { watch, events } = await client.readReply();
@@ -221,7 +221,7 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       ]);
     });
 
-    it('a watch is of either a key, a prefix or the cluster', async () => {
+    it('a watch takes exactly one of a key, a prefix or the cluster', async () => {
       const client = await connect();
       for (const invalid of [
         {},
@@ -244,7 +244,7 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(await client.request({ op: 'watch', key: '/a' })).to.include({ watch: 1 });
     });
 
-    it('a watch ends when its client half-closes the connection', async () => {
+    it('a watch is cancelled when its client half-closes the connection', async () => {
       const client = await connect();
       client.send({ op: 'watch', prefix: '' }, { op: 'get', key: '/a' });
       client.end();

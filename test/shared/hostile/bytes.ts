@@ -24,7 +24,7 @@ const REMOVE_ALL = '{"op":"remove","prefix":""}';
 /** Errors below the level of JSON: encoding, line length, and other protocols. */
 export function byteLevelTests({ node, connect }: Target): void {
   for (const [name, invalidBytes] of NOT_UTF8) {
-    it(`${name} gets BAD_ENCODING and ends the connection, and later lines are not executed`, async () => {
+    it(`${name} gets BAD_ENCODING and closes the connection, and later lines are not executed`, async () => {
       for (const tail of ['"}\n{"op":"set","key":"/behind","value":""}\n', '']) {
         const client = await connect();
         client.sendBytes('{"op":"ping","id":1}\n{"op":"set","key":"/bad/');
@@ -51,7 +51,7 @@ export function byteLevelTests({ node, connect }: Target): void {
     ['M-SEARCH, a method with a hyphen', 'M-SEARCH * HTTP/1.1'],
     ['HTTP/2', 'PRI * HTTP/2.0'],
   ] as const) {
-    it(`an HTTP request (${name}) ends the connection, and nothing behind it is executed`, async () => {
+    it(`an HTTP request (${name}) closes the connection, and nothing after it is executed`, async () => {
       const witness = await connect();
       await witness.request({ op: 'set', key: '/witness', value: 'here' });
       for (const ending of ['\r\n', '\n']) {
@@ -64,7 +64,7 @@ export function byteLevelTests({ node, connect }: Target): void {
     });
   }
 
-  it('an HTTP request behind valid lines ends the connection after their replies', async () => {
+  it('an HTTP request after valid lines closes the connection after their replies', async () => {
     const client = await connect();
     const good = ['{"op":"set","key":"/good","value":"1","id":1}', '{"op":"ping"}'];
     client.sendBytes([...good, 'POST / HTTP/1.1', REMOVE_ALL, ''].join('\n'));
@@ -73,7 +73,7 @@ export function byteLevelTests({ node, connect }: Target): void {
     expect((await (await connect()).request({ op: 'get', key: '/good' })).value).to.equal('1');
   });
 
-  it('a line without an end uses limited memory, and ends the connection with LINE_TOO_LONG', async () => {
+  it('an unterminated line uses bounded memory, and closes the connection with LINE_TOO_LONG', async () => {
     const before = await node().usage();
     const client = await connect({ halfOpen: true });
     const chunk = Buffer.alloc(65_536, 'x');
@@ -98,7 +98,7 @@ export function byteLevelTests({ node, connect }: Target): void {
     expect((await node().usage()).rss - before.rss).to.be.lessThan(64 * MEBIBYTE);
   });
 
-  it('ten lines of 10 MB on ten connections are each answered with LINE_TOO_LONG', async () => {
+  it('ten lines of 10 MB on ten connections each get LINE_TOO_LONG', async () => {
     for (let round = 0; round < 10; round += 1) {
       const client = await connect();
       client.sendBytes(`{"op":"set","key":"/long","value":"${'x'.repeat(10_000_000)}"}\n`);
@@ -131,7 +131,7 @@ export function byteLevelTests({ node, connect }: Target): void {
     }
   });
 
-  it('a valid line behind invalid ones is executed', async () => {
+  it('a valid line after invalid ones is executed', async () => {
     const client = await connect();
     const garbage = [
       '}{',

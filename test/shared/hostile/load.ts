@@ -34,7 +34,7 @@ export function loadTests({ node, connect }: Target): void {
     nonReader.reset();
   });
 
-  it('requests of a disconnected client use no more processor time', async () => {
+  it('requests of a disconnected client use no more CPU time', async () => {
     const bystander = await connect();
     await fillPage(bystander);
     const disconnecting = await connect();
@@ -61,7 +61,7 @@ export function loadTests({ node, connect }: Target): void {
     await eventually('every broken connection is forgotten', isCleanedUp);
   });
 
-  it(`a node serves other clients beside ${IDLE_CONNECTIONS} idle connections`, async () => {
+  it(`a node serves other clients alongside ${IDLE_CONNECTIONS} idle connections`, async () => {
     const bystander = await connect();
     const { connections } = await bystander.request('status');
     const before = await node().usage();

@@ -10,7 +10,7 @@ const BATCH_SIZE = 50;
 
 /** Valid lines with random damage. */
 export function mutatedLineTests({ node, connect }: Target): void {
-  it(`a node answers ${LINE_COUNT} damaged lines, and serves another client meanwhile`, () =>
+  it(`a node replies to ${LINE_COUNT} mutated lines, and serves another client meanwhile`, () =>
     withSeed(async random => {
       const before = await node().usage();
       const bystander = await connect();

@@ -91,7 +91,7 @@ const IS_VALID_BY_FIELD: Readonly<Record<string, (sample: string) => boolean>> =
 /** Every field of every operation, with a value of every wrong type. */
 export function wrongTypeTests({ connect }: Pick<Target, 'connect'>): void {
   for (const [op, spec] of Object.entries(OPS) as [string, Op][]) {
-    it(`each field of ${op} refuses values of a wrong type, and the error names the field`, async () => {
+    it(`each field of ${op} rejects values of a wrong type, and the error names the field`, async () => {
       const client = await connect();
       const before = await client.request('status');
       const requiredValues: Readonly<Record<string, string>> = { key: '"/wrong"', value: '""' };

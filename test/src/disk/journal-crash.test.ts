@@ -98,8 +98,8 @@ function check(recovered: Bench['opened']['recovered'], model: Model, mark: numb
   expect(recovered.commit, words).to.be.at.most(Math.min(model.commit, recovered.entries.length));
 }
 
-describe('the journal: loss of power', () => {
-  it('a loss of power at any moment loses nothing that was reported durable', async () => {
+describe('the journal: power loss', () => {
+  it('a power loss at any moment loses nothing that was reported durable', async () => {
     let torn = 0;
     for (let seed = 1; seed <= (RUNS_LONG_TESTS ? 25 : 8); seed += 1) {
       const roll = dice(seed);
@@ -142,7 +142,7 @@ describe('the journal: loss of power', () => {
 describe('the journal: real processes and system calls', () => {
   const writer = fileURLToPath(new URL('./journal-writer.js', import.meta.url));
 
-  long.it('a write is reported durable only after an fdatasync that began after it', function () {
+  long.it('a write is reported durable only after an fdatasync that started after it', function () {
     if (spawnSync('strace', ['-V']).error !== undefined) {
       skip(this, 'strace is not installed, and shows what a process asks of its disk');
     }
@@ -187,7 +187,7 @@ describe('the journal: real processes and system calls', () => {
     expect(durable).to.be.greaterThan(40);
   });
 
-  it('a process whose disk fails ends with an error message and exit status 1', async () => {
+  it('a process whose disk fails prints an error and exits with status 1', async () => {
     const path = scratch.directory();
     const child = spawn(process.execPath, [writer, path, '3', 'EIO'], { stdio: ['ignore', 'pipe', 'pipe'] });
     let said = '';

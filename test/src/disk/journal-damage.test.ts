@@ -56,8 +56,8 @@ function lineAt(bytes: Buffer, at: number): number {
 /** Of the bytes of a file, every one is tried with --all. */
 const STEP = RUNS_LONG_TESTS ? 1 : 7;
 
-describe('the journal: damaged files', () => {
-  it('a last record that was cut off by a crash is dropped with a warning, and the log continues there', async () => {
+describe('the journal: corrupt files', () => {
+  it('a torn last record is dropped with a warning, and the log continues there', async () => {
     const path = await stopped();
     const last = segments(path).at(-1) ?? '';
     const whole = readFileSync(last);
@@ -92,7 +92,7 @@ describe('the journal: damaged files', () => {
     }
   });
 
-  it('a flipped bit in any file stops the start with its position, and nothing is cut off', async () => {
+  it('a flipped bit in any file fails startup with its position, and nothing is truncated', async () => {
     const path = await stopped();
     const files = [join(path, 'node.json'), join(path, 'vote.ndjson'), ...segments(path)];
     for (const file of files) {
@@ -108,7 +108,7 @@ describe('the journal: damaged files', () => {
     expect((await scratch.open(path)).opened.recovered.entries).to.have.length(9);
   });
 
-  it('NUL bytes before a valid record are reported as damage, since that record may be acknowledged', async () => {
+  it('NUL bytes before a valid record are reported as corruption, since that record may be acknowledged', async () => {
     const path = await stopped();
     const last = segments(path).at(-1) ?? '';
     const whole = readFileSync(last);
@@ -117,7 +117,7 @@ describe('the journal: damaged files', () => {
     refuses(path, last, 0);
   });
 
-  it('an incomplete record at the end of a segment that is not the last is reported as damage', async () => {
+  it('an incomplete record at the end of a segment that is not the last is reported as corruption', async () => {
     const path = await stopped();
     const [first = ''] = segments(path);
     const whole = readFileSync(first);
@@ -126,7 +126,7 @@ describe('the journal: damaged files', () => {
   });
 
   for (const which of [0, 1]) {
-    it(`the missing segment ${which + 1} of three is reported as damage`, async () => {
+    it(`the missing segment ${which + 1} of three is reported as corruption`, async () => {
       const path = await stopped();
       const gone = segments(path)[which] ?? '';
       rmSync(gone);
@@ -135,13 +135,13 @@ describe('the journal: damaged files', () => {
     });
   }
 
-  it('a missing log is reported as damage', async () => {
+  it('a missing log is reported as corruption', async () => {
     const path = await stopped();
     rmSync(join(path, 'log'), { recursive: true });
     refuses(path, join(path, 'log', '0000000000000001.ndjson'), 0);
   });
 
-  it('a segment with the name of another one is reported as damage', async () => {
+  it('a segment with the name of another one is reported as corruption', async () => {
     const path = await stopped();
     const [, second = '', third = ''] = segments(path);
     rmSync(second);
@@ -159,7 +159,7 @@ describe('the journal: damaged files', () => {
     ['an entry without a command', [10, 1]],
     ['an index that is no number', ['10', 1, null]],
   ] as const) {
-    it(`${what} is reported as damage`, async () => {
+    it(`${what} is reported as corruption`, async () => {
       const path = await stopped();
       const last = segments(path).at(-1) ?? '';
       const size = readFileSync(last).length;
@@ -170,7 +170,7 @@ describe('the journal: damaged files', () => {
     });
   }
 
-  it('a record with a valid checksum that is not JSON is reported as damage', async () => {
+  it('a record with a valid checksum that is not JSON is reported as corruption', async () => {
     const path = await stopped();
     const last = segments(path).at(-1) ?? '';
     const size = readFileSync(last).length;
@@ -178,7 +178,7 @@ describe('the journal: damaged files', () => {
     refuses(path, last, size);
   });
 
-  it('an incomplete last vote is dropped, and any other damage to the vote file is reported', async () => {
+  it('a torn last vote is dropped, and any other corruption of the vote file is reported', async () => {
     const path = await stopped();
     const file = join(path, 'vote.ndjson');
     const whole = readFileSync(file, 'utf8');
@@ -201,13 +201,13 @@ describe('the journal: damaged files', () => {
     refuses(path, file, 0);
   });
 
-  it('a data directory without its node.json is reported as damaged, not started as a new node', async () => {
+  it('a data directory without its node.json is reported as corrupt, not started as a new node', async () => {
     const path = await stopped();
     rmSync(join(path, 'node.json'));
     refuses(path, join(path, 'node.json'), 0);
   });
 
-  it('damage that is found when an old entry is read from the disk is reported with its position', async () => {
+  it('corruption that is found when an old entry is read from the disk is reported with its position', async () => {
     const path = await stopped();
     const bench = await scratch.open(path);
     const [first = ''] = segments(path);

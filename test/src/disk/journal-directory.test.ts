@@ -32,7 +32,7 @@ async function refusal(path: string, options: BenchOptions = {}): Promise<DataDi
 }
 
 describe('the data directory: its owner and its creation', () => {
-  it('a node refuses the data directory of another node', async () => {
+  it('a node rejects the data directory of another node', async () => {
     const path = scratch.directory();
     await (await scratch.open(path)).close();
     const error = await refusal(path, { node: 'n2' });
@@ -40,7 +40,7 @@ describe('the data directory: its owner and its creation', () => {
     expect(error.message).to.include(path).and.to.include('n1').and.to.include('n2');
   });
 
-  it('a node refuses the data directory of another cluster', async () => {
+  it('a node rejects the data directory of another cluster', async () => {
     const path = scratch.directory();
     const bench = await scratch.open(path);
     expect(bench.opened.cluster).to.equal(null);
@@ -61,7 +61,7 @@ describe('the data directory: its owner and its creation', () => {
     await fresh.close();
   });
 
-  it('a node refuses a data directory in which it cannot create files', async function () {
+  it('a node rejects a data directory in which it cannot create files', async function () {
     if (process.getuid?.() === 0) {
       skip(this, 'root may make files in any directory');
     }
@@ -75,7 +75,7 @@ describe('the data directory: its owner and its creation', () => {
     );
   });
 
-  it('a data directory of a later format is refused and left unchanged', async () => {
+  it('a data directory of a newer format is rejected and left unchanged', async () => {
     const path = scratch.directory();
     await (await scratch.open(path)).close();
     const file = join(path, 'node.json');
@@ -90,7 +90,7 @@ describe('the data directory: its owner and its creation', () => {
       .and.to.include(`format ${MAX_FEATURE_LEVEL + 1}`);
   });
 
-  it('a log with a command of a later version is refused and left unchanged', async () => {
+  it('a log with a command of a newer version is rejected and left unchanged', async () => {
     const path = scratch.directory();
     const bench = await scratch.open(path);
     const command = { op: 'rename', key: '/a', to: '/b' };
@@ -107,7 +107,7 @@ describe('the data directory: its owner and its creation', () => {
     );
   });
 
-  it('the other files of a new directory are durable before node.json has its name', async () => {
+  it('the other files of a new directory are durable before node.json is renamed into place', async () => {
     const path = scratch.directory();
     const disk = new FaultyDisk();
     await (await scratch.open(path, { files: disk })).close();
@@ -171,7 +171,7 @@ describe('the data directory: its owner and its creation', () => {
     expect(disk.failures.size, 'failures that did not happen').to.equal(0);
   });
 
-  it('a path that is a file is refused with advice', async () => {
+  it('a path that is a file is rejected with a hint', async () => {
     const path = scratch.directory();
     writeFileSync(path, 'a file');
     const error = await scratch.open(path).catch((problem: unknown) => problem);
@@ -179,7 +179,7 @@ describe('the data directory: its owner and its creation', () => {
     expect((error as DataDirectoryError).message).to.include('exists already (EEXIST): name another place');
   });
 
-  it('a disk that fails while the directory is opened is reported with advice', async () => {
+  it('a disk that fails while the directory is opened is reported with a hint', async () => {
     const path = scratch.directory();
     await (await scratch.open(path)).close();
     const disk = new FaultyDisk();
@@ -209,7 +209,7 @@ describe('the data directory: its owner and its creation', () => {
 });
 
 describe('the data directory: its lock', () => {
-  it('a data directory can be opened only once at a time, also through a symbolic link', async () => {
+  it('a data directory cannot be opened twice at once, even through a symbolic link', async () => {
     const path = scratch.directory();
     const bench = await scratch.open(path);
     const link = join(dirname(path), 'link');
@@ -238,7 +238,7 @@ describe('the data directory: its lock', () => {
     expect((await refusal(path)).problem).to.equal('in use');
   });
 
-  it('a second process ends with an error, and the lock is free at once after kill -9', async () => {
+  it('a second process exits with an error, and the lock is free at once after kill -9', async () => {
     const path = scratch.directory();
     const first = spawn(process.execPath, [writer, path], { stdio: ['ignore', 'pipe', 'inherit'] });
     try {

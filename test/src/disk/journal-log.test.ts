@@ -20,7 +20,7 @@ async function fill(bench: Bench, from: number, to: number, term: number): Promi
   await bench.durable(mark);
 }
 
-describe('the journal: a log on a disk', () => {
+describe('the journal: the on-disk log', () => {
   it('a restart reads back the vote, the entries and the commit index', async () => {
     const path = scratch.directory();
     const bench = await scratch.open(path);
@@ -56,7 +56,7 @@ describe('the journal: a log on a disk', () => {
     );
   });
 
-  it('only the user of the node can read its files', async function () {
+  it('only the node’s OS user can read its files', async function () {
     if (process.platform === 'win32') this.skip(); // files have no modes there
     const path = scratch.directory();
     const bench = await scratch.open(path, { segmentBytes: 100, voteFileBytes: 50 });
@@ -198,7 +198,7 @@ describe('the journal: a log on a disk', () => {
     expect(segments(path).length).to.be.greaterThan(3);
   });
 
-  it('a compaction deletes segments that are no longer needed, and the log begins behind the given entry', async () => {
+  it('a compaction deletes segments that are no longer needed, and the log starts after the given entry', async () => {
     const path = scratch.directory();
     const bench = await scratch.open(path, { segmentBytes: 200 });
     bench.write({ vote });
@@ -219,7 +219,7 @@ describe('the journal: a log on a disk', () => {
     await expectDamage(path, 'is missing');
   });
 
-  it('a log can restart behind a snapshot, and a node needs that snapshot to start again', async () => {
+  it('a log can restart after a snapshot, and a node needs that snapshot to start again', async () => {
     const path = scratch.directory();
     const bench = await scratch.open(path, { segmentBytes: 200 });
     bench.write({ vote, entries: entries(1, 9) });
@@ -233,7 +233,7 @@ describe('the journal: a log on a disk', () => {
     await expectDamage(path, 'begins after entry 40');
   });
 
-  it('a write that contradicts the log is refused with an exception', async () => {
+  it('a write that contradicts the log is rejected with an exception', async () => {
     const bench = await scratch.open(scratch.directory());
     bench.write({ vote, entries: entries(1, 4), commit: 2 });
     expect(() => bench.write({ entries: entries(6, 6) })).to.throw('entry 6 after 4');

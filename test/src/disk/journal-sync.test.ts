@@ -42,7 +42,7 @@ async function release(disk: FaultyDisk): Promise<void> {
 }
 
 describe('the journal: when writes are durable', () => {
-  it('a batch is reported durable only after a sync that began after its write', async () => {
+  it('a batch is reported durable only after a sync that started after its write', async () => {
     const { disk, bench } = await held();
     const first = bench.write({ entries: entries(1, 1) });
     const second = bench.write({ entries: entries(2, 2) });
@@ -109,7 +109,7 @@ describe('the journal: when writes are durable', () => {
     await release(disk);
   });
 
-  it('a commit index alone needs no sync, and is reported in a later turn', async () => {
+  it('a commit index alone needs no sync, and is reported in a later event-loop iteration', async () => {
     const { disk, bench } = await held();
     bench.write({ entries: entries(1, 1) });
     disk.finish();
@@ -123,7 +123,7 @@ describe('the journal: when writes are durable', () => {
     await release(disk);
   });
 
-  it('a new segment begins only when the previous one is durable, and counts once its name is synced', async () => {
+  it('a new segment starts only when the previous one is durable, and counts once its name is synced', async () => {
     const { disk, bench } = await held({ segmentBytes: 100 });
     bench.write({ entries: entries(1, 3) });
     const last = bench.write({ entries: entries(4, 6) });
@@ -141,7 +141,7 @@ describe('the journal: when writes are durable', () => {
     await release(disk);
   });
 
-  it('the commit index at the end of a full segment is synced before the next segment begins', async () => {
+  it('the commit index at the end of a full segment is synced before the next segment starts', async () => {
     const { disk, bench } = await held({ segmentBytes: 100 });
     disk.isHolding = false;
     await bench.durable(bench.write({ entries: entries(1, 3) }));
@@ -250,7 +250,7 @@ describe('the journal: closing', () => {
 });
 
 describe('the journal: a full disk', () => {
-  it('a journal with a full disk loses nothing, acknowledges nothing, and continues when there is room', async () => {
+  it('a journal with a full disk loses nothing, acknowledges nothing, and continues when space is freed', async () => {
     const { disk, bench, path } = await held();
     disk.isHolding = false;
     await bench.durable(bench.write({ entries: entries(1, 3) }));
@@ -285,7 +285,7 @@ describe('the journal: a full disk', () => {
     ['a vote', 'write vote.ndjson'],
     ['a new segment', 'open 0000000000000004.ndjson'],
   ] as const) {
-    it(`${what} waits for room on a full disk`, async () => {
+    it(`${what} waits for free space on a full disk`, async () => {
       const { disk, bench, path } = await held({ segmentBytes: 100 });
       disk.isHolding = false;
       await bench.durable(bench.write({ entries: entries(1, 3) }));

@@ -68,7 +68,7 @@ describe('the journal on Windows', () => {
     expect(stateOf(bench).get('/19')?.value).to.equal('119 in 1');
   });
 
-  it('a segment and a snapshot that another program has open are removed later', async () => {
+  it('a segment and a snapshot that another process has open are removed later', async () => {
     const path = scratch.directory();
     let isHeld = true;
     const remove = (file: string) => !isHeld && REAL_FILE_SYSTEM.remove(file);
@@ -85,7 +85,7 @@ describe('the journal on Windows', () => {
     expect(bench.fatal).to.deep.equal([]);
   });
 
-  it('a missing right is reported at once', () => {
+  it('a permission error is reported at once', () => {
     let calls = 0;
     const { open } = withSharingRetries({
       ...REAL_FILE_SYSTEM,
@@ -99,8 +99,8 @@ describe('the journal on Windows', () => {
   });
 });
 
-describe('the rules of Windows in tests', () => {
-  it('an open file is not replaced, removed or moved with its directory, and only what can be written is synced', () => {
+describe('Windows file semantics emulated in tests', () => {
+  it('an open file cannot be replaced, removed or moved with its directory, and only writable files can be synced', () => {
     const files = withWindowsRules(REAL_FILE_SYSTEM);
     const path = scratch.directory();
     const file = join(path, 'file');

@@ -27,8 +27,8 @@ function leftOf(path: string) {
   return { entries: texts(replay.entries), lost: loss?.last, commit: loss?.commit, term, end };
 }
 
-describe('recovering the entries of a damaged log', () => {
-  it('an undamaged log is recovered completely', async () => {
+describe('recovering the entries of a corrupt log', () => {
+  it('an intact log is recovered completely', async () => {
     const all = { entries: texts(entries(1, 9)), lost: undefined, commit: undefined, term: 3, end: 9 };
     expect(leftOf(await stopped())).to.deep.equal(all);
   });
@@ -38,7 +38,7 @@ describe('recovering the entries of a damaged log', () => {
     [1, 4],
     [2, 7],
   ] as const) {
-    it(`recovery keeps the entries before the first damaged record, here in segment ${which + 1} of three`, async () => {
+    it(`recovery keeps the entries before the first corrupt record, here in segment ${which + 1} of three`, async () => {
       const path = await stopped();
       const segment = segments(path)[which] ?? '';
       const bytes = readFileSync(segment);
@@ -56,7 +56,7 @@ describe('recovering the entries of a damaged log', () => {
     expect(leftOf(path)).to.deep.include({ entries: texts(entries(1, 3)), lost: 9, end: 9 });
   });
 
-  it('damage within the last write is known to affect no committed entry', async () => {
+  it('corruption within the last write is known to affect no committed entry', async () => {
     const path = scratch.directory();
     const bench = await scratch.open(path);
     bench.write({ vote: { term: 1, votedFor: 'n1' } });

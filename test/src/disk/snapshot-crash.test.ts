@@ -114,7 +114,7 @@ async function live(life: Life): Promise<void> {
   await life.compact({ index: 150, term: 2 });
 }
 
-describe('snapshots: loss of power between any two disk operations', () => {
+describe('snapshots: power loss between any two disk operations', () => {
   const lines = new Map<string, { lines: readonly string[]; hash: string }>();
 
   before(async () => {
@@ -168,7 +168,7 @@ describe('snapshots: loss of power between any two disk operations', () => {
     }
   }
 
-  it('a loss of power leaves a matching snapshot and log, and loses nothing that was reported durable', async () => {
+  it('a power loss leaves a matching snapshot and log, and loses nothing that was reported durable', async () => {
     let calls = 0;
     while (!(await crashAfter(calls))) calls += RUNS_LONG_TESTS ? 1 : 5;
     expect(calls).to.be.greaterThan(100);

@@ -56,7 +56,7 @@ async function failure(opening: Promise<unknown>): Promise<DataDirectoryError> {
 }
 
 describe('snapshot files', () => {
-  it('a node starts from its latest snapshot and the log behind it', async () => {
+  it('a node starts from its latest snapshot and the log after it', async () => {
     const path = await twoSnapshots();
     const bench = await scratch.open(path);
     const { recovered, state } = bench.opened;
@@ -94,7 +94,7 @@ describe('snapshot files', () => {
     expect(rest.at(-1)).to.have.all.keys('lines', 'sha256');
   });
 
-  it('a snapshot with a flipped bit is set aside, and the node starts from the previous one', async () => {
+  it('a snapshot with a flipped bit is quarantined, and the node starts from the previous one', async () => {
     const healthy = await twoSnapshots();
     const file = readFileSync(join(healthy, 'snapshots', '60-1.ndjson'));
     for (let offset = 0; offset < file.length; offset += 499) {
@@ -119,7 +119,7 @@ describe('snapshot files', () => {
     }
   }).timeout(60_000);
 
-  it('a snapshot that is cut off, empty or misnamed is not loaded', async () => {
+  it('a snapshot that is truncated, empty or misnamed is not loaded', async () => {
     const damages: ((path: string) => void)[] = [
       path => writeFileSync(path, ''),
       path => writeFileSync(path, readFileSync(path).subarray(0, -1)),
@@ -150,13 +150,13 @@ describe('snapshot files', () => {
     expect(contents(path)).to.deep.equal(before);
   });
 
-  it('a node does not start if all snapshots are empty and the log begins behind them', async () => {
+  it('a node does not start if all snapshots are empty and the log starts after them', async () => {
     const path = await twoSnapshots();
     for (const name of snapshotsIn(path)) writeFileSync(join(path, 'snapshots', name), '');
     expect((await failure(scratch.open(path))).message).to.include('60-1.ndjson');
   });
 
-  it('a node does not start with a snapshot of a later version, and leaves the file unchanged', async () => {
+  it('a node does not start with a snapshot of a newer version, and leaves the file unchanged', async () => {
     const path = await twoSnapshots();
     const file = join(path, 'snapshots', '60-1.ndjson');
     const { encodeRecord } = await import('../../../src/disk/record.ts');
@@ -175,7 +175,7 @@ describe('snapshot files', () => {
     expect(bench.opened.recovered.snapshot).to.deep.equal({ index: 60, term: 1 });
   });
 
-  it('a snapshot that finds the disk full is skipped, and the log continues', async () => {
+  it('a snapshot is skipped when the disk is full, and the log continues', async () => {
     const path = scratch.directory();
     const disk = new FaultyDisk();
     const bench = await scratch.open(path, { files: disk });
@@ -252,7 +252,7 @@ describe('snapshot files', () => {
 });
 
 describe('a snapshot that is written while requests are served', () => {
-  it('requests get most of the time, also if a few lines hold large values', async () => {
+  it('requests get most of the event loop’s time, even if a few records hold large values', async () => {
     let now = 0;
     const pauses: number[] = [];
     const clock: Clock = {
@@ -307,7 +307,7 @@ describe('snapshots received from the leader', () => {
     snapshots.promote(extent, false);
   }
 
-  it('an installed snapshot replaces a log that does not match, and the log restarts behind it', async () => {
+  it('an installed snapshot replaces a log that does not match, and the log restarts after it', async () => {
     const path = scratch.directory();
     const bench = await scratch.open(path, { segmentBytes: 400 });
     await bench.durable(bench.write({ vote }));
@@ -357,7 +357,7 @@ describe('snapshots received from the leader', () => {
     );
   });
 
-  it('an installed snapshot counts after a crash, even if the log had not restarted behind it yet', async () => {
+  it('an installed snapshot counts after a crash, even if the log had not restarted after it yet', async () => {
     for (const last of [20, 70]) {
       const path = scratch.directory();
       const bench = await scratch.open(path, { segmentBytes: 400 });
@@ -385,7 +385,7 @@ describe('snapshots received from the leader', () => {
     }
   });
 
-  it('a received snapshot with a damaged, missing or misplaced line is refused', async () => {
+  it('a received snapshot with a corrupt, missing or misplaced line is rejected', async () => {
     const path = await twoSnapshots();
     const bench = await scratch.open(path);
     const { lines, hash } = await linesOf(90);

@@ -108,7 +108,7 @@ describe('HTTP/2 for gRPC', () => {
     return { headers: answered, trailers, body: Buffer.concat(parts) };
   }
 
-  it('answers many calls of a connection at once', async () => {
+  it('concurrent calls on one connection all get replies', async () => {
     const client = open();
     const replies = await Promise.all(Array.from({ length: 500 }, () => ask(client)));
     for (const { headers, trailers, body } of replies) {
@@ -133,7 +133,7 @@ describe('HTTP/2 for gRPC', () => {
     await Promise.all([...sizes, ...sizes].map(check));
   });
 
-  it('sends a reply that is larger than all windows', async () => {
+  it('a reply may be larger than all flow-control windows', async () => {
     const large = Buffer.alloc(1_000_000, 'large');
     answer = ({ stream }) => {
       stream.write(large);
@@ -146,7 +146,7 @@ describe('HTTP/2 for gRPC', () => {
     await eventually('nothing is unread', () => unread === 0);
   });
 
-  it('goes on reading while a reply waits for a window', async () => {
+  it('reading continues while a reply waits for a flow-control window', async () => {
     const client = open({ initialWindowSize: 4_000_000 });
     await once(client, 'connect');
     client.setLocalWindowSize(4_000_000);
@@ -158,7 +158,7 @@ describe('HTTP/2 for gRPC', () => {
     expect(body).to.have.length(12_000_000);
   });
 
-  it('tells a stream each time when it has room again', async () => {
+  it('a stream is notified each time it drains', async () => {
     let left = 20;
     hasRoom = ({ stream }) => {
       for (; left > 0 && !stream.isFull; left -= 1) stream.write(Buffer.alloc(1_000_000));
@@ -169,12 +169,12 @@ describe('HTTP/2 for gRPC', () => {
     expect(body).to.have.length(20_000_000);
   });
 
-  it('takes a request that is larger than all windows', async () => {
+  it('a request may be larger than all flow-control windows', async () => {
     await ask(open(), {}, Buffer.alloc(20_000_000));
     expect(calls[0]?.bytes).to.equal(20_000_000);
   });
 
-  it('reads headers of every kind: with all characters, long ones, and repeated ones', async () => {
+  it('headers may be long, repeated, or contain any character', async () => {
     const client = open();
     const every = String.fromCharCode(...Array.from({ length: 94 }, (_, at) => at + 33));
     const long = 'long '.repeat(8_000).trim();
@@ -189,7 +189,7 @@ describe('HTTP/2 for gRPC', () => {
     expect(calls.at(-1)?.headers.get('every')).to.equal(every);
   });
 
-  it('is read by a client that remembers no headers', async () => {
+  it('a client without an HPACK dynamic table can read replies', async () => {
     const client = open({ headerTableSize: 0 });
     for (let at = 0; at < 3; at += 1) {
       const { headers, trailers } = await ask(client);
@@ -197,20 +197,20 @@ describe('HTTP/2 for gRPC', () => {
     }
   });
 
-  it('sends an error in one frame, with any characters', async () => {
+  it('an error with any characters is sent in one frame', async () => {
     answer = ({ stream }) => stream.end(5, 'no key „ä“ at 100 %');
     const { headers } = await ask(open());
     expect(headers['grpc-status']).to.equal('5');
     expect(decodeURIComponent(String(headers['grpc-message']))).to.equal('no key „ä“ at 100 %');
   });
 
-  it('cuts off an error that does not fit a frame', async () => {
+  it('an error that does not fit a frame is truncated', async () => {
     answer = ({ stream }) => stream.end(5, 'ä'.repeat(100_000));
     const { headers } = await ask(open());
     expect(decodeURIComponent(String(headers['grpc-message']))).to.match(/^ä{1000}/);
   });
 
-  it('takes a call while thousands wait', async () => {
+  it('a new call is accepted while thousands are pending', async () => {
     answer = ({ headers, stream }) => {
       if (headers.get(':path') !== '/wait') stream.end(0);
     };
@@ -221,7 +221,7 @@ describe('HTTP/2 for gRPC', () => {
     expect(headers['grpc-status']).to.equal('0');
   });
 
-  it('notices that a client gives up a call, or is gone', async () => {
+  it('a cancelled call and a disconnected client are detected', async () => {
     answer = () => {};
     const client = open();
     const given = client.request({ ':method': 'POST', ':path': '/1' });
@@ -234,7 +234,7 @@ describe('HTTP/2 for gRPC', () => {
     await eventually('the other is cancelled', () => calls[1]?.isCancelled === true);
   });
 
-  it('the answer to a ping leaves with the reply to a call, and alone if there is none', async () => {
+  it('a PING acknowledgement is sent with the reply to a call, or alone if there is none', async () => {
     answer = ({ stream }) => setImmediate(() => stream.end(0));
     const socket = dial(port(), '127.0.0.1');
     await eventually('the server has begun', () => writes.length === 1);
@@ -248,7 +248,7 @@ describe('HTTP/2 for gRPC', () => {
     socket.destroy();
   });
 
-  it('closes a connection that breaks the rules', async () => {
+  it('a connection that violates the protocol is closed', async () => {
     const wrong = {
       'no preface': Buffer.from('GET / HTTP/1.1\r\nhost: localhost\r\n\r\n'),
       'a huge frame': Buffer.from([0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 1]),

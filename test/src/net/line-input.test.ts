@@ -21,7 +21,7 @@ const BAD = Buffer.concat([Buffer.from('ok\né\n'), Buffer.from([0x61, 0xc3, 0x0
 const LONG = Buffer.from('1234567890\n12345678901\nnever\n');
 
 describe('splitting received bytes into lines', () => {
-  it('lines are the same wherever packets are cut, and no chunk ends inside a character', () => {
+  it('lines are the same wherever packets are split, and no chunk ends inside a character', () => {
     for (let a = 0; a <= SOUND.length; a += 1) {
       for (let b = a; b <= SOUND.length; b += 1) {
         const packets = [SOUND.subarray(0, a), SOUND.subarray(a, b), SOUND.subarray(b)];
@@ -37,7 +37,7 @@ describe('splitting received bytes into lines', () => {
     expect(bytewise.text).to.equal(SOUND.toString('latin1'));
   });
 
-  it('input ends behind the last valid line before a fault, wherever packets are cut', () => {
+  it('input ends after the last valid line before a framing error, wherever packets are split', () => {
     for (const [bytes, good, wanted] of [
       [BAD, 'ok\n\u00c3\u00a9\n', 'BAD_ENCODING'],
       [LONG, '1234567890\n', 'LINE_TOO_LONG'],
@@ -171,7 +171,7 @@ describe('the input of a connection', () => {
     expect(heard()).to.deep.equal(['one', 'two', 'three', 'four', 'five']);
   });
 
-  it('a fault is reported once, after the lines before it', async () => {
+  it('a framing error is reported once, after the lines before it', async () => {
     const watched = new Watched();
     const { input, seen } = watched;
     watched.hear = () => input.pause();
@@ -206,7 +206,7 @@ describe('the input of a connection', () => {
     expect(inputs.every(input => input.isPaused)).to.equal(true);
   });
 
-  it('long lines come as bytes, too, but only from a trusted sender: they take memory while they wait', () => {
+  it('long lines are also delivered as bytes, but only from a trusted sender, since they hold memory while queued', () => {
     const line = 'x'.repeat(3_000);
     const seen: (string | undefined)[] = [];
     const onLine = (_: string, bytes?: Buffer) => seen.push(bytes?.toString());
@@ -230,8 +230,8 @@ describe('the input of a connection', () => {
   });
 });
 
-describe('an input that one of its lines destroys', () => {
-  it('no line is delivered after the one that destroys the input, wherever packets are cut', () => {
+describe('an input that is destroyed by its line handler', () => {
+  it('no line is delivered after the one that destroys the input, wherever packets are split', () => {
     for (const tail of ['never\n', 'never\n\xff\n']) {
       const bytes = Buffer.from(`one\nbad\nnever\n${tail}`, 'latin1');
       for (let at = 0; at <= bytes.length; at += 1) {
@@ -261,7 +261,7 @@ describe('splitting a stream into lines', () => {
     expect(await linesOf('one\ntw', 'o\nthree')).to.deep.equal([['one', 'two', 'three'], undefined]);
   });
 
-  it('a stream gives no lines behind one that is too long', async () => {
+  it('a stream gives no lines after one that is too long', async () => {
     const long = ['one\n12345678901', '23\n', 'never\n', 'x'.repeat(20)];
     expect(await linesOf(...long)).to.deep.equal([['one'], 'LINE_TOO_LONG']);
   });

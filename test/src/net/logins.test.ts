@@ -29,7 +29,7 @@ describe('logins', () => {
   });
   after(() => forget());
 
-  it('a request with a password has a minute, since a busy node needs long for it, and others have five seconds', () => {
+  it('a request with a password times out after a minute, since hashing is slow on a busy node, and others after five seconds', () => {
     expect(timeoutOf({ op: 'auth' })).to.equal(60_000);
     expect(timeoutOf({ op: 'set-user', timeout: 100 })).to.equal(100);
     expect(timeoutOf({ op: 'set' })).to.equal(5_000);
@@ -81,7 +81,7 @@ describe('logins', () => {
     expect(await logins.logIn('other', 'other', '10.0.0.2')).to.equal(access.user('other')?.login);
   });
 
-  it('a right password among many guesses is not recognised, although its user has logged in before', async () => {
+  it('a correct password among many guesses gets BUSY, even if its user has logged in before', async () => {
     const logins = new PasswordVerifier(() => access);
     await logins.logIn('app', 'app', '10.0.0.1');
     for (let guess = 0; guess < 100; guess += 1) void logins.logIn('app', `guess ${guess}`, '10.0.0.1');
@@ -89,7 +89,7 @@ describe('logins', () => {
     expect(await logins.logIn('app', 'app', '10.0.0.1', true), 'from a token').to.equal(login);
   });
 
-  it('a guess is not recognised by a pending login with the same password', async () => {
+  it('a guess does not share the result of a pending login with the same password', async () => {
     const logins = new PasswordVerifier(() => access);
     const guess = (n: number) => void logins.logIn('app', `guess ${n}`, '10.0.0.1');
     guess(0);
@@ -146,7 +146,7 @@ describe('logins', () => {
     expect(await logins.logIn('new', 'secret', '10.0.0.1')).to.equal(next.user('new')?.login);
   });
 
-  it('a token stands for a user and a password until the password changes or the user is removed', () => {
+  it('a token is valid until the password changes or the user is removed', () => {
     const token = createToken(access, login ?? 0, 'app') ?? '';
     expect(decodeToken(access, token)).to.deep.equal({ user: 'app', password: 'app' });
     const changed = access.withChange({ op: 'set-user', user: 'app', hash: cheapHash('app') }, undefined);
@@ -156,7 +156,7 @@ describe('logins', () => {
     expect(createToken(removed as Access, login ?? 0, 'app')).to.equal(undefined);
   });
 
-  it('a token that was changed, or has no known form, stands for nobody', () => {
+  it('a tampered or malformed token authenticates nobody', () => {
     const token = createToken(access, login ?? 0, 'app') ?? '';
     const other = access.user('other')?.login;
     const changed = [token.slice(0, -2), `${token}AA`, token.replace(/^\d+/, String(other))];
@@ -164,7 +164,7 @@ describe('logins', () => {
       expect(decodeToken(access, wrong), wrong).to.equal(undefined);
   });
 
-  it('the hash of a password is not enough for a token, and the length of a token tells nothing', async () => {
+  it('a token cannot be forged from the password hash, and its length reveals nothing', async () => {
     const forged = decodeToken(access, createToken(access, login ?? 0, 'a guess') ?? '');
     const { user = '', password = '' } = forged ?? {};
     const logins = new PasswordVerifier(() => access);

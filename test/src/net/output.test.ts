@@ -17,10 +17,10 @@ function outputOf(pieces: FlushThreshold) {
   return { output: new ReplyWriter(socket as Socket, taker, new ReplyBacklog(1_000_000), pieces), writes };
 }
 
-describe('the replies of one turn of the event loop', () => {
+describe('the replies of one event-loop iteration', () => {
   const LINE = 'x'.repeat(999); // and its newline
 
-  it('a few replies leave in one write at the end of the turn', () => {
+  it('a few replies are sent in one socket write at the end of the iteration', () => {
     const { output, writes } = outputOf(new FlushThreshold());
     expect([output.add(LINE), output.add(LINE)]).to.deep.equal([true, false]);
     expect(writes).to.deep.equal([]);
@@ -28,7 +28,7 @@ describe('the replies of one turn of the event loop', () => {
     expect(writes).to.deep.equal([2_000]);
   });
 
-  it('many replies leave in several writes: a small one early, then larger ones', () => {
+  it('many replies are sent in several writes: a small one early, then larger ones', () => {
     const pieces = new FlushThreshold();
     const [first, second] = [outputOf(pieces), outputOf(pieces)];
     for (let count = 0; count < 30; count += 1) first.output.add(LINE);
@@ -40,7 +40,7 @@ describe('the replies of one turn of the event loop', () => {
     expect([first.writes, second.writes]).to.deep.equal([[9_000, 17_000, 4_000], [15_000]]);
   });
 
-  it('every turn with many replies begins with a small early write', () => {
+  it('every iteration with many replies begins with a small early write', () => {
     const { output, writes } = outputOf(new FlushThreshold());
     for (let turn = 0; turn < 2; turn += 1) {
       for (let count = 0; count < 10; count += 1) output.add(LINE);
@@ -51,7 +51,7 @@ describe('the replies of one turn of the event loop', () => {
 });
 
 describe('the backlog of unread replies', () => {
-  it('a client that reads is neither stalled nor cut off, although it never catches up', () => {
+  it('a client that reads is neither stalled nor disconnected, although it never catches up', () => {
     const backlog = new ReplyBacklog(1_000_000);
     const disconnected: string[] = [];
     const clientOf = (name: string) => ({ disconnectSlowClient: () => void disconnected.push(name) });

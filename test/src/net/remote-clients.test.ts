@@ -44,7 +44,7 @@ describe('a node without access control', () => {
     expect(answered({ address: '127.0.0.1', isRemote: false }, {})).to.equal('ok');
   });
 
-  it('a remote client with a certificate is served, and one without is refused while TLS is optional', async () => {
+  it('a remote client with a certificate is served, and one without is rejected while TLS is optional', async () => {
     const certificates = await TestCertificates.make();
     const security = certificates.security('n1', { clientAuth: true, isOptional: true });
     try {
@@ -58,7 +58,7 @@ describe('a node without access control', () => {
   });
 });
 
-describe('a client on another machine than the node', () => {
+describe('a remote client', () => {
   const away: Identity = { address: '10.0.0.2', isRemote: true };
 
   const node: Service = {
@@ -76,7 +76,7 @@ describe('a client on another machine than the node', () => {
     return outcome.ok ? 'ok' : outcome.error.code;
   }
 
-  it('a node without a cluster refuses remote clients as uninitialised, since it knows no users', async () => {
+  it('a node without a cluster rejects remote clients as uninitialised, since it knows no users', async () => {
     const notMemberFailure = failure('NOT_INITIALISED', 'n1 has lost its data');
     for (const op of ['get', 'set', 'auth', 'status'])
       expect(await answerOf({ ...node, notMemberFailure: notMemberFailure }, op), op).to.equal(
@@ -84,7 +84,7 @@ describe('a client on another machine than the node', () => {
       );
   });
 
-  it('a remote client is refused only once the node knows that access control is off', async () => {
+  it('a remote client is rejected only once the node knows that access control is off', async () => {
     expect(await answerOf({ ...node, catchUp: async () => undefined })).to.equal('UNAUTHENTICATED');
     const lag = failure('BUSY', 'too far behind');
     expect(await answerOf({ ...node, catchUp: async () => lag })).to.equal('BUSY');

@@ -35,7 +35,7 @@ async function fill(cluster: Cluster): Promise<void> {
 }
 
 /** A cluster of one node has no other copy of its data. */
-describe('a single node with a damaged disk', function () {
+describe('a single node with a corrupt disk', function () {
   this.timeout(60_000);
   let folder: string;
   let data: string;
@@ -59,7 +59,7 @@ describe('a single node with a damaged disk', function () {
   const start = () => cluster.node('n1').start();
   const refusal = () => refusalOf(cluster.node('n1'));
 
-  it('raftline recover --yes keeps all entries before the damage in the log', async () => {
+  it('raftline recover --yes keeps all entries before the corrupt part of the log', async () => {
     const place = hole(data, 12, 15);
     const before = contents(data);
     expect(await refusal())
@@ -92,7 +92,7 @@ describe('a single node with a damaged disk', function () {
     expect((await ask('n1', { op: 'get', key: '/kept/12' })).value).to.equal('again');
   });
 
-  long.it('raftline recover replaces a lost or damaged vote file of a single node', async () => {
+  long.it('raftline recover replaces a lost or corrupt vote file of a single node', async () => {
     rmSync(join(data, 'vote.ndjson'));
     expect(await refusal()).to.include('and with it the vote of this node');
     expect((await recover()).out)
@@ -142,10 +142,10 @@ describe('a single node with a damaged disk', function () {
   });
 });
 
-describe('a member with a damaged disk in a cluster that has a leader', function () {
+describe('a member with a corrupt disk in a cluster that has a leader', function () {
   this.timeout(60_000);
 
-  long.it('a damaged member can join again under its id with an empty data directory', async () => {
+  long.it('a member with corrupt data can rejoin under its id with an empty data directory', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const cluster = await startCluster({ nodes: 3, data: folder });
     const ask = requesterFor(() => cluster);

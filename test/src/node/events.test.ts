@@ -67,14 +67,14 @@ describe('the events of a node', () => {
     ]);
   });
 
-  it('a problem is reported when it begins, when it is solved, and when it returns', () => {
+  it('a problem is reported when it appears, when it is resolved, and when it recurs', () => {
     const notice = 'the disk is full';
     const gone = Array.from({ length: 11 }, () => ({}));
     const lines = told({}, { notice }, { notice }, ...gone, { notice }, { notice });
     expect(lines).to.deep.equal([notice, `solved: ${notice}`, notice]);
   });
 
-  it('a problem that comes and goes is not reported as solved', () => {
+  it('a flapping problem is not reported as resolved', () => {
     const notice = 'the memory is full';
     const flickers = Array.from({ length: 120 }, (_, second) => (second % 3 === 0 ? { notice } : {}));
     expect(told({}, ...flickers)).to.deep.equal([notice]);
@@ -87,7 +87,7 @@ describe('the events of a node', () => {
     expect(told({}, { notice: disk }, both, ...one)).to.deep.equal([disk, memory, `solved: ${memory}`]);
   });
 
-  it('a member that answers but does not take part is not reported as silent', () => {
+  it('a member that responds but does not participate is not reported as unreachable', () => {
     const away = members.map(member => ({ ...member, active: member.id !== 'n3' }));
     const status = { ...CALM, term: 1, role: 'leader' as const, leader: leader('n1'), members: away };
     const connections = { isUp: () => false, isRejected: (id: string) => id === 'n3' };
@@ -98,7 +98,7 @@ describe('the events of a node', () => {
     expect(said.at(-1)).to.equal('n3 at n3:7001 answers, but does not take part: raftline status says why');
   });
 
-  it('a member that does not answer is reported, but not a short restart', () => {
+  it('a member that does not respond is reported, but a quick restart is not', () => {
     const withN3 = (active: boolean) => ({
       ...{ term: 1, role: 'leader' as const, leader: leader('n1') },
       members: members.map(member => ({ ...member, active: member.id !== 'n3' || active })),
@@ -122,7 +122,7 @@ describe('the events of a node', () => {
     ]);
   });
 
-  it('a report of a missing leader names the members without a connection, and those that answer but do not take part', () => {
+  it('a report of a missing leader names the members without a connection, and those that respond but do not participate', () => {
     const events = new EventDetector();
     const lines = Array.from({ length: 7 }, (_, second) =>
       events.detect({ ...CALM, term: 1 }, second * 1_000, {

@@ -24,7 +24,7 @@ const NEW =
 
 const IDS = ['n1', 'n2', 'n3'];
 
-describe('the nodes that are told of a hold', () => {
+describe('propagating a feature level hold', () => {
   /** The nodes that n1 tells. `known`: the levels of those that are connected to it. `up`: those that it is connected to. */
   function toldBy(known: Readonly<Record<string, number>>, up: readonly string[]): string[] {
     const nodes = { n1: 'a:1', n2: 'a:2', n3: 'a:3' };
@@ -43,17 +43,17 @@ describe('the nodes that are told of a hold', () => {
     return told;
   }
 
-  it('a node that was greeted before the hold is told, although its version is not known yet', () => {
+  it('a node that connected before the hold is notified, even though its version is not known yet', () => {
     expect(toldBy({ n2: 4 }, ['n2', 'n3'])).to.deep.equal(['n2', 'n3']);
   });
 
-  it('nodes that are away and nodes of an earlier version are not asked', () => {
+  it('unreachable nodes and nodes of an older version are not contacted', () => {
     expect(toldBy({ n2: 4 }, ['n2'])).to.deep.equal(['n2']);
     expect(toldBy({ n2: 4, n3: 3 }, ['n2', 'n3'])).to.deep.equal(['n2']);
   });
 });
 
-it('a hold that a rise to the level of the earlier version has overtaken holds that level', () => {
+it('a hold that is overtaken by a raise to the older version’s feature level holds that level', () => {
   const store = { level: 1, rev: 0 };
   let hold: LevelHold | undefined;
   const level = new ClusterFeatureLevel({
@@ -79,7 +79,7 @@ it('a hold that a rise to the level of the earlier version has overtaken holds t
   expect(hold?.level).to.equal(MAX_FEATURE_LEVEL - 1);
 });
 
-long.describe('stage 8: an upgrade whose level is held', function () {
+long.describe('stage 8: an upgrade with a held feature level', function () {
   this.timeout(300_000);
   const next = join(DIST_DIR, 'next', `held-${process.pid}`);
   let later = PROGRAM;
@@ -160,7 +160,7 @@ long.describe('stage 8: an upgrade whose level is held', function () {
     });
   }
 
-  it('the level stays until it is released, whichever node leads, and a refusal says so', async () => {
+  it('the feature level stays until it is released, whichever node leads, and a rejection says so', async () => {
     await upgrade();
     for (const id of IDS) {
       await eventually(
@@ -187,7 +187,7 @@ long.describe('stage 8: an upgrade whose level is held', function () {
     expect(error?.message).to.match(/already.*restore a backup/);
   });
 
-  it('one node that is started with RAFTLINE_HOLD_LEVEL holds the level of the whole cluster', async () => {
+  it('one node that is started with RAFTLINE_HOLD_LEVEL holds the feature level of the whole cluster', async () => {
     await upgrade(true);
     for (const id of IDS) {
       const { error } = await ask(id, NEW);
@@ -195,7 +195,7 @@ long.describe('stage 8: an upgrade whose level is held', function () {
     }
   });
 
-  it('every node can go back to the earlier version, with all that was written since', async () => {
+  it('every node can be downgraded, and keeps everything written since the upgrade', async () => {
     await upgrade();
     const { lease } = await done('n1', { op: 'grant', ttl: 3_600 });
     await done('n2', { op: 'set', key: '/leased', value: '1', lease });

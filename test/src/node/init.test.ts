@@ -31,7 +31,7 @@ describe('nodes that wait for a cluster', function () {
     return node.address;
   }
 
-  it('a node without a cluster answers only requests about itself', async () => {
+  it('a node without a cluster serves only requests about itself', async () => {
     const address = await waiting('a');
     expect(await LineClient.request(address, { op: 'status' })).to.deep.include({
       role: 'uninitialised',
@@ -87,7 +87,7 @@ describe('nodes that wait for a cluster', function () {
       expect((await LineClient.request(address, { op: 'hello' })).role).to.equal('uninitialised');
   });
 
-  it('init refuses a node that belongs to another cluster', async () => {
+  it('init rejects a node that belongs to another cluster', async () => {
     const [a, b] = [await waiting('a'), await waiting('b')];
     expect((await LineClient.request(a, { op: 'init', nodes: { a } })).ok).to.equal(true);
     const { error } = await LineClient.request(b, { op: 'init', nodes: { a, b } });
@@ -95,7 +95,7 @@ describe('nodes that wait for a cluster', function () {
     expect((await LineClient.request(b, { op: 'hello' })).role).to.equal('uninitialised');
   });
 
-  it('the error of a partly completed init names the nodes that have begun', async () => {
+  it('the error of a partly completed init names the nodes that have bootstrapped', async () => {
     const [n1, n2] = [await waiting('n1'), await waiting('n2')];
     const quicker = await startScriptedServer(({ op }, socket) => {
       const hello = { ok: true, rev: 0, node: 'n3', role: 'uninitialised', cluster: null };
@@ -114,7 +114,7 @@ describe('nodes that wait for a cluster', function () {
     expect(error?.message).to.contain('n2 began with this list').and.contain('another data directory');
   });
 
-  it('init with one node begins a cluster of one', async () => {
+  it('init with one node bootstraps a cluster of one', async () => {
     const a = await waiting('a');
     expect((await LineClient.request(a, { op: 'init', nodes: { a } })).ok).to.equal(true);
     await eventually(

@@ -150,7 +150,7 @@ describe('a node with little memory', function () {
   });
 
   long.it(
-    'a node with little memory refuses new data before its heap is full, and restarts with all its data',
+    'a node with little memory rejects new data before its heap is full, and restarts with all its data',
     async () => {
       const { count, refusal } = await within(async ask => {
         for (let number = 0; ; number += 1) {

@@ -10,7 +10,7 @@ import { Program, raftline } from '../../shared/program.ts';
 
 const IDS = ['n1', 'n2', 'n3'] as const;
 
-describe('a founder that loses its disk, on real processes', function () {
+describe('an initial member that loses its disk, on real processes', function () {
   this.timeout(180_000);
   let root: string;
   let extraFlags: readonly string[];
@@ -87,36 +87,39 @@ describe('a founder that loses its disk, on real processes', function () {
     rmSync(root, { recursive: true, force: true });
   });
 
-  it('a founder answers as a member as soon as it reports that it listens', async () => {
+  it('an initial member replies as a member as soon as it reports that it is listening', async () => {
     extraFlags = [];
     await start('n1');
     expect((await statusOf('n1')).cluster).to.be.a('string');
   });
 
   for (const transport of ['lines', 'grpc']) {
-    long.it(`the members stop it, and it rejoins as its status says (${transport})`, async () => {
-      await form(['--transport', transport]);
-      await wipe('n1');
-      await start('n1');
-      await waitUntilStopped('n1');
-      expect((await ask('n1', { op: 'set', key: '/lock', value: 'B' })).error?.code).to.equal(
-        'NOT_INITIALISED',
-      );
-      const { status, out } = await raftline(['status', '--address', addressOf('n1')]);
-      expect(status).to.equal(1);
-      expect(out)
-        .to.match(/remove-node n1/)
-        .and.to.match(/--join/);
+    long.it(
+      `the members fence a node that lost its disk, and it rejoins as its status advises (${transport})`,
+      async () => {
+        await form(['--transport', transport]);
+        await wipe('n1');
+        await start('n1');
+        await waitUntilStopped('n1');
+        expect((await ask('n1', { op: 'set', key: '/lock', value: 'B' })).error?.code).to.equal(
+          'NOT_INITIALISED',
+        );
+        const { status, out } = await raftline(['status', '--address', addressOf('n1')]);
+        expect(status).to.equal(1);
+        expect(out)
+          .to.match(/remove-node n1/)
+          .and.to.match(/--join/);
 
-      expect(await retryUntilFinal(ask, 'n2', { op: 'remove-node', node: 'n1' })).to.include({ ok: true });
-      await kill('n1');
-      await start('n1', ['--join', addressOf('n2')], 'n1-new');
-      await waitForVoters(IDS);
-      expect(await holderAt('n1')).to.equal('A');
-    });
+        expect(await retryUntilFinal(ask, 'n2', { op: 'remove-node', node: 'n1' })).to.include({ ok: true });
+        await kill('n1');
+        await start('n1', ['--join', addressOf('n2')], 'n1-new');
+        await waitForVoters(IDS);
+        expect(await holderAt('n1')).to.equal('A');
+      },
+    );
   }
 
-  long.it('a second cluster stops at the first contact, for good, and keeps its files', async () => {
+  long.it('a second cluster stops at the first contact, permanently, and keeps its files', async () => {
     await form();
     const founder = await splitBrain();
     const watcher = await LineClient.connect(addressOf('n1'));
@@ -177,7 +180,7 @@ describe('a founder that loses its disk, on real processes', function () {
     await waitUntilStopped('n1');
   });
 
-  long.it('the original disk brings the founder back after a second cluster was stopped', async () => {
+  long.it('the original disk restores the initial member after a second cluster was stopped', async () => {
     await form();
     await kill(...IDS);
     await start('n1', usualFlags('n1'), 'not-mounted');

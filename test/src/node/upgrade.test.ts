@@ -23,7 +23,7 @@ const CABLE = `set -e; a=$1; b=$2; ip netns add $a; ip netns add $b
   for n in $a $b; do ip -n $n link set lo up; ip -n $n link set cable up; done`;
 
 long.describe(
-  'the upgrade from version 0.1.0, whose nodes had no proof of identity, in the steps of docs/guides/upgrades.md',
+  'the upgrade from version 0.1.0, whose nodes did not authenticate each other, following docs/guides/upgrades.md',
   function () {
     this.timeout(300_000);
     const home = mkdtempSync(join(tmpdir(), 'raftline-upgrade-'));
@@ -98,7 +98,7 @@ long.describe(
       return { isServed, end: () => child.kill('SIGKILL') };
     }
 
-    it('a rolling upgrade to a secret and to users interrupts no program', async () => {
+    it('a rolling upgrade to a secret and to users interrupts no application', async () => {
       for (const node of IDS) await restart(node, ['--insecure']);
       const old = program();
       await old.isServed('before the upgrade');

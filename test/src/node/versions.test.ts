@@ -13,7 +13,7 @@ const PUT = { op: 'put', key: '/new', value: 'by a new operation' };
 
 const MEMBERS = ['n1', 'n2', 'n3'];
 
-describe('stage 8: two versions of the program in one cluster', function () {
+describe('stage 8: a mixed-version cluster', function () {
   this.timeout(120_000);
   const next = join(DIST_DIR, 'next', String(process.pid));
   let program: string;
@@ -57,7 +57,7 @@ describe('stage 8: two versions of the program in one cluster', function () {
   }
 
   long.it(
-    'a new operation is accepted once every member knows it, and then works under any leader',
+    'a new operation is accepted once every member supports it, and then works under any leader',
     async () => {
       await upgrade('n1');
       await lead('n1');
@@ -86,7 +86,7 @@ describe('stage 8: two versions of the program in one cluster', function () {
   );
 
   long.it(
-    'a member or a new node whose version is too old for the level of the cluster is refused',
+    'a member or a new node whose version is too old for the feature level of the cluster is rejected',
     async () => {
       const [node, newcomer] = [cluster.node('n3'), cluster.node('n4')];
       const { program: outgrown } = node;

@@ -12,8 +12,8 @@ import { entry, texts } from '../disk/journal-kit.ts';
 const APPEND = { type: 'append', term: 1, prevIndex: 0, prevTerm: 0, commit: 0 };
 const INSTALL = { type: 'install', term: 1, lastIndex: 1, lastTerm: 1, offset: 0, bytes: 9, hash: 'x' };
 
-describe('the codec of the messages between nodes', () => {
-  it('entries and snapshot parts are taken only from lines with a valid checksum, never from the header', () => {
+describe('the peer message codec', () => {
+  it('entries and snapshot chunks are taken only from lines with a valid checksum, never from the header', () => {
     const unchecked = [{ index: 1, term: 1, command: null, size: 1, line: 'no record' }];
     for (const entries of [unchecked, null, 5]) {
       const header = { ...APPEND, entries, stored: { from: 1, to: 1 }, more: 1 };
@@ -22,7 +22,7 @@ describe('the codec of the messages between nodes', () => {
     expect(raftCodec.decode({ ...INSTALL, piece: 5 }, ['a'])).to.deep.equal({ ...INSTALL, piece: ['a'] });
   });
 
-  it('a line that is not the valid record of the expected entry is refused', () => {
+  it('a line that is not the valid record of the expected entry is rejected', () => {
     const sound = encodeRecord([1, 1, { op: 'no-op' }]);
     expect(raftCodec.decode(APPEND, [sound])).to.have.nested.property('entries[0].index', 1);
     for (const line of [sound.replace('no-op', 'no-oq'), encodeRecord([2, 1, null]), '', '{}'])
@@ -42,7 +42,7 @@ describe('the codec of the messages between nodes', () => {
     expect(texts((raftCodec.decode(APPEND, lines) as AppendEntries).entries)).to.deep.equal(texts(entries));
   });
 
-  it('entries arrive as they were sent, in packets of any size, whatever texts they have', () =>
+  it('entries arrive as they were sent, in packets of any size, whatever their content', () =>
     withSeed(random => {
       const parts = ['x', ' ', '{"a":1}', '\\', '\n', '\u0000', 'é', '😀', '":"', '~'];
       for (let round = 0; round < 40; round += 1) {

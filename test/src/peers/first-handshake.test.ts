@@ -68,7 +68,7 @@ describe('stage 8: the first handshake between two nodes', () => {
     ['the disk is full', 'NO_SPACE'],
     ['no file descriptor is free', 'BUSY'],
   ] as const) {
-    it(`a handshake is refused for now when ${words}, and accepted once the id of the other node is on disk`, () => {
+    it(`a handshake is rejected temporarily when ${words}, and accepted once the id of the other node is on disk`, () => {
       begin();
       const cluster = node.status.cluster ?? '';
       cause[words]();

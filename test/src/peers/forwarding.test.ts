@@ -39,7 +39,7 @@ describe('requests that were forwarded to this node', () => {
     expect(sent.map(({ number }) => number)).to.deep.equal([2, 1]);
   });
 
-  it('a forwarded request is not pending once it has expired or was refused', () => {
+  it('a forwarded request is not pending once it has expired or was rejected', () => {
     forward(1, -1);
     forward(2, 10_000, { op: 'nonsense' });
     expect(forwarding.hasPendingReplies).to.equal(false);
@@ -82,7 +82,7 @@ describe('requests that this node forwarded to the leader', () => {
     for (const end = now + milliseconds; now < end; now += 100) forwarding.sweep(leader);
   }
 
-  it('a forwarded request fails with LEADER_LOST soon after its leader loses office, not at the deadline', () => {
+  it('a forwarded request fails with LEADER_LOST soon after its leader steps down, not at the deadline', () => {
     const change = ask({ op: 'set', key: '/a', value: '1' });
     const other = ask({ op: 'transfer-leader' });
     pass(20_000, 'n2');
@@ -97,7 +97,7 @@ describe('requests that this node forwarded to the leader', () => {
     }
   });
 
-  it('requests wait, in order, while large answers are outstanding', () => {
+  it('requests wait, in order, while large replies are outstanding', () => {
     for (let n = 0; n < 5; n += 1) ask({ op: 'remove', prefix: '/large/', prev: true });
     ask({ op: 'set', key: '/a', value: '1' });
     const answer = (number: number) =>
@@ -130,7 +130,7 @@ describe('requests that this node forwarded to the leader', () => {
     expect(late[0]).to.have.property('ok', false);
   });
 
-  it('a forwarded request that never left its node was certainly not carried out', () => {
+  it('a forwarded request that never left its node fails with a definite error', () => {
     const waited = ask({ op: 'set', key: '/a', value: '1' });
     forwarding.onLinkDown('n3', false);
     expect(waited).to.deep.equal([]);

@@ -36,7 +36,7 @@ describe('stage 8: handshakes between nodes', () => {
     ['another node', { to: 'n9' }],
     ['another data directory', { expects: 'lost' }],
   ] as const) {
-    it(`a handshake for ${words} is refused permanently`, () => {
+    it(`a handshake for ${words} is rejected permanently`, () => {
       expect(targetMismatch({ ...hello, ...change }, here())).to.include({
         code: 'CLUSTER_MISMATCH',
         retry: false,
@@ -49,7 +49,7 @@ describe('stage 8: handshakes between nodes', () => {
     expect(targetMismatch(hello, here())).to.equal(undefined);
   });
 
-  it('a handshake from another cluster with the same list of nodes is refused permanently', () => {
+  it('a handshake from another cluster with the same list of nodes is rejected permanently', () => {
     expect(targetMismatch({ ...hello, origin: 'first' }, here())).to.equal(undefined);
     const refusal = targetMismatch({ ...hello, origin: 'second' }, here());
     expect(refusal).to.include({ code: 'CLUSTER_MISMATCH', retry: false });
@@ -59,7 +59,7 @@ describe('stage 8: handshakes between nodes', () => {
     expect(targetMismatch({ ...hello, origin: 'second' }, here({ origin: undefined }))).to.equal(undefined);
   });
 
-  it('a handshake that expects an earlier data directory of this node is refused', () => {
+  it('a handshake that expects an earlier data directory of this node is rejected', () => {
     const added = here({ instances: { n1: 'own' } });
     expect(targetMismatch({ ...hello, member: 3 }, added)).to.include({ retry: true });
     expect(targetMismatch({ ...hello, member: 3, expects: 'earlier' }, added)?.message).to.contain(
@@ -80,7 +80,7 @@ describe('stage 8: handshakes between nodes', () => {
     expect(membershipMismatch({ from: 'n4', member: 21 }, here())).to.equal(undefined);
   });
 
-  it('a handshake from an unknown node is refused for now', () => {
+  it('a handshake from an unknown node is rejected temporarily', () => {
     expect(membershipMismatch({ from: 'n4', member: 0 }, here()))
       .to.include({ retry: true })
       .and.not.have.property('removed');
@@ -95,13 +95,13 @@ describe('stage 8: handshakes between nodes', () => {
     expect(membershipMismatch({ from: 'n4', member: 3 }, here({ isRemoved: true }))).to.equal(undefined);
   });
 
-  it('an unknown node is refused permanently in stages without membership changes', () => {
+  it('an unknown node is rejected permanently in stages without membership changes', () => {
     expect(membershipMismatch({ from: 'n4', member: 99 }, { id: 'n1', cluster: 'c' })).to.include({
       retry: false,
     });
   });
 
-  it('a node that returns with another data directory is refused, since it has lost its data', () => {
+  it('a node that returns with another data directory is rejected, since it has lost its data', () => {
     const met: Record<string, string> = {};
     const remember = (id: string, instance: string) => {
       met[id] = instance;

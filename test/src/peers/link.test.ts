@@ -80,7 +80,7 @@ describe('a link to another node', () => {
     expect(lines).to.have.length(2);
   });
 
-  it('a link without a connection refuses messages, and reports that it is down', async () => {
+  it('a link without a connection rejects messages, and reports that it is down', async () => {
     await greeted();
     sockets[0]?.write('{"ok":true}\n');
     await eventually('it is up', () => ups === 1);
@@ -101,7 +101,7 @@ describe('a link to another node', () => {
     await eventually('it is up again', () => ups === 2);
   });
 
-  it('a link redials at once when the other node has called, and keeps messages meanwhile', async () => {
+  it('a link redials at once when the other node has connected, and buffers messages meanwhile', async () => {
     await greeted();
     sockets[0]?.write('{"ok":true}\n');
     await eventually('it is up', () => ups === 1);
@@ -117,7 +117,7 @@ describe('a link to another node', () => {
     expect(sockets).to.have.length(dialled);
   });
 
-  it('a link reconnects when its messages get no receipts for several seconds', async () => {
+  it('a link reconnects when its messages get no acknowledgements for several seconds', async () => {
     await greeted();
     sockets[0]?.write('{"ok":true,"receipts":true}\n');
     await eventually('it is up', () => ups === 1);
@@ -126,7 +126,7 @@ describe('a link to another node', () => {
     await eventually('it dials again', () => sockets.length >= 2);
   });
 
-  it('a link stays connected while receipts arrive', async () => {
+  it('a link stays connected while acknowledgements arrive', async () => {
     await greeted();
     const [promises, silent] = [sockets[0], new Promise(resolve => setTimeout(resolve, 6_000))];
     promises?.write('{"ok":true,"receipts":true}\n');
@@ -138,7 +138,7 @@ describe('a link to another node', () => {
     expect(downs).to.equal(0);
   });
 
-  it('a refused handshake reports the link as down, since its messages are lost', async () => {
+  it('a rejected handshake reports the link as down, since its messages are lost', async () => {
     await greeted();
     expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
     sockets[0]?.write('{"ok":false,"error":{"code":"NOT_INITIALISED","message":"not yet"}}\n');
@@ -167,10 +167,10 @@ describe('a link to another node', () => {
   });
 });
 
-describe('the messages that wait for another node', () => {
+describe('the send queue of a peer', () => {
   const frame = (text = ''): Frame => ({ header: { n: 1 }, lines: [text], text });
 
-  it('messages wait until the connection is open, and those of one turn leave in one write', async () => {
+  it('messages wait until the connection is open, and those of one event-loop iteration are sent in one write', async () => {
     const writes: string[][] = [];
     const outbox = new Outbox(({ text = '' }) => text);
     expect(outbox.send(frame('a'))).to.equal(true);
@@ -181,7 +181,7 @@ describe('the messages that wait for another node', () => {
     expect(writes).to.deep.equal([['a'], ['b', 'c']]);
   });
 
-  it('entries leave at once, and a commit index that the next entries bring, too, does not leave by itself', async () => {
+  it('entries are sent at once, and a commit index that the next entries carry is not sent separately', async () => {
     const writes: string[][] = [];
     // The clock stands still, so that the entries follow closely on a busy machine, too.
     const outbox = new Outbox(
@@ -213,7 +213,7 @@ describe('the messages that wait for another node', () => {
     expect(outbox.isEmpty).to.equal(false);
   });
 
-  it('messages that have waited for a connection leave in writes no larger than later ones', () => {
+  it('messages that have waited for a connection are sent in writes no larger than later ones', () => {
     const outbox = new Outbox(({ text = '' }) => text);
     for (let count = 0; count < 12; count += 1) outbox.send(frame('x'.repeat(500_000)));
     const sizes: number[] = [];
@@ -221,7 +221,7 @@ describe('the messages that wait for another node', () => {
     expect(sizes).to.deep.equal(Array.from({ length: 6 }, () => 1_000_000));
   });
 
-  it('a node that reads too slowly gets no further messages until earlier ones have left', () => {
+  it('a node that reads too slowly gets no further messages until earlier ones have been sent', () => {
     const done: (() => void)[] = [];
     const outbox = new Outbox(({ text = '' }) => text);
     outbox.open((_, left) => done.push(left));

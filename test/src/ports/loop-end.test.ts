@@ -5,8 +5,8 @@ import { decideSoon, sendSoon } from '../../../src/ports/clock.ts';
 /** Resolves when the event loop has come round. */
 const nextTurn = () => new Promise(resolve => setImmediate(resolve));
 
-describe('the end of a turn of the event loop', () => {
-  it('callbacks for decisions run before callbacks for sending, at most one round per turn', async () => {
+describe('the end of an event-loop iteration', () => {
+  it('callbacks for decisions run before callbacks for sending, at most one round per iteration', async () => {
     const done: string[] = [];
     sendSoon(() => done.push('send 1'));
     decideSoon(() => {

@@ -133,7 +133,7 @@ describe('backups of a real cluster', function () {
     expect(text.trimEnd().split('\n').length).to.be.greaterThan(3_000);
   });
 
-  long.it('a slow backup needs little memory, and the node answers other requests meanwhile', async () => {
+  long.it('a slow backup needs little memory, and the node serves other requests meanwhile', async () => {
     const slow = createConnection({ ...parseAddress(cluster.node(leader).address) });
     slow.write('{"op":"backup","timeout":30000}\n'); // and nothing is read until somebody listens
     for (let at = 0; at < 20; at += 1) {
@@ -148,7 +148,7 @@ describe('backups of a real cluster', function () {
   });
 
   long.it(
-    'a backup goes to the next address if a node is down, and leaves no file if none answers',
+    'a backup goes to the next address if a node is down, and leaves no file if none responds',
     async () => {
       const file = join(folder, 'second.ndjson');
       const ran = await raftline(['backup', file, '--address', `127.0.0.1:1,${cluster.node('n2').address}`]);
@@ -163,7 +163,7 @@ describe('backups of a real cluster', function () {
   );
 
   long.it(
-    'without a majority, backup reports what the last node has answered, and not that none does',
+    'without a majority, backup reports the last node’s error instead of calling the cluster unreachable',
     async () => {
       const node = await startScriptedServer(({ op, id }, socket) =>
         reply(socket, id, op === 'backup' ? rejection('NO_LEADER', true, true) : OK),

@@ -67,7 +67,7 @@ describe('cluster time', () => {
     expect(told()).to.equal(0);
   });
 
-  it('a change with a later time ends no lease, so that renewals behind it come in time', () => {
+  it('a write with a later timestamp expires no lease, so that renewals queued after it still succeed', () => {
     const store = new Store();
     store.leases.grant(1, 0);
     const leader = new Watched(store);
@@ -79,7 +79,7 @@ describe('cluster time', () => {
     expect(leader.time.hasExpiryBacklog, 'after an entry that has left this lease').to.equal(true);
   });
 
-  it('the time of a lease does not pass while its leader is paused', () => {
+  it('a lease’s TTL does not run down while its leader is paused', () => {
     const store = new Store();
     store.leases.grant(10, 0);
     const leader = new Watched(store);
@@ -95,7 +95,7 @@ describe('cluster time', () => {
     expect(store.time).to.be.at.least(10_000);
   });
 
-  it('the time of day of a change stays right when the leader has been paused for a moment', () => {
+  it('the wall-clock time of a write stays correct after a short pause of the leader', () => {
     const store = new Store();
     store.raiseFeatureLevel(MAX_FEATURE_LEVEL);
     const leader = new Watched(store);
@@ -111,7 +111,7 @@ describe('cluster time', () => {
     }
   });
 
-  it('a lease ends even if its leader is slow all the time', () => {
+  it('a lease expires even if its leader is slow all the time', () => {
     const store = new Store();
     store.leases.grant(10, 0);
     const leader = new Watched(store);

@@ -103,7 +103,7 @@ describe('comparing the states of members after the same entry', () => {
     expect(members.pass(20).stopped).to.deep.equal({});
   });
 
-  it('a member whose state differs from that of most voters stops for good', () => {
+  it('a member whose state differs from that of most voters stops permanently', () => {
     expect(new Members({ n1: 'B', n2: 'B', n3: 'A' }).pass(2).stopped).to.deep.equal({ n3: 'outvoted' });
   });
 
@@ -116,13 +116,13 @@ describe('comparing the states of members after the same entry', () => {
     expect(members.pass(2).stopped).to.deep.equal({ n2: 'outvoted', n3: 'outvoted' });
   });
 
-  it('without a majority for one state, a node stops only after more answers, and may start again', () => {
+  it('without a majority for one state, a node stops only after more replies, and may start again', () => {
     const members = new Members({ n1: 'A', n2: 'B', n3: undefined });
     expect(members.pass(4).stopped).to.deep.equal({});
     expect(members.pass(4).stopped).to.deep.equal({ n2: 'undecided' });
   });
 
-  it('while too few voters answer for a majority, the smaller group stops', () => {
+  it('while too few voters respond for a majority, the smaller group stops', () => {
     const members = new Members({ n1: 'A', n2: 'B', n3: 'B', n4: undefined, n5: undefined });
     expect(members.pass(8).stopped).to.deep.equal({ n1: 'undecided' });
   });
@@ -156,7 +156,7 @@ describe('comparing the states of members after the same entry', () => {
     expect(follower.consistency.annotate('n1', {})).to.deep.equal({});
   });
 
-  it('a leader that has led before compares no answers from then with those to a later question', () => {
+  it('a re-elected leader does not compare state hashes from its earlier term with those of a later check', () => {
     const members = new Members({ n1: 'A', n2: 'A', n3: 'A', n4: 'A', n5: 'A' }).pass(1);
     const [first, , third] = members.all;
     if (first === undefined || third === undefined) return;

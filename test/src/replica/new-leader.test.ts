@@ -105,7 +105,7 @@ class OneNode {
 }
 
 describe('a new leader whose first entry is slow', () => {
-  it('a change that has timed out before the first commit of a new leader is not executed', () => {
+  it('a write that has timed out before the first commit of a new leader is not executed', () => {
     const node = new OneNode();
     node.elect();
     const grant = (timeout: number) =>
@@ -122,8 +122,8 @@ describe('a new leader whose first entry is slow', () => {
   });
 });
 
-describe('stage 8: replies to changes of the members', () => {
-  it('a change of the members is answered even if the next one begins before it is applied', () => {
+describe('stage 8: replies to membership changes', () => {
+  it('a membership change is answered even if the next one starts before it is applied', () => {
     const node = new OneNode();
     node.pass();
     expect(node.replica.core.state.role).to.equal('leader');

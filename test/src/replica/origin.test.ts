@@ -33,7 +33,7 @@ describe('the origin of a cluster', () => {
     expect(given(configuration, marked)).to.equal(undefined);
   });
 
-  it('an origin that a leader of an earlier version has left out is restored', () => {
+  it('an origin that a leader of an older version has left out is restored', () => {
     expect(given(marked, configuration)).to.deep.equal(marked);
   });
 });

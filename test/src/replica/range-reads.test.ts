@@ -89,7 +89,7 @@ describe('expensive reads', () => {
     expect(node.replies.map(reply => reply.ok || reply.error.code)).to.deep.equal(['SHUTTING_DOWN']);
   });
 
-  it('clients take turns with their long ranges', () => {
+  it('long ranges are scheduled round-robin between clients', () => {
     const node = new Node(0);
     const [first, second] = [{ isClosed: false }, { isClosed: false }];
     for (const limit of [1, 2, 3]) node.sort(first, limit);

@@ -23,7 +23,7 @@ describe('the progress of a snapshot', () => {
     expect(isStuckAfter([10, 90, 0, 10, 20, 30, 40, 50, 60, 70])).to.equal(false);
   });
 
-  it('a transfer that starts over again and again is stuck, until it gets further than before', () => {
+  it('a transfer that starts over repeatedly is stuck, until it passes its previous offset', () => {
     const attempts = Array.from({ length: 6 }, () => [0, 10, 20]).flat();
     expect(isStuckAfter(attempts)).to.equal(true);
     expect(isStuckAfter([...attempts, 30])).to.equal(false);

@@ -144,7 +144,7 @@ class Scene {
 const all = { op: 'watch', prefix: '' } as const;
 
 describe('watches', () => {
-  it('events are sent in turns of their own, after the change is applied', () => {
+  it('events are sent in separate event-loop iterations, after the write is applied', () => {
     const scene = new Scene();
     const reader = new Reader();
     scene.ask(reader, all);
@@ -231,7 +231,7 @@ describe('watches', () => {
     expect(process.memoryUsage().heapUsed - before).to.be.lessThan(256 * 1_048_576);
   });
 
-  it('sending to many watches is split into turns of a few milliseconds', () => {
+  it('sending to many watches is split into slices of a few milliseconds', () => {
     const scene = new Scene();
     const readers = Array.from({ length: 200 }, () => new Reader());
     for (const reader of readers) scene.ask(reader, all);
@@ -349,7 +349,7 @@ describe('watches', () => {
     expect(slow.revs).to.deep.equal(quick.revs);
   });
 
-  it('a watch that begins at an earlier revision gets a progress message when it has caught up', () => {
+  it('a watch that starts at an earlier revision gets a progress message when it has caught up', () => {
     const scene = new Scene();
     for (const key of ['/a', '/b', '/a', '/c']) scene.set(key);
     const told = (key: string, from: number) => {
@@ -368,7 +368,7 @@ describe('watches', () => {
     expect(told('/a', 5)).to.deep.equal([]);
   });
 
-  it('a watch that begins far in the past does not count as slow', () => {
+  it('a watch that starts far in the past does not count as slow', () => {
     const scene = new Scene();
     for (let rev = 1; rev <= 50; rev += 1) scene.set('/a', 'x'.repeat(500_000));
     const reader = new Reader(1);
@@ -402,7 +402,7 @@ describe('watches', () => {
     expect(scene.ask(reader, { ...all, from: 41 }).ok).to.equal(true);
   });
 
-  it('a watch gets all revisions of one turn, even beyond the limit of the history', () => {
+  it('a watch gets all revisions of one event-loop iteration, even beyond the limit of the history', () => {
     const scene = new Scene({ revisions: 100, characters: 1_000_000 });
     const reader = new Reader();
     scene.ask(reader, all);
@@ -412,7 +412,7 @@ describe('watches', () => {
     expect(reader.revs).to.deep.equal(Array.from({ length: 1_000 }, (_, at) => at + 1));
   });
 
-  it('a node delays its next entry, turn by turn, while its watches are far behind', () => {
+  it('a node delays applying its next entry while its watches are far behind', () => {
     const scene = new Scene({ revisions: 10, characters: 1_000_000 });
     const readers = Array.from({ length: 20 }, () => new Reader());
     for (const reader of readers) scene.ask(reader, all);
@@ -474,7 +474,7 @@ describe('watches', () => {
     ]);
   });
 
-  it('a watch from a future revision is refused only after the leader has confirmed the latest revision', () => {
+  it('a watch from a future revision is rejected only after the leader has confirmed the latest revision', () => {
     const scene = new Scene();
     const reader = new Reader();
     scene.isConfirmed = false;
@@ -512,7 +512,7 @@ describe('watches', () => {
     expect(scene.ask(new Reader(), all)).to.include({ watch: 1 });
   });
 
-  it('a node that stops ends its watches with the revision at which to resume', () => {
+  it('a node that stops cancels its watches with the revision at which to resume', () => {
     const scene = new Scene();
     const [level, behind] = [new Reader(), new Reader(1)];
     for (const reader of [level, behind]) scene.ask(reader, all);
@@ -524,7 +524,7 @@ describe('watches', () => {
     expect(scene.watches.count).to.equal(0);
   });
 
-  it('a removed node ends its watches with NOT_LEADER, and accepts no new ones', () => {
+  it('a removed node cancels its watches with NOT_LEADER, and accepts no new ones', () => {
     const scene = new Scene();
     const [level, behind] = [new Reader(), new Reader(1)];
     for (const reader of [level, behind]) scene.ask(reader, all);
@@ -542,7 +542,7 @@ describe('watches', () => {
       expect(scene.ask(new Reader(), request)).to.have.nested.property('error.code', 'NOT_LEADER');
   });
 
-  it('progress is answered when all watches of the connection have got everything', () => {
+  it('a progress request gets its reply once all watches of the connection have caught up', () => {
     const scene = new Scene();
     const [slow, level] = [new Reader(2), new Reader()];
     const progressOf = (client: Reader) => {
@@ -716,7 +716,7 @@ describe('watches of a saturated node', () => {
     }
   });
 
-  it('a prompt client gets every event, although it can take only one per turn', () => {
+  it('a prompt client gets every event, although it can take only one per event-loop iteration', () => {
     const [prompt, deaf] = [new TimedReader(1), new TimedReader(Number.POSITIVE_INFINITY)];
     const scene = sceneWith([prompt, deaf]);
     saturate(scene, [prompt, deaf], 600);
@@ -746,7 +746,7 @@ describe('watches of a saturated node', () => {
     expect(saturate(scene, [], 400).pausedMs).to.be.within(1, MAX_PAUSE_MS + 1);
   });
 
-  it('a slow client earns few pauses, and ends with SLOW_CONSUMER', () => {
+  it('a slow client causes few pauses, and ends with SLOW_CONSUMER', () => {
     const slow = new TimedReader(100);
     const scene = sceneWith([slow]);
     const { pausedMs } = saturate(scene, [slow], 600);

@@ -8,7 +8,7 @@ import { fill, read, set, storeAfter, txn } from './stores.ts';
 const changed = (log: AccessLog, request: object, rev = 1) =>
   log.withAccessChange(request as AccessRequest, rev, UNATTRIBUTED);
 
-describe('the audit log of permissions', () => {
+describe('the audit log of permission changes', () => {
   const cases: [request: object, name: string | undefined, about: string | undefined][] = [
     [
       { op: 'set-user', user: 'u', hash: 'h', roles: ['a', 'b'], all: true },
@@ -82,7 +82,7 @@ describe('the audit log of permissions', () => {
   });
 });
 
-describe('the pages of changes', () => {
+describe('pagination of changes', () => {
   const EPOCH = Date.UTC(2026, 0, 1);
   const at = (second: number) => ({ at: second * 1_000, epoch: EPOCH });
   const rejected = (user: string, second: number) => ({

@@ -50,7 +50,7 @@ const set = (key: string, value = 'x') => ({ op: 'set', key, value });
 const revs = (items: readonly Item[]) => items.map(({ rev }) => rev);
 
 describe('the list of changes', () => {
-  it('the list has each change of the keys, removals too, with its time and what was there before', () => {
+  it('the list has each change of the keys, removals too, with its time and its previous value', () => {
     const dated = new Dated();
     dated.do(set('/a/1', 'old'), set('/b'), set('/a/1', 'new'), { op: 'remove', prefix: '/' });
     expect(dated.list({ prefix: '/a/' })).to.deep.equal([
@@ -70,7 +70,7 @@ describe('the list of changes', () => {
     expect(revs(dated.list({ key: '/b' }))).to.deep.equal([2, 4]);
   });
 
-  it('the list begins at a time or at a revision, and says what the node no longer has', () => {
+  it('the list starts at a time or at a revision, and reports what was compacted', () => {
     const dated = new Dated({ revisions: 64, characters: 1_000_000 });
     for (let count = 0; count < 100; count += 1) dated.do(set('/a'));
     const since = (second: number) => new Date(NOON + second * SECOND).toISOString();
@@ -112,7 +112,7 @@ describe('the list of changes', () => {
     expect(revs(large.list())).to.deep.equal([1, 2, 3, 4, 5]);
   });
 
-  it('users see changes of the keys that they may read, and only those with all rights see changes of rights', () => {
+  it('users see changes of the keys that they may read, and only those with all permissions see changes of permissions', () => {
     const dated = new Dated();
     dated.do(
       { op: 'set-role', role: 'web', read: ['/app/'] },
@@ -137,7 +137,7 @@ describe('the list of changes', () => {
     expect(JSON.stringify(seen)).not.to.include('scrypt');
   });
 
-  it('refused logins of one user within a minute are one change, and many users cannot push out changes of rights', () => {
+  it('rejected logins of one user within a minute are merged into one record, and many users cannot evict permission changes', () => {
     const dated = new Dated();
     dated.do({ op: 'set-role', role: 'web' });
     const refused = (user: string, count: number) => ({ op: 'refused', logins: [[user, count, '10.0.0.7']] });

@@ -31,7 +31,7 @@ describe('classifying the entries of the log', () => {
     }
   });
 
-  it('a node says whether the level, the command or a field is unknown to it', () => {
+  it('a node reports whether the feature level, the command or a field is unknown to it', () => {
     const upgrade = (level: number) => ({ op: 'upgrade', level, version: '9.0.0' });
     expect(describeUnknownCommand(upgrade(MAX_FEATURE_LEVEL + 1))).to.include('which raftline 9.0.0 knows');
     expect(describeUnknownCommand(upgrade(MAX_FEATURE_LEVEL))).to.include('"upgrade" with a field');
@@ -41,19 +41,19 @@ describe('classifying the entries of the log', () => {
     expect(String(new OutdatedVersionError('n1', 'why'))).to.match(/^Outdated: n1 stops/);
   });
 
-  it('a held level lists the operations and fields that it rejects, without those of sessions', () => {
+  it('a held feature level lists the operations and fields that it rejects, without those of sessions', () => {
     expect(featuresAboveLevel(MAX_FEATURE_LEVEL)).to.deep.equal([]);
     expect(featuresAboveLevel(2)).to.include('set-user');
     expect(featuresAboveLevel(3)).to.include('set-role limits').and.not.include('set-user');
     expect(featuresAboveLevel(1).filter(name => /^set( key| answered)?$|^get/.test(name))).to.deep.equal([]);
   });
 
-  it('a hold of the level needs both a level and a start time', () => {
+  it('a feature level hold needs both a level and a start time', () => {
     const holds = [{ level: 4, since: 1 }, { level: 4 }, { since: 1 }, null].map(parseLevelHold);
     expect(holds).to.deep.equal([{ level: 4, since: 1 }, undefined, undefined, undefined]);
   });
 
-  it('a write gets the time if it starts or prolongs a lease or a session', () => {
+  it('a write is timestamped if it starts or extends a lease or a session', () => {
     const add = { op: 'add', key: '/n' };
     const timed = [
       { op: 'grant', ttl: 1 },
@@ -85,7 +85,7 @@ describe('the feature level of a backup', () => {
     ['a long value', 6, [set('/a', 'x'.repeat(1_024))]],
   ];
   for (const [content, level, commands] of cases) {
-    it(`a store with ${content} needs level ${level}, and so do its copies`, () => {
+    it(`a store with ${content} needs feature level ${level}, and so do its copies`, () => {
       const replaced = new Store();
       replaced.replaceWith(storeAfter(...commands));
       for (const store of [new Store(storeAfter(...commands)), replaced]) {
@@ -95,7 +95,7 @@ describe('the feature level of a backup', () => {
     });
   }
 
-  it('an upgrade never lowers the level', () => {
+  it('an upgrade never lowers the feature level', () => {
     expect(write(storeAfter(), { op: 'upgrade', level: 2, version: 'old' }).level).to.equal(
       MAX_FEATURE_LEVEL,
     );

@@ -15,7 +15,7 @@ const secured = () =>
     { op: 'access', on: true },
   );
 
-describe('the messages of the store', () => {
+describe('the error messages of the store', () => {
   const denials: [request: object, action: string, flag: string][] = [
     [{ op: 'get', key: '/a' }, 'read /a', '--read PREFIX'],
     [set('/a'), 'write /a', '--write PREFIX'],
@@ -33,13 +33,13 @@ describe('the messages of the store', () => {
     });
   }
 
-  it('a connection is told whether it never logged in, or its login has ended', () => {
+  it('the error says whether a connection never logged in or its login was revoked', () => {
     const message = (login?: number) => read(secured(), { op: 'get', key: '/a' }, login).error.message;
     expect(message()).to.include('has not logged in');
     expect(message(99)).to.include('has ended');
   });
 
-  it('a limit that a node enforces names the user, the role and the limit', () => {
+  it('a quota error names the user, the role and the limit', () => {
     expect(limitReached(secured().access, ANN, 'watches', { retry: true })).to.include({
       user: 'ann',
       role: 'r',
@@ -69,7 +69,7 @@ describe('the messages of the store', () => {
     ]);
   });
 
-  it('below level 7, a write in a session fails with the wording of release 0.3.0', () => {
+  it('below feature level 7, a write in a session fails with the wording of release 0.3.0', () => {
     const key = (length: number) => '/'.padEnd(length, 'k');
     const cases: [command: object, start: string][] = [
       [set('/a', 'x', { if: [{ value: 'y' }] }), '/a has another value;'],

@@ -19,8 +19,8 @@ function extend(history: History, last: number): History {
 /** Revisions 41 to 100, which begin and end in the middle of a chunk. */
 const sixtyRevisions = () => extend(new History({ revisions: 60, characters: 1_000_000 }), 100);
 
-describe('what the history knows of its revisions', () => {
-  it('the characters after a revision are those of the retained later ones', () => {
+describe('the bookkeeping of the history', () => {
+  it('the size after a revision is the sum of the retained later revisions', () => {
     const history = sixtyRevisions();
     const sumAfter = (rev: number) => (100 * 101 - rev * (rev + 1)) / 2;
     for (let rev = 0; rev <= 140; rev += 1)

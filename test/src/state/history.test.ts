@@ -59,14 +59,14 @@ describe('the history of revisions', () => {
     expect(history.compacted).to.equal(15);
   });
 
-  it('the latest revision is retained until it is dispatched, even behind a larger one', () => {
+  it('the latest revision is retained until it is dispatched, even after a larger one', () => {
     const history = new History({ revisions: 10, characters: 10_000 });
     history.setWatchProgress(0);
     for (const size of [90_000, 50_000]) history.add([event('/a', 'x'.repeat(size))]);
     expect(history.at(2)).to.have.length(1);
   });
 
-  it('revisions that nobody wants are removed within the limits, after watches have got them', () => {
+  it('revisions that no watch needs are evicted according to the limits, once they are dispatched', () => {
     const store = new Store();
     for (let rev = 1; rev <= 100; rev += 1) apply(store, { op: 'set', key: '/a', value: `${rev}` });
     expect(apply(store, { op: 'compact', rev: 40 })).to.deep.equal({ ok: true, rev: 100 });

@@ -69,7 +69,7 @@ describe('malformed records of a snapshot', () => {
     ['does not belong', [HEAD, ...REVISION, SET, SET, { revision: 2 }], [{ prev: true }]],
   ];
   for (const [error, before, malformed] of cases) {
-    it(`${JSON.stringify(malformed[0])} and its like are rejected with "${error}"`, () => {
+    it(`${JSON.stringify(malformed[0])} and similar records are rejected with "${error}"`, () => {
       for (const record of malformed) {
         const reader = readerAfter(before);
         expect(() => reader.addRecord(record), JSON.stringify(record)).to.throw(error);
@@ -137,7 +137,7 @@ describe('the records of a snapshot', () => {
     expect(stores.map(store => reload(store).leases.hasStringIds)).to.deep.equal([false, true, true]);
   });
 
-  it('a loaded history shares each entry between its events and the present key', () => {
+  it('a loaded history shares each entry between its events and the current key', () => {
     const store = reload(write(new Store(), set('/a'), set('/a'), { op: 'remove', key: '/a' }, set('/a')));
     const [first, second, third, fourth] = [1, 2, 3, 4].map(rev => store.history.at(rev)?.[0]);
     expect(second?.prev).to.equal(first?.entry).and.include({ mod: 1 });
@@ -145,7 +145,7 @@ describe('the records of a snapshot', () => {
     expect(fourth?.entry).to.equal(store.get('/a'));
   });
 
-  it('previous values from before the history go uncounted up to the limit of the history', () => {
+  it('previous values that predate the history are not counted, up to the size limit of the history', () => {
     const value = 'x'.repeat(600);
     const store = storeAfter(
       set('/a', value),

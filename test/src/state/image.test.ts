@@ -51,7 +51,7 @@ describe('the image of a store, as in snapshots and backups', () => {
   });
 
   for (const level of [FEATURE_LEVEL.historyReferences - 1, FEATURE_LEVEL.historyReferences]) {
-    it(`at level ${level}, an image restores the whole history, even one that is at its size limit`, () =>
+    it(`at feature level ${level}, an image restores the whole history, even one that is at its size limit`, () =>
       withSeed(random => {
         const bounds = { revisions: 150, characters: random.pick([5_000, 20_000, 1_000_000]) };
         let store = new Store(undefined, bounds);
@@ -184,7 +184,7 @@ describe('the image of a store, as in snapshots and backups', () => {
     expect([held.history.compacted, held.history.lastRev]).to.deep.equal([240, 250]);
   });
 
-  it('an image with a missing, changed, repeated or invalid key is refused', () => {
+  it('an image with a missing, changed, repeated or invalid key is rejected', () => {
     const store = new Store();
     for (const key of ['/a', '/b', '/c']) store.put(key, 'x');
     store.commit();
@@ -198,7 +198,7 @@ describe('the image of a store, as in snapshots and backups', () => {
     expect(() => read([])).to.throw('no record');
   });
 
-  it('a store that is replaced by another state keeps its identity for its users', () => {
+  it('a store keeps its object identity when its state is replaced', () => {
     const held = new Store();
     held.put('/old', 'x');
     held.commit();
@@ -212,7 +212,7 @@ describe('the image of a store, as in snapshots and backups', () => {
     expect([...held.entries('')].map(([key]) => key)).to.deep.equal(['/\uff5e', '/\u{1f600}']);
   });
 
-  it('a store that another cluster continues reuses no number, and its leases start their time anew', () => {
+  it('a store rebased for a new cluster reuses no id, and its leases restart their TTL', () => {
     const NEXT = 1_000_000_000_000;
     const store = new Store();
     const results = (commands: readonly Command[]) => commands.map(command => apply(store, command));

@@ -11,8 +11,8 @@ function levelOfText(text: string): number {
   return requiredFeatureLevel(JSON.parse(text));
 }
 
-describe('levels: which version knows which command', () => {
-  it('this version knows the level of every command that a log may have', () => {
+describe('feature levels: which version supports which command', () => {
+  it('this version knows the feature level of every command that a log may have', () => {
     const known = [
       'null',
       '{"op":"set","key":"/a","value":"x","if":[{"key":"/b","absent":true},{"mod":1}],"lease":1,"session":1,"seq":1,"at":1}',
@@ -24,7 +24,7 @@ describe('levels: which version knows which command', () => {
     for (const text of known) expect(levelOfText(text), text).to.be.within(1, MAX_FEATURE_LEVEL);
   });
 
-  it('an unknown command, field or condition has a level beyond this version', () => {
+  it('an unknown command, field or condition has a feature level beyond this version', () => {
     const unknown = [
       '{"op":"rename","key":"/a","to":"/b"}',
       '{"op":"constructor"}',
@@ -40,7 +40,7 @@ describe('levels: which version knows which command', () => {
     expect(levelOfText(upgrade), upgrade).to.equal(MAX_FEATURE_LEVEL + 1);
   });
 
-  it('a lease whose number is text needs the level that has such leases', () => {
+  it('a string lease id needs the feature level that introduced it', () => {
     expect(levelOfText('{"op":"set","key":"/a","value":"1","lease":7}')).to.equal(1);
     expect(levelOfText('{"op":"set","key":"/a","value":"1","lease":"9007199254740993"}')).to.equal(5);
     expect(
@@ -49,7 +49,7 @@ describe('levels: which version knows which command', () => {
     expect(levelOfText('{"op":"revoke","lease":"9007199254740993"}')).to.equal(5);
   });
 
-  it('the state hash is the one of earlier versions until the level is raised', () => {
+  it('the state hash is the one of earlier versions until the feature level is raised', () => {
     const store = new Store();
     apply(store, { op: 'set', key: '/a', value: '1' });
     expect(store.hash, 'as version 0.1.0 had it').to.equal('8107ba17c16b2dc9-1');
@@ -58,7 +58,7 @@ describe('levels: which version knows which command', () => {
     expect([store.level, store.rev]).to.deep.equal([2, 1]);
   });
 
-  it('long values have another hash from the level on that has it, also after a snapshot', () => {
+  it('long values use the new hash from its feature level on, even after a snapshot', () => {
     const store = new Store();
     const send = senderTo(store);
     const [long, other] = ['x'.repeat(5_000), `${'x'.repeat(4_999)}y`];
@@ -84,7 +84,7 @@ describe('levels: which version knows which command', () => {
     expect([store.level, restored(store).hash]).to.deep.equal([FEATURE_LEVEL.fastHash, store.hash]);
   });
 
-  it('a store without long values can leave the level of their hashes', () => {
+  it('a store without long values can be downgraded below the feature level of the new hash', () => {
     const store = new Store();
     apply(store, { op: 'upgrade', level: FEATURE_LEVEL.fastHash, version: '' });
     apply(store, { op: 'set', key: '/a', value: 'short' });
@@ -92,7 +92,7 @@ describe('levels: which version knows which command', () => {
     expect([store.level, restored(store).hash]).to.deep.equal([1, store.hash]);
   });
 
-  it('a change of rights is refused if its sender has not seen the latest one, also after a snapshot', () => {
+  it('a permission change is rejected if its sender has not seen the latest one, even after a snapshot', () => {
     const store = new Store();
     apply(store, { op: 'set-role', role: 'web', read: ['/a/'] });
     // Snapshots of this level do not tell who changed which rights.
@@ -114,7 +114,7 @@ describe('levels: which version knows which command', () => {
     expect(copy.hash).to.equal(store.hash);
   });
 
-  it('the quick hashes of long texts are always the same, and each character counts', () => {
+  it('the fast hash of a long string is stable, and depends on every character', () => {
     const texts = [
       'configuration '.repeat(2_000),
       `${'x'.repeat(8_191)}😀${'y'.repeat(9_000)}`,
@@ -140,7 +140,7 @@ describe('levels: which version knows which command', () => {
     }
   });
 
-  it('remembered errors keep their wording, since it is a part of the state hash', () => {
+  it('errors cached in sessions keep their wording, since it is a part of the state hash', () => {
     const store = new Store();
     apply(store, { op: 'set', key: '/a', value: 'v'.repeat(600_000) });
     const send = senderTo(store);
@@ -161,7 +161,7 @@ describe('levels: which version knows which command', () => {
     expect(store.hash, 'as version 0.1.0 had it').to.equal('615ee0d3e7dff1c6-1');
   });
 
-  it('remembered errors of an add keep their wording, since it is a part of the state hash', () => {
+  it('cached errors of an add keep their wording, since it is a part of the state hash', () => {
     const store = new Store();
     apply(store, { op: 'set', key: '/text', value: 'pg' });
     const send = senderTo(store);
@@ -171,7 +171,7 @@ describe('levels: which version knows which command', () => {
     expect(store.hash, 'as the first version with add had it').to.equal('1582618853b25701-2');
   });
 
-  it('remembered errors about users and roles keep their wording, since it is a part of the state hash', () => {
+  it('cached errors about users and roles keep their wording, since it is a part of the state hash', () => {
     const store = new Store();
     const send = senderTo(store);
     send({ op: 'remove-user', user: 'ada' });
@@ -181,7 +181,7 @@ describe('levels: which version knows which command', () => {
     expect(store.hash, 'as the first version with users had it').to.equal('aacc05d8a9ca7ef2-0');
   });
 
-  it('remembered errors about limits keep their wording, since it is a part of the state hash', () => {
+  it('cached quota errors keep their wording, since it is a part of the state hash', () => {
     const store = new Store();
     apply(store, { op: 'upgrade', level: 4, version: '' });
     apply(store, { op: 'set-role', role: 'web', all: true, limits: { keys: 1, bytes: 9, leases: 1 } });

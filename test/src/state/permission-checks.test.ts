@@ -33,7 +33,7 @@ describe('permissions for requests that do not enter the log', () => {
       name => accessWith(rights).checkPermission(login, requests[name] as Request) === undefined,
     );
 
-  it('each right of a role allows its own requests, and no others', () => {
+  it('each permission of a role allows its own requests, and no others', () => {
     const basic = allowed({}, ANN_LOGIN);
     expect(basic).to.deep.equal(['hello', 'status', 'cluster watch', 'one lease']);
     const added = (rights: object) => allowed(rights, ANN_LOGIN).filter(name => !basic.includes(name));
@@ -45,7 +45,7 @@ describe('permissions for requests that do not enter the log', () => {
     expect(allowed({ all: true }, ANN_LOGIN)).to.deep.equal(Object.keys(requests));
   });
 
-  it('a connection that has not logged in may only say hello', () => {
+  it('an unauthenticated connection may only send hello', () => {
     expect(allowed({ all: true })).to.deep.equal(['hello']);
   });
 
@@ -66,7 +66,7 @@ describe('permissions for requests that do not enter the log', () => {
     ]);
   });
 
-  it('a login is described with its roles, rights and limits', () => {
+  it('a login is described with its roles, permissions and quotas', () => {
     const access = accessWith({ read: ['/a'], limits: { keys: 5 } });
     const nobody = { access: true, user: null, roles: [], read: [], write: [], cluster: false, all: false };
     expect(access.describe(undefined)).to.deep.equal(nobody);

@@ -98,9 +98,9 @@ const EXPECTED: readonly [request: string, said: string][] = [
   ['{"op":"access","on":false}', 'DENIED all'],
 ];
 
-describe('users, roles and rights', () => {
+describe('users, roles and permissions', () => {
   for (const [line, expected] of EXPECTED) {
-    it(`a user with rights to /app/web/ gets ${expected} for ${line}`, () => {
+    it(`a user with permissions for /app/web/ gets ${expected} for ${line}`, () => {
       const guarded = new Guarded();
       const request = JSON.parse(line) as Command;
       const { hash } = guarded.store;
@@ -110,7 +110,7 @@ describe('users, roles and rights', () => {
     });
   }
 
-  it('a right to write includes reading, and a prefix needs a right that covers all of it', () => {
+  it('write permission includes read, and a prefix request needs a permission that covers the whole prefix', () => {
     const guarded = new Guarded();
     expect(guarded.read({ op: 'get', key: '/app/db' })).to.equal('ok');
     expect(guarded.read({ op: 'get', key: '/locks/web/1' })).to.equal('ok');
@@ -172,7 +172,7 @@ describe('users, roles and rights', () => {
     guarded.asRoot({ op: 'revoke', lease: 1 });
   });
 
-  it('a user renews and sees only the own leases', () => {
+  it('a user renews and sees only their own leases', () => {
     const guarded = new Guarded();
     const { store, app, root } = guarded;
     for (const by of [root, app]) guarded.must({ op: 'grant', ttl: 5, by });
@@ -185,7 +185,7 @@ describe('users, roles and rights', () => {
     expect(said(apply(store, { op: 'grant', ttl: 5, lease: 1, by: app }))).to.equal('LEASE_EXISTS');
   });
 
-  it('the lease of a new counter belongs to the user who counts', () => {
+  it('the lease of a new counter belongs to the user who created it', () => {
     const guarded = new Guarded();
     const add = { op: 'add', by: 1, ttl: 60, at: 0 };
     expect(guarded.asApp({ ...add, key: '/app/web/a' })).to.equal('ok');
@@ -230,7 +230,7 @@ describe('users, roles and rights', () => {
     expect([...serializeStore(plain)].map(record => Object.keys(record ?? {})[0])).not.to.include('access');
   });
 
-  it('commands with users need level 3 of the cluster', () => {
+  it('commands with users need feature level 3 of the cluster', () => {
     for (const command of [
       { op: 'set', key: '/a', value: '1', by: 1 },
       { op: 'set-user', user: 'app', hash: HASH },
@@ -241,7 +241,7 @@ describe('users, roles and rights', () => {
     expect(MAX_FEATURE_LEVEL).to.be.at.least(3);
   });
 
-  it('the right to make backups needs level 4, and nothing that is older can read a store with it', () => {
+  it('the backup permission needs feature level 4, and older versions cannot read a store that has it', () => {
     expect(requiredFeatureLevel({ op: 'set-role', role: 'nightly', backup: true })).to.equal(4);
     const { store, ...guarded } = new Guarded();
     apply(store, { op: 'upgrade', level: 4, version: '0.3.0' });
@@ -263,7 +263,7 @@ describe('users, roles and rights', () => {
     expect(reader.finish().hash).to.equal(store.hash);
   });
 
-  it('a leadership transfer whose rights were checked is forwarded if the leader has changed meanwhile', () => {
+  it('a leadership transfer whose permissions were checked is forwarded if the leader has changed meanwhile', () => {
     const { store, root } = new Guarded();
     const state = { id: 'n1', role: 'leader', leader: 'n1', configuration: { nodes: { n2: 'n2:1' } } };
     const confirmations: (() => void)[] = [];
@@ -281,7 +281,7 @@ describe('users, roles and rights', () => {
     expect(forwarded).to.deep.equal(['n2']);
   });
 
-  it('a node that cannot catch up refuses to check rights with BUSY after a timeout', async () => {
+  it('a node that cannot catch up fails a permission check with BUSY after a timeout', async () => {
     const timers: (() => void)[] = [];
     const clock = { now: () => 0, after: (_: number, run: () => void) => ({ stop: timers.push(run) }) };
     const router = new RequestRouter(

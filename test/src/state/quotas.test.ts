@@ -56,8 +56,8 @@ class Shared {
 
 const FULL = 'LIMIT_REACHED keys';
 
-describe('the limits of a role', () => {
-  it('a user who reaches a limit gets an error that names it, and all others write on', () => {
+describe('the quotas of a role', () => {
+  it('a user who reaches a quota gets an error that names it, and other users can still write', () => {
     const shared = new Shared({ keys: 2 });
     expect([1, 2].map(key => shared.set('noisy', `/noisy/${key}`))).to.deep.equal(['ok', 'ok']);
     const { hash } = shared.store;
@@ -75,7 +75,7 @@ describe('the limits of a role', () => {
     for (const user of ['calm', 'root']) expect(shared.set(user, `/${user}`)).to.equal('ok');
   });
 
-  it('at a full limit a user can still remove keys and write those that are there', () => {
+  it('a user at a quota can still remove keys and overwrite existing ones', () => {
     const shared = new Shared({ keys: 2, bytes: 20 });
     for (const key of ['/a', '/b']) shared.set('noisy', key, '12345678');
     expect(shared.set('noisy', '/a', '87654321')).to.equal('ok');
@@ -85,7 +85,7 @@ describe('the limits of a role', () => {
     expect(shared.said('noisy', { op: 'add', key: '/c', by: 1 })).to.equal('ok');
   });
 
-  it('the bytes of a user are those of the keys and values in UTF-8', () => {
+  it('a user’s byte usage is the UTF-8 size of their keys and values', () => {
     const shared = new Shared({ bytes: 12 });
     expect(shared.set('noisy', '/ä', '€😀')).to.equal('ok');
     expect(shared.holds('noisy')).to.deep.equal({ keys: 1, bytes: 10, leases: 0, sessions: 0 });
@@ -96,7 +96,7 @@ describe('the limits of a role', () => {
     expect(shared.holds('noisy')).to.deep.equal({ keys: 1, bytes: 6, leases: 0, sessions: 0 });
   });
 
-  it('a key counts for the user who wrote it last, so nobody can use up the limit of another', () => {
+  it('a key is charged to its last writer, so nobody can use up another user’s quota', () => {
     const shared = new Shared({ keys: 1 });
     shared.set('noisy', '/a', 'short');
     shared.set('calm', '/a', 'much longer than before');
@@ -106,7 +106,7 @@ describe('the limits of a role', () => {
     expect(shared.holds('calm')).to.deep.equal({ keys: 1, bytes: 25, leases: 0, sessions: 0 });
   });
 
-  it('a transaction counts as a whole, and is undone as a whole', () => {
+  it('a transaction is charged as a whole, and rolled back as a whole', () => {
     const shared = new Shared({ keys: 1, leases: 1 });
     shared.set('noisy', '/a');
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
@@ -126,7 +126,7 @@ describe('the limits of a role', () => {
     expect(shared.store.hash).to.equal(hash);
   });
 
-  it('a lease counts until it ends, and its keys with it', () => {
+  it('a lease and its keys count towards the quota until the lease ends', () => {
     const shared = new Shared({ keys: 1, leases: 1 });
     const grant = { op: 'grant', ttl: 1, at: 1_000 };
     const granted = shared.as('noisy', grant);
@@ -141,7 +141,7 @@ describe('the limits of a role', () => {
     expect(shared.set('noisy', '/b')).to.equal('ok');
   });
 
-  it('a session counts until it ends, and calm users open more', () => {
+  it('a session counts towards the quota until it ends, and other users can still open sessions', () => {
     const shared = new Shared({ sessions: 2 });
     const open = { op: 'session', ttl: 1, at: 1_000 };
     const opened = [1, 2, 3].map(() => shared.said('noisy', open));
@@ -159,7 +159,7 @@ describe('the limits of a role', () => {
     expect(shared.holds('noisy'), 'a new cluster has no session').to.include({ sessions: 0 });
   });
 
-  it('a limit that is set later counts what is there, and one that was lowered forbids only more', () => {
+  it('a quota that is set later counts existing usage, and a lowered one only forbids growth', () => {
     const shared = new Shared();
     for (const key of ['/a', '/b', '/c']) shared.set('noisy', key);
     shared.as('root', { op: 'set-role', role: 'limited', limits: { keys: 2 } });
@@ -169,7 +169,7 @@ describe('the limits of a role', () => {
     expect(shared.set('noisy', '/d'), 'no limit any more').to.equal('ok');
   });
 
-  it('limits and rights change independently, and each limit by itself', () => {
+  it('quotas and permissions change independently, and so does each quota', () => {
     const shared = new Shared({ keys: 2, leases: 3 });
     const role = () => {
       const login = shared.store.access.user('root')?.login;
@@ -185,7 +185,7 @@ describe('the limits of a role', () => {
     expect(role()).to.deep.equal(rights);
   });
 
-  it('the largest limit of a user’s roles counts, and a role without one changes nothing', () => {
+  it('the largest quota of a user’s roles applies, and a role without one has no effect', () => {
     const shared = new Shared({ keys: 1 });
     shared.as('root', { op: 'set-role', role: 'generous', limits: { keys: 2 } });
     shared.as('root', { op: 'set-user', user: 'root', roles: ['limited', 'generous'], all: true });
@@ -196,7 +196,7 @@ describe('the limits of a role', () => {
     expect(shared.set('root', '/c'), 'all rights, and no role').to.equal('ok');
   });
 
-  it('the keys of a removed user stay, and count for nobody', () => {
+  it('the keys of a removed user stay, and are charged to nobody', () => {
     const shared = new Shared({ keys: 1 });
     shared.set('noisy', '/a');
     shared.as('root', { op: 'remove-user', user: 'noisy' });
@@ -205,7 +205,7 @@ describe('the limits of a role', () => {
     expect(shared.store.get('/a')).to.include({ value: 'x' });
   });
 
-  it('no limit holds while access control is off', () => {
+  it('no quota applies while access control is off', () => {
     const shared = new Shared({ keys: 1 });
     shared.as('root', { op: 'access', on: false });
     for (const key of ['/a', '/b']) expect(shared.set('noisy', key), key).to.equal('ok');
@@ -213,7 +213,7 @@ describe('the limits of a role', () => {
     expect(shared.set('noisy', '/c')).to.equal(FULL);
   });
 
-  it('nodes count alike after a snapshot, whatever happened before', () => {
+  it('quota usage is the same on every node after a snapshot', () => {
     return withSeed(random => {
       const shared = new Shared({ keys: 8, bytes: 60, leases: 4 });
       let at = 1_000;
@@ -255,7 +255,7 @@ describe('the limits of a role', () => {
     });
   });
 
-  it('before every node knows limits, the log has none, and keys have no owners', () => {
+  it('until every node supports quotas, the log has none, and keys have no owners', () => {
     const { level } = OPS['set-role'].optional.limits;
     const shared = new Shared({}, level - 1);
     expect(requiredFeatureLevel({ op: 'set-role', role: 'web', limits: { keys: 1 } })).to.equal(level);
@@ -269,7 +269,7 @@ describe('the limits of a role', () => {
   });
 });
 
-describe('the rate of a user at a node', () => {
+describe('the per-user rate limit of a node', () => {
   const request = { op: 'get', key: '/a' } as const;
 
   /** The waits that requests at these times are told; 0 for those that are accepted. */
@@ -280,14 +280,14 @@ describe('the rate of a user at a node', () => {
     return times.map(now => rates.checkRate(store.access, login, request, now)?.wait ?? 0);
   }
 
-  it('a second allows as many requests as the limit says, and each refused one has a time of its own', () => {
+  it('a user gets as many requests per second as the limit allows, and each rejected one gets its own retry time', () => {
     expect(waits(4, [0, 0, 0, 0, 0, 0, 0, 0, 0, 0])).to.deep.equal([
       ...[0, 0, 0, 0],
       ...[250, 500, 750, 1_000, 1_000, 1_000],
     ]);
   });
 
-  it('a refused request that comes back at its time is accepted', () => {
+  it('a rejected request is accepted at its retry time', () => {
     expect(waits(4, [0, 0, 0, 0, 0, 0, 250, 500])).to.deep.equal([0, 0, 0, 0, 250, 500, 0, 0]);
     expect(waits(2, [0, 0, 0, 60_000, 60_000, 60_000]), 'after a long pause').to.deep.equal([
       ...[0, 0, 500],
@@ -295,7 +295,7 @@ describe('the rate of a user at a node', () => {
     ]);
   });
 
-  it('questions about the node, renewals of leases, and users without a limit are never refused', () => {
+  it('node information requests, lease renewals and users without a limit are never rate-limited', () => {
     const { store } = new Shared({ rate: 1 });
     const rates = new RateLimiter();
     const refusals = (user: string, op: 'status' | 'renew' | 'get') =>

@@ -173,8 +173,8 @@ interface Found {
   readonly error: object;
 }
 
-describe('ranges and inner transactions', () => {
-  it('they behave like a plain map', () =>
+describe('ranges and nested transactions', () => {
+  it('ranges and nested transactions behave like a plain map under random commands', () =>
     withSeed(random => {
       const [store, model] = [new Store(), new Model()];
       /** The keys at each revision. */
@@ -197,7 +197,7 @@ describe('ranges and inner transactions', () => {
       expect([...store.entries('')]).to.deep.equal(within(model.keys, {}));
     }));
 
-  it('a range of a revision that is forgotten, or not there yet, is refused', () => {
+  it('a range at a compacted or future revision is rejected', () => {
     const store = new Store(undefined, { revisions: 2, characters: 1_000 });
     for (const value of ['1', '2', '3', '4']) apply(store, { op: 'set', key: '/a', value });
     const at = (rev: number) => readStore(store, { op: 'range', key: '/a', rev }) as unknown as Found;
@@ -219,7 +219,7 @@ describe('ranges and inner transactions', () => {
     expect(store.get('/a')).to.equal(undefined);
   });
 
-  it('a condition about many keys, and the removal of a large range, run in steps', () => {
+  it('a condition on many keys, and the removal of a large range, run in steps', () => {
     const all = { key: '/k/', to: '/k0' };
     const removal = { op: 'remove', ...all } as const;
     const inner = txn([removal], { if: [{ key: '/k/1', exists: true }] });

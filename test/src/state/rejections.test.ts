@@ -38,11 +38,11 @@ function messageOf(reply: Outcome): string {
 describe('the errors of the state machine', function () {
   this.timeout(120_000);
 
-  long.it('below level 7, the hash is that of version 0.3.0, however messages are worded', () => {
+  long.it('below feature level 7, the hash is that of version 0.3.0, however messages are worded', () => {
     expect(withOtherWording(() => run(6)).store.hash).to.equal(RELEASED_HASH);
   });
 
-  long.it('from level 7 on, rewording every message changes the replies and no hash', () => {
+  long.it('from feature level 7 on, rewording every message changes the replies and no hash', () => {
     const usual = run(FEATURE_LEVEL.errorCodes);
     const reworded = withOtherWording(() => run(FEATURE_LEVEL.errorCodes));
     expect(new Set(reworded.errors.map(({ message }) => message))).to.deep.equal(new Set(['reworded']));
@@ -50,13 +50,13 @@ describe('the errors of the state machine', function () {
     expect(withOtherWording(() => reload(usual.store)).hash).to.equal(usual.store.hash);
   });
 
-  long.it('level 7 changes no code and no field of an error', () => {
+  long.it('feature level 7 changes no code and no field of an error', () => {
     const fieldsAt = (level: number) =>
       run(level).errors.map(({ message, ...fields }) => JSON.stringify(fields));
     expect(fieldsAt(FEATURE_LEVEL.errorCodes)).to.have.length(44).and.to.deep.equal(fieldsAt(6));
   });
 
-  it('a retry gets the reply of its first attempt, also after an upgrade and a snapshot', () => {
+  it('a retry gets the reply of its first attempt, even after an upgrade and a snapshot', () => {
     const store = new Store();
     const write: Command = { op: 'set', key: '/a', value: '', if: [{ mod: 7 }] };
     const [before, after] = [1, 2].map(seq => ({ ...write, session: 1, seq })) as [Command, Command];

@@ -24,7 +24,7 @@ describe('the results that all sessions retain together', function () {
   this.timeout(300_000);
 
   long.it(
-    'from level 7 on, the least recently used sessions lose large results, and no write is repeated',
+    'from feature level 7 on, the least recently used sessions lose large results, and no write is repeated',
     () => {
       const store = new Store();
       apply(store, { op: 'upgrade', level: 6, version: '' });

@@ -129,7 +129,7 @@ describe('the length of a step', () => {
     expect(yieldsOf(stepsOf(store, txn(...Array(300).fill({ op: 'get', key: '/a' }))))).to.equal(2);
   });
 
-  it('2,048 characters count as much as one key', () => {
+  it('2,048 characters cost as much work as one key', () => {
     const meter = new WorkMeter();
     expect([meter.endsStep(1_022, 2_048), meter.endsStep(0, 2_048), meter.endsStep(1)]).to.deep.equal([
       false,

@@ -70,7 +70,7 @@ describe('the work of a transaction', function () {
   });
 
   long.it(
-    'conditions on the values of a range count towards the same bound, also in inner transactions',
+    'conditions on the values of a range count towards the same bound, also in nested transactions',
     () => {
       const value = 'b'.repeat(2 ** 13);
       const store = storeWith(times(2 ** 13, () => `a${value}`));
@@ -96,7 +96,7 @@ describe('the work of a transaction', function () {
     );
   });
 
-  long.it('scans of keys that the transaction creates are bounded from level 7 on', () => {
+  long.it('scans of keys that the transaction creates are bounded from feature level 7 on', () => {
     const creates = times(2_048, (index): KeyOp => ({ op: 'set', key: `/k${index}`, value: '' }));
     const scans = (count: number) => times(count, (): KeyOp => ({ op: 'range', ...ALL, maxMod: 0 }));
     const allowed = MAX_SCANNED_KEYS / creates.length;
@@ -106,7 +106,7 @@ describe('the work of a transaction', function () {
     expect(apply(storeWith([], 6), txn([...creates, ...scans(allowed + 1)])).ok).to.equal(true);
   });
 
-  it('a range that only counts its keys is charged a sixteenth of them, from level 7 on', () => {
+  it('a range that only counts its keys is charged a sixteenth of them, from feature level 7 on', () => {
     const creates = times(8_192, (index): KeyOp => ({ op: 'set', key: `/k${index}`, value: '' }));
     // These scans are charged in full but stop at once, and leave the cost of 16 counts.
     const scan = { op: 'range', ...ALL, minMod: 1, limit: 1 } as const;

@@ -64,7 +64,7 @@ describe('transactions', () => {
     });
   });
 
-  it('each operation of a transaction sees the changes of those before it', () => {
+  it('each operation of a transaction sees the writes of those before it', () => {
     const store = given();
     const ops = [
       set('/a', '1'),
@@ -92,7 +92,7 @@ describe('transactions', () => {
     ]);
   });
 
-  it('a transaction without a change keeps the revision', () => {
+  it('a transaction without a write keeps the revision', () => {
     const store = given();
     expect(apply(store, txn([get('/a'), remove('/none')]))).to.deep.include({ ok: true, rev: 3 });
     expect(apply(store, txn([]))).to.deep.equal({ ok: true, rev: 3, succeeded: true, results: [] });

@@ -36,7 +36,7 @@ describe('addresses', () => {
     }
   });
 
-  it('an invalid address is refused with the reason', () => {
+  it('an invalid address is rejected with the reason', () => {
     expect(refusal(() => parseAddress('localhost'))).to.contain('localhost:7001');
     expect(refusal(() => parseAddress('::1'))).to.contain('[::1]:7001');
     expect(refusal(() => parseAddress('a:65536'))).to.contain('65536');
@@ -88,7 +88,7 @@ describe('lists of nodes', () => {
     expect(parseNodes('\n  n1 = a:1 ,\n  n2=b:2\n')).to.deep.equal(parseNodes('n1=a:1,n2=b:2'));
   });
 
-  it('an invalid list of nodes is refused with the reason', () => {
+  it('an invalid list of nodes is rejected with the reason', () => {
     for (const [text, words] of [
       ['n1', 'id=host:port'],
       ['', 'id=host:port'],

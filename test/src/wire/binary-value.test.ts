@@ -9,8 +9,8 @@ import { withSeed } from '../../../tools/shared/random.ts';
 
 const HEAD = 'data:application/octet-stream;base64,';
 
-describe('values of any bytes', () => {
-  it('all bytes come back from their value, and a text is its own value', () =>
+describe('binary values', () => {
+  it('any bytes survive a round trip through a value, and text is stored as it is', () =>
     withSeed(random => {
       const pieces = [HEAD, 'AA==', 'AAA=', '/w==', 'é', ' '].map(text => Buffer.from(text));
       for (let time = 0; time < 2_000; time += 1) {
@@ -26,7 +26,7 @@ describe('values of any bytes', () => {
       }
     }));
 
-  it('a value has room for 749,970 bytes of any kind, also for zeros, which JSON writes as six characters each', () => {
+  it('a value holds 749,970 arbitrary bytes, including zeros, which JSON escapes as six characters each', () => {
     expect(MAX_BINARY_VALUE_BYTES).to.equal(749_970);
     for (const byte of [0, 0xff]) {
       const bytes = Buffer.alloc(MAX_BINARY_VALUE_BYTES, byte);
@@ -38,7 +38,7 @@ describe('values of any bytes', () => {
     expect(encodeBinaryValue(lines)).to.equal(lines.toString());
   });
 
-  it('a data URL with a mistake or of another type is text', () => {
+  it('a malformed data URL, or one of another type, is treated as text', () => {
     for (const value of [`${HEAD}/w=`, `${HEAD}/w==\n`, `${HEAD}?`, 'data:image/png;base64,/w=='])
       expect(decodeBinaryValue(value)).to.equal(value);
   });

@@ -42,7 +42,7 @@ describe('errors', () => {
     expect(failure('TIMEOUT', 'words', { definite: true })).to.include({ definite: true, retry: true });
   });
 
-  it('an unexpected exception is answered as INTERNAL', () => {
+  it('an unexpected exception is reported as INTERNAL', () => {
     const ours = failure('BUSY', 'words');
     expect(outcomeOfError(new RaftlineError(ours))).to.deep.equal({ ok: false, error: ours });
     for (const thrown of [new TypeError('oops'), 'oops']) {

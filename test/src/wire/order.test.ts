@@ -43,7 +43,7 @@ describe('the order of keys', () => {
       }
     }));
 
-  it('the end of a prefix range is the smallest string behind all keys with that prefix', () =>
+  it('the end of a prefix range is the smallest string after all keys with that prefix', () =>
     withSeed(random => {
       for (let time = 0; time < TIMES; time += 1) {
         const [prefix, other] = [text(random), text(random)];

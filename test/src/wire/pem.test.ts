@@ -76,11 +76,11 @@ describe('reading PEM files', () => {
     ],
   ];
   for (const [title, content, why] of refused)
-    it(`a PEM file ${title} is refused with the reason`, () => {
+    it(`a PEM file ${title} is rejected with the reason`, () => {
       expect(() => parseCertificates(file(content()))).to.throw(`ca.crt cannot be used: ${why}`);
     });
 
-  it('an encrypted private key is refused', () => {
+  it('an encrypted private key is rejected', () => {
     const key = createPrivateKey(root.key);
     for (const type of ['pkcs8', 'sec1'] as const) {
       const text = key.export({ type, format: 'pem', cipher: 'aes-256-cbc', passphrase: 'secret' });
@@ -90,7 +90,7 @@ describe('reading PEM files', () => {
     }
   });
 
-  it('a private key in DER or OpenSSH format is refused', () => {
+  it('a private key in DER or OpenSSH format is rejected', () => {
     for (const type of ['pkcs8', 'sec1'] as const) {
       const der = createPrivateKey(root.key).export({ type, format: 'der' });
       expect(() => parsePrivateKey(file(der, 'n1.key'))).to.throw(
@@ -108,7 +108,7 @@ describe('reading PEM files', () => {
 });
 
 describe('a certificate and its key', () => {
-  it('a certificate fits its key wherever it is in its file, and TLS gets it first', async () => {
+  it('a certificate matches its key wherever it is in its file, and TLS gets it first', async () => {
     const root = await issueCertificate('root', { isAuthority: true });
     const middle = await issueCertificate('middle', { isAuthority: true, issuer: root });
     const leaf = await issueCertificate('leaf', { issuer: middle });

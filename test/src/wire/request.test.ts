@@ -60,7 +60,7 @@ describe('reading request lines', () => {
     }
   });
 
-  it('a refused line keeps its id if that is valid', () => {
+  it('a rejected line keeps its id if that is valid', () => {
     expect(read('{"op":"nope","id":5}').id).to.equal(5);
     expect(read('{"op":"nope"}').id).to.equal(undefined);
     expect(read('{"op":"ping","id":{}}').id).to.equal(null);
@@ -68,7 +68,7 @@ describe('reading request lines', () => {
     expect(read('{').id).to.equal(null);
   });
 
-  it('an unknown field is refused first, with a list of the valid ones', () => {
+  it('an unknown field is rejected first, with a list of the valid ones', () => {
     const refused = read('{"op":"get","zzzzzz":1}');
     if (!('failure' in refused)) throw new Error('it was accepted');
     expect(refused.failure).to.include({ code: 'BAD_REQUEST', field: 'zzzzzz' });
@@ -139,7 +139,7 @@ describe('reading request lines', () => {
     }
   });
 
-  it('a change that fits its line but not a log record is refused', () => {
+  it('a write that fits its line but not a log record is rejected', () => {
     const condition = '{"key":"/a","mod":9e15,"create":9e15,"version":9e15}';
     const op = `{"op":"set","key":"/a","value":"","if":[${Array(128).fill(condition).join()}]}`;
     const line = (count: number) => `{"op":"txn","then":[${Array(count).fill(op).join()}]}`;

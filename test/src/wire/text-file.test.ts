@@ -54,7 +54,7 @@ describe('decoding text files', () => {
     });
 });
 
-describe('decoding text that arrives in parts', () => {
+describe('decoding text that arrives in chunks', () => {
   async function* inPieces(bytes: Uint8Array, length: number): AsyncGenerator<Uint8Array> {
     for (let at = 0; at < bytes.length; at += length) yield bytes.subarray(at, at + length);
   }
@@ -64,7 +64,7 @@ describe('decoding text that arrives in parts', () => {
     return all;
   }
 
-  it('parts of any length give the same text as the whole file', async () => {
+  it('chunks of any length give the same text as the whole file', async () => {
     for (const bytes of [
       Buffer.from(TEXT),
       Buffer.from(`\ufeff${TEXT}`),
@@ -81,7 +81,7 @@ describe('decoding text that arrives in parts', () => {
       }
   });
 
-  it('an invalid character is refused with its line, in whichever part it is', async () => {
+  it('an invalid character is rejected with its line, in whichever chunk it is', async () => {
     for (const [bytes, words] of [
       [Buffer.from('a\nb\nGrö\nc', 'latin1'), 'a.conf, line 3, has bytes that are not UTF-8'],
       [Buffer.from('a\nö').subarray(0, 3), 'a.conf, line 2, has bytes that are not UTF-8'],

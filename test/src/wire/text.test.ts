@@ -11,8 +11,8 @@ import {
 } from '../../../src/wire/text.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
-describe('text helpers', () => {
-  it('the length of a text is compared by its UTF-8 bytes', () =>
+describe('string helpers', () => {
+  it('the length of a string is compared by its UTF-8 bytes', () =>
     withSeed(random => {
       for (let time = 0; time < 5_000; time += 1) {
         const text = random.text(['a', 'é', '€', '\u{1f600}'], 12);
@@ -21,7 +21,7 @@ describe('text helpers', () => {
       }
     }));
 
-  it('a mistyped id is corrected only if exactly one id is near', () => {
+  it('a mistyped id is corrected only if exactly one id is similar', () => {
     expect(closestNodeId('n12', ['n1', 'n2', 'n3'])).to.equal(undefined);
     expect(closestNodeId('n13', ['n11', 'n2', 'west'])).to.equal('n11');
     expect(closestNodeId('wets', ['west', 'east'])).to.equal('west');
@@ -37,7 +37,7 @@ describe('text helpers', () => {
     for (const text of ['', 'Größe 😀 עברית', '/app/日本']) expect(escapeInvisible(text)).to.equal(text);
   });
 
-  it('long texts become the same JSON as with JSON.stringify', () => {
+  it('long strings become the same JSON as with JSON.stringify', () => {
     const long = 'configuration '.repeat(200);
     for (const value of [long, `${long}\n"é"`, `${long}\ud800`]) {
       const request = { op: 'set', 'a "key"': value, ttl: undefined, if: [{ mod: 3 }, undefined], on: true };
@@ -46,7 +46,7 @@ describe('text helpers', () => {
     }
   });
 
-  it('the size of a text as JSON is counted in bytes', () => {
+  it('the size of a string as JSON is counted in bytes', () => {
     for (const text of ['', 'a', '"\\', '\u0000\n', 'é\u2028', '\u{1f600}']) {
       expect(jsonStringBytes(text)).to.equal(Buffer.from(JSON.stringify(text)).length);
     }
@@ -85,7 +85,7 @@ describe('text helpers', () => {
       }
     }));
 
-  it('text is shortened with an ellipsis, never inside a character', () => {
+  it('a string is truncated with an ellipsis, never inside a character', () => {
     expect(truncateText('abc', 3)).to.equal('abc');
     expect(truncateText('abcd', 3)).to.equal('abc…');
     expect(truncateText('ab\u{1f600}', 3).isWellFormed()).to.equal(true);
@@ -95,7 +95,7 @@ describe('text helpers', () => {
 describe('the suggestion for a mistyped word', () => {
   const words = ['get', 'set', 'list', 'remove', 'status', 'transfer-leader', 'grant', 'revoke'];
 
-  it('a word with a typing mistake is recognised', () => {
+  it('a word with a typo gets a suggestion', () => {
     for (const [typed, meant] of [
       ['gte', 'get'],
       ['LIST', 'list'],
@@ -110,7 +110,7 @@ describe('the suggestion for a mistyped word', () => {
     }
   });
 
-  it('no word is suggested if none is near', () => {
+  it('no word is suggested if none is similar', () => {
     for (const typed of ['', 'x', 'delete', 'SELECT * FROM', 'é'])
       expect(closestMatch(typed, words), typed).to.equal(undefined);
     expect(closestMatch('x'.repeat(1_000_000), words)).to.equal(undefined);

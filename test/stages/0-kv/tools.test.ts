@@ -38,7 +38,7 @@ describe('standard tools as clients', () => {
   });
   after(() => node.close());
 
-  it('nc -N sends a file of lines and prints every reply, then ends', async function () {
+  it('nc -N sends a file of lines and prints every reply, then exits', async function () {
     if (!isInstalled('nc')) this.skip();
     if (!spawnSync('nc', ['-h'], { encoding: 'utf8' }).stderr.includes('-N')) this.skip(); // another netcat
     const sets = Array.from({ length: 1_000 }, (_, n) => `{"op":"set","key":"/nc/${n}","value":"ä"}\n`);
@@ -52,7 +52,7 @@ describe('standard tools as clients', () => {
     expect(replies[1_000].keys).to.have.length(1_000);
   });
 
-  it('telnet works with typed words and with lines that end with CR LF', async function () {
+  it('telnet works with bare-word commands and with lines that end with CR LF', async function () {
     if (!isInstalled('telnet')) this.skip();
     const typed = 'ping\n{"op":"set","key":"/telnet","value":"hi"}\n{"op":"get","key":"/telnet"}\nquit\n';
     const output = await run('telnet', where, typed);

@@ -3,7 +3,7 @@ import { LineClient } from '../../../tools/shared/line-client.ts';
 import { serveNode } from '../../shared/nodes.ts';
 
 describe('what still breaks at stage 0', () => {
-  it('a restart loses all data, acknowledged changes included', async () => {
+  it('a restart loses all data, acknowledged writes included', async () => {
     const first = await serveNode(0);
     try {
       const client = await LineClient.connect(first.address);

@@ -34,7 +34,7 @@ describe('the client', () => {
     expect((await client.remove({ prefix: '/a/' })).removed).to.equal(2);
   });
 
-  it('an unknown option is refused, so that no misspelt condition is ignored', async () => {
+  it('an unknown option is rejected, so that no misspelt condition is ignored', async () => {
     const misspelt = (options: object) => options as never;
     const calls: readonly (() => unknown)[] = [
       () => client.set('/a', '1', misspelt({ ifMod: 7 })),
@@ -101,7 +101,7 @@ describe('the client', () => {
     }
   });
 
-  it('ping, hello, status and help answer for the node itself', async () => {
+  it('ping, hello, status and help describe the connected node', async () => {
     expect((await client.ping()).pong).to.equal(true);
     expect(await client.hello()).to.include({ name: 'raftline', protocol: 1, node: 'n1' });
     expect((await client.status()).members).to.deep.equal([
@@ -132,7 +132,7 @@ describe('the client', () => {
     await server.close();
   });
 
-  it('requests of one turn of the event loop leave in one write', async () => {
+  it('requests made in one event-loop iteration are sent in one socket write', async () => {
     const server = await startScriptedServer((request, socket) => reply(socket, request.id));
     const other = connect(server.address);
     await other.get('/first');
@@ -154,7 +154,7 @@ describe('the client', () => {
     expect((await client.get('/large')).value).to.equal(large);
   });
 
-  it('a list crosses pages without loss or repetition', async () => {
+  it('a paginated list neither skips nor repeats keys', async () => {
     const names = Array.from({ length: 25 }, (_, n) => `/p/${String(n).padStart(2, '0')}`);
     await Promise.all([...names, '/q/deep/er'].map(name => client.set(name, name)));
     for (const limit of [1, 7, 25, 26]) {
@@ -175,7 +175,7 @@ describe('the client', () => {
     expect(sizes).to.deep.equal([400_000, 400_000, 400_000, 400_000]);
   });
 
-  it('a refused call rejects with a typed error that carries the details of the reply', async () => {
+  it('a failed call rejects with a typed error that carries the details of the reply', async () => {
     await client.set('/app/db', 'pg');
     const error = await failureOf<ClientError>(client.set('/app/db', 'my', { if: { mod: 41 } }));
     expect(error).to.be.instanceOf(RaftlineError);
@@ -186,7 +186,7 @@ describe('the client', () => {
     expect(JSON.parse(error.line ?? '').error.code).to.equal('CONFLICT');
   });
 
-  it('a client refuses invalid requests and addresses without asking a node', async () => {
+  it('a client rejects invalid requests and addresses without contacting a node', async () => {
     const long = await failureOf<ClientError>(client.set('/k', '\u0001'.repeat(500_000)));
     expect(long).to.include({ code: 'LINE_TOO_LONG', definite: true });
     for (const timeout of [0, -1, 1.5, Number.NaN, Number.POSITIVE_INFINITY]) {

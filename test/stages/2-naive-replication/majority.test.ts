@@ -24,14 +24,14 @@ class Leader {
   }
 }
 
-describe('stage 2: a change at the leader', () => {
+describe('stage 2: a write at the leader', () => {
   for (const [nodes, needed] of [
     [2, 1],
     [3, 1],
     [4, 2],
     [5, 2],
   ] as const) {
-    it(`a leader of ${nodes} nodes answers a change when ${needed} of its followers ${needed === 1 ? 'has' : 'have'} written it`, () => {
+    it(`a leader of ${nodes} nodes acknowledges a write when ${needed} of its followers ${needed === 1 ? 'has' : 'have'} written it`, () => {
       const followers = ['n2', 'n3', 'n4', 'n5'].slice(0, nodes - 1);
       const leader = new Leader(followers);
       expect(leader.sent).to.have.length(followers.length);
@@ -45,14 +45,14 @@ describe('stage 2: a change at the leader', () => {
     });
   }
 
-  it('a follower that answers twice counts once', () => {
+  it('a duplicate acknowledgement from a follower counts once', () => {
     const leader = new Leader(['n2', 'n3', 'n4', 'n5']);
     leader.written('n2');
     leader.written('n2');
     expect(leader.answers).to.deep.equal([]);
   });
 
-  it('a change fails when so many followers are lost that no majority can have it', () => {
+  it('a write fails when too many followers are down to form a majority', () => {
     const leader = new Leader(['n2', 'n3']);
     leader.replication.onFollowerDown('n2');
     expect(leader.answers).to.deep.equal([]);

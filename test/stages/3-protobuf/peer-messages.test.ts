@@ -23,7 +23,7 @@ function sent(message: NodeMessage): NodeMessage {
   return raftCodec.decode(header, lines);
 }
 
-describe('messages between nodes in protobuf', () => {
+describe('peer messages in protobuf', () => {
   it('the schema has exactly the message types that nodes send', () => {
     const { variants } = messageTypeOf('PeerMessage');
     expect([...variants.keys()].sort()).to.deep.equal([...Object.keys(MESSAGE_FIELDS), ...OTHERS].sort());
@@ -38,7 +38,7 @@ describe('messages between nodes in protobuf', () => {
       expect(fields?.sort()).to.deep.equal([...numbers, ...flags, ...texts, ...Object.keys(optional)].sort());
     });
 
-    it(`${type} is decoded as it was encoded, with the smallest and largest numbers`, () => {
+    it(`${type} survives an encoding round trip, with the smallest and largest numbers`, () => {
       for (const number of [0, 1, Number.MAX_SAFE_INTEGER - 1]) {
         const samples = { number, string: 'ö', boolean: true };
         const content = [
@@ -54,7 +54,7 @@ describe('messages between nodes in protobuf', () => {
     });
   }
 
-  it('an unknown field of a forwarded request is kept, so that the request is refused', () => {
+  it('an unknown field of a forwarded request is kept, so that the request is rejected', () => {
     const part = (number: number, content: Buffer | string) =>
       Buffer.concat([Buffer.from([number * 8 + 2, content.length]), Buffer.from(content)]);
     const forwarded = (set: Buffer[]) => part(1, part(15, part(3, part(2, Buffer.concat(set)))));
@@ -67,7 +67,7 @@ describe('messages between nodes in protobuf', () => {
     expect(check(second)).to.throw(/set has no field "SetRequest has no field number 15/);
   });
 
-  it('the parts of a message are found, whatever their lengths', () => {
+  it('a protobuf message is split into its parts, whatever their lengths', () => {
     for (const length of [0, 1, 127, 128, 300, 16_383, 16_384, 2_097_152]) {
       const content = Buffer.alloc(length, 'x');
       const bytes = Buffer.from(
@@ -101,7 +101,7 @@ describe('messages between nodes in protobuf', () => {
     });
   });
 
-  it('a forwarded request and its reply are decoded as they were encoded', () => {
+  it('a forwarded request and its reply survive an encoding round trip', () => {
     const request = {
       op: 'txn',
       if: [{ key: '/a', mod: 3 }],

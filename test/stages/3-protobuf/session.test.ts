@@ -150,7 +150,7 @@ function steady(value: unknown): unknown {
   );
 }
 
-describe('the same requests over gRPC and over lines', function () {
+describe('the same requests over gRPC and the line protocol', function () {
   this.timeout(60_000);
   const answers = new Map<TransportName | 'calls', unknown[]>();
   const watched = new Map<TransportName, unknown[]>();
@@ -255,12 +255,12 @@ describe('the same requests over gRPC and over lines', function () {
 
   for (const [at, [op, fields]] of SESSION.entries()) {
     const words = JSON.stringify(fields);
-    it(`both transports give the same answer to ${op} ${words.length > 60 ? `${words.slice(0, 60)}…` : words}`, () => {
+    it(`both transports give the same reply to ${op} ${words.length > 60 ? `${words.slice(0, 60)}…` : words}`, () => {
       expect(answers.get('grpc')?.[at]).to.deep.equal(answers.get('lines')?.[at]);
     });
   }
 
-  it('generic gRPC calls without checks in the client give the same answers as lines', () => {
+  it('generic gRPC calls without client-side validation get the same replies as the line protocol', () => {
     const calls = answers.get('calls') ?? [];
     const said = calls.flatMap((answer, at) => (answer === undefined ? [] : [{ at, answer }]));
     expect(said).to.have.length.greaterThan(55);

@@ -30,7 +30,7 @@ describe('stage 4: the consistency check of AppendEntries (§5.3)', () => {
     return state.ready().answers.map(({ message }) => message);
   }
 
-  it('a follower rejects an empty append whose previous entry has another term, and commits nothing', () => {
+  it('a follower rejects an empty AppendEntries whose previous entry has another term, and commits nothing', () => {
     const state = follower();
     expect(repliesTo(state, { prevIndex: 3, prevTerm: 3, commit: 3 })).to.deep.equal([
       { type: 'append-refused', term: 3, prevIndex: 3, hint: 3, hintTerm: 2 },
@@ -38,20 +38,20 @@ describe('stage 4: the consistency check of AppendEntries (§5.3)', () => {
     expect(state.commitIndex).to.equal(2);
   });
 
-  it('a follower rejects an empty append whose previous entry it lacks', () => {
+  it('a follower rejects an empty AppendEntries whose previous entry it lacks', () => {
     expect(repliesTo(follower(), { prevIndex: 4, prevTerm: 2 })).to.deep.equal([
       { type: 'append-refused', term: 3, prevIndex: 4, hint: 3, hintTerm: 2 },
     ]);
   });
 
-  it('a follower stops if an append contradicts the very last entry that it has committed', () => {
+  it('a follower stops if an AppendEntries contradicts its last committed entry', () => {
     const entries = [{ index: 2, term: 3, command: 'x', size: 64 }];
     expect(() => repliesTo(follower(), { prevIndex: 1, prevTerm: 1, entries })).to.throw(
       CommittedEntryConflictError,
     );
   });
 
-  it('an append from before the base of the log gets one reply, which acknowledges the commit index', () => {
+  it('an AppendEntries from before the base of the log gets one reply, which acknowledges the commit index', () => {
     const state = new State({ ...initialState(), ...AFTER_SNAPSHOT });
     expect(repliesTo(state, { prevIndex: 2, prevTerm: 1 })).to.deep.equal([
       { type: 'appended', term: 1, match: 5 },
@@ -74,7 +74,7 @@ describe('stage 4: where a leader resumes replication', () => {
     expect(node.state.progress.get('n2')?.mode).to.equal('stream');
   });
 
-  it('without snapshots, a follower that needs a compacted entry is a broken invariant', () => {
+  it('without snapshots, a follower that needs a compacted entry violates an invariant', () => {
     const node = leader(0, AFTER_SNAPSHOT);
     expect(() => node.receive('n2', { type: 'append-refused', prevIndex: 5, hint: 0, hintTerm: 0 })).to.throw(
       'a follower needs entry 1,',
@@ -95,7 +95,7 @@ describe('stage 4: flow control (thesis §10.2.2)', () => {
     return appends;
   }
 
-  it('at most 128 appends are in flight to one follower', () => {
+  it('at most 128 AppendEntries messages are in flight to one follower', () => {
     expect(appendsInFlight(140, 64)).to.equal(128);
   });
 
@@ -120,7 +120,7 @@ describe('stage 4: entries that the leader has only on its disk', () => {
     return node.sent('append', 'n2').map(({ stored }) => stored);
   }
 
-  it('the host reads at most 4,096 entries for one append, and one batch at a time', () => {
+  it('the host reads at most 4,096 entries for one AppendEntries, and one batch at a time', () => {
     const node = leaderWithout(4_500);
     expect(diskReadsAfter(node, 10)).to.deep.equal([{ from: 11, to: 4_106 }]);
     expect(node.sent('append', 'n2')).to.deep.equal([]);

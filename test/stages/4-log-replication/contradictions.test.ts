@@ -7,7 +7,7 @@ import {
 } from '../../../src/raft/safety-errors.ts';
 
 describe('stage 4: the errors that stop a node', () => {
-  it('each error is printed with its own name and the node that stops', () => {
+  it('each fatal error is printed with its name and the id of the node', () => {
     const errors = [
       new CommittedEntryConflictError('n1', 'n2', { index: 1, term: 1 }, 1),
       new TwoLeadersError('n1', 'n2', 1),

@@ -48,7 +48,7 @@ describe('the fixed leader of stages 4 and 5', () => {
       await run(6, [A]);
     });
 
-    it(`stage ${stage} refuses to start on a log of another fixed leader`, async () => {
+    it(`stage ${stage} refuses to start on a log written under another fixed leader`, async () => {
       // A new cluster begins only when all its nodes have answered.
       const b = startNode(stage, {
         id: 'b',

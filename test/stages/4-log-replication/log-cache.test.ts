@@ -62,7 +62,7 @@ describe('stage 4: the log in memory', () => {
     expect(log.findConflictByTerm(6, 1)).to.equal(5);
   });
 
-  it('reading a range that has left memory is a broken invariant', () => {
+  it('reading a range that was evicted from memory violates an invariant', () => {
     const log = logOf(10, 10);
     log.shrinkCache(5, 10);
     expect(() => log.range(5, 10)).to.throw('entry 5 is not in memory');
@@ -74,13 +74,13 @@ describe('stage 4: the log in memory', () => {
     expect([below.cachedBytes, over.cachedBytes]).to.deep.equal([124, 100]);
   });
 
-  it('replicated entries leave the cache only when it holds 256 KiB', () => {
+  it('replicated entries are evicted from the cache only when it holds 256 KiB', () => {
     const [below, enough] = [logOf(255, KIB), logOf(256, KIB)];
     for (const log of [below, enough]) log.evictThrough(200);
     expect([below.firstCachedIndex, enough.firstCachedIndex]).to.deep.equal([1, 201]);
   });
 
-  it('an index or a term is a safe integer that is not negative', () => {
+  it('an index or a term must be a non-negative safe integer', () => {
     expect([0, 1, -1, 1.5, 2 ** 53, '1', null].filter(isNonNegativeInteger)).to.deep.equal([0, 1]);
   });
 });
@@ -104,7 +104,7 @@ describe('stage 4: the entries that a node keeps in memory', () => {
     return state.log.firstCachedIndex;
   }
 
-  it('a follower drops the entries that it has applied', () => {
+  it('a follower evicts applied entries from memory', () => {
     expect(firstCached(64 * KIB, 12)).to.equal(13);
   });
 

@@ -16,7 +16,7 @@ describe('stage 4: the log', () => {
     expect([log.termAt(0), log.termAt(-1), log.termAt(10)]).to.deep.equal([0, undefined, undefined]);
   });
 
-  it('a log that begins behind a snapshot knows the terms from there on', () => {
+  it('a log that starts after a snapshot knows the terms from the snapshot index on', () => {
     const log = new Log({ index: 5, term: 3 }, [entry(6, 3), entry(7, 4)]);
     expect([4, 5, 6, 7, 8].map(index => log.termAt(index))).to.deep.equal([undefined, 3, 3, 4, undefined]);
     expect(() => log.truncate(5)).to.throw('broken invariant');
@@ -38,7 +38,7 @@ describe('stage 4: the log', () => {
     });
   }
 
-  it('the search for the last entry within an index and a term finds the same as a linear search', () => {
+  it('the search for the last entry at or below an index and a term agrees with a linear search', () => {
     const log = new Log({ index: 0, term: 0 }, diskWith(terms).entries);
     for (let index = 0; index <= 12; index += 1) {
       for (let term = 0; term <= 8; term += 1) {
@@ -60,7 +60,7 @@ describe('stage 4: the log', () => {
     expect(indexes(10, 12, 1_000)).to.deep.equal([]);
   });
 
-  it('the cache drops old entries beyond its byte limit, but keeps entries that are not applied yet', () => {
+  it('the cache evicts old entries beyond its byte limit, but keeps entries that are not applied yet', () => {
     const log = new Log({ index: 0, term: 0 }, diskWith(terms, { size: 10 }).entries);
     log.shrinkCache(4, 20);
     expect(log.firstCachedIndex).to.equal(5);
@@ -75,7 +75,7 @@ describe('stage 4: the log', () => {
     expect(log.cachedEntries(3, 3, 100).map(({ term }) => term)).to.deep.equal([8]);
   });
 
-  it('the cache drops entries that every node has, once they are a large part of it', () => {
+  it('the cache evicts entries that every node has, once they are a large part of it', () => {
     const log = new Log({ index: 0, term: 0 }, diskWith(terms, { size: 100_000 }).entries);
     log.evictThrough(3);
     expect(log.firstCachedIndex).to.equal(1);
@@ -106,7 +106,7 @@ describe('stage 4: a quorum', () => {
     }
   });
 
-  it('a quorum has reached the highest index that more than half of its voters have', () => {
+  it('the quorum index is the highest index that a majority of voters have', () => {
     const numbers: Readonly<Record<string, number>> = { n1: 9, n2: 3, n3: 7, n4: 5, n5: 1 };
     const reached = [1, 2, 3, 4, 5].map(count =>
       new Quorum(ids.slice(0, count)).majorityValue(id => numbers[id] ?? 0),
@@ -120,7 +120,7 @@ describe('stage 4: a quorum', () => {
     expect(quorum.isMajorityImpossible(id => id === 'n1' || id === 'n2')).to.equal(true);
   });
 
-  it('a quorum without voters never agrees', () => {
+  it('a quorum without voters is never reached', () => {
     expect(new Quorum([]).hasMajority(() => true)).to.equal(false);
     expect(new Quorum([]).majorityValue(() => 5)).to.equal(0);
   });

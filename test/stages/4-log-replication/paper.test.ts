@@ -74,14 +74,14 @@ class Server {
   }
 }
 
-describe('stage 4: the rules of the paper for followers', () => {
-  it('a follower refuses entries if it has no entry before them (Figure 2, AppendEntries 2)', () => {
+describe('stage 4: the Raft paper’s rules for followers', () => {
+  it('a follower rejects AppendEntries if it has no entry at prevLogIndex (Figure 2, AppendEntries 2)', () => {
     const server = new Server([1, 1]);
     expect(server.receive(3, 1, [1])).to.include({ type: 'append-refused', prevIndex: 3 });
     expect(server.terms).to.deep.equal([1, 1]);
   });
 
-  it('a follower refuses entries if its entry before them has another term (Figure 2, AppendEntries 2)', () => {
+  it('a follower rejects AppendEntries if its entry at prevLogIndex does not match prevLogTerm (Figure 2, AppendEntries 2)', () => {
     const server = new Server([1, 1, 2]);
     expect(server.receive(3, 3, [3])).to.include({ type: 'append-refused', prevIndex: 3 });
     expect(server.terms).to.deep.equal([1, 1, 2]);
@@ -130,7 +130,7 @@ describe('stage 4: the rules of the paper for followers', () => {
     expect(server.terms).to.deep.equal([1, 1, 2, 2]);
   });
 
-  it('a late message whose entries are all in the log removes nothing behind them (Figure 2, AppendEntries 3)', () => {
+  it('a stale AppendEntries whose entries are all in the log truncates nothing (Figure 2, AppendEntries 3)', () => {
     const server = new Server([1, 1, 1, 1]);
     expect(server.receive(0, 0, [1, 1])).to.include({ type: 'appended', match: 2 });
     expect(server.terms).to.deep.equal([1, 1, 1, 1]);
@@ -144,7 +144,7 @@ describe('stage 4: the rules of the paper for followers', () => {
     expect(server.state.commitIndex).to.equal(2);
   });
 
-  it('a follower commits no entry that the message has not checked (Figure 2, AppendEntries 5)', () => {
+  it('a follower commits no entry beyond the last one in the AppendEntries (Figure 2, AppendEntries 5)', () => {
     const server = new Server([1, 2, 2], { term: 3 });
     server.receive(1, 1, [], 3);
     expect(server.state.commitIndex).to.equal(1);
@@ -168,14 +168,14 @@ describe('stage 4: the rules of the paper for followers', () => {
     expect(answers).to.have.length(1);
   });
 
-  it('a refusal tells the leader where to continue, a whole term back (§5.3)', () => {
+  it('a rejection carries a hint that lets the leader skip a whole conflicting term (§5.3)', () => {
     const server = new Server([1, 1, 2, 2, 2, 3, 3], { term: 4 });
     expect(server.receive(7, 2, [4])).to.include({ hint: 5, hintTerm: 2 });
     expect(server.receive(20, 4, [4])).to.include({ hint: 7, hintTerm: 3 });
   });
 });
 
-describe('stage 4: the rules of the paper for leaders', () => {
+describe('stage 4: the Raft paper’s rules for leaders', () => {
   it('a new leader first assumes that every log is as long as its own (Figure 2, nextIndex)', () => {
     const server = new Server([1, 1, 1]).lead();
     expect(server.sent('n2')[0]).to.include({ prevIndex: 3, prevTerm: 1 });
@@ -186,7 +186,7 @@ describe('stage 4: the rules of the paper for leaders', () => {
     expect([...server.state.progress.values()].map(({ matchIndex: match }) => match)).to.deep.equal([0, 0]);
   });
 
-  it('a leader that is elected again forgets the progress of its followers (Figure 2, “reinitialized after election”)', () => {
+  it('a re-elected leader resets the progress of its followers (Figure 2, “reinitialized after election”)', () => {
     const server = new Server([1, 1, 1]).lead();
     server.acknowledge('n2', 2);
     server.lead();
@@ -206,7 +206,7 @@ describe('stage 4: the rules of the paper for leaders', () => {
     expect(server.terms).to.deep.equal([1, 1, 4, 4]);
   });
 
-  it('a leader sends each follower the entries that it lacks, and names the one before (Figure 2, leaders)', () => {
+  it('a leader sends each follower the entries that it lacks, with prevLogIndex and prevLogTerm (Figure 2, leaders)', () => {
     const server = new Server([1, 2], { term: 3 }).lead();
     server.acknowledge('n2', 1);
     server.propose();
@@ -215,14 +215,14 @@ describe('stage 4: the rules of the paper for leaders', () => {
     expect(append?.entries.map(({ index }) => index)).to.deep.equal([3]);
   });
 
-  it('an old acknowledgement does not reduce the known progress of a follower (Figure 2, matchIndex)', () => {
+  it('a stale acknowledgement does not lower the matchIndex of a follower (Figure 2, matchIndex)', () => {
     const server = new Server([1, 1, 1]).lead();
     server.acknowledge('n2', 3);
     server.acknowledge('n2', 1);
     expect(server.state.progress.get('n2')?.matchIndex).to.equal(3);
   });
 
-  it('after a refusal, a leader goes back in the log and tries again (Figure 2, leaders)', () => {
+  it('after a rejection, a leader decrements nextIndex and retries (Figure 2, leaders)', () => {
     const server = new Server([1, 1, 2, 2, 3], { term: 3 }).lead();
     server.sent('n2');
     const refusal = { type: 'append-refused', term: 3, prevIndex: 5, hint: 2, hintTerm: 1 } as const;
@@ -232,7 +232,7 @@ describe('stage 4: the rules of the paper for leaders', () => {
     expect(append?.entries.map(({ index }) => index)).to.deep.equal([3, 4, 5]);
   });
 
-  it('an old refusal does not change the known progress of a follower', () => {
+  it('a stale rejection does not change the progress of a follower', () => {
     const server = new Server([1, 1, 1]).lead();
     server.sent('n2');
     server.acknowledge('n2', 3);
@@ -241,7 +241,7 @@ describe('stage 4: the rules of the paper for leaders', () => {
     expect(server.state.progress.get('n2')).to.include({ next: 4, match: 3, mode: 'stream' });
   });
 
-  it('a leader sends one message at a time until the logs match, and then without waiting (thesis §10.2.2)', () => {
+  it('a leader probes with one message at a time until the logs match, and then pipelines (thesis §10.2.2)', () => {
     const server = new Server([1]).lead();
     expect(server.sent('n2')).to.have.length(1);
     server.propose();
@@ -289,7 +289,7 @@ describe('stage 4: the rules of the paper for leaders', () => {
     expect(server.state.commitIndex).to.equal(2);
   });
 
-  it('a leader commits no entry of an earlier term by counting (§5.4.2)', () => {
+  it('a leader commits no entry of an earlier term by counting replicas (§5.4.2)', () => {
     const server = new Server([1, 2, 2], { term: 4, commit: 1 }).lead();
     server.acknowledge('n2', 3);
     server.acknowledge('n3', 3);
@@ -317,7 +317,7 @@ describe('stage 4: the rules of the paper for leaders', () => {
   });
 });
 
-describe('stage 4: the rules of the paper for a whole cluster', () => {
+describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
   const make = (disks = {}) =>
     new CoreCluster({ nodes: NODES, disks, make: beginning => new Raft(beginning, 'n1') });
 
@@ -370,7 +370,7 @@ describe('stage 4: the rules of the paper for a whole cluster', () => {
     expect(cluster.applied('n3')).to.deep.equal(['a', 'b', 'c']);
   });
 
-  it('a duplicated message has the effect of a single one (§5.5)', () => {
+  it('a duplicated message is idempotent (§5.5)', () => {
     const cluster = make();
     cluster.propose('n1', 'a');
     cluster.duplicate('n1', 'n2');

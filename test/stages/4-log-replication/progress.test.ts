@@ -15,11 +15,11 @@ function streaming(): Progress {
 const EMPTY_WINDOW = { inFlight: 0, inFlightBytes: 0, silence: 0, isWaiting: false };
 
 describe('stage 4: the progress of a follower', () => {
-  it('a new follower counts as active, with memory to spare, until it is known otherwise', () => {
+  it('a new follower is assumed to be active and to have free memory', () => {
     expect(new Progress(1)).to.include({ isActive: true, wasActive: true, isFull: false });
   });
 
-  it('an acknowledgement frees the window only of the messages that it covers', () => {
+  it('an acknowledgement frees only the in-flight messages that it covers', () => {
     const progress = streaming();
     expect(progress).to.include({ inFlight: 2, inFlightBytes: 107, next: 31 });
     progress.acknowledge(29);
@@ -33,19 +33,19 @@ describe('stage 4: the progress of a follower', () => {
     expect(progress).to.include({ inFlight: 3, inFlightBytes: 1_107, next: 41, isWaiting: false });
   });
 
-  it('probing empties the window, and never goes back beyond the acknowledged entries', () => {
+  it('probing empties the in-flight window, and never goes back beyond the acknowledged entries', () => {
     const progress = streaming();
     progress.becomeProbe(1);
     expect(progress).to.include({ ...EMPTY_WINDOW, mode: 'probe', next: 11 });
   });
 
-  it('the start of a snapshot empties the window, and takes back the entries in flight', () => {
+  it('starting a snapshot transfer empties the in-flight window, and treats its entries as unsent', () => {
     const progress = streaming();
     progress.becomeSnapshot({ snapshot: { index: 50, term: 1 }, offset: 0, next: 0, retries: 0 });
     expect(progress).to.include({ ...EMPTY_WINDOW, mode: 'snapshot', next: 11 });
   });
 
-  it('the best successor is eligible, then active, then has the longest log', () => {
+  it('a successor is chosen by eligibility, then recent activity, then log length', () => {
     const nodes: [id: string, isActive: boolean, match: number][] = [
       ['silent', false, 9],
       ['short', true, 2],

@@ -16,12 +16,12 @@ function node(): State {
 
 const entry = (index: number, command: string): Entry => ({ index, term: 3, command, size: 64 });
 
-describe('stage 4: what a node asks its host to write', () => {
+describe('stage 4: what a Ready asks the host to persist', () => {
   it('a node that has just started has nothing to write', () => {
     expect(node().ready()).to.deep.include({ mark: 0, vote: undefined, commit: undefined, entries: [] });
   });
 
-  it('a vote is written once, and an idle turn starts no batch', () => {
+  it('a vote is written once, and an idle Ready cycle starts no batch', () => {
     const state = node();
     state.setTermAndVote(4, 'n1');
     expect(state.ready()).to.deep.include({ mark: 1, vote: { term: 4, votedFor: 'n1' } });
@@ -41,7 +41,7 @@ describe('stage 4: what a node asks its host to write', () => {
     expect(state.ready().entries).to.deep.equal([entry(4, 'kept')]);
   });
 
-  it('a node forgets its leader in a new term, but not when it votes in the same term', () => {
+  it('a node clears its leader in a new term, but not when it votes in the same term', () => {
     const state = node();
     state.leader = 'n1';
     state.setTermAndVote(3, 'n1');

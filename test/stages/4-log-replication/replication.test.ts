@@ -26,7 +26,7 @@ describe('stage 4: replication beyond the paper', () => {
     expect(cluster.applied('n1')).to.deep.equal(['1:1', '2:1', '3:1']);
   });
 
-  it('a node refuses to start with another fixed leader than before', () => {
+  it('a node refuses to restart with a different fixed leader', () => {
     const cluster = clusterOf();
     cluster.propose('n1', 'a');
     cluster.deliverAll();

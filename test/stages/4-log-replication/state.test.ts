@@ -51,13 +51,13 @@ describe('stage 4: the invariants of a node', () => {
     expect(() => new State(beginning({ commit: 4 }))).to.throw('broken invariant');
   });
 
-  it('a lower commit index than the known one is ignored', () => {
+  it('a commit index below the current one is ignored', () => {
     const state = new State(beginning());
     state.commitTo(1);
     expect(state.commitIndex).to.equal(2);
   });
 
-  it('the host gets each piece of a snapshot once', () => {
+  it('the host gets each snapshot chunk once', () => {
     const state = new State(beginning());
     const piece = { lastIndex: 9, lastTerm: 3, offset: 0, piece: [], bytes: 0, hash: '' };
     state.receiveChunk({ type: 'install', term: 3, ...piece });
@@ -71,7 +71,7 @@ describe('stage 4: the invariants of a node', () => {
     expect(peers).to.deep.equal(['__proto__', 'constructor']);
   });
 
-  it('the log has no entry of a later term than that of the node', () => {
+  it('no log entry has a term above the current term', () => {
     expect(() => new State(beginning({ vote: { term: 2, votedFor: null } }))).to.throw('broken invariant');
   });
 
@@ -81,7 +81,7 @@ describe('stage 4: the invariants of a node', () => {
     expect(() => state.append([{ index: 4, term: 2, command: 'x', size: 64 }])).to.throw('broken invariant');
   });
 
-  it('committed entries are handed out once and in order, and the next only when those are applied', () => {
+  it('committed entries are handed out once and in order, each batch only after the previous one is applied', () => {
     const state = new State(beginning());
     expect(state.ready().committed.map(({ index }) => index)).to.deep.equal([1, 2]);
     state.commitTo(3);
@@ -106,7 +106,7 @@ describe('stage 4: the invariants of a node', () => {
     expect(state.durableIndex).to.equal(4);
   });
 
-  it('an entry that was replaced within the same turn is never written', () => {
+  it('an entry that was replaced within the same Ready cycle is never written', () => {
     const state = new State(beginning({ vote: { term: 4, votedFor: null } }));
     state.append([{ index: 4, term: 3, command: 'old', size: 64 }]);
     state.truncate(3);
@@ -114,7 +114,7 @@ describe('stage 4: the invariants of a node', () => {
     expect(state.ready().entries.map(({ command }) => command)).to.deep.equal(['new']);
   });
 
-  it('the latest configuration in the log counts at once, and no longer if its entry is truncated (§6)', () => {
+  it('the latest configuration in the log takes effect at once, and is reverted if its entry is truncated (§6)', () => {
     const state = new State(beginning({ configuration: configurationWithVoters(['n1', 'n2']) }));
     const configure = (index: number, ids: readonly string[]) => ({
       index,

@@ -13,14 +13,14 @@ for (const { number, make } of RAFT_STAGES) {
   const entries = [{ index: 1, term: 1, command: 'x', size: 64 }];
 
   describe(`the wiring of stage ${number}`, () => {
-    it('a follower never commits by counting, even as the only voter', () => {
+    it('a follower never commits by counting replicas, even as the only voter', () => {
       const node = start('n2', initialState([], { voters: ['n1'] }));
       node.receive('n2', { ...append, term: 1, entries });
       node.turn();
       expect(node.state).to.include({ durable: 1, commit: 0 });
     });
 
-    it('an append from an earlier term is not applied to the log', () => {
+    it('an AppendEntries from an earlier term does not change the log', () => {
       const node = start('n2', initialState([], { term: 1 }));
       node.receive('n2', { ...append, term: 0, entries });
       expect(node.state.log.last.index).to.equal(0);
@@ -31,7 +31,7 @@ for (const { number, make } of RAFT_STAGES) {
       expect([state.hasQuorum, raft.membership.isRemoved]).to.deep.equal([true, false]);
     });
 
-    it('a change of the members is appended with a size that grows with their number', () => {
+    it('the size of a configuration entry grows with the number of members', () => {
       const node = number < 6 ? start('n1') : start('n1').lead();
       const configuration = { ...configurationWithVoters(['n1', 'n2', 'n3']), origin: 'abc' };
       node.raft.membership.proposeChange(configuration, false);
@@ -46,7 +46,7 @@ for (const { number, make } of RAFT_STAGES) {
       return;
     }
 
-    it('a new leader sends its no-op before that is durable, and a heartbeat with it', () => {
+    it('a new leader sends its no-op and a heartbeat before the no-op is durable', () => {
       expect(start('n1').elect().turn('n2')).to.deep.equal([
         {
           ...append,
@@ -57,7 +57,7 @@ for (const { number, make } of RAFT_STAGES) {
       ]);
     });
 
-    it('a leader stays while it hears a majority, and steps down when it does not', () => {
+    it('a leader steps down only when it stops hearing from a majority', () => {
       const node = start('n1').lead();
       node.tick(3 * DEFAULT_TIMING.electionTicks, ['n2']);
       expect(node.state).to.include({ role: 'leader', term: 1 });
@@ -65,13 +65,13 @@ for (const { number, make } of RAFT_STAGES) {
       expect(node.state).to.include({ role: 'follower', term: 1, hasQuorum: true });
     });
 
-    it('a leader tells the target of a transfer to start an election', () => {
+    it('a leader sends TimeoutNow to the target of a transfer', () => {
       const node = start('n1').lead();
       node.raft.election.transferLeadership('n2');
       expect(node.turn('n2')).to.deep.equal([{ type: 'timeout-now', term: 1 }]);
     });
 
-    it('a leader that is deposed within a turn grants none of the reads of that turn', () => {
+    it('a leader that is deposed during a Ready cycle confirms none of that cycle’s reads', () => {
       const node = start('n1', initialState([], { voters: ['n1'] })).lead();
       node.turn();
       node.raft.heartbeats.requestReadIndex(1);

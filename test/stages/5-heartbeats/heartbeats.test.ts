@@ -11,15 +11,15 @@ function start(leader: string, voters = ['n1', 'n2', 'n3']): ScriptedNode<Raft> 
   return node;
 }
 
-describe('stage 5: what heartbeats tell a node', () => {
-  it('only a message from the leader ends its silence', () => {
+describe('stage 5: what a node learns from heartbeats', () => {
+  it('only a message from the leader resets the time since last leader contact', () => {
     const node = start('n2');
     node.tick(3);
     node.receive('n3', { type: 'read-index', number: 1 });
     expect(node.raft.heartbeats.ticksSinceLeader).to.equal(3);
   });
 
-  it('a leader reports no silence', () => {
+  it('a leader reports no time since last leader contact', () => {
     expect(start('n1').raft.heartbeats.ticksSinceLeader).to.equal(undefined);
   });
 
@@ -30,7 +30,7 @@ describe('stage 5: what heartbeats tell a node', () => {
     expect(node.turn()).to.deep.equal([{ type: 'heartbeat-answer', term: 1, round: 4, full: true }]);
   });
 
-  it('a leader considers a follower full until a reply omits that', () => {
+  it('a leader considers a follower out of memory until a reply omits the flag', () => {
     const node = start('n1');
     node.receive('n2', { type: 'heartbeat-answer', round: 1, full: true });
     expect(node.state.progress.get('n2')?.isFull).to.equal(true);
@@ -54,7 +54,7 @@ describe('stage 5: what heartbeats tell a node', () => {
     expect(node.reads).to.deep.equal([]);
   });
 
-  it('a commit index needs no append of its own while entries are in flight, or after a heartbeat carried it', () => {
+  it('a new commit index needs no separate AppendEntries while entries are in flight, or after a heartbeat carried it', () => {
     const node = start('n1', ['n1', 'n2', 'n3', 'n4', 'n5']);
     node.acknowledge('n2');
     node.propose(1);

@@ -41,7 +41,7 @@ describe('stage 5: heartbeats', () => {
     }
   });
 
-  it('a heartbeat brings the commit index to a follower that missed it', () => {
+  it('a heartbeat carries the commit index to a follower that missed it', () => {
     const cluster = ledCluster();
     cluster.propose('n1', 'a');
     cluster.deliverRound();
@@ -66,7 +66,7 @@ describe('stage 5: heartbeats', () => {
     expect(heartbeat).to.include({ commit: 0 });
   });
 
-  it('a follower knows how long its leader has been silent', () => {
+  it('a follower tracks the time since it last heard from its leader', () => {
     const cluster = ledCluster();
     cluster.tick('n2', 7);
     expect(cluster.core('n2').heartbeats?.ticksSinceLeader).to.equal(7);
@@ -97,7 +97,7 @@ describe('stage 5: lost messages', () => {
     );
   });
 
-  it('a leader sends lost entries again after an election timeout without an answer (§5.3)', () => {
+  it('a leader resends lost entries after an election timeout without a reply (§5.3)', () => {
     const cluster = ledCluster();
     cluster.propose('n1', 'a', 'b');
     cluster.drop('n1', 'n2');
@@ -108,7 +108,7 @@ describe('stage 5: lost messages', () => {
     expect(cluster.applied('n2')).to.deep.equal(['a', 'b']);
   });
 
-  it('a follower refuses the message behind a lost one, and then gets all entries', () => {
+  it('a follower rejects an AppendEntries after a gap, then catches up', () => {
     const cluster = ledCluster();
     cluster.propose('n1', 'a');
     cluster.drop('n1', 'n2');
@@ -130,14 +130,14 @@ describe('stage 5: lost messages', () => {
 });
 
 describe('stage 5: the quorum of a leader (thesis §6.2)', () => {
-  it('a leader that hears no majority for an election timeout has no quorum', () => {
+  it('a leader that hears from no majority for an election timeout has no quorum', () => {
     const cluster = ledCluster();
     cluster.isolate('n1');
     cluster.tick('n1', 2 * cluster.timing.electionTicks);
     expect(cluster.core('n1').state.hasQuorum).to.equal(false);
   });
 
-  it('a leader has a quorum again when a majority answers', () => {
+  it('a leader regains its quorum when a majority responds', () => {
     const cluster = ledCluster();
     cluster.isolate('n1');
     cluster.tick('n1', 2 * cluster.timing.electionTicks);
@@ -161,7 +161,7 @@ describe('stage 5: the quorum of a leader (thesis §6.2)', () => {
 });
 
 describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
-  it('a read is answered when a majority has answered a heartbeat round that began after it', () => {
+  it('a read is confirmed when a majority has acknowledged a heartbeat round that started after it', () => {
     const cluster = ledCluster();
     cluster.read('n1', 1);
     expect(cluster.grantedReads('n1')).to.deep.equal([]);
@@ -171,7 +171,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     expect(cluster.grantedReads('n1')).to.deep.equal([{ number: 1, index: 0 }]);
   });
 
-  it('a round that began before a read does not confirm it', () => {
+  it('a round that started before a read does not confirm it', () => {
     const cluster = ledCluster();
     cluster.read('n1', 1);
     cluster.deliverRound();
@@ -180,7 +180,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     expect(cluster.grantedReads('n1').map(({ number }) => number)).to.deep.equal([1]);
   });
 
-  it('an answer to a later round also confirms earlier reads', () => {
+  it('a reply to a later round also confirms earlier reads', () => {
     const cluster = ledCluster();
     cluster.read('n1', 1);
     cluster.drop('n1', 'n2');
@@ -199,7 +199,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     expect(cluster.grantedReads('n1')).to.deep.equal([{ number: 1, index: 2 }]);
   });
 
-  it('the leader of a one-node cluster answers reads at once', () => {
+  it('the leader of a one-node cluster serves reads at once', () => {
     const cluster = ledCluster(['n1']);
     cluster.propose('n1', 'a');
     cluster.read('n1', 1);
@@ -218,7 +218,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     expect(cluster.grantedReads('n2')).to.deep.equal([{ number: 7, index: 1 }]);
   });
 
-  it('a leader that hears no majority answers no read', () => {
+  it('a leader without a quorum serves no read', () => {
     const cluster = ledCluster();
     cluster.isolate('n1');
     cluster.read('n1', 1);
@@ -226,7 +226,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     expect(cluster.grantedReads('n1')).to.deep.equal([]);
   });
 
-  it('a leader that hears no majority drops its pending reads', () => {
+  it('a leader without a quorum drops its pending reads', () => {
     const cluster = ledCluster();
     cluster.isolate('n1');
     cluster.read('n1', 1);
@@ -256,7 +256,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     expect(cluster.grantedReads('n1')).to.deep.equal([{ number: 1, index: 2 }]);
   });
 
-  it('a leader that cannot answer yet keeps only the latest read request of each node', () => {
+  it('a leader that cannot serve reads yet keeps only the latest ReadIndex request of each node', () => {
     const disk = diskWith([1, 1], { vote: 'n1' });
     const cluster = new CoreCluster({
       nodes: NODES,

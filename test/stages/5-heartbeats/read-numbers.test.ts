@@ -46,8 +46,8 @@ function numbersOfFirstReads(dice: number): readonly number[] {
   return sent.flatMap(message => (message.type === 'read-index' ? [message.number] : []));
 }
 
-describe('stage 5: read request numbers', () => {
-  it('a restarted node numbers its reads differently, so that a late answer confirms none of them', () => {
+describe('stage 5: ReadIndex request ids', () => {
+  it('a restarted node uses new read ids, so that a late reply confirms none of its reads', () => {
     const before = numbersOfFirstReads(0.2);
     const after = numbersOfFirstReads(0.7);
     expect(before).to.have.length(3);

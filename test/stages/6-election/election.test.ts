@@ -26,7 +26,7 @@ describe('stage 6: votes and terms', () => {
     expect(node.state).to.include({ role: 'follower', term: 7 });
   });
 
-  it('a node that knows the leader of its term gives no vote in that term', () => {
+  it('a node that knows the leader of its term grants no vote in that term', () => {
     const node = start();
     node.receive('n2', { ...HEARTBEAT, term: 1 });
     node.receive('n3', REQUEST);
@@ -39,7 +39,7 @@ describe('stage 6: votes and terms', () => {
     expect(node.state.role).to.equal('follower');
   });
 
-  it('a vote request of a rival does not erase its rejection', () => {
+  it('a RequestVote from a rival candidate does not erase that rival’s rejection', () => {
     const node = start().campaign();
     node.receive('n2', { type: 'vote', pre: false, granted: false });
     node.receive('n2', REQUEST);
@@ -47,7 +47,7 @@ describe('stage 6: votes and terms', () => {
     expect(node.state.role).to.equal('follower');
   });
 
-  it('a follower without a leader sends its reads nowhere', () => {
+  it('a follower without a leader sends no ReadIndex request', () => {
     const node = start();
     node.raft.heartbeats.requestReadIndex(1);
     expect(node.turn()).to.deep.equal([]);
@@ -55,7 +55,7 @@ describe('stage 6: votes and terms', () => {
 });
 
 describe('stage 6: the election timer', () => {
-  it('the longest election timeout is twice the shortest', () => {
+  it('the maximum election timeout is twice the minimum', () => {
     expect(start(initialState(), () => 0.999).raft.election.timer.timeout).to.equal(2 * electionTicks);
   });
 
@@ -82,21 +82,21 @@ describe('stage 6: the election timer', () => {
   });
 });
 
-describe('stage 6: what ends with a leadership', () => {
-  it('a deposed leader tracks no followers and transfers nothing', () => {
+describe('stage 6: leader state is reset between terms', () => {
+  it('a deposed leader tracks no followers and has no pending transfer', () => {
     const node = start().lead();
     node.raft.election.transferLeadership('n3');
     const { progress, transfer } = node.depose().state;
     expect([progress.size, transfer]).to.deep.equal([0, undefined]);
   });
 
-  it('a leader that steps down does not count the silence from before its election', () => {
+  it('a leader that steps down restarts its time since last leader contact', () => {
     const { raft } = start().lead();
     raft.election.stepDown();
     expect(raft.heartbeats.ticksSinceLeader).to.equal(0);
   });
 
-  it('a re-elected leader grants no read from its earlier term', () => {
+  it('a re-elected leader confirms no read from its earlier term', () => {
     const node = start().lead();
     node.raft.heartbeats.requestReadIndex(1);
     node.turn();
@@ -107,7 +107,7 @@ describe('stage 6: what ends with a leadership', () => {
     expect(node.reads).to.deep.equal([]);
   });
 
-  it('a re-elected leader gets the full time to hear from a majority', () => {
+  it('a re-elected leader gets a full election timeout to hear from a majority', () => {
     const node = start().lead();
     node.tick(electionTicks - 1);
     node

@@ -24,7 +24,7 @@ describe('stage 6: leadership transfer (thesis §3.10)', () => {
     expect(cluster.core('n3').state.term).to.equal(2);
   });
 
-  it('a successor begins its election only when it has the whole log of the leader', () => {
+  it('a successor starts its election only when it has the whole log of the leader', () => {
     const cluster = ledCluster();
     cluster.holdDisk('n3');
     cluster.propose('n1', 'x');
@@ -72,13 +72,13 @@ describe('stage 6: leadership transfer (thesis §3.10)', () => {
     });
   }
 
-  it('a node ignores a request to begin an election that does not come from its leader', () => {
+  it('a node ignores a TimeoutNow that does not come from its leader', () => {
     const cluster = ledCluster();
     cluster.step('n2', 'n3', { type: 'timeout-now', term: 1 });
     expect(cluster.core('n3').state.role).to.equal('follower');
   });
 
-  it('a late request to begin an election, from an earlier term, changes nothing', () => {
+  it('a TimeoutNow from an earlier term is ignored', () => {
     const cluster = ledCluster();
     cluster.transfer('n1', 'n3');
     const [order] = cluster.queue('n1', 'n3').filter(({ type }) => type === 'timeout-now');

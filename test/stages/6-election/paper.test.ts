@@ -87,7 +87,7 @@ describe('stage 6: terms (§5.1)', () => {
     request(1, [9, 9], true),
   ] as const) {
     const name = `${message.type}${'pre' in message && message.pre ? ' (pre)' : ''}`;
-    it(`${name}: a request from an earlier term is refused with the current term (Figure 2, AppendEntries 1 and RequestVote 1)`, () => {
+    it(`${name}: a request from an earlier term is rejected with the current term (Figure 2, AppendEntries 1 and RequestVote 1)`, () => {
       const cluster = clusterOf({ n2: diskWith([], { term: 4 }) });
       cluster.step('n1', 'n2', message);
       const [answer] = cluster.queue('n2', 'n1');
@@ -106,7 +106,7 @@ describe('stage 6: terms (§5.1)', () => {
     { type: 'read-index-answer', term: 0, number: 1, index: 1 },
     { type: 'timeout-now', term: 0 },
   ] as const) {
-    it(`an answer of type ${message.type} from an earlier term changes nothing (§5.1)`, () => {
+    it(`a reply of type ${message.type} from an earlier term changes nothing (§5.1)`, () => {
       const cluster = ledCluster();
       cluster.read('n1', 1);
       for (const id of ['n2', 'n3']) cluster.drop('n1', id);
@@ -176,7 +176,7 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
     }
   }
 
-  it('a node that refuses a candidate for its log still adopts its term (§5.1)', () => {
+  it('a node that rejects a candidate with an outdated log still adopts its term (§5.1)', () => {
     const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
     expect(ask(cluster, 'n1', request(5, [1, 1]))).to.include({ granted: false, term: 5 });
     expect(cluster.core('n2').state).to.include({ term: 5, votedFor: null });
@@ -190,7 +190,7 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
     expect(cluster.core('n2').state.role).to.equal('follower');
   });
 
-  it('refusing a vote does not restart the election timeout (Figure 2, followers)', () => {
+  it('denying a vote does not restart the election timeout (Figure 2, followers)', () => {
     const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
     cluster.tick('n2', 14);
     ask(cluster, 'n1', request(5, [1, 1]));
@@ -200,7 +200,7 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
 });
 
 describe('stage 6: elections (§5.2)', () => {
-  it('a node begins as a follower, and remains one while it hears a leader (§5.2)', () => {
+  it('a node starts as a follower, and remains one while it hears from a leader (§5.2)', () => {
     const cluster = ledCluster();
     for (let tick = 0; tick < 100; tick += 1) {
       cluster.tickAll();
@@ -209,7 +209,7 @@ describe('stage 6: elections (§5.2)', () => {
     expect(cluster.core('n2').state).to.include({ role: 'follower', term: 1, leader: 'n1' });
   });
 
-  it('a follower that hears no leader for an election timeout becomes a pre-candidate (Figure 2, followers)', () => {
+  it('a follower that hears from no leader for an election timeout becomes a pre-candidate (Figure 2, followers)', () => {
     const cluster = clusterOf();
     cluster.tick('n1', cluster.timing.electionTicks - 1);
     expect(cluster.core('n1').state.role).to.equal('follower');
@@ -217,7 +217,7 @@ describe('stage 6: elections (§5.2)', () => {
     expect(cluster.core('n1').state.role).to.equal('pre-candidate');
   });
 
-  it('entries restart the election timeout like heartbeats (Figure 2, followers)', () => {
+  it('AppendEntries resets the election timeout like a heartbeat (Figure 2, followers)', () => {
     const cluster = ledCluster();
     for (let tick = 0; tick < 50; tick += 1) {
       cluster.tick('n2');
@@ -227,7 +227,7 @@ describe('stage 6: elections (§5.2)', () => {
     expect(cluster.core('n2').state).to.include({ role: 'follower', term: 1 });
   });
 
-  it('a candidate enters the next term, votes for itself and asks all others (Figure 2, candidates)', () => {
+  it('a candidate increments its term, votes for itself and sends RequestVote to all peers (Figure 2, candidates)', () => {
     const cluster = clusterOf({ n1: diskWith([1, 2]), n2: diskWith([1]), n3: diskWith([1]) });
     cluster.timeOut('n1');
     cluster.deliverRound();
@@ -238,7 +238,7 @@ describe('stage 6: elections (§5.2)', () => {
     }
   });
 
-  it('a candidate asks for votes only when its own vote is durable (Figure 2, persistent state)', () => {
+  it('a candidate sends RequestVote only when its own vote is durable (Figure 2, persistent state)', () => {
     const cluster = clusterOf();
     cluster.timeOut('n1');
     cluster.deliverRound();
@@ -308,7 +308,7 @@ describe('stage 6: elections (§5.2)', () => {
     expect(cluster.core('n1').state).to.include({ role: 'follower', leader: 'n2', term: 1 });
   });
 
-  it('a candidate without answers begins another election (Figure 2, candidates)', () => {
+  it('a candidate that gets no replies starts a new election (Figure 2, candidates)', () => {
     const cluster = clusterOf();
     cluster.timeOut('n1');
     cluster.deliverRound();
@@ -415,7 +415,7 @@ describe('stage 6: pre-votes (thesis §9.6)', () => {
     expect(cluster.durable('n2').vote).to.deep.equal({ term: 0, votedFor: null });
   });
 
-  it('a majority of pre-votes begins the election', () => {
+  it('a majority of pre-votes starts the election', () => {
     const cluster = clusterOf({}, FIVE);
     cluster.timeOut('n1');
     cluster.deliverRound();
@@ -438,7 +438,7 @@ describe('stage 6: pre-votes (thesis §9.6)', () => {
     expect(cluster.core('n1').state).to.include({ role: 'pre-candidate', term: 0 });
   });
 
-  it('a node in an earlier term learns the current term from the answer to its pre-vote', () => {
+  it('a node in an earlier term learns the current term from the reply to its pre-vote', () => {
     const cluster = clusterOf({ n2: diskWith([], { term: 6 }), n3: diskWith([], { term: 6 }) });
     cluster.timeOut('n1');
     cluster.deliverAll();
@@ -460,7 +460,7 @@ describe('stage 6: pre-votes (thesis §9.6)', () => {
 
 describe('stage 6: disruptive servers (§6, thesis §4.2.3)', () => {
   for (const pre of [true, false]) {
-    it(`a follower that hears its leader ignores a ${pre ? 'pre-vote' : 'vote'} request`, () => {
+    it(`a follower that hears from its leader ignores a ${pre ? 'pre-vote' : 'vote'} request`, () => {
       const cluster = ledCluster();
       expect(ask(cluster, 'n3', request(9, [99, 9], pre))).to.equal(undefined);
       expect(cluster.core('n2').state).to.include({ term: 1, leader: 'n1' });
@@ -479,13 +479,13 @@ describe('stage 6: disruptive servers (§6, thesis §4.2.3)', () => {
     expect(ask(cluster, 'n3', wanted)?.granted).to.equal(true);
   });
 
-  it('a follower that hears no leader for an election timeout votes for a candidate', () => {
+  it('a follower that hears from no leader for an election timeout votes for a candidate', () => {
     const cluster = ledCluster();
     cluster.tick('n2', cluster.timing.electionTicks);
     expect(ask(cluster, 'n3', request(2, [1, 1]))?.granted).to.equal(true);
   });
 
-  it('a node that is alone in a later term can return, and the others adopt that term', () => {
+  it('an isolated node with a higher term can rejoin, and the others adopt that term', () => {
     const cluster = ledCluster();
     cluster.isolate('n3');
     cluster.crash('n3');
@@ -513,7 +513,7 @@ describe('stage 6: a leader without a majority (CheckQuorum, thesis §6.2)', () 
     expect(cluster.core('n1').state).to.include({ role: 'follower', leader: null, term: 1 });
   });
 
-  it('a leader stays in office while a majority answers', () => {
+  it('a leader keeps its leadership while a majority responds', () => {
     const cluster = ledCluster({}, FIVE);
     cluster.isolate('n4');
     cluster.isolate('n5');
@@ -524,7 +524,7 @@ describe('stage 6: a leader without a majority (CheckQuorum, thesis §6.2)', () 
     expect(cluster.leaders).to.deep.equal(['n1']);
   });
 
-  it('answers from an earlier term do not count for the quorum of a leader', () => {
+  it('replies from an earlier term do not count for the quorum of a leader', () => {
     const cluster = ledCluster();
     for (let tick = 0; tick < 2 * cluster.timing.electionTicks; tick += 1) {
       cluster.tick('n1');
@@ -538,7 +538,7 @@ describe('stage 6: a leader without a majority (CheckQuorum, thesis §6.2)', () 
 });
 
 describe('stage 6: the status of members at a new leader', () => {
-  it('a new leader reports the lag of a member only after that member has answered', () => {
+  it('a new leader reports the lag of a member only after that member has responded', () => {
     const log = diskWith([1, 1, 1, 1], { term: 1 });
     const cluster = clusterOf({ n1: log, n2: log, n3: log });
     cluster.isolate('n3');

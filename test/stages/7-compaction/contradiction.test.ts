@@ -20,7 +20,7 @@ describe('stage 7: the snapshot of a leader', () => {
     expect(state.ready().answers[0]?.message).to.include({ type: 'appended', match: 3 });
   });
 
-  it('a follower gets the next snapshot at once if the log no longer reaches back to the first one', () => {
+  it('a follower gets a newer snapshot at once if the log was compacted beyond the first one', () => {
     const make: MakeCore = (beginning, timing, random) => new Raft(beginning, timing, random);
     const cluster = new CoreCluster({ nodes: ['n1', 'n2', 'n3'], make });
     cluster.timeOut('n1');

@@ -19,15 +19,15 @@ function clusterThatWaitsForN3(): CoreCluster {
   return cluster;
 }
 
-describe('stage 7: cutting the log (§7)', () => {
-  it('a leader keeps the entries that a node is about to get', () => {
+describe('stage 7: log compaction (§7)', () => {
+  it('a leader retains the entries that a follower is about to receive', () => {
     const cluster = clusterThatWaitsForN3();
     cluster.compact('n1');
     const { log, snapshot, progress } = cluster.core('n1').state;
     expect(log.base.index).to.equal(progress.get('n3')?.matchIndex).and.be.below(snapshot.index);
   });
 
-  it('a leader keeps no entries for a node that is away', () => {
+  it('a leader retains no entries for an unreachable follower', () => {
     const cluster = clusterThatWaitsForN3();
     cluster.isolate('n3');
     cluster.compact('n1');

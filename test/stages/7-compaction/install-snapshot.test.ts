@@ -89,7 +89,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       });
     }
 
-    it('late replies to appends do not disturb a transfer', () => {
+    it('late replies to AppendEntries do not disturb a snapshot transfer', () => {
       const node = sendingLeader();
       node.receive('n3', { type: 'append-refused', prevIndex: 3, hint: 0, hintTerm: 0 });
       node.receive('n3', { type: 'appended', match: 2 });
@@ -105,7 +105,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect(chunks(node)).to.deep.equal(['8 from 0']);
     });
 
-    it('a damaged snapshot is replaced by the newest, and other snapshots are not', () => {
+    it('a corrupt snapshot in flight is replaced by the newest, and the corruption of another one is ignored', () => {
       const node = sendingLeader();
       outrunN3(node);
       node.raft.snapshots.onSnapshotCorrupt({ index: 4, term: 2 });
@@ -116,7 +116,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect([...chunks(node), ...chunks(node)]).to.deep.equal(['8 from 0']);
     });
 
-    it('a finished transfer holds neither its file nor the log, and ignores late replies', () => {
+    it('a finished snapshot transfer releases its file and the log, and ignores late replies', () => {
       const node = sendingLeader();
       node.acknowledge('n3');
       takeSnapshot(node, 3);
@@ -127,7 +127,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect(progressOfN3(node).ticksWithoutProgress).to.equal(3);
     });
 
-    it('a follower that is behind the base does not keep the log from being cut', () => {
+    it('a follower that is behind the log base does not block compaction', () => {
       const node = compactedLeader();
       takeSnapshot(node, 3);
       expect(node.raft.snapshots.compactLog(8, { least: 0, isHeldFor: () => true }).index).to.equal(8);
@@ -142,7 +142,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect(chunks(node)).to.deep.equal([]);
     });
 
-    it('a leader stops sending when 4 MiB of a snapshot are unconfirmed', () => {
+    it('a leader stops sending when 4 MiB of a snapshot are unacknowledged', () => {
       const node = sendingLeader();
       node.raft.snapshots.onChunksSent('n3', 5, WINDOW_BYTES);
       expect(chunks(node)).to.deep.equal([]);
@@ -150,7 +150,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect(chunks(node)).to.deep.equal([`5 from ${WINDOW_BYTES}`]);
     });
 
-    it('a leader continues where the follower is, if that has more than was sent or has lost what it had', () => {
+    it('a leader resumes a snapshot at the follower’s offset, whether that is ahead of or behind what was sent', () => {
       const node = sendingLeader();
       confirm(node, 700);
       expect(chunks(node)).to.deep.equal(['5 from 700']);
@@ -169,13 +169,13 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect(progressOfN3(node).ticksWithoutProgress).to.equal(0);
     });
 
-    it('a transfer of the newest snapshot resumes at the confirmed offset, however often it stalls', () => {
+    it('a transfer of the newest snapshot resumes at the acknowledged offset, however often it stalls', () => {
       const node = sendingLeader();
       confirm(node, 50);
       for (let done = 0; done < 2 * MAX_RETRIES; done += 1) expect(retry(node)).to.deep.equal(['5 from 50']);
     });
 
-    it('a transfer changes to a newer snapshot after 20 retries without progress', () => {
+    it('a transfer switches to a newer snapshot after 20 retries without progress', () => {
       const node = sendingLeader();
       outrunN3(node);
       retry(node);
@@ -186,14 +186,14 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
   });
 
   describe(`stage ${stage}: receiving a snapshot`, () => {
-    it('a node without a leader confirms a snapshot to nobody', () => {
+    it('a node without a leader acknowledges no snapshot', () => {
       const node = start();
       node.raft.snapshots.acknowledgeChunks({ index: 9, term: 1 }, 100);
       node.raft.snapshots.restore({ index: 9, term: 1 }, node.state.configuration);
       expect(node.turn()).to.deep.equal([]);
     });
 
-    it('a node that has become the leader neither wants nor confirms a snapshot', () => {
+    it('a node that has become the leader neither accepts nor acknowledges a snapshot', () => {
       const node = start().lead();
       node.raft.snapshots.acknowledgeChunks({ index: 9, term: 1 }, 100);
       expect(node.sent('installed')).to.deep.equal([]);

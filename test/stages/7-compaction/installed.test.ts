@@ -17,7 +17,7 @@ function follower(): State {
 }
 
 describe('stage 7: installing a snapshot at a follower (§7)', () => {
-  it('a node needs no snapshot that ends where it has committed', () => {
+  it('a node needs no snapshot that ends at its commit index', () => {
     const snapshots = new Snapshots(follower());
     expect([1, 2].map(index => snapshots.needsSnapshot({ index, term: 1 }))).to.deep.equal([false, true]);
   });
@@ -28,27 +28,27 @@ describe('stage 7: installing a snapshot at a follower (§7)', () => {
     expect(state.log.last).to.include({ index: 3, term: 1 });
   });
 
-  it('a log with another entry in the place of the last one of the snapshot is discarded (§7)', () => {
+  it('a log that conflicts with the last entry of the snapshot is discarded (§7)', () => {
     const state = follower();
     state.restore({ index: 2, term: 2 }, configurationWithVoters(THREE));
     expect(state.log.last).to.include({ index: 2, term: 2 });
   });
 
-  it('a configuration in the log behind the snapshot still counts', () => {
+  it('a configuration in the log after the snapshot stays in effect', () => {
     const state = follower();
     state.append([{ index: 4, term: 2, command: configurationWithVoters(['n2', 'n4']), size: 64 }]);
     state.restore({ index: 3, term: 1 }, configurationWithVoters(THREE));
     expect(state.quorum.voters).to.deep.equal(['n2', 'n4']);
   });
 
-  it('a configuration in a log that conflicts with the snapshot no longer counts', () => {
+  it('a configuration in a log that conflicts with the snapshot is discarded', () => {
     const state = follower();
     state.append([{ index: 4, term: 1, command: configurationWithVoters(['n2', 'n4']), size: 64 }]);
     state.restore({ index: 3, term: 2 }, configurationWithVoters(THREE));
     expect(state.quorum.voters).to.deep.equal(THREE);
   });
 
-  it('the log on disk restarts behind the snapshot, unless the disk has the last entry of the snapshot', () => {
+  it('the log on disk restarts after the snapshot, unless the disk has the last entry of the snapshot', () => {
     const isWritten = follower();
     expect(isWritten.restore({ index: 3, term: 1 }, configurationWithVoters(THREE))).to.equal(true);
     expect(isWritten.ready().begins).to.equal(undefined);

@@ -24,7 +24,7 @@ function follower(): State {
 }
 
 describe('stage 7: the invariants of compaction (§7)', () => {
-  it('a snapshot has only applied entries of this log', () => {
+  it('a snapshot covers only applied entries of this log', () => {
     expect(() => follower().compact({ index: 4, term: 2 })).to.throw('exceeds applied index 3');
     expect(() => follower().compact({ index: 3, term: 1 })).to.throw('does not match the log');
   });
@@ -36,13 +36,13 @@ describe('stage 7: the invariants of compaction (§7)', () => {
     expect(state.snapshot).to.deep.equal({ index: 3, term: 2 });
   });
 
-  it('the log is never cut beyond the snapshot', () => {
+  it('the log is never compacted beyond the snapshot', () => {
     const state = follower();
     state.compact({ index: 2, term: 2 });
     expect(() => state.compactLog(3)).to.throw('past the snapshot');
   });
 
-  it('cutting the log keeps the configuration in force at the new base, and the later ones', () => {
+  it('compacting the log keeps the configuration in force at the new base, and the later ones', () => {
     const state = follower();
     state.append([5, 6, 7].map(index => entry(index, 3, MEMBERS)));
     state.commitTo(7);
@@ -55,7 +55,7 @@ describe('stage 7: the invariants of compaction (§7)', () => {
     expect(() => state.configurationAt(5)).to.throw('entry 5 is compacted');
   });
 
-  it('a compacted entry may have any term up to that of the base, and the base only its own', () => {
+  it('a compacted entry matches any term up to that of the log base, and the base only its own term', () => {
     const state = follower();
     state.compact({ index: 3, term: 2 });
     state.compactLog(3);
@@ -67,7 +67,7 @@ describe('stage 7: the invariants of compaction (§7)', () => {
 });
 
 describe('stage 7: the state after a snapshot is installed (§7)', () => {
-  it('a snapshot never takes a node back, and is never installed at a leader', () => {
+  it('a snapshot never moves a node backwards, and is never installed at a leader', () => {
     const state = follower();
     expect(() => state.restore({ index: 3, term: 2 }, MEMBERS)).to.throw('broken invariant');
     state.role = 'leader';
@@ -81,7 +81,7 @@ describe('stage 7: the state after a snapshot is installed (§7)', () => {
     expect(state).to.deep.include({ snapshot, durable: 9, commit: 9, handed: 9, applied: 9 });
   });
 
-  it('the restart of the log is a batch of its own, which the acknowledgement can wait for', () => {
+  it('the log reset after a snapshot is a separate batch, which the acknowledgement can wait for', () => {
     const state = follower();
     state.restore({ index: 9, term: 3 }, MEMBERS);
     expect(state.ready()).to.deep.include({ mark: 1, begins: { index: 9, term: 3 } });

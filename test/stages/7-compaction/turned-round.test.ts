@@ -119,23 +119,26 @@ describe('compaction by real nodes', function () {
     await allAgree();
   });
 
-  long.it('snapshot compacts the log at once, and repeats its answer if nothing is new', async () => {
-    await start(7);
-    await write(1_600);
-    const id = await aFollower();
-    await allAgree();
-    const first = await ask(id, { op: 'snapshot' });
-    expect(first).to.include({ ok: true });
-    const { log, snapshot } = await ask(id, { op: 'status' });
-    expect(snapshot).to.include({ index: first.index, term: first.term });
-    expect(snapshot.bytes).to.be.greaterThan(1_000);
-    expect(first.index - log.first, 'a tail for slow followers').to.be.within(0, 1_000);
-    const again = await ask(id, { op: 'snapshot' });
-    expect(again).to.include({ ok: true, index: first.index, term: first.term });
-  });
+  long.it(
+    'the snapshot command compacts the log at once, and returns the same reply if nothing is new',
+    async () => {
+      await start(7);
+      await write(1_600);
+      const id = await aFollower();
+      await allAgree();
+      const first = await ask(id, { op: 'snapshot' });
+      expect(first).to.include({ ok: true });
+      const { log, snapshot } = await ask(id, { op: 'status' });
+      expect(snapshot).to.include({ index: first.index, term: first.term });
+      expect(snapshot.bytes).to.be.greaterThan(1_000);
+      expect(first.index - log.first, 'a tail for slow followers').to.be.within(0, 1_000);
+      const again = await ask(id, { op: 'snapshot' });
+      expect(again).to.include({ ok: true, index: first.index, term: first.term });
+    },
+  );
 
   long.it(
-    'a node starts without a damaged snapshot that it does not need, and stops if it needs that snapshot',
+    'a node starts without a corrupt snapshot that it does not need, and stops if it needs that snapshot',
     async () => {
       await start(7);
       await write(1_000);

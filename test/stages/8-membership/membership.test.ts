@@ -39,8 +39,8 @@ function deposeWith(node: Node, command: Configuration): Node {
   return node;
 }
 
-describe('stage 8: what a node concludes from its configurations', () => {
-  it('a follower keeps contact with the other members since the committed configuration', () => {
+describe('stage 8: what a node derives from its configurations', () => {
+  it('a follower stays connected to the members of every configuration from the committed one on', () => {
     const node = startWith([configurationWithVoters(['n1', 'n2']), configurationWithVoters(['n1', 'n4'])], 1);
     expect(node.raft.membership.peerAddresses).to.have.all.keys('n2', 'n4');
   });
@@ -60,7 +60,7 @@ describe('stage 8: what a node concludes from its configurations', () => {
     expect([false, true].map(isRemoved)).to.deep.equal([false, true]);
   });
 
-  it('a message from a node that does not lead leaves a dismissal in force', () => {
+  it('a message from a non-leader does not undo a node’s removal', () => {
     const node = start();
     node.raft.membership.markRemoved();
     node.receive('n2', { type: 'vote', pre: true, granted: false });
@@ -91,7 +91,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     return node.raft.membership.laggingVoters?.includes('n4');
   }
 
-  it('a configuration without voters is a broken invariant', () => {
+  it('a configuration without voters violates an invariant', () => {
     expect(() =>
       start()
         .lead()
@@ -139,7 +139,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     expect(isPromoted(2 * electionTicks, true)).to.equal(true);
   });
 
-  it('a change that waits does not start during a leadership transfer', () => {
+  it('a pending membership change does not start during a leadership transfer', () => {
     const node = promoting();
     node.raft.election.transferLeadership('n2');
     node.acknowledge('n4');
@@ -147,7 +147,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     expect(node.state.configuration.old).to.equal(undefined);
   });
 
-  it('a re-elected leader has forgotten the change that waited in its earlier term', () => {
+  it('a re-elected leader has dropped the pending membership change of its earlier term', () => {
     expect(promoting().depose().lead().state.configuration).to.deep.equal(THREE_AND_LEARNER);
   });
 });
@@ -171,7 +171,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
     return node;
   }
 
-  it('a removed node gets the log for four election timeouts after its removal is committed', () => {
+  it('a removed node keeps receiving entries for four election timeouts after its removal is committed', () => {
     const node = removingN4();
     node.tick(2 * REMOVAL_NOTICE_TICKS, ['n2']);
     commitAll(node);
@@ -181,7 +181,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
     expect(node.state.progress.has('n4')).to.equal(false);
   });
 
-  it('a later change does not prolong the time in which a removed node gets the log', () => {
+  it('a later membership change does not extend the time for which a removed node receives entries', () => {
     const node = removingN4();
     commitAll(node);
     node.tick(REMOVAL_NOTICE_TICKS, ['n2']);

@@ -47,7 +47,7 @@ describe('stage 8: configurations in the log (§6)', () => {
     expect(commit).to.be.lessThan(configurationIndex);
   });
 
-  it('a configuration whose entry is truncated no longer counts, even if there were two', () => {
+  it('a configuration whose entry is truncated is reverted, even if two are truncated at once', () => {
     const cluster = clusterOf();
     const joint = jointConfiguration(withLearner('n4'), configurationWithVoters(['n2', 'n4']));
     const entries = [entry(1, 1, null), entry(2, 1, withLearner('n4')), entry(3, 1, joint)];
@@ -97,7 +97,7 @@ describe('stage 8: configurations in the log (§6)', () => {
 });
 
 describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
-  it('a change waits until an entry of the leader’s own term is committed (Ongaro, raft-dev 2015)', () => {
+  it('a membership change waits until an entry of the leader’s own term is committed (Ongaro, raft-dev 2015)', () => {
     const cluster = clusterOf();
     cluster.timeOut('n1');
     for (let round = 0; round < 4; round += 1) cluster.deliverRound();
@@ -108,7 +108,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     expect(cluster.core('n1').membership?.changeBlocker).to.equal(undefined);
   });
 
-  it('a change waits until the previous one is completed and committed', () => {
+  it('a membership change waits until the previous one is completed and committed', () => {
     const cluster = ledCluster();
     cluster.isolate('n4');
     cluster.propose('n1', 'x');
@@ -124,7 +124,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     expect(cluster.core('n1').membership?.changeBlocker).to.equal(undefined);
   });
 
-  it('a change of the members begins only when the final configuration of the last one is committed (§6)', () => {
+  it('a membership change starts only when the final configuration of the last one is committed (§6)', () => {
     const cluster = ledCluster();
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2']);
     const { state, membership } = cluster.core('n1');
@@ -138,7 +138,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     expect(membership?.changeBlocker).to.equal(undefined);
   });
 
-  it('no change begins between the joint configuration of another one and the final one', () => {
+  it('no membership change starts while a joint configuration is in effect', () => {
     const cluster = ledCluster();
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2']);
     const { state, membership } = cluster.core('n1');
@@ -169,7 +169,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     expect(cluster.core('n2').state.configuration).to.deep.equal(configurationWithVoters(['n2', 'n3', 'n4']));
   });
 
-  it('only a leader can begin a change, and not during a leadership transfer', () => {
+  it('only a leader can start a membership change, and not during a leadership transfer', () => {
     const cluster = ledCluster();
     expect(cluster.core('n2').membership?.changeBlocker).to.equal('not-leading');
     cluster.isolate('n3');
@@ -179,7 +179,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
 });
 
 describe('stage 8: new voters catch up first (thesis §4.2.1)', () => {
-  it('a new voter counts once it catches up within an election timeout', () => {
+  it('a new voter is promoted once it catches up within an election timeout', () => {
     const cluster = ledCluster();
     cluster.isolate('n4');
     cluster.propose('n1', 'a', 'b');
@@ -236,7 +236,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
     expect(cluster.core('n2').state.leader).to.equal('n5');
   });
 
-  it('a learner never begins an election, not even at the request of the leader', () => {
+  it('a learner never starts an election, not even at the request of the leader', () => {
     const cluster = ledCluster();
     cluster.step('n1', 'n4', { type: 'timeout-now', term: 1 });
     cluster.tick('n4', 100);
@@ -250,7 +250,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
     expect(cluster.core('n1').state.transfer).to.equal(undefined);
   });
 
-  it('a node without a configuration begins no election, but votes', () => {
+  it('a node without a configuration starts no election, but votes', () => {
     const cluster = clusterOf();
     cluster.tick('n5', 100);
     expect(cluster.queue('n5')).to.deep.equal([]);
@@ -259,7 +259,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
     expect(cluster.queue('n5', 'n1')).to.deep.equal([{ type: 'vote', term: 3, pre: false, granted: true }]);
   });
 
-  it('a server that is being removed can begin an election until its removal is committed (thesis §4.2.2)', () => {
+  it('a server that is being removed can start an election until its removal is committed (thesis §4.2.2)', () => {
     const cluster = clusterOf(['n1', 'n2']);
     cluster.timeOut('n1');
     cluster.deliverAll();
@@ -278,7 +278,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
     expect(cluster.core('n2').state.configuration).to.deep.equal(configurationWithVoters(['n2']));
   });
 
-  it('a removed server cannot depose a leader that the others hear (thesis §4.2.3)', () => {
+  it('a removed server cannot depose a leader that the others hear from (thesis §4.2.3)', () => {
     const cluster = ledCluster();
     cluster.isolate('n3');
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
@@ -292,7 +292,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
     expect(cluster.core('n2').state.term).to.equal(1);
   });
 
-  it('a server that learns of its removal begins no election, unless a leader contacts it again', () => {
+  it('a server that learns of its removal starts no election, unless a leader contacts it again', () => {
     const cluster = ledCluster();
     cluster.core('n3').membership?.markRemoved();
     cluster.tick('n3', 100);
@@ -319,7 +319,7 @@ describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
     expect(cluster.leaders).to.deep.equal(['n1']);
   });
 
-  it('a removed leader steps down when its removal is committed, and its successor begins an election at once', () => {
+  it('a removed leader steps down when its removal is committed, and its successor starts an election at once', () => {
     const cluster = ledCluster();
     cluster.changeMembership('n1', ['n2', 'n3'], ['n2', 'n3', 'n4']);
     cluster.deliverAll();
@@ -345,7 +345,7 @@ describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
 });
 
 describe('stage 8: removed nodes', () => {
-  it('a removed node gets the configuration without it, and learns that it is committed', () => {
+  it('a removed node receives the configuration that removes it, and learns that it is committed', () => {
     const cluster = ledCluster();
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
     cluster.deliverAll();

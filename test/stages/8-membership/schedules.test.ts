@@ -14,7 +14,7 @@ describe('stage 8: random faults and membership changes', () => {
     snapshots: true,
   };
   for (const members of [['n1'], ['n1', 'n2'], ['n1', 'n2', 'n3'], SIX]) {
-    it(`a cluster that begins with ${members.length} of ${SIX.length} nodes keeps every invariant, and recovers`, () => {
+    it(`a cluster that starts with ${members.length} of ${SIX.length} nodes keeps every invariant, and recovers`, () => {
       runSchedules(faults, {
         nodes: SIX,
         members,

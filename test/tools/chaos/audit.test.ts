@@ -31,22 +31,22 @@ function isSound(...steps: Step[]): boolean {
 }
 
 describe('the durability audit', () => {
-  it('the audit accepts an answer after the fsync that it depends on', () => {
+  it('the audit accepts a reply after the fsync that it depends on', () => {
     expect(isSound(entry(1, 'm1'), sync(1), synced(1), appended, reply)).to.equal(true);
     expect(isSound(ballot(2), sync(1, VOTE), synced(1), vote)).to.equal(true);
   });
 
-  it('the audit finds an answer before its fsync has ended', () => {
+  it('the audit finds a reply before its fsync has ended', () => {
     expect(isSound(entry(1, 'm1'), sync(1), appended, synced(1))).to.equal(false);
     expect(isSound(entry(1, 'm1'), sync(1), reply, synced(1))).to.equal(false);
     expect(isSound(ballot(2), sync(1, VOTE), vote, synced(1))).to.equal(false);
   });
 
-  it('the audit finds an answer after an fsync that began before the write', () => {
+  it('the audit finds a reply after an fsync that started before the write', () => {
     expect(isSound(entry(1, 'm0'), sync(1), entry(2, 'm1'), synced(1), reply)).to.equal(false);
   });
 
-  it('the audit finds an answer after an fsync that failed or was of another file', () => {
+  it('the audit finds a reply after an fsync that failed or was of another file', () => {
     expect(isSound(entry(1, 'm1'), sync(1, VOTE), synced(1), appended)).to.equal(false);
     expect(isSound(entry(1, 'm1'), sync(1), appended)).to.equal(false);
   });
@@ -55,7 +55,7 @@ describe('the durability audit', () => {
     expect(isSound(vote)).to.equal(false);
   });
 
-  it('the audit finds an acknowledgement before the change is durable on a majority', () => {
+  it('the audit finds an acknowledgement before the write is durable on a majority', () => {
     const times = (durable: [string, number][], acknowledged: [string, number][]) => ({
       durable: new Map(durable),
       acknowledged: new Map(acknowledged),

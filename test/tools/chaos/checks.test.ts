@@ -47,12 +47,12 @@ describe('the checks of a chaos run', () => {
     expect(ofCode('INTERNAL')).to.have.length(1);
   });
 
-  it('the checks accept any order of overlapping changes, and a read of the latest revision', () => {
+  it('the checks accept any order of overlapping writes, and a read of the latest revision', () => {
     const sights = [sight('change', 1, 5, 2), sight('change', 2, 4, 1), sight('read', 6, 7, 2)];
     expect(ofSights(...sights)).to.deep.equal([]);
   });
 
-  it('the checks find a change with a lower revision than a client saw before', () => {
+  it('the checks find a write with a lower revision than a client saw before', () => {
     expect(ofSights(sight('change', 1, 2, 9), sight('change', 3, 4, 8))).to.have.length(1);
   });
 
@@ -60,7 +60,7 @@ describe('the checks of a chaos run', () => {
     expect(ofSights(sight('change', 1, 2, 9), sight('read', 3, 4, 8))).to.have.length(1);
   });
 
-  it('the checks find two changes with the same revision', () => {
+  it('the checks find two writes with the same revision', () => {
     expect(ofSights(sight('change', 1, 4, 9), sight('change', 2, 3, 9))).to.have.length(1);
   });
 
@@ -75,14 +75,14 @@ describe('the checks of a chaos run', () => {
   }
   const found = { key: '/k', value: 'v', mod: 3, version: 1 };
 
-  it('the checks accept an acknowledged change that is present, and an unknown one that is present or not', async () => {
+  it('the checks accept an acknowledged write that is present, and an unknown one that is present or not', async () => {
     expect(await ofInsertions({}, [found])).to.deep.equal([]);
     expect(await ofInsertions({ outcome: 'unknown' }, [found])).to.deep.equal([]);
     expect(await ofInsertions({ outcome: 'unknown' }, [])).to.deep.equal([]);
     expect(await ofInsertions({ outcome: 'failed' }, [])).to.deep.equal([]);
   });
 
-  it('the checks find a lost, repeated, refused or foreign change', async () => {
+  it('the checks find a lost, repeated, rejected or foreign write', async () => {
     expect(await ofInsertions({}, [])).to.deep.equal(['every acknowledged change is present']);
     expect(await ofInsertions({}, [{ ...found, version: 2 }])).to.have.length(1);
     expect(await ofInsertions({}, [{ ...found, mod: 4 }])).to.have.length(1);
@@ -102,7 +102,7 @@ describe('the checks of a chaos run', () => {
     range: [1, 9],
   });
 
-  it('the checks find a change that a watch missed, and a refused change that it received', () => {
+  it('the checks find a write that a watch missed, and a rejected write that it received', () => {
     expect(ofWatch([[3, '/k', 'v']])).to.deep.equal([]);
     expect(ofWatch([])).to.deep.equal(['a watch receives every acknowledged change']);
     expect(ofWatch([[4, '/k', 'v']])).to.have.length(1);

@@ -3,7 +3,7 @@ import { samplePoints, selectCrashPoints } from '../../../tools/chaos/crash-choi
 import { Random } from '../../../tools/shared/random.ts';
 
 describe('choosing the points of a crash test', () => {
-  it('short rows of equal disk operations are tested at every point', () => {
+  it('short runs of equal disk operations are tested at every point', () => {
     const operations = [
       'write a',
       'sync a',
@@ -14,7 +14,7 @@ describe('choosing the points of a crash test', () => {
     expect(selectCrashPoints(operations, new Random(1))).to.deep.equal(operations.map((_, at) => at + 1));
   });
 
-  it('long rows of equal disk operations are tested at their ends and at some points between', () => {
+  it('long runs of equal disk operations are tested at their ends and at some points between', () => {
     const operations = ['sync a', ...Array.from({ length: 300 }, () => 'write b'), 'sync b'];
     const points = selectCrashPoints(operations, new Random(1));
     expect(points).to.include.members([1, 2, 3, 300, 301, 302]);

@@ -95,7 +95,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
     expect(verdicts.all.map(({ name }) => name)).to.include.members(Object.values(HEALTH_CHECKS));
   });
 
-  it('gRPC and the port for etcd report the stall too, and its end', async () => {
+  it('gRPC and the etcd port report the stall too, and its end', async () => {
     const grpcAddress = `127.0.0.1:${await freePort()}`;
     const flags = ['--grpc-listen', grpcAddress, '--etcd', '127.0.0.1:0'];
     const world = await World.start({ stage, nodes: 1, folder, verdicts: new Verdicts(), flags });

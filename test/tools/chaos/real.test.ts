@@ -71,7 +71,7 @@ long.describe('chaos on real processes', function () {
     rmSync(folder, { recursive: true });
   });
 
-  it('a cluster answers valid requests between damaged lines, and loses nothing', async () => {
+  it('a cluster serves valid requests between mutated lines, and loses nothing', async () => {
     expectSound(await runCorruptLines(options(3), 6_000));
   });
 
@@ -79,7 +79,7 @@ long.describe('chaos on real processes', function () {
     expectSound(await runSuccessors(options(3), 2));
   });
 
-  it('no answer leaves a node before the fsync that it depends on', async () => {
+  it('no reply is sent before the fsync that it depends on', async () => {
     const result = await runDurability(options(3));
     expectSound(result);
     if (result.notes.length > 0) process.stderr.write(`skipped in part: ${result.notes.join('; ')}\n`);
@@ -89,7 +89,7 @@ long.describe('chaos on real processes', function () {
     expectSound(await runCrashPoints(options(1), 1));
   });
 
-  it('a disk that lies about its syncs is found by the lost changes after a loss of power', async () => {
+  it('a disk that lies about its syncs is found by the lost writes after a power loss', async () => {
     const verdicts = new Verdicts();
     const world = await World.start({ stage, nodes: 1, folder, verdicts });
     const trial = await Workload.start(world, 1);
@@ -106,7 +106,7 @@ long.describe('chaos on real processes', function () {
     expect(failed).to.include('every acknowledged change is present');
   });
 
-  it('answers that leave before their fsync are found in the system calls', async function () {
+  it('replies that are sent before their fsync are found in the system calls', async function () {
     if (!canTrace()) {
       skip(this, 'strace cannot trace processes here');
     }

@@ -50,7 +50,7 @@ describe('the fault schedule of a chaos run', () => {
     }
   });
 
-  it('a change of the members leaves an odd number of voters, at least three', () => {
+  it('a membership change leaves an odd number of voters, at least three', () => {
     for (const ids of [IDS.slice(0, 3), IDS.slice(0, 4), IDS]) {
       for (let seed = 0; seed < 100; seed += 1) {
         const { on = [] } = FAULTS['change-members'].draw(new Random(seed), ids);

@@ -14,7 +14,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { UnsyncedTracker } from '../../../tools/chaos/unsynced.ts';
 
-describe('simulating a loss of power', () => {
+describe('simulating a power loss', () => {
   let folder: string;
   let path: string;
   let unsynced: UnsyncedTracker;
@@ -50,7 +50,7 @@ describe('simulating a loss of power', () => {
     return found;
   }
 
-  it('a loss of power destroys any part of the unsynced writes, and nothing before them', () => {
+  it('a power loss destroys any part of the unsynced writes, and nothing before them', () => {
     const found = outcomes(() => {
       write('abc', 0);
       unsynced.onSync(folder, 0);
@@ -61,7 +61,7 @@ describe('simulating a loss of power', () => {
     expect([...found].sort()).to.deep.equal(['abc', 'abcd', 'abcde']);
   });
 
-  it('a loss of power may destroy all unsynced writes', () => {
+  it('a power loss may destroy all unsynced writes', () => {
     const prepare = () => {
       write('abc', 0);
       unsynced.onSync(folder, 0);
@@ -72,7 +72,7 @@ describe('simulating a loss of power', () => {
     expect([...outcomes(() => write('a', 0), true)]).to.deep.equal(['gone']);
   });
 
-  it('a loss of power may remove a new file whose directory was not synced', () => {
+  it('a power loss may remove a new file whose directory was not synced', () => {
     const found = outcomes(() => {
       write('a', 0);
       unsynced.onSync(path, unsynced.writtenEnd(path));
@@ -80,7 +80,7 @@ describe('simulating a loss of power', () => {
     expect([...found].sort()).to.deep.equal(['a', 'gone']);
   });
 
-  it('a loss of power may undo a rename whose directory was not synced', () => {
+  it('a power loss may undo a rename whose directory was not synced', () => {
     const found = outcomes(() => {
       write('old', 0);
       unsynced.onSync(path, unsynced.writtenEnd(path));

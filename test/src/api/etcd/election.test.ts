@@ -39,7 +39,7 @@ describe('the election service of etcd', () => {
     );
   const candidates = async (name: string) => (await node.ask({ op: 'list', prefix: `${name}/` })).keys.length;
 
-  it('a client that holds its own elections can win before anything was stored', async () => {
+  it('a client that runs its own election can win on an empty store', async () => {
     expect((await node.ask({ op: 'ping' })).rev).to.equal(0);
     const first = node.client().election('first', 10).campaign('one');
     await first.wait();
@@ -58,7 +58,7 @@ describe('the election service of etcd', () => {
     expect(await detailsOf(leaderOf('boss'))).to.equal('election: no leader');
   });
 
-  it('a leader can change its value, and nobody else', async () => {
+  it('only the leader can change the proclaimed value', async () => {
     const { won } = await campaign('word', 'old');
     const leader = await won;
     await elections.call('Proclaim', { leader, value: 'new' });

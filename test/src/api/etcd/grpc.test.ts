@@ -7,7 +7,7 @@ import { EtcdNode } from './etcd-node.ts';
 /** The key `/a` in a RangeRequest. */
 const KEY = [0x0a, 2, 0x2f, 0x61];
 
-describe('messages of gRPC', () => {
+describe('gRPC message framing', () => {
   let node: EtcdNode;
   let client: ClientHttp2Session;
 
@@ -36,24 +36,24 @@ describe('messages of gRPC', () => {
     return `${status} ${decodeURIComponent(message ?? '')}`.trim();
   }
 
-  it('takes a message that arrives byte by byte', async () => {
+  it('a message may arrive byte by byte', async () => {
     const bytes = [0, 0, 0, 0, KEY.length, ...KEY].map(byte => Buffer.from([byte]));
     expect(await ask(bytes)).to.equal('0');
   });
 
-  it('refuses bytes that are no request, and one that is cut off', async () => {
+  it('an invalid or truncated request is rejected', async () => {
     expect(await ask([Buffer.from([0, 0, 0, 0, 2, 0x0a, 9])])).to.match(
       /^13 the request is no RangeRequest: /,
     );
     expect(await ask([Buffer.from([0, 0, 0, 0, 9, 0x0a])])).to.equal('13 the request is cut off');
   });
 
-  it('ignores a timeout that is no number', async () => {
+  it('a non-numeric timeout is ignored', async () => {
     const message = Buffer.from([0, 0, 0, 0, KEY.length, ...KEY]);
     expect(await ask([message], { 'grpc-timeout': 'soonS' })).to.equal('0');
   });
 
-  it('keeps a million pieces in little more than their bytes, and leaves taken messages as they are', () => {
+  it('a million chunks are buffered with little overhead, and delivered messages are not overwritten', () => {
     const incoming = new IncomingBytes();
     const piece = Buffer.from('x');
     for (let count = 0; count < 1_000_000; count += 1) incoming.keepRemainder(incoming.append(piece), 0);

@@ -7,7 +7,7 @@ import { kv } from './key-client.ts';
 
 const { request, reply } = methodsOf('etcdserverpb.KV').get('Range') ?? {};
 
-describe('JSON for clients of etcd', () => {
+describe('the etcd JSON gateway', () => {
   let node: EtcdNode;
 
   before(async () => {
@@ -22,7 +22,7 @@ describe('JSON for clients of etcd', () => {
     return { status: response.status, content: JSON.parse(await response.text()) };
   }
 
-  it('answers with the names of the schema, 64-bit numbers as texts, and nothing that is 0', async () => {
+  it('replies use the schema’s field names, encode 64-bit integers as strings, and omit zero values', async () => {
     const { status, content } = await ask('/v3/maintenance/status');
     const { header, version, ...rest } = content;
     expect([status, version]).to.deep.equal([200, '3.6.0']);
@@ -30,23 +30,23 @@ describe('JSON for clients of etcd', () => {
     expect(rest).to.include({ leader: header.member_id, raftTerm: header.raft_term });
   });
 
-  it('has the same methods under the earlier prefixes, and takes a request without a body', async () => {
+  it('methods are also served under the older path prefixes, and the request body is optional', async () => {
     for (const prefix of ['v3', 'v3beta', 'v3alpha']) {
       expect((await ask(`/${prefix}/maintenance/status`, '')).status).to.equal(200);
     }
   });
 
-  it('takes a newline behind a request', async () => {
+  it('a newline after a request is accepted', async () => {
     const { status, content } = await ask('/v3/kv/range', '{"key":"L2E="}\n');
     expect([status, content.kvs]).to.deep.equal([200, undefined]);
   });
 
-  it('tells its version and its health without a request', async () => {
+  it('the version and health endpoints need no request body', async () => {
     expect((await ask('/version', null)).content.etcdcluster).to.equal('3.6.0');
     expect((await ask('/health', null)).content).to.deep.equal({ health: 'true', reason: '' });
   });
 
-  it('has the errors of etcd', async () => {
+  it('errors match those of etcd', async () => {
     const wrong = await ask('/v3/maintenance/status', '{"a":');
     expect([wrong.status, wrong.content.code]).to.deep.equal([400, 3]);
     expect(wrong.content.message).to.equal(wrong.content.error);
@@ -54,13 +54,13 @@ describe('JSON for clients of etcd', () => {
     expect([unknown.status, unknown.content.message]).to.deep.equal([404, 'Not Found']);
   });
 
-  it('says that keys are in base64 to those who have written them as they are', async () => {
+  it('the error for a plain-text key says that keys must be base64', async () => {
     const { status, content } = await ask('/v3/kv/range', '{"key":"/app/db"}');
     expect([status, content.code]).to.deep.equal([400, 3]);
     expect(content.message).to.match(/not UTF-8.*write keys and values in base64/);
   });
 
-  it('does not wait for silent connections when the node stops', async () => {
+  it('idle connections do not delay a shutdown', async () => {
     const stopped = await EtcdNode.start();
     await (await fetch(`http://${stopped.address}/version`)).text();
     // After three seconds a node closes all connections.
@@ -69,12 +69,12 @@ describe('JSON for clients of etcd', () => {
     expect(performance.now() - began).to.be.below(3_000);
   });
 
-  it('answers no web page', async () => {
+  it('requests from web pages are rejected', async () => {
     const { status, content } = await ask('/v3/maintenance/status', '{}', { origin: 'http://localhost' });
     expect([status, content.code]).to.deep.equal([403, 7]);
   });
 
-  it('reads fields by both names, base64 of both alphabets, and numbers as texts', () => {
+  it('the decoder accepts both field spellings, both base64 alphabets, and numbers as strings', () => {
     if (request === undefined) throw new Error('there is no Range');
     const read = (input: object) => messageFromJson(request, input);
     expect(read({ key: '_-8', range_end: 'AA==', limit: '5', sort_order: 'DESCEND' })).to.deep.include({
@@ -92,7 +92,7 @@ describe('JSON for clients of etcd', () => {
     expect(() => read({ limit: 'x' })).to.throw('"limit" must be an integer');
   });
 
-  it('writes bytes as base64, also if they are a text', () => {
+  it('bytes are encoded as base64, even if they are valid text', () => {
     if (reply === undefined) throw new Error('there is no Range');
     const kvs = [{ key: '/ä', value: Buffer.from([1]), lease: '9223372036854775807', version: 0 }, {}];
     expect(messageToJson(reply, { kvs, more: false, count: 1 })).to.deep.equal({
@@ -101,7 +101,7 @@ describe('JSON for clients of etcd', () => {
     });
   });
 
-  it('a long reply is encoded in steps, and is the same as in one go', () => {
+  it('a large reply is encoded incrementally, with the same result as in one step', () => {
     const kvs = Array.from({ length: 10_000 }, (_, at) => ({ key: `k${at}`, value: 'v', modRevision: at }));
     const range = { header: { revision: 5 }, kvs, more: true, count: 20_000 };
     const txn = { header: {}, succeeded: true, responses: [{ responseRange: range }, { responsePut: {} }] };

@@ -47,7 +47,7 @@ const REFUSED: readonly (readonly [method: KeyMethod, request: object, code: num
   ['Txn', { success: [txn(remove('a')), txn(put('a'))] }, 3, DUPLICATE],
 ];
 
-describe('the keys of etcd', () => {
+describe('the etcd KV service', () => {
   let node: EtcdNode;
   let client: KeyClient;
 
@@ -61,10 +61,10 @@ describe('the keys of etcd', () => {
     await node.close();
   });
 
-  it('random requests get the replies of etcd', () =>
+  it('random requests get the same replies as from etcd', () =>
     withSeed(random => compareWithModel(client, random, 150)));
 
-  it('requests that etcd refuses get its status codes and texts', async () => {
+  it('requests that etcd rejects get its status codes and messages', async () => {
     for (const [method, request, code, text] of REFUSED) {
       const reply = await client.call(method, request);
       expect(reply, `${method} ${JSON.stringify(request)}`).to.deep.equal({
@@ -74,7 +74,7 @@ describe('the keys of etcd', () => {
     }
   });
 
-  it('a long range is one reply, of one revision, in which others get their turn', async () => {
+  it('a large range is one reply at one revision, and does not block other requests', async () => {
     const keys = Array.from({ length: 10_000 }, (_, at) => `long/${String(at).padStart(5, '0')}`);
     for (let at = 0; at < keys.length; at += 100) {
       const success = keys.slice(at, at + 100).map(key => put(key));
@@ -111,7 +111,7 @@ describe('the keys of etcd', () => {
     await client.call('DeleteRange', all);
   });
 
-  it('a key has the same revisions in etcd and on lines', async () => {
+  it('a key has the same revisions over the etcd API and the line protocol', async () => {
     const etcd = node.client();
     await node.ask({ op: 'set', key: '/app/db', value: 'mysql' });
     const { header } = await etcd.put('/app/db').value('pg');
@@ -124,7 +124,7 @@ describe('the keys of etcd', () => {
     });
   });
 
-  it('a key that is not UTF-8 is refused, and a range may end within a character', async () => {
+  it('a key that is not UTF-8 is rejected, and a range may end within a character', async () => {
     const { code, error } = (await client.call('Put', { key: '\xff' })) as { code: number; error: string };
     expect(code).to.equal(3);
     expect(error).to.include('the key is not UTF-8');
@@ -134,7 +134,7 @@ describe('the keys of etcd', () => {
     expect(count).to.equal(1);
   });
 
-  it('a value of any bytes comes back as it was, and is a data URL for clients of raftline', async () => {
+  it('a binary value survives a round trip, and is a data URL for native clients', async () => {
     const url = 'data:application/octet-stream;base64,/wA=';
     const values = ['\xff\x00', url, 'text', '\xc3'];
     for (const [at, value] of values.entries()) await client.call('Put', { key: `/bytes/${at}`, value });
@@ -161,7 +161,7 @@ describe('the keys of etcd', () => {
     });
   });
 
-  it('both branches of an inner transaction may write a key, and an earlier one what a later one removes', async () => {
+  it('both branches of a nested transaction may write a key, and a later one may remove what an earlier one wrote', async () => {
     const branches = { requestTxn: { success: [put('x')], failure: [put('x')] } };
     const { responses } = (await client.call('Txn', { success: [branches, txn(remove('x'))] })) as {
       responses: [];
@@ -169,7 +169,7 @@ describe('the keys of etcd', () => {
     expect(responses).to.have.length(2);
   });
 
-  it('a range is sorted by its own order if no order is given', async () => {
+  it('a range with a sort target but no sort order is sorted in ascending order', async () => {
     for (const [key, value] of ['s1', 's2', 's3'].entries())
       await client.call('Put', { key: value, value: String(3 - key) });
     const sorted = (await client.call('Range', { key: 's', rangeEnd: 't', sortTarget: 4 })) as Range;
@@ -185,7 +185,7 @@ describe('the keys of etcd', () => {
     expect((await node.ask({ op: 'status' })).commit).to.equal(commit);
   });
 
-  it('the numbers of leases stay exact, and can be compared', async () => {
+  it('lease ids stay exact, and can be compared', async () => {
     const lease = '7587862094990313479';
     const { kv } = node.client();
     await node.ask({ op: 'grant', ttl: 600, lease });
@@ -231,7 +231,7 @@ describe('the keys of etcd', () => {
     expect(await client.call('Compact', { revision: 1e9 })).to.deep.equal({ code: 11, error: future });
   });
 
-  it('the present revision can be read, whatever was compacted', async () => {
+  it('the current revision can be read, whatever was compacted', async () => {
     const { revision: rev } = (await client.call('Put', { key: 'p', value: '1' })) as { revision: number };
     await node.ask({ op: 'compact', rev });
     const { kvs } = (await client.call('Range', { key: 'p', revision: rev })) as Range;
@@ -245,7 +245,7 @@ describe('the keys of etcd', () => {
     expect([kvs.length, more]).to.deep.equal([3, false]);
   });
 
-  it('the ranges of a transaction that only reads are refused if they are too long together', async () => {
+  it('the ranges of a read-only transaction are rejected if they are too large in total', async () => {
     const value = 'v'.repeat(500_000);
     for (const key of ['t1', 't2']) await client.call('Put', { key, value });
     const reads = (count: number) => Array(count).fill({ requestRange: { key: 't', rangeEnd: 'u' } });
@@ -256,7 +256,7 @@ describe('the keys of etcd', () => {
     expect(refused.error).to.include('read them one after the other');
   });
 
-  it('a range that is too long for a reply is refused if the client has set no limit', async () => {
+  it('a range that is too long for a reply is rejected if the client has set no limit', async () => {
     const reply = { rev: 1, entries: [], count: 2, more: true };
     const full = { send: async () => reply, header: () => ({}) } as unknown as Parameters<
       typeof createKvService

@@ -5,7 +5,7 @@ import { RawClient } from './raw-client.ts';
 
 const LARGEST = '9223372036854775807';
 
-describe('the leases of etcd', () => {
+describe('the etcd Lease service', () => {
   let node: EtcdNode;
   let leases: RawClient;
 
@@ -26,7 +26,7 @@ describe('the leases of etcd', () => {
       ({ code, details, message }) => (code === undefined ? message : `${code} ${details}`),
     );
 
-  it('a lease has the number that the client chooses, up to 63 bits, or one of the node', async () => {
+  it('a lease has the id that the client chooses, up to 63 bits, or else one that the node assigns', async () => {
     const client = node.client().leaseClient;
     const { ID, TTL } = await client.leaseGrant({ TTL: 30, ID: LARGEST });
     expect([ID, TTL]).to.deep.equal([LARGEST, '30']);
@@ -37,14 +37,14 @@ describe('the leases of etcd', () => {
     expect((await client.leaseLeases()).leases).to.deep.equal([]);
   });
 
-  it('the time of a lease is at least 2 s and at most a year', async () => {
+  it('a lease TTL is at least 2 s and at most a year', async () => {
     expect(await leases.call('LeaseGrant', { TTL: 1 })).to.include({ TTL: 2 });
     expect(await leases.call('LeaseGrant', { TTL: 0 })).to.include({ TTL: 2 });
     const late = leases.call('LeaseGrant', { TTL: 9_000_000_001 });
     expect(await detailsOf(late)).to.equal('11 etcdserver: too large lease TTL');
   });
 
-  it('time to live tells the seconds that are left and the keys, and -1 for a lease that is gone', async () => {
+  it('TimeToLive returns the remaining seconds and the keys, and -1 for an expired lease', async () => {
     const { ID } = await leases.call('LeaseGrant', { TTL: 40 });
     for (const key of ['/b', '/a']) await node.ask({ op: 'set', key, value: 'x', lease: ID });
     const { keys, ...times } = await leases.call('LeaseTimeToLive', { ID, keys: true });
@@ -59,7 +59,7 @@ describe('the leases of etcd', () => {
     expect(await detailsOf(again)).to.equal('5 etcdserver: requested lease not found');
   });
 
-  it('renewals of many clients take one entry of the log, and one of a lease that is gone answers 0', async () => {
+  it('keep-alives of many clients share one log entry, and one for an expired lease returns TTL 0', async () => {
     const ids = [];
     for (let count = 0; count < 20; count += 1) ids.push((await leases.call('LeaseGrant', { TTL: 30 })).ID);
     const answers: unknown[] = [];

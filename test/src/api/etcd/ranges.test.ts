@@ -4,8 +4,8 @@ import { sortInSteps } from '../../../../src/api/etcd/sorting.ts';
 import { byCodePoint } from '../../../../src/wire/text.ts';
 import { withSeed } from '../../../../tools/shared/random.ts';
 
-describe('the ranges of etcd as ranges of texts', () => {
-  it('the same texts lie behind any bytes and behind the first text that is not before them', () =>
+describe('etcd byte ranges as string ranges', () => {
+  it('a byte bound and the first string at or after it select the same keys', () =>
     withSeed(random => {
       const alphabet = [
         '\0',
@@ -44,14 +44,14 @@ describe('the ranges of etcd as ranges of texts', () => {
     expect(rangeBetween(Buffer.from('a/'), Buffer.from('a0'))).to.deep.equal({ key: 'a/', to: 'a0' });
   });
 
-  it('an end of one zero byte, and one behind the last text, mean all keys from the first on', () => {
+  it('a range end of one zero byte, or one beyond the last string, selects all keys from the start key on', () => {
     expect(rangeBetween(Buffer.from('a'), Buffer.from([0]))).to.deep.equal({ key: 'a', to: '' });
     expect(rangeBetween(Buffer.from('a'), Buffer.from([0xff]))).to.deep.equal({ key: 'a', to: '' });
   });
 });
 
 describe('the order of a range', () => {
-  it('many keys are sorted in steps, and equal ones keep their order', () =>
+  it('many keys are sorted incrementally, and the sort is stable', () =>
     withSeed(random => {
       const keys = Array.from({ length: 7_000 }, (_, at) => ({ key: `${at}`, version: random.below(50) }));
       for (const isReversed of [false, true]) {

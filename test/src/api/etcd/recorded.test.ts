@@ -10,7 +10,7 @@ import { EtcdNode } from './etcd-node.ts';
 /** What etcd answers to the script. After a change of the script, npm run compat -- apisix --save test/src/api/etcd writes it anew. */
 const RECORDED = fileURLToPath(new URL('../../../../../test/src/api/etcd/apisix.txt', import.meta.url));
 
-describe('requests that etcd has answered', () => {
+describe('requests recorded against etcd', () => {
   let node: EtcdNode;
   let directory: string;
   before(async () => {
@@ -22,7 +22,7 @@ describe('requests that etcd has answered', () => {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  it('JSON over HTTP, as APISIX sends it, gets the recorded answers of etcd', async function () {
+  it('JSON over HTTP, as APISIX sends it, gets the recorded replies of etcd', async function () {
     if (spawnSync('curl', ['--version']).error) this.skip();
     const answers = await runScript('apisix.sh', { ENDPOINT: node.address, DIR: directory });
     expect(answers).to.deep.equal(readFileSync(RECORDED, 'utf8').trimEnd().split('\n'));

@@ -109,7 +109,7 @@ describe('watches of etcd clients', () => {
 
   after(() => node.close());
 
-  it('a watch of an empty store can be continued from the revision that it begins with', async () => {
+  it('a watch of an empty store can be resumed from its start revision', async () => {
     const stream = open();
     stream.create({ key: Buffer.from('/first') });
     const { rev: begun } = await stream.next();
@@ -120,7 +120,7 @@ describe('watches of etcd clients', () => {
     expect(await again.next()).to.include({ rev });
   });
 
-  it('a watch gets the changes of its keys, and what was there before if it wants that', async () => {
+  it('a watch gets the changes of its keys, and their previous values on request', async () => {
     const stream = open();
     const rev = await set('/kv/other');
     stream.create({ ...everythingOf('/kv/a'), prevKv: true }, { key: Buffer.from('/kv/a') });
@@ -150,7 +150,7 @@ describe('watches of etcd clients', () => {
     ]);
   });
 
-  it('a range has the keys between its ends, which may be any bytes', async () => {
+  it('a range watch covers the keys between its bounds, which may be any bytes', async () => {
     const keys = ['/r/a', '/r/a/', '/r/a/b', '/r/b', '/r/é', '/r/ê', '/r/\u{1f600}', '/s'];
     const bytes = (...parts: (string | number)[]) =>
       Buffer.concat(parts.map(part => (typeof part === 'string' ? Buffer.from(part) : Buffer.of(part))));
@@ -180,7 +180,7 @@ describe('watches of etcd clients', () => {
     expect(told).to.deep.equal(ranges.map(([, wanted]) => wanted));
   });
 
-  it('a watch begins at any revision, also a later one, and leaves out what is filtered', async () => {
+  it('a watch can start at any revision, including a future one, and applies its filters', async () => {
     const first = await set('/from/a');
     await set('/from/b');
     await remove('/from/a');
@@ -207,7 +207,7 @@ describe('watches of etcd clients', () => {
     expect(told).to.deep.equal({ 1: [0, 1, 4], 2: [2, 3, 4, 5], 3: [5] });
   });
 
-  it('a watch that cannot begin is refused, and the others of the stream go on', async () => {
+  it('an invalid watch is rejected without affecting the other watches of its stream', async () => {
     const stream = open();
     const key = Buffer.from('/refused');
     const rev = await set('/refused');
@@ -229,7 +229,7 @@ describe('watches of etcd clients', () => {
     expect(await stream.next()).to.include({ watchId: 5 });
   });
 
-  it('a watch from before the history says where the client can continue', async () => {
+  it('a watch from a compacted revision reports where the client can resume', async () => {
     const rev = (await setMany(700, '/old')) + 699;
     const stream = open();
     const range = everythingOf('/old');
@@ -268,7 +268,7 @@ describe('watches of etcd clients', () => {
   );
 
   long.it(
-    'a watch that resumes at very many keys, too large for a default client, ends as compacted',
+    'a watch that resumes at a revision too large for a default client is cancelled as compacted',
     async () => {
       await setMany(20_001, '/many/', 'x'.repeat(200));
       const { rev } = await node.ask({ op: 'remove', prefix: '/many/' });
@@ -282,7 +282,7 @@ describe('watches of etcd clients', () => {
     },
   );
 
-  long.it('a watch without events can be continued after many changes of other keys', async () => {
+  long.it('a watch without events can be resumed after many changes of other keys', async () => {
     const stream = open();
     const key = Buffer.from('/idle');
     stream.create({ key });
@@ -294,7 +294,7 @@ describe('watches of etcd clients', () => {
     expect(await stream.next()).to.deep.equal({ rev: last, watchId: 1, created: true });
   });
 
-  it('a canceled watch gets nothing more, and its number is free', async () => {
+  it('a canceled watch gets nothing more, and its id can be reused', async () => {
     const stream = open();
     const create = { key: Buffer.from('/canceled'), watchId: 3 };
     stream.create(create);
@@ -313,7 +313,7 @@ describe('watches of etcd clients', () => {
     expect(await stream.next()).to.deep.equal({ rev, watchId: 3, canceled: true });
   });
 
-  it('progress comes when all watches of the stream have got everything', async () => {
+  it('progress is reported once all watches of the stream have caught up', async () => {
     const stream = open();
     const first = await set('/progress/a');
     const rev = await set('/other');
@@ -345,7 +345,7 @@ describe('watches of etcd clients', () => {
     ]);
   });
 
-  it('a reader that is too slow is sent away, and misses nothing when it comes back', async () => {
+  it('a slow reader is disconnected, and misses nothing when it resumes', async () => {
     const slow = open();
     const range = everythingOf('/slow/');
     slow.create(range);
@@ -369,7 +369,7 @@ describe('watches of etcd clients', () => {
     expect(told).to.deep.equal(Array.from({ length: count }, (_, at) => first + at));
   });
 
-  it('a watch needs the right to its keys, and ends when the right ends', async () => {
+  it('a watch needs permission for its keys, and is cancelled when that is revoked', async () => {
     const guarded = await EtcdNode.start();
     const clients: Stream[] = [];
     try {
@@ -401,7 +401,7 @@ describe('watches of etcd clients', () => {
     }
   });
 
-  it('the client library of Node.js follows a prefix', async () => {
+  it('the Node.js etcd client can watch a prefix', async () => {
     const watcher = await node.client().watch().prefix('/library/').create();
     const told = new Promise(resolve => {
       const events: string[] = [];

@@ -23,7 +23,7 @@ const NODES = [
 ];
 const GREETING = { protocol: 1, cluster: deriveClusterId(NODES), from: 'n2', to: 'n1' };
 
-describe('calls of other nodes over gRPC', () => {
+describe('peer calls over gRPC', () => {
   let node: RunningNode;
   let client: GrpcClient;
 
@@ -61,7 +61,7 @@ describe('calls of other nodes over gRPC', () => {
     expect(await LineClient.request(node.address, 'ping')).to.include({ ok: true });
   }
 
-  it('a connection is closed when the process at its other end has ended', async () => {
+  it('a connection is closed when the process at its other end has exited', async () => {
     const { host, port } = parseAddress(node.address);
     const socket = connect({ host, port });
     const settings = Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]);
@@ -71,7 +71,7 @@ describe('calls of other nodes over gRPC', () => {
     await once(socket, 'end');
   });
 
-  it('a node that speaks gRPC refuses a peer that uses lines, and says to start both with the same --transport', async () => {
+  it('a node that speaks gRPC rejects a peer that uses lines, and says to start both with the same --transport', async () => {
     const lines = await LineClient.connect(node.address);
     lines.send({ op: 'peer', ...GREETING });
     const { error } = JSON.parse(await lines.readLine());
@@ -108,7 +108,7 @@ describe('calls of other nodes over gRPC', () => {
     ['without any field', {}, /speaks version 1/],
   ];
   for (const [title, greeting, words] of strangers) {
-    it(`a handshake ${title} is refused with the reason`, async () => {
+    it(`a handshake ${title} is rejected with the reason`, async () => {
       const { ended } = call({ greeting });
       const error = await ended;
       const refusal = failureFromTrailers(error?.details ?? '', name =>
@@ -119,7 +119,7 @@ describe('calls of other nodes over gRPC', () => {
     });
   }
 
-  it('a message before the handshake is refused', async () => {
+  it('a message before the handshake is rejected', async () => {
     const { ended } = call({ heartbeat: { term: 99 } });
     expect((await ended)?.metadata.get('raftline-code')).to.deep.equal(['CLUSTER_MISMATCH']);
   });
@@ -200,7 +200,7 @@ describe('calls of other nodes over gRPC', () => {
 describe('a gRPC link to another node', () => {
   const dial = dialGrpc(undefined, NO_SECURITY);
 
-  it('a link connects once, and refuses a message that the schema lacks', async () => {
+  it('a link connects once, and rejects a message that the schema lacks', async () => {
     const node = await startNode(3, { nodes: NODES });
     const peer = { id: 'n1', address: node.address };
     const events = { ups: 0, downs: 0 };
@@ -228,7 +228,7 @@ describe('a gRPC link to another node', () => {
     }
   });
 
-  long.it('a link asks a slow proxy once, and connects when the proxy answers', async () => {
+  long.it('a link sends one request to a slow proxy, and connects when the proxy responds', async () => {
     const node = await startNode(3, { nodes: NODES });
     const asked: Socket[] = [];
     const proxy = createServer().on('connect', (_, socket) => asked.push(socket as Socket));
@@ -260,7 +260,7 @@ describe('a gRPC link to another node', () => {
     }
   });
 
-  it('a link without a connection refuses messages, and reconnects on its own', async () => {
+  it('a link without a connection rejects messages, and reconnects on its own', async () => {
     const listen = { host: '127.0.0.1', port: await freePort() };
     let node = await startNode(3, { nodes: NODES, listen });
     let ups = 0;

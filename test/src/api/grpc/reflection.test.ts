@@ -93,7 +93,7 @@ describe('gRPC server reflection', () => {
     ]);
   });
 
-  it('a client without the proto file can learn every method and call it', async () => {
+  it('a client without the proto file can discover every method and call it', async () => {
     const definition = await learn('raftline.v1.Kv');
     const Kv = makeGenericClientConstructor(definition['raftline.v1.Kv'] as ServiceDefinition, 'Kv');
     const kv = connectTo(Kv as never) as unknown as Record<
@@ -128,7 +128,7 @@ describe('gRPC server reflection', () => {
     expect(nested.map(({ name }) => name)).to.deep.equal(['StatusesEntry']);
   });
 
-  it('an unknown symbol is answered with an error that names it', async () => {
+  it('an unknown symbol gets an error that names it', async () => {
     const { error_response: error } = await reflect({ file_containing_symbol: 'raftline.v1.Nothing' });
     expect(error?.error_message).to.contain('raftline.v1.Nothing');
   });

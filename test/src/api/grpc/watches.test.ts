@@ -48,7 +48,7 @@ describe('watches over gRPC', function () {
 
   const codeOf = ({ metadata }: ServiceError) => metadata.get('raftline-code')[0];
 
-  it('a watch confirms that it has begun, sends each revision, and ends when it is cancelled', async () => {
+  it('a watch confirms its creation, sends each revision, and can be cancelled', async () => {
     const stream = client.stream('Watch', { prefix: '/a/' });
     const { messages, ended } = collect(stream);
     await eventually('it has begun', () => messages.length === 1);
@@ -65,7 +65,7 @@ describe('watches over gRPC', function () {
     await eventually('nothing is left of it', async () => (await watches()) === 0);
   });
 
-  it('/metrics counts watches and backups over gRPC, like requests over lines', async () => {
+  it('/metrics counts watches and backups over gRPC, like requests over the line protocol', async () => {
     const watch = collect(client.stream('Watch', { prefix: '/a/' }));
     await eventually('the watch has begun', () => watch.messages.length === 1);
     await collect(client.stream('Watch', {})).ended;
@@ -76,7 +76,7 @@ describe('watches over gRPC', function () {
       expect(metrics).to.include(`raftline_requests_total{${labels}} 1\n`);
   });
 
-  it('an invalid watch ends with the same error as over lines', async () => {
+  it('an invalid watch ends with the same error as over the line protocol', async () => {
     const { ended } = collect(client.stream('Watch', { prefix: '', from: 1_000_000 }));
     const error = await ended;
     expect(error.code).to.equal(status.OUT_OF_RANGE);
@@ -88,7 +88,7 @@ describe('watches over gRPC', function () {
     expect(codeOf(wrong)).to.equal('BAD_REQUEST');
   });
 
-  it('a watch can resume behind a revision that exceeds the message limit of the client', async () => {
+  it('a watch can resume after a revision that exceeds the message limit of the client', async () => {
     const keys = Array.from({ length: 11 }, (_, number) => `/long/${number}`);
     for (const key of keys) await set(key, 'x'.repeat(400_000));
     const first = collect(client.stream('Watch', { prefix: '/long/', prev: true }));

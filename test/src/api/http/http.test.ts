@@ -83,7 +83,7 @@ describe('the HTTP port', () => {
     expect(headers).to.not.have.property('set-cookie');
   });
 
-  it('?bytes returns the file for which a value stands', async () => {
+  it('?bytes returns the decoded bytes of a binary value', async () => {
     await set('/app/file', 'data:application/octet-stream;base64,/wA=');
     const response = await fetch(`http://${node.httpAddress}/keys/app/file?bytes`);
     expect(response.headers.get('content-type')).to.equal('application/octet-stream');
@@ -181,7 +181,7 @@ describe('the HTTP port', () => {
     expect((await get('/keys/kept')).headers).to.include({ 'raftline-mod': `${mod}` });
   });
 
-  it('a client that sends no HTTP is told what the port speaks, and which port takes lines', async () => {
+  it('a non-HTTP client gets an error that names this port’s protocol and the line-protocol port', async () => {
     const words = `this port speaks HTTP, and takes no lines: send them to port ${parseAddress(node.address).port}`;
     const answers = await Promise.all(
       ['{"op":"ping"}\n', 'ping\n', 'PING\n', 'get / HTTP/1.1\r\n\r\n', 'GET / HTTP/1.1\r\n:\r\n\r\n'].map(
@@ -219,7 +219,7 @@ describe('the HTTP port', () => {
     await eventually('nobody watches any more', async () => (await client.request('status')).watches === 0);
   });
 
-  it('/changes tells what has happened to a key or to the keys below a path', async () => {
+  it('/changes lists the history of a key or of the keys below a path', async () => {
     await client.request({ op: 'set', key: '/past/a', value: '1' });
     const { rev = 0 } = await client.request({ op: 'remove', key: '/past/a' });
     const changesIn = async (path: string) =>
@@ -265,7 +265,7 @@ describe('the HTTP port', () => {
     }
   });
 
-  it('with access control on, a request needs a user with rights to the key', async () => {
+  it('with access control on, a request needs a user with permission for the key', async () => {
     const basic = (user: string) => ({
       authorization: `Basic ${Buffer.from(`${user}:secret of ${user}`).toString('base64')}`,
     });
@@ -290,7 +290,7 @@ describe('the HTTP port', () => {
     }
   });
 
-  it('/readyz says why a node is not ready, and a shutdown ends requests that wait', async () => {
+  it('/readyz says why a node is not ready, and a shutdown completes long polls', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'raftline-http-'));
     const http = { host: '127.0.0.1', port: 0 };
     const other = await startNode(8, { data: folder, listen: { host: '127.0.0.1', port: 0 }, http });

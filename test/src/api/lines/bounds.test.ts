@@ -119,7 +119,7 @@ describe('the memory and connection limits of a server', function () {
     },
   );
 
-  it('a connection beyond the limit gets BUSY, but may still ask for the status', async () => {
+  it('a connection beyond the limit gets BUSY, but may still request status', async () => {
     await start({ maxConnections: 3 });
     const three = [await connect(), await connect(), await connect()];
     for (const client of three) await client.request('ping');
