@@ -4,7 +4,7 @@ import { TRANSPORTS } from '../../src/node/options.ts';
 import { eventually, timeoutFactor } from '../shared/cluster.ts';
 import { LoadBalancer } from '../shared/load-balancer.ts';
 import { long } from '../shared/long.ts';
-import { RealCluster } from './recipes/real-cluster.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 
 /** Milliseconds that a request may take: longer than anything here needs on a busy machine. */
 const TIMEOUT = 30_000;
@@ -14,7 +14,7 @@ for (const transport of TRANSPORTS)
     `connections that a load balancer over ${transport} has silently dropped`,
     function () {
       this.timeout(60_000).slow(10_000);
-      const real = RealCluster.forSuite({ transport });
+      const real = TestCluster.forSuite({ transport });
       const open: { close(): Promise<void> }[] = [];
       let balancer: LoadBalancer;
 

@@ -3,11 +3,11 @@ import { type ClientError, connect } from '../../client/client.ts';
 import { eventually, timeoutFactor } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { collect, failureOf } from '../shared/scripted-server.ts';
-import { RealCluster } from './recipes/real-cluster.ts';
+import { SINGLE_NODE_IF_QUICK, TestCluster } from '../shared/test-cluster.ts';
 
 describe('the short ways to a key', function () {
   this.timeout(90_000).slow(20_000);
-  const real = RealCluster.forSuite();
+  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   long.it('a key can be written for a time, and a refused write leaves no lease behind', async () => {
     const client = real.client();
@@ -67,7 +67,7 @@ describe('the short ways to a key', function () {
 
 describe('a namespace of the client', function () {
   this.timeout(90_000).slow(20_000);
-  const real = RealCluster.forSuite();
+  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('a namespace has the keys below its prefix, whether they begin with a slash or not', async () => {
     const client = real.client();

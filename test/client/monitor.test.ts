@@ -5,13 +5,13 @@ import { connect } from '../../client/client.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
-import { RealCluster } from './recipes/real-cluster.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 
 const CLIENT = new URL('../../client/client.js', import.meta.url).href;
 
 describe('the events of a client', function () {
   this.timeout(90_000).slow(20_000);
-  const real = RealCluster.forSuite();
+  const real = TestCluster.forSuite();
 
   it('events show which node the client uses, and why it has left the previous one', async () => {
     const [first = '', ...others] = real.cluster.ids;

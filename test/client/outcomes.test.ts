@@ -2,11 +2,11 @@ import { expect } from 'chai';
 import { ClientError } from '../../client/client.ts';
 import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
-import { RealCluster } from './recipes/real-cluster.ts';
+import { SINGLE_NODE_IF_QUICK, TestCluster } from '../shared/test-cluster.ts';
 
 describe('the outcome of changes when leaders fail', function () {
   this.timeout(90_000).slow(20_000);
-  const real = RealCluster.forSuite();
+  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   long.it(
     'a change at a leader that becomes isolated fails with LEADER_LOST and an unknown outcome',

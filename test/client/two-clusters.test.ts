@@ -7,16 +7,16 @@ import { type ClientError, connect } from '../../client/client.ts';
 import { Security } from '../../src/net/security.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
+import { InProcessCluster } from '../shared/in-process-cluster.ts';
 import { long } from '../shared/long.ts';
 import { runInProcess } from '../shared/program.ts';
 import { failureOf } from '../shared/scripted-server.ts';
-import { MemberCluster } from '../stages/8-membership/member-cluster.ts';
 import { closingAfterEach } from './recipes/closing.ts';
 
 describe('a client whose addresses lead to two clusters', function () {
   this.timeout(60_000);
   const closing = closingAfterEach();
-  let cluster: MemberCluster;
+  let cluster: InProcessCluster;
   let warnings: string[];
   let directory: string;
   const onWarning = ({ message }: Error): void => void warnings.push(message);
@@ -28,7 +28,7 @@ describe('a client whose addresses lead to two clusters', function () {
     warnings = [];
     process.on('warning', onWarning);
     directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = new MemberCluster();
+    cluster = new InProcessCluster();
     for (const id of ['a', 'b']) {
       await start(id);
       await cluster.initialise(id);

@@ -5,15 +5,15 @@ import { slowdownFactor } from '../../sim/deadline.ts';
 import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
+import { SINGLE_NODE_IF_QUICK, TestCluster } from '../shared/test-cluster.ts';
 import { collectProcessWarnings } from '../shared/warnings.ts';
-import { RealCluster } from './recipes/real-cluster.ts';
 
 /** Milliseconds that a request may take here, so that a test sees what happens after that. */
 const shortTimeout = () => Math.ceil(200 * slowdownFactor());
 
 describe('a client that starts before its cluster', function () {
   this.timeout(90_000).slow(20_000);
-  const real = RealCluster.forSuite();
+  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   const warnings = collectProcessWarnings(/^RaftlineWarning: /);
 

@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { eventually, leaderOf, requesterFor, startCluster } from './cluster.ts';
 import type { Exceptions } from './conformance/subject.ts';
@@ -28,18 +25,13 @@ export function clusterConformance({
 }: ClusterConformanceOptions): void {
   describe(['a cluster of stage', stage, ...flags].join(' '), () => {
     let cluster: Cluster;
-    let data: string;
     const ask = requesterFor(() => cluster);
 
     before(async function () {
       this.timeout(60_000);
-      data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-      cluster = await startCluster({ stage, nodes: 3, data, flags });
+      cluster = await startCluster({ stage, nodes: 3, flags });
     });
-    after(async () => {
-      await cluster.stop();
-      rmSync(data, { recursive: true, force: true });
-    });
+    after(() => cluster.stop());
 
     for (const role of roles) {
       const start = async () => {

@@ -1,3 +1,6 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
 import { Deadline, slowdownFactor } from '../../sim/deadline.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
@@ -9,14 +12,24 @@ export function timeoutFactor(): number {
 }
 
 /**
- * Starts a cluster with longer timeouts on a slow machine. So a leader that waits for a processor does not count as dead.
+ * Starts a cluster of node processes. Election timeouts are longer on a busy machine, so that a leader that waits for a
+ * CPU does not count as dead. Without `data`, the nodes use a temporary directory, which `stop()` removes.
  */
-export function startCluster(options: ClusterOptions): Promise<Cluster> {
+export async function startCluster(options: ClusterOptions): Promise<Cluster> {
   const { tick, heartbeatTicks, electionTicks } = DEFAULT_TIMING;
   const factor = timeoutFactor();
   const flagOf = (ticks: number) => String(Math.round(factor * ticks * tick));
   const timing = ['--heartbeat', flagOf(heartbeatTicks), '--election-timeout', flagOf(electionTicks)];
-  return Cluster.start({ ...options, flags: [...timing, ...(options.flags ?? [])] });
+  const flags = [...timing, ...(options.flags ?? [])];
+  if (options.data !== undefined) return Cluster.start({ ...options, flags });
+  const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+  const cluster = await Cluster.start({ ...options, flags, data });
+  const stop = cluster.stop.bind(cluster);
+  cluster.stop = async () => {
+    await stop();
+    rmSync(data, { recursive: true, force: true });
+  };
+  return cluster;
 }
 
 /** Waits until a leader is connected to all other running nodes, and returns its id. */

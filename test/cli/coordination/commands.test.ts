@@ -6,7 +6,6 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { slowdownFactor } from '../../../sim/deadline.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
-import { RealCluster } from '../../client/recipes/real-cluster.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import {
@@ -19,6 +18,7 @@ import {
 } from '../../shared/program.ts';
 import { collect } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 /** A program that runs on, with what it has printed so far. */
 interface Running {
@@ -30,7 +30,7 @@ interface Running {
 
 describe('the command line of transactions, watches, leases, locks, elections and services', function () {
   this.timeout(90_000).slow(15_000);
-  const real = RealCluster.forSuite();
+  const real = TestCluster.forSuite();
   const programs: ChildProcessWithoutNullStreams[] = [];
 
   afterEach(() => {

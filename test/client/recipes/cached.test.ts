@@ -6,7 +6,7 @@ import type { CacheChange, Client, ClientError, WatchUpdate } from '../../../cli
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
-import { RealCluster } from './real-cluster.ts';
+import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 const READER = fileURLToPath(new URL('watch-reader.js', import.meta.url));
 
@@ -15,7 +15,10 @@ const HISTORY = 1_000;
 
 describe('caches and watches of a real cluster', function () {
   this.timeout(120_000).slow(30_000);
-  const real = RealCluster.forSuite({ flags: ['--history-revisions', String(HISTORY)] });
+  const real = TestCluster.forSuite({
+    ...SINGLE_NODE_IF_QUICK,
+    flags: ['--history-revisions', String(HISTORY)],
+  });
 
   it('a cache has the present keys, and follows every change', async () => {
     const user = real.client();

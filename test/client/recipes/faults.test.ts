@@ -1,7 +1,7 @@
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { TRANSPORTS, type TransportName } from '../../../src/node/options.ts';
 import { long } from '../../shared/long.ts';
-import { RealCluster } from './real-cluster.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 import { TRIALS, TTL } from './trials.ts';
 
 const FAULTS = {
@@ -22,7 +22,7 @@ const TIMEOUT = 30_000;
 for (const transport of TRANSPORTS)
   long.describe(`the recipes over ${transport}`, function () {
     this.timeout(120_000).slow(20_000);
-    const real = RealCluster.forSuites({ transport });
+    const real = TestCluster.withoutReset({ transport });
 
     for (const fault of STRIKES[transport])
       describe(`when the leader ${fault}`, () => {
@@ -55,6 +55,6 @@ for (const transport of TRANSPORTS)
 
         for (const title of Object.keys(TRIALS)) it(title, () => expected.get(title)?.());
 
-        after(() => real.mend());
+        after(() => real.reset());
       });
   });

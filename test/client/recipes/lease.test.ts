@@ -4,11 +4,11 @@ import { slowdownFactor } from '../../../sim/deadline.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf, rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
-import { RealCluster } from './real-cluster.ts';
+import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 describe('leases in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const real = RealCluster.forSuite();
+  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('a lease can be granted, renewed, listed and revoked, and its keys are removed with it', async () => {
     const user = real.client();

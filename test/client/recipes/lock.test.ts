@@ -14,13 +14,13 @@ import { slowdownFactor } from '../../../sim/deadline.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
-import { RealCluster } from './real-cluster.ts';
+import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 const HOLDER = fileURLToPath(new URL('lock-holder.js', import.meta.url));
 
 describe('locks and elections in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const real = RealCluster.forSuite();
+  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
   const children: ChildProcess[] = [];
 
   afterEach(() => {

@@ -7,7 +7,7 @@ import { slowdownFactor } from '../../../sim/deadline.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
-import { RealCluster } from './real-cluster.ts';
+import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 const WORKER = fileURLToPath(new URL('once-worker.js', import.meta.url));
 
@@ -17,7 +17,7 @@ const aborted = (signal: AbortSignal) =>
 
 describe('once: work that is done by one instance', function () {
   this.timeout(90_000).slow(20_000);
-  const real = RealCluster.forSuite();
+  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
   const children: ChildProcess[] = [];
 
   afterEach(() => {
@@ -170,7 +170,7 @@ describe('once: work that is done by one instance', function () {
 
 describe('lead: work that is done by the leader', function () {
   this.timeout(90_000).slow(20_000);
-  const real = RealCluster.forSuite();
+  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('the work begins again with a higher fence each time the leadership is lost, until it returns', async () => {
     const user = real.client();

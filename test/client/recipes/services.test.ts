@@ -5,11 +5,11 @@ import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { PROGRAM } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
-import { RealCluster } from './real-cluster.ts';
+import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 describe('service discovery in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const real = RealCluster.forSuite();
+  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('services() lists each instance while it is registered', async () => {
     const [one, two, user] = [real.client(), real.client(), real.client()];

@@ -3,11 +3,11 @@ import { type ClientError, connect, type Transaction } from '../../../client/cli
 import { slowdownFactor } from '../../../sim/deadline.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
-import { RealCluster } from './real-cluster.ts';
+import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 describe('transactions in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const real = RealCluster.forSuite();
+  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('a transaction is applied in one revision, and reads its own changes', async () => {
     const user = real.client();

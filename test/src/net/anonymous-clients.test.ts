@@ -6,11 +6,11 @@ import type { Identity } from '../../../src/ports/requests.ts';
 import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { framed, openCall, replySize, SmallNode, stringFields } from '../../shared/small-node.ts';
 import { methodOf } from '../../stages/3-protobuf/grpc-client.ts';
-import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 const VALUE = 'v'.repeat(900_000);
 const PUT = '/etcdserverpb.KV/Put';
@@ -211,7 +211,7 @@ describe('a client certificate', () => {
 describe('the connection limit with access control on', () => {
   it('an idle client that has not logged in loses its slot to a new one, and a certificate is a login', async () => {
     const certificates = await TestCertificates.make();
-    const cluster = new MemberCluster();
+    const cluster = new InProcessCluster();
     cluster.connect = address => certificates.connect(address, 'n1');
     const clients: LineClient[] = [];
     try {

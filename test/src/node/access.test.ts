@@ -6,9 +6,9 @@ import { checkRequest } from '../../../src/wire/request.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
-import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 /** Whose right each is, and nobody else's but root's. */
 const ROLES = {
@@ -126,14 +126,14 @@ describe('access control on every interface', function () {
   this.timeout(60_000);
   /** The nodes take connections with TLS and without. */
   let certificates: TestCertificates;
-  let cluster: MemberCluster;
+  let cluster: InProcessCluster;
   let leader: string;
   let follower: string;
   let root: Asker;
 
   before(async () => {
     certificates = await TestCertificates.make();
-    cluster = new MemberCluster();
+    cluster = new InProcessCluster();
     const ids = ['n1', 'n2'];
     const http = { host: '127.0.0.1', port: 0 };
     for (const id of ids) {
@@ -167,7 +167,7 @@ describe('access control on every interface', function () {
 
   /** The replies to a `get` of clients with these certificates, from a node with access control and the user admin. */
   async function askWith(names: string[], clientAuth: boolean): Promise<Reply[]> {
-    const own = new MemberCluster();
+    const own = new InProcessCluster();
     try {
       const security = certificates.security('n3', { clientAuth, isOptional: true });
       await own.start('n3', { security });

@@ -4,19 +4,19 @@ import { type NodeAddress, parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
-import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 /** A request waits four election timeouts for a leader, so with this timing nearly for ever. */
 const PATIENT = { tick: 100, heartbeatTicks: 1, electionTicks: 6_000 };
 
 describe('the first start of a cluster with --nodes', function () {
   this.timeout(60_000);
-  let cluster: MemberCluster;
+  let cluster: InProcessCluster;
   let nodes: NodeAddress[];
 
   beforeEach(async () => {
-    cluster = new MemberCluster();
+    cluster = new InProcessCluster();
     nodes = [];
     for (const id of ['n1', 'n2', 'n3']) nodes.push({ id, address: await freeAddress() });
   });

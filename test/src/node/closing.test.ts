@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
@@ -10,24 +7,19 @@ import { long } from '../../shared/long.ts';
 describe('a node of a cluster', function () {
   this.timeout(60_000);
   let cluster: Cluster;
-  let data: string;
   let leader = '';
   let follower = '';
   const ask = requesterFor(() => cluster);
 
   before(async () => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await startCluster({ stage: 6, nodes: 3, data });
+    cluster = await startCluster({ stage: 6, nodes: 3 });
   });
   beforeEach(async () => {
     leader = await healCluster(cluster);
     follower = cluster.ids.find(id => id !== leader) ?? '';
     await eventually('it is known', async () => (await ask(follower, { op: 'get', key: '/a' })).ok);
   });
-  after(async () => {
-    await cluster.stop();
-    rmSync(data, { recursive: true, force: true });
-  });
+  after(() => cluster.stop());
 
   for (const role of ['leader', 'follower']) {
     it(`a ${role} that stops answers its pending requests first`, async () => {

@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
@@ -20,7 +17,6 @@ const TTL = 3;
 describe('leases and sessions of real nodes', function () {
   this.timeout(120_000);
   let cluster: Cluster;
-  let data: string;
   let leader: string;
   const ask = requesterFor(() => cluster);
   /** The factor for the times of leases: elections take as long as the machine was slow when the cluster was started. */
@@ -42,17 +38,13 @@ describe('leases and sessions of real nodes', function () {
   }
 
   before(async () => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     atStart = timeoutFactor();
-    cluster = await startCluster({ stage: 6, nodes: 3, data });
+    cluster = await startCluster({ stage: 6, nodes: 3 });
   });
   beforeEach(async () => {
     leader = await healCluster(cluster);
   });
-  after(async () => {
-    await cluster.stop();
-    rmSync(data, { recursive: true, force: true });
-  });
+  after(() => cluster.stop());
 
   async function hashesAgree(): Promise<void> {
     await eventually('all have applied the same, to the same effect', async () => {

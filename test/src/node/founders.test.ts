@@ -5,15 +5,15 @@ import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
-import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
+import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 
 describe('what init tells the founders about each other', function () {
   this.timeout(60_000);
-  let cluster: MemberCluster;
+  let cluster: InProcessCluster;
   let nodes: Record<string, string>;
 
   beforeEach(async () => {
-    cluster = new MemberCluster();
+    cluster = new InProcessCluster();
     nodes = { n1: await freeAddress(), n2: await freeAddress(), n3: await freeAddress() };
   });
   afterEach(() => cluster.close());

@@ -9,20 +9,20 @@ import { Store } from '../../../src/state/store.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { PROGRAM, raftline } from '../../shared/program.ts';
-import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 describe('the past of a cluster', function () {
   this.timeout(60_000);
-  let cluster: MemberCluster;
+  let cluster: InProcessCluster;
   let leader: string;
   let follower: string;
   let client: Client;
 
   before(async () => {
-    cluster = new MemberCluster();
+    cluster = new InProcessCluster();
     for (const id of ['n1', 'n2'])
       await cluster.start(id, { history: { revisions: 500, characters: 100_000_000 } });
     leader = await cluster.initialise('n1', 'n2');

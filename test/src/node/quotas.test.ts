@@ -4,23 +4,23 @@ import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
-import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 describe('a user with limits beside one without', function () {
   this.timeout(60_000);
-  let cluster: MemberCluster;
+  let cluster: InProcessCluster;
   let leader: string;
   let follower: string;
   let root: LineClient;
   const clients: (LineClient | Client)[] = [];
 
   before(async () => {
-    cluster = new MemberCluster();
+    cluster = new InProcessCluster();
     const http = { host: '127.0.0.1', port: 0 };
     for (const id of ['n1', 'n2']) await cluster.start(id, { transport: 'grpc', http });
     leader = await cluster.initialise('n1', 'n2');

@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
@@ -13,7 +10,6 @@ const PATIENCE = 20_000;
 describe('watches of real nodes', function () {
   this.timeout(120_000);
   let cluster: Cluster;
-  let data: string;
   let leader: string;
   const clients: LineClient[] = [];
   const ask = requesterFor(() => cluster);
@@ -51,18 +47,14 @@ describe('watches of real nodes', function () {
   }
 
   before(async () => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await startCluster({ stage: 6, nodes: 3, data });
+    cluster = await startCluster({ stage: 6, nodes: 3 });
   });
   beforeEach(async () => {
     leader = await healCluster(cluster);
     await eventually('all is removed', async () => (await ask(leader, { op: 'remove', prefix: '/' })).ok);
   });
   afterEach(() => Promise.all(clients.splice(0).map(client => client.close())));
-  after(async () => {
-    await cluster.stop();
-    rmSync(data, { recursive: true, force: true });
-  });
+  after(() => cluster.stop());
 
   it('watches at all nodes show the same revisions, even from one that a follower does not have yet', async () => {
     const watchers = await Promise.all(cluster.ids.map(connect));
@@ -205,7 +197,6 @@ describe('watches of real nodes', function () {
     cluster = await startCluster({
       stage: 6,
       nodes: 1,
-      data: join(data, 'one'),
       flags: ['--history-revisions', '5'],
     });
     leader = await leaderOf(cluster.ids, ask);

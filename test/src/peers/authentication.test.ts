@@ -6,8 +6,8 @@ import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
-import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 const IDS = ['n1', 'n2', 'n3'] as const;
 const SECRET = 'the secret of this cluster';
@@ -39,8 +39,8 @@ describe('nodes that prove their identity', () => {
     options: (id: string) => SecurityOptions,
     transport: 'lines' | 'grpc',
     connect = LineClient.connect,
-  ): Promise<MemberCluster> {
-    const cluster = new MemberCluster();
+  ): Promise<InProcessCluster> {
+    const cluster = new InProcessCluster();
     cluster.connect = connect;
     for (const id of IDS) await cluster.start(id, { transport, security: new Security(id, options(id)) });
     await cluster.initialise(...IDS);
@@ -113,7 +113,7 @@ describe('nodes that prove their identity', () => {
   it('a node survives any input in place of a handshake', async () => {
     const deep = '['.repeat(50_000) + ']'.repeat(50_000);
     for (const security of [undefined, certificates.security('n1'), new Security('n1', { secretFile })]) {
-      const cluster = new MemberCluster();
+      const cluster = new InProcessCluster();
       const isSecured = security?.tls !== undefined;
       if (isSecured) cluster.connect = address => certificates.connect(address);
       const [address, other] = [await freeAddress(), await freeAddress()];
@@ -154,7 +154,7 @@ describe('nodes that prove their identity', () => {
 
   it('status names a node that is not trusted, with the reason', async () => {
     const strangers = await TestCertificates.make();
-    const cluster = new MemberCluster();
+    const cluster = new InProcessCluster();
     cluster.connect = address => certificates.connect(address);
     const nodes = [
       { id: 'n1', address: await freeAddress() },
@@ -176,7 +176,7 @@ describe('nodes that prove their identity', () => {
   it('status names both nodes when their secrets differ', async () => {
     const other = certificates.path('another');
     writeFileSync(other, 'the secret of another cluster\n');
-    const cluster = new MemberCluster();
+    const cluster = new InProcessCluster();
     const nodes = [
       { id: 'n1', address: await freeAddress() },
       { id: 'n2', address: await freeAddress() },
@@ -198,7 +198,7 @@ describe('nodes that prove their identity', () => {
   for (const transport of ['lines', 'grpc'] as const) {
     describe(`over ${transport}`, () => {
       describe('with certificates', () => {
-        let cluster: MemberCluster;
+        let cluster: InProcessCluster;
         const over = (name?: string) => (address: string) => certificates.connect(address, name);
 
         before(async () => {
@@ -227,7 +227,7 @@ describe('nodes that prove their identity', () => {
       });
 
       describe('with a secret', () => {
-        let cluster: MemberCluster;
+        let cluster: InProcessCluster;
 
         before(async () => {
           cluster = await start(() => ({ secretFile }), transport);

@@ -8,8 +8,8 @@ import {
 } from '../../../src/disk/record.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { retryUntilFinal } from '../../shared/cluster.ts';
+import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
-import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 /** Values that take 400 KB as JSON. */
 const VALUES = {
@@ -45,7 +45,7 @@ for (const transport of ['lines', 'grpc'] as const) {
   long.describe(`large messages between nodes over ${transport}`, function () {
     this.timeout(120_000);
     const ids = ['n1', 'n2', 'n3'];
-    let cluster: MemberCluster;
+    let cluster: InProcessCluster;
     let leader: string;
     let follower: string;
     const write = async (request: object) => {
@@ -54,7 +54,7 @@ for (const transport of ['lines', 'grpc'] as const) {
     };
 
     beforeEach(async () => {
-      cluster = new MemberCluster();
+      cluster = new InProcessCluster();
       for (const id of ids) await cluster.start(id, { transport });
       leader = await cluster.initialise(...ids);
       follower = ids.find(id => id !== leader) ?? '';

@@ -8,9 +8,9 @@ import { Store } from '../../../src/state/store.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
+import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { raftline } from '../../shared/program.ts';
-import { MemberCluster } from '../../stages/8-membership/member-cluster.ts';
 
 const NOON = Date.UTC(2026, 11, 22, 12);
 
@@ -119,14 +119,14 @@ describe('when a revision was made, and by whom', () => {
 describe('the user of a change, from the client to the history', function () {
   this.timeout(60_000);
   let certificates: TestCertificates;
-  let cluster: MemberCluster;
+  let cluster: InProcessCluster;
   let leader: string;
   let follower: string;
   const begun = Date.now();
 
   before(async () => {
     certificates = await TestCertificates.make();
-    cluster = new MemberCluster();
+    cluster = new InProcessCluster();
     for (const id of ['n1', 'n2']) {
       const security = certificates.security(id, { isOptional: true, clientAuth: true });
       await cluster.start(id, { security });

@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { eventually, healCluster, requesterFor, startCluster } from '../../shared/cluster.ts';
@@ -10,7 +7,6 @@ import { long } from '../../shared/long.ts';
 describe('log replication between real nodes', function () {
   this.timeout(60_000);
   let cluster: Cluster;
-  let data: string;
   const ask = requesterFor(() => cluster);
   const valueAt = async (id: string, key: string) => (await ask(id, { op: 'get', key })).value;
   const write = async (value: string) => {
@@ -21,14 +17,10 @@ describe('log replication between real nodes', function () {
   };
 
   before(async () => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await startCluster({ stage: 4, nodes: 5, data });
+    cluster = await startCluster({ stage: 4, nodes: 5 });
   });
   beforeEach(() => healCluster(cluster));
-  after(async () => {
-    await cluster.stop();
-    rmSync(data, { recursive: true, force: true });
-  });
+  after(() => cluster.stop());
 
   async function allAgree(): Promise<void> {
     await eventually('all have applied the same, to the same effect', async () => {

@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
@@ -10,12 +7,10 @@ import { long } from '../../shared/long.ts';
 describe('heartbeats between real nodes', function () {
   this.timeout(60_000);
   let cluster: Cluster;
-  let data: string;
   const ask = requesterFor(() => cluster);
 
   before(async () => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await startCluster({ stage: 5, nodes: 3, data });
+    cluster = await startCluster({ stage: 5, nodes: 3 });
   });
   beforeEach(async () => {
     await healCluster(cluster);
@@ -24,10 +19,7 @@ describe('heartbeats between real nodes', function () {
       async () => (await ask('n2', { op: 'set', key: '/a', value: '1' })).ok,
     );
   });
-  after(async () => {
-    await cluster.stop();
-    rmSync(data, { recursive: true, force: true });
-  });
+  after(() => cluster.stop());
 
   it('an isolated leader answers NO_QUORUM instead of hanging', async () => {
     const client = await LineClient.connect(cluster.node('n1').address);

@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
@@ -19,18 +16,13 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
   describe(`five real nodes over ${transport}`, function () {
     this.timeout(180_000);
     let cluster: Cluster;
-    let data: string;
     const ask = requesterFor(() => cluster);
 
     before(async () => {
-      data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-      cluster = await startCluster({ stage, nodes: 5, data, flags: ['--transport', transport] });
+      cluster = await startCluster({ stage, nodes: 5, flags: ['--transport', transport] });
     });
     beforeEach(() => healCluster(cluster));
-    after(async () => {
-      await cluster.stop();
-      rmSync(data, { recursive: true, force: true });
-    });
+    after(() => cluster.stop());
 
     async function hashesAgree(): Promise<void> {
       await eventually('all have applied the same, to the same effect', async () => {

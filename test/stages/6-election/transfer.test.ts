@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
@@ -10,18 +7,13 @@ import { long } from '../../shared/long.ts';
 describe('leadership transfer between real nodes', function () {
   this.timeout(60_000);
   let cluster: Cluster;
-  let data: string;
   const ask = requesterFor(() => cluster);
 
   before(async () => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await startCluster({ stage: 6, nodes: 3, data });
+    cluster = await startCluster({ stage: 6, nodes: 3 });
   });
   beforeEach(() => healCluster(cluster));
-  after(async () => {
-    await cluster.stop();
-    rmSync(data, { recursive: true, force: true });
-  });
+  after(() => cluster.stop());
 
   it('transfer-leader works at any node, and makes the named node the leader', async () => {
     const leader = await leaderOf(cluster.ids, ask);

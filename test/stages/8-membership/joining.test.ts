@@ -1,15 +1,15 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { InProcessCluster, NOWHERE } from '../../shared/in-process-cluster.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { MemberCluster, NOWHERE } from './member-cluster.ts';
 
 describe('stage 8: adding a node', function () {
   this.timeout(60_000);
-  let cluster: MemberCluster;
+  let cluster: InProcessCluster;
 
   beforeEach(async () => {
-    cluster = await MemberCluster.of('n1', 'n2');
+    cluster = await InProcessCluster.of('n1', 'n2');
   });
   afterEach(() => cluster.close());
 
@@ -72,7 +72,7 @@ describe('stage 8: adding a node', function () {
 
   it('a node with a wrong address, id or cluster is refused before the log changes', async () => {
     await cluster.start('n3');
-    const other = await MemberCluster.of('n9');
+    const other = await InProcessCluster.of('n9');
     try {
       const before = (await cluster.status(await cluster.leader())).log.last;
       for (const [node, code] of [

@@ -1,14 +1,14 @@
 import { expect } from 'chai';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { MemberCluster } from './member-cluster.ts';
+import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 
 describe('stage 8: removing a node', function () {
   this.timeout(60_000);
-  let cluster: MemberCluster;
+  let cluster: InProcessCluster;
 
   beforeEach(async () => {
-    cluster = await MemberCluster.of('n1', 'n2', 'n3');
+    cluster = await InProcessCluster.of('n1', 'n2', 'n3');
   });
   afterEach(() => cluster.close());
 
@@ -133,10 +133,10 @@ describe('stage 8: removing a node', function () {
 
 describe('stage 8: changing the voters', function () {
   this.timeout(60_000);
-  let cluster: MemberCluster;
+  let cluster: InProcessCluster;
 
   beforeEach(async () => {
-    cluster = await MemberCluster.of('n1', 'n2', 'n3');
+    cluster = await InProcessCluster.of('n1', 'n2', 'n3');
   });
   afterEach(() => cluster.close());
 

@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
@@ -15,17 +12,12 @@ const MOST_ENTRIES = 3 * COMPACT + 1_000;
 long.describe('five nodes under constant writes', function () {
   this.timeout(240_000);
   let cluster: Cluster;
-  let data: string;
   const ask = requesterFor(() => cluster);
 
   before(async () => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await startCluster({ nodes: 5, data, flags: ['--compact-entries', String(COMPACT)] });
+    cluster = await startCluster({ nodes: 5, flags: ['--compact-entries', String(COMPACT)] });
   });
-  after(async () => {
-    await cluster.stop();
-    rmSync(data, { recursive: true, force: true });
-  });
+  after(() => cluster.stop());
 
   it('replacing all five nodes one by one, with crashes in between, loses no acknowledged write', async () => {
     const founders = [...cluster.ids];

@@ -1,15 +1,15 @@
 import { expect } from 'chai';
 import { ClientError } from '../../../client/errors.ts';
+import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
-import { MemberCluster } from './member-cluster.ts';
 
 describe('stage 8: replacing nodes during writes', function () {
   this.timeout(120_000);
-  let cluster: MemberCluster;
+  let cluster: InProcessCluster;
 
   beforeEach(async () => {
-    cluster = await MemberCluster.of('n1', 'n2', 'n3');
+    cluster = await InProcessCluster.of('n1', 'n2', 'n3');
   });
   afterEach(() => cluster.close());
 

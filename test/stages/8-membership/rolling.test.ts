@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
@@ -13,17 +10,12 @@ for (const transport of RUNS_LONG_TESTS ? TRANSPORTS : ['lines'])
   describe(`stage 8: a rolling restart over ${transport}`, function () {
     this.timeout(120_000);
     let cluster: Cluster;
-    let data: string;
     const ask = requesterFor(() => cluster);
 
     before(async () => {
-      data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-      cluster = await startCluster({ stage: 8, nodes: 3, data, flags: ['--transport', transport] });
+      cluster = await startCluster({ stage: 8, nodes: 3, flags: ['--transport', transport] });
     });
-    after(async () => {
-      await cluster.stop();
-      rmSync(data, { recursive: true, force: true });
-    });
+    after(() => cluster.stop());
 
     it('a leader transfers its leadership before it stops, so that no client gets an error', async () => {
       await leaderOf(cluster.ids, ask);

@@ -1,9 +1,9 @@
 import { Client, credentials, Metadata } from '@grpc/grpc-js';
 import { expect } from 'chai';
-import type { Etcd3 } from 'etcd3';
+import { Etcd3, type IOptions } from 'etcd3';
 import { eventually } from '../../../shared/cluster.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
-import { EtcdCluster } from './etcd-cluster.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 
 /** The message of the error that a call ends with. */
 async function messageOf(call: Promise<unknown>): Promise<string> {
@@ -15,17 +15,25 @@ async function messageOf(call: Promise<unknown>): Promise<string> {
 
 describe('the users and roles of a cluster, for clients of etcd', function () {
   this.timeout(60_000);
-  let cluster: EtcdCluster;
+  const real = TestCluster.withoutReset({ hasEtcd: true });
   let client: Etcd3;
 
   before(async () => {
-    cluster = await EtcdCluster.start();
-    client = cluster.client('n1');
+    client = etcdClient('n1');
   });
 
-  after(() => cluster.close());
+  const etcdClients: Etcd3[] = [];
+  after(() => {
+    for (const etcd of etcdClients) etcd.close();
+  });
 
-  const rolesOf = async () => (await cluster.ask('n1', { op: 'roles' })).roles;
+  function etcdClient(id: string, options: Omit<IOptions, 'hosts'> = {}): Etcd3 {
+    const etcd = new Etcd3({ hosts: real.etcdAddress(id), ...options });
+    etcdClients.push(etcd);
+    return etcd;
+  }
+
+  const rolesOf = async () => (await real.request('n1', { op: 'roles' })).roles;
   const grant = (role: string, key: string, end: string, permType: 'Read' | 'Write' | 'Readwrite') =>
     client.auth.roleGrantPermission({
       name: role,
@@ -51,7 +59,7 @@ describe('the users and roles of a cluster, for clients of etcd', function () {
     const role = await client.role('many').create();
     const prefixes = ['/a/', '/b/', '/c/', '/d/', '/e/', '/f/'];
     const ranges = prefixes.map(prefix => client.range({ prefix }));
-    const roles = ['n1', 'n2', 'n3'].map(id => cluster.client(id).role('many'));
+    const roles = ['n1', 'n2', 'n3'].map(id => etcdClient(id).role('many'));
     await Promise.all(ranges.map((range, at) => roles[at % 3]?.grant({ permission: 'Read', range })));
     expect((await role.permissions()).map(({ range }) => range)).to.have.deep.members(ranges);
     await role.delete();
@@ -90,10 +98,10 @@ describe('the users and roles of a cluster, for clients of etcd', function () {
     before(async () => {
       const passwords = { root: 'secret', ann: 'first' };
       for (const [user, password] of Object.entries(passwords))
-        await cluster.ask('n1', { op: 'set-user', user, hash: cheapHash(password) });
+        await real.request('n1', { op: 'set-user', user, hash: cheapHash(password) });
       await client.user('root').addRole('root');
       await client.auth.authEnable();
-      root = cluster.client('n1', login);
+      root = etcdClient('n1', login);
     });
 
     after(async () => {
@@ -105,7 +113,7 @@ describe('the users and roles of a cluster, for clients of etcd', function () {
     const ask = (id: string, token?: string, name = 'ann') => {
       const metadata = new Metadata();
       if (token !== undefined) metadata.set('token', token);
-      const asker = new Client(cluster.address(id), credentials.createInsecure());
+      const asker = new Client(real.etcdAddress(id), credentials.createInsecure());
       const request = Buffer.from([0x0a, name.length, ...Buffer.from(name)]);
       const bytes = (each: Buffer) => each;
       return new Promise<string>(resolve => {
@@ -134,7 +142,7 @@ describe('the users and roles of a cluster, for clients of etcd', function () {
       expect(await everywhere()).to.deep.equal(all('3 etcdserver: user name is empty'));
       expect(await everywhere('lol')).to.deep.equal(all('16 etcdserver: invalid auth token'));
       expect(await everywhere(`${token}x`)).to.deep.equal(all('16 etcdserver: invalid auth token'));
-      const ann = cluster.client('n2', { auth: { username: 'ann', password: 'second' } });
+      const ann = etcdClient('n2', { auth: { username: 'ann', password: 'second' } });
       expect(await messageOf(ann.getUsers())).to.include('etcdserver: permission denied');
       expect(await messageOf(root.user('root').delete())).to.include('etcdserver: invalid auth management');
     });
@@ -142,7 +150,7 @@ describe('the users and roles of a cluster, for clients of etcd', function () {
     it('users see themselves and their own roles, and no others', async () => {
       for (const role of ['own', 'other']) await root.role(role).create();
       await root.user('ann').addRole('own');
-      const ann = cluster.client('n3', { auth: { username: 'ann', password: 'second' } });
+      const ann = etcdClient('n3', { auth: { username: 'ann', password: 'second' } });
       expect((await ann.user('ann').roles()).map(({ name }) => name)).to.deep.equal(['own']);
       expect(await ann.role('own').permissions()).to.deep.equal([]);
       const denied = 'etcdserver: permission denied';

@@ -7,7 +7,7 @@ import { failure } from '../../../../src/wire/errors.ts';
 import type { Request } from '../../../../src/wire/ops.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
-import { EtcdCluster } from './etcd-cluster.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 import { type RawCall, RawClient } from './raw-client.ts';
 
 describe('the queue of a lock', () => {
@@ -30,34 +30,32 @@ describe('the queue of a lock', () => {
 
 describe('the lock service of etcd', function () {
   this.timeout(60_000);
-  let cluster: EtcdCluster;
+  const real = TestCluster.withoutReset({ hasEtcd: true });
   let locks: Readonly<Record<string, RawClient>>;
 
   before(async () => {
-    cluster = await EtcdCluster.start();
-    const ids = cluster.nodes.ids;
-    locks = Object.fromEntries(ids.map(id => [id, new RawClient(cluster.address(id), 'v3lockpb.Lock')]));
+    const ids = real.cluster.ids;
+    locks = Object.fromEntries(ids.map(id => [id, new RawClient(real.etcdAddress(id), 'v3lockpb.Lock')]));
   });
 
   after(async () => {
     for (const client of Object.values(locks)) client.close();
-    await cluster.close();
   });
 
   /** A new lease, on a node that runs. */
-  const grant = async (ttl = 60) => (await cluster.ask('n1', { op: 'grant', ttl })).lease as number;
+  const grant = async (ttl = 60) => (await real.request('n1', { op: 'grant', ttl })).lease as number;
   const lock = (name: string, lease: number, node = 'n1') =>
     locks[node]?.call('Lock', { name, lease }) as RawCall;
   const unlock = (key: unknown, node = 'n1') => locks[node]?.call('Unlock', { key: String(key) });
   const keysOf = async (name: string) =>
-    (await cluster.ask('n1', { op: 'list', prefix: `${name}/` })).keys as string[];
+    (await real.request('n1', { op: 'list', prefix: `${name}/` })).keys as string[];
 
   it('the holder has a key with the number of its lease, and the others follow in the order they came', async () => {
     const leases = [await grant(), await grant(), await grant(), await grant()];
     const { key, header } = await lock('jobs', leases[0] ?? 0);
     expect(String(key)).to.equal(`jobs/${leases[0]?.toString(16)}`);
     // A node answers a ping at once, maybe before it has applied the change.
-    expect(header).to.include({ revision: (await cluster.ask('n1', { op: 'get', key: String(key) })).rev });
+    expect(header).to.include({ revision: (await real.request('n1', { op: 'get', key: String(key) })).rev });
     const order: number[] = [];
     const waiting = [];
     for (const [at, lease] of leases.slice(1).entries()) {
@@ -100,7 +98,7 @@ describe('the lock service of etcd', function () {
     const early = lock('moved', lease, 'n2');
     await eventually('it waits', async () => (await keysOf('moved')).length === 2);
     const version = async () =>
-      (await cluster.ask('n1', { op: 'get', key: `moved/${lease.toString(16)}` })).version;
+      (await real.request('n1', { op: 'get', key: `moved/${lease.toString(16)}` })).version;
     const late = lock('moved', lease, 'n3');
     await eventually('the later one waits, too', async () => (await version()) === 2);
     early.cancel();
@@ -115,7 +113,7 @@ describe('the lock service of etcd', function () {
     const lease = await grant();
     const waiter = lock('ended', lease, 'n2').catch(error => error);
     await eventually('it waits', async () => (await keysOf('ended')).length === 2);
-    await cluster.ask('n3', { op: 'revoke', lease });
+    await real.request('n3', { op: 'revoke', lease });
     expect((await waiter).details).to.equal('mutex: session is expired');
     await unlock(key);
   });
@@ -124,22 +122,22 @@ describe('the lock service of etcd', function () {
     const refused = await lock('none', 999).catch(error => error);
     expect([refused.code, refused.details]).to.deep.equal([2, 'etcdserver: requested lease not found']);
     const { key } = await lock('none', 0);
-    expect((await cluster.ask('n1', { op: 'get', key: String(key) })).lease).to.be.a('number');
+    expect((await real.request('n1', { op: 'get', key: String(key) })).lease).to.be.a('number');
     await unlock(key);
   });
 
   long.it('the first of the waiters gets the lock when the holder and the leader were killed', async () => {
-    const leader = await cluster.leader();
-    const [one = '', other = ''] = cluster.nodes.ids.filter(id => id !== leader);
+    const leader = await real.leader();
+    const [one = '', other = ''] = real.cluster.ids.filter(id => id !== leader);
     // The lease must last until both wait, also on a busy machine.
     await lock('killed', await grant(Math.ceil(2 * slowdownFactor())), leader);
     const entries = async () => {
-      const { entries: all } = await cluster.ask(one, { op: 'list', prefix: 'killed/', values: true });
+      const { entries: all } = await real.request(one, { op: 'list', prefix: 'killed/', values: true });
       return all as readonly { readonly key: string; readonly create: number }[];
     };
     const waiting = [one, other].map(async node => lock('killed', await grant(), node));
     await eventually('both wait', async () => (await entries()).length === 3);
-    await cluster.nodes.node(leader).kill();
+    await real.cluster.node(leader).kill();
     const { key } = await Promise.race(waiting);
     const left = await entries();
     expect(left.map(({ create }) => create).sort((a, b) => a - b)[0]).to.equal(
@@ -147,6 +145,6 @@ describe('the lock service of etcd', function () {
     );
     await unlock(key, one);
     await Promise.all(waiting);
-    await cluster.nodes.node(leader).start();
+    await real.cluster.node(leader).start();
   });
 });

@@ -1,13 +1,13 @@
 import { expect } from 'chai';
 import { Etcd3 } from 'etcd3';
 import { eventually } from '../../../shared/cluster.ts';
+import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
 import { startNode } from '../../../shared/nodes.ts';
-import { MemberCluster } from '../../../stages/8-membership/member-cluster.ts';
 
 const IDS = ['n1', 'n2', 'n3'];
 
 describe('the members, for clients of etcd', () => {
-  const cluster = new MemberCluster();
+  const cluster = new InProcessCluster();
   const clients: Etcd3[] = [];
 
   const clientOf = (id: string) => {
@@ -78,7 +78,7 @@ describe('the members, for clients of etcd', () => {
   });
 
   it('tell their state while nobody leads, also before the first change', async () => {
-    const pair = new MemberCluster();
+    const pair = new InProcessCluster();
     try {
       await pair.start('a', { etcd: { host: '127.0.0.1', port: 0 } });
       await pair.start('b');

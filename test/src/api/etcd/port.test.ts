@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { Etcd3 } from 'etcd3';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { TestCertificates } from '../../../shared/certificates.ts';
-import { MemberCluster } from '../../../stages/8-membership/member-cluster.ts';
+import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
 import { EtcdNode } from './etcd-node.ts';
 
 describe('the port for clients of etcd', () => {
@@ -69,7 +69,7 @@ describe('the port for clients of etcd', () => {
 
   it('has TLS when the node has, for gRPC and for JSON', async () => {
     const certificates = await TestCertificates.make();
-    const cluster = new MemberCluster();
+    const cluster = new InProcessCluster();
     cluster.connect = address => certificates.connect(address, 'n1');
     const ca = readFileSync(certificates.path('ca.crt'));
     try {

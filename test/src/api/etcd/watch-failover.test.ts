@@ -4,35 +4,29 @@ import { Etcd3 } from 'etcd3';
 import { eventually } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { connectWithLongTimeout } from '../../../shared/patient-client.ts';
-import { EtcdCluster } from './etcd-cluster.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 
 const IDS = ['n1', 'n2', 'n3'];
 
 describe('watches of etcd clients when nodes fail', function () {
   this.timeout(120_000);
-  let cluster: EtcdCluster;
-
-  before(async () => {
-    cluster = await EtcdCluster.start();
-  });
-
-  after(() => cluster.close());
+  const real = TestCluster.withoutReset({ hasEtcd: true });
 
   long.it('a watch continues at another node, and gets each change once', async () => {
-    const etcd = new Etcd3({ hosts: IDS.map(id => cluster.address(id)) });
-    const writer = connectWithLongTimeout(cluster.nodes.addresses);
+    const etcd = new Etcd3({ hosts: IDS.map(id => real.etcdAddress(id)) });
+    const writer = connectWithLongTimeout(real.cluster.addresses);
     try {
       const told: string[] = [];
       const watcher = await etcd.watch().prefix('/w/').create();
       watcher.on('put', ({ key, mod_revision }) => told.push(`${mod_revision} ${key}`));
       for (const id of IDS) {
         for (let count = 0; count < 20; count += 1) await writer.set(`/w/${count}`, id);
-        await cluster.nodes.node(id).kill();
+        await real.cluster.node(id).kill();
         for (let count = 0; count < 20; count += 1) await writer.set(`/w/${count}`, `without ${id}`);
-        await cluster.nodes.node(id).start();
-        await cluster.leader();
+        await real.cluster.node(id).start();
+        await real.leader();
       }
-      const { changes } = await cluster.ask('n1', { op: 'changes', prefix: '/w/' });
+      const { changes } = await real.request('n1', { op: 'changes', prefix: '/w/' });
       const made = changes.map(({ rev, key }: { rev: number; key: string }) => `${rev} ${key}`);
       await eventually('the last change arrives', () => told.includes(made.at(-1)));
       expect(told).to.deep.equal(made);
@@ -46,7 +40,7 @@ describe('watches of etcd clients when nodes fail', function () {
   long.it(
     'without a leader, a stream that needs one ends, and another one begins further watches',
     async () => {
-      const client = new Client(cluster.address('n1'), credentials.createInsecure());
+      const client = new Client(real.etcdAddress('n1'), credentials.createInsecure());
       const bytes = (each: Buffer) => each;
       const open = (metadata: Metadata) =>
         client.makeBidiStreamRequest('/etcdserverpb.Watch/Watch', bytes, bytes, metadata);
@@ -62,7 +56,7 @@ describe('watches of etcd clients when nodes fail', function () {
         return answer;
       };
       await Promise.all([watch(strict), watch(lenient)]);
-      await Promise.all(['n2', 'n3'].map(id => cluster.nodes.node(id).kill()));
+      await Promise.all(['n2', 'n3'].map(id => real.cluster.node(id).kill()));
       expect(await ending).to.include({ code: 14, details: 'etcdserver: no leader' });
       const created = Buffer.of(0x10, 1, 0x18, 1); // the watch 1 is created
       expect((await watch(lenient)).includes(created)).to.equal(true);

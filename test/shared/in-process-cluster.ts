@@ -1,18 +1,18 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { NodeOptions, RunningNode } from '../../../src/node/options.ts';
-import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
-import { formatAddress, parseAddress } from '../../../src/wire/address.ts';
-import { freeAddress } from '../../../tools/shared/free-ports.ts';
-import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
-import { eventually, leaderOf } from '../../shared/cluster.ts';
-import { startNode } from '../../shared/nodes.ts';
+import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import { formatAddress, parseAddress } from '../../src/wire/address.ts';
+import { freeAddress } from '../../tools/shared/free-ports.ts';
+import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
+import { eventually, leaderOf } from './cluster.ts';
+import { startNode } from './nodes.ts';
 
 const TEMPORARY: ReadonlySet<string> = new Set(['CHANGE_IN_PROGRESS', 'NO_LEADER', 'NODE_UNREACHABLE']);
 
-/** Nodes of stage 8 in this process, that come and go; each keeps its data directory and its port. */
-export class MemberCluster {
+/** Nodes of stage 8 in this process, for tests of membership that need no faults; each keeps its data directory and its port. */
+export class InProcessCluster {
   readonly #data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
   readonly #running = new Map<string, RunningNode>();
   readonly #addresses = new Map<string, string>();
@@ -22,8 +22,8 @@ export class MemberCluster {
   connect: (address: string) => Promise<LineClient> = LineClient.connect;
 
   /** Starts nodes that wait, and makes a cluster of them. */
-  static async of(...ids: string[]): Promise<MemberCluster> {
-    const cluster = new MemberCluster();
+  static async of(...ids: string[]): Promise<InProcessCluster> {
+    const cluster = new InProcessCluster();
     for (const id of ids) await cluster.start(id);
     await cluster.initialise(...ids);
     return cluster;
