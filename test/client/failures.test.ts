@@ -7,6 +7,7 @@ import { slowdownFactor } from '../../sim/deadline.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
+import { timeoutFactor } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import {
@@ -106,7 +107,7 @@ describe('the client during failures', () => {
 
   it('a request ends at its deadline when the node never answers', async () => {
     const silent = await server(() => {});
-    const timeout = Math.ceil(100 * slowdownFactor());
+    const timeout = Math.ceil(100 * timeoutFactor());
     const user = client(silent.address, { timeout });
     const began = performance.now();
     const [read, change] = await Promise.all([
@@ -345,7 +346,7 @@ describe('the client during failures', () => {
       const node = await server((request, socket) =>
         reply(socket, request.id, rejection('BUSY', true, true)),
       );
-      const timeout = Math.ceil(300 * slowdownFactor());
+      const timeout = Math.ceil(300 * timeoutFactor());
       const error = await failureOf<ClientError>(client(node.address).set('/k', 'v', { timeout }));
       expect(error).to.include({ code: 'BUSY', definite: true });
       expect(node.received.length).to.be.within(2, 100);

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { type ClientError, connect } from '../../client/client.ts';
-import { slowdownFactor } from '../../sim/deadline.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';
+import { timeoutFactor } from '../shared/cluster.ts';
 import { startNode } from '../shared/nodes.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { closingAfterEach } from './recipes/closing.ts';
@@ -55,9 +55,7 @@ describe('a host name with several addresses', function () {
   it('the name is resolved again for each round, and the error lists all its addresses', async () => {
     let hosts: readonly string[] = [FIRST, SECOND];
     const user = named(() => hosts);
-    const error = await failureOf<ClientError>(
-      user.get('/a', { timeout: Math.ceil(200 * slowdownFactor()) }),
-    );
+    const error = await failureOf<ClientError>(user.get('/a', { timeout: Math.ceil(200 * timeoutFactor()) }));
     expect(error.message)
       .to.include(`${FIRST}:${port} (nodes.test:${port}) refused the connection`)
       .and.include(`${SECOND}:${port} (nodes.test:${port}) refused the connection`);

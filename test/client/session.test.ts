@@ -1,8 +1,7 @@
 import { expect } from 'chai';
 import { type Client, type ClientError, connect } from '../../client/client.ts';
-import { slowdownFactor } from '../../sim/deadline.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
-import { eventually } from '../shared/cluster.ts';
+import { eventually, timeoutFactor } from '../shared/cluster.ts';
 import {
   failureOf,
   rejection,
@@ -138,7 +137,7 @@ describe('the session of a client', () => {
   });
 
   it('a change that times out after an unanswered attempt has an unknown outcome', async () => {
-    const timeout = Math.ceil(300 * slowdownFactor());
+    const timeout = Math.ceil(300 * timeoutFactor());
     const node = await server((_, socket) => socket.destroy());
     const cut = await failureOf<ClientError>(client(node.address).set('/k', 'v', { timeout }));
     expect(cut).to.include({ definite: false });
@@ -336,7 +335,7 @@ describe('the session of a client', () => {
         },
       ),
     );
-    const timeout = Math.ceil(300 * slowdownFactor());
+    const timeout = Math.ceil(300 * timeoutFactor());
     const error = await failureOf<ClientError>(client(node.address).set('/k', 'v', { timeout }));
     expect(error).to.include({ code: 'NO_LEADER', definite: true, op: 'set' });
 

@@ -1,15 +1,14 @@
 import { once } from 'node:events';
 import { expect } from 'chai';
 import type { ClientError } from '../../client/client.ts';
-import { slowdownFactor } from '../../sim/deadline.ts';
-import { eventually } from '../shared/cluster.ts';
+import { eventually, timeoutFactor } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../shared/test-cluster.ts';
 import { collectProcessWarnings } from '../shared/warnings.ts';
 
 /** Milliseconds that a request may take here, so that a test sees what happens after that. */
-const shortTimeout = () => Math.ceil(200 * slowdownFactor());
+const shortTimeout = () => Math.ceil(200 * timeoutFactor());
 
 describe('a client that starts before its cluster', function () {
   this.timeout(90_000).slow(20_000);

@@ -6,7 +6,10 @@ import { Deadline, slowdownFactor } from '../../sim/deadline.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 
-/** The factor for the election timeouts of nodes in tests, from 1 to 4. It grows with the load of the machine. */
+/**
+ * The factor, from 1 to 4, for a timeout or TTL that a test has to sit out, and that must still outlast a few round trips.
+ * Unlike `slowdownFactor()`, which is only for how long a test is willing to wait, it is bounded.
+ */
 export function timeoutFactor(): number {
   return Math.min(4, slowdownFactor());
 }

@@ -4,9 +4,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { hostname, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { slowdownFactor } from '../../../sim/deadline.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
-import { eventually } from '../../shared/cluster.ts';
+import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import {
   isAlive,
@@ -253,7 +252,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
         const script = 'trap "echo over; exit 5" TERM; echo in; while :; do sleep 0.05; done';
         const first = begin('lock', 'signal', '--', 'sh', '-c', script);
         await eventually('it runs', () => first.out.includes('in'));
-        const wait = String(Math.ceil(slowdownFactor()));
+        const wait = String(Math.ceil(timeoutFactor()));
         const refused = await run(['lock', 'signal', '--wait', wait, '--', 'echo', 'never']);
         expect(refused).to.include({ status: 75, out: '' });
         expect(refused.err).to.include(`held by another, ${hostname()} ${first.child.pid}`);
@@ -360,7 +359,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
 
     long.it('Ctrl-C ends lock --once when its command has succeeded and no node can be told', async () => {
       const command = ['--', 'sh', '-c', 'echo in; read -r _'];
-      const timeout = ['--timeout', String(Math.ceil(500 * slowdownFactor()))];
+      const timeout = ['--timeout', String(Math.ceil(500 * timeoutFactor()))];
       const lock = begin('lock', 'untold', '--once', '1', '--ttl', '60', ...timeout, ...command);
       await eventually('it runs', () => lock.out.includes('in'));
       for (const node of real.cluster.nodes) node.pause();

@@ -10,8 +10,7 @@ import { Exchange } from '../../../client/exchange.ts';
 import { LineLink } from '../../../client/line-link.ts';
 import type { ClientContext } from '../../../client/recipes/context.ts';
 import { LockQueue, type QueueEntry } from '../../../client/recipes/lock.ts';
-import { slowdownFactor } from '../../../sim/deadline.ts';
-import { eventually } from '../../shared/cluster.ts';
+import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
@@ -100,7 +99,7 @@ describe('locks and elections in the client', function () {
       await Promise.all(real.cluster.nodes.map(node => node.kill()));
       throw failed;
     };
-    const user = real.client(undefined, { timeout: Math.ceil(300 * slowdownFactor()) });
+    const user = real.client(undefined, { timeout: Math.ceil(300 * timeoutFactor()) });
     expect(await failureOf(user.withLock('outage', work, { ttl: 2 }))).to.equal(failed);
     await Promise.all(real.cluster.nodes.map(node => node.start()));
     await real.idsFromLeader();
@@ -174,7 +173,7 @@ describe('locks and elections in the client', function () {
   long.it(
     'a release that no node receives is retried, and its error says when the lock expires',
     async () => {
-      const user = real.client(undefined, { timeout: Math.ceil(500 * slowdownFactor()) });
+      const user = real.client(undefined, { timeout: Math.ceil(500 * timeoutFactor()) });
       const lock = await user.lock('unheard', { ttl: 60 });
       for (const node of real.cluster.nodes) node.pause();
       const began = Date.now();
@@ -225,7 +224,7 @@ describe('locks and elections in the client', function () {
 
   long.it('a paused holder loses its lock, and its late write is refused', async function () {
     if (process.platform === 'win32') this.skip(); // it cannot pause a process
-    const still = holder('paused', Math.ceil(2 * slowdownFactor()));
+    const still = holder('paused', Math.ceil(2 * timeoutFactor()));
     const { fence } = await still.hears('fence');
     still.child.stdin?.write('before\n');
     expect(await still.hears('wrote')).to.include({ wrote: 'before', isHeld: true });

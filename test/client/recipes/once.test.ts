@@ -3,7 +3,6 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import split2 from 'split2';
 import type { Client, ClientError, Turn } from '../../../client/client.ts';
-import { slowdownFactor } from '../../../sim/deadline.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
@@ -96,7 +95,7 @@ describe('once: work that is done by one instance', function () {
   });
 
   long.it('work that is completed after its lock was lost is not done again', async () => {
-    const user = real.client(undefined, { timeout: Math.ceil(1_000 * slowdownFactor()) });
+    const user = real.client(undefined, { timeout: Math.ceil(1_000 * timeoutFactor()) });
     let runs = 0;
     const work = async ({ signal }: Turn) => {
       runs += 1;
@@ -202,7 +201,7 @@ describe('lead: work that is done by the leader', function () {
   });
 
   long.it('the work begins again after an outage that is longer than the timeout of a request', async () => {
-    const user = real.client(undefined, { timeout: Math.ceil(600 * slowdownFactor()) });
+    const user = real.client(undefined, { timeout: Math.ceil(600 * timeoutFactor()) });
     let runs = 0;
     const work = async ({ signal }: Turn) => {
       runs += 1;

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { type ClientError, connect, type Transaction } from '../../../client/client.ts';
-import { slowdownFactor } from '../../../sim/deadline.ts';
+import { timeoutFactor } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
@@ -252,7 +252,7 @@ describe('transactions in the client', function () {
       await user.set('/busy/a', 'again');
       tx.set('/busy/b', '1');
     };
-    const timeout = Math.ceil(400 * slowdownFactor());
+    const timeout = Math.ceil(400 * timeoutFactor());
     const late = await failureOf<ClientError>(user.transaction(work, { timeout }));
     expect(late).to.include({ code: 'CONFLICT', definite: true, retry: true });
     const abort = new AbortController();
@@ -270,7 +270,7 @@ describe('transactions in the client', function () {
     });
     const user = connect(server.address, { session: false });
     const work = async (tx: Transaction) => tx.set('/a', `${await tx.get('/a')}1`);
-    const timeout = Math.ceil(400 * slowdownFactor());
+    const timeout = Math.ceil(400 * timeoutFactor());
     const late = await failureOf<ClientError>(user.transaction(work, { timeout }));
     await user.close();
     await server.close();

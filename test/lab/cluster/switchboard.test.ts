@@ -3,8 +3,7 @@ import { type ClientRequest, request } from 'node:http';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { expect } from 'chai';
 import { Switchboard } from '../../../lab/cluster/switchboard.ts';
-import { slowdownFactor } from '../../../sim/deadline.ts';
-import { eventually } from '../../shared/cluster.ts';
+import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 
 /** A node as far as the network knows: it listens, and keeps what it is sent. */
 class Peer {
@@ -196,7 +195,7 @@ describe('the switchboard between nodes', () => {
 
   it('a delay can affect one direction only', async () => {
     const near = await tunnel();
-    const delay = 200 * slowdownFactor();
+    const delay = 200 * timeoutFactor();
     board.delayLink('a', 'b', delay);
     const began = performance.now();
     near.socket.write('slow');

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { slowdownFactor } from '../../../sim/deadline.ts';
 import { expectRejection, type Subject, shortTtl, txn } from './subject.ts';
@@ -60,6 +61,7 @@ export function leases({ connect, uniquePrefix }: Subject): void {
       const repliedAt = performance.now();
       let value: string | null = 'v';
       while (value !== null) {
+        await sleep(20);
         ({ value } = await client.request({ op: 'get', key }));
         if (value === null) expect(performance.now() - sentAt, 'too early').to.be.at.least(1_000 * ttl);
         else

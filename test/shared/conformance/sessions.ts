@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { expectRejection, type Subject, shortTtl } from './subject.ts';
 
@@ -82,7 +83,7 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       expect((await client.request(write)).ok).to.equal(true);
       // A lease of the same time that is granted later ends no earlier, and can be looked at without being used.
       const { lease } = await client.request({ op: 'grant', ttl });
-      for (let remaining = [lease]; remaining.length > 0; ) {
+      for (let remaining = [lease]; remaining.length > 0; await sleep(20)) {
         const { leases } = await client.request({ op: 'leases', from: lease });
         remaining = leases.filter((one: { lease: number }) => one.lease === lease);
       }

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { slowdownFactor } from '../../../sim/deadline.ts';
 import type { LineClient, Reply } from '../../../tools/shared/line-client.ts';
+import { timeoutFactor } from '../cluster.ts';
 
 /** Where a stage's replies differ from the contract's, on purpose. */
 export interface Exceptions {
@@ -47,5 +47,5 @@ export function txn(ops: unknown, extraFields: object = {}): object {
 
 /** Seconds that pass soon, but not before a few requests are answered, however slow the machine is now. */
 export function shortTtl(): number {
-  return Math.min(5, Math.round(slowdownFactor()));
+  return Math.round(timeoutFactor());
 }

@@ -4,12 +4,11 @@ import type { TLSSocket } from 'node:tls';
 import { expect } from 'chai';
 import { makeCertificates } from '../../../cli/access/certificates.ts';
 import { connect } from '../../../client/client.ts';
-import { slowdownFactor } from '../../../sim/deadline.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
-import { eventually } from '../../shared/cluster.ts';
+import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { issueCertificate } from '../../shared/issuer.ts';
 import { startNode } from '../../shared/nodes.ts';
 
@@ -86,7 +85,7 @@ describe('TLS', () => {
 
   it('an unfinished TLS handshake times out, and delays no other client', async () => {
     // Longer than the handshake of a client that is in no way late.
-    const address = await start({}, { partialLineTimeoutMs: 400 * slowdownFactor() });
+    const address = await start({}, { partialLineTimeoutMs: 400 * timeoutFactor() });
     // One byte, and the beginning of a greeting of 512 bytes.
     const beginnings = [[0x16], [0x16, 0x03, 0x01, 0x02, 0x00, 0x01]];
     const stuck = beginnings.map(bytes => {

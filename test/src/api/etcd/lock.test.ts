@@ -1,11 +1,10 @@
 import { expect } from 'chai';
-import { slowdownFactor } from '../../../../sim/deadline.ts';
 import type { Call, EtcdNode } from '../../../../src/api/etcd/call.ts';
 import { errorFromFailure } from '../../../../src/api/etcd/errors.ts';
 import { WaitQueue } from '../../../../src/api/etcd/queue.ts';
 import { failure } from '../../../../src/wire/errors.ts';
 import type { Request } from '../../../../src/wire/ops.ts';
-import { eventually } from '../../../shared/cluster.ts';
+import { eventually, timeoutFactor } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { type RawCall, RawClient } from './raw-client.ts';
@@ -130,7 +129,7 @@ describe('the lock service of etcd', function () {
     const leader = await real.leader();
     const [one = '', other = ''] = real.cluster.ids.filter(id => id !== leader);
     // The lease must last until both wait, also on a busy machine.
-    await lock('killed', await grant(Math.ceil(2 * slowdownFactor())), leader);
+    await lock('killed', await grant(Math.ceil(2 * timeoutFactor())), leader);
     const entries = async () => {
       const { entries: all } = await real.request(one, { op: 'list', prefix: 'killed/', values: true });
       return all as readonly { readonly key: string; readonly create: number }[];

@@ -7,14 +7,13 @@ import { join } from 'node:path';
 import { Client, credentials, Metadata, status } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { service as healthService } from 'grpc-health-check';
-import { slowdownFactor } from '../../../../sim/deadline.ts';
 import { UnaryCall } from '../../../../src/api/grpc/calls.ts';
 import { GrpcListener } from '../../../../src/api/grpc/server.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { formatAddress, type NodeAddress } from '../../../../src/wire/address.ts';
 import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
-import { eventually } from '../../../shared/cluster.ts';
+import { eventually, timeoutFactor } from '../../../shared/cluster.ts';
 import { MuteService } from '../../../shared/mute-service.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { GrpcClient, methodOf } from '../../../stages/3-protobuf/grpc-client.ts';
@@ -265,7 +264,7 @@ describe('a call over gRPC', () => {
   });
 
   it('a call ends at its gRPC deadline, and the handler gets that deadline', async () => {
-    const timeout = 300 * slowdownFactor();
+    const timeout = 300 * timeoutFactor();
     const began = performance.now();
     const { code } = await client.ask('Set', { key: '/a', value: '1' }, { deadline: Date.now() + timeout });
     expect(code).to.equal(status.DEADLINE_EXCEEDED);

@@ -1,11 +1,10 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
-import { slowdownFactor } from '../../../../sim/deadline.ts';
 import type { Connection } from '../../../../src/api/lines/connection.ts';
 import type { ServerOptions } from '../../../../src/net/frontend.ts';
 import { Notification } from '../../../../src/ports/requests.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
-import { eventually } from '../../../shared/cluster.ts';
+import { eventually, timeoutFactor } from '../../../shared/cluster.ts';
 import { MuteService } from '../../../shared/mute-service.ts';
 
 const KIBIBYTE = 1_024;
@@ -268,7 +267,7 @@ describe('a client connection whose handler answers late', () => {
   });
 
   it('the idle timeout does not count time in which the server itself has paused reading', async () => {
-    const idleMidLine = 300 * slowdownFactor();
+    const idleMidLine = 300 * timeoutFactor();
     const client = await start({ partialLineTimeoutMs: idleMidLine });
     // On a busy machine, the pauses below outlast the default timeout.
     const timeout = 600_000;
