@@ -21,8 +21,8 @@ export const FIRST_STAGE_WITH_DATA = 4;
 
 /** The stages, in order; the last one is the default. */
 export const STAGES: readonly Stage[] = [
-  { number: 0, title: 'a key-value server', hasPeers: false, load: () => import('./0-kv/server.ts') },
-  { number: 1, title: 'a client', hasPeers: false, load: () => import('./1-client/server.ts') },
+  { number: 0, title: 'a key-value server', hasPeers: false, load: () => import('./0-kv/node.ts') },
+  { number: 1, title: 'a client', hasPeers: false, load: () => import('./1-client/node.ts') },
   {
     number: 2,
     title: 'naive replication',

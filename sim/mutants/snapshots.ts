@@ -179,7 +179,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
     name: 'a restored cluster reuses the revisions of the previous one',
     file: 'src/state/store.js',
-    find: 'this.#rev += NEW_CLUSTER_OFFSET;',
+    find: 'this.#keys.rev += NEW_CLUSTER_OFFSET;',
     replace: '',
     caughtBy: {
       file: 'test/src/state/image.test.js',

@@ -1,3 +1,5 @@
+import { BTree, type Tree } from '../kv/b-tree.ts';
+import { isWithinPrefix, type KeyTarget, rangeOf } from '../kv/key-range.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { RoleLimits } from '../wire/fields.ts';
 import { type Condition, KEY_OPS, type TxnBranches } from '../wire/key-ops.ts';
@@ -5,9 +7,7 @@ import { OPS, type Permission, type Request, type RequestOf, type WriteRequest }
 import { type Rejection, type RejectionFacts, rejection } from '../wire/rejection.ts';
 import { failureOf } from '../wire/rejection-messages.ts';
 import { truncateText } from '../wire/text.ts';
-import { BTree, type Tree } from './b-tree.ts';
 import { Digest, fingerprintOf, hashOfNumbers } from './digest.ts';
-import { isWithinPrefix, type KeyTarget, rangeOf } from './key-range.ts';
 
 /** Who sends the requests of a connection: a login, the user of a certificate, or another node. */
 interface Identity {

@@ -1,9 +1,10 @@
+import type { Entry } from '../kv/keyspace.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { Outcome } from '../wire/reply.ts';
 import { formatIsoTime, jsonBytesOf, parseIsoTime } from '../wire/text.ts';
 import type { AuditRecord } from './access-log.ts';
-import type { Attribution, Entry, History, KeyEvent } from './history.ts';
+import type { Attribution, History, KeyEvent } from './history.ts';
 import type { Store } from './store.ts';
 
 /** Events that are looked at for one page. A page may be empty, and yet not be the last. */

@@ -1,3 +1,4 @@
+import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import { ERRORS, type Failure, failure } from '../wire/errors.ts';
 import { operationsOf, type TxnBranches } from '../wire/key-ops.ts';
 import { LIMITS } from '../wire/limits.ts';
@@ -15,7 +16,6 @@ import {
   type UpgradeCommand,
 } from './command-levels.ts';
 import { fingerprintOf, type Hash } from './digest.ts';
-import { type KeyRange, rangeOf } from './key-range.ts';
 import { add, isRangeRemoval, prepareQuotaCheck, remove, removeAll, set } from './key-writes.ts';
 import { checkLeaseOwner, deleteLease, grant, renew, revoke } from './lease-writes.ts';
 import { retainedForm } from './legacy-messages.ts';

@@ -1,4 +1,4 @@
-import type { Entry } from './history.ts';
+import type { Entry } from '../kv/keyspace.ts';
 
 /**
  * The hash of a key with its entry. `owner`: the id of the user who wrote it last, or 0. `useFastHash`: whether a long value has

@@ -1,30 +1,4 @@
-import type { LeaseId } from '../wire/fields.ts';
-
-/** A key's value and its revisions: when it was created, when last modified, and how often since its creation. */
-export interface Entry {
-  readonly value: string;
-  readonly create: number;
-  readonly mod: number;
-  /** 1 on creation. */
-  readonly version: number;
-  /** The lease that the key belongs to, if any. The key is removed when the lease ends. */
-  readonly lease?: LeaseId;
-}
-
-/**
- * Creates an entry. The order of its fields affects the hash of the state, because sessions remember replies with entries, and
- * hash the text of these replies. So the order must never change.
- */
-export function newEntry(
-  value: string,
-  create: number,
-  mod: number,
-  version: number,
-  lease: LeaseId | undefined,
-): Entry {
-  if (lease === undefined) return { value, create, mod, version };
-  return { value, create, mod, version, lease };
-}
+import type { Entry } from '../kv/keyspace.ts';
 
 /** The change of one key in a revision. */
 export interface KeyEvent {

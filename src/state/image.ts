@@ -1,16 +1,10 @@
+import { type Entry, newEntry } from '../kv/keyspace.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import type { Outcome } from '../wire/reply.ts';
 import type { AccessPermissions, User } from './access.ts';
 import { AccessLog } from './access-log.ts';
-import {
-  type Attribution,
-  type Entry,
-  type KeyEvent,
-  newEntry,
-  UNATTRIBUTED,
-  UNBOUNDED_HISTORY,
-} from './history.ts';
+import { type Attribution, type KeyEvent, UNATTRIBUTED, UNBOUNDED_HISTORY } from './history.ts';
 import { Store } from './store.ts';
 import { equalOr, StringPool } from './string-pool.ts';
 

@@ -1,12 +1,13 @@
+import { checkConditions } from '../kv/conditions.ts';
+import { rangeOf } from '../kv/key-range.ts';
+import { MAX_PAGE_BYTES } from '../kv/list.ts';
+import { removeReply, setReply } from '../kv/replies.ts';
 import type { SingleOp } from '../wire/key-ops.ts';
 import { LIMITS } from '../wire/limits.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import { quotaExceeded } from './access.ts';
-import { checkConditions } from './conditions.ts';
-import { rangeOf } from './key-range.ts';
 import { leaseNotFound, newLease } from './lease-writes.ts';
-import { MAX_PAGE_BYTES } from './queries.ts';
-import { entriesWithin, type RangeEntry } from './ranges.ts';
+import { entriesWithin } from './ranges.ts';
 import type { Store, Work } from './store.ts';
 
 type OpOf<Name extends SingleOp['op']> = Extract<SingleOp, { readonly op: Name }>;
@@ -34,8 +35,8 @@ export function set(store: Store, op: OpOf<'set'>, login: number | undefined): A
     return rejection('KEY_NOT_FOUND', 'nothingToKeep', { key, keep }, { key });
   const value = keep === undefined || keep === 'lease' ? op.value : (existing?.value ?? '');
   const effectiveLease = keep === undefined || keep === 'value' ? lease : existing?.lease;
-  const { mod } = store.put(key, value, effectiveLease, store.access.idOf(login));
-  return prev ? { ok: true, rev: mod, mod, prev: existing ?? null } : { ok: true, rev: mod, mod };
+  const entry = store.put(key, value, effectiveLease, store.access.idOf(login));
+  return setReply(entry, prev ? (existing ?? null) : undefined);
 }
 
 /**
@@ -71,7 +72,7 @@ export function remove(store: Store, op: OpOf<'remove'>): ApplyResult {
   const conflictRejection = checkConditions(store, op.if, key);
   if (conflictRejection) return conflictRejection;
   const previous = prev ? store.get(key) : undefined;
-  return removalResult(store, store.delete(key) ? 1 : 0, previous && [{ key, ...previous }]);
+  return removeReply(store, store.delete(key) ? 1 : 0, previous && [{ key, ...previous }]);
 }
 
 /**
@@ -90,15 +91,7 @@ export function* removeAll(store: Store, op: OpOf<'remove'>, maxBytes = MAX_PAGE
     deletedInStep = store.deleteFirst(range, KEYS_PER_STEP);
     yield;
   }
-  return removalResult(store, count, previous);
-}
-
-/** The outcome of a removal. It has entries only if there are any, since gRPC cannot tell an empty list from none. */
-function removalResult(store: Store, count: number, entries: readonly RangeEntry[] = []): ApplyResult {
-  const rev = count > 0 ? store.nextRev : store.rev;
-  return entries.length === 0
-    ? { ok: true, rev, removed: count }
-    : { ok: true, rev, removed: count, entries };
+  return removeReply(store, count, previous);
 }
 
 /**

@@ -1,28 +1,19 @@
+import { list, MAX_PAGE_BYTES } from '../kv/list.ts';
+import { get } from '../kv/replies.ts';
 import { failure } from '../wire/errors.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { ReadRequest, RequestOf } from '../wire/ops.ts';
-import { failed, type Outcome, type Success } from '../wire/reply.ts';
-import { byCodePoint, jsonBytesOf, jsonStringBytes, LONG_STRING_LENGTH, prefixEnd } from '../wire/text.ts';
+import { failed, type Outcome } from '../wire/reply.ts';
+import { jsonBytesOf, jsonStringBytes } from '../wire/text.ts';
 import { listChanges } from './change-list.ts';
-import type { Entry } from './history.ts';
 import type { Lease } from './leases.ts';
 import { range } from './ranges.ts';
 import type { Store, Work } from './store.ts';
 import { runToCompletion } from './work.ts';
 
-const ABSENT_ENTRY = { value: null, create: 0, mod: 0, version: 0 };
-
-/** The most bytes in a page of `list`. The rest of the line is for `id`, `rev`, `next` and brackets. */
-export const MAX_PAGE_BYTES = LIMITS.line - 16_384;
-
-/** The most bytes of an item without its key and value: the names of its fields, and the longest numbers. */
-const ENTRY_OVERHEAD_BYTES = 128;
 /** The most bytes of a lease in a page of `leases`. */
 const MAX_LEASE_JSON_BYTES = 128;
-
-/** The most names from which `list` can choose by age, since it has to look at all of them. */
-const MAX_KEYS_LISTED_BY_AGE = 65_536;
 
 /**
  * Answers a read from the current state of the store. The login must have the right to the keys. `room`: the most bytes of
@@ -40,9 +31,7 @@ export function readStore(
     case 'get':
       return get(store, query.key);
     case 'list':
-      return query.since === undefined && query.before === undefined
-        ? list(store, query, maxBytes)
-        : listByAge(store, query);
+      return list(store, query, maxBytes);
     case 'range':
       return runToCompletion(range(store, query, maxBytes));
     case 'leases':
@@ -79,83 +68,6 @@ export function readLocally(store: Store, query: ReadRequest): Outcome {
   }
   const outcome = readStore(store, query);
   return outcome.ok ? { ...outcome, local: true } : outcome;
-}
-
-/**
- * A transaction answers with this, too, and with `list`. A session remembers such answers, and they count for the hash of the
- * state. So a new field in them needs a new level of the cluster. One that only `readStore` adds does not.
- */
-export function get(store: Store, key: string): Success {
-  const entry = store.get(key);
-  const { value, create, mod, version } = entry ?? ABSENT_ENTRY;
-  const { rev } = store;
-  if (entry?.lease === undefined) return { ok: true, rev, key, value, create, mod, version };
-  return { ok: true, rev, key, value, create, mod, version, lease: entry.lease };
-}
-
-/** A page of at most `room` bytes. It has at least one item, if there is any. */
-export function list(store: Store, query: RequestOf<'list'>, maxBytes = MAX_PAGE_BYTES): Success {
-  return pageOf(store, query, listNames(store, query), maxBytes);
-}
-
-/**
- * The keys that were created before a revision, the newest first, or those created since then, the oldest first. So a client
- * finds its neighbours in a queue without reading the whole queue.
- */
-function listByAge(store: Store, query: RequestOf<'list'>): Outcome {
-  const { since = 0, before = Number.POSITIVE_INFINITY } = query;
-  const matches: [string, Entry][] = [];
-  let count = 0;
-  for (const [name, entry] of listNames(store, query)) {
-    count += 1;
-    if (count > MAX_KEYS_LISTED_BY_AGE) {
-      const message = `there are more than ${MAX_KEYS_LISTED_BY_AGE} keys with this prefix; list by age with a longer one`;
-      return failed(failure('TOO_LARGE', message, { field: 'prefix', limit: MAX_KEYS_LISTED_BY_AGE }));
-    }
-    if (entry !== undefined && entry.create >= since && entry.create < before) matches.push([name, entry]);
-  }
-  const direction = query.before === undefined ? 1 : -1;
-  matches.sort(([, a], [, b]) => direction * (a.create - b.create));
-  return pageOf(store, query, matches, MAX_PAGE_BYTES);
-}
-
-function pageOf(
-  store: Store,
-  { limit = LIMITS.listDefault, values = false }: RequestOf<'list'>,
-  candidates: Iterable<[string, Entry | undefined]>,
-  maxBytes: number,
-): Success {
-  const items: unknown[] = [];
-  let next: string | null = null;
-  let lastName = '';
-  let bytesLeft = maxBytes;
-  for (const [name, entry] of candidates) {
-    const item = values ? { key: name, ...(entry ?? ABSENT_ENTRY) } : name;
-    bytesLeft -= jsonStringBytes(name) + 1 + (values ? ENTRY_OVERHEAD_BYTES + valueBytesOf(entry) : 0);
-    // A page has at least one item. Otherwise the next page would begin at the same key.
-    if (items.length === limit || (bytesLeft < 0 && items.length > 0)) {
-      next = lastName;
-      break;
-    }
-    items.push(item);
-    lastName = name;
-  }
-  return { ok: true, rev: store.rev, [values ? 'entries' : 'keys']: items, next };
-}
-
-/**
- * A page ends at the first value that does not fit, after measuring it. A transaction can have thousands of lists that
- * end at the same value, so a long one is measured only once.
- */
-const longValueBytes = new WeakMap<Entry, number>();
-
-/** The bytes of a value as JSON. */
-function valueBytesOf(entry: Entry | undefined): number {
-  if (entry === undefined || entry.value.length < LONG_STRING_LENGTH)
-    return jsonStringBytes(entry?.value ?? '');
-  const bytes = longValueBytes.get(entry) ?? jsonStringBytes(entry.value);
-  longValueBytes.set(entry, bytes);
-  return bytes;
 }
 
 function listLeases(store: Store, { from = 0, limit = LIMITS.listDefault }: RequestOf<'leases'>): Outcome {
@@ -223,40 +135,4 @@ function listAccounts(
     lastName = name;
   }
   return { ok: true, rev, [op]: items, next };
-}
-
-/**
- * The names that `list` shows, in order. These are the keys at most `depth` levels below the prefix. For deeper keys it shows
- * their directory once, with the entry of the key that has exactly this name, if there is one.
- */
-function* listNames(store: Store, query: RequestOf<'list'>): Generator<[string, Entry | undefined]> {
-  const { prefix = '', depth, after = '' } = query;
-  let from: string | undefined = byCodePoint(prefix, after) < 0 ? after : prefix;
-  while (from !== undefined) {
-    let skipTo: string | undefined;
-    for (const [key, entry] of store.entries(from)) {
-      if (!key.startsWith(prefix)) return;
-      const directory: string | undefined = depth === undefined ? undefined : directoryOf(key, prefix, depth);
-      const name: string = directory ?? key;
-      // The first name after `after`. The empty string comes before every key.
-      if (byCodePoint(name, after) > 0) yield [name, directory === undefined ? entry : store.get(directory)];
-      if (directory !== undefined) {
-        skipTo = prefixEnd(directory);
-        break;
-      }
-    }
-    from = skipTo;
-  }
-}
-
-/** The directory, with a `/` at the end, for a key more than `depth` levels below the prefix. */
-function directoryOf(key: string, prefix: string, depth: number): string | undefined {
-  let index = prefix.length;
-  // Below `/app` the first level of `/app/db` is `db`: the slash between belongs to neither.
-  if (key[index] === '/' && !prefix.endsWith('/')) index += 1;
-  for (let level = 0; level < depth; level += 1) {
-    index = key.indexOf('/', index) + 1;
-    if (index === 0) return undefined;
-  }
-  return key.slice(0, index);
 }

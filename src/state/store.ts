@@ -1,26 +1,25 @@
+import type { KeyRange } from '../kv/key-range.ts';
+import { type Entry, Keyspace } from '../kv/keyspace.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import { NEW_CLUSTER_OFFSET } from '../wire/limits.ts';
-import { KeyOrder, truncateText, utf8Bytes } from '../wire/text.ts';
+import { truncateText, utf8Bytes } from '../wire/text.ts';
 import { Access } from './access.ts';
 import { AccessLog } from './access-log.ts';
-import { BTree, type Tree, TreeBuilder } from './b-tree.ts';
 import { Digest, type Hash, hashOf, hashOfNumbers, isFastHashLength } from './digest.ts';
 import {
   type Attribution,
   DEFAULT_HISTORY,
-  type Entry,
   History,
   type HistoryBounds,
   type KeyEvent,
-  newEntry,
   type Revision,
   UNATTRIBUTED,
 } from './history.ts';
-import type { KeyRange } from './key-range.ts';
 import { Leases } from './leases.ts';
 import { QuotaUsage } from './quota-usage.ts';
 import { Sessions } from './sessions.ts';
+import { TreeBuilder } from './tree-builder.ts';
 
 /** Work that may take long, in steps of about a millisecond. Other requests can be handled between two steps. */
 export type Work<Result> = Generator<void, Result, void>;
@@ -44,7 +43,6 @@ const LEASE_BYTES = 200;
 export const TIMESTAMP_RESOLUTION_MS = 100;
 /** Tells `editRange` what to do with a key. */
 const DELETE = { delete: true };
-const DELETE_AND_STOP = { delete: true, break: true };
 const STOP = { break: true };
 
 /**
@@ -56,8 +54,7 @@ const STOP = { break: true };
  * `rollback`, which undoes it.
  */
 export class Store {
-  #order: KeyOrder;
-  #tree: Tree<string, HashedEntry>;
+  #keys: Keyspace<HashedEntry>;
   #maxValueLength = 0;
   /** The keys of an image that is being read. */
   #restoreBuilder: TreeBuilder<string, HashedEntry> | undefined;
@@ -71,7 +68,6 @@ export class Store {
   history: History;
   /** Who has changed which rights, and whose logins were refused. Each change creates a new object. */
   accessLog: AccessLog;
-  #rev: number;
   #time: number;
   #epoch: number | undefined;
   /** The time of day of the last complete backup, in milliseconds since 1970; undefined before the first. */
@@ -102,19 +98,18 @@ export class Store {
     source?: Store,
     history: HistoryBounds = source === undefined ? DEFAULT_HISTORY : source.history.bounds,
   ) {
-    this.#order = source === undefined ? new KeyOrder() : source.#order;
-    this.#tree =
-      source === undefined
-        ? new BTree<string, HashedEntry>(undefined, this.#order.compare)
-        : source.#tree.clone();
+    this.#keys = source === undefined ? new Keyspace() : source.#keys.clone();
     this.#digest = new Digest(source === undefined ? undefined : source.#digest);
     this.quotaUsage = new QuotaUsage(source === undefined ? undefined : source.quotaUsage);
-    this.leases = new Leases(this.#order, this.quotaUsage, source === undefined ? undefined : source.leases);
+    this.leases = new Leases(
+      this.#keys.order,
+      this.quotaUsage,
+      source === undefined ? undefined : source.leases,
+    );
     this.sessions = new Sessions(this.quotaUsage, source === undefined ? undefined : source.sessions);
     this.access = source === undefined ? new Access() : source.access;
     this.history = new History(history, source === undefined ? undefined : source.history);
     this.accessLog = source === undefined ? new AccessLog() : source.accessLog;
-    this.#rev = source === undefined ? 0 : source.#rev;
     this.#time = source === undefined ? 0 : source.#time;
     this.#epoch = source === undefined ? undefined : source.#epoch;
     this.lastBackupAt = source === undefined ? undefined : source.lastBackupAt;
@@ -127,13 +122,13 @@ export class Store {
 
   /** The revision of the last change; 0 before the first. */
   get rev(): number {
-    return this.#rev;
+    return this.#keys.rev;
   }
 
   /** Roughly the bytes of memory that each kind of data takes. */
   get memory(): { readonly [Kind in 'keys' | 'history' | 'leases' | 'sessions']: number } {
     return {
-      keys: this.#characters + this.#tree.size * KEY_BYTES,
+      keys: this.#characters + this.#keys.tree.size * KEY_BYTES,
       history: this.history.characters,
       leases: this.leases.size * LEASE_BYTES,
       sessions: this.sessions.bytes,
@@ -148,7 +143,7 @@ export class Store {
 
   /** The number of keys. */
   get size(): number {
-    return this.#tree.size;
+    return this.#keys.tree.size;
   }
 
   /** The cluster time in milliseconds, from the last log entry that had a time. */
@@ -210,7 +205,7 @@ export class Store {
   raiseFeatureLevel(featureLevel: number): void {
     if (featureLevel <= this.#featureLevel) return;
     this.#featureLevel = featureLevel;
-    if (this.usesFastHash) this.#fastHashAfterRev = Math.min(this.#fastHashAfterRev, this.#rev);
+    if (this.usesFastHash) this.#fastHashAfterRev = Math.min(this.#fastHashAfterRev, this.#keys.rev);
   }
 
   /** Whether long texts that come now have the hash of `FEATURE_LEVEL.fastHash`. */
@@ -248,7 +243,7 @@ export class Store {
   }
 
   get(key: string): Entry | undefined {
-    return this.#tree.get(key)?.entry;
+    return this.#keys.get(key);
   }
 
   /** An upper bound for the length of all values. It is not replicated state: it depends on when this node started. */
@@ -256,36 +251,30 @@ export class Store {
     return this.#maxValueLength;
   }
 
-  /** Keys and entries in order, from the first that is not before `from`. */
-  *entries(from: string): Generator<[string, Entry]> {
-    for (const [key, { entry }] of this.#tree.entries(from)) yield [key, entry];
+  entries(from: string): Generator<[string, Entry]> {
+    return this.#keys.entries(from);
   }
 
-  /** Keys and entries of a range in order, or with the last one first. */
-  *entriesInRange({ from, to }: KeyRange, isReversed = false): Generator<[string, Entry]> {
-    const { compare } = this.#order;
-    const iterator = isReversed ? this.#tree.entriesReversed(to, undefined, true) : this.#tree.entries(from);
-    for (const [key, { entry }] of iterator) {
-      if (isReversed ? compare(key, from) < 0 : to !== undefined && compare(key, to) >= 0) return;
-      yield [key, entry];
-    }
+  entriesInRange(range: KeyRange, isReversed = false): Generator<[string, Entry]> {
+    return this.#keys.entriesInRange(range, isReversed);
   }
 
-  /** The number of keys in a range. This looks at some of them only, and so is much faster than to go through them. */
+  /** Counts the keys of a range, much faster than iterating over them. */
   count({ from, to }: KeyRange): number {
-    const lastKey = to ?? this.#tree.maxKey();
-    if (lastKey === undefined || this.#order.compare(from, lastKey) > 0) return 0;
-    return this.#tree.forRange(from, lastKey, to === undefined);
+    const { tree, order } = this.#keys;
+    const lastKey = to ?? tree.maxKey();
+    if (lastKey === undefined || order.compare(from, lastKey) > 0) return 0;
+    return tree.forRange(from, lastKey, to === undefined);
   }
 
   /** All keys and entries in order, each with the id of the user who wrote it last, or 0. */
   *ownedEntries(): Generator<[key: string, entry: Entry, owner: number]> {
-    for (const [key, { entry, owner }] of this.#tree.entries()) yield [key, entry, owner];
+    for (const [key, { entry, owner }] of this.#keys.tree.entries()) yield [key, entry, owner];
   }
 
   /** The revision that the current change will get, if it changes anything. */
   get nextRev(): number {
-    return this.#rev + 1;
+    return this.#keys.nextRev;
   }
 
   /** Whether there was a `put` or `delete` since the last `commit` or `rollback`. */
@@ -298,51 +287,30 @@ export class Store {
    * with the id `by`. Before the level that has owners, it belongs to nobody.
    */
   put(key: string, value: string, lease?: LeaseId, userId = 0): Entry {
-    const rev = this.nextRev;
     const owner = this.#featureLevel < FEATURE_LEVEL.keyOwners ? 0 : userId;
-    let before: HashedEntry | undefined;
-    let after: HashedEntry | undefined;
-    // Most changes are to existing keys. One search of the tree finds the key and replaces its entry.
-    this.#tree.editRange(key, key, true, (_key, found) => {
-      const { create, version } = found.entry;
-      before = found;
-      after = this.#hashEntry(key, newEntry(value, create, rev, version + 1, lease), owner);
-      return { value: after };
+    return this.#keys.put(key, value, lease, (entry, before) => {
+      const after = this.#hashEntry(key, entry, owner);
+      this.#updateIndexes(key, before, after);
+      this.#recordEvent({ key, entry, prev: before?.entry }, before);
+      return after;
     });
-    if (after === undefined) {
-      after = this.#hashEntry(key, newEntry(value, rev, rev, 1, lease), owner);
-      this.#order.registerKey(key);
-      this.#tree.set(key, after);
-    }
-    this.#updateIndexes(key, before, after);
-    this.#recordEvent({ key, entry: after.entry, prev: before?.entry }, before);
-    return after.entry;
   }
 
-  /** Removes a key, as a part of the current change. Returns false if the key is absent. */
+  /** Returns false if the key is absent. */
   delete(key: string): boolean {
-    const before = this.#tree.get(key);
+    const before = this.#keys.tree.get(key);
     if (before === undefined) return false;
     this.#replaceEntry(key, before, undefined);
     this.#recordEvent({ key, entry: undefined, prev: before.entry }, before);
     return true;
   }
 
-  /**
-   * Removes the first keys of a range, at most `most` of them, as a part of the current change. Returns their number. It is
-   * ten times faster to remove neighbours together than one by one.
-   */
-  deleteFirst({ from, to }: KeyRange, limit: number): number {
-    const lastKey = to ?? this.#tree.maxKey();
-    let count = 0;
-    if (lastKey === undefined || this.#order.compare(from, lastKey) > 0) return 0;
-    this.#tree.editRange(from, lastKey, to === undefined, (key, before) => {
+  /** Deletes up to `limit` keys from the start of a range, and returns their number. */
+  deleteFirst(range: KeyRange, limit: number): number {
+    return this.#keys.deleteRange(range, limit, (key, before) => {
       this.#updateIndexes(key, before, undefined);
       this.#recordEvent({ key, entry: undefined, prev: before.entry }, before);
-      count += 1;
-      return count === limit ? DELETE_AND_STOP : DELETE;
     });
-    return count;
   }
 
   /** Removes the first keys of a lease, at most `most` of them, as a part of the current change. Returns their number. */
@@ -366,7 +334,7 @@ export class Store {
     // The keys of a lease are mostly neighbours. If many other keys are between them, a new search finds the next one.
     for (let key = keys[0]; key !== undefined; key = keys[keyIndex]) {
       skippedKeys = 0;
-      this.#tree.editRange(key, lastKey, true, visit);
+      this.#keys.tree.editRange(key, lastKey, true, visit);
     }
     return keys.length;
   }
@@ -399,8 +367,8 @@ export class Store {
 
   /** Replaces the entry of a key. */
   #replaceEntry(key: string, before: HashedEntry | undefined, after: HashedEntry | undefined): void {
-    if (after === undefined) this.#tree.delete(key);
-    else this.#tree.set(key, after);
+    if (after === undefined) this.#keys.tree.delete(key);
+    else this.#keys.tree.set(key, after);
     this.#updateIndexes(key, before, after);
   }
 
@@ -450,10 +418,10 @@ export class Store {
   }
 
   #finishCommit(events: Revision): number {
-    this.#rev += 1;
+    this.#keys.commit();
     this.history.add(events, this.#time, this.#pendingCharacters, this.#attribution);
     this.#resetPending();
-    return this.#rev;
+    return this.#keys.rev;
   }
 
   /** Begins a change. */
@@ -471,7 +439,11 @@ export class Store {
     for (; count < limit; count += 1) {
       const event = this.#pendingEvents.pop();
       if (event === undefined) break;
-      this.#replaceEntry(event.key, this.#tree.get(event.key), this.#replaced[this.#pendingEvents.length]);
+      this.#replaceEntry(
+        event.key,
+        this.#keys.tree.get(event.key),
+        this.#replaced[this.#pendingEvents.length],
+      );
     }
     if (this.#pendingEvents.length === 0) this.#resetPending();
     return count;
@@ -480,8 +452,8 @@ export class Store {
   /** Restores the next key from an image, which has them in order. The keys are there after `finishRestore`. */
   restore(key: string, entry: Entry, owner: number): void {
     const hashed = this.#hashEntry(key, entry, owner);
-    this.#order.registerKey(key);
-    this.#restoreBuilder ??= new TreeBuilder(this.#order.compare);
+    this.#keys.order.registerKey(key);
+    this.#restoreBuilder ??= new TreeBuilder(this.#keys.order.compare);
     if (!this.#restoreBuilder.add(key, hashed))
       throw new Error(`the key ${truncateText(key)} is there already, or out of order`);
     this.#digest.toggle(hashed);
@@ -491,7 +463,7 @@ export class Store {
 
   /** All keys of the image were restored. */
   finishRestore(): void {
-    if (this.#restoreBuilder !== undefined) this.#tree = this.#restoreBuilder.finish();
+    if (this.#restoreBuilder !== undefined) this.#keys.tree = this.#restoreBuilder.finish();
     this.#restoreBuilder = undefined;
   }
 
@@ -502,7 +474,7 @@ export class Store {
 
   /** Restores the revision and the time from an image, after everything else. */
   restoreRev(rev: number, time: number): void {
-    this.#rev = rev;
+    this.#keys.rev = rev;
     this.#time = time;
   }
 
@@ -515,7 +487,7 @@ export class Store {
    * results of their latest changes may be lost.
    */
   rebaseForNewCluster(): void {
-    this.#rev += NEW_CLUSTER_OFFSET;
+    this.#keys.rev += NEW_CLUSTER_OFFSET;
     this.history.rebase(NEW_CLUSTER_OFFSET);
     this.accessLog = this.accessLog.rebase(NEW_CLUSTER_OFFSET);
     for (const { id } of [...this.leases.entries(0)]) this.leases.renew(id, this.#time);
@@ -529,8 +501,7 @@ export class Store {
 
   /** Takes over the content of another store, which must not be used afterwards. References to this store stay valid. */
   replaceWith(other: Store): void {
-    this.#order = other.#order;
-    this.#tree = other.#tree;
+    this.#keys = other.#keys;
     this.#maxValueLength = other.#maxValueLength;
     this.#digest = other.#digest;
     this.quotaUsage = other.quotaUsage;
@@ -540,7 +511,6 @@ export class Store {
     other.history.setBounds(this.history.bounds);
     this.history = other.history;
     this.accessLog = other.accessLog;
-    this.#rev = other.#rev;
     this.#time = other.#time;
     this.epoch = other.#epoch;
     this.lastBackupAt = other.lastBackupAt;
@@ -559,7 +529,7 @@ export class Store {
     combined.toggle(hashOfNumbers(this.#time, this.leases.lastId, this.sessions.lastId));
     // At level 1, the hash must equal that of earlier versions, which have no level.
     if (this.#featureLevel > 1) combined.toggle(hashOfNumbers(this.#featureLevel));
-    return `${combined}-${this.#rev}`;
+    return `${combined}-${this.#keys.rev}`;
   }
 }
 

@@ -1,3 +1,6 @@
+import { type KeyRange, rangeOf } from '../kv/key-range.ts';
+import { listByKey, MAX_PAGE_BYTES } from '../kv/list.ts';
+import { get } from '../kv/replies.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import {
   type Condition,
@@ -9,12 +12,10 @@ import {
 import type { RequestOf } from '../wire/ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import { jsonBytesOf } from '../wire/text.ts';
-import { evaluateConditions } from './conditions.ts';
-import { type KeyRange, rangeOf } from './key-range.ts';
 import { add, isRangeRemoval, prepareQuotaCheck, remove, removeAll, set } from './key-writes.ts';
-import { get, list, MAX_PAGE_BYTES } from './queries.ts';
 import { rangeInTransaction } from './ranges.ts';
 import type { Store, Work } from './store.ts';
+import { evaluateConditions } from './transaction-conditions.ts';
 import { WorkMeter } from './work.ts';
 
 /** Keys that one step restores. */
@@ -191,7 +192,7 @@ function* applyOperation(
     case 'get':
       return get(store, op.key);
     case 'list':
-      return list(store, op, maxBytes);
+      return listByKey(store, op, maxBytes);
     case 'range':
       return yield* rangeInTransaction(store, op, maxBytes, meter);
     case 'set': {

@@ -1,59 +1,132 @@
-import { LineServer } from '../../src/api/lines/server.ts';
-import { handleNodeRequest, type NodeStatus, STATUS_WITHOUT_LOG } from '../../src/api/lines/status.ts';
-import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
-import { listen } from '../../src/node/transports.ts';
-import type { Responder, Service } from '../../src/ports/requests.ts';
-import { apply } from '../../src/state/commands.ts';
-import { NO_HISTORY } from '../../src/state/history.ts';
-import { readStore } from '../../src/state/queries.ts';
-import { Store } from '../../src/state/store.ts';
-import { isOfKind, type Request } from '../../src/wire/ops.ts';
+/**
+ * A complete key-value server: one JSON request per line over TCP, and one JSON reply per line back.
+ *
+ *     node dist/stages/0-kv/server.js 7001
+ *     echo '{"op":"set","key":"/app/db","value":"pg"}' | nc -N 127.0.0.1 7001
+ *
+ * The keys live in the same core (src/kv) that the Raft stages replicate. README.md explains what production adds.
+ */
+import { isUtf8 } from 'node:buffer';
+import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
+import { pipeline } from 'node:stream';
+import ndjson from 'ndjson';
+import split2 from 'split2';
+import { checkConditions } from '../../src/kv/conditions.ts';
+import { rangeOf } from '../../src/kv/key-range.ts';
+import { Keyspace } from '../../src/kv/keyspace.ts';
+import { list } from '../../src/kv/list.ts';
+import { get, removeReply, setReply } from '../../src/kv/replies.ts';
+import { failure, rejectRequest } from '../../src/wire/errors.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
+import type { RequestId } from '../../src/wire/ops.ts';
+import { renderOutcome } from '../../src/wire/rejection-messages.ts';
+import { failed, type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
+import { idOf, OPERATIONS, type Request, validate } from './request.ts';
 
-/** One server with one store. The data is lost when the server stops. */
-class SingleNode implements Service {
-  readonly stage: number;
-  readonly #id: string;
-  readonly #store = new Store(undefined, NO_HISTORY);
-  readonly #server: LineServer;
-  #address = '';
+/** `id` repeats that of the request. It is null if the line was too malformed to tell. */
+type Reply = Outcome & { readonly id: RequestId | null | undefined };
 
-  constructor(options: NodeOptions, stage: number) {
-    this.stage = stage;
-    this.#id = options.id;
-    this.#server = new LineServer(this, options);
-  }
+const LINE_TOO_LONG = failure('LINE_TOO_LONG', `the line exceeds ${LIMITS.line} bytes`);
 
-  async start(options: NodeOptions): Promise<RunningNode> {
-    const addresses = await listen(this.#server, options);
-    this.#address = addresses.address;
-    return { ...addresses, close: () => this.#server.close() };
-  }
+/** Creates a server with an empty keyspace, which all of its connections share. */
+export function createKvServer(): Server {
+  const keys = new Keyspace();
+  // `nc` closes its half of the connection after the last request, and still expects the replies.
+  return createServer({ allowHalfOpen: true, noDelay: true }, socket => serve(keys, socket));
+}
 
-  execute(request: Request, responder: Responder): void {
-    if (isOfKind(request, 'read')) responder.reply(readStore(this.#store, request));
-    else if (isOfKind(request, 'change')) responder.reply(apply(this.#store, request));
-    else responder.reply(handleNodeRequest(request, this.#status(), this.#server));
-  }
+/**
+ * Bytes → lines → replies → bytes. The streams provide backpressure: if a client stops reading its replies, the server
+ * stops reading its requests, so a connection takes a bounded amount of memory.
+ */
+function serve(keys: Keyspace, socket: Socket): void {
+  // split2 would silently replace invalid UTF-8. Latin-1 maps each byte to one character, which preserves the bytes.
+  const lines = socket.setEncoding('latin1').pipe(split2({ maxLength: LIMITS.line }));
+  socket.on('error', () => lines.destroy());
+  // Input that is still arriving at the end is discarded, so that the socket can close.
+  pipeline(repliesTo(keys, lines), ndjson.stringify(), socket, () => socket.resume());
+}
 
-  #status(): NodeStatus {
-    const self = { id: this.#id, address: this.#address };
-    return {
-      rev: this.#store.rev,
-      node: this.#id,
-      address: this.#address,
-      cluster: null,
-      stage: this.stage,
-      role: 'single',
-      leader: self,
-      ...STATUS_WITHOUT_LOG,
-      keys: this.#store.size,
-      bytes: this.#store.bytes,
-      members: [{ ...self, role: 'voter' }],
-    };
+async function* repliesTo(keys: Keyspace, lines: AsyncIterable<string>): AsyncGenerator<Reply> {
+  try {
+    for await (const line of lines) {
+      if (!/^[ \t]*$/.test(line)) yield replyTo(keys, Buffer.from(line, 'latin1'));
+    }
+  } catch {
+    // split2 has given up on a line that does not end, or the connection is broken and nobody reads this.
+    yield { id: null, ...failed(LINE_TOO_LONG) };
   }
 }
 
-/** Starts a node of stage 0. Stage 1 adds only the client, and runs the same server. */
-export function start(options: NodeOptions, stage = 0): Promise<RunningNode> {
-  return new SingleNode(options, stage).start(options);
+/** A bad request gets an error reply, and the connection stays open. */
+function replyTo(keys: Keyspace, line: Buffer): Reply {
+  let id: Reply['id'] = null;
+  try {
+    const message = parse(line);
+    id = idOf(message);
+    return { id, ...execute(keys, validate(message)) };
+  } catch (error) {
+    return { id, ...outcomeOfError(error) };
+  }
+}
+
+function parse(line: Buffer): unknown {
+  if (line.length > LIMITS.line) rejectRequest(LINE_TOO_LONG.code, LINE_TOO_LONG.message);
+  if (!isUtf8(line)) rejectRequest('BAD_ENCODING', 'the line is not valid UTF-8');
+  try {
+    return JSON.parse(line.toString());
+  } catch {
+    return rejectRequest('BAD_JSON', 'the line is not valid JSON; try {"op":"help"}');
+  }
+}
+
+/**
+ * Runs one request. This function is synchronous, so no other request can come between the check of a condition and the
+ * write that depends on it. That makes compare-and-set atomic without a lock.
+ */
+function execute(keys: Keyspace, request: Request): Outcome {
+  switch (request.op) {
+    case 'get':
+      return get(keys, request.key);
+
+    case 'list':
+      return list(keys, request);
+
+    case 'set': {
+      const conflict = checkConditions(keys, request.if, request.key);
+      if (conflict) return renderOutcome(conflict);
+      const previous = request.prev ? (keys.get(request.key) ?? null) : undefined;
+      const entry = keys.put(request.key, request.value);
+      keys.commit();
+      return setReply(entry, previous);
+    }
+
+    case 'remove': {
+      const conflict = checkConditions(keys, request.if, request.key);
+      if (conflict) return renderOutcome(conflict);
+      const removed = keys.deleteRange(rangeOf(request));
+      const reply = removeReply(keys, removed);
+      if (removed > 0) keys.commit();
+      return reply;
+    }
+
+    case 'ping':
+      return { ok: true, rev: keys.rev, pong: true };
+
+    // The production client sends `status` on each new connection, to learn which cluster it has reached.
+    case 'status':
+      return { ok: true, rev: keys.rev, stage: 0, role: 'single', cluster: null, keys: keys.tree.size };
+
+    case 'hello':
+    case 'help':
+      return { ok: true, rev: keys.rev, stage: 0, ops: Object.keys(OPERATIONS) };
+  }
+}
+
+if (process.argv[1] === import.meta.filename) {
+  // There is no authentication, so the server listens on loopback only.
+  const server = createKvServer().listen(Number(process.argv[2] ?? 7001), '127.0.0.1', () => {
+    const { address, port } = server.address() as AddressInfo;
+    process.stdout.write(`listening on ${address}:${port}\n`);
+  });
 }

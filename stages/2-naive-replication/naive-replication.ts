@@ -1,5 +1,5 @@
+import { checkConditions } from '../../src/kv/conditions.ts';
 import { apply } from '../../src/state/commands.ts';
-import { checkConditions } from '../../src/state/conditions.ts';
 import type { Store } from '../../src/state/store.ts';
 import { failure } from '../../src/wire/errors.ts';
 import type { KeyWrite } from '../../src/wire/ops.ts';

@@ -9,7 +9,7 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     paper: '§2, "state machine"; the reply is described in PROTOCOL.md, "Keys"',
     story:
       'A client sends {"op":"get","key":"/app/db"}. The reply has the value, and three numbers that say when the key was written. Every later stage applies its log to this same store, so this is where each read of raftline ends.',
-    file: 'src/state/queries.ts',
+    file: 'src/kv/replies.ts',
     rule: 'the reply has the revision of the store, the key, its value, and its `create`, `mod` and `version`. For a key that does not exist, the value is null and the three numbers are 0. If the key has a lease, the reply has that, too.',
     code: `  const entry = store.get(key);
   const { value, create, mod, version } = entry ?? ABSENT_ENTRY;
@@ -33,7 +33,7 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     paper: '§8, "linearizable semantics"; conditions are described in PROTOCOL.md, "Keys"',
     story:
       'Two programs read a key at revision 41, and both want to change it. Both send "if":{"mod":41}. The first one succeeds, and the key is at 42 from then on. The second one has to be rejected, or the first change is lost and nobody notices.',
-    file: 'src/state/conditions.ts',
+    file: 'src/kv/conditions.ts',
     rule: '`condition.mod` is the revision at which the writer has read the key, and `mod` the one at which it is now. If they differ, return the name of the test that failed, "mod". A condition without `mod` does not compare them.',
     code: "  if (condition.mod !== undefined && !comparisonHolds(mod - condition.mod, comparison)) return 'mod';",
     stub: '',

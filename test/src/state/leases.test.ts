@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import { EXPIRY_SLACK_MS } from '../../../src/state/b-tree.ts';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
+import { EXPIRY_SLACK_MS } from '../../../src/state/deadlines.ts';
 import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { readStore } from '../../../src/state/queries.ts';
 import { Store } from '../../../src/state/store.ts';

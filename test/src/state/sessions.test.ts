@@ -1,9 +1,9 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
-import { EXPIRY_SLACK_MS } from '../../../src/state/b-tree.ts';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
+import { EXPIRY_SLACK_MS } from '../../../src/state/deadlines.ts';
 import { DEFAULT_HISTORY } from '../../../src/state/history.ts';
 import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';

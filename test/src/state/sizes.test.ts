@@ -1,5 +1,6 @@
 import { expect } from 'chai';
-import { MAX_PAGE_BYTES, readLocally } from '../../../src/state/queries.ts';
+import { MAX_PAGE_BYTES } from '../../../src/kv/list.ts';
+import { readLocally } from '../../../src/state/queries.ts';
 import { estimateReplyBytes } from '../../../src/state/reply-size.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { Request } from '../../../src/wire/ops.ts';

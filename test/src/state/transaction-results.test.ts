@@ -1,7 +1,7 @@
 import { expect } from 'chai';
+import { MAX_PAGE_BYTES } from '../../../src/kv/list.ts';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
-import { MAX_PAGE_BYTES } from '../../../src/state/queries.ts';
 import type { Store } from '../../../src/state/store.ts';
 import { rangesIn } from '../../../src/state/transaction.ts';
 import type { TxnBranches } from '../../../src/wire/key-ops.ts';

@@ -2,17 +2,14 @@ import { compareLeases } from '../wire/fields.ts';
 import type { Comparison, Condition } from '../wire/key-ops.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
 import { byCodePoint } from '../wire/text.ts';
-import type { Entry } from './history.ts';
-import { rangeOf } from './key-range.ts';
-import type { Store, Work } from './store.ts';
-import type { WorkMeter } from './work.ts';
+import type { Entry, KeyReader } from './keyspace.ts';
 
 /** One of the tests that a condition can have. */
 type ConditionTest = Exclude<keyof Condition, 'key' | 'to' | 'is'>;
 
 /** The CONFLICT of the first condition that does not hold, or undefined when all hold. `own` is the op's own key. */
 export function checkConditions(
-  store: Store,
+  store: KeyReader,
   conditions: readonly Condition[] | undefined,
   defaultKey: string | undefined,
 ): Rejection | undefined {
@@ -49,42 +46,11 @@ function conflictRejection(
   return rejection('CONFLICT', 'comparisonFailed', facts, details);
 }
 
-/** Whether all conditions of a transaction hold, or a rejection if checking them is too much work. */
-export function* evaluateConditions(
-  store: Store,
-  conditions: readonly Condition[],
-  meter: WorkMeter,
-): Work<boolean | Rejection> {
-  for (const condition of conditions) {
-    const { key = '', to } = condition;
-    const holds =
-      to === undefined
-        ? firstFailedTest(condition, store.get(key)) === undefined
-        : yield* holdsInRange(store, condition, meter);
-    if (holds !== true) return holds;
-  }
-  return true;
-}
-
-/** Whether a condition holds for each key of its range. A range without keys counts as one absent key. */
-function* holdsInRange(store: Store, condition: Condition, meter: WorkMeter): Work<boolean | Rejection> {
-  let isEmpty = true;
-  for (const [, entry] of store.entriesInRange(rangeOf(condition))) {
-    const characters = Math.min(entry.value.length, condition.value?.length ?? 0);
-    const exceeded = meter.chargeCharacters(characters);
-    if (exceeded !== undefined) return exceeded;
-    if (firstFailedTest(condition, entry) !== undefined) return false;
-    isEmpty = false;
-    if (meter.endsStep(1, characters)) yield;
-  }
-  return !isEmpty || firstFailedTest(condition, undefined) === undefined;
-}
-
 /**
  * The first test of a condition that fails. An absent key has `mod`, `create`, `version` and `lease` 0. It has no value, so
  * every test of its value fails.
  */
-function firstFailedTest(condition: Condition, entry: Entry | undefined): ConditionTest | undefined {
+export function firstFailedTest(condition: Condition, entry: Entry | undefined): ConditionTest | undefined {
   const { mod = 0, create = 0, version = 0, lease = 0 } = entry ?? {};
   const { is: comparison = '=' } = condition;
   if (condition.mod !== undefined && !comparisonHolds(mod - condition.mod, comparison)) return 'mod';

@@ -1,0 +1,120 @@
+import { failure } from '../wire/errors.ts';
+import { LIMITS } from '../wire/limits.ts';
+import type { RequestOf } from '../wire/ops.ts';
+import { failed, type Outcome, type Success } from '../wire/reply.ts';
+import { byCodePoint, jsonStringBytes, LONG_STRING_LENGTH, prefixEnd } from '../wire/text.ts';
+import type { Entry, KeyReader } from './keyspace.ts';
+import { ABSENT_ENTRY } from './replies.ts';
+
+/** Leaves room on the reply's line for `id`, `rev`, `next` and brackets. */
+export const MAX_PAGE_BYTES = LIMITS.line - 16_384;
+/** An upper bound for the JSON of an entry without its key and value. */
+const ENTRY_OVERHEAD_BYTES = 128;
+/** Listing by age scans every key with the prefix. */
+const MAX_KEYS_LISTED_BY_AGE = 65_536;
+
+/** One page of the keys with a prefix: in key order, or by age if the query has `since` or `before`. */
+export function list(store: KeyReader, query: RequestOf<'list'>, maxBytes = MAX_PAGE_BYTES): Outcome {
+  const isByAge = query.since !== undefined || query.before !== undefined;
+  return isByAge ? listByAge(store, query) : listByKey(store, query, maxBytes);
+}
+
+export function listByKey(store: KeyReader, query: RequestOf<'list'>, maxBytes = MAX_PAGE_BYTES): Success {
+  return pageOf(store, query, listNames(store, query), maxBytes);
+}
+
+/**
+ * The keys that were created before a revision, the newest first, or those created since then, the oldest first. So a client
+ * finds its neighbours in a queue without reading the whole queue.
+ */
+function listByAge(store: KeyReader, query: RequestOf<'list'>): Outcome {
+  const { since = 0, before = Number.POSITIVE_INFINITY } = query;
+  const matches: [string, Entry][] = [];
+  let count = 0;
+  for (const [name, entry] of listNames(store, query)) {
+    count += 1;
+    if (count > MAX_KEYS_LISTED_BY_AGE) {
+      const message = `there are more than ${MAX_KEYS_LISTED_BY_AGE} keys with this prefix; list by age with a longer one`;
+      return failed(failure('TOO_LARGE', message, { field: 'prefix', limit: MAX_KEYS_LISTED_BY_AGE }));
+    }
+    if (entry !== undefined && entry.create >= since && entry.create < before) matches.push([name, entry]);
+  }
+  const direction = query.before === undefined ? 1 : -1;
+  matches.sort(([, a], [, b]) => direction * (a.create - b.create));
+  return pageOf(store, query, matches, MAX_PAGE_BYTES);
+}
+
+function pageOf(
+  store: KeyReader,
+  { limit = LIMITS.listDefault, values = false }: RequestOf<'list'>,
+  candidates: Iterable<[string, Entry | undefined]>,
+  maxBytes: number,
+): Success {
+  const items: unknown[] = [];
+  let next: string | null = null;
+  let lastName = '';
+  let bytesLeft = maxBytes;
+  for (const [name, entry] of candidates) {
+    const item = values ? { key: name, ...(entry ?? ABSENT_ENTRY) } : name;
+    bytesLeft -= jsonStringBytes(name) + 1 + (values ? ENTRY_OVERHEAD_BYTES + valueBytesOf(entry) : 0);
+    // A page has at least one item. Otherwise the next page would begin at the same key.
+    if (items.length === limit || (bytesLeft < 0 && items.length > 0)) {
+      next = lastName;
+      break;
+    }
+    items.push(item);
+    lastName = name;
+  }
+  return { ok: true, rev: store.rev, [values ? 'entries' : 'keys']: items, next };
+}
+
+/**
+ * A page ends at the first value that does not fit, after measuring it. A transaction can have thousands of lists that
+ * end at the same value, so a long one is measured only once.
+ */
+const longValueBytes = new WeakMap<Entry, number>();
+
+/** The bytes of a value as JSON. */
+function valueBytesOf(entry: Entry | undefined): number {
+  if (entry === undefined || entry.value.length < LONG_STRING_LENGTH)
+    return jsonStringBytes(entry?.value ?? '');
+  const bytes = longValueBytes.get(entry) ?? jsonStringBytes(entry.value);
+  longValueBytes.set(entry, bytes);
+  return bytes;
+}
+
+/**
+ * The names that `list` shows, in order. These are the keys at most `depth` levels below the prefix. For deeper keys it shows
+ * their directory once, with the entry of the key that has exactly this name, if there is one.
+ */
+function* listNames(store: KeyReader, query: RequestOf<'list'>): Generator<[string, Entry | undefined]> {
+  const { prefix = '', depth, after = '' } = query;
+  let from: string | undefined = byCodePoint(prefix, after) < 0 ? after : prefix;
+  while (from !== undefined) {
+    let skipTo: string | undefined;
+    for (const [key, entry] of store.entries(from)) {
+      if (!key.startsWith(prefix)) return;
+      const directory: string | undefined = depth === undefined ? undefined : directoryOf(key, prefix, depth);
+      const name: string = directory ?? key;
+      // The first name after `after`. The empty string comes before every key.
+      if (byCodePoint(name, after) > 0) yield [name, directory === undefined ? entry : store.get(directory)];
+      if (directory !== undefined) {
+        skipTo = prefixEnd(directory);
+        break;
+      }
+    }
+    from = skipTo;
+  }
+}
+
+/** The directory, with a `/` at the end, for a key more than `depth` levels below the prefix. */
+function directoryOf(key: string, prefix: string, depth: number): string | undefined {
+  let index = prefix.length;
+  // Below `/app` the first level of `/app/db` is `db`: the slash between belongs to neither.
+  if (key[index] === '/' && !prefix.endsWith('/')) index += 1;
+  for (let level = 0; level < depth; level += 1) {
+    index = key.indexOf('/', index) + 1;
+    if (index === 0) return undefined;
+  }
+  return key.slice(0, index);
+}

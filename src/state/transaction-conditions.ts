@@ -1,0 +1,37 @@
+import { firstFailedTest } from '../kv/conditions.ts';
+import { rangeOf } from '../kv/key-range.ts';
+import type { Condition } from '../wire/key-ops.ts';
+import type { Rejection } from '../wire/rejection.ts';
+import type { Store, Work } from './store.ts';
+import type { WorkMeter } from './work.ts';
+
+/** Whether all conditions of a transaction hold, or a rejection if checking them is too much work. */
+export function* evaluateConditions(
+  store: Store,
+  conditions: readonly Condition[],
+  meter: WorkMeter,
+): Work<boolean | Rejection> {
+  for (const condition of conditions) {
+    const { key = '', to } = condition;
+    const holds =
+      to === undefined
+        ? firstFailedTest(condition, store.get(key)) === undefined
+        : yield* holdsInRange(store, condition, meter);
+    if (holds !== true) return holds;
+  }
+  return true;
+}
+
+/** Whether a condition holds for each key of its range. A range without keys counts as one absent key. */
+function* holdsInRange(store: Store, condition: Condition, meter: WorkMeter): Work<boolean | Rejection> {
+  let isEmpty = true;
+  for (const [, entry] of store.entriesInRange(rangeOf(condition))) {
+    const characters = Math.min(entry.value.length, condition.value?.length ?? 0);
+    const exceeded = meter.chargeCharacters(characters);
+    if (exceeded !== undefined) return exceeded;
+    if (firstFailedTest(condition, entry) !== undefined) return false;
+    isEmpty = false;
+    if (meter.endsStep(1, characters)) yield;
+  }
+  return !isEmpty || firstFailedTest(condition, undefined) === undefined;
+}

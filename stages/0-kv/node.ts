@@ -1,0 +1,59 @@
+import { LineServer } from '../../src/api/lines/server.ts';
+import { handleNodeRequest, type NodeStatus, STATUS_WITHOUT_LOG } from '../../src/api/lines/status.ts';
+import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
+import { listen } from '../../src/node/transports.ts';
+import type { Responder, Service } from '../../src/ports/requests.ts';
+import { apply } from '../../src/state/commands.ts';
+import { NO_HISTORY } from '../../src/state/history.ts';
+import { readStore } from '../../src/state/queries.ts';
+import { Store } from '../../src/state/store.ts';
+import { isOfKind, type Request } from '../../src/wire/ops.ts';
+
+/** One server with one store. The data is lost when the server stops. */
+class SingleNode implements Service {
+  readonly stage: number;
+  readonly #id: string;
+  readonly #store = new Store(undefined, NO_HISTORY);
+  readonly #server: LineServer;
+  #address = '';
+
+  constructor(options: NodeOptions, stage: number) {
+    this.stage = stage;
+    this.#id = options.id;
+    this.#server = new LineServer(this, options);
+  }
+
+  async start(options: NodeOptions): Promise<RunningNode> {
+    const addresses = await listen(this.#server, options);
+    this.#address = addresses.address;
+    return { ...addresses, close: () => this.#server.close() };
+  }
+
+  execute(request: Request, responder: Responder): void {
+    if (isOfKind(request, 'read')) responder.reply(readStore(this.#store, request));
+    else if (isOfKind(request, 'change')) responder.reply(apply(this.#store, request));
+    else responder.reply(handleNodeRequest(request, this.#status(), this.#server));
+  }
+
+  #status(): NodeStatus {
+    const self = { id: this.#id, address: this.#address };
+    return {
+      rev: this.#store.rev,
+      node: this.#id,
+      address: this.#address,
+      cluster: null,
+      stage: this.stage,
+      role: 'single',
+      leader: self,
+      ...STATUS_WITHOUT_LOG,
+      keys: this.#store.size,
+      bytes: this.#store.bytes,
+      members: [{ ...self, role: 'voter' }],
+    };
+  }
+}
+
+/** Starts a node of stage 0. Stage 1 adds only the client, and runs the same server. */
+export function start(options: NodeOptions, stage = 0): Promise<RunningNode> {
+  return new SingleNode(options, stage).start(options);
+}

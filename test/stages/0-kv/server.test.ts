@@ -1,0 +1,142 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { Session } from 'node:inspector/promises';
+import { connect as connectSocket } from 'node:net';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { connect } from '../../../client/client.ts';
+import { LIMITS } from '../../../src/wire/limits.ts';
+import { createKvServer } from '../../../stages/0-kv/server.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { conditions } from '../../shared/conformance/conditions.ts';
+import { keys } from '../../shared/conformance/keys.ts';
+import { lists } from '../../shared/conformance/lists.ts';
+import { expectRejection } from '../../shared/conformance/subject.ts';
+import { strings } from '../../shared/conformance/text.ts';
+import { kvConformance, type Listening, listenOnLoopback, portOf } from '../../shared/kv-conformance.ts';
+
+const DIST = new URL('../../../', import.meta.url);
+
+describe('the small server follows the protocol', () => {
+  kvConformance(
+    () => listenOnLoopback(createKvServer()),
+    address => LineClient.connect(address),
+    [keys, conditions, lists, strings],
+  );
+});
+
+describe('the small server', () => {
+  let server: Listening;
+  let client: LineClient;
+  beforeEach(async () => {
+    server = await listenOnLoopback(createKvServer());
+    client = await LineClient.connect(server.address);
+  });
+  afterEach(async () => {
+    await client.close();
+    await server.close();
+  });
+
+  it('serves the production client', async () => {
+    const production = await connect(server.address);
+    try {
+      const { mod } = await production.set('/app/db', 'pg');
+      expect(await production.get('/app/db')).to.include({ value: 'pg', mod });
+      const conflict = await production.set('/app/db', 'x', { if: { mod: mod + 1 } }).catch(error => error);
+      expect(conflict).to.include({ code: 'CONFLICT' });
+      expect(await production.request('list', { prefix: '/app/' })).to.deep.include({ keys: ['/app/db'] });
+      expect(await production.remove('/app/db')).to.include({ removed: 1 });
+    } finally {
+      await production.close();
+    }
+  });
+
+  it('replies to every request of a client that half-closes, with or without a final newline', async () => {
+    client.sendBytes(`\r\n${'{"op":"ping"}\r\n'.repeat(500)}{"op":"ping","id":"last"}`);
+    client.end();
+    const replies = await client.readUntilClosed();
+    expect(replies).to.have.length(501);
+    expect(replies.at(-1)).to.contain('"id":"last"');
+  });
+
+  it('rejects a malformed line, and keeps the connection open', async () => {
+    const deep = `${'['.repeat(20_000)}${']'.repeat(20_000)}`;
+    for (const [line, code] of [
+      ['{', 'BAD_JSON'],
+      ['null', 'BAD_REQUEST'],
+      ['{"op":"constructor"}', 'UNKNOWN_OP'],
+      ['{"op":"ping","__proto__":{}}', 'BAD_REQUEST'],
+      ['{"op":"list","limit":1e999}', 'BAD_REQUEST'],
+      ['{"op":"set","key":"a"}', 'BAD_REQUEST'],
+      ['{"op":"set","key":"a","value":"","iff":{"mod":1}}', 'BAD_REQUEST'],
+      [`{"op":"ping","id":${deep}}`, 'BAD_REQUEST'],
+      [`{"op":"remove","key":"a","if":${deep}}`, 'BAD_REQUEST'],
+    ] as const)
+      expectRejection(await client.request(line), code);
+    client.sendBytes(Buffer.from('{"op":"set","key":"a","value":"\xff"}\n', 'latin1'));
+    expectRejection(await client.readReply(), 'BAD_ENCODING');
+    expect(await client.request({ op: 'ping' })).to.include({ pong: true, rev: 0 });
+  });
+
+  it('cuts off a line that does not end', async () => {
+    client.sendBytes('x'.repeat(2 * LIMITS.line));
+    const replies = await client.readUntilClosed();
+    expect(replies.map(line => JSON.parse(line).error.code)).to.deep.equal(['LINE_TOO_LONG']);
+  });
+
+  it('survives a client that resets its connection', async () => {
+    const socket = connectSocket(portOf(server), '127.0.0.1');
+    socket.write('{"op":"ping"}\n'.repeat(1_000));
+    await once(socket, 'data');
+    await once(socket.resetAndDestroy(), 'close');
+    expect(await client.request({ op: 'ping' })).to.include({ pong: true });
+  });
+
+  it('runs the code of at most six files with 800 lines for a get', async () => {
+    await client.request({ op: 'set', key: '/app/db', value: 'pg' });
+    const session = new Session();
+    session.connect();
+    await session.post('Profiler.enable');
+    await session.post('Profiler.startPreciseCoverage', { callCount: true });
+    await session.post('Profiler.takePreciseCoverage');
+    const reader = await LineClient.connect(server.address);
+    await reader.request({ op: 'get', key: '/app/db' });
+    const { result } = await session.post('Profiler.takePreciseCoverage');
+    await session.post('Profiler.stopPreciseCoverage');
+    session.disconnect();
+    await reader.close();
+    const files = result
+      .filter(
+        ({ url, functions }) => url.startsWith(DIST.href) && functions.some(({ ranges }) => ranges[0]?.count),
+      )
+      .map(({ url }) => url.slice(DIST.href.length).replace(/\.js$/, '.ts'))
+      .filter(file => /^(src|stages)\//.test(file));
+    const lines = files.flatMap(file =>
+      readFileSync(new URL(`../${file}`, DIST), 'utf8')
+        .trimEnd()
+        .split('\n'),
+    );
+    expect(files).to.include.members(['stages/0-kv/server.ts', 'src/kv/keyspace.ts']);
+    expect(files.length, files.join()).to.be.at.most(6);
+    expect(lines.length, files.join()).to.be.at.most(800);
+  });
+
+  it('runs as a program, and so does the small client', async () => {
+    const run = (file: string, ...args: string[]) =>
+      spawn(process.execPath, [fileURLToPath(new URL(`stages/${file}`, DIST)), ...args]);
+    const program = run('0-kv/server.js', '0');
+    try {
+      const [banner] = await once(program.stdout, 'data');
+      const port = String(portOf({ address: String(banner) }));
+      const output = await run(
+        '1-client/client.js',
+        port,
+        '{"op":"set","key":"a","value":"1"}',
+      ).stdout.toArray();
+      expect(output.join('')).to.equal('{"ok":true,"rev":1,"mod":1}\n');
+    } finally {
+      program.kill();
+    }
+  });
+});

@@ -1,0 +1,124 @@
+import { createServer, type Socket } from 'node:net';
+import { expect } from 'chai';
+import ndjson from 'ndjson';
+import { failure } from '../../../src/wire/errors.ts';
+import { LIMITS } from '../../../src/wire/limits.ts';
+import type { Outcome } from '../../../src/wire/reply.ts';
+import { createKvServer } from '../../../stages/0-kv/server.ts';
+import { KvClient, type Request } from '../../../stages/1-client/client.ts';
+import type { LineClient } from '../../../tools/shared/line-client.ts';
+import { conditions } from '../../shared/conformance/conditions.ts';
+import { keys } from '../../shared/conformance/keys.ts';
+import { lists } from '../../shared/conformance/lists.ts';
+import { kvConformance, type Listening, listenOnLoopback, portOf } from '../../shared/kv-conformance.ts';
+import { startNode } from '../../shared/nodes.ts';
+
+/** Gives the small client the part of `LineClient`'s interface that the key-value cases use. */
+async function connectSmallClient(address: string): Promise<LineClient> {
+  const client = new KvClient({ port: portOf({ address }), timeoutMs: 60_000 });
+  const replies: Promise<Outcome>[] = [];
+  return {
+    request: (request: Request) => client.request(request),
+    send: (...requests: Request[]) => replies.push(...requests.map(request => client.request(request))),
+    readReplies: (count: number) => Promise.all(replies.splice(0, count)),
+    readLine: async () => JSON.stringify(await replies.shift()),
+    close: async () => client.close(),
+  } as unknown as LineClient;
+}
+
+describe('the small client follows the protocol with the small server', () => {
+  kvConformance(() => listenOnLoopback(createKvServer()), connectSmallClient, [keys, conditions, lists]);
+});
+
+describe('the small client follows the protocol with the production server', () => {
+  kvConformance(() => startNode(1), connectSmallClient, [keys, conditions, lists]);
+});
+
+describe('the small client', () => {
+  let server: Listening;
+  let client: KvClient;
+  let received: Request[];
+  afterEach(async () => {
+    client.close();
+    await server.close();
+  });
+
+  async function startScripted(onRequest: (socket: Socket, id: number) => void, timeoutMs = 60_000) {
+    received = [];
+    const scripted = createServer(socket => {
+      socket.on('error', () => {});
+      socket.pipe(ndjson.parse()).on('data', request => {
+        received.push(request);
+        onRequest(socket, request.id);
+      });
+    });
+    server = await listenOnLoopback(scripted);
+    client = new KvClient({ port: portOf(server), timeoutMs });
+  }
+  const reply = (socket: Socket, fields: object) =>
+    socket.write(`${JSON.stringify({ ok: true, ...fields })}\n`);
+  const errorOf = (call: Promise<unknown>) =>
+    call.then(
+      () => expect.fail('no error'),
+      (error: Error) => error,
+    );
+
+  it('sets, gets, lists and removes keys, and throws a failed condition', async () => {
+    server = await listenOnLoopback(createKvServer());
+    client = new KvClient({ port: portOf(server), timeoutMs: 60_000 });
+    const value = 'a\u2028\r\n\u{1f600}';
+    await client.set('/a', value, { absent: true });
+    expect(await errorOf(client.set('/a', '', { absent: true }))).to.include({
+      code: 'CONFLICT',
+      definite: true,
+    });
+    expect(await client.get('/a')).to.include({ value });
+    expect(await client.list('/')).to.deep.include({ keys: ['/a'] });
+    expect((await errorOf(client.set('/a', 'x'.repeat(LIMITS.line)))).message).to.contain('the line exceeds');
+    expect(await client.remove('/a', { mod: 1 })).to.include({ removed: 1 });
+  });
+
+  it('matches replies that arrive out of order', async () => {
+    await startScripted(socket => {
+      if (received.length === 2) for (const { id, key } of received.toReversed()) reply(socket, { id, key });
+    });
+    const replies = await Promise.all([client.get('a'), client.get('b')]);
+    expect(replies.map(({ key }) => key)).to.deep.equal(['a', 'b']);
+  });
+
+  it('retries a read whose reply was lost', async () => {
+    await startScripted((socket, id) => (received.length === 1 ? socket.destroy() : reply(socket, { id })));
+    await client.get('a');
+    expect(received).to.have.length(2);
+  });
+
+  it('does not retry a write whose reply was lost', async () => {
+    await startScripted(socket => socket.destroy());
+    expect(await errorOf(client.set('a', ''))).to.include({ definite: false });
+    expect(received).to.have.length(1);
+  });
+
+  it('retries a write after a definite, temporary error', async () => {
+    const busy = { ok: false, error: failure('BUSY', 'busy') };
+    await startScripted((socket, id) => reply(socket, { id, ...(received.length === 1 && busy) }));
+    await client.set('a', '');
+    expect(received).to.have.length(2);
+  });
+
+  it('times out if the server does not reply', async () => {
+    await startScripted(() => {}, 50);
+    expect(await errorOf(client.get('a'))).to.include({ code: 'TIMEOUT', definite: true });
+  });
+
+  it('retries a write that was never sent until the server is back', async () => {
+    server = await listenOnLoopback(createKvServer());
+    await server.close();
+    const port = portOf(server);
+    expect(await errorOf(new KvClient({ port, timeoutMs: 50 }).set('a', ''))).to.include({ definite: true });
+    client = new KvClient({ port, timeoutMs: 60_000 });
+    const write = client.set('a', '');
+    await new Promise(setImmediate);
+    server = await listenOnLoopback(createKvServer(), port);
+    expect(await write).to.include({ mod: 1 });
+  });
+});
