@@ -7,12 +7,10 @@ import { MS } from './event-loop.ts';
 import { markOf } from './ledger.ts';
 import { actionOf, COUNTER_BY_RESULT, resultOf, type SimClientOptions } from './sim-client.ts';
 
-/** The most attempts at one change in a session. */
 const MAX_ATTEMPTS = 25;
-/** The level of the cluster from which a change may say what the client has received. */
+/** The feature level from which a write may acknowledge earlier replies. */
 const SESSION_ACK_LEVEL = COMMAND_LEVELS['set answered'] ?? Number.POSITIVE_INFINITY;
 
-/** A pending change, with the revision and the time when it was first sent. */
 interface PendingWrite {
   readonly request: WriteRequest;
   readonly minRev: number;
@@ -21,8 +19,8 @@ interface PendingWrite {
 }
 
 /**
- * An application with a session and leases. It repeats each change until it is answered, whatever happens to the nodes. The
- * session must make sure that the change is applied once.
+ * An application with a session and leases. It retries each write until it gets a reply, so the session must deduplicate
+ * it.
  */
 export class AppClient {
   readonly #options: SimClientOptions;
@@ -31,7 +29,7 @@ export class AppClient {
   #session: number | undefined;
   #isOpening = false;
   #seq = 0;
-  /** The numbers of the pending changes, the lowest first. */
+  /** The sequence numbers of pending writes, in ascending order. */
   readonly #pendingSeqs = new Set<number>();
 
   constructor(options: SimClientOptions) {
@@ -64,7 +62,7 @@ export class AppClient {
     const onOutcome = (outcome: Outcome) => this.#requests.recordOutcome(request, outcome, timeline.now);
     const common = { minRev: replyChecker.minRev, invoked: timeline.now, onOutcome };
     if (rng.chance(0.1) && (request.op === 'grant' || request.op === 'txn')) {
-      // Without a session, a change is never repeated.
+      // Without a session, a write is never retried.
       const sessionless = request.op === 'txn' ? this.#requests.withMark(request) : request;
       this.attempts.send(sessionless, ({ outcome }) => outcome && onOutcome(outcome));
       return;
@@ -75,7 +73,7 @@ export class AppClient {
     this.#sendWithRetries({ ...common, request: { ...request, ...sessionFields } }, MAX_ATTEMPTS);
   }
 
-  /** Every other change says up to which number this client has all answers. */
+  /** Every other write acknowledges the replies received so far. */
   #ackField(): { readonly answered?: number } {
     const [lowest = this.#seq] = this.#pendingSeqs;
     const supportsAck = this.#options.nodes.some(
@@ -84,7 +82,7 @@ export class AppClient {
     return supportsAck && lowest > 1 && this.#seq % 2 === 0 ? { answered: lowest - 1 } : {};
   }
 
-  /** Repeats a change in a session until its outcome is known. */
+  /** Retries a session write until its outcome is known. */
   #sendWithRetries(pending: PendingWrite, attemptsLeft: number): void {
     const { timeline, rng } = this.#options;
     const { request, minRev } = pending;
@@ -101,7 +99,7 @@ export class AppClient {
       );
     };
     this.attempts.send(request, onResult, { minRev });
-    // Sometimes it sends a change again while the first attempt is still pending.
+    // Sometimes it resends a write while the first attempt is still pending.
     if (rng.chance(0.03)) this.attempts.send(request, () => {}, { minRev });
   }
 
@@ -113,7 +111,7 @@ export class AppClient {
     if (request.op !== 'set' && request.op !== 'remove') return;
     const { key = '' } = request;
     if (!keys.includes(key)) return;
-    // An earlier attempt may have been applied before the session ended.
+    // An earlier attempt may have been applied before the session expired.
     const result = resultOf(request, isExpired ? undefined : outcome);
     tally[COUNTER_BY_RESULT[result.kind]] += 1;
     const times = { invoked, returned: timeline.now };

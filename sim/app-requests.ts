@@ -18,7 +18,7 @@ const TXN_KEYS = ['/t/1', '/t/2', '/t/3', '/t/4'];
 /** Keys that only `add` changes, and leases. */
 const COUNTER_KEYS = ['/l/count/1', '/l/count/2'];
 
-/** Creates the requests of an application: changes of one key, transactions, and leases with their keys. */
+/** Generates the requests of an application: single-key writes, transactions, and leases with their keys. */
 export class AppRequests {
   readonly #name: string;
   readonly #rng: Rng;
@@ -40,7 +40,7 @@ export class AppRequests {
     return { op: 'list', prefix: rng.pick(['/t/', '/l/']), timeout, ...read };
   }
 
-  /** The next change. A lease that must be renewed comes first. */
+  /** A lease that is due for renewal takes priority. */
   nextWrite(now: number): WriteRequest {
     const rng = this.#rng;
     const timeout = rng.pick(TIMEOUTS_MS);
@@ -61,7 +61,6 @@ export class AppRequests {
     return { op: 'set', key, value: this.#nextValue(), lease: this.#pickLease(), timeout };
   }
 
-  /** Records the leases that were granted. */
   recordOutcome(request: WriteRequest, outcome: Outcome, now: number): void {
     if (request.op !== 'grant' || !outcome.ok) return;
     const ttl = Number(outcome.ttl);
@@ -75,7 +74,7 @@ export class AppRequests {
     return { ...request, if: [...(request.if ?? []), markCondition(`${this.#name}.${this.#count}`)] };
   }
 
-  /** A lease of this application. Sometimes it is a lease of another one, or does not exist. */
+  /** Usually a lease of this application; sometimes another's, or one that does not exist. */
   #pickLease(): number {
     const rng = this.#rng;
     const leaseIds = [...this.#leases.keys()];
@@ -87,7 +86,7 @@ export class AppRequests {
     return `${this.#name} ${this.#count} ${'y'.repeat(this.#rng.below(30))}`;
   }
 
-  /** Sometimes the key is new and gets a lease, and sometimes the sum leaves the range. */
+  /** Sometimes the key is new and gets a lease, and sometimes the sum overflows. */
   #addOp(key: string): Extract<KeyOp, { op: 'add' }> {
     const rng = this.#rng;
     const by = rng.chance(0.05) ? rng.pick([1, -1]) * Number.MAX_SAFE_INTEGER : rng.between(-2, 5);

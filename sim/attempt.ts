@@ -16,11 +16,11 @@ export interface ClientContext {
   /** Runs checks, and records a violation instead of throwing it. */
   readonly guard: (checks: () => void) => void;
   readonly trace: (text: () => string) => void;
-  /** Changes a request before it is sent, for clients of the next version. */
+  /** Used by clients of the next version. */
   readonly rewriteRequest: (request: Request) => Request;
 }
 
-/** How a request ended: answered; lost, so its outcome is unknown; or refused, because the node did not run. */
+/** How a request ended: with a reply; lost, so its outcome is unknown; or refused, because the node was down. */
 export type AttemptResult =
   | { readonly how: 'answered'; readonly outcome: Outcome }
   | { readonly how: 'lost' | 'refused'; readonly outcome?: undefined };
@@ -74,7 +74,7 @@ export class Attempt {
     this.#finish({ how: 'lost' });
   }
 
-  /** The process has ended, and so its connections. The client notices this a little later. */
+  /** A crash closes the node's connections. The client notices a little later. */
   #pollForCrash(incarnation: number): void {
     const { timeline, rng } = this.#context;
     timeline.after(200 * MS + rng.exponential(100 * MS), () => {
@@ -91,7 +91,7 @@ export class Attempt {
       rev = replyChecker.checkReply(this.#node.id, this.#request, outcome, this.#minRev);
     });
     trace(() => `${this.#node.id} answers ${describeRequest(this.#request)}: ${describeOutcome(outcome)}`);
-    if (rng.chance(0.005)) return; // the connection breaks, and the answer is lost
+    if (rng.chance(0.005)) return; // the connection breaks, and the reply is lost
     timeline.after(100 + rng.exponential(300), () => {
       if (!this.#isFinished) replyChecker.markSeen(rev);
       this.#finish({ how: 'answered', outcome });
@@ -105,7 +105,7 @@ export class Attempt {
   }
 }
 
-/** What a client does from time to time, and its pending requests. Each request goes to a random node. */
+/** Schedules a client's requests, each to a random node, and tracks the pending ones. */
 export class RequestSender {
   readonly #context: ClientContext;
   readonly #pending = new Set<Attempt>();
@@ -123,7 +123,7 @@ export class RequestSender {
     return this.#isStopped;
   }
 
-  /** Calls `act` again and again until the client is stopped, with pauses of about so many microseconds. */
+  /** Calls `act` until the client is stopped, with random pauses in between. */
   repeat(meanPauseUs: number, act: () => void): void {
     const { timeline, rng } = this.#context;
     timeline.after(rng.exponential(meanPauseUs), () => {
@@ -133,7 +133,7 @@ export class RequestSender {
     });
   }
 
-  /** `floor`: the lowest revision that the reply may have. `login`: see `Attempt`. */
+  /** For `login`, see `Attempt`. */
   send(
     request: Request,
     onResult: (result: AttemptResult) => void,
@@ -152,7 +152,7 @@ export class RequestSender {
     attempt.send();
   }
 
-  /** The client begins nothing new. */
+  /** Pending requests still complete. */
   stop(): void {
     this.#isStopped = true;
   }

@@ -5,7 +5,6 @@ import { availableParallelism, loadavg } from 'node:os';
 const CALIBRATION_INPUT = Buffer.alloc(4_194_304);
 const IDLE_CALIBRATION_MS = 12;
 
-/** Milliseconds for which a measurement is used. */
 const MEASUREMENT_TTL_MS = 5_000;
 
 let measuredAt = Number.NEGATIVE_INFINITY;
@@ -25,7 +24,7 @@ export function slowdownFactor(): number {
   return factor;
 }
 
-/** A time limit, which is given for an idle machine, and is longer on a busy one. */
+/** A timeout that is specified for an idle machine, and scaled up on a busy one. */
 export class Deadline {
   readonly #startedAt = performance.now();
   readonly #idleTimeoutMs: number;
@@ -34,20 +33,19 @@ export class Deadline {
     this.#idleTimeoutMs = idleTimeoutMs;
   }
 
-  /** The remaining milliseconds; 0 after the limit. */
   get remainingMs(): number {
     const elapsedMs = performance.now() - this.#startedAt;
     if (elapsedMs < this.#idleTimeoutMs) return this.#idleTimeoutMs - elapsedMs;
     return Math.max(0, this.#idleTimeoutMs * slowdownFactor() - elapsedMs);
   }
 
-  /** The time limit in words, for errors. */
+  /** For error messages. */
   get elapsedText(): string {
     return `${Math.round(performance.now() - this.#startedAt)} ms`;
   }
 }
 
-/** Calls back after a time limit, which is given for an idle machine. Returns a function that cancels it. */
+/** Calls back when a `Deadline` expires. Returns a function that cancels it. */
 export function onDeadline(idleTimeoutMs: number, onExpired: (elapsedText: string) => void): () => void {
   const deadline = new Deadline(idleTimeoutMs);
   let timer: NodeJS.Timeout;

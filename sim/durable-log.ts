@@ -82,7 +82,7 @@ export class DurableLog {
     return this.#votes.get(term);
   }
 
-  /** Called after a loss of power: reads the disk from the beginning. */
+  /** Called after a power loss: reads the disk from the beginning. */
   reset(): void {
     this.#segments = [];
     this.#log = undefined;

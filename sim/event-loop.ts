@@ -2,17 +2,15 @@ import type { Clock, Timer } from '../src/ports/clock.ts';
 import type { Rng } from './core/rng.ts';
 import type { Timeline } from './core/timeline.ts';
 
-/** Microseconds of a millisecond. */
+/** One millisecond in microseconds. */
 export const MS = 1_000;
 
 export interface EventLoopOptions {
   readonly timeline: Timeline;
   readonly rng: Rng;
-  /** How fast the node's clock runs: 1 is right. */
+  /** The rate of the node's clock; 1 means no drift. */
   readonly rate: number;
-  /** Receives what a callback threw. */
   readonly onThrow: (error: unknown) => void;
-  /** Called after each callback. */
   readonly afterCallback: () => void;
 }
 

@@ -17,7 +17,7 @@ const FAULT_WEIGHTS = {
   'one way': 4,
   mesh: 2,
   'break links': 3,
-  weather: 4,
+  'network conditions': 4,
   'slow link': 3,
   'slow disk': 3,
   'stalled disk': 3,
@@ -30,15 +30,15 @@ export type Fault = keyof typeof FAULT_WEIGHTS;
 export const ALL_FAULTS = Object.keys(FAULT_WEIGHTS) as Fault[];
 
 /**
- * Makes the faults of a run. They come in storms, with quiet times between them, and each lasts for a while. Half of them
- * affect the leader, where they matter most. Each seed has its own mix of faults.
+ * Injects the faults of a run in bursts, with quiet periods in between. Half of them target the leader. Each seed has its
+ * own mix of faults.
  */
 export class FaultSchedule {
   readonly counts = new Map<Fault, number>();
   readonly #world: World;
   readonly #rng: Rng;
   readonly #mix: readonly Fault[];
-  /** Roughly the milliseconds between two faults of a storm. */
+  /** Between two faults of a burst. */
   readonly #meanIntervalMs: number;
   #isStopped = false;
 
@@ -54,7 +54,6 @@ export class FaultSchedule {
     this.#scheduleQuietPeriod();
   }
 
-  /** Ends the storm, and repairs all faults. */
   stopAndHeal(): void {
     this.#isStopped = true;
     const { nodes, machines } = this.#world;
@@ -190,7 +189,7 @@ export class FaultSchedule {
           delayUs: 150 * MS,
         });
         return;
-      case 'weather':
+      case 'network conditions':
         this.#degradeNetwork(links, durationMs, {
           delayUs: rng.pick([400, 3 * MS, 20 * MS]),
           loss: rng.pick([0, 0.02, 0.2]),
@@ -199,7 +198,7 @@ export class FaultSchedule {
         });
         return;
       default:
-        throw new Error(`${fault} is not a fault of the network`);
+        throw new Error(`${fault} is not a network fault`);
     }
   }
 
@@ -221,7 +220,7 @@ export class FaultSchedule {
     disk.unstall();
   }
 
-  /** A node stops when its disk fails. Unsynced data may be lost, as after a loss of power. */
+  /** A node stops when its disk fails. Unsynced data may be lost, as after a power loss. */
   #onFatal(node: SimNode): void {
     const { incarnation } = node;
     this.#world.timeline.after(0, () => {

@@ -8,15 +8,15 @@ export interface OutcomeCounts {
   done: number;
   conflict: number;
   unknown: number;
-  /** Refused with a definite error. */
-  refused: number;
+  /** Rejected with a definite error. */
+  rejected: number;
   stale: number;
 }
 
 /** All operations of a run, as their clients saw them. */
 export class History {
   readonly #operations: Operation[] = [];
-  /** The marks of changes of unknown outcome. */
+  /** The marks of writes with an unknown outcome. */
   readonly #marks = new Map<Operation, string>();
 
   add(operation: Operation, mark: string | undefined): void {

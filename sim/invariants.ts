@@ -8,7 +8,7 @@ import type { MessageChecker } from './message-checker.ts';
 import type { SimNode } from './sim-node.ts';
 import { violated } from './violation.ts';
 
-/** The most messages and bytes that a leader may have in flight to one node. The last batch may exceed the window. */
+/** The maximum messages and bytes that a leader may have in flight to one node. The last batch may exceed the window. */
 const MAX_IN_FLIGHT_MESSAGES = 128;
 const MAX_IN_FLIGHT_BYTES = 5 * 1_048_576;
 
@@ -28,7 +28,7 @@ interface TrackedNode {
 interface EntryFingerprint {
   readonly checksum: string;
   readonly prevTerm: number;
-  /** Where it is one. */
+  /** Set for a configuration entry. */
   readonly configuration: Configuration | undefined;
 }
 
@@ -70,7 +70,7 @@ export class Invariants {
     const { state } = raft;
     const tracked = this.#trackedStateOf(node);
     if (state.term < tracked.term)
-      violated('terms never fall', `${node.id}: ${state.term} after ${tracked.term}`);
+      violated('terms never decrease', `${node.id}: ${state.term} after ${tracked.term}`);
     tracked.term = state.term;
     this.#checkLog(node, raft, tracked);
     if (state.role === 'leader') this.#checkLeader(node, raft, tracked);
@@ -204,8 +204,8 @@ export class Invariants {
   }
 
   /**
-   * A leader changes the members only after it has committed its no-op, and makes one change at a time. It changes the voters
-   * through a joint configuration (§6).
+   * A leader changes the membership only after it has committed its no-op, one change at a time, and through a joint
+   * configuration (§6).
    */
   #checkMembershipChange(id: string, { index, term }: Entry, terms: readonly number[]): void {
     const to = this.#configurationAt(index, terms);
@@ -214,12 +214,12 @@ export class Invariants {
       at => at < index && this.#configurationAt(at, terms) !== undefined,
     );
     const from = this.#configurationAt(previousIndex ?? 0, terms) ?? NO_CONFIGURATION;
-    const message = `${id} appends ${JSON.stringify(to)} behind ${JSON.stringify(from)}`;
+    const message = `${id} appends ${JSON.stringify(to)} after ${JSON.stringify(from)}`;
     const isPreviousCommitted =
       this.#ledger.entryAt(previousIndex ?? 0)?.term === terms[(previousIndex ?? 0) - 1];
-    if (!isPreviousCommitted) violated('one change of the members at a time', message);
+    if (!isPreviousCommitted) violated('one membership change at a time', message);
     if (!this.#ledger.terms.has(term)) {
-      violated('no change of the members before the no-op is committed', message);
+      violated('no membership change before the no-op is committed', message);
     }
     const isValidTransition =
       to.old !== undefined
@@ -229,8 +229,8 @@ export class Invariants {
   }
 
   /**
-   * A leader has durable votes from a majority of its configuration, and of both parts of a joint one. A vote may be sent
-   * when a higher term is on the disk in its place: the node can then no longer vote for another.
+   * A leader has durable votes from a majority of its configuration, and of both parts of a joint one. A higher term on
+   * disk can stand in for the vote, since the node can then no longer vote in this term.
    */
   #checkVotes(id: string, term: number, configuration: Configuration): void {
     const votes = this.#nodes
@@ -261,17 +261,17 @@ export class Invariants {
 
   #checkCommit(node: SimNode, { state }: Raft, tracked: TrackedNode): void {
     const { id } = node;
-    const { commitIndex: commit, log, term } = state;
-    if (commit < tracked.commit)
-      violated('the commit index never falls', `${id}: ${commit} after ${tracked.commit}`);
+    const { commitIndex, log, term } = state;
+    if (commitIndex < tracked.commit)
+      violated('the commit index never decreases', `${id}: ${commitIndex} after ${tracked.commit}`);
     const from = Math.max(tracked.commit, log.base.index) + 1;
     if (tracked.commit > 0 && log.base.index > tracked.commit) this.restores += 1;
-    for (const entry of node.entries(from, commit)) {
+    for (const entry of node.entries(from, commitIndex)) {
       if (!this.#ledger.commit(id, term, entry)) continue;
       if (isConfiguration(entry.command)) this.configurations += 1;
       this.#checkDurable(id, entry.index, this.#configurationIn(tracked.terms));
     }
-    tracked.commit = commit;
+    tracked.commit = commitIndex;
   }
 
   /** A committed entry is on the disks of a majority of the voters. Learners and removed nodes do not count. */

@@ -13,7 +13,6 @@ export interface CommittedEntry {
   readonly committedInTerm: number;
 }
 
-/** A change in the ledger. */
 export interface CommittedWrite {
   readonly index: number;
   readonly effect: Effect;
@@ -24,7 +23,7 @@ export interface CommittedWrite {
 export interface LedgerOptions {
   /** Microseconds of true time. */
   readonly now: () => number;
-  /** The speed of the fastest clock of a node. 1 is the right speed. */
+  /** The rate of the fastest node clock; 1 means no drift. */
   readonly maxClockRate: number;
 }
 
@@ -37,13 +36,13 @@ export class Ledger {
   readonly terms = new Set<number>();
   /** When each entry was first in a log, by its index and its term. */
   readonly #appendedAt = new Map<number, number>();
-  /** The effects of each change. A change in a session can have several entries. */
+  /** The effects of each write. A write in a session can have several entries. */
   readonly #writesByMark = new Map<string, CommittedWrite[]>();
   /** The effects of the writes that have no mark, by their payload. */
   readonly #writesByPayload = new Map<string, CommittedWrite[]>();
-  /** Changes that were denied, because the user had no right to them. */
+  /** Writes that were denied for lack of permission. */
   readonly #denied = new Set<string>();
-  /** Changes that were answered with a definite error, so they must never happen. */
+  /** Writes that got a definite error, so they must never commit. */
   readonly #forbidden = new Map<string, string>();
 
   constructor(options: LedgerOptions) {
@@ -58,12 +57,12 @@ export class Ledger {
     return this.#entries[index - 1];
   }
 
-  /** The effect of a change, by its mark; undefined while it is not committed. */
+  /** The effect of a write, by its mark; undefined while it is not committed. */
   firstCommitOf(mark: string): CommittedWrite | undefined {
     return this.#writesByMark.get(mark)?.[0];
   }
 
-  /** The effects of all entries of a change. A change in a session may be committed several times. */
+  /** The effects of all entries of a write. A write in a session may be committed several times. */
   commitsOf(mark: string): readonly CommittedWrite[] {
     return this.#writesByMark.get(mark) ?? [];
   }
@@ -74,7 +73,7 @@ export class Ledger {
     return mark === undefined ? (this.#writesByPayload.get(payloadOf(write)) ?? []) : this.commitsOf(mark);
   }
 
-  /** Records a definite error: the change must never be committed. */
+  /** Records a definite error: the write must never be committed. */
   forbid(mark: string, code: string): void {
     const committedWrite = this.firstCommitOf(mark);
     if (committedWrite !== undefined) {
@@ -86,7 +85,7 @@ export class Ledger {
     this.#forbidden.set(mark, code);
   }
 
-  /** Records that a change was denied. It may be in the log, but must have no effect. */
+  /** Records that a write was denied. It may be in the log, but must have no effect. */
   deny(mark: string): void {
     this.#denied.add(mark);
     for (const { effect } of this.commitsOf(mark)) checkDenied(mark, effect);
@@ -132,19 +131,19 @@ export class Ledger {
     }
   }
 
-  /** Checks that no lease or session ended early, whatever the clocks of the leaders showed. */
+  /** Checks that no lease or session expired early, whatever the leaders' clocks showed. */
   #checkNoEarlyExpiry(now: number): void {
     for (const { name, ttl, trulyRenewedAt } of this.model.expired) {
       const lifetimeMs = now - trulyRenewedAt;
       if (lifetimeMs * this.#options.maxClockRate >= ttl * 1_000) continue;
-      violated('nothing ends before its time', `${name} of ${ttl} s ended after ${lifetimeMs.toFixed(0)} ms`);
+      violated('nothing expires early', `${name} of ${ttl} s expired after ${lifetimeMs.toFixed(0)} ms`);
     }
   }
 
   #recordWrite(mark: string, index: number, effect: Effect, mayRepeat: boolean): void {
     const earlier = this.firstCommitOf(mark);
     if (earlier !== undefined && !mayRepeat) {
-      violated('a change happens once', `${mark} is both entry ${earlier.index} and entry ${index}`);
+      violated('a write is applied once', `${mark} is both entry ${earlier.index} and entry ${index}`);
     }
     const code = this.#forbidden.get(mark);
     if (code !== undefined) {
@@ -158,7 +157,10 @@ export class Ledger {
 
 function checkDenied(mark: string, { reply }: Effect): void {
   if (reply.code !== 'UNAUTHENTICATED')
-    violated('what is denied is not done', `${mark} was denied, and came to ${JSON.stringify(reply)}`);
+    violated(
+      'a denied write has no effect',
+      `${mark} was denied, but its result is ${JSON.stringify(reply)}`,
+    );
 }
 
 /** Other entries are no-ops or configurations. */
@@ -178,15 +180,15 @@ interface Markable {
   readonly if?: readonly Condition[];
 }
 
-/** The prefix of keys that never exist. A condition that such a key is absent always holds, so it can identify a change. */
+/** The prefix of keys that never exist. A condition that such a key is absent always holds, so it can identify a write. */
 const MARK_PREFIX = 'mark ';
 
-/** A condition that always holds, and identifies a change. */
+/** A condition that always holds, and identifies a write. */
 export function markCondition(mark: string): { readonly key: string; readonly absent: true } {
   return { key: `${MARK_PREFIX}${mark}`, absent: true };
 }
 
-/** The mark that identifies a change: its number in a session, or its condition. Undefined if it has neither. */
+/** The mark that identifies a write: its number in a session, or its condition. Undefined if it has neither. */
 export function markOf({ session, seq, if: conditions }: Markable): string | undefined {
   if (session !== undefined) return `session ${session} seq ${seq}`;
   for (const { key } of conditions ?? [])

@@ -13,7 +13,7 @@ export type Verdict =
     };
 
 export interface CheckOptions {
-  /** The most steps of the search for each key. */
+  /** The search limit for each key. */
   readonly steps?: number;
 }
 
@@ -65,7 +65,7 @@ class Search {
   readonly #choices: Choice[] = [];
   /** The number of operations that must still happen. */
   #requiredCount: number;
-  /** Of the operations done, the one invoked last. */
+  /** The completed operation that was invoked last. */
   #lastDone = -1;
   #register: Register = EMPTY_REGISTER;
   steps = 0;
@@ -177,13 +177,13 @@ class Search {
   }
 
   /** The key for the cache: the operations that are not done yet, which are few, and the state. */
-  #cacheKey({ value, mod, floor, isUnobserved: isUnseen }: Register, lastDone: number): string {
+  #cacheKey({ value, mod, floor, isUnobserved }: Register, lastDone: number): string {
     const remaining: number[] = [];
     for (const index of this.#remaining) {
       if (index > lastDone) break;
       remaining.push(index);
     }
-    return `${lastDone} ${remaining.join(' ')} ${mod} ${floor} ${isUnseen} ${value === null ? '' : `=${value}`}`;
+    return `${lastDone} ${remaining.join(' ')} ${mod} ${floor} ${isUnobserved} ${value === null ? '' : `=${value}`}`;
   }
 }
 
@@ -194,7 +194,7 @@ class RemainingList {
   readonly #end: number;
 
   constructor(count: number) {
-    // One place more closes the ring.
+    // One extra slot is the sentinel of the circular list.
     this.#next = Array.from({ length: count + 1 }, (_, index) => (index + 1) % (count + 1));
     this.#previous = Array.from({ length: count + 1 }, (_, index) => (index + count) % (count + 1));
     this.#end = count;
@@ -241,7 +241,6 @@ function isSignificant({ action, result }: Operation): boolean {
   return result.kind !== 'failed' && !(result.kind === 'unknown' && action.op === 'get');
 }
 
-/** The number of operations in an explanation. */
 const MAX_EXPLAINED_OPERATIONS = 10;
 
 function explain(key: string, search: Search, isUndecided: boolean): string {
@@ -255,7 +254,7 @@ function explain(key: string, search: Search, isUndecided: boolean): string {
     value === null ? 'absent' : `${JSON.stringify(value)} at ${mod ?? `some revision above ${floor}`}`;
   return [
     isUndecided
-      ? `${key}: no answer after ${steps} steps, which counts as a failure`
+      ? `${key}: undecided after ${steps} steps, which counts as a failure`
       : `${key}: no order of its ${operations.length} operations explains what the clients saw`,
     `the longest sequence that fits has ${longest.length} operations, and ends with`,
     ...longest.slice(-MAX_EXPLAINED_OPERATIONS).map(formatLine),

@@ -14,7 +14,7 @@ import { type NodeEvents, SimNode } from './sim-node.ts';
 export interface MachinesOptions
   extends Pick<NetworkOptions, 'timeline' | 'onSend' | 'onArrival' | 'deliversStaleMessages'> {
   readonly rng: Rng;
-  /** The most by which the clock of a node is too fast or too slow, as a fraction. */
+  /** The maximum clock drift, as a fraction. */
   readonly drift: number;
   readonly segmentBytes: number;
   readonly voteFileBytes: number;
@@ -39,11 +39,10 @@ export class Machines {
 
   node(id: string): SimNode {
     const node = this.nodes.find(other => other.id === id);
-    if (node === undefined) throw new Error(`there is no node ${id}`);
+    if (node === undefined) throw new Error(`unknown node ${id}`);
     return node;
   }
 
-  /** The machines on which a cluster begins. */
   createInitialNodes(size: number): void {
     const list = Array.from({ length: size }, (_, at) => addressOf(at + 1));
     for (const node of list) this.#add(node, list);

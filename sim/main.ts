@@ -15,13 +15,13 @@ so a seed that fails can be repeated exactly.
   (no flags)                 300 seeds of a simulated minute each, on all cores
   --seeds N [--from SEED]    N seeds, from SEED on (default 1)
   --seed N [--trace]         one seed; --trace prints everything that happens
-  --scenarios                all scenarios: schedules of faults that are written by hand
+  --scenarios                all scenarios (scripted fault schedules)
   --scenario NAME [--trace]  one scenario
-  --planted                  puts known bugs into the production code, and shows which test catches each
-  --plant WORDS              the same, only for bugs with these words in their name
+  --planted                  injects known bugs (mutants) into the production code, and shows which test kills each
+  --plant WORDS              the same, only for mutants whose name contains WORDS
   --help                     shows this help`;
 
-/** Seeds that are tried for a planted bug that no scenario catches. */
+/** For a mutant that no scenario catches. */
 const SEEDS_PER_MUTANT = 150;
 
 const print = (text: string) => process.stdout.write(`${text}\n`);
@@ -68,14 +68,13 @@ async function runMutants(nameFilter: string): Promise<number> {
       print(`${mutant.name}\n  ${(elapsedMs / 1_000).toFixed(1)} s  ${killer}: ${finding?.property ?? ''}`);
     },
   );
-  print(`${mutants.length - survivors} of ${mutants.length} planted bugs caught`);
+  print(`${mutants.length - survivors} of ${mutants.length} mutants killed`);
   return survivors === 0 ? 0 : 1;
 }
 
-/** The number that a flag gives; undefined without the flag. */
 function parseSeed(text: string | undefined): number | undefined {
   if (text === undefined || /^\d{1,15}$/.test(text)) return text === undefined ? undefined : Number(text);
-  throw new Error(`a seed is a whole number, not ${text}`);
+  throw new Error(`invalid seed "${text}": expected an integer`);
 }
 
 function main(): Promise<number> | number {

@@ -63,7 +63,7 @@ export class MessageChecker {
         `${id} answered in term ${term}, but its disk has term ${durable.term}`,
       );
     }
-    // A leader of a higher term may have replaced the entry before it was written. Then the answer no longer matters.
+    // A leader of a higher term may have replaced the entry before it was written. Then the reply no longer matters.
     if (durable.term > term) return;
     if (durable.highestIndex < match) {
       violated(

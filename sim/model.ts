@@ -32,7 +32,7 @@ const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'logi
 
 /** What a write does, as a string: equal for a request, its log entry and all its retries. */
 export function payloadOf(write: WriteRequest): string {
-  // The hash of a password has a random salt. Only in an `add`, `by` is no login.
+  // A password hash has a random salt. `by` is a login, except in an `add`.
   const ignored = [...ENVELOPE_FIELDS, 'session', 'seq', 'answered', 'hash', write.op === 'add' ? '' : 'by'];
   return JSON.stringify(Object.entries(write).filter(([name]) => !ignored.includes(name)));
 }
@@ -152,7 +152,7 @@ export class Model {
     const payload = payloadOf(write);
     cache.evictThrough(answered);
     const cached = cache.replay(seq, payload);
-    // A write that the user may not make is not cached: it can succeed once the user has the right.
+    // A denied write is not cached: it can succeed once the user has the permission.
     if (cached === undefined && rejection !== undefined) return rejection;
     this.#renew(session);
     if (cached !== undefined) return cached;
@@ -161,7 +161,7 @@ export class Model {
     return reply;
   }
 
-  /** The error for a request that needs a right that the user lacks, or names the lease of another user. */
+  /** The error for a request that needs a permission that the user lacks, or names another user's lease. */
   #rejectionOf(request: WriteRequest | ReadRequest, login: Login): ExpectedReply | undefined {
     const checkLeases = (op: WriteRequest | ReadRequest | KeyOp): void => {
       if (op.op === 'txn') {

@@ -6,7 +6,7 @@ import type { Mutant } from './mutants/mutant.ts';
 import { SNAPSHOT_MUTANTS } from './mutants/snapshots.ts';
 import { STORE_MUTANTS } from './mutants/store.ts';
 
-/** Bugs that real projects had, or nearly had. They measure the simulator: it should find all of them. */
+/** Bugs that real projects had, or nearly had. They test the simulator, which must catch all of them. */
 export const MUTANTS: readonly Mutant[] = [
   ...CORE_MUTANTS,
   ...DISK_MUTANTS,

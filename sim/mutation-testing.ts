@@ -8,21 +8,19 @@ import { DIST_DIR, makeVariant } from './variants.ts';
 import { NO_EXCEPTION_PROPERTY } from './violation.ts';
 import type { Finding, Task, TaskResult } from './worker.ts';
 
-/** The folders of compiled code that the simulator needs. */
 const COPIED_DIRECTORIES = ['src', 'stages', 'sim', 'tools/shared', 'test/shared'];
 
-/** What caught a planted bug. */
 export interface MutantResult {
   readonly mutant: Mutant;
   /** Undefined if nothing caught it. */
   readonly killedBy: Task | undefined;
   readonly finding: Finding | undefined;
-  /** Milliseconds of real time, and the number of scenarios and seeds that were run. */
+  /** Real time, and the number of scenarios and seeds that were run. */
   readonly elapsedMs: number;
   readonly runs: number;
 }
 
-/** Copies the compiled simulator and production code, puts one bug into the copy, and removes the copy after use. */
+/** Calls `use` with a temporary copy of the compiled code that has the mutant applied. */
 async function withMutant<T>(mutant: Mutant, use: (tree: string) => Promise<T>): Promise<T> {
   const root = join(DIST_DIR, 'planted', `${process.pid}-${mutant.name.replaceAll(/\W+/g, '-')}`);
   const { caughtBy } = mutant;
@@ -40,7 +38,7 @@ function isKill({ finding }: TaskResult): boolean {
   return finding !== undefined && finding.property !== NO_EXCEPTION_PROPERTY;
 }
 
-/** The code without a planted bug. A test that fails there catches nothing. */
+/** The unmutated code. A test that already fails there kills nothing. */
 class Baseline {
   readonly #worker = new TaskWorker();
   readonly #results = new Map<string, Promise<TaskResult>>();
@@ -49,11 +47,10 @@ class Baseline {
   async assertPasses(task: Task): Promise<void> {
     const taskKey = JSON.stringify(task);
     const { finding } = await (this.#results.get(taskKey) ?? this.#enqueue(taskKey, task));
-    if (finding !== undefined)
-      throw new Error(`this fails without a planted bug, ${taskKey}: ${finding.message}`);
+    if (finding !== undefined) throw new Error(`${taskKey} fails without a mutant: ${finding.message}`);
   }
 
-  /** Runs each task once, one after the other. */
+  /** Runs each task once, in turn. */
   #enqueue(taskKey: string, task: Task): Promise<TaskResult> {
     const result = this.#lastRun.then(() =>
       task.kind === 'test' ? runInFreshWorker(task) : this.#worker.run(task),
@@ -79,13 +76,13 @@ async function runInFreshWorker(task: Task): Promise<TaskResult> {
 }
 
 export interface MutationOptions {
-  /** Whether other tests show that all of this passes without planted bugs. */
+  /** Set if other tests already cover the unmutated code. */
   readonly skipsBaseline?: boolean;
   /** If the expected scenario does not catch a bug: tries all other scenarios, and then this many seeds. */
   readonly fallbackSeeds?: number;
 }
 
-/** Runs the code with a planted bug until a test catches it. */
+/** Runs tests against a mutant until one kills it. */
 function testMutant(
   mutant: Mutant,
   { fallbackSeeds, skipsBaseline }: MutationOptions,
@@ -126,7 +123,7 @@ function* tasksFor({ caughtBy }: Mutant, seeds: number | undefined): Generator<T
   for (let seed = 1; seed <= seeds; seed += 1) yield { kind: 'seed', seed };
 }
 
-/** Tries planted bugs on all cores. */
+/** Tests mutants on all cores. */
 export async function testMutants(
   mutants: readonly Mutant[],
   options: MutationOptions,

@@ -13,7 +13,7 @@ export interface NetworkConditions {
 
 export const HEALTHY_NETWORK: NetworkConditions = { delayUs: 400, loss: 0, duplication: 0, reordering: 0 };
 
-/** The network from one machine to another. */
+/** One direction of the network between two machines. */
 export class NetworkPath {
   conditions: NetworkConditions = HEALTHY_NETWORK;
   readonly #timeline: Timeline;
@@ -24,7 +24,7 @@ export class NetworkPath {
   #lastArrival = 0;
   /** The arrival time of the last message that must arrive once and in order, as over a connection. */
   #lastInOrder = 0;
-  /** Breaks the connection that uses this road, if there is one. */
+  /** Breaks the connection that uses this path, if there is one. */
   onBreak: () => void = () => {};
 
   constructor(timeline: Timeline, rng: Rng) {
@@ -36,7 +36,7 @@ export class NetworkPath {
     return this.#isCut;
   }
 
-  /** Cuts the network. With `holds`, messages wait for `mend`. Otherwise they are lost. */
+  /** With `buffersMessages`, messages are held until the cut is healed. Otherwise they are lost. */
   cut(buffersMessages: boolean): void {
     this.#isCut = true;
     this.#held ??= buffersMessages ? [] : undefined;
@@ -49,12 +49,11 @@ export class NetworkPath {
     for (const resend of held) resend();
   }
 
-  /** Breaks the connection that uses this road. */
   breakConnection(): void {
     this.onBreak();
   }
 
-  /** Sends a message. A `fragile` message may be lost, repeated or reordered, as the weather says. */
+  /** An unreliable message may be lost, duplicated or reordered, according to the network conditions. */
   transmit(isUnreliable: boolean, deliver: () => void): void {
     const isDuplicated = isUnreliable && this.#rng.chance(this.conditions.duplication);
     if (isUnreliable && this.#rng.chance(this.conditions.loss)) return;
@@ -84,7 +83,6 @@ export class NetworkPath {
     return isConstantDelay ? delayUs : delayUs / 2 + this.#rng.exponential(delayUs);
   }
 
-  /** True with this probability. */
   chance(probability: number): boolean {
     return this.#rng.chance(probability);
   }

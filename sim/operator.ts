@@ -11,10 +11,9 @@ const ACTION_WEIGHTS = { add: 4, change: 5, remove: 2, 'turn off': 2, lose: 1, w
 export type OperatorAction = keyof typeof ACTION_WEIGHTS;
 export const ALL_OPERATOR_ACTIONS = Object.keys(ACTION_WEIGHTS) as OperatorAction[];
 
-/** The most machines at the same time, and in the whole run. */
+/** Limits on the machines at one time, and in the whole run. */
 const MAX_RUNNING_NODES = 7;
 const MAX_TOTAL_NODES = 14;
-/** The most attempts at one request, and the milliseconds that each may take. */
 const MAX_ATTEMPTS = 6;
 const ATTEMPT_TIMEOUT_MS = 12_000;
 
@@ -27,7 +26,6 @@ export class Operator {
   readonly #world: World;
   readonly #rng: Rng;
   readonly #actionMix: readonly OperatorAction[];
-  /** Roughly the milliseconds between two actions. */
   readonly #meanIntervalMs: number;
   #isStopped = false;
   /** The time until which a change may be pending. */
@@ -110,7 +108,7 @@ export class Operator {
     );
   }
 
-  /** Sends a request to one node after the other until it succeeds, or fails for good. */
+  /** Tries one node after another until the request succeeds or fails permanently. */
   #sendWithRetries(request: Request, attemptsLeft = MAX_ATTEMPTS): void {
     const { timeline } = this.#world;
     this.#busyUntil = timeline.now + ATTEMPT_TIMEOUT_MS * MS;

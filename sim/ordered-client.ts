@@ -7,11 +7,10 @@ import type { SimConnection } from './sim-connection.ts';
 import type { SimNode } from './sim-node.ts';
 import { violated } from './violation.ts';
 
-/** Microseconds from the client to its node, and back. */
 const ONE_WAY_DELAY_US = 200;
 /** Milliseconds within which a follower reaches the revisions that its client has seen. */
 const MAX_FOLLOWER_LAG_MS = 1_500;
-/** Milliseconds without an answer after which a client leaves. */
+/** The client disconnects after this. */
 const REPLY_TIMEOUT_MS = 6_000;
 
 export interface OrderedOptions extends ClientContext {
@@ -33,7 +32,7 @@ export class OrderedConnection {
   readonly #incarnation: number;
   readonly #connection: SimConnection | undefined;
   readonly #pending: PendingRequest[] = [];
-  /** The marks of its changes, in the order in which they were sent. */
+  /** The marks of its writes, in the order in which they were sent. */
   readonly #marks: string[] = [];
   #rev = 0;
 
@@ -56,7 +55,6 @@ export class OrderedConnection {
     );
   }
 
-  /** Pending requests. */
   get pendingCount(): number {
     return this.#pending.length;
   }
@@ -102,7 +100,7 @@ export class OrderedConnection {
     );
   }
 
-  /** Checks that no change overtook an earlier one in the log. */
+  /** Checks that no write overtook an earlier one in the log. */
   check(): void {
     let last = 0;
     for (const mark of this.#marks) {

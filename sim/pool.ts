@@ -5,14 +5,14 @@ import type { Task, TaskResult } from './worker.ts';
 
 const WORKER_URL = new URL('./worker.js', import.meta.url);
 
-/** Milliseconds after which a task counts as hung, on an idle machine. */
+/** On an idle machine. */
 const TASK_TIMEOUT_MS = 120_000;
 
 /** A worker thread that runs one task after another. */
 export class TaskWorker {
   readonly #worker: Worker;
 
-  /** `worker`: the compiled code of the thread. The default is that of the simulator. */
+  /** `worker` is the thread's entry module. */
   constructor(worker: URL = WORKER_URL, options: WorkerOptions = {}) {
     this.#worker = new Worker(worker, options);
   }
@@ -30,7 +30,7 @@ export class TaskWorker {
       const onError = (error: Error) =>
         settle(() => reject(new Error(`${JSON.stringify(task)}: ${error.message}`, { cause: error })));
       const cancel = onDeadline(TASK_TIMEOUT_MS, elapsedText =>
-        onError(new Error(`not ended after ${elapsedText}`)),
+        onError(new Error(`timed out after ${elapsedText}`)),
       );
       worker.on('message', onMessage);
       worker.on('error', onError);
@@ -63,7 +63,7 @@ export async function forEachConcurrently<T>(
   await Promise.all(Array.from({ length: concurrency }, runLane));
 }
 
-/** Runs seeds on all cores. `onResult` says whether to go on. `duration`: milliseconds under storms, of each seed. */
+/** Runs seeds on all cores, for as long as `onResult` returns true. `duration`: milliseconds of faults in each seed. */
 export async function runSeeds(
   seeds: Iterable<number>,
   onResult: (result: TaskResult) => 'go on' | 'stop',

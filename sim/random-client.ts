@@ -9,7 +9,7 @@ import type { Model } from './model.ts';
 export interface RandomClientOptions extends GeneratorOptions {
   /** The mean time between two requests. */
   readonly intervalMs: number;
-  /** The number of times that it sends many large writes at once, in each minute. */
+  /** A burst is many large writes at once. */
   readonly burstsPerMinute: number;
 }
 
@@ -19,8 +19,8 @@ const MAX_ATTEMPTS = 4;
 const WRITES_PER_BURST = 18;
 
 /**
- * A client that sends every kind of request, as different users, with and without sessions. It has no expectations of
- * its own: `Answers` compares each reply with the model.
+ * A client that sends every kind of request, as different users, with and without sessions. It has no expectations of its
+ * own: `ReplyChecker` compares each reply with the model.
  */
 export class RandomClient {
   readonly attempts: RequestSender;
@@ -43,28 +43,28 @@ export class RandomClient {
   }
 
   #sendNext(): void {
-    const { rng: dice } = this.#world;
+    const { rng } = this.#world;
     const generator = this.#generator;
-    const timeout = dice.pick([300, 1_000, 3_000]);
-    if (dice.chance(0.15)) {
-      const read = { ...generator.keyRead(), timeout, ...(dice.chance(0.3) && { read: 'stale' as const }) };
+    const timeout = rng.pick([300, 1_000, 3_000]);
+    if (rng.chance(0.15)) {
+      const read = { ...generator.keyRead(), timeout, ...(rng.chance(0.3) && { read: 'stale' as const }) };
       this.attempts.send(read, () => {}, { login: generator.login(read) });
       return;
     }
     const write = { ...generator.write(), timeout };
     const login = generator.login(write);
     const session = this.#sessions.get(login);
-    if (session === undefined || dice.chance(0.3)) {
-      this.#send(dice.chance(0.1) ? { op: 'session', ttl: 10, timeout } : write, login, 1);
+    if (session === undefined || rng.chance(0.3)) {
+      this.#send(rng.chance(0.1) ? { op: 'session', ttl: 10, timeout } : write, login, 1);
       return;
     }
-    // Now and then it uses a number again for another write.
-    if (session.lastSeq === 0 || dice.chance(0.97)) session.lastSeq += 1;
+    // Occasionally it reuses a sequence number for a different write.
+    if (session.lastSeq === 0 || rng.chance(0.97)) session.lastSeq += 1;
     const once = { ...write, session: session.id, seq: session.lastSeq };
-    const acknowledging = { ...once, answered: session.lastSeq - dice.between(1, 8) };
+    const acknowledging = { ...once, answered: session.lastSeq - rng.between(1, 8) };
     const { timeout: _timeout, ...logged } = acknowledging;
     const mayAcknowledge = acknowledging.answered > 0 && requiredFeatureLevel(logged) <= this.#model.level;
-    this.#send(mayAcknowledge && dice.chance(0.3) ? acknowledging : once, login, MAX_ATTEMPTS);
+    this.#send(mayAcknowledge && rng.chance(0.3) ? acknowledging : once, login, MAX_ATTEMPTS);
   }
 
   /** Most of the bytes are in conditions, which fill the log but not every later snapshot. */
@@ -75,7 +75,7 @@ export class RandomClient {
   }
 
   #send(write: WriteRequest, login: Login, attemptsLeft: number): void {
-    const { rng: dice, timeline } = this.#world;
+    const { rng, timeline } = this.#world;
     const onEnd = ({ outcome }: AttemptResult): void => {
       if (outcome?.ok === true && write.op === 'session') {
         const id = Number(outcome.session);
@@ -83,10 +83,10 @@ export class RandomClient {
       } else if (outcome?.ok === false && outcome.error.code === 'SESSION_EXPIRED') {
         if (this.#sessions.get(login)?.id === write.session) this.#sessions.delete(login);
       }
-      // It also repeats a few writes that were answered, as if the reply had been lost.
-      const shouldRetry = outcome === undefined || (!outcome.ok && outcome.error.retry) || dice.chance(0.1);
+      // It also retries a few completed writes, as if the reply had been lost.
+      const shouldRetry = outcome === undefined || (!outcome.ok && outcome.error.retry) || rng.chance(0.1);
       if (!shouldRetry || attemptsLeft === 1) return;
-      timeline.after(20 * MS + dice.exponential(200 * MS), () => {
+      timeline.after(20 * MS + rng.exponential(200 * MS), () => {
         if (!this.attempts.isStopped) this.#send(write, login, attemptsLeft - 1);
       });
     };

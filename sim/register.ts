@@ -1,4 +1,4 @@
-/** What a change rests on: the revision of the key's last modification (0: absent), or its absence. */
+/** The precondition of a write: the key's mod revision (0: absent), or its absence. */
 export type Condition = { readonly mod: number } | { readonly absent: true };
 
 export type Action =
@@ -6,10 +6,10 @@ export type Action =
   | { readonly op: 'set'; readonly value: string; readonly if?: Condition }
   | { readonly op: 'remove'; readonly if?: Condition };
 
-/** What the client was told; what it was not told of its key is left out, and then not checked. */
+/** What the client observed. Fields that it did not observe are omitted, and not checked. */
 export type Result =
   | Success
-  /** The condition did not hold; `mod` is what the key was at. */
+  /** The condition failed; `mod` is the key's actual mod revision. */
   | { readonly kind: 'conflict'; readonly mod?: number }
   /** It had no effect and never will. */
   | { readonly kind: 'failed' }
@@ -18,21 +18,21 @@ export type Result =
 
 export interface Success {
   readonly kind: 'ok';
-  /** Of a get: null when the key is absent. */
+  /** For a get: null when the key is absent. */
   readonly value?: string | null;
-  /** Of a get or a set; 0 when the key is absent. */
+  /** For a get or a set: 0 when the key is absent. */
   readonly mod?: number;
-  /** Of a remove: how many keys it removed. */
+  /** For a remove: the number of removed keys. */
   readonly removed?: number;
 }
 
-/** One operation of one client, as that client saw it. Times are of one clock, and only their order counts. */
+/** One operation as its client saw it. All times come from one clock, and only their order matters. */
 export interface Operation {
   readonly key: string;
   readonly client: string;
   readonly action: Action;
   readonly invoked: number;
-  /** When the client knew the result; of no matter when that is unknown. */
+  /** When the client got the result; irrelevant if the outcome is unknown. */
   readonly returned: number;
   readonly result: Result;
 }
@@ -41,11 +41,11 @@ export interface Operation {
 export interface Register {
   /** Null while the key is absent. */
   readonly value: string | null;
-  /** Undefined when nobody was told: then it is some number above `floor`. */
+  /** Undefined if no client observed it; it is then some number above `floor`. */
   readonly mod: number | undefined;
   /** Revisions only grow: every later one is above this. */
   readonly floor: number;
-  /** The last change is one of unknown outcome, and nothing has shown it since. */
+  /** The last write has an unknown outcome, and no operation has observed it since. */
   readonly isUnobserved: boolean;
 }
 
@@ -65,7 +65,7 @@ export function applyOperation(register: Register, { action, result }: Operation
   }
 }
 
-/** The register with its `mod` known to be this one, if it can be. */
+/** The register with `mod` pinned to this value; undefined if that is impossible. */
 function withKnownMod(register: Register, mod: number | undefined): Register | undefined {
   if (mod === undefined || register.mod === mod) return register;
   if (register.mod !== undefined || mod <= register.floor) return undefined;
@@ -90,7 +90,7 @@ function applyConflict(register: Register, action: Action, mod: number | undefin
   return observed.mod === condition.mod ? undefined : observed;
 }
 
-/** `told` is what the client learned: nothing at all when the outcome is unknown. */
+/** The observed result is empty when the outcome is unknown. */
 function applySuccess(
   register: Register,
   action: Action,
@@ -102,7 +102,7 @@ function applySuccess(
     return isSame ? markObserved(withKnownMod(register, success.mod)) : undefined;
   }
   const isBlindWrite = action.if === undefined && success?.removed === undefined;
-  // Had what nobody saw not happened yet, everything would be the same and it could still happen: no need to look.
+  // Prune: if the unobserved write had not happened yet, the result would be the same, and it could still happen later.
   if (isBlindWrite && register.isUnobserved) return undefined;
   const before = action.if === undefined ? register : assumeCondition(register, action.if);
   if (before === undefined) return undefined;

@@ -6,7 +6,6 @@ import type { SimNode } from './sim-node.ts';
 import { type SimulateOptions, simulate } from './simulate.ts';
 import type { World } from './world.ts';
 
-/** Milliseconds between two frames. */
 const FRAME_INTERVAL_MS = 10;
 const TICK_MS = 50;
 /** Milliseconds for which a message is shown. Simulated messages take less than a millisecond, too short to see. */
@@ -45,10 +44,10 @@ export class Replay implements SceneSource, TimeControl {
   readonly #messages: SentMessage[] = [];
   readonly #reports: { readonly at: number; readonly text: string }[] = [];
   #scene = new Scene(8, TICK_MS);
-  /** The number of frames, messages and news that the scene has received. */
-  #cursor = { frames: 0, messages: 0, news: 0 };
+  /** How much of the recording the scene has received. */
+  #cursor = { frames: 0, messages: 0, reports: 0 };
 
-  /** `shown`: a seed, or the name of a scenario. `duration`: milliseconds with faults, as for `simulate`. */
+  /** `duration`: milliseconds with faults, as for `simulate`. */
   constructor(seedOrScenario: number | string, options: Pick<SimulateOptions, 'duration'> = {}) {
     let finish = () => 0;
     const watch = (world: World) => {
@@ -113,7 +112,7 @@ export class Replay implements SceneSource, TimeControl {
   goTo(at: number): void {
     if (at < this.#scene.now) {
       this.#scene = new Scene(8, TICK_MS);
-      this.#cursor = { frames: 0, messages: 0, news: 0 };
+      this.#cursor = { frames: 0, messages: 0, reports: 0 };
     }
     this.#playUntil(Math.min(this.end, Math.max(0, at)));
   }
@@ -127,20 +126,19 @@ export class Replay implements SceneSource, TimeControl {
     this.goTo(this.#frames[this.#cursor.frames - 2]?.at ?? 0);
   }
 
-  /** Shows everything up to a moment. */
   #playUntil(to: number): void {
     const scene = this.#scene;
     const cursor = this.#cursor;
     for (;;) {
       const frame = this.#frames[cursor.frames];
-      const report = this.#reports[cursor.news];
+      const report = this.#reports[cursor.reports];
       const isReportNext = report !== undefined && report.at < (frame?.at ?? Number.POSITIVE_INFINITY);
       const next = isReportNext ? report : frame;
       if (next === undefined || next.at > to) break;
       scene.now = next.at;
       if (isReportNext) {
         scene.addEvent(report.text.startsWith('VIOLATED') ? 'alarm' : 'fault', report.text);
-        cursor.news += 1;
+        cursor.reports += 1;
       } else if (frame !== undefined) {
         scene.cuts = frame.cuts;
         for (const { id, process, view } of frame.nodes) scene.updateNode(id, process, view);
@@ -158,18 +156,18 @@ export class Replay implements SceneSource, TimeControl {
   }
 }
 
-function processOf({ isDecommissioned: isGone, process }: SimNode): ProcessState {
-  if (process === undefined) return isGone ? 'ended' : 'killed';
+function processOf({ isDecommissioned, process }: SimNode): ProcessState {
+  if (process === undefined) return isDecommissioned ? 'ended' : 'killed';
   return process.loop.isPaused ? 'paused' : 'running';
 }
 
 /** The facts that a frame shows of a node. They are cheap to compare, and a new frame is made only if they change. */
 function fingerprintOf(node: SimNode): string {
   const { state, election } = node.raft ?? {};
-  const { term, role, leader, votedFor, commitIndex: commit, log } = state ?? {};
+  const { term, role, leader, votedFor, commitIndex, log } = state ?? {};
   const rev = node.replica?.store.rev;
   const logAndTimer = `${log?.base.index} ${log?.last.index} ${log?.last.term} ${election?.timer.elapsed}`;
-  return `${processOf(node)} ${term} ${role} ${leader} ${votedFor} ${commit} ${logAndTimer} ${rev}`;
+  return `${processOf(node)} ${term} ${role} ${leader} ${votedFor} ${commitIndex} ${logAndTimer} ${rev}`;
 }
 
 function viewOfNode({ raft, replica }: SimNode): NodeView | undefined {

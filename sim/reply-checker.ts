@@ -5,7 +5,7 @@ import { type KeyRead, MAX_PAYLOAD_BYTES, readKeys } from './model/reads.ts';
 import { abbreviate, matches } from './model/replies.ts';
 import { NO_EXCEPTION_PROPERTY, violated } from './violation.ts';
 
-/** Errors that only the store returns. Each proves that the change was in the log. */
+/** Errors that only the store returns. Each proves that the write was in the log. */
 const STORE_ERROR_CODES: ReadonlySet<string> = new Set([
   'CONFLICT',
   'LEASE_NOT_FOUND',
@@ -78,12 +78,12 @@ export class ReplyChecker {
   #checkWrite(node: string, request: WriteRequest, outcome: Outcome, minRev: number): number {
     const mark = markOf(request);
     if (!outcome.ok && outcome.error.code === 'UNAUTHENTICATED') {
-      // It was refused before it was in the log, or when it was applied. In both cases it has no effect.
+      // It was rejected before it was in the log, or when it was applied. In both cases it has no effect.
       if (mark !== undefined && request.session === undefined) this.#ledger.deny(mark);
       return 0;
     }
     if (!outcome.ok && (!STORE_ERROR_CODES.has(outcome.error.code) || outcome.error.retry)) {
-      // A change in a session may be sent several times, and another attempt may have been applied.
+      // A write in a session may be sent several times, and another attempt may have been applied.
       const isFinal = outcome.error.definite && request.session === undefined;
       if (isFinal && mark !== undefined) this.#ledger.forbid(mark, outcome.error.code);
       return 0;
@@ -108,16 +108,16 @@ export class ReplyChecker {
     const rev = Math.max(...matching.map(({ effect }) => effect.rev));
     if (rev < minRev) {
       const message = `${name} took effect at revision ${rev}, when ${minRev} had been shown before`;
-      violated('linearizable changes', message);
+      violated('linearizable writes', message);
     }
     return rev;
   }
 
-  /** Requests for a lease or a session can have equal payloads. Each must still get an id of its own. */
+  /** Requests for a lease or a session can have equal payloads. Each must still get a unique id. */
   #checkAssignedId(node: string, request: WriteRequest, outcome: Success): void {
     if (request.op !== 'session' && (request.op !== 'grant' || request.lease !== undefined)) return;
     const id = request.op === 'grant' ? `lease ${outcome.lease}` : `session ${outcome.session}`;
-    if (this.#assignedIds.has(id)) violated('a number is given once', `${node} gave ${id} again`);
+    if (this.#assignedIds.has(id)) violated('ids are unique', `${node} assigned ${id} twice`);
     this.#assignedIds.add(id);
   }
 }

@@ -13,13 +13,13 @@ interface UserLifetime {
   readonly login: number;
   /** The revision that removed the user, when it is known. */
   removedAtRev: number | undefined;
-  /** The highest revision of a change by this user. */
+  /** The highest revision of a write by this user. */
   lastWriteRev: number;
 }
 
 /**
- * A user who changes a key, and is removed and created again while changes are pending. After the revision that removes the
- * user, none of those changes may have an effect.
+ * A user who changes a key, and is removed and created again while writes are pending. After the revision that removes the
+ * user, none of those writes may have an effect.
  */
 export class RevokedUserClient {
   readonly #context: ClientContext;
@@ -52,7 +52,7 @@ export class RevokedUserClient {
       });
     };
     if (!this.#isAccessControlOn) {
-      // An answer may be lost, but creating the same user again does no harm.
+      // A reply may be lost, but creating the user is idempotent.
       send({ op: 'set-user', user: 'root', hash: PASSWORD_HASH, all: true }, ({ ok }) => {
         if (!ok) return;
         send({ op: 'access', on: true }, outcome => {
@@ -68,7 +68,7 @@ export class RevokedUserClient {
       });
     } else {
       send({ op: 'remove-user', user }, outcome => {
-        // If there is no such user, the answer to an earlier removal was lost.
+        // If there is no such user, the reply to an earlier removal was lost.
         if (outcome.ok) lifetime.removedAtRev = outcome.rev;
         else if (outcome.error.code === 'BAD_REQUEST') this.#lifetime = undefined;
         this.#checkNoWriteAfterRemoval(lifetime);
@@ -91,7 +91,7 @@ export class RevokedUserClient {
 
   #checkNoWriteAfterRemoval({ lastWriteRev, removedAtRev = Number.POSITIVE_INFINITY }: UserLifetime): void {
     if (lastWriteRev < removedAtRev) return;
-    const message = `${this.#name} was removed at revision ${removedAtRev}, and then made the change of revision ${lastWriteRev}`;
-    this.#context.guard(() => violated('a user who was removed changes nothing', message));
+    const message = `${this.#name} was removed at revision ${removedAtRev}, but wrote at revision ${lastWriteRev}`;
+    this.#context.guard(() => violated('a removed user cannot write', message));
   }
 }

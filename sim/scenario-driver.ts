@@ -16,14 +16,14 @@ export type ScenarioDriverOptions = Pick<
   'size' | 'segmentBytes' | 'limits' | 'timing' | 'trace'
 >;
 
-/** A schedule of faults that is written as code, for a case that random faults reach too rarely. */
+/** A scripted fault schedule, for a case that random faults reach too rarely. */
 export interface Scenario extends Omit<ScenarioDriverOptions, 'trace'> {
   /** The rule that the scenario proves, as a sentence. */
   readonly name: string;
   readonly play: (driver: ScenarioDriver) => void;
 }
 
-/** A request of a scenario, and its answer once there is one. */
+/** A request of a scenario, and its reply once there is one. */
 export interface RequestHandle {
   outcome: Outcome | undefined;
 }
@@ -41,7 +41,7 @@ export interface HeldMessages {
 /** Thrown to end a scenario after a violation. */
 class ScenarioAborted extends Error {}
 
-/** Runs a scenario: a schedule of faults and requests that is written as code. Nothing else goes wrong. */
+/** Runs a scenario. No faults occur other than the scripted ones. */
 export class ScenarioDriver {
   readonly world: World;
   #markCount = 0;
@@ -64,7 +64,7 @@ export class ScenarioDriver {
     for (const node of this.nodes) this.world.start(node);
   }
 
-  /** Adds a machine. Its node becomes a learner, and gets everything that the others have. */
+  /** Adds a machine as a learner, and waits until it has caught up. */
   joinLearner(leader: SimNode): SimNode {
     const node = this.world.machines.join();
     this.world.start(node);
@@ -72,7 +72,7 @@ export class ScenarioDriver {
     return node;
   }
 
-  /** Makes a new node a learner, and waits until it has everything that the others have. */
+  /** Makes a node a learner, and waits until it has caught up. */
   addLearner(leader: SimNode, { id, address }: SimNode): void {
     this.expectOk(
       this.request(leader, { op: 'add-learner', node: { id, address } }),
@@ -81,7 +81,7 @@ export class ScenarioDriver {
     this.waitForConvergence();
   }
 
-  /** Requests other voters, with `force`: they may be unreachable. */
+  /** Requests a new voter set, with `force`, so the voters may be unreachable. */
   changeVoters(leader: SimNode, voters: readonly SimNode[]): RequestHandle {
     return this.request(leader, {
       op: 'change-membership',
@@ -90,14 +90,13 @@ export class ScenarioDriver {
     });
   }
 
-  /** A client that watches a prefix. `at` says at which node, and may change. */
+  /** Starts a watcher on a prefix. It connects to one of `candidateNodes`. */
   watch(prefix: string, candidateNodes: () => readonly SimNode[]): SimWatcher {
     const watcher = this.world.addWatcher('w', prefix);
     watcher.restrictTo(candidateNodes);
     return watcher;
   }
 
-  /** Lets time pass. */
   elapse(durationMs: number): void {
     if (!this.world.run(durationMs)) throw new ScenarioAborted();
   }
@@ -113,7 +112,7 @@ export class ScenarioDriver {
     if (this.world.violation !== undefined) throw new ScenarioAborted();
   }
 
-  /** From now on, loses the messages for which this returns true. */
+  /** From now on, drops the messages for which this returns true. */
   dropMessages(isLost: (from: string, to: string, message: NodeMessage) => boolean): void {
     this.#filters.push((from, to, message) => !isLost(from, to, message));
   }
@@ -145,12 +144,11 @@ export class ScenarioDriver {
     };
   }
 
-  /** No more messages are lost. */
   clearFilters(): void {
     this.#filters = [];
   }
 
-  /** Makes a node the leader. Meanwhile no other node can ask for votes. The old leader is cut off if necessary. */
+  /** Makes a node the leader by blocking the vote requests of the others. The old leader is isolated if necessary. */
   elect(node: SimNode): void {
     const filters = [...this.#filters];
     this.dropMessages((from, _to, message) => message.type === 'request-vote' && from !== node.id);
@@ -166,7 +164,6 @@ export class ScenarioDriver {
     this.waitUntil(() => isEstablished(node), `${node.id} commits its no-op`);
   }
 
-  /** Sends a change to a node. */
   write(node: SimNode, request: KeyWrite, login?: number): RequestHandle {
     this.#markCount += 1;
     return this.request(
@@ -186,12 +183,12 @@ export class ScenarioDriver {
     return this.request(node, { op: 'txn', if: [markCondition(`s${this.#markCount}`)], then: steps });
   }
 
-  /** Opens a session; returns its number. */
+  /** Returns the session id. */
   openSession(node: SimNode, ttl: number): number {
     return this.#requestId(node, { op: 'session', ttl }, 'session');
   }
 
-  /** Asks for a lease; returns its number. */
+  /** Returns the lease id. */
   grantLease(node: SimNode, ttl: number): number {
     return this.#requestId(node, { op: 'grant', ttl }, 'lease');
   }
@@ -217,7 +214,6 @@ export class ScenarioDriver {
     return this.world.connect(node);
   }
 
-  /** Sends a request on a connection. */
   sendInOrder(
     connection: OrderedConnection,
     request: { readonly key: string; readonly value: string } | Request,
@@ -249,13 +245,16 @@ export class ScenarioDriver {
     this.waitUntil(() => handle.outcome !== undefined, `${description} is answered`);
     const { outcome } = handle;
     const isExpectedError = outcome?.ok === false && outcome.error.code === code;
-    this.expect(isExpectedError, `${description} is refused with ${code}, not ${JSON.stringify(outcome)}`);
+    this.expect(isExpectedError, `${description} is rejected with ${code}, not ${JSON.stringify(outcome)}`);
   }
 
   /** Waits for the reply, which must be `ok`. */
   expectOk(handle: RequestHandle, description: string): void {
     this.waitUntil(() => handle.outcome !== undefined, `${description} is answered`);
-    this.expect(handle.outcome?.ok === true, `${description} is done, not ${JSON.stringify(handle.outcome)}`);
+    this.expect(
+      handle.outcome?.ok === true,
+      `${description} succeeds, not ${JSON.stringify(handle.outcome)}`,
+    );
   }
 
   cut(from: SimNode, to: SimNode): void {

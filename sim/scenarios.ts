@@ -28,7 +28,7 @@ export function playScenario(
   onWorld?: (world: World) => void,
 ): Violation | undefined {
   const scenario = SCENARIOS.find(other => other.name === name);
-  if (scenario === undefined) throw new Error(`there is no scenario "${name}"`);
+  if (scenario === undefined) throw new Error(`unknown scenario "${name}"`);
   const driver = new ScenarioDriver({ ...scenario, trace });
   onWorld?.(driver.world);
   return runScenario(driver, scenario.play);

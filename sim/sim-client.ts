@@ -9,7 +9,7 @@ import type { Action, Condition, Result } from './register.ts';
 /** How much load a client makes. */
 export interface Workload {
   readonly keys: readonly string[];
-  /** The most pending operations, and the microseconds between two operations. */
+  /** The maximum pending operations, and the microseconds between two operations. */
   readonly maxPending: number;
   readonly meanPauseUs: number;
   /** The share of values that are large; 0 by default. */
@@ -25,10 +25,9 @@ export interface SimClientOptions extends ClientContext, Workload {
 /** An operation on one key that the linearizability checker supports. */
 export type KeyRequest = RequestOf<'get'> | KeyWrite;
 
-/** Characters of a large value. */
 export const LARGE_VALUE_CHARS = 100_000;
 
-/** The most attempts at an operation that failed without an effect and may be retried. */
+/** For an operation that failed without an effect. */
 const MAX_ATTEMPTS = 3;
 
 /** A client that sends many operations in parallel to random nodes, and records their outcomes. */
@@ -68,11 +67,10 @@ export class SimClient {
     });
   }
 
-  /** Records the outcome of an operation. */
   #record(request: KeyRequest, attemptResult: AttemptResult, invoked: number): void {
     const { tally, history, name, timeline } = this.#options;
     if (attemptResult.how === 'refused') {
-      tally.refused += 1;
+      tally.rejected += 1;
       return;
     }
     const result = resultOf(request, attemptResult.outcome);
@@ -113,7 +111,7 @@ export class SimClient {
 export const COUNTER_BY_RESULT = {
   ok: 'done',
   conflict: 'conflict',
-  failed: 'refused',
+  failed: 'rejected',
   unknown: 'unknown',
 } as const;
 

@@ -4,7 +4,7 @@ import type { SimFile } from './sim-file.ts';
 /** A change of names in a directory. A removed name is undefined. */
 type DirectoryChange = ReadonlyMap<string, SimFile | SimDirectory | undefined>;
 
-/** A directory of a simulated disk: its current names, and those that would survive a loss of power. */
+/** A directory of a simulated disk: its current names, and those that would survive a power loss. */
 export class SimDirectory {
   readonly names = new Map<string, SimFile | SimDirectory>();
   readonly #durable = new Map<string, SimFile | SimDirectory>();
@@ -18,7 +18,7 @@ export class SimDirectory {
     this.#unsynced.push(change);
   }
 
-  /** Counts what became durable. */
+  /** Incremented when entries become durable. */
   get version(): number {
     return this.#version;
   }
@@ -41,7 +41,7 @@ export class SimDirectory {
     this.#version += 1;
   }
 
-  /** After a loss of power, a random number of the first changes since the last sync survive. */
+  /** After a power loss, a random number of the first changes since the last sync survive. */
   losePower(rng: Rng): void {
     for (const change of this.#unsynced.slice(0, rng.below(this.#unsynced.length + 1))) {
       apply(this.#durable, change);

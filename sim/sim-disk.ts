@@ -7,9 +7,7 @@ import { withWindowsRules } from './windows-rules.ts';
 /** What a disk needs from the simulated world. */
 export interface DiskWorld {
   readonly rng: Rng;
-  /** Runs a callback after this many microseconds. */
   readonly after: (delayUs: number, run: () => void) => void;
-  /** Called when something has become durable. */
   readonly onDurable: () => void;
 }
 
@@ -27,10 +25,10 @@ export function systemError(code: string, call: string): NodeJS.ErrnoException {
   return Object.assign(new Error(`${code}: ${call}`), { code, syscall: call });
 }
 
-/** The disk of a simulated machine. When a process ends, its writes stay. Only a loss of power destroys unsynced data. */
+/** The disk of a simulated machine. When a process exits, its writes stay. Only a power loss destroys unsynced data. */
 export class SimDisk {
   readonly root = new SimDirectory();
-  /** Roughly the microseconds that a sync takes. */
+  /** Approximate. */
   syncLatencyUs = 400;
   /** Syncs of files for which this returns true wait for `unstall`. */
   stalls: (path: string) => boolean = () => false;
@@ -39,15 +37,15 @@ export class SimDisk {
   /** Bytes that may still be written. */
   freeBytes = Number.POSITIVE_INFINITY;
   readonly #world: DiskWorld;
-  #stalled: { readonly path: string; readonly begin: () => void }[] = [];
-  /** The number of losses of power. A sync that began before one never ends. */
+  #stalled: { readonly path: string; readonly start: () => void }[] = [];
+  /** Counts power losses. A sync that started before one never completes. */
   #generation = 0;
 
   constructor(world: DiskWorld) {
     this.#world = world;
   }
 
-  /** A loss of power. All processes have ended. */
+  /** All processes must have exited. */
   losePower(): void {
     this.#generation += 1;
     this.#stalled = [];
@@ -55,23 +53,22 @@ export class SimDisk {
     this.#world.onDurable();
   }
 
-  /** Removes all data. */
   wipe(): void {
     this.#generation += 1;
     this.#stalled = [];
     this.root.wipe();
   }
 
-  /** Ends the stall, for all files or for some of them. The waiting syncs end a little later. */
+  /** Ends the stall, for all files or for some. The waiting syncs complete a little later. */
   unstall(shouldResume: (path: string) => boolean = () => true): void {
     const { stalls } = this;
     this.stalls = path => !shouldResume(path) && stalls(path);
     const stalled = this.#stalled;
     this.#stalled = stalled.filter(({ path }) => !shouldResume(path));
-    for (const { path, begin } of stalled) if (shouldResume(path)) begin();
+    for (const { path, start } of stalled) if (shouldResume(path)) start();
   }
 
-  /** The file functions for one process. `arrive` passes the end of a sync to its event loop. */
+  /** The file system of one process. `runIoCallback` passes the completion of a sync to its event loop. */
   filesFor(runIoCallback: (run: () => void) => void): FileSystem {
     const open = new Map<number, OpenFile>();
     let lastFd = 2;
@@ -160,10 +157,10 @@ export class SimDisk {
       if (succeeds) this.#world.onDurable();
       done(succeeds ? null : systemError('EIO', 'fsync'));
     };
-    const begin = () =>
+    const start = () =>
       this.#world.after(this.syncLatencyUs / 4 + this.#world.rng.exponential(this.syncLatencyUs), end);
-    if (this.stalls(path)) this.#stalled.push({ path, begin });
-    else begin();
+    if (this.stalls(path)) this.#stalled.push({ path, start });
+    else start();
   }
 
   #open(path: string, flags: string): SimFile | SimDirectory {

@@ -5,7 +5,7 @@ export interface PendingSync {
   size: number;
 }
 
-/** A file of a simulated disk: its current content, and the part that would survive a loss of power. */
+/** A file of a simulated disk: its current content, and the part that would survive a power loss. */
 export class SimFile {
   #bytes: Buffer = Buffer.alloc(256);
   #size = 0;
@@ -74,7 +74,7 @@ export class SimFile {
   }
 
   /**
-   * A loss of power. The data since the last sync survives up to a random byte. NUL bytes may follow, if the new size reached
+   * A power loss. The data since the last sync survives up to a random byte. NUL bytes may follow, if the new size reached
    * the disk and the block did not. Other damage is not simulated, because a journalling file system writes a block before the
    * size that includes it.
    */

@@ -44,7 +44,7 @@ export interface LinkOptions {
   readonly deliversStaleMessages: boolean;
 }
 
-/** The most characters in flight. More are refused, as by the real link. */
+/** As in the real link. */
 const MAX_QUEUED_CHARS = 16_777_216;
 
 /** The message of each frame, by its header. */
@@ -79,7 +79,6 @@ export class SimLink implements PeerLink {
   readonly #incarnation: number;
   #isUp = false;
   #isClosed = false;
-  /** Whether a handshake is pending. */
   #isHandshaking = false;
   /** Messages that wait for the connection. */
   #waitingFrames: Frame[] | undefined;
@@ -124,7 +123,7 @@ export class SimLink implements PeerLink {
     });
   }
 
-  /** Called when the connection is open: sends the handshake, and waits for its answer. */
+  /** Called when the connection is open: sends the handshake, and waits for its reply. */
   #sendHandshake(to: LinkEnd, backoffUs: number): void {
     const { from, handshake } = this.#options;
     const epoch = this.#epoch;

@@ -15,7 +15,7 @@ export interface NetworkOptions {
   readonly deliversStaleMessages: boolean;
 }
 
-/** The network between all machines. Each pair of machines has a road for each direction. */
+/** The network between all machines. Each pair of machines has a path for each direction. */
 export class SimNetwork {
   readonly #options: NetworkOptions;
   readonly #paths = new Map<string, NetworkPath>();
@@ -58,7 +58,7 @@ export class SimNetwork {
     };
   }
 
-  /** Called when a process has ended: closes its connections. */
+  /** Called when a process has exited: closes its connections. */
   closeConnectionsOf(end: LinkEnd): void {
     for (const [name, path] of this.#paths) if (name.split(' ').includes(end.id)) path.breakConnection();
   }

@@ -30,7 +30,7 @@ import { SimFile } from './sim-file.ts';
 import { type LinkEnd, simCodec } from './sim-link.ts';
 
 const DATA_DIR = '/data';
-/** Milliseconds between two checks for expired requests, as in a real server. */
+/** As in a real server. */
 const SWEEP_INTERVAL_MS = 50;
 /** The part of the server that `status` needs. */
 const STUB_SERVER = { connections: 0, uptime: 0, security: NO_SECURITY } as LineServer;
@@ -53,14 +53,13 @@ export interface SimNodeOptions extends NodeAddress {
   readonly timeline: Timeline;
   readonly rng: Rng;
   readonly clockRate: number;
-  /** The size of a segment of the log and of the file of votes, in bytes. */
+  /** The size of a segment of the log and of the vote file, in bytes. */
   readonly segmentBytes: number;
   readonly voteFileBytes: number;
   readonly limits: CompactionLimits | undefined;
   readonly history: HistoryBounds | undefined;
   readonly timing: Timing | undefined;
   readonly dial: (node: SimNode) => Dial;
-  /** Asks another node for its status. */
   readonly queryStatus: (node: SimNode) => StatusQuery;
   readonly events: NodeEvents;
 }
@@ -70,7 +69,7 @@ interface PendingRequest extends Responder {
   readonly request: Request;
 }
 
-/** The state that is lost when the process ends. */
+/** The state that is lost when the process exits. */
 export interface SimProcess {
   readonly loop: EventLoop;
   readonly build: Build;
@@ -95,7 +94,7 @@ export class SimNode implements LinkEnd {
   lostDisk: DurableLog | undefined;
   process: SimProcess | undefined;
   incarnation = 0;
-  /** The machine was turned off for ever. */
+  /** The machine was removed permanently. */
   isDecommissioned = false;
   /** The disk was lost, and the node has a new, empty one. */
   isWiped = false;
@@ -117,7 +116,7 @@ export class SimNode implements LinkEnd {
     this.durable = new DurableLog(this.disk, DATA_DIR);
   }
 
-  /** The data that the promises of this node depend on: that of the lost disk, if the disk was lost. */
+  /** The data that backs this node's votes and acknowledgements: that of the lost disk, if the disk was lost. */
   get accountableDisk(): DurableLog {
     return this.lostDisk ?? this.durable;
   }
@@ -150,9 +149,13 @@ export class SimNode implements LinkEnd {
   entries(from: number, to: number): readonly Entry[] {
     const log = this.raft?.state.log;
     if (this.process === undefined || log === undefined || from > to) return [];
-    const { firstCachedIndex: firstCached } = log;
-    if (from >= firstCached) return log.range(from, to);
-    const stored = this.process.storage.read(from, Math.min(to, firstCached - 1), Number.POSITIVE_INFINITY);
+    const { firstCachedIndex } = log;
+    if (from >= firstCachedIndex) return log.range(from, to);
+    const stored = this.process.storage.read(
+      from,
+      Math.min(to, firstCachedIndex - 1),
+      Number.POSITIVE_INFINITY,
+    );
     // The storage returns entries that wait for their write one at a time.
     return [...stored, ...this.entries(from + stored.length, to)];
   }
@@ -220,13 +223,13 @@ export class SimNode implements LinkEnd {
     events.onStart(this);
   }
 
-  /** Ends the process as `kill -9` does. All its writes stay, synced or not. */
+  /** Like `kill -9`: all writes survive, synced or not. */
   kill(): void {
     this.process?.loop.end();
     this.process = undefined;
   }
 
-  /** Ends the process as a loss of power does: unsynced data may be lost. */
+  /** Unsynced data may be lost. */
   losePower(): void {
     this.kill();
     this.durable.reset();

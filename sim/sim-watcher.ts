@@ -38,7 +38,7 @@ export class SimWatcher {
   #lastRev: number | undefined;
   #connection: Connection | undefined;
   #candidateNodes: () => readonly SimNode[];
-  /** The number of events, of changes to another node, and of new starts. */
+  /** Counters of events, failovers and restarts. */
   events = 0;
   resumed = 0;
   restarted = 0;
@@ -57,7 +57,7 @@ export class SimWatcher {
 
   get description(): string {
     const where = this.#connection === undefined ? 'nowhere' : this.#connection.node.id;
-    return `${this.#options.name} watches ${this.#options.prefix} at ${where}, told up to ${this.#lastRev ?? 'nothing'}`;
+    return `${this.#options.name} watches ${this.#options.prefix} at ${where}, received up to ${this.#lastRev ?? 'nothing'}`;
   }
 
   /** From now on, uses only members. A node that was removed while it was down cannot serve, and may not know it. */
@@ -88,7 +88,7 @@ export class SimWatcher {
     this.#pollConnection(connection);
   }
 
-  /** Changes the node if the process has ended, or if the connection was silent for too long. */
+  /** Fails over if the process has exited, or if the connection was idle for too long. */
   #pollConnection(connection: Connection): void {
     const { timeline, rng } = this.#options;
     timeline.after(200 * MS + rng.exponential(100 * MS), () => {
@@ -116,18 +116,18 @@ export class SimWatcher {
     }
     const { code } = outcome.error;
     if (code === 'FUTURE_REV') {
-      violated('a watch goes on at every node', `${connection.node.id}: ${JSON.stringify(outcome.error)}`);
+      violated('a watch resumes at any node', `${connection.node.id}: ${JSON.stringify(outcome.error)}`);
     }
     if (code === 'COMPACTED') this.#restart(Number(outcome.error.compacted));
     this.#reconnect(connection);
   }
 
-  /** The history that it needs was compacted. It starts again, as a client does that reads all keys first. */
+  /** The history that it needs was compacted, so it starts over, like a client that re-reads all keys. */
   #restart(compacted: number): void {
     if (this.#lastRev !== undefined && this.#lastRev >= compacted) {
       violated(
-        'a watch goes on at every node',
-        `it has been told up to ${this.#lastRev}, not of ${compacted}`,
+        'a watch resumes at any node',
+        `received up to ${this.#lastRev}, compacted up to ${compacted}`,
       );
     }
     this.#lastRev = undefined;
@@ -142,25 +142,24 @@ export class SimWatcher {
       const { resume } = closed;
       const missed = resume === undefined ? undefined : this.#firstMissedRev(lastRev, resume);
       if (missed !== undefined)
-        violated('a watch misses nothing', `${name} is to go on from ${resume}, without ${missed}`);
+        violated('a watch misses nothing', `${name} would resume from ${resume}, skipping ${missed}`);
       if (closed.code === 'COMPACTED') this.#lastRev = undefined;
       this.#reconnect(connection);
       return;
     }
     if (rev === undefined) return;
     if (events !== undefined) {
-      if (rev <= lastRev) violated('a watch repeats nothing', `${name} is told of ${rev} after ${lastRev}`);
+      if (rev <= lastRev) violated('a watch repeats nothing', `${name} received ${rev} after ${lastRev}`);
       const expected = this.#expectedEvents(rev);
       const actual = [...events].sort((a, b) => compareStrings(a.key, b.key));
       if (!isDeepStrictEqual(actual, expected)) {
-        const message = `${name} is told of ${rev}: ${abbreviate(actual)}, not ${abbreviate(expected)}`;
-        violated('a watch tells each revision whole', message);
+        const message = `${name} received ${rev}: ${abbreviate(actual)}, not ${abbreviate(expected)}`;
+        violated('a watch delivers each revision completely', message);
       }
       this.events += 1;
     }
     const missed = this.#firstMissedRev(lastRev, rev);
-    if (missed !== undefined)
-      violated('a watch misses nothing', `${name} is told of ${rev}, and not of ${missed}`);
+    if (missed !== undefined) violated('a watch misses nothing', `${name} received ${rev} but not ${missed}`);
     this.#lastRev = Math.max(lastRev, rev);
   }
 
@@ -201,7 +200,6 @@ interface ConnectionEvents {
 /** The connection of a client to one process of a node. */
 class Connection implements Client {
   readonly node: SimNode;
-  /** The time of the last message. */
   lastReceivedAt: number;
   readonly #context: SimWatcherOptions;
   readonly #incarnation: number;
@@ -256,11 +254,14 @@ class Connection implements Client {
   push(notification: Notification): void {
     const push = JSON.parse(`{${notification.text}}`) as WatchMessage;
     const { ledger, guard, trace, name } = this.#context;
-    trace(() => `${this.node.id} tells ${name}: ${notification.text.slice(0, 80)}`);
+    trace(() => `${this.node.id} notifies ${name}: ${notification.text.slice(0, 80)}`);
     guard(() => {
       const { rev: last } = ledger.model;
       if (push.rev === undefined || push.rev <= last) return;
-      violated('nothing is shown before it is committed', `${this.node.id} tells of ${push.rev} of ${last}`);
+      violated(
+        'nothing is shown before it is committed',
+        `${this.node.id} sent revision ${push.rev} of ${last}`,
+      );
     });
     this.#deliver(() => this.#events.onPush(push));
   }

@@ -21,7 +21,6 @@ export interface SimulateOptions {
   readonly onWorld?: (world: World) => void;
 }
 
-/** The result of one seed. */
 export interface SeedResult {
   readonly seed: number;
   readonly violation: Violation | undefined;
@@ -33,7 +32,6 @@ export interface SeedResult {
   readonly entries: number;
   readonly restarts: number;
   readonly tally: OutcomeCounts;
-  /** See `World`. */
   readonly searchSteps: number;
   readonly faults: ReadonlyMap<Fault, number>;
   readonly operatorActions: ReadonlyMap<OperatorAction, number>;
@@ -123,7 +121,7 @@ export function simulate(
   };
 }
 
-/** After all faults are repaired, the cluster must accept changes within a time limit, and all nodes must become equal. */
+/** After all faults are repaired, the cluster must accept writes within a time limit, and all nodes must become equal. */
 function recover(world: World, faultSchedule: FaultSchedule): void {
   faultSchedule.stopAndHeal();
   for (const watcher of world.watchers) watcher.restrictTo(() => world.members);

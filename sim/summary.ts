@@ -3,10 +3,10 @@ import type { OutcomeCounts } from './history.ts';
 import { ALL_OPERATOR_ACTIONS, type OperatorAction } from './operator.ts';
 import type { Task, TaskResult } from './worker.ts';
 
-/** The picture of a violation begins this many seconds before it. */
+/** The replay starts this long before the violation. */
 const REPLAY_LEAD_SECONDS = 1;
 
-/** The results of many seeds, on one page. */
+/** Aggregates the results of many seeds. */
 export class Summary {
   readonly findings: TaskResult[] = [];
   #seeds = 0;
@@ -21,7 +21,7 @@ export class Summary {
   #restarts = 0;
   #entries = 0;
   #searchSteps = 0;
-  readonly #tally: OutcomeCounts = { done: 0, conflict: 0, unknown: 0, refused: 0, stale: 0 };
+  readonly #tally: OutcomeCounts = { done: 0, conflict: 0, unknown: 0, rejected: 0, stale: 0 };
   readonly #faults = new Map<Fault | OperatorAction, number>();
 
   get seeds(): number {
@@ -51,7 +51,7 @@ export class Summary {
   }
 
   get text(): string {
-    const { done, conflict, unknown, refused, stale } = this.#tally;
+    const { done, conflict, unknown, rejected, stale } = this.#tally;
     const count = (value: number) => value.toLocaleString('en');
     const faults = [...ALL_FAULTS, ...ALL_OPERATOR_ACTIONS].map(
       fault => `  ${fault.padEnd(16)}${count(this.#faults.get(fault) ?? 0).padStart(9)}`,
@@ -60,8 +60,8 @@ export class Summary {
     return [
       `${count(this.#seeds)} seeds, ${(this.#seconds / 3_600).toFixed(1)} simulated hours (a simulated minute took ${secondsPerSimulatedMinute.toFixed(2)} s of a core)`,
       `${count(this.#elections)} elections, ${count(this.#restarts)} restarts after crashes, ${count(this.#entries)} entries committed, ${count(this.#callbacks)} callbacks checked`,
-      `${count(this.#configurations)} changes of the members committed, ${count(this.#restores)} logs replaced by snapshots`,
-      `operations: ${count(done)} done, ${count(conflict)} conflicts, ${count(stale)} stale reads, ${count(refused)} refused, ${count(unknown)} with unknown outcome`,
+      `${count(this.#configurations)} membership changes committed, ${count(this.#restores)} logs replaced by snapshots`,
+      `operations: ${count(done)} done, ${count(conflict)} conflicts, ${count(stale)} stale reads, ${count(rejected)} rejected, ${count(unknown)} with unknown outcome`,
       `watches: ${count(this.#watchedRevisions)} revisions received, resumed ${count(this.#resumed)} times`,
       `linearizability: checked in ${count(this.#searchSteps)} steps`,
       'faults, and actions of an operator:',
@@ -71,7 +71,6 @@ export class Summary {
   }
 }
 
-/** The name of a task. */
 export function taskName(task: Task): string {
   if (task.kind === 'seed') return `seed ${task.seed}`;
   return task.kind === 'scenario' ? task.name : `${task.file}: ${task.title}`;

@@ -47,7 +47,7 @@ export class RollingUpgrades {
   }
 }
 
-/** Uses the new operation for a change. A change in a session is not altered, because it may be a repeated one. */
+/** Session writes are left alone, because they may be retries. */
 function useNewOperation(request: Request): Request {
   const isNew = request.op === 'set' && request.key === '/a' && request.session === undefined;
   return isNew ? ({ ...request, op: 'put' } as unknown as Request) : request;

@@ -3,31 +3,29 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { MAX_FEATURE_LEVEL } from '../src/state/command-levels.ts';
 
-/** The folder of the compiled code. */
 export const DIST_DIR = fileURLToPath(new URL('..', import.meta.url));
 
 /** A replacement of some text in a compiled file. */
 export interface Patch {
-  /** Compiled, below dist. */
+  /** A compiled file, relative to dist. */
   readonly file: string;
-  /** Occurs once, exactly. */
+  /** Must occur exactly once. */
   readonly find: string;
   readonly replace: string;
 }
 
-/** The text with the patch in it; throws unless there is exactly one place for it. */
+/** Throws unless the patch matches exactly once. */
 export function applyPatch(text: string, { file, find, replace }: Patch): string {
   const parts = text.split(find);
-  if (parts.length !== 2) throw new Error(`there are ${parts.length - 1} places in ${file}, not 1: ${find}`);
+  if (parts.length !== 2) throw new Error(`expected 1 match in ${file}, found ${parts.length - 1}: ${find}`);
   return parts.join(replace);
 }
 
-/** The text of a compiled file with the patch in it. */
 export function patchedFile(patch: Patch): string {
   return applyPatch(readFileSync(join(DIST_DIR, patch.file), 'utf8'), patch);
 }
 
-/** Makes another version of the package, with these folders of its compiled code and the patches; returns where that code is. */
+/** Creates a patched copy of these directories of the compiled code, and returns its dist directory. */
 export function makeVariant(root: string, directories: readonly string[], patches: readonly Patch[]): string {
   const tree = join(root, 'dist/');
   for (const directory of directories) {
@@ -45,13 +43,13 @@ export function makeVariant(root: string, directories: readonly string[], patche
   for (const patch of patches) {
     const file = join(tree, patch.file);
     const text = applyPatch(readFileSync(file, 'utf8'), patch);
-    unlinkSync(file); // or the text would be changed where it is linked from, too
+    unlinkSync(file); // it is a hard link to the original
     writeFileSync(file, text);
   }
   return tree;
 }
 
-/** The changes of the next version: a new operation `put`, which sets a key, and a new level for it. */
+/** Turns this version into a "next" one, with a new operation `put` that needs a new feature level. */
 export const NEXT_VERSION_PATCHES: readonly Patch[] = [
   {
     file: 'src/wire/ops.js',

@@ -1,6 +1,4 @@
-/** A rule that was broken. */
 export class Violation extends Error {
-  /** The rule, in a few words. */
   readonly property: string;
 
   constructor(property: string, details: string) {
@@ -14,10 +12,10 @@ export function violated(property: string, details: string): never {
   throw new Violation(property, details);
 }
 
-/** An exception, which is noticed without any check. */
+/** Violated by any exception, which needs no check to be noticed. */
 export const NO_EXCEPTION_PROPERTY = 'no node throws an exception';
 
-/** The errors of nodes that find out that a disk has forgotten something (see `raft/contradictions.ts`). */
+/** The names of the errors with which a node reports lost data (see `src/raft/safety-errors.ts`). */
 const DATA_LOSS_ERRORS: ReadonlySet<string> = new Set([
   'Contradiction',
   'Diverged',

@@ -9,11 +9,11 @@ function permissionError(call: string, reason: string): NodeJS.ErrnoException {
 }
 
 /**
- * Refuses what Windows refuses, so that tests on every system find code that works only elsewhere. `files` are the calls of
+ * Rejects what Windows rejects, so that tests on every system find code that works only elsewhere. `files` are the calls of
  * one process.
  *
  * - A sync needs a descriptor that is open for writing (FlushFileBuffers). Directories are the exception here, since only
- *   Windows opens them like that: see `DIRECTORY`.
+ *   Windows opens them like that: see `DIRECTORY_OPEN_FLAGS`.
  * - A rename replaces neither an open file nor a directory, and does not move a directory with an open file (MoveFileEx).
  * - A removed file keeps its name until it is closed. So no file may be removed while it is open.
  */

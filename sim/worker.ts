@@ -47,8 +47,8 @@ function findingOf({ property, message }: Finding): Finding {
   return { property, message };
 }
 
-// A simulation does not depend on real time, so other tests may have three times as much of a core. It still needs some
-// share on a busy machine. Only Linux has priorities for threads.
+// A simulation does not depend on real time, so it runs at a lower priority, which gives other tests three times its
+// share of a core. Only Linux has per-thread priorities.
 if (process.platform === 'linux') setPriority(5);
 
 parentPort?.on('message', async (task: Task) => {

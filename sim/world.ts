@@ -30,7 +30,7 @@ import { messageOf, Violation, violationFromError } from './violation.ts';
 export interface WorldOptions {
   readonly seed: number;
   readonly size: number;
-  /** The most by which the clock of a node is too fast or too slow, as a fraction. */
+  /** The maximum clock drift, as a fraction. */
   readonly drift?: number;
   readonly deliversStaleMessages?: boolean;
   readonly segmentBytes?: number;
@@ -45,7 +45,7 @@ export interface WorldOptions {
   readonly trace?: ((line: string) => void) | undefined;
 }
 
-/** The most callbacks of all nodes in one run. The busiest runs need a tenth of them. */
+/** For all nodes in one run. The busiest runs need a tenth of this. */
 const MAX_CALLBACKS = 2_000_000;
 
 /** Decides whether a message arrives. */
@@ -63,7 +63,7 @@ export class World {
   readonly replyChecker: ReplyChecker;
   readonly invariants: Invariants;
   readonly history = new History();
-  readonly tally: OutcomeCounts = { done: 0, conflict: 0, unknown: 0, refused: 0, stale: 0 };
+  readonly tally: OutcomeCounts = { done: 0, conflict: 0, unknown: 0, rejected: 0, stale: 0 };
   /** Callbacks that the nodes have run. */
   callbacks = 0;
   /** The steps that the linearizability checker needed at the end. */
@@ -86,7 +86,7 @@ export class World {
   onSent: (from: string, to: string, message: NodeMessage) => void = () => {};
   /** Called for each node before it starts. */
   beforeStart: (node: SimNode) => void = () => {};
-  /** Changes a client's request before it is sent. */
+  /** Rewrites a client's request before it is sent. */
   rewriteRequest: (request: Request) => Request = request => request;
   readonly #messageChecker: MessageChecker;
   #violation: Violation | undefined;
@@ -138,7 +138,6 @@ export class World {
     return this.#violation;
   }
 
-  /** The simulated time in seconds. */
   get seconds(): number {
     return this.timeline.now / 1_000_000;
   }
@@ -147,7 +146,6 @@ export class World {
     return this.machines.node(id);
   }
 
-  /** The road from one machine to another. */
   path(from: string, to: string): NetworkPath {
     return this.machines.network.path(from, to);
   }
@@ -175,13 +173,12 @@ export class World {
     );
   }
 
-  /** Describes the state of the cluster. */
   get description(): string {
     const states = this.nodes.map(({ id, raft, isDecommissioned, isWiped, isRunning }) => {
-      if (isDecommissioned || isWiped) return `${id} is ${isDecommissioned ? 'gone' : 'another'}`;
+      if (isDecommissioned || isWiped) return `${id} is ${isDecommissioned ? 'decommissioned' : 'wiped'}`;
       if (raft === undefined) return `${id} ${isRunning ? 'waits' : 'is down'}`;
-      const { role, term, commitIndex: commit, lastApplied: applied, log } = raft.state;
-      return `${id} ${role} of term ${term}, log to ${log.last.index}, committed ${commit}, applied ${applied}`;
+      const { role, term, commitIndex, lastApplied, log } = raft.state;
+      return `${id} ${role} of term ${term}, log to ${log.last.index}, committed ${commitIndex}, applied ${lastApplied}`;
     });
     const { rev } = this.ledger.model;
     const behind = this.watchers
@@ -220,12 +217,10 @@ export class World {
     }
   }
 
-  /** Stops a run in which nodes keep each other busy without end, so that time does not pass. */
+  /** Stops a livelock, in which simulated time no longer advances. */
   #checkCallbackLimit(): void {
     if (this.callbacks > MAX_CALLBACKS)
-      this.fail(
-        new Violation('nodes do not keep each other busy without end', `${this.callbacks} callbacks`),
-      );
+      this.fail(new Violation('no livelock', `${this.callbacks} callbacks`));
   }
 
   start(node: SimNode): void {
@@ -241,7 +236,7 @@ export class World {
     }
   }
 
-  /** Kills a process. The other nodes notice at once, since the system closes its sockets. */
+  /** The other nodes notice at once, since the kernel closes its sockets. */
   kill(node: SimNode): void {
     if (!node.isRunning) return;
     this.report(`${node.id} is killed`);
@@ -249,15 +244,14 @@ export class World {
     this.machines.network.closeConnectionsOf(node);
   }
 
-  /** Cuts the power of a machine. Unsynced data may be lost, and the other nodes only notice the silence. */
+  /** Unsynced data may be lost, and the other nodes notice only through timeouts. */
   losePower(node: SimNode): void {
     this.report(`${node.id} loses power`);
     node.losePower();
   }
 
-  /** Removes a machine for ever. */
   decommission(node: SimNode): void {
-    this.report(`${node.id} is turned off for good`);
+    this.report(`${node.id} is decommissioned`);
     node.losePower();
     node.isDecommissioned = true;
   }
@@ -276,7 +270,7 @@ export class World {
     this.report(`${node.id} is paused for ${durationMs} ms`);
     process.loop.pause();
     this.timeline.after(durationMs * MS, () => {
-      this.report(`${node.id} goes on`);
+      this.report(`${node.id} resumes`);
       process.loop.resume();
     });
   }
@@ -295,7 +289,7 @@ export class World {
     this.#clients.push(new RandomClient(this.#clientContext(), this.ledger.model, options).attempts);
   }
 
-  /** Adds a user who is removed while changes are pending. */
+  /** Adds a user who is removed while writes are pending. */
   addRevokedUserClient(name: string): void {
     this.#clients.push(new RevokedUserClient(this.#clientContext(), name).attempts);
   }
@@ -374,13 +368,11 @@ export class World {
     });
   }
 
-  /** Reports a fault or another event. */
   report(text: string): void {
     this.trace(() => text);
     this.onReport(text);
   }
 
-  /** Adds a line to the trace. */
   trace(text: () => string): void {
     this.#trace?.(`${this.seconds.toFixed(6).padStart(10)} ${text()}`);
   }
@@ -407,13 +399,13 @@ export class World {
       this.#guard(() => this.invariants.check(node));
     },
     onThrow: (node, error) => {
-      // An exception that is not caught ends the process.
+      // An uncaught exception terminates the process.
       if (errorCodeOf(error) === 'EIO') this.onFatal(node, error as Error);
       else if ((error as Error).name === 'Outdated') this.onOutdated(node, error as Error);
       else this.fail(error instanceof Violation ? error : violationFromError(node.id, error));
     },
     onFatal: (node, error) => {
-      this.report(`${node.id} cannot go on: ${error.message}`);
+      this.report(`${node.id} stopped: ${error.message}`);
       this.onFatal(node, error);
     },
     onDurable: node =>

@@ -35,15 +35,14 @@ interface Node {
   /** Whether writes are synced at once. A test can turn this off. */
   isSyncing: boolean;
   applied: Entry[];
-  /** The snapshot that the node is receiving, and the number of pieces that have arrived. */
-  incoming: { readonly index: number; readonly term: number; pieces: number } | undefined;
+  /** The snapshot that the node is receiving, and the number of chunks that have arrived. */
+  incoming: { readonly index: number; readonly term: number; chunks: number } | undefined;
   grantedReads: ReadGrant[];
 }
 
-/** The number of pieces of each snapshot. */
 const CHUNKS_PER_SNAPSHOT = 3;
 
-/** If more messages are delivered than this, the nodes answer each other without end, which is a bug. */
+/** Beyond this the nodes are in a livelock. */
 const MAX_DELIVERIES = 20_000;
 
 /**
@@ -63,7 +62,7 @@ export class CoreCluster {
   readonly #history: Entry[] = [];
   readonly #minReadIndexes = new Map<string, number>();
   #campaigns = 0;
-  /** Whether a complete snapshot becomes durable only at the node's next turn, after other messages. */
+  /** Whether a complete snapshot becomes durable only in the node's next Ready cycle, after other messages. */
   installsLate = false;
   /** Whether a leader keeps the entries that reachable followers still need when it compacts its log. */
   holdsLogs = false;
@@ -98,7 +97,6 @@ export class CoreCluster {
     return this.#node(id).core !== undefined;
   }
 
-  /** A running node's core. */
   core(id: string): Core {
     const { core } = this.#node(id);
     if (core === undefined) throw new Error(`${id} is down`);
@@ -139,7 +137,7 @@ export class CoreCluster {
 
   #node(id: string): Node {
     const node = this.#nodes.get(id);
-    if (node === undefined) throw new Error(`there is no node ${id}`);
+    if (node === undefined) throw new Error(`unknown node ${id}`);
     return node;
   }
 
@@ -147,7 +145,7 @@ export class CoreCluster {
     return [...this.#nodes.values()].flatMap(({ core }) => core ?? []);
   }
 
-  // What happens to a node.
+  // Node operations.
 
   tick(id: string, count = 1): void {
     for (let ticks = 0; ticks < count; ticks += 1) {
@@ -161,7 +159,7 @@ export class CoreCluster {
       for (const id of this.ids) if (this.isRunning(id)) this.tick(id);
   }
 
-  /** Ticks a node until its election timeout, when it asks for votes. */
+  /** Ticks a node until it starts an election. */
   timeOut(id: string): void {
     const { state } = this.core(id);
     const { term, role } = state;
@@ -170,10 +168,10 @@ export class CoreCluster {
       this.tick(id);
       if (state.role !== role || state.term !== term || this.#campaigns > campaigns) return;
     }
-    throw new Error(`${id} never asks for votes: it is a ${state.role}`);
+    throw new Error(`${id} did not start an election: it is a ${state.role}`);
   }
 
-  /** Proposes commands. One that begins with `large` fills a message alone while the leader still compares the logs. */
+  /** Proposes commands. One that starts with `large` fills a message by itself while the leader is probing. */
   propose(id: string, ...commands: unknown[]): number {
     const sizeOf = (command: unknown) => (String(command).startsWith('large') ? 5_000 : 64);
     const index = this.core(id).propose(commands.map(command => ({ command, size: sizeOf(command) })));
@@ -192,7 +190,7 @@ export class CoreCluster {
     this.#processReady(id);
   }
 
-  /** Requests a change of the voters, or of the nodes. Known nodes keep their addresses. */
+  /** Requests a membership change. Known nodes keep their addresses. */
   changeMembership(id: string, voters: readonly string[], nodes: readonly string[], force = false): void {
     const addresses = nodes.map(node => [node, `${node}:7001`]);
     const to = configurationOf({ nodes: Object.fromEntries(addresses), voters });
@@ -200,7 +198,7 @@ export class CoreCluster {
     this.#processReady(id);
   }
 
-  /** Makes a node compact its log. The snapshot has all applied entries, and the last `kept` of them also stay in the log. */
+  /** Snapshots all applied entries, and keeps the last `keep` of them in the log. */
   compact(id: string, keep = 0): void {
     const { state, snapshots } = this.core(id);
     const { applyingIndex: index, log } = state;
@@ -224,7 +222,6 @@ export class CoreCluster {
     this.#processReady(id);
   }
 
-  /** Passes a message to a node. */
   step(from: string, to: string, message: Message): void {
     this.core(to).step(from, message);
     this.#processReady(to);
@@ -261,7 +258,7 @@ export class CoreCluster {
     for (const other of this.ids) this.#queues.delete(`${other} ${id}`);
   }
 
-  /** Ends a node and removes its data. It will start again with an empty disk. */
+  /** Stops a node and erases its disk. */
   wipe(id: string): void {
     this.crash(id);
     this.#node(id).disk = new ModelDisk(EMPTY_DISK);
@@ -293,7 +290,7 @@ export class CoreCluster {
     }
   }
 
-  // What happens to messages.
+  // Network operations.
 
   /** The messages in flight on a link, or all messages of a node. */
   queue(from: string, to?: string): readonly Message[] {
@@ -308,7 +305,7 @@ export class CoreCluster {
     return messages.length;
   }
 
-  /** Delivers all messages that are in flight now, but not the answers to them. Returns their number. */
+  /** Delivers all messages that are in flight now, but not the replies to them. Returns their number. */
   deliverRound(): number {
     const counts = this.#links().map(([from, to]) => [from, to, this.queue(from, to).length] as const);
     let delivered = 0;
@@ -316,25 +313,25 @@ export class CoreCluster {
     return delivered;
   }
 
-  /** Delivers all messages and their answers, until none is in flight. Returns the number of rounds. */
+  /** Delivers all messages and their replies, until none is in flight. Returns the number of rounds. */
   deliverAll(): number {
     let delivered = 0;
     for (let rounds = 0; ; rounds += 1) {
       const count = this.deliverRound();
       if (count === 0) return rounds;
       delivered += count;
-      if (delivered > MAX_DELIVERIES) throw new Error('the nodes answer each other without end');
+      if (delivered > MAX_DELIVERIES) throw new Error('livelock: the nodes never stop exchanging messages');
     }
   }
 
-  /** Loses the messages of a link, and returns them. */
+  /** Drops the messages of a link, and returns them. */
   drop(from: string, to: string): readonly Message[] {
     const messages = this.queue(from, to);
     this.#queues.delete(`${from} ${to}`);
     return messages;
   }
 
-  /** Repeats all messages of a link, after the last one. */
+  /** Appends a copy of every message of a link. */
   duplicate(from: string, to: string): void {
     this.#queues.set(`${from} ${to}`, [...this.queue(from, to), ...this.queue(from, to)]);
   }
@@ -385,7 +382,7 @@ export class CoreCluster {
     );
   }
 
-  // What a host does.
+  // The host's Ready loop.
 
   #processReady(id: string): void {
     const node = this.#node(id);
@@ -410,7 +407,7 @@ export class CoreCluster {
         core.state.lastApplied = entry.index;
         this.#history[entry.index - 1] = entry;
       }
-      for (const piece of ready.pieces) this.#receiveChunk(node, piece);
+      for (const chunk of ready.pieces) this.#receiveChunk(node, chunk);
       if (!this.installsLate) this.#installSnapshot(node);
       for (const grant of ready.reads) this.#grantRead(node, grant);
       const isSynced = !node.isSyncing || node.disk.pending === 0;
@@ -421,17 +418,17 @@ export class CoreCluster {
   }
 
   #receiveChunk(node: Node, { lastIndex: index, lastTerm: term, offset }: InstallSnapshot): void {
-    const current = node.incoming?.index === index ? node.incoming : { index, term, pieces: 0 };
-    if (offset === current.pieces && offset < CHUNKS_PER_SNAPSHOT) current.pieces += 1;
+    const current = node.incoming?.index === index ? node.incoming : { index, term, chunks: 0 };
+    if (offset === current.chunks && offset < CHUNKS_PER_SNAPSHOT) current.chunks += 1;
     node.incoming = current;
-    this.core(node.id).snapshots?.acknowledgeChunks(current, current.pieces);
+    this.core(node.id).snapshots?.acknowledgeChunks(current, current.chunks);
   }
 
   /** Installs a complete snapshot, unless the node has committed more by now. */
   #installSnapshot(node: Node): void {
     const { incoming } = node;
     const { state, snapshots } = this.core(node.id);
-    if (incoming?.pieces !== CHUNKS_PER_SNAPSHOT || !state.isVoteDurable) return;
+    if (incoming?.chunks !== CHUNKS_PER_SNAPSHOT || !state.isVoteDurable) return;
     node.incoming = undefined;
     const snapshot = this.#snapshots.get(incoming.index);
     if (snapshot === undefined || snapshots?.needsSnapshot(incoming) !== true) return;
@@ -490,7 +487,7 @@ export class CoreCluster {
   }
 }
 
-/** Adds the content to a piece of a snapshot, as a host does before it sends the piece. */
+/** Adds the content to a snapshot chunk, as a host does before sending it. */
 function withChunkData(message: Message): Message {
   if (message.type !== 'install') return message;
   const piece =

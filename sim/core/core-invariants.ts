@@ -175,13 +175,13 @@ export class CoreInvariants {
     const { vote } = disk;
     const isOnDisk = (id: string) => vote.term > term || (vote.term === term && vote.votedFor === id);
     if (type === 'vote' && message.granted && !message.pre) {
-      assertProperty(isOnDisk(to), 'durable votes', `${id} told ${to} of a vote that its disk does not hold`);
+      assertProperty(isOnDisk(to), 'durable votes', `${id} sent ${to} a vote that is not durable`);
       this.#recordVote(id, term, to);
     } else if (isCandidacy(message)) {
       assertProperty(
         isOnDisk(id),
         'durable votes',
-        `${id} stands in term ${term}, and its disk does not know`,
+        `${id} campaigns in term ${term} before its own vote is durable`,
       );
       this.#recordVote(id, term, id);
     } else if (type === 'appended' && vote.term === term) {
@@ -189,7 +189,7 @@ export class CoreInvariants {
       assertProperty(
         isStored,
         'durable entries',
-        `${id} acknowledged ${message.match}, and its disk does not hold it`,
+        `${id} acknowledged entry ${message.match}, which is not durable`,
       );
     }
   }

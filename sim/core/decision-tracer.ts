@@ -11,7 +11,7 @@ const SEND_METHODS = ['send', 'sendWhenDurable'] as const;
  * can show it, and no list of lines has to be kept up to date.
  */
 export class DecisionTracer {
-  /** Turns this off while nothing is shown, because a stack costs more than the decision. */
+  /** Set while nothing is displayed, because capturing a stack costs more than the decision. */
   isDisabled = false;
   readonly #stackByMessage = new WeakMap<object, DecisionStack>();
   readonly #stackByNode = new Map<string, DecisionStack>();
@@ -49,12 +49,10 @@ export class DecisionTracer {
     });
   }
 
-  /** The stack of the decision to send a message. */
   stackOfMessage(message: object): DecisionStack | undefined {
     return this.#stackByMessage.get(message);
   }
 
-  /** The stack of the last decision of a node for itself. */
   stackOfNode(id: string): DecisionStack | undefined {
     return this.#stackByNode.get(id);
   }

@@ -15,10 +15,9 @@ import type { Entry, Position, Proposal, Vote } from '../../src/raft/log.ts';
 import { ImageReader } from '../../src/state/image.ts';
 import type { Store } from '../../src/state/store.ts';
 
-/** Milliseconds that a sync takes. */
 const SYNC_LATENCY_MS = 4;
 
-/** Runs a callback after some milliseconds, unless the node has ended by then. */
+/** Runs a callback after a delay, unless the node has stopped by then. */
 type Schedule = (delayMs: number, run: () => void) => void;
 
 /** The vote and the log, as a disk has them. */
@@ -44,7 +43,7 @@ export class MemoryStorage implements Storage<Store> {
     entries: [],
     commit: 0,
   };
-  /** With everything that was written. */
+  /** Includes writes that are not durable yet. */
   #written: LogContents = copyOf(this.#durable);
   #unsyncedBatches: Batch[] = [];
   #isSyncing = false;
@@ -116,7 +115,6 @@ export class MemoryStorage implements Storage<Store> {
 
   async close(): Promise<void> {}
 
-  /** Loses what is not durable. */
   crash(): void {
     this.listener = undefined;
     this.#unsyncedBatches = [];
@@ -124,7 +122,7 @@ export class MemoryStorage implements Storage<Store> {
     this.snapshots.discard();
   }
 
-  /** What a node finds when it starts. `store` is the state of its newest snapshot. */
+  /** What a node reads on startup. `store` is the state in its newest snapshot. */
   recover(): { readonly recovered: RecoveredState; readonly store: Store | undefined } {
     const snapshot = this.snapshots.newest;
     const durable = this.#durable;
@@ -189,7 +187,7 @@ class MemorySnapshots implements SnapshotStorage<Store> {
     return [...this.#files.values()].sort((a, b) => b.extent.index - a.extent.index)[0];
   }
 
-  /** Nothing damages the newest snapshot, so the log need not reach back to the one before. */
+  /** Snapshots are never corrupted here, so the log need not reach back to the previous one. */
   get logRetentionIndex(): number {
     return this.latest?.index ?? 0;
   }
@@ -301,7 +299,7 @@ class MemoryIncoming implements SnapshotReceiver<Store> {
   }
 }
 
-/** The first line is the head, the last has the number of the lines before it, and between them is the state. */
+/** A header line, the state, and a trailer with the line count. */
 function encodeSnapshot(head: SnapshotHeader, records: Iterator<unknown>): string[] {
   const lines = [JSON.stringify(head)];
   for (let next = records.next(); next.done !== true; next = records.next())

@@ -51,7 +51,7 @@ export function diskWith(
 }
 
 export interface DiskOptions {
-  /** By default that of the last entry. */
+  /** Defaults to the term of the last entry. */
   readonly term?: number;
   readonly vote?: string | null;
   readonly commit?: number;
@@ -81,7 +81,7 @@ export class ModelDisk {
     return this.#pending.length;
   }
 
-  /** Writes the batch of a turn, and keeps the answers that wait for it. */
+  /** Writes a Ready batch, and holds the responses that wait for its sync. */
   write(ready: Ready): void {
     const { begins, entries, commit = 0 } = ready;
     this.markCommitted(begins?.index ?? 0);
@@ -91,12 +91,11 @@ export class ModelDisk {
     this.#pending.push(ready);
   }
 
-  /** Everything up to an index is committed. */
   markCommitted(index: number): void {
     this.#committed = Math.max(this.#committed, index);
   }
 
-  /** Syncs the oldest batches. Returns the last durable mark, and the answers that may be sent. */
+  /** Syncs the oldest batches. Returns the last durable mark, and the replies that may be sent. */
   sync(batches = this.#pending.length): { readonly mark: number; readonly answers: readonly Envelope[] } {
     const synced = this.#pending.splice(0, batches);
     for (const { mark, vote, begins, entries, commit } of synced) {
@@ -113,7 +112,7 @@ export class ModelDisk {
     return { mark: this.#mark, answers: synced.flatMap(({ answers }) => answers) };
   }
 
-  /** Writes a snapshot. It is durable at once, since a node tells nobody of a snapshot before that. */
+  /** A snapshot is durable at once, since a node does not use it before it is. */
   saveSnapshot(snapshot: ModelSnapshot): void {
     this.#durable = { ...this.#durable, snapshot };
   }
@@ -136,7 +135,6 @@ export class ModelDisk {
     };
   }
 
-  /** Loses what was not synced. */
   crash(): void {
     this.#pending = [];
     this.#mark = 0;

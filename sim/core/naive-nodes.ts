@@ -8,10 +8,9 @@ import { failed, type Outcome } from '../../src/wire/reply.ts';
 import { type NaiveMessage, NaiveReplication } from '../../stages/2-naive-replication/naive-replication.ts';
 import type { AnyMessage, NodeEnvironment, Nodes, ReplyCallback } from './nodes.ts';
 
-/** Milliseconds that the leader waits for a majority. */
 const REPLICATION_TIMEOUT_MS = 2_000;
 
-/** A change that is forwarded to the leader, and its outcome. */
+/** A write that is forwarded to the leader, and its outcome. */
 type Message =
   | NaiveMessage
   | { readonly type: 'forward'; readonly number: number; readonly request: KeyWrite }
@@ -20,7 +19,7 @@ type Message =
 interface Node {
   readonly store: Store;
   readonly replication: NaiveReplication;
-  /** Changes that wait for an answer of the leader. */
+  /** Forwarded writes that await the leader's reply. */
   readonly forwarded: Map<number, ReplyCallback>;
 }
 
@@ -80,7 +79,7 @@ export class NaiveNodes implements Nodes {
     this.#world.onNodeChanged(to);
   }
 
-  /** A node never gets the changes that it missed while it was down. */
+  /** A node never gets the writes that it missed while it was down. */
   linkUp(_id: string, _peer: string): void {}
 
   linkDown(id: string, peer: string): void {

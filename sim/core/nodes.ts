@@ -12,19 +12,16 @@ export interface AnyMessage {
 
 /** What nodes need from the simulated world around them. */
 export interface NodeEnvironment {
-  /** Milliseconds since the beginning. */
+  /** Simulated milliseconds since the start. */
   readonly now: number;
-  /** Evenly distributed in [0, 1). */
+  /** Uniform in [0, 1). */
   random(): number;
   /** Sends a message. Returns false if the node is not connected, so the message cannot arrive. */
   send(from: string, to: string, message: AnyMessage): boolean;
-  /** Called when a node has changed. */
   onNodeChanged(id: string): void;
-  /** Runs a callback after a delay, unless the node has ended by then. */
+  /** Runs a callback after a delay, unless the node has stopped by then. */
   after(id: string, delayMs: number, run: () => void): void;
-  /** Called when a watch of a node has something to tell. */
   onWatchEvent(id: string, line: string): void;
-  /** Called when a node is no longer a member. */
   onNodeRemoved(id: string): void;
 }
 
@@ -32,7 +29,7 @@ export interface NodeEnvironment {
 export interface Nodes {
   readonly ids: readonly string[];
   start(id: string): void;
-  /** Ends a node. It loses everything that is not on its disk. */
+  /** The node loses everything that is not durable. */
   crash(id: string): void;
   isRunning(id: string): boolean;
   receive(from: string, to: string, message: AnyMessage): void;
@@ -44,6 +41,6 @@ export interface Nodes {
   handleNodeRequest(id: string, request: Request): Outcome;
   /** From stage 8: adds a node, which becomes a voter. */
   add?(id: string): void;
-  /** From stage 8: removes a node from the cluster. `left` is called when this is done. */
+  /** From stage 8: removes a node from the cluster. `onNodeRemoved` is called on completion. */
   remove?(id: string): void;
 }

@@ -25,7 +25,6 @@ import type { AnyMessage, NodeEnvironment, Nodes, ReplyCallback } from './nodes.
 
 /** The log is compacted early, so that people see it. */
 const COMPACTION_LIMITS: CompactionLimits = { entries: 30, tail: 8, piece: 1_000 };
-/** Milliseconds between two attempts to change the members. */
 const MEMBERSHIP_RETRY_MS = 250;
 const CLUSTER_ID = 'sandbox';
 
@@ -40,7 +39,6 @@ interface Process {
   readonly startedAt: number;
   /** The nodes that this one is connected to. */
   readonly links: Set<string>;
-  /** The requests without an answer. */
   readonly pending: Set<ReplyCallback>;
   readonly client: Client;
 }
@@ -209,7 +207,7 @@ export class RaftNodes implements Nodes {
     }
   }
 
-  /** Called after each turn of a node. */
+  /** Called after each Ready cycle. */
   #onNodeChanged(id: string): void {
     this.#changeMembers(id);
     this.#world.onNodeChanged(id);
@@ -238,7 +236,7 @@ export class RaftNodes implements Nodes {
     };
   }
 
-  /** Asks the leader for the next change of the members, if somebody wants one. */
+  /** Sends the next pending membership change to the leader. */
   #changeMembers(id: string): void {
     const { now } = this.#world;
     if (this.#joining.size + this.#leaving.size === 0 || now < this.#nextChangeAt) return;
@@ -265,7 +263,7 @@ export class RaftNodes implements Nodes {
     }
   }
 
-  /** Sends a change of the members to the leader. If it fails, it is sent again later. */
+  /** A change that fails is retried later. */
   #sendMembershipChange(leader: string, request: Request, done: () => void = () => {}): void {
     this.#nextChangeAt = this.#world.now + timeoutOf(request);
     this.sendRequest(leader, request, outcome => {
@@ -295,7 +293,7 @@ function needsRealNodes(op: string): ReturnType<typeof failure> {
   return failure('WRONG_STAGE', `the nodes in this page have no ${op}; npm start runs real ones`);
 }
 
-/** The connection of the person at the page. What a watch tells is shown in the list of events. */
+/** The connection of the page's user. Watch events appear in the event list. */
 class PageClient implements Client {
   readonly isFull = false;
   readonly isClosed = false;
@@ -309,7 +307,7 @@ class PageClient implements Client {
   setListener(): void {}
 }
 
-/** The clock of a node in simulated time. `turned` is called after each turn of the node. */
+/** A node's clock in simulated time. */
 class WorldClock implements Clock {
   readonly #id: string;
   readonly #world: NodeEnvironment;

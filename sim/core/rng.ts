@@ -1,4 +1,4 @@
-/** The random numbers of a simulated world. The same seed gives the same numbers on every machine. */
+/** A seeded random number generator that gives the same sequence on every machine. */
 export class Rng {
   #a: number;
   #b: number;
@@ -12,27 +12,27 @@ export class Rng {
     for (let round = 0; round < 15; round += 1) this.#nextInt32();
   }
 
-  /** Separate random numbers for a part of the world. So a change in one part does not affect the others. */
+  /** An independent stream, so that extra draws in one component do not affect the others. */
   fork(): Rng {
     return new Rng((this.#nextInt32() >>> 0) * 2 ** 20 + (this.#nextInt32() & 0xfffff));
   }
 
-  /** From 0 up to, not including, 1. */
+  /** A number in [0, 1). */
   next(): number {
     return (this.#nextInt32() >>> 0) / 2 ** 32;
   }
 
-  /** An integer from 0 up to, not including, `end`. */
+  /** An integer in [0, end). */
   below(end: number): number {
     return Math.floor(this.next() * end);
   }
 
-  /** An integer from `least` to `most`. */
+  /** An integer in [min, max]. */
   between(min: number, max: number): number {
     return min + this.below(max - min + 1);
   }
 
-  /** An integer with this mean. Most are small, and a few are several times as large. */
+  /** An exponentially distributed integer. */
   exponential(mean: number): number {
     return Math.floor(-Math.log(1 - this.next()) * mean);
   }
@@ -44,11 +44,10 @@ export class Rng {
 
   pick<T>(items: readonly T[]): T {
     const item = items[this.below(items.length)];
-    if (item === undefined) throw new Error('nothing to pick from');
+    if (item === undefined) throw new Error('cannot pick from an empty list');
     return item;
   }
 
-  /** The same items in another order. */
   shuffled<T>(items: readonly T[]): T[] {
     return items
       .map(item => ({ item, rank: this.next() }))

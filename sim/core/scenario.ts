@@ -28,7 +28,7 @@ type Arguments = readonly string[];
  *   compact NODE [KEEP]               makes a snapshot of all applied entries; KEEP of them stay in the log
  *   propose NODE COMMANDS… · read NODE NUMBER · transfer NODE TO
  *   learn NODE NODES… · vote NODE VOTERS… · force NODE VOTERS… (old voters that are not named leave the cluster)
- *   deliver [FROM TO [COUNT]]         delivers all messages and their answers, or the messages of one link
+ *   deliver [FROM TO [COUNT]]         delivers all messages and their replies, or the messages of one link
  *   round                             delivers all messages that are in flight now, but not their answers
  *   drop FROM TO · duplicate FROM TO · reverse FROM TO
  *   keep FROM TO · replay FROM TO     copies the messages of a link, and delivers the copies later
@@ -191,7 +191,7 @@ export class Scenario {
         return [counts];
       }
       default:
-        throw new Error(`a scenario has no command ${command}`);
+        throw new Error(`unknown scenario command ${command}`);
     }
   }
 
@@ -206,8 +206,8 @@ export class Scenario {
 
   #changeMembership(kind: string, leader: string, ids: Arguments): readonly string[] {
     const core = this.#cluster.core(leader);
-    const { changeBlocker: obstacle } = core.membership ?? {};
-    if (obstacle !== undefined) return [`refused: ${obstacle}`];
+    const { changeBlocker } = core.membership ?? {};
+    if (changeBlocker !== undefined) return [`refused: ${changeBlocker}`];
     const { nodes, voters } = core.state.configuration;
     const members = Object.keys(nodes);
     if (kind === 'learn') this.#cluster.changeMembership(leader, voters, [...members, ...ids]);
@@ -215,10 +215,10 @@ export class Scenario {
       const remaining = members.filter(id => ids.includes(id) || !voters.includes(id));
       this.#cluster.changeMembership(leader, ids, remaining, kind === 'force');
     }
-    const { laggingVoters: notCaughtUp } = core.membership ?? {};
-    return notCaughtUp === undefined || notCaughtUp.length === 0
+    const { laggingVoters } = core.membership ?? {};
+    return laggingVoters === undefined || laggingVoters.length === 0
       ? []
-      : [`waits for ${notCaughtUp.join(', ')}`];
+      : [`waits for ${laggingVoters.join(', ')}`];
   }
 
   #elect(candidate: string, voters: readonly string[]): void {
@@ -327,7 +327,7 @@ function abbreviateCommands(commands: readonly unknown[]): string {
   return `${commands[0]} … ${commands.at(-1)}, ${commands.length} in all`;
 }
 
-/** A disk from the words of its line. */
+/** Parses the arguments of a `disk` line. */
 function parseDisk(args: Arguments): DurableState {
   const value = (name: string) => {
     const position = args.indexOf(name);

@@ -1,6 +1,6 @@
 import type { LogView, MessageView, NodeView } from '../../src/replica/view.ts';
 
-/** The state of a process, in the same words as in the lab's `status`. */
+/** As the lab's `status` prints it. */
 export type ProcessState = 'starting' | 'running' | 'paused' | 'stopping' | 'stopped' | 'killed' | 'ended';
 
 /** One node of the picture. */
@@ -30,7 +30,7 @@ export interface DecisionStack {
   readonly stack: string | undefined;
 }
 
-/** The kind of an event. The page has a different sign for each. */
+/** The page has an icon for each kind. */
 export type EventKind =
   | 'leader'
   | 'stands'
@@ -44,7 +44,6 @@ export type EventKind =
   | 'told'
   | 'alarm';
 
-/** An event in the list of events. */
 export interface SceneEvent {
   readonly at: number;
   readonly news: EventKind;
@@ -84,11 +83,9 @@ export interface TimeControl {
   stepBack(): void;
 }
 
-/** The most events that are kept. */
 const MAX_EVENTS = 400;
-/** The most messages that are shown one by one. With more, only the rates are shown. */
+/** Above this, link rates are shown instead of individual messages. */
 const MAX_IN_FLIGHT_MESSAGES = 400;
-/** Milliseconds over which the rate of a link is measured. */
 const RATE_WINDOW_MS = 1_000;
 
 /**
@@ -111,12 +108,12 @@ export class Scene {
   load = 0;
   /** Why nothing is known about the nodes at present; undefined if they report. */
   noReportsReason: string | undefined;
-  /** What the picture says about a node instead of its role. */
+  /** Labels that replace a node's role. */
   remarks: ReadonlyMap<string, string> = new Map();
-  /** The most milliseconds between an event and its report. */
+  /** The maximum milliseconds between an event and its report. */
   maxReportLagMs = 0;
   readonly events: SceneEvent[] = [];
-  /** Changes with everything that can be seen. If it is equal, nothing has to be redrawn. */
+  /** Incremented on every visible change, so that unchanged frames are not redrawn. */
   version = 0;
   /** The times at which messages left, by link, for the rates. */
   readonly #linkRates = new Map<string, { from: number; count: number; before: number }>();
@@ -144,7 +141,6 @@ export class Scene {
     this.version += 1;
   }
 
-  /** Called when a message leaves. */
   addMessage(flight: InFlightMessage): void {
     if (this.inFlight.length < MAX_IN_FLIGHT_MESSAGES) this.inFlight.push(flight);
     this.version += 1;
@@ -170,13 +166,11 @@ export class Scene {
     return rate.before * (1 - share) + rate.count;
   }
 
-  /** Removes the messages that have arrived. */
   removeArrived(): void {
     if (this.inFlight.some(({ arrives }) => arrives <= this.now))
       this.inFlight = this.inFlight.filter(({ arrives }) => arrives > this.now);
   }
 
-  /** Removes the messages of a link, because they are lost. */
   dropMessages(isLost: (flight: InFlightMessage) => boolean): void {
     this.inFlight = this.inFlight.filter(flight => !isLost(flight));
     this.version += 1;
@@ -191,7 +185,10 @@ export class Scene {
     this.version += 1;
   }
 
-  /** Nodes report in turns, so a vote may be reported before the question that it answers. The question belongs before it. */
+  /**
+   * Nodes report independently, so a vote may be reported before the request that it answers. This finds the request's
+   * position.
+   */
   #findLaterElectionEvent(news: EventKind, election: number): number {
     const order = ELECTION_EVENT_ORDER.indexOf(news);
     return this.events.findIndex(

@@ -15,17 +15,15 @@ import { webStage } from './stages.ts';
 import { Timeline } from './timeline.ts';
 
 const { tick: TICK_MS } = DEFAULT_TIMING;
-/** Microseconds of a millisecond. */
+/** One millisecond in microseconds. */
 const MS = 1_000;
-/** Milliseconds that a message takes, and the random part of it. The delay is long, so that people can see the messages. */
+/** The delay and its jitter. They are long, so that messages are visible. */
 const MESSAGE_DELAY_MS = 36;
 const MESSAGE_JITTER_MS = 14;
-/** Milliseconds that a client waits after the timeout of its request. */
 const CLIENT_TIMEOUT_MARGIN_MS = 1_000;
-/** Keys that the load writes to. */
 const LOAD_KEY_COUNT = 4;
 
-/** An action of a person. The seed and all actions determine the whole history. */
+/** A user action. The seed and the actions determine the whole history. */
 export type ClusterAction =
   | { readonly do: 'kill' | 'stop' | 'start' | 'pause' | 'resume' | 'add' | 'remove'; readonly node: string }
   | { readonly do: 'cut' | 'mend' | 'reset'; readonly from: string; readonly to: string }
@@ -35,7 +33,7 @@ export type ClusterAction =
   | { readonly do: 'load'; readonly rate: number }
   | { readonly do: 'ask'; readonly node: string; readonly line: string };
 
-/** An action with its time, and who waits for the reply. */
+/** An action with its time and its reply callback. */
 export interface RecordedAction {
   readonly at: number;
   readonly action: ClusterAction;
@@ -73,7 +71,7 @@ export class TimedCluster {
   /** How often each link was cut. A cut loses the messages in flight. */
   readonly #cutCounts = new Map<string, number>();
   readonly #tracer = new DecisionTracer();
-  /** Whether earlier time is only replayed, so nothing has to be shown. */
+  /** While replaying, nothing is recorded for the scene. */
   #isReplaying = false;
   #load = 0;
   #loadGeneration = 0;
@@ -120,7 +118,6 @@ export class TimedCluster {
     return this.#slots.get(id)?.process;
   }
 
-  /** Lets time pass up to a moment. */
   advance(to: number): void {
     while (this.#timeline.step(to * MS)) this.scene.now = this.now;
     this.scene.now = this.now;
@@ -150,7 +147,7 @@ export class TimedCluster {
     );
   }
 
-  /** Lets time pass until the picture changes, but at most this many milliseconds. */
+  /** Advances until the scene changes, or by `maxMs`. */
   step(maxMs: number): void {
     const { version } = this.scene;
     const end = (this.now + maxMs) * MS;
@@ -159,7 +156,7 @@ export class TimedCluster {
     this.scene.removeArrived();
   }
 
-  // What the nodes need.
+  // NodeEnvironment.
 
   #createEnvironment() {
     const cluster = this;
@@ -189,7 +186,7 @@ export class TimedCluster {
     this.scene.updateNode(id, slot.process, view, this.#tracer.stackOfNode(id));
   }
 
-  /** Runs a callback at a node, unless the node has ended. If the node is paused, the callback waits. */
+  /** Runs a callback on a node, unless it has stopped. A paused node defers it. */
   #after(id: string, milliseconds: number, run: () => void): void {
     const slot = this.#slots.get(id);
     const incarnation = slot?.incarnation;
@@ -202,7 +199,7 @@ export class TimedCluster {
     this.#timeline.after(milliseconds * MS, act);
   }
 
-  /** Handles an exception of a node: the node must not continue, so it ends. */
+  /** An exception stops the node. */
   #guard(id: string, run: () => void): void {
     try {
       run();
@@ -231,7 +228,7 @@ export class TimedCluster {
     slot.deferred = [];
     this.scene.dropMessages(flight => flight.to === id);
     this.#updateScene(id);
-    // The system closes its sockets, so the other nodes notice.
+    // The kernel closes its sockets, so the other nodes notice.
     for (const other of this.ids) {
       if (other === id || this.#isCut(id, other)) continue;
       this.#after(other, this.#delay(id, other), () => this.#nodes.linkDown(other, id));
@@ -282,7 +279,7 @@ export class TimedCluster {
     return true;
   }
 
-  // What somebody does.
+  // User actions.
 
   /** Carries out an action now. For a request, calls back with the reply line. */
   perform(action: ClusterAction, reply: (line: string | undefined) => void = () => {}): void {
@@ -421,7 +418,7 @@ export class TimedCluster {
     this.#timeline.after((timeoutOf(request) + CLIENT_TIMEOUT_MARGIN_MS) * MS, () => onOutcome(undefined));
   }
 
-  /** Changes keys at random nodes all the time. */
+  /** Writes keys continuously through random nodes. */
   #setLoad(rate: number): void {
     this.#load = rate;
     this.scene.load = rate;

@@ -19,7 +19,6 @@ export class Timeline {
     return this.#now;
   }
 
-  /** Schedules an event after a delay. */
   after(delayUs: number, run: () => void): ScheduledEvent {
     const event = { at: this.#now + Math.max(0, Math.round(delayUs)), order: this.#order, run };
     this.#order += 1;
@@ -56,7 +55,7 @@ export class Timeline {
     heap[index] = event;
   }
 
-  /** Replaces the first item, and moves the new one to its place in the heap. */
+  /** Replaces the root of the heap. */
   #siftDown(event: ScheduledEvent): void {
     const heap = this.#heap;
     let index = 0;

@@ -22,7 +22,7 @@ export interface GeneratorOptions {
 
 const USERS = ['ann', 'bob', 'c'.repeat(LIMITS.name)];
 const ROLES = ['dev', 'ops', 'web'];
-/** The user whom the generator mostly leaves with all rights, since access control needs one. */
+/** The user whom the generator mostly leaves with all permissions, since access control needs one. */
 const ADMIN = 'admin';
 const MAX_BATCHED_RENEWALS = 1_000;
 
@@ -114,7 +114,7 @@ export class RequestGenerator {
     ]);
   }
 
-  /** The login for a request: mostly that of a user with fewer rights than the owner, and sometimes one that has ended. */
+  /** The login for a request: mostly that of a user with fewer permissions than the owner, and sometimes one that has ended. */
   login(request: WriteRequest | ModelRead): Login {
     const rng = this.#rng;
     const users = [...this.#model.accounts.users.values()];

@@ -30,7 +30,7 @@ interface ModelRole {
   readonly limits?: RoleLimits;
 }
 
-/** The login of the owner of the data directory, who has all rights and is no user. */
+/** The login of the data directory's owner, who has all permissions and is not a user. */
 const OWNER_LOGIN = 0;
 const NO_PERMISSIONS: ModelRole = { read: [], write: [], cluster: false, all: false };
 
@@ -41,7 +41,7 @@ export class Accounts {
   roles = new Map<string, ModelRole>();
   #lastNumber = 0;
 
-  /** The accounts after a change. These stay as they are. */
+  /** Returns a copy with the change applied. */
   with(change: AccountChange, login: Login): Accounts {
     const next = new Accounts();
     next.isOn = this.isOn;
@@ -77,7 +77,7 @@ export class Accounts {
     throw new Rejection('LIMIT_REACHED', { user: user.name, role, resource, limit });
   }
 
-  /** Rejects a request with UNAUTHENTICATED or DENIED, unless its login has every right that it needs. */
+  /** Rejects a request with UNAUTHENTICATED or DENIED, unless its login has every permission that it needs. */
   authorize(login: Login, request: WriteRequest | ReadRequest | KeyOp): void {
     if (this.#isUnrestricted(login)) return;
     const user = this.userOf(login);

@@ -48,7 +48,7 @@ export class ReplyCache {
     let total = 0;
     for (const cached of this.replies.values()) total += cached.characters;
     if (total <= MAX_REPLY_CHARACTERS) return;
-    // Which replies are dropped depends on the length of error messages, so the model accepts it of any.
+    // Which replies are evicted depends on the length of error messages, so the model allows any of them to be.
     for (const cached of this.replies.values()) cached.reply = droppable(cached.reply);
   }
 }

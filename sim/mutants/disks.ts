@@ -44,7 +44,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     },
   },
   {
-    name: 'answers leave before their mark is durable',
+    name: 'responses are sent before their mark is durable',
     file: 'src/replica/replica.js',
     find: `this.#messagesAwaitingSync[0] !== undefined &&
             this.#messagesAwaitingSync[0].mark <= this.#durableMark`,
@@ -109,7 +109,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     caughtBy: 'replaced entries do not come back after a restart',
   },
   {
-    name: 'a change at a node with a full disk gets no answer until its timeout',
+    name: 'a write at a node with a full disk gets no reply until its timeout',
     file: 'src/replica/writes.js',
     find: 'if (isLeader && !this.#context.storage.isFull)',
     replace: 'if (isLeader)',

@@ -5,11 +5,11 @@ import type { RequestHandle, Scenario, ScenarioDriver } from '../scenario-driver
 import type { SimNode } from '../sim-node.ts';
 import { hasEntriesAfter, isAppend, lastIndexOf } from './entries.ts';
 
-/** Seconds that a lease lives here, and milliseconds that it may outlive them. */
+/** The lease TTL, and how late the lease may expire. */
 const LEASE_TTL_SECONDS = 5;
 const EXPIRY_SLACK_MS = 2_000;
 
-/** Two changes and a failure in the midst of a transaction: none of it has happened. */
+/** A transaction fails after two of its writes. Neither takes effect. */
 function atomicTransaction(driver: ScenarioDriver): void {
   const leader = driver.node(1);
   driver.start();
@@ -19,27 +19,27 @@ function atomicTransaction(driver: ScenarioDriver): void {
     { op: 'set', key: '/a', value: 'half' },
     { op: 'set', key: '/b', value: 'never', if: [{ absent: true }] },
   ]);
-  driver.expectRejected(handle, 'CONFLICT', 'a transaction that fails in its midst');
+  driver.expectRejected(handle, 'CONFLICT', 'a transaction that fails halfway');
   for (const node of driver.nodes) driver.expectOk(driver.request(node, { op: 'get', key: '/a' }), 'a read');
   driver.recover();
 }
 
-/** A change under a session comes three times: its answer was lost, then its leader. */
+/** A session write is sent three times: its reply is lost, and then its leader. */
 function sessionDeduplicatesRetries(driver: ScenarioDriver): void {
   const [leader, other] = [driver.node(1), driver.node(2)];
   driver.start();
   driver.establishLeader(leader);
   const session = driver.openSession(leader, 3_600);
   const request = { op: 'set', key: '/a', value: 'once', session, seq: 1 } as const;
-  driver.expectOk(driver.request(leader, request), 'a change');
-  driver.expectOk(driver.set(leader, '/a', 'later'), 'a change of another');
-  driver.expectOk(driver.request(other, request), 'the first one again');
+  driver.expectOk(driver.request(leader, request), 'a write');
+  driver.expectOk(driver.set(leader, '/a', 'later'), 'a write by another client');
+  driver.expectOk(driver.request(other, request), 'a retry of the first write');
   driver.establishLeader(other);
-  driver.expectOk(driver.request(other, request), 'and again at the next leader');
+  driver.expectOk(driver.request(other, request), 'a retry at the next leader');
   driver.recover();
 }
 
-/** A client says which answers it has. The session forgets those, and still has the one that got lost. */
+/** A client acknowledges some replies. The session evicts those, and retains the one that was lost. */
 function sessionKeepsUnackedReplies(driver: ScenarioDriver): void {
   const [leader, other] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -51,22 +51,28 @@ function sessionKeepsUnackedReplies(driver: ScenarioDriver): void {
   );
   const writeRequest = (seq: number, answered = {}) =>
     ({ op: 'set', key: '/a', value: `${seq}`, session, seq, ...answered }) as const;
-  driver.expectOk(driver.request(leader, writeRequest(1)), 'a change');
-  driver.expectOk(driver.request(leader, writeRequest(2)), 'a change whose answer is lost');
-  driver.expectOk(driver.request(other, writeRequest(3, { answered: 1 })), 'a change with the first answer');
-  driver.expectOk(driver.request(other, writeRequest(2)), 'the change without an answer again');
+  driver.expectOk(driver.request(leader, writeRequest(1)), 'a write');
+  driver.expectOk(driver.request(leader, writeRequest(2)), 'a write whose reply is lost');
+  driver.expectOk(
+    driver.request(other, writeRequest(3, { answered: 1 })),
+    'a write that acknowledges the first reply',
+  );
+  driver.expectOk(driver.request(other, writeRequest(2)), 'a retry of the write whose reply was lost');
   driver.establishLeader(other);
-  driver.expectOk(driver.request(leader, writeRequest(2)), 'and again under the next leader');
-  driver.expectOk(driver.request(other, writeRequest(4, { answered: 3 })), 'a change with all answers');
+  driver.expectOk(driver.request(leader, writeRequest(2)), 'a retry at the next leader');
+  driver.expectOk(
+    driver.request(other, writeRequest(4, { answered: 3 })),
+    'a write that acknowledges all replies',
+  );
   driver.expectRejected(
     driver.request(leader, writeRequest(2)),
     'SESSION_EXPIRED',
-    'a late copy of an answered change',
+    'a late copy of an acknowledged write',
   );
   driver.recover();
 }
 
-/** A session is used again and again before it is due, and not looked at as often: it lives on, at all nodes. */
+/** A session is renewed by use more often than its expiry is checked. It must stay alive on every node. */
 function sessionInUse(driver: ScenarioDriver): void {
   const leader = driver.node(1);
   driver.start();
@@ -76,16 +82,16 @@ function sessionInUse(driver: ScenarioDriver): void {
     driver.elapse(1_500);
     driver.expectOk(
       driver.request(leader, { op: 'set', key: '/a', value: `${seq}`, session, seq }),
-      'a change',
+      'a write',
     );
   }
   driver.elapse(4_000);
   const late = driver.request(leader, { op: 'set', key: '/a', value: 'late', session, seq: 13 });
-  driver.expectRejected(late, 'SESSION_EXPIRED', 'a change under a session that nobody used for long');
+  driver.expectRejected(late, 'SESSION_EXPIRED', 'a change in an expired session');
   driver.recover();
 }
 
-/** A lease is renewed at a leader, and goes on at the next, whose process has run for much longer. */
+/** A lease is renewed at one leader, and expires on time at the next, whose process has been up much longer. */
 function leaseAcrossLeaders(driver: ScenarioDriver): void {
   const [leader, other] = [driver.node(1), driver.node(2)];
   const { world } = driver;
@@ -103,21 +109,25 @@ function leaseAcrossLeaders(driver: ScenarioDriver): void {
   driver.expectOk(driver.request(leader, { op: 'renew', lease }), 'its renewal');
   const renewedAt = world.seconds;
   driver.establishLeader(other);
-  driver.waitUntil(() => !hasKey(other, '/l'), 'the lease ends', LEASE_TTL_SECONDS * 1_000 + EXPIRY_SLACK_MS);
-  driver.expect(world.seconds - renewedAt >= LEASE_TTL_SECONDS, 'no earlier than it may');
+  driver.waitUntil(
+    () => !hasKey(other, '/l'),
+    'the lease expires',
+    LEASE_TTL_SECONDS * 1_000 + EXPIRY_SLACK_MS,
+  );
+  driver.expect(world.seconds - renewedAt >= LEASE_TTL_SECONDS, 'the lease does not expire early');
   driver.expect(
     world.seconds - renewedAt <= LEASE_TTL_SECONDS + EXPIRY_SLACK_MS / 1_000,
-    'and no later than it must',
+    'the lease does not expire late',
   );
   driver.recover();
 }
 
-/** A user is removed, and a change of theirs comes into the log behind the removal, before anybody has applied that. */
+/** A user's write is appended after the entry that removes the user, before any node has applied the removal. */
 function removedUser(driver: ScenarioDriver): void {
   const [leader, follower] = [driver.node(1), driver.node(2)];
   driver.start();
   driver.establishLeader(leader);
-  driver.waitUntil(() => leader.replica?.store.level === MAX_FEATURE_LEVEL, 'every member knows users');
+  driver.waitUntil(() => leader.replica?.store.level === MAX_FEATURE_LEVEL, 'every member supports users');
   for (const user of ['root', 'leaver'])
     driver.expectOk(
       driver.request(leader, { op: 'set-user', user, hash: PASSWORD_HASH, all: true }),
@@ -136,22 +146,22 @@ function removedUser(driver: ScenarioDriver): void {
   driver.elapse(10);
   heldAcks.release();
   driver.expectOk(removal, 'the removal');
-  for (const handle of lateWrites) driver.expectRejected(handle, 'UNAUTHENTICATED', 'a change behind it');
+  for (const handle of lateWrites) driver.expectRejected(handle, 'UNAUTHENTICATED', 'a later write');
   driver.establishLeader(follower);
   for (const node of driver.nodes)
-    driver.expectRejected(write(node, 'later'), 'UNAUTHENTICATED', `a change through ${node.id}`);
+    driver.expectRejected(write(node, 'later'), 'UNAUTHENTICATED', `a write through ${node.id}`);
   driver.recover();
 }
 
 /**
- * Users are made and access control is turned on, and the next leader has that in its log, but has not applied it. What it
- * is asked then must not be judged by its old rights.
+ * The next leader has entries that create users and enable access control, but has not applied them. It must not
+ * authorize requests with its stale permissions.
  */
 function permissionsAtNewLeader(driver: ScenarioDriver): void {
   const [leader, next, other] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
   driver.establishLeader(leader);
-  driver.waitUntil(() => leader.replica?.store.level === MAX_FEATURE_LEVEL, 'every member knows users');
+  driver.waitUntil(() => leader.replica?.store.level === MAX_FEATURE_LEVEL, 'every member supports users');
   driver.waitForConvergence();
   const last = lastIndexOf(leader);
   const heldAcks = driver.holdMessages(
@@ -181,16 +191,16 @@ function permissionsAtNewLeader(driver: ScenarioDriver): void {
   heldNoOpAcks.release();
   driver.expectRejected(transfer, 'DENIED', 'a transfer of leadership');
   driver.expectRejected(addition, 'CHANGE_IN_PROGRESS', 'a new member');
-  driver.expectOk(writeRequest, 'a change of a user whom the new leader did not know');
+  driver.expectOk(writeRequest, 'a write of a user whom the new leader did not know');
   driver.recover();
 }
 
-/** A node is started again, and asked before anything else happens there. It knows the rights that it knew before. */
+/** A node gets a request immediately after a restart. It enforces the permissions that it had applied before. */
 function permissionsAfterRestart(driver: ScenarioDriver): void {
   const [leader, follower] = [driver.node(1), driver.node(2)];
   driver.start();
   driver.establishLeader(leader);
-  driver.waitUntil(() => leader.replica?.store.level === MAX_FEATURE_LEVEL, 'every member knows users');
+  driver.waitUntil(() => leader.replica?.store.level === MAX_FEATURE_LEVEL, 'every member supports users');
   driver.expectOk(driver.set(leader, '/secret', 'x'), 'a change');
   for (const user of ['root', 'guest'])
     driver.expectOk(
@@ -212,7 +222,7 @@ function hasKey({ replica }: SimNode, key: string): boolean {
   return [...(replica?.store.entries(key) ?? [])].length > 0;
 }
 
-/** Somebody watches at a leader that dies, and goes on at another when much has happened: nothing is left out. */
+/** A watcher's leader dies, and the watcher resumes at another node several writes later, without a gap. */
 function watchAcrossFailover(driver: ScenarioDriver): void {
   const [leader, other] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -220,22 +230,22 @@ function watchAcrossFailover(driver: ScenarioDriver): void {
   let watchedNode = leader;
   const watcher = driver.watch('/', () => [watchedNode]);
   for (let count = 1; count <= 3; count += 1) {
-    driver.expectOk(driver.set(leader, '/a', `${count}`), 'a change');
+    driver.expectOk(driver.set(leader, '/a', `${count}`), 'a write');
     driver.elapse(300);
   }
-  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher is told of all');
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives all events');
   driver.world.kill(leader);
   driver.establishLeader(other);
   for (let count = 4; count <= 6; count += 1)
-    driver.expectOk(driver.set(other, '/a', `${count}`), 'a change that nobody watches');
+    driver.expectOk(driver.set(other, '/a', `${count}`), 'a write that nobody watches');
   watchedNode = other;
   driver.elapse(1_500);
   driver.expectOk(driver.set(other, '/a', '7'), 'a change that is watched again');
-  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher is told of all that it missed');
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives the events that it missed');
   driver.recover();
 }
 
-/** A follower has a change that nobody has committed: whoever watches there is not told. */
+/** A follower has an uncommitted write. Its watchers must not see it. */
 function watchAtFollower(driver: ScenarioDriver): void {
   const [leader, follower] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -243,21 +253,21 @@ function watchAtFollower(driver: ScenarioDriver): void {
   driver.elapse(300);
   const watcher = driver.watch('/', () => [follower]);
   driver.expectOk(driver.set(leader, '/a', 'before'), 'a change');
-  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher is told of it');
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives the event');
   const index = lastIndexOf(leader);
   driver.dropMessages((_from, to, message) => to !== follower.id && hasEntriesAfter(message, index));
   driver.dropMessages((from, _to, message) => from === follower.id && message.type === 'appended');
   const waiting = driver.set(leader, '/a', 'not committed');
-  driver.waitUntil(() => follower.durable.last > index, 'the follower has the change');
+  driver.waitUntil(() => follower.durable.last > index, 'the follower has the write');
   driver.elapse(300);
-  driver.expect(waiting.outcome === undefined, 'nobody is told that it is done');
+  driver.expect(waiting.outcome === undefined, 'the write is not acknowledged');
   driver.clearFilters();
-  driver.expectOk(waiting, 'the change');
-  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher is told of it now');
+  driver.expectOk(waiting, 'the write');
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives the event after the commit');
   driver.recover();
 }
 
-/** A leader answers for a change, and dies before another hears that it is committed: nobody reads what was before. */
+/** A leader acknowledges a write, and dies before any follower learns the commit index. No read returns the older value. */
 function readAtNewLeader(driver: ScenarioDriver): void {
   const [oldLeader, newLeader] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -271,7 +281,7 @@ function readAtNewLeader(driver: ScenarioDriver): void {
   );
   driver.expectOk(
     driver.set(oldLeader, '/a', 'new'),
-    'a change that a follower does not know to be committed',
+    'a write that a follower does not know to be committed',
   );
   driver.waitUntil(() => newLeader.durable.last >= index, 'the follower has it');
   driver.world.kill(oldLeader);
@@ -287,7 +297,7 @@ function readAtNewLeader(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** Creates 8,960 keys below `/big/`. A node needs several turns to remove them. */
+/** Creates 8,960 keys below `/big/`. Removing them takes several Ready cycles. */
 function createManyKeys(driver: ScenarioDriver, leader: SimNode): void {
   const lease = driver.grantLease(leader, 3_600);
   const txns = Array.from({ length: 70 }, (_, txn) =>
@@ -302,7 +312,7 @@ function createManyKeys(driver: ScenarioDriver, leader: SimNode): void {
   for (const txn of txns) driver.expectOk(txn, 'a transaction');
 }
 
-/** Nine thousand keys go in one step, while somebody watches and somebody reads: the nodes need several turns for it. */
+/** Thousands of keys are removed over several Ready cycles. A watcher and a reader must see one atomic step. */
 function massRemoval(driver: ScenarioDriver): void {
   const [leader, follower, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -320,21 +330,21 @@ function massRemoval(driver: ScenarioDriver): void {
     driver.request(follower, { op: 'get', key: '/big/0/0', read: 'stale' });
     if (third.raft?.state.isApplying) snapshot ??= driver.request(third, { op: 'snapshot' });
     return removal.outcome !== undefined && snapshot !== undefined;
-  }, 'the removal is answered, and takes a follower several turns');
+  }, 'the removal is answered, and takes a follower several Ready cycles');
   driver.expect(
     [...sizes].every(size => size === 8_960 || size <= 1),
     'nobody sees a part of it',
   );
-  driver.expectOk(later, 'a change behind it');
-  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher is told of both');
+  driver.expectOk(later, 'a later write');
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives both');
   driver.expect(leader.raft?.state.term === term, 'the leader still leads');
-  // A node begins again with the snapshot that it was asked for while it removed them.
+  // A node restarts from the snapshot that was requested during the removal.
   if (snapshot !== undefined) driver.expectOk(snapshot, 'a snapshot');
   driver.world.kill(third);
   driver.recover();
 }
 
-/** A node is busy with the removal of many keys when it has received a newer snapshot. The rest of that work is dropped. */
+/** A node receives a newer snapshot in the middle of a mass removal. The rest of the removal is dropped. */
 function snapshotDuringRemoval(driver: ScenarioDriver): void {
   const [leader, node] = [driver.node(1), driver.node(3)];
   driver.start();
@@ -354,14 +364,14 @@ function snapshotDuringRemoval(driver: ScenarioDriver): void {
   const { state } = node.raft ?? {};
   for (let count = 1; count <= appends.count() && state?.commitIndex !== removal; count += 1)
     appends.deliverCopies(count);
-  driver.waitUntil(() => state?.isApplying === true, 'the node begins with the removal');
+  driver.waitUntil(() => state?.isApplying === true, 'the node starts the removal');
   node.disk.syncLatencyUs = 1;
   node.disk.unstall();
   driver.waitUntil(() => (state?.snapshot.index ?? 0) > removal, 'the snapshot is installed');
   driver.recover();
 }
 
-/** The memory of nodes is full: as long as too few others could go on, only what removes keys is done. */
+/** While no majority has free memory, only writes that remove keys are accepted. */
 function fullMemory(driver: ScenarioDriver): void {
   const [leader, one, two] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -380,17 +390,17 @@ function fullMemory(driver: ScenarioDriver): void {
   for (const handle of rejected) driver.expectRejected(handle, 'NO_SPACE', 'what adds');
   driver.expectOk(driver.request(leader, { op: 'get', key: '/a' }), 'a read');
   driver.expectOk(driver.write(two, { op: 'remove', key: '/a' }), 'a removal');
-  // The client library opens a session before its first change, whatever that is.
+  // The client library opens a session before its first write, whatever that is.
   const session = driver.openSession(two, 60);
   const removal = { op: 'remove', key: '/b', session, seq: 1 } as const;
   driver.expectOk(driver.request(two, removal), 'a removal under a new session');
   two.memory.isFull = false;
   driver.elapse(500);
-  driver.expectOk(driver.set(two, '/c', 'there'), 'a change when there is room again');
+  driver.expectOk(driver.set(two, '/c', 'there'), 'a change when memory is free again');
   driver.recover();
 }
 
-/** One node has less memory than the others: it falls behind and stays, and catches up when it has more. */
+/** A node with less memory than the others falls behind but keeps running, and catches up when it gets more. */
 function exhaustedMemory(driver: ScenarioDriver): void {
   const [leader, , small] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -400,9 +410,9 @@ function exhaustedMemory(driver: ScenarioDriver): void {
   const before = small.replica?.store.rev;
   Object.assign(small.memory, { isFull: true, isExhausted: true });
   for (let count = 0; count < 20; count += 1)
-    driver.expectOk(driver.set(leader, '/b', `${count}`), 'a change');
+    driver.expectOk(driver.set(leader, '/b', `${count}`), 'a write');
   driver.elapse(3_000);
-  driver.expect(small.replica?.store.rev === before, 'the node takes on nothing more');
+  driver.expect(small.replica?.store.rev === before, 'the node accepts no more entries');
   driver.expect(small.replica?.core.state.leader === leader.id, 'the node still follows its leader');
   Object.assign(small.memory, { isFull: false, isExhausted: false });
   driver.recover();

@@ -2,7 +2,7 @@ import { DEFAULT_TIMING, type Timing } from '../../src/raft/core.ts';
 import type { Scenario, ScenarioDriver } from '../scenario-driver.ts';
 import { isAppend, lastIndexOf } from './entries.ts';
 
-/** A leader sleeps through an election; when it wakes, a read comes before anything that the others said. */
+/** A leader is paused during an election. When it resumes, a read arrives before any message from its peers. */
 function pausedLeader(driver: ScenarioDriver): void {
   const [oldLeader, newLeader] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -16,11 +16,11 @@ function pausedLeader(driver: ScenarioDriver): void {
   oldLeader.process?.loop.resume();
   const read = driver.request(oldLeader, { op: 'get', key: '/a', timeout: 2_000 });
   driver.elapse(3_000);
-  driver.expect(read.outcome !== undefined && !read.outcome.ok, 'the old leader shows nothing');
+  driver.expect(read.outcome !== undefined && !read.outcome.ok, 'the read at the old leader fails');
   driver.recover();
 }
 
-/** The same, but the answers to the leader's last round before its sleep come when it has woken. */
+/** The same, but the responses to its last heartbeat round arrive after it resumes. */
 function lateHeartbeatReplies(driver: ScenarioDriver): void {
   const [oldLeader, newLeader] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -43,24 +43,24 @@ function lateHeartbeatReplies(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A leader is replaced, and leads again. Nobody confirmed the read of its first term, and answers in the next do not. */
+/** A leader is deposed and re-elected. Heartbeat responses in the new term must not confirm a read from the old one. */
 function readOfAnEarlierTerm(driver: ScenarioDriver): void {
   const [one, two, three] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
   driver.establishLeader(one);
   driver.expectOk(driver.set(one, '/a', 'old'), 'a change');
   driver.elapse(300);
-  // All nodes have the next change, and the leader does not hear so.
+  // All nodes have the next write, but the leader gets no acknowledgement.
   driver.dropMessages((_from, to, { type }) => to === one.id && type === 'appended');
   const index = lastIndexOf(one) + 1;
   driver.set(one, '/a', 'new');
-  driver.waitUntil(() => [two, three].every(({ durable }) => durable.last === index), 'all have the change');
+  driver.waitUntil(() => [two, three].every(({ durable }) => durable.last === index), 'all have the write');
   driver.world.pause(one, 3_600_000);
   const appends = driver.holdMessages((_from, to, message) => to === one.id && isAppend(message));
   driver.dropMessages((_from, to) => to === one.id);
   driver.establishLeader(two);
   driver.expectOk(driver.request(two, { op: 'get', key: '/a' }), 'a read that shows the change');
-  // It wakes, gets a read, and then the first message of the new leader, which still knows of no commit.
+  // It resumes, and gets a read and then the first message of the new leader, which has committed nothing yet.
   one.process?.loop.resume();
   const read = driver.request(one, { op: 'get', key: '/a' });
   driver.elapse(5);
@@ -78,7 +78,7 @@ function readOfAnEarlierTerm(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** What a follower asked before it was restarted is answered to the process that came after it. */
+/** The response to a follower's ReadIndex request reaches the follower's next incarnation. */
 function readAcrossRestart(driver: ScenarioDriver): void {
   const [leader, follower, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -89,11 +89,11 @@ function readAcrossRestart(driver: ScenarioDriver): void {
   );
   driver.elapse(300);
   driver.request(follower, { op: 'get', key: '/a' });
-  driver.waitUntil(() => heldReplies.count() > 0, 'the leader answers what the first process asked');
+  driver.waitUntil(() => heldReplies.count() > 0, 'the leader responds to the old process');
   driver.world.kill(follower);
   driver.world.start(follower);
   driver.elapse(500);
-  // The follower falls behind by a change; its new process asks, and gets the answer to the old one's question.
+  // The follower misses a write. Its new process sends a request, and gets the response meant for the old one.
   driver.dropMessages(
     (_from, to, message) =>
       to === follower.id && message.type !== 'read-index-answer' && message.type !== 'heartbeat',
@@ -106,7 +106,7 @@ function readAcrossRestart(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** The answer to a read comes a second time, when another read waits and the follower is behind. */
+/** A ReadIndex response is duplicated while another read is pending and the follower is behind. */
 function duplicatedReadIndexReply(driver: ScenarioDriver): void {
   const [leader, follower, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -129,7 +129,7 @@ function duplicatedReadIndexReply(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A leader proposes alone and is cut off; another's entry takes the place, and who asked is told for certain. */
+/** An isolated leader's proposal is overwritten by the next leader. Its client must not get a success. */
 function replacedProposal(driver: ScenarioDriver): void {
   const [oldLeader, newLeader] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -142,12 +142,12 @@ function replacedProposal(driver: ScenarioDriver): void {
   driver.elect(newLeader);
   driver.expectOk(driver.set(newLeader, '/b', 'kept'), 'a change at the new leader');
   driver.healNetwork();
-  driver.waitUntil(() => lost.outcome !== undefined, 'the change that was replaced is answered', 2_500);
-  driver.expect(lost.outcome?.ok === false, 'it is not said to be done');
+  driver.waitUntil(() => lost.outcome !== undefined, 'the write that was replaced is answered', 2_500);
+  driver.expect(lost.outcome?.ok === false, 'it is not acknowledged');
   driver.recover();
 }
 
-/** A leader proposes, is cut off, and gives up the change; another commits it. */
+/** An isolated leader times out a proposal, which the next leader then commits. */
 function adoptedProposal(driver: ScenarioDriver): void {
   const [oldLeader, newLeader, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -162,12 +162,12 @@ function adoptedProposal(driver: ScenarioDriver): void {
     'a follower gets the entry',
   );
   driver.isolate(oldLeader);
-  driver.waitUntil(() => adopted.outcome !== undefined, 'the change is given up', 6_000);
+  driver.waitUntil(() => adopted.outcome !== undefined, 'the write times out', 6_000);
   driver.establishLeader(newLeader);
   driver.recover();
 }
 
-/** A node proposes, is deposed, and leads again: its new proposal takes the place of the old one. */
+/** A node proposes, is deposed and is re-elected. Its new proposal gets the index of the old one. */
 function proposalAtSameIndex(driver: ScenarioDriver): void {
   const [one, two] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -178,7 +178,7 @@ function proposalAtSameIndex(driver: ScenarioDriver): void {
   driver.elapse(20);
   driver.clearFilters();
   const first = (one.raft?.state.log.last.index ?? 0) - 4;
-  // The other leads just long enough to cut the entry off, and its own no-op goes no further.
+  // The other node leads just long enough to truncate the entry, and its own no-op is not replicated further.
   driver.dropMessages((from, to, message) => from === two.id && to !== one.id && message.type === 'append');
   driver.dropMessages((from, _to, message) => from === one.id && message.type === 'append');
   driver.dropMessages((from, to, message) => from === one.id && to === two.id && message.type === 'appended');
@@ -192,12 +192,12 @@ function proposalAtSameIndex(driver: ScenarioDriver): void {
   driver.elapse(200);
   driver.expect(
     lost.every(({ outcome }) => outcome !== undefined),
-    'every change that was replaced is answered',
+    'every write that was replaced is answered',
   );
   driver.recover();
 }
 
-/** A change is on its way to the old leader when another leads; those sent after it would be there sooner. */
+/** A write is in flight to the old leader when leadership moves. Later writes must not overtake it. */
 function writesAcrossLeaders(driver: ScenarioDriver): void {
   const [oldLeader, newLeader, entryNode] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -210,19 +210,22 @@ function writesAcrossLeaders(driver: ScenarioDriver): void {
   const writes = ['first', 'second'].map(value => driver.sendInOrder(connection, { key: '/a', value }));
   driver.waitUntil(() => heldForwards.count() === writes.length, 'they are forwarded');
   driver.expectOk(driver.request(oldLeader, { op: 'transfer-leader', to: newLeader.id }), 'the transfer');
-  driver.waitUntil(() => entryNode.raft?.state.leader === newLeader.id, 'the node asked knows of it');
+  driver.waitUntil(
+    () => entryNode.raft?.state.leader === newLeader.id,
+    'the forwarding node knows the new leader',
+  );
   writes.push(driver.sendInOrder(connection, { key: '/a', value: 'third' }));
   driver.elapse(50);
   heldForwards.release();
   for (const write of writes)
-    driver.expectOk(write, 'a change that was sent while leadership was handed over');
+    driver.expectOk(write, 'a write that was sent while leadership was handed over');
   const read = driver.request(newLeader, { op: 'get', key: '/a' });
   driver.expectOk(read, 'a read');
   driver.expect(read.outcome?.ok === true && read.outcome.value === 'third', 'the last one wins');
   driver.recover();
 }
 
-/** A change reaches a node that has led, was deposed, and leads again, long after it was given up. */
+/** A forwarded write arrives long after it failed, at a node that has since been deposed and re-elected. */
 function writeOfAnEarlierTerm(driver: ScenarioDriver): void {
   const [one, two, entryNode] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -236,15 +239,15 @@ function writeOfAnEarlierTerm(driver: ScenarioDriver): void {
   driver.waitUntil(() => heldForwards.count() === 1, 'it is forwarded');
   driver.expectOk(driver.request(one, { op: 'transfer-leader', to: two.id }), 'the transfer');
   const second = driver.sendInOrder(connection, { key: '/a', value: 'second' });
-  driver.expectOk(second, 'the change after it');
-  driver.expect(first.outcome?.ok === false, 'the first is given up');
+  driver.expectOk(second, 'the write after it');
+  driver.expect(first.outcome?.ok === false, 'the first write fails');
   driver.expectOk(driver.request(two, { op: 'transfer-leader', to: one.id }), 'the transfer back');
   heldForwards.release();
   driver.elapse(200);
   driver.recover();
 }
 
-/** A follower hears late that what it has forwarded is committed, and is asked about itself meanwhile. */
+/** A follower learns late that a write it forwarded is committed, and gets local requests in the meantime. */
 function followerBehindItsClient(driver: ScenarioDriver): void {
   const [leader, entryNode] = [driver.node(1), driver.node(3)];
   driver.start();
@@ -260,14 +263,14 @@ function followerBehindItsClient(driver: ScenarioDriver): void {
     driver.sendInOrder(connection, { op: 'ping' }),
     driver.sendInOrder(connection, { op: 'snapshot' }),
   ];
-  driver.expectOk(write, 'a change');
+  driver.expectOk(write, 'a write');
   driver.elapse(100);
   heldUpdates.release();
-  for (const other of others) driver.expectOk(other, 'what follows it');
+  for (const other of others) driver.expectOk(other, 'a later request');
   driver.recover();
 }
 
-/** All that a cluster does for its clients, between nodes that are a quarter of a second apart. */
+/** Every client operation, with 250 ms of latency between nodes. */
 function highLatency(driver: ScenarioDriver): void {
   const [leader, follower, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -276,13 +279,13 @@ function highLatency(driver: ScenarioDriver): void {
   driver.elapse(3_000);
   for (const node of [follower, leader]) {
     for (const value of ['1', '2', '3']) {
-      driver.expectOk(driver.set(node, '/a', value), `a change at ${node.id}`);
+      driver.expectOk(driver.set(node, '/a', value), `a write at ${node.id}`);
       driver.expectOk(driver.request(node, { op: 'get', key: '/a' }), `a read at ${node.id}`);
     }
     const session = driver.openSession(node, 60);
     driver.expectOk(
       driver.request(node, { op: 'set', key: '/a', value: 's', session, seq: 1 }),
-      'a numbered change',
+      'a session write',
     );
     const lease = driver.grantLease(node, 60);
     driver.expectOk(driver.request(node, { op: 'renew', lease }), 'a renewal');
@@ -293,7 +296,7 @@ function highLatency(driver: ScenarioDriver): void {
   const series = ['1', '2', '3', '4'].map(value => driver.sendInOrder(connection, { key: '/b', value }));
   driver.expectOk(driver.request(follower, { op: 'transfer-leader', to: third.id }), 'a transfer');
   series.push(driver.sendInOrder(connection, { key: '/b', value: '5' }));
-  for (const write of series) driver.expectOk(write, 'a change of a series');
+  for (const write of series) driver.expectOk(write, 'a write of a series');
   const fourth = driver.world.machines.join();
   driver.setLatency(250);
   driver.world.start(fourth);
@@ -302,12 +305,12 @@ function highLatency(driver: ScenarioDriver): void {
   driver.expectOk(driver.request(follower, { op: 'remove-node', node: leader.id }), 'a removal');
   driver.world.kill(third);
   const write = driver.set(follower, '/a', 'with another leader');
-  driver.waitUntil(() => write.outcome !== undefined, 'a change without a leader is answered');
+  driver.waitUntil(() => write.outcome !== undefined, 'a write without a leader is answered');
   driver.expectOk(driver.set(follower, '/a', 'with another leader'), 'a change at another leader');
   driver.recover();
 }
 
-/** Heartbeats and elections as README advises them for such links. */
+/** The timing that is recommended for such links. */
 const HIGH_LATENCY_TIMING: Timing = { ...DEFAULT_TIMING, electionTicks: 2_000 / DEFAULT_TIMING.tick };
 
 export const CLIENT_SCENARIOS: readonly Scenario[] = [

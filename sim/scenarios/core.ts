@@ -3,10 +3,10 @@ import type { Scenario, ScenarioDriver } from '../scenario-driver.ts';
 import type { SimNode } from '../sim-node.ts';
 import { hasEntriesAfter, isAppend, lastIndexOf } from './entries.ts';
 
-/** A value that fills a probing message by itself, so that what follows it travels apart. */
+/** Fills a probe message by itself, so that the next entry is sent separately. */
 const LARGE_VALUE = 'x'.repeat(5_000);
 
-/** Figure 8 of the paper, from (a) to (d): an entry of an old term on a majority, which is not committed by that. */
+/** Figure 8 of the paper, (a) to (d): an entry of an old term reaches a majority, which does not commit it. */
 function figure8(driver: ScenarioDriver): void {
   const [s1, s2, s3, s5] = [driver.node(1), driver.node(2), driver.node(3), driver.node(5)];
   const { world } = driver;
@@ -27,8 +27,8 @@ function figure8(driver: ScenarioDriver): void {
   driver.waitUntil(() => s5.durable.last === index, 'S5 has written its no-op');
   world.kill(s5);
   driver.elapse(20); // what it sent is still on its way, and must be lost too
-  // (c) S1 is back, leads, and replicates the old entry to S3: a majority has it. Its no-op gets to S2 alone, for S3
-  // takes only the message by which S1 learns what S3 lacks.
+  // (c) S1 restarts, leads, and replicates the old entry to S3, so a majority has it. Its no-op reaches only S2, because
+  // S3 receives only the probe.
   driver.clearFilters();
   world.start(s1);
   driver.dropMessages((from, to, message) => {
@@ -47,7 +47,7 @@ function figure8(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** Two candidates of one term ask the same voter, once before and once after it has been restarted. */
+/** Two candidates of one term request the same node's vote, one before and one after it restarts. */
 function voteAcrossRestart(driver: ScenarioDriver): void {
   const [one, voter, other] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.dropMessages(
@@ -72,9 +72,9 @@ function voteAcrossRestart(driver: ScenarioDriver): void {
     termOf(one) === termOf(other) &&
     first.some(isOfCurrentTerm) &&
     second.some(isOfCurrentTerm);
-  driver.waitUntil(haveBothRequestedVotes, 'two candidates stand in one term', 60_000);
+  driver.waitUntil(haveBothRequestedVotes, 'two candidates campaign in one term', 60_000);
   const term = termOf(one);
-  driver.dropMessages((from, to) => from === one.id && to === voter.id); // no word of a leader reaches the voter
+  driver.dropMessages((from, to) => from === one.id && to === voter.id); // the voter never hears from the leader
   first.release();
   driver.waitUntil(() => voter.durable.voteIn(term) === one.id, 'the voter has voted');
   second.deliverCopies();
@@ -87,7 +87,7 @@ function voteAcrossRestart(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A log that is longer, but of an older term, must not lead: it lacks what is committed. */
+/** A node with a longer log of an older term must not be elected: it lacks committed entries. */
 function longerOlderLog(driver: ScenarioDriver): void {
   const [oldLeader, newLeader, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -95,7 +95,7 @@ function longerOlderLog(driver: ScenarioDriver): void {
   driver.elapse(300);
   driver.isolate(oldLeader);
   for (let count = 0; count < 20; count += 1) driver.set(oldLeader, '/a', `lost ${count}`);
-  driver.waitUntil(() => oldLeader.durable.last > 20, 'the old leader writes what nobody gets');
+  driver.waitUntil(() => oldLeader.durable.last > 20, 'the old leader appends unreplicated entries');
   driver.elect(newLeader);
   driver.expectOk(driver.set(newLeader, '/a', 'kept'), 'a change at the new leader');
   driver.elapse(300);
@@ -107,7 +107,7 @@ function longerOlderLog(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A new leader has to commit what it finds, though nobody asks it for anything. */
+/** A new leader must commit the entries that it inherits, even without a client request. */
 function commitsInheritedEntries(driver: ScenarioDriver): void {
   const [first, second] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -126,7 +126,7 @@ function commitsInheritedEntries(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A node that was alone for long comes back, and nobody's term or leader changes. */
+/** A node rejoins after a long isolation without changing the term or the leader. */
 function isolatedRejoins(driver: ScenarioDriver): void {
   const [leader, isolated] = [driver.node(1), driver.node(3)];
   driver.start();
@@ -155,14 +155,14 @@ function asymmetricPartition(driver: ScenarioDriver): void {
     const isReplaced = () => driver.nodes.some(node => node !== leader && node.raft?.state.role === 'leader');
     driver.waitUntil(
       isReplaced,
-      cannotReceive ? 'a leader that hears nobody is replaced' : 'a mute leader is replaced',
+      cannotReceive ? 'a leader that cannot receive is replaced' : 'a leader that cannot send is replaced',
       5_000,
     );
     driver.recover();
   }
 }
 
-/** A leader steps down, since it reaches nobody. When it is elected again, that time is over. */
+/** A leader steps down after losing its majority. When it is re-elected, it must not step down again. */
 function leadsAgain(driver: ScenarioDriver): void {
   const leader = driver.node(1);
   driver.start();
@@ -174,12 +174,12 @@ function leadsAgain(driver: ScenarioDriver): void {
   driver.establishLeader(leader);
   const term = leader.raft?.state.term;
   driver.elapse(3_000);
-  driver.expect(leader.raft?.state.role === 'leader', 'it leads on');
+  driver.expect(leader.raft?.state.role === 'leader', 'it still leads');
   driver.expect(leader.raft?.state.term === term, 'the term is the same');
   driver.recover();
 }
 
-/** A transfer to a node that cannot be reached is given up, and changes go on. */
+/** A leadership transfer to an unreachable node is aborted, and writes resume. */
 function transferToLaggard(driver: ScenarioDriver): void {
   const [leader, laggard] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -191,12 +191,12 @@ function transferToLaggard(driver: ScenarioDriver): void {
   driver.elapse(20);
   const write = driver.set(leader, '/a', 'meanwhile');
   driver.waitUntil(() => transfer.outcome !== undefined, 'the transfer is answered', 2_000);
-  driver.expectOk(write, 'a change during the transfer');
-  driver.expect(leader.raft?.state.role === 'leader', 'the old leader leads on');
+  driver.expectOk(write, 'a write during the transfer');
+  driver.expect(leader.raft?.state.role === 'leader', 'the old leader still leads');
   driver.recover();
 }
 
-/** Everything that a follower ever got comes again, in order, when it has long gone on. */
+/** Every message that a follower ever received is replayed, in order, much later. */
 function oldMessages(driver: ScenarioDriver): void {
   const [leader, follower] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -207,7 +207,7 @@ function oldMessages(driver: ScenarioDriver): void {
     return false;
   });
   for (let count = 0; count < 10; count += 1) {
-    driver.expectOk(driver.set(leader, '/a', `${count}`), 'a change');
+    driver.expectOk(driver.set(leader, '/a', `${count}`), 'a write');
     driver.elapse(100);
   }
   const applied = follower.raft?.state.applyingIndex;
@@ -221,7 +221,7 @@ function oldMessages(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A legal message verifies less than the follower has: what lies behind it is another leader's. */
+/** A valid AppendEntries verifies only a prefix of the follower's log. The rest came from another leader. */
 function unverifiedSuffix(driver: ScenarioDriver): void {
   const [leader, follower] = [driver.node(1), driver.node(3)];
   driver.start();
@@ -244,7 +244,7 @@ function unverifiedSuffix(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** The answers of a node are lost, and the leader goes on with the others. What it sends there unanswered has a limit. */
+/** A follower's responses are lost while the others keep up. The leader must bound what it has in flight to it. */
 function unacknowledgedEntries(driver: ScenarioDriver): void {
   const [leader, silent] = [driver.node(1), driver.node(3)];
   driver.start();

@@ -2,7 +2,7 @@ import type { Failure } from '../../src/wire/errors.ts';
 import { isEstablished, type Scenario, type ScenarioDriver } from '../scenario-driver.ts';
 import { hasEntriesAfter, isLogFile, lastIndexOf } from './entries.ts';
 
-/** The leader's disk hangs: the others are a majority, and work goes on. */
+/** The leader's disk hangs. The followers are a majority, so writes continue. */
 function hangingDisk(driver: ScenarioDriver): void {
   const leader = driver.node(1);
   driver.start();
@@ -19,7 +19,7 @@ function hangingDisk(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A full disk: nothing is acknowledged that is not kept, and it goes on when there is room. */
+/** With full disks no write is acknowledged, and writes resume when space is freed. */
 function fullDisk(driver: ScenarioDriver): void {
   const { world } = driver;
   driver.start();
@@ -27,25 +27,25 @@ function fullDisk(driver: ScenarioDriver): void {
   driver.expectOk(driver.set(driver.node(1), '/a', 'before'), 'a change before the disk is full');
   for (const node of driver.nodes) node.disk.freeBytes = 30; // a part of a record: the write is short
   const stuck = driver.set(driver.node(1), '/a', 'does not fit');
-  driver.waitUntil(() => stuck.outcome !== undefined, 'the change that meets it is answered', 3_000);
+  driver.waitUntil(() => stuck.outcome !== undefined, 'the write that fills the disk gets a reply', 3_000);
   const { error } = (stuck.outcome ?? {}) as { error?: Failure };
-  driver.expect(error?.code === 'NO_SPACE', `with the cause, not ${error?.code}`);
-  driver.expect(error?.definite === false, 'and it may still happen');
+  driver.expect(error?.code === 'NO_SPACE', `the error is NO_SPACE, not ${error?.code}`);
+  driver.expect(error?.definite === false, 'the error is not definite');
   const rejected = driver.set(driver.node(1), '/a', 'refused');
-  driver.waitUntil(() => rejected.outcome !== undefined, 'a change is refused while the disk is full');
+  driver.waitUntil(() => rejected.outcome !== undefined, 'a write is rejected while the disk is full');
   const code = rejected.outcome?.ok === false ? rejected.outcome.error.code : 'no error';
-  driver.expect(code === 'NO_SPACE', `a change is refused for want of space, not with ${code}`);
+  driver.expect(code === 'NO_SPACE', `a write is rejected with NO_SPACE, not with ${code}`);
   const read = driver.request(driver.node(1), { op: 'get', key: '/a', read: 'stale' });
   driver.expectOk(read, 'a read while the disk is full');
   for (const node of driver.nodes) node.disk.freeBytes = Number.POSITIVE_INFINITY;
   driver.waitUntil(() => world.leader?.replica !== undefined, 'somebody leads', 10_000);
   driver.elapse(3_000);
   const again = driver.set(driver.node(2), '/a', 'after');
-  driver.expectOk(again, 'a change when there is room again');
+  driver.expectOk(again, 'a write when space is free again');
   driver.recover();
 }
 
-/** The leader's disk is full, and no other: somebody else leads, and work goes on. */
+/** Only the leader's disk is full. Another node takes over, and writes continue. */
 function fullDiskOfTheLeader(driver: ScenarioDriver): void {
   const { world } = driver;
   const leader = driver.node(1);
@@ -53,28 +53,28 @@ function fullDiskOfTheLeader(driver: ScenarioDriver): void {
   driver.establishLeader(leader);
   leader.disk.freeBytes = 30;
   const last = driver.set(leader, '/a', 'on two disks');
-  driver.expectOk(last, 'a change that only the others have room for');
+  driver.expectOk(last, 'a write that only the others have space for');
   driver.waitUntil(() => world.leader !== undefined && world.leader !== leader, 'another leads', 3_000);
   driver.expectOk(driver.set(leader, '/a', 'after'), 'a change sent to the node whose disk is full');
-  driver.expect(leader.isRunning, 'the node whose disk is full runs on');
+  driver.expect(leader.isRunning, 'the node whose disk is full keeps running');
   leader.disk.freeBytes = Number.POSITIVE_INFINITY;
   driver.recover();
 }
 
-/** The disk is full when a node is called by those that it has yet to remember: they wait, and it lives on. */
+/** A node's disk is full when it must record its peers for the first time. They wait, and it keeps running. */
 function fullAtFirstContact(driver: ScenarioDriver): void {
   driver.start();
   for (const node of driver.nodes) node.disk.freeBytes = 20;
   driver.elapse(2_000);
   driver.expect(
     driver.nodes.every(node => node.isRunning),
-    'every node runs on',
+    'every node keeps running',
   );
   for (const node of driver.nodes) node.disk.freeBytes = Number.POSITIVE_INFINITY;
   driver.recover();
 }
 
-/** A sync fails: the process ends, and does not try a second time. */
+/** A failed fsync stops the process, and is never retried. */
 function failingSync(driver: ScenarioDriver): void {
   const { world } = driver;
   const [leader, follower] = [driver.node(1), driver.node(2)];
@@ -87,13 +87,13 @@ function failingSync(driver: ScenarioDriver): void {
     world.losePower(node);
   };
   follower.disk.failsNextSync = true;
-  driver.expectOk(driver.set(leader, '/a', 'on two disks'), 'a change that one disk fails to keep');
-  driver.waitUntil(() => fatalCount === 1, 'the process with the failing disk ends');
+  driver.expectOk(driver.set(leader, '/a', 'on two disks'), 'a change that one disk fails to sync');
+  driver.waitUntil(() => fatalCount === 1, 'the process with the failing disk exits');
   driver.elapse(1_000);
   driver.recover();
 }
 
-/** The power goes in the first moments of a cluster, again and again, at every moment there is. */
+/** Power fails at every moment of a cluster's bootstrap. */
 function powerLossAtBootstrap(driver: ScenarioDriver): void {
   const { world } = driver;
   for (let moment = 0; moment < 120; moment += 1) {
@@ -104,7 +104,7 @@ function powerLossAtBootstrap(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** Where the log's file hangs and that of the votes does not, a vote outlives the entry that all begin with. */
+/** If the log file stalls and the vote file does not, a vote survives a crash that loses the first entry. */
 function voteBeforeTheFirstEntry(driver: ScenarioDriver): void {
   const { world } = driver;
   const [candidate, ...voters] = driver.nodes;
@@ -136,12 +136,12 @@ function voteBeforeTheFirstEntry(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** All power goes at once, in the midst of changes, and comes back: again and again. */
+/** All nodes repeatedly lose power in the middle of writes. */
 function repeatedPowerLoss(driver: ScenarioDriver): void {
   const { world } = driver;
   for (let round = 0; round < 100; round += 1) {
     driver.start();
-    // Until the leader has committed its no-op, some changes wait, and are not written yet. That is tried as well.
+    // Until the leader has committed its no-op, some writes wait, and are not written yet. That is tried as well.
     const isReady = () => world.leader !== undefined && (round % 2 === 0 || isEstablished(world.leader));
     driver.waitUntil(isReady, 'a node leads');
     for (let count = 0; count < 5; count += 1) {
@@ -154,7 +154,7 @@ function repeatedPowerLoss(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A leader's entries that nobody got are replaced by those of another, on its disk as well: no restart brings them back. */
+/** Unreplicated entries are overwritten by the next leader, on disk too: no restart brings them back. */
 function replacedEntries(driver: ScenarioDriver): void {
   const [oldLeader, newLeader] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -163,7 +163,7 @@ function replacedEntries(driver: ScenarioDriver): void {
   const last = lastIndexOf(oldLeader);
   driver.isolate(oldLeader);
   for (let count = 1; count <= 5; count += 1) driver.set(oldLeader, '/a', `lost ${count}`);
-  driver.waitUntil(() => oldLeader.durable.last === last + 5, 'the old leader writes what nobody gets');
+  driver.waitUntil(() => oldLeader.durable.last === last + 5, 'the old leader appends unreplicated entries');
   driver.establishLeader(newLeader);
   driver.expectOk(driver.set(newLeader, '/a', 'kept'), 'a change at the new leader');
   driver.healNetwork();
@@ -184,7 +184,7 @@ function newEntryAtReplacedIndex(driver: ScenarioDriver): void {
     if (!isWritten) leader.disk.stalls = isLogFile;
     driver.isolate(leader);
     for (let count = 1; count <= 10; count += 1) driver.set(leader, '/a', `lost ${count}`);
-    driver.waitUntil(() => lastIndexOf(leader) === lost, 'the leader appends what nobody gets');
+    driver.waitUntil(() => lastIndexOf(leader) === lost, 'the leader appends unreplicated entries');
     if (isWritten) driver.waitUntil(() => leader.durable.last === lost, 'its disk has all of it');
     driver.establishLeader(other);
     driver.healNetwork();
@@ -204,7 +204,7 @@ function newEntryAtReplacedIndex(driver: ScenarioDriver): void {
   }
 }
 
-/** The last voter asks to be elected while its disk is busy. An older write ends first, and its vote is not durable yet. */
+/** The last voter campaigns while its disk is busy. An older write completes first, and its vote is not durable yet. */
 function voteBehindAnotherWrite(driver: ScenarioDriver): void {
   const [leader, last] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -220,15 +220,15 @@ function voteBehindAnotherWrite(driver: ScenarioDriver): void {
   driver.world.kill(leader);
   driver.waitUntil(() => last.raft?.state.role === 'candidate', 'it votes for itself');
   last.disk.unstall(isLogFile);
-  driver.waitUntil(() => last.durable.last > joint, 'the older write ends');
+  driver.waitUntil(() => last.durable.last > joint, 'the older write completes');
   driver.elapse(100);
   driver.expect(last.raft?.state.role === 'candidate', 'it waits for its vote');
   driver.recover();
 }
 
 /**
- * A process is killed while it begins a segment of its log, and the next process writes to that segment. The power fails
- * before anything else has made the name of the segment durable.
+ * A process is killed while it creates a log segment, and the next process writes to that segment. Power fails before
+ * anything else has synced the directory.
  */
 function segmentOfAKilledProcess(driver: ScenarioDriver): void {
   const { world } = driver;
@@ -254,8 +254,8 @@ function segmentOfAKilledProcess(driver: ScenarioDriver): void {
 }
 
 /**
- * A process is killed while it replaces its file of votes, and the next process votes in the new file. The power fails before
- * anything else has made the name of that file durable.
+ * A process is killed while it replaces its vote file, and the next process votes in the new file. Power fails before
+ * anything else has synced the directory.
  */
 function voteFileOfAKilledProcess(driver: ScenarioDriver): void {
   const { world } = driver;
@@ -283,7 +283,7 @@ function voteFileOfAKilledProcess(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A large record is cut off by a loss of power, and smaller ones take its place: nothing of it may stay behind them. */
+/** A power loss tears a large record, and smaller ones overwrite it. No remnant may be left after them. */
 function tornTail(driver: ScenarioDriver): void {
   const { world } = driver;
   const [leader, torn] = [driver.node(1), driver.node(3)];
@@ -310,22 +310,22 @@ function tornTail(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** More than anyone keeps in memory is missing at a follower: it comes from the leader's disk. */
+/** A follower needs entries that are no longer cached, so they come from the leader's disk. */
 function catchUpFromDisk(driver: ScenarioDriver): void {
   const [leader, follower] = [driver.node(1), driver.node(3)];
   driver.start();
   driver.establishLeader(leader);
   driver.world.kill(follower);
   for (let count = 0; count < 30; count += 1) {
-    driver.expectOk(driver.set(leader, '/large', `${count} ${'x'.repeat(400_000)}`), 'a large change');
+    driver.expectOk(driver.set(leader, '/large', `${count} ${'x'.repeat(400_000)}`), 'a large write');
   }
   const first = leader.raft?.state.log.firstCachedIndex ?? 0;
-  driver.expect(first > 3, 'the leader no longer has the first changes in memory');
+  driver.expect(first > 3, 'the leader no longer has the first writes in memory');
   driver.world.start(follower);
   driver.recover();
 }
 
-/** Two of three nodes lose their disks while the third, which has the data, is away. */
+/** Two of three nodes lose their disks while the third, which has the data, is down. */
 function lastCopy(driver: ScenarioDriver): void {
   const [survivor, ...wiped] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -341,7 +341,7 @@ function lastCopy(driver: ScenarioDriver): void {
   driver.world.start(survivor);
   driver.elapse(5_000);
   driver.expect(haveNoVote(), 'the empty nodes have no vote when it is back');
-  driver.expect(survivor.durable.last === last, 'the last copy is whole');
+  driver.expect(survivor.durable.last === last, 'the last copy is intact');
 }
 
 export const DISK_SCENARIOS: readonly Scenario[] = [

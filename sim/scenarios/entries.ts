@@ -1,7 +1,6 @@
 import type { NodeMessage } from '../../src/peers/codec.ts';
 import type { SimNode } from '../sim-node.ts';
 
-/** The last entry of a node's log. */
 export function lastIndexOf({ raft }: SimNode): number {
   return raft?.state.log.last.index ?? 0;
 }
@@ -15,6 +14,6 @@ export function hasEntriesAfter(message: NodeMessage, index: number): boolean {
   return isAppend(message) && message.entries.some(entry => entry.index > index);
 }
 
-/** The files of the log, and the file of the votes, in a data directory. */
+/** The files of the log, and the vote file, in a data directory. */
 export const isLogFile = (path: string): boolean => path.includes('/log/');
 export const isVoteFile = (path: string): boolean => path.includes('/vote');

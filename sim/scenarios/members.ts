@@ -2,7 +2,7 @@ import { isEstablished, type Scenario, type ScenarioDriver } from '../scenario-d
 import type { SimNode } from '../sim-node.ts';
 import { hasEntriesAfter, isAppend, lastIndexOf } from './entries.ts';
 
-/** Milliseconds in which a leader that can commit something does so, and its farewell to who is removed. */
+/** Long enough for a leader to commit what it can, and to notify a removed node. */
 const COMMIT_WAIT_MS = 500;
 const REMOVAL_GRACE_MS = 3_000;
 
@@ -10,7 +10,7 @@ function isMember(node: SimNode, observer: SimNode): boolean {
   return Object.hasOwn(observer.raft?.state.configuration.nodes ?? {}, node.id);
 }
 
-/** A learner has all there is, and the other voter has not: that is no majority of two voters. */
+/** A learner has every entry and the other voter does not. That is not a majority of two voters. */
 function learnerDoesNotCount(driver: ScenarioDriver): void {
   const [leader, other] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -19,13 +19,13 @@ function learnerDoesNotCount(driver: ScenarioDriver): void {
   driver.dropMessages((_from, to, message) => to === other.id && isAppend(message));
   const change = driver.set(leader, '/a', 'on one disk that counts');
   driver.elapse(COMMIT_WAIT_MS);
-  driver.expect(change.outcome === undefined, 'the change waits for the other voter');
+  driver.expect(change.outcome === undefined, 'the write waits for the other voter');
   driver.clearFilters();
   driver.expectOk(change, 'the change');
   driver.recover();
 }
 
-/** A learner is cut off for long, with a log as long as any. */
+/** A learner with an up-to-date log is isolated for a long time. */
 function isolatedLearner(driver: ScenarioDriver): void {
   const leader = driver.node(1);
   driver.start();
@@ -39,7 +39,7 @@ function isolatedLearner(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** The old voters all have the joint configuration, and none of the new. */
+/** All old voters have the joint configuration, but none of the new ones. */
 function oldVotersAlone(driver: ScenarioDriver): void {
   const [leader, ...oldVoters] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -59,7 +59,7 @@ function oldVotersAlone(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** The new voters all have the joint configuration, and of the old ones only one. */
+/** All new voters have the joint configuration, but only one of the old ones. */
 function newVotersAlone(driver: ScenarioDriver): void {
   const [leader, ...oldVoters] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -79,7 +79,7 @@ function newVotersAlone(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A new leader cannot know yet what the one before it has committed, and may hold what is about to be lost. */
+/** Before its no-op commits, a new leader cannot know whether its latest configuration is committed. */
 function changeBeforeNoOp(driver: ScenarioDriver): void {
   const [first, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -94,11 +94,11 @@ function changeBeforeNoOp(driver: ScenarioDriver): void {
   );
   driver.clearFilters();
   driver.establishLeader(second);
-  driver.expectOk(driver.changeVoters(second, [second, third]), 'a change behind the no-op');
+  driver.expectOk(driver.changeVoters(second, [second, third]), 'a change after the no-op');
   driver.recover();
 }
 
-/** A change is in the leader's log and nowhere else; another has to wait for it. */
+/** A second membership change must wait while the first is only in the leader's log. */
 function secondChange(driver: ScenarioDriver): void {
   const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -123,7 +123,7 @@ function secondChange(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A leader that is cut off appends a configuration; it is replaced in its log, and counts there no more. */
+/** An isolated leader appends a configuration. Once the entry is truncated, the configuration no longer applies. */
 function truncatedConfiguration(driver: ScenarioDriver): void {
   const [old, newLeader, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -131,19 +131,22 @@ function truncatedConfiguration(driver: ScenarioDriver): void {
   driver.elapse(300);
   driver.isolate(old);
   driver.changeVoters(old, [third]);
-  driver.waitUntil(() => old.raft?.state.configuration.old !== undefined, 'the old leader goes by it');
+  driver.waitUntil(() => old.raft?.state.configuration.old !== undefined, 'the old leader uses it');
   driver.establishLeader(newLeader);
-  driver.expectOk(driver.set(newLeader, '/a', 'kept'), 'a change at the new leader');
+  driver.expectOk(driver.set(newLeader, '/a', 'kept'), 'a write at the new leader');
   driver.healNetwork();
   driver.waitForConvergence();
   driver.establishLeader(old);
-  driver.isolate(third); // by the configuration that is gone, nothing would be committed without this one
-  driver.expectOk(driver.set(old, '/a', 'by a majority of three'), 'a change at the old leader');
-  driver.expect(old.raft?.state.role === 'leader', 'it leads on');
+  driver.isolate(third); // under the truncated configuration, nothing would commit without this node
+  driver.expectOk(driver.set(old, '/a', 'by a majority of three'), 'a write at the old leader');
+  driver.expect(old.raft?.state.role === 'leader', 'it still leads');
   driver.recover();
 }
 
-/** Of the two voters that a leader leaves behind one has what it is to commit: with itself, that would be two of three. */
+/**
+ * A leader removes itself. One of the two remaining voters has the entry, which is a majority only if the leader counts
+ * itself.
+ */
 function removedLeader(driver: ScenarioDriver): void {
   const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -168,11 +171,11 @@ function removedLeader(driver: ScenarioDriver): void {
   );
   const term = second.raft?.state.term;
   driver.elapse(10_000);
-  driver.expect(second.raft?.state.term === term, 'whoever was removed disturbs nobody');
+  driver.expect(second.raft?.state.term === term, 'the removed node causes no election');
   driver.recover();
 }
 
-/** A node that is removed while it is away learns nothing of it; it comes back, and nobody's term or leader changes. */
+/** A node is removed while it is isolated. When it returns, it changes neither the term nor the leader. */
 function removedWhileIsolated(driver: ScenarioDriver): void {
   const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -190,7 +193,7 @@ function removedWhileIsolated(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** Somebody asks for votes while everybody hears a leader, with a log as long as any: nobody helps to depose it. */
+/** A candidate with an up-to-date log requests votes while every node hears the leader. No node helps to depose it. */
 function disruptiveCandidate(driver: ScenarioDriver): void {
   const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -209,7 +212,7 @@ function disruptiveCandidate(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** The leader of a joint configuration dies; whoever is elected by both majorities goes on with the change. */
+/** The leader dies during a joint configuration. The next leader completes the change. */
 function jointFinishedByNewLeader(driver: ScenarioDriver): void {
   const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -231,11 +234,11 @@ function jointFinishedByNewLeader(driver: ScenarioDriver): void {
     () => second.raft?.state.committedConfiguration.old === undefined,
     'the change is finished',
   );
-  driver.expect(!isMember(leader, second), 'the leader that died is a member no more');
+  driver.expect(!isMember(leader, second), 'the leader that died is no longer a member');
   driver.recover();
 }
 
-/** A new leader knows that the joint configuration is committed, and still not what else is: it begins nothing before. */
+/** A new leader knows that the joint configuration is committed, but still waits for its no-op before it leaves it. */
 function jointFinishedAfterNoOp(driver: ScenarioDriver): void {
   const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -263,13 +266,16 @@ function jointFinishedAfterNoOp(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A node is removed, loses its disk, and is added again while it is still seen off: what it had counts no more. */
+/**
+ * A node is removed, loses its disk, and is re-added while the leader still tracks it. Its old progress must be
+ * discarded.
+ */
 function readdedWithoutData(driver: ScenarioDriver): void {
   const leader = driver.node(1);
   driver.start();
   driver.establishLeader(leader);
   const node = driver.joinLearner(leader);
-  driver.expectOk(driver.set(leader, '/a', 'before'), 'a change that the learner gets');
+  driver.expectOk(driver.set(leader, '/a', 'before'), 'a write that the learner gets');
   driver.waitForConvergence();
   driver.expectOk(driver.request(leader, { op: 'remove-node', node: node.id }), 'the removal');
   driver.world.wipe(node);
@@ -279,17 +285,17 @@ function readdedWithoutData(driver: ScenarioDriver): void {
   driver.elapse(COMMIT_WAIT_MS);
   driver.expect(
     (leader.raft?.state.progress.get(id)?.matchIndex ?? 0) === 0,
-    'nothing counts that it has lost',
+    'its lost entries do not count',
   );
   driver.clearFilters();
   driver.waitUntil(
     () => node.raft?.state.applyingIndex === driver.world.ledger.lastIndex,
-    'it is sent everything anew',
+    'it is sent every entry again',
   );
   driver.recover();
 }
 
-/** A change waits for a new voter that is down, and its leader hands over. The client is told that nothing was done. */
+/** A change waits for a new voter that is down, and leadership is transferred. The change fails with a definite error. */
 function changeAbortedOnTransfer(driver: ScenarioDriver): void {
   const [first, second] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -305,11 +311,11 @@ function changeAbortedOnTransfer(driver: ScenarioDriver): void {
   driver.expectOk(driver.request(second, { op: 'transfer-leader', to: first.id }), 'the transfer back');
   driver.world.start(newNode);
   driver.elapse(2_000);
-  driver.expect(first.raft?.state.quorum.has(newNode.id) === false, 'the node is no voter');
+  driver.expect(first.raft?.state.quorum.has(newNode.id) === false, 'the node is not a voter');
   driver.recover();
 }
 
-/** A leader removes a node, and another leader adds it again. When the first leads once more, the node is a member. */
+/** A leader removes a node, and another leader re-adds it. When the first is re-elected, it treats the node as a member. */
 function readdedByAnotherLeader(driver: ScenarioDriver): void {
   const [first, second] = [driver.node(1), driver.node(2)];
   driver.start();
@@ -321,15 +327,15 @@ function readdedByAnotherLeader(driver: ScenarioDriver): void {
   driver.addLearner(second, node);
   driver.expectOk(driver.request(second, { op: 'transfer-leader', to: first.id }), 'the transfer back');
   driver.elapse(REMOVAL_GRACE_MS);
-  driver.expectOk(driver.set(first, '/a', 'for all members'), 'a change');
+  driver.expectOk(driver.set(first, '/a', 'for all members'), 'a write');
   driver.waitUntil(
     () => node.raft?.state.applyingIndex === driver.world.ledger.lastIndex,
-    'the node gets the change',
+    'the node gets the write',
   );
   driver.recover();
 }
 
-/** A leader is removed, and steps down for that. Later it is a member again, and leads as long as any other. */
+/** A leader is removed and steps down. After it is re-added and re-elected, it must not step down again. */
 function removedLeaderReadded(driver: ScenarioDriver): void {
   const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -343,7 +349,7 @@ function removedLeaderReadded(driver: ScenarioDriver): void {
   driver.waitForConvergence();
   driver.establishLeader(leader);
   driver.elapse(COMMIT_WAIT_MS);
-  driver.expect(leader.raft?.state.role === 'leader', 'it leads on');
+  driver.expect(leader.raft?.state.role === 'leader', 'it still leads');
   driver.recover();
 }
 

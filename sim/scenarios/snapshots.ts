@@ -4,7 +4,7 @@ import { LARGE_VALUE_CHARS } from '../sim-client.ts';
 import type { SimNode } from '../sim-node.ts';
 import { isVoteFile, lastIndexOf } from './entries.ts';
 
-/** A log is compacted when it is asked for, and then as far as can be. */
+/** Logs are compacted only on request, and then as far as possible. */
 const MANUAL_COMPACTION = { entries: 100_000, bytes: 67_108_864, tail: 0 } as const;
 
 function compact(driver: ScenarioDriver, node: SimNode): void {
@@ -13,13 +13,13 @@ function compact(driver: ScenarioDriver, node: SimNode): void {
 
 function writeKeys(driver: ScenarioDriver, node: SimNode, count: number): void {
   for (let keyNumber = 1; keyNumber <= count; keyNumber += 1)
-    driver.expectOk(driver.set(node, `/${keyNumber}`, `${keyNumber}`), 'a change');
+    driver.expectOk(driver.set(node, `/${keyNumber}`, `${keyNumber}`), 'a write');
 }
 
-/** Milliseconds after which a leader knows that a node which is cut off takes no part. */
+/** After this the leader considers an isolated node inactive. */
 const INACTIVE_AFTER_MS = 3_000;
 
-/** A leader compacts what a node has yet to get, which goes away in the way given: it will be sent the snapshot. */
+/** Takes a follower away and compacts the entries that it lacks, so that it will need a snapshot. */
 function compactPastFollower(driver: ScenarioDriver, leader: SimNode, disconnect: () => void): void {
   driver.start();
   driver.establishLeader(leader);
@@ -30,7 +30,7 @@ function compactPastFollower(driver: ScenarioDriver, leader: SimNode, disconnect
   compact(driver, leader);
 }
 
-/** The pieces of snapshots that come to a node from now on. */
+/** The chunks of snapshots that come to a node from now on. */
 function recordChunksTo(driver: ScenarioDriver, node: SimNode): NodeMessage[] {
   const chunks: NodeMessage[] = [];
   driver.dropMessages((_from, to, message) => {
@@ -40,7 +40,7 @@ function recordChunksTo(driver: ScenarioDriver, node: SimNode): NodeMessage[] {
   return chunks;
 }
 
-/** The leader has entries that are not committed when it compacts: a snapshot stands for what is applied, no more. */
+/** The leader compacts while it has uncommitted entries. The snapshot covers only applied ones. */
 function uncommittedTail(driver: ScenarioDriver): void {
   const leader = driver.node(1);
   driver.start();
@@ -53,11 +53,14 @@ function uncommittedTail(driver: ScenarioDriver): void {
   compact(driver, leader);
   driver.expect((leader.raft?.state.snapshot.index ?? 0) < lastIndexOf(leader), 'the snapshot leaves it out');
   driver.clearFilters();
-  driver.expectOk(waiting, 'the change that waited');
+  driver.expectOk(waiting, 'the write that waited');
   driver.recover();
 }
 
-/** A log has entries that nobody else has, where the others have long compacted theirs: all of it goes, on the disk too. */
+/**
+ * A node has unreplicated entries at indexes that the others have compacted. The snapshot replaces its whole log, on disk
+ * too.
+ */
 function conflictingLog(driver: ScenarioDriver): void {
   const [old, newLeader] = [driver.node(1), driver.node(2)];
   const { world } = driver;
@@ -66,14 +69,14 @@ function conflictingLog(driver: ScenarioDriver): void {
   driver.elapse(300);
   driver.isolate(old);
   for (let keyNumber = 1; keyNumber <= 5; keyNumber += 1) driver.set(old, '/a', `lost ${keyNumber}`);
-  driver.waitUntil(() => old.durable.last >= 5, 'the old leader writes what nobody gets');
+  driver.waitUntil(() => old.durable.last >= 5, 'the old leader appends unreplicated entries');
   driver.establishLeader(newLeader);
   driver.elapse(INACTIVE_AFTER_MS);
   writeKeys(driver, newLeader, 10);
   compact(driver, newLeader);
   driver.healNetwork();
   driver.waitForConvergence();
-  driver.expect((old.raft?.state.log.base.index ?? 0) > 5, 'the snapshot took the place of its log');
+  driver.expect((old.raft?.state.log.base.index ?? 0) > 5, 'the snapshot replaced its log');
   writeKeys(driver, newLeader, 2);
   driver.waitForConvergence();
   world.kill(old);
@@ -81,7 +84,7 @@ function conflictingLog(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** The power goes when a log has just been compacted, twice in a row: what it no longer has, a snapshot has. */
+/** Power fails right after a compaction, twice in a row. A durable snapshot must cover the removed entries. */
 function powerAfterCompaction(driver: ScenarioDriver): void {
   const { world } = driver;
   const [leader, node] = [driver.node(1), driver.node(2)];
@@ -101,7 +104,7 @@ function powerAfterCompaction(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** The answer to the last piece of a snapshot is lost, so it is sent again to a node that has it already. */
+/** The response to the last chunk is lost, so the snapshot is resent to a node that already has it. */
 function installedTwice(driver: ScenarioDriver): void {
   const [leader, node] = [driver.node(1), driver.node(3)];
   compactPastFollower(driver, leader, () => driver.world.kill(node));
@@ -109,7 +112,7 @@ function installedTwice(driver: ScenarioDriver): void {
   const chunks = recordChunksTo(driver, node);
   driver.dropMessages((from, _to, message) => from === node.id && message.type === 'appended');
   driver.world.start(node);
-  driver.waitUntil(() => node.raft?.state.snapshot.index === index, 'the snapshot has come');
+  driver.waitUntil(() => node.raft?.state.snapshot.index === index, 'the snapshot is installed');
   const firstTransferChunks = chunks.length;
   driver.waitUntil(() => chunks.length > firstTransferChunks + 1, 'it is sent again and again');
   driver.clearFilters();
@@ -118,7 +121,7 @@ function installedTwice(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** While the last of a snapshot is on its way to the disk, another leader brings more by its log. */
+/** While a received snapshot is being synced, another leader's log brings the node past it. */
 function snapshotOvertakenByLog(driver: ScenarioDriver): void {
   const [leader, other, node] = [driver.node(1), driver.node(2), driver.node(3)];
   compactPastFollower(driver, leader, () => driver.isolate(node));
@@ -126,7 +129,7 @@ function snapshotOvertakenByLog(driver: ScenarioDriver): void {
   node.disk.stalls = path => path.includes('/snapshots');
   driver.healNetwork();
   const chunks = recordChunksTo(driver, node);
-  driver.waitUntil(() => chunks.length > 1, 'the snapshot comes');
+  driver.waitUntil(() => chunks.length > 1, 'the snapshot arrives');
   driver.elapse(100);
   driver.expect((node.raft?.state.commitIndex ?? 0) < index, 'the snapshot waits for the disk');
   driver.establishLeader(other);
@@ -137,11 +140,11 @@ function snapshotOvertakenByLog(driver: ScenarioDriver): void {
   );
   node.disk.unstall();
   driver.elapse(300);
-  driver.expect((node.raft?.state.log.base.index ?? 0) < index, 'the snapshot is not taken');
+  driver.expect((node.raft?.state.log.base.index ?? 0) < index, 'the snapshot is not installed');
   driver.recover();
 }
 
-/** What sessions have done goes with the snapshot, to a node that starts from it and to one that is sent it. */
+/** Session results are part of the snapshot, both for a restart and for InstallSnapshot. */
 function sessionsInSnapshot(driver: ScenarioDriver): void {
   const [leader, node] = [driver.node(1), driver.node(3)];
   const { world } = driver;
@@ -151,7 +154,7 @@ function sessionsInSnapshot(driver: ScenarioDriver): void {
   world.kill(node);
   const session = driver.openSession(leader, 3_600);
   const request = { op: 'set', key: '/a', value: 'once', session, seq: 1 } as const;
-  driver.expectOk(driver.request(leader, request), 'a change');
+  driver.expectOk(driver.request(leader, request), 'a write');
   writeKeys(driver, leader, 3);
   compact(driver, leader);
   world.start(node);
@@ -161,12 +164,12 @@ function sessionsInSnapshot(driver: ScenarioDriver): void {
   for (const one of [leader, node]) {
     driver.waitForConvergence();
     driver.establishLeader(one);
-    driver.expectOk(driver.request(one, request), 'the same change again');
+    driver.expectOk(driver.request(one, request), 'the same write again');
   }
   driver.recover();
 }
 
-/** A snapshot of before comes to a node that has gone on: nothing of it is taken. */
+/** A stale snapshot reaches a node that is past it, and is ignored. */
 function staleSnapshot(driver: ScenarioDriver): void {
   const [leader, node] = [driver.node(1), driver.node(3)];
   compactPastFollower(driver, leader, () => driver.world.kill(node));
@@ -184,7 +187,7 @@ function staleSnapshot(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A leader compacts its log several times while two snapshots are on their way: what follows each of them has to stay. */
+/** A leader compacts several times during two snapshot transfers. The entries after each snapshot must be retained. */
 function compactionDuringTransfer(driver: ScenarioDriver): void {
   const [leader, ...nodes] = [driver.node(1), driver.node(4), driver.node(5)];
   compactPastFollower(driver, leader, () => {
@@ -208,7 +211,7 @@ function compactionDuringTransfer(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A node is slow to get what is in the log; returns how far it is when its leader has compacted twice meanwhile. */
+/** Compacts twice while a follower is slow. Returns how far the follower has got. */
 function compactWithSlowFollower(driver: ScenarioDriver, leader: SimNode, node: SimNode): number {
   driver.start();
   driver.establishLeader(leader);
@@ -221,7 +224,7 @@ function compactWithSlowFollower(driver: ScenarioDriver, leader: SimNode, node: 
   return node.raft?.state.log.last.index ?? 0;
 }
 
-/** A node that takes part is sent what it lacks from the log, however often its leader compacts. */
+/** An active follower catches up from the log, however often the leader compacts. */
 function catchUpFromLog(driver: ScenarioDriver): void {
   const [leader, node] = [driver.node(1), driver.node(3)];
   const last = compactWithSlowFollower(driver, leader, node);
@@ -229,11 +232,11 @@ function catchUpFromLog(driver: ScenarioDriver): void {
   driver.clearFilters();
   driver.waitForConvergence();
   driver.expect(node.raft?.state.snapshot.index === 0, 'it needs no snapshot');
-  driver.waitUntil(() => (leader.raft?.state.log.base.index ?? 0) > last, 'then the log is let go');
+  driver.waitUntil(() => (leader.raft?.state.log.base.index ?? 0) > last, 'then the log is compacted');
   driver.recover();
 }
 
-/** A node is away for more than its leader has in memory, and comes back while writes and compaction go on. */
+/** A node misses more than the leader caches, and returns while writes and compaction continue. */
 function catchUpFromLeaderDisk(driver: ScenarioDriver): void {
   const [leader, node] = [driver.node(1), driver.node(3)];
   const { world } = driver;
@@ -286,7 +289,7 @@ function catchUpAfterLeaderRestart(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A node that takes nothing holds no more of its leader's log than a bound. */
+/** The log that is retained for a stalled follower is bounded. */
 function boundedLogRetention(driver: ScenarioDriver): void {
   const [leader, node] = [driver.node(1), driver.node(3)];
   const last = compactWithSlowFollower(driver, leader, node);
@@ -309,7 +312,7 @@ function votersInSnapshot(driver: ScenarioDriver): void {
   );
   compact(driver, leader);
   driver.world.start(away);
-  driver.waitUntil(() => (away.raft?.state.snapshot.index ?? 0) > 0, 'the snapshot has come');
+  driver.waitUntil(() => (away.raft?.state.snapshot.index ?? 0) > 0, 'the snapshot is installed');
   driver.waitForConvergence();
   for (const node of [leader, ...newVoters]) driver.isolate(node);
   driver.elapse(5_000);
@@ -318,7 +321,7 @@ function votersInSnapshot(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A leader that is cut off compacts its log, which ends with a change of the members. That change is lost for ever. */
+/** An isolated leader compacts a log that ends with a membership change, which never commits. */
 function uncommittedConfiguration(driver: ScenarioDriver): void {
   const [old, newLeader, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -344,7 +347,7 @@ function uncommittedConfiguration(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** The disk of a node is slow to store a new term. A snapshot of that term waits, received or made by the node itself. */
+/** A node's disk is slow to store a new term. A snapshot of that term must wait, whether received or local. */
 function termBeforeSnapshot(driver: ScenarioDriver): void {
   const [leader, newLeader, node] = [driver.node(1), driver.node(2), driver.node(3)];
   const { world } = driver;
@@ -360,7 +363,7 @@ function termBeforeSnapshot(driver: ScenarioDriver): void {
     node.disk.stalls = isVoteFile;
     const chunks = recordChunksTo(driver, node);
     world.start(node);
-    if (isReceived) driver.waitUntil(() => chunks.length > 0, 'the snapshot comes');
+    if (isReceived) driver.waitUntil(() => chunks.length > 0, 'the snapshot arrives');
     else {
       driver.waitUntil(
         () => node.raft?.state.lastApplied === lastIndexOf(newLeader),
@@ -374,7 +377,7 @@ function termBeforeSnapshot(driver: ScenarioDriver): void {
   }
 }
 
-/** The network loses most of a snapshot, again and again, and its leader makes a newer one each time. The old one arrives. */
+/** The network keeps dropping chunks while the leader takes newer snapshots. The transfer in progress still completes. */
 function newerSnapshots(driver: ScenarioDriver): void {
   const [leader, node] = [driver.node(1), driver.node(3)];
   compactPastFollower(driver, leader, () => driver.world.kill(node));
@@ -397,7 +400,7 @@ function newerSnapshots(driver: ScenarioDriver): void {
   driver.recover();
 }
 
-/** A node was away for long, and gets a lease with a snapshot. Then it leads, before any entry has told it the time. */
+/** A node gets a lease in a snapshot, and becomes leader before it has applied an entry with the cluster time. */
 function timeInSnapshot(driver: ScenarioDriver): void {
   const [leader, node] = [driver.node(1), driver.node(3)];
   const ttl = 5;
@@ -410,10 +413,10 @@ function timeInSnapshot(driver: ScenarioDriver): void {
   );
   compact(driver, leader);
   driver.world.start(node);
-  driver.waitUntil(() => (node.raft?.state.snapshot.index ?? 0) > 0, 'the snapshot has come');
+  driver.waitUntil(() => (node.raft?.state.snapshot.index ?? 0) > 0, 'the snapshot is installed');
   driver.waitForConvergence();
   driver.expectOk(driver.request(leader, { op: 'transfer-leader', to: node.id }), 'the transfer');
-  driver.waitUntil(() => node.replica?.store.get('/l') === undefined, 'the lease ends', (ttl + 2) * 1_000);
+  driver.waitUntil(() => node.replica?.store.get('/l') === undefined, 'the lease expires', (ttl + 2) * 1_000);
   driver.recover();
 }
 

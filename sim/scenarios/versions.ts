@@ -6,7 +6,6 @@ import type { RequestHandle, Scenario, ScenarioDriver } from '../scenario-driver
 import type { SimNode } from '../sim-node.ts';
 import { hasEntriesAfter, lastIndexOf } from './entries.ts';
 
-/** Starts a node again with another version of the program. */
 function restartWith(driver: ScenarioDriver, node: SimNode, build: Build): void {
   driver.world.kill(node);
   node.build = build;
@@ -24,7 +23,7 @@ function waitForLevel(driver: ScenarioDriver, node: SimNode, level: number): voi
   driver.waitUntil(() => node.replica?.store.level === level, `${node.id} is at level ${level}`);
 }
 
-/** Whoever leads, and whatever it knows itself: what is new waits until the last member was upgraded. */
+/** Whichever node leads, a new operation is rejected until the last member is upgraded. */
 function rollingUpgrade(driver: ScenarioDriver): void {
   const [first, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -33,18 +32,18 @@ function rollingUpgrade(driver: ScenarioDriver): void {
   for (const node of [first, second]) {
     restartWith(driver, node, nextBuild());
     driver.establishLeader(node);
-    driver.expectRejected(put(driver, node, `${node.id} leads`), 'CHANGE_IN_PROGRESS', 'what is new');
-    driver.expectOk(driver.set(node, '/old', node.id), 'what every member knows');
+    driver.expectRejected(put(driver, node, `${node.id} leads`), 'CHANGE_IN_PROGRESS', 'the new operation');
+    driver.expectOk(driver.set(node, '/old', node.id), 'an old operation');
   }
   restartWith(driver, third, nextBuild());
   waitForLevel(driver, third, MAX_FEATURE_LEVEL + 1);
-  driver.expectOk(put(driver, third, 'done'), 'what is new');
+  driver.expectOk(put(driver, third, 'done'), 'the new operation');
   driver.waitForConvergence();
   driver.establishLeader(third);
   driver.recover();
 }
 
-/** A node goes back to the version before, just as the others go on to a level that this one does not know. */
+/** A node is downgraded just as the others move to a feature level that it does not support. */
 function downgradedPastLevel(driver: ScenarioDriver): void {
   const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
   let stopped: SimNode | undefined;
@@ -70,20 +69,17 @@ function downgradedPastLevel(driver: ScenarioDriver): void {
   restartWith(driver, third, CURRENT_BUILD);
   driver.elapse(500);
   appends.release();
-  driver.waitUntil(
-    () => third.durable.last === upgradeIndex,
-    'the third has it, and is back at the version before',
-  );
+  driver.waitUntil(() => third.durable.last === upgradeIndex, 'the third has it, and is downgraded');
   driver.elapse(10);
   heldAcks.release();
   driver.set(leader, '/a', 'told with the step');
   driver.waitUntil(() => stopped === third, 'the node that does not know the level stops');
   restartWith(driver, third, nextBuild());
-  driver.expectOk(put(driver, third, 'done'), 'what is new');
+  driver.expectOk(put(driver, third, 'done'), 'the new operation');
   driver.recover();
 }
 
-/** An operator holds the level at one node. Then no leader raises it, and every node can go back to the version before. */
+/** An operator holds the feature level at one node. No leader raises it, and every node can be downgraded. */
 function heldLevel(driver: ScenarioDriver): void {
   const [first, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
@@ -95,18 +91,22 @@ function heldLevel(driver: ScenarioDriver): void {
   for (const node of [third, first, second]) {
     driver.establishLeader(node);
     driver.elapse(2_000);
-    driver.expectRejected(put(driver, node, `${node.id} leads`), 'CHANGE_IN_PROGRESS', 'what is new');
+    driver.expectRejected(put(driver, node, `${node.id} leads`), 'CHANGE_IN_PROGRESS', 'the new operation');
   }
   for (const node of [first, second, third]) restartWith(driver, node, CURRENT_BUILD);
   driver.establishLeader(first);
-  driver.expectOk(driver.set(first, '/old', 'back'), 'what both versions know');
+  driver.expectOk(driver.set(first, '/old', 'back'), 'an old operation');
   for (const node of [first, second, third]) restartWith(driver, node, nextBuild());
   driver.establishLeader(third);
   driver.elapse(2_000);
-  driver.expectRejected(put(driver, third, 'held'), 'CHANGE_IN_PROGRESS', 'what is new, after the way back');
+  driver.expectRejected(
+    put(driver, third, 'held'),
+    'CHANGE_IN_PROGRESS',
+    'the new operation, after the downgrade',
+  );
   driver.expectOk(driver.request(first, { op: 'hold-level', on: false }), 'the release');
   waitForLevel(driver, third, MAX_FEATURE_LEVEL + 1);
-  driver.expectOk(put(driver, first, 'done'), 'what is new');
+  driver.expectOk(put(driver, first, 'done'), 'the new operation');
   driver.recover();
 }
 

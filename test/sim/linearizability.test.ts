@@ -219,7 +219,7 @@ describe('the linearizability checker', () => {
     ];
     const verdict = checkLinearizable(history, { steps: 1_000 });
     expect(verdict).to.include({ ok: false, isUndecided: true });
-    expect(verdict.ok ? '' : verdict.explanation).to.include('no answer after 1000 steps');
+    expect(verdict.ok ? '' : verdict.explanation).to.include('undecided after 1000 steps');
   });
 
   it('many simultaneous operations without an effect are checked quickly', () => {
