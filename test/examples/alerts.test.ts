@@ -190,7 +190,7 @@ long.describe('examples/alerts.yaml', function () {
 
     beforeEach(async () => {
       const flags = ['--http', '127.0.0.1:0', '--election-timeout', '2000'];
-      world = await World.start({ stage: 8, nodes: 3, folder, verdicts: new Verdicts(), flags });
+      world = await World.start({ stage: 8, nodes: 3, directory: folder, verdicts: new Verdicts(), flags });
       await backUp(world.node('n1'));
     });
     afterEach(() => world.stop(true));

@@ -15,11 +15,10 @@ import { transports } from './transports.ts';
 
 const FULL_PLAN: Plan = { rounds: 5, warmUp: 150, duration: 600, isQuick: false };
 const QUICK_PLAN: Plan = { rounds: 3, warmUp: 50, duration: 150, isQuick: true };
-/** For the forecast: milliseconds that each measurement takes in addition, and that a subject takes to start and stop. */
+/** For the time estimate: the overhead of each measurement, and the time to start and stop a subject. */
 const MEASUREMENT_OVERHEAD_MS = 60;
 const SUBJECT_START_MS = 2_500;
 
-/** Tables that compare with etcd. */
 const ETCD_TABLES = ['etcd', 'open', 'values'];
 
 const USAGE = `usage: npm run bench -- [--quick] [--table NAME,…] [--only WORD,…] [--etcd PATH] [--directory DIR]
@@ -27,15 +26,15 @@ const USAGE = `usage: npm run bench -- [--quick] [--table NAME,…] [--only WORD
        npm run bench -- --beside PROGRAM [--quick] [--only WORD,…]
        npm run bench -- --scale [--keys N] [--directory DIR]
 
-Measures how fast raftline is, beside a plain echo server and beside etcd, if Go or etcd is installed. Every node is a
-process of its own, and syncs to a real disk. The speed of a machine changes from minute to minute, so all servers are
-measured in turns, and what counts is the ratio between them: the median of the rounds, with the lowest and the highest.
+Benchmarks raftline against a plain echo server, and against etcd if Go or etcd is installed. Every node is a separate
+process and syncs to a real disk. A machine's speed varies from minute to minute, so the servers are measured in
+interleaved rounds, and the result is the ratio between them: the median of the rounds, with the minimum and maximum.
 
-  --quick          short and few rounds, for a first look
+  --quick          fewer and shorter rounds
   --table NAME,…   only these tables: limit, etcd, open, values, nodes, security, page, start, replay, logins,
                    snapshots, crowds
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with
-  --etcd PATH      the etcd program to compare with. The default is one that Go builds, or else the one on the path
+  --etcd PATH      the etcd binary to compare with (default: built with Go, or else found on PATH)
   --directory DIR  where the nodes keep their data during the run. It must be on a real disk, or fsync costs nothing
   --json FILE      also writes all results to this file
   --markdown FILE  also writes the tables to this file, as Markdown
@@ -43,9 +42,9 @@ measured in turns, and what counts is the ratio between them: the median of the 
 
 Each of these flags measures something else instead:
 
-  --beside PROGRAM this version beside another one, such as ../before/dist/raftline.cjs. Its tables are beside and
+  --beside PROGRAM compares this version with another one, such as ../before/dist/raftline.cjs. Its tables are beside and
                    beside-values
-  --transports     JSON lines beside gRPC, for clients and between nodes: bytes and requests per second
+  --transports     JSON lines against gRPC, for clients and between nodes: bytes and requests per second
   --scale          a large store: how long a restart, a snapshot and its transfer take. This runs for a few minutes
   --keys N         with --scale: the number of keys (default 1000000)
 `;
@@ -55,12 +54,11 @@ interface Flags {
   readonly only: readonly string[] | undefined;
 }
 
-/** The tables and rows that were asked for. */
 function selectTables(all: readonly Table[], { tables, only }: Flags): Table[] {
   const names = [...all, ...FIGURES].map(({ name }) => name);
   for (const name of tables ?? []) {
     if (!names.includes(name))
-      throw new Error(`there is no table ${name}; --table takes ${names.join(', ')}`);
+      throw new Error(`unknown table "${name}"; expected one of ${names.join(', ')}`);
   }
   return all
     .filter(({ name }) => tables === undefined || tables.includes(name))
@@ -75,12 +73,11 @@ function selectRows({ rows }: Table, only: readonly string[] | undefined): Table
   return rows.filter(({ name }) => needed.has(name));
 }
 
-/** The figures that were asked for. They have no rows, so `--only` leaves them out. */
+/** Figures have no rows, so `--only` excludes them. */
 function selectFigures({ tables, only }: Flags): readonly Figure[] {
   return only === undefined ? FIGURES.filter(({ name }) => tables?.includes(name) ?? true) : [];
 }
 
-/** The seconds that the whole run will take. */
 function estimateSeconds(
   tables: readonly Table[],
   figures: readonly Figure[],
@@ -132,7 +129,7 @@ async function main(): Promise<void> {
     values.beside === undefined && (flags.tables?.some(name => ETCD_TABLES.includes(name)) ?? true);
   const etcd = needsEtcd ? findEtcd(values.etcd) : undefined;
   if (needsEtcd && etcd === undefined && values.etcd !== undefined)
-    throw new Error(`--etcd ${values.etcd}: this program is not etcd`);
+    throw new Error(`--etcd ${values.etcd}: not an etcd binary`);
   const baselineProgram = values.beside;
   const comparisonTables =
     baselineProgram === undefined
@@ -152,7 +149,7 @@ async function main(): Promise<void> {
     describeDisk(directory),
     etcd === undefined
       ? 'without etcd'
-      : `etcd ${etcd.version}, asked by its ${etcd.hasGoClient ? 'own Go client' : 'Node client'}`,
+      : `etcd ${etcd.version}, driven by its ${etcd.hasGoClient ? 'own Go client' : 'Node client'}`,
     `medians of ${plan.rounds} rounds of ${plan.duration} ms`,
   ];
   console.log(machine.join('\n'));

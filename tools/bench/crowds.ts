@@ -6,7 +6,6 @@ import { ByteCounter } from './byte-counter.ts';
 import { withNode } from './one-node.ts';
 import { echo } from './subjects.ts';
 
-/** Requests at the same time, while a store is prepared. */
 const SETUP_CONCURRENCY = 500;
 /** File descriptors that a process needs besides those of its clients. */
 const RESERVED_DESCRIPTORS = 1_000;
@@ -32,12 +31,12 @@ export function measureSessions(directory: string, clients: number, writes: numb
   });
 }
 
-/** The number of connections that the processes of this machine can open, at most `most`. */
+/** The number of connections that the descriptor limit allows, capped at `max`. */
 export function possibleConnections(max: number): number {
   return Math.min(max, (availableDescriptors() ?? Number.POSITIVE_INFINITY) - RESERVED_DESCRIPTORS);
 }
 
-/** The seconds until so many clients have an answer that connect at the same time: to a node, and to a bare server. */
+/** Seconds until all of `count` simultaneously connecting clients have a reply, from a node and from a bare server. */
 export async function measureConnections(
   directory: string,
   count: number,
@@ -70,7 +69,7 @@ async function connectAll(serverAddress: string, count: number): Promise<number>
   }
 }
 
-/** The longest time in milliseconds that a write of another client takes while so many leases end. */
+/** The worst write latency in milliseconds while `count` leases expire. */
 export function measureLeases(directory: string, count: number): Promise<number> {
   return withNode(directory, [], async client => {
     const grant = async (ttl: number) => {
@@ -83,7 +82,7 @@ export function measureLeases(directory: string, count: number): Promise<number>
       return (performance.now() - startedAt) / 1_000;
     };
     await batch(1);
-    // All leases end at the same time, so the last must be granted long before that.
+    // All leases expire together, so the last must be granted well before then.
     const ttlSeconds = 10 + (2 * (await batch(1)) * count) / SETUP_CONCURRENCY;
     const end = performance.now() + ttlSeconds * 1_000;
     for (let granted = 0; granted < count; granted += SETUP_CONCURRENCY)
@@ -103,7 +102,7 @@ export function measureLeases(directory: string, count: number): Promise<number>
   });
 }
 
-/** The bytes between the next client and its node when it gets a lock for which so many wait. */
+/** The bytes that the next waiter exchanges with its node when it acquires a contended lock. */
 export function measureHandover(directory: string, waiterCount: number): Promise<number> {
   return withNode(directory, [], async (client, node) => {
     const counter = new ByteCounter();
@@ -130,7 +129,7 @@ export function measureHandover(directory: string, waiterCount: number): Promise
   });
 }
 
-/** Adds places to the queue of the lock, as clients that wait have them. */
+/** Adds entries to the lock's queue, as waiting clients would. */
 async function enqueueWaiters(client: Client, count: number): Promise<void> {
   const { lease } = await client.grant(600);
   const queueEntries = Array.from({ length: count }, (_, index) =>

@@ -29,7 +29,7 @@ const FILE_SYSTEM_NAMES: ReadonlyMap<number, string> = new Map([
 const IN_MEMORY_FILE_SYSTEMS: ReadonlySet<string> = new Set(['tmpfs', 'ramfs']);
 const SYNC_SAMPLES = 50;
 
-/** Creates a directory for the data, beside the build by default: the system's temporary folder may be in memory. */
+/** Creates a data directory, by default inside the project, because the system's temporary directory may be in memory. */
 export function makeDirectory(parent: string | undefined): string {
   const parentDir = parent ?? fileURLToPath(new URL('../../../.raftline', import.meta.url));
   mkdirSync(parentDir, { recursive: true });

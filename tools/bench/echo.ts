@@ -7,9 +7,9 @@ import { valueOfSize } from './requests.ts';
 disablePretenuring();
 
 /**
- * The bare limit of line-delimited JSON over TCP on this platform. This server parses each line, and answers with the same
- * fields and the same number of bytes as a real node. It has no checks, no store and no limits. So the ratio to a real node
- * shows what those cost.
+ * The upper bound for line-delimited JSON over TCP on this platform. This server parses each line, and replies with the
+ * same fields and size as a real node. It has no validation, store or limits, so the ratio to a real node shows what
+ * those cost.
  */
 const server = createServer({ noDelay: true }, socket => {
   let partialLine = '';
@@ -44,9 +44,9 @@ function replyTo({ op, id, key }: Request): object {
   return { id, ok: true, rev: 123_456, key, value: VALUE, create: 12_345, mod: 123_456, version: 12 };
 }
 
-// Its standard input closes when the process that started it ends. Then this process ends, too.
+// Exits with the parent process, which closes standard input.
 process.stdin.on('end', () => process.exit(0)).resume();
-// Node.js would queue 511 new connections, and a client beyond that tries again only after a second.
+// The default backlog is 511, and a client beyond it retries only after a second.
 server.listen({ port: 0, host: '127.0.0.1', backlog: LISTEN_BACKLOG }, () => {
   const address = server.address();
   if (typeof address === 'object' && address !== null) console.log(`listens on 127.0.0.1:${address.port}`);

@@ -5,10 +5,9 @@ import { fileURLToPath } from 'node:url';
 import { freePorts } from './ports.ts';
 import { Daemon, type RunningSubject } from './processes.ts';
 
-/** Milliseconds that a cluster has to elect a leader. */
 const ELECTION_TIMEOUT_MS = 30_000;
 
-/** An etcd program, and the version that it says it is. */
+/** An etcd binary and its version. */
 export interface Etcd {
   readonly program: string;
   readonly version: string;
@@ -21,8 +20,8 @@ const GO_MODULE = 'tools/bench/etcd-load';
 const ETCD_SERVER_PACKAGE = 'go.etcd.io/etcd/server/v3';
 
 /**
- * Finds the etcd to compare with: the program at this path, or else one that Go builds, or else the one that the shell finds.
- * Returns undefined if there is none. The first build takes minutes, and needs the network.
+ * Finds the etcd to compare with: the binary at this path, one built with Go, or the one on PATH. Returns undefined if
+ * there is none. The first build takes minutes, and needs the network.
  */
 export function findEtcd(program?: string): Etcd | undefined {
   const hasGoClient = buildWithGo(GO_MODULE, '.', 'etcd-load') !== undefined;
@@ -40,11 +39,10 @@ function etcdAt(program: string, hasGoClient: boolean): Etcd | undefined {
 
 const goOutput = (name: string) => fileURLToPath(new URL(`../../../.raftline/go/${name}`, import.meta.url));
 
-/** The program of the load generator with etcd's own Go client. */
 export const ETCD_LOAD_PROGRAM = goOutput('etcd-load');
 
 /**
- * Builds a package that is in the Go module in this folder, or that the module requires. Returns the path of the program, or
+ * Builds a package that is in the Go module in this directory, or that the module requires. Returns the path of the program, or
  * undefined if it cannot be built.
  */
 export function buildWithGo(moduleDir: string, source: string, name: string): string | undefined {
@@ -58,14 +56,12 @@ export function buildWithGo(moduleDir: string, source: string, name: string): st
   return undefined;
 }
 
-/** A node of an etcd cluster. */
 export interface EtcdNode {
   /** The address for clients, as `127.0.0.1:2379`. */
   readonly address: string;
   readonly process: Daemon;
 }
 
-/** A running etcd cluster. */
 export interface EtcdCluster extends RunningSubject {
   readonly nodes: readonly EtcdNode[];
   /** Waits until all nodes agree on a leader. */

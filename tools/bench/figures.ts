@@ -12,7 +12,7 @@ import { measureCompaction, measureSnapshots } from './snapshots.ts';
 import { measureStandstill } from './standstill.ts';
 import { measureStart } from './start.ts';
 
-/** One measured number, with its goal in words. */
+/** One measured number, with a description of its goal. */
 export interface FigureLine {
   readonly name: string;
   readonly value: Spread;
@@ -22,12 +22,11 @@ export interface FigureLine {
   readonly goal?: string;
 }
 
-/** Something that is measured once in a run, and not under a load like the rows of a table. */
+/** A standalone measurement, as opposed to a table row under load. */
 export interface Figure {
   readonly name: string;
   readonly title: string;
   readonly about: string;
-  /** Roughly the milliseconds that the measurement takes. */
   readonly estimateMs: (isQuick: boolean) => number;
   readonly measure: (directory: string, isQuick: boolean) => Promise<readonly FigureLine[]>;
 }
@@ -41,7 +40,7 @@ const start: Figure = {
   name: 'start',
   title: 'Start',
   about:
-    'The time from the start of a process until it listens: a node with an empty directory, beside a bare Node.js server.',
+    'The time from the start of a process until it listens: a node with an empty directory, compared with a bare Node.js server.',
   estimateMs: isQuick => (isQuick ? 1_500 : 5_000),
   async measure(directory, isQuick) {
     const { bare, node, above } = await measureStart(directory, isQuick ? 5 : 15);
@@ -71,15 +70,14 @@ const replay: Figure = {
 const logins: Figure = {
   name: 'logins',
   title: 'A flood of wrong passwords',
-  about:
-    'The 99th percentile of the time that a change takes, without and beside 100 connections that guess passwords.',
+  about: 'The 99th percentile of write latency, without and with 100 connections that guess passwords.',
   estimateMs: isQuick => (isQuick ? 5_000 : 12_000),
   async measure(directory, isQuick) {
     const { quiet, flooded } = await measureLogins(directory, isQuick ? 3 : 9);
     const inMs = { unit: 'ms', digits: 1 };
     return [
       { name: 'without', value: quiet, ...inMs },
-      { name: 'beside the flood', value: flooded, ...inMs, goal: 'at most twice as long' },
+      { name: 'during the flood', value: flooded, ...inMs, goal: 'at most twice as long' },
     ];
   },
 };
@@ -89,15 +87,15 @@ const snapshots: Figure = {
   title: 'Writes during a snapshot',
   about:
     'One node and 64 callers. The median latency while a snapshot is written, divided by that just before, and the longest ' +
-    'time without any answer.',
+    'time without any reply.',
   estimateMs: isQuick => (isQuick ? 25_000 : 130_000),
   async measure(directory, isQuick) {
     const stores = [
-      { keys: isQuick ? 2_000 : 5_000, size: 10_000, words: 'values of 10 KB' },
-      { keys: isQuick ? 50_000 : 1_000_000, size: 100, words: 'small values' },
+      { keys: isQuick ? 2_000 : 5_000, size: 10_000, label: 'values of 10 KB' },
+      { keys: isQuick ? 50_000 : 1_000_000, size: 100, label: 'small values' },
     ];
     const lines: FigureLine[] = [];
-    for (const { words: label, ...store } of stores) {
+    for (const { label, ...store } of stores) {
       const measured = await measureSnapshots(directory, { ...store, rounds: isQuick ? 3 : 5 });
       const name = `${store.keys.toLocaleString('en')} keys, ${label}`;
       const inMs = { unit: 'ms', digits: 1 };
@@ -111,17 +109,17 @@ const snapshots: Figure = {
     lines.push({ name: 'a program that only computes: pause', value: standstill, unit: 'ms', digits: 1 });
     const compactionRatio = await measureCompaction(directory, isQuick ? 4_000 : 8_000, 3);
     const goal = 'at least 0.95';
-    const name = '1,000 keys of 1 KB: rate, beside a node without snapshots';
+    const name = '1,000 keys of 1 KB: rate, relative to a node without snapshots';
     return [...lines, { name, value: compactionRatio, unit: '×', digits: 2, goal }];
   },
 };
 
 const crowds: Figure = {
   name: 'crowds',
-  title: 'Many at the same time',
+  title: 'Many clients, leases and waiters',
   about:
     'One node. What it keeps for a client that overwrites a few keys, how long clients take to connect at once, how long a ' +
-    'write waits while many leases end, and the bytes with which the next client gets a lock.',
+    'write waits while many leases expire, and the bytes with which the next client gets a lock.',
   estimateMs: isQuick => (isQuick ? 90_000 : 180_000),
   async measure(directory, isQuick) {
     const rounds = isQuick ? 1 : 3;
@@ -160,7 +158,7 @@ const crowds: Figure = {
         digits: 2,
       },
       {
-        name: `a write while ${formatCount(leases)} leases end`,
+        name: `a write while ${formatCount(leases)} leases expire`,
         value: leaseExpiry,
         unit: 'ms',
         digits: 1,

@@ -10,13 +10,13 @@ export class LoadGenerators {
   readonly #processes = new Map<ClientKind, ChildProcess>();
 
   async run(task: Task): Promise<LoadResult> {
-    const reply = await this.#send(task.way, { run: task });
+    const reply = await this.#send(task.clientKind, { run: task });
     if (reply === undefined) throw new Error('the load generator returned no measurement');
     return reply;
   }
 
   async prepare(task: Task): Promise<void> {
-    await this.#send(task.way, { prepare: task });
+    await this.#send(task.clientKind, { prepare: task });
   }
 
   async stop(): Promise<void> {
@@ -29,11 +29,11 @@ export class LoadGenerators {
     }
   }
 
-  /** Sends an order, and resolves with the answer. Rejects if the process ends. */
+  /** Sends a command, and resolves with the reply. Rejects if the process exits. */
   #send(clientKind: ClientKind, command: GeneratorCommand): Promise<LoadResult | undefined> {
     const child = this.#processFor(clientKind);
     return new Promise((resolve, reject) => {
-      const onExit = (code: number | null) => reject(new Error(`the load generator ended with ${code}`));
+      const onExit = (code: number | null) => reject(new Error(`the load generator exited with ${code}`));
       child.once('exit', onExit);
       child.once('message', (reply: GeneratorReply) => {
         child.off('exit', onExit);
@@ -55,7 +55,7 @@ export class LoadGenerators {
   }
 }
 
-/** Starts the load generator that is written in Go. Its orders and answers are lines of JSON. */
+/** Starts the Go load generator, which speaks JSON lines. */
 function startGo(): ChildProcess {
   const child = spawn(ETCD_LOAD_PROGRAM, { stdio: ['pipe', 'pipe', 'inherit'] });
   createInterface(child.stdout).on('line', line => child.emit('message', JSON.parse(line)));

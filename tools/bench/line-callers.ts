@@ -5,7 +5,6 @@ import type { Histogram } from './histogram.ts';
 import { type Callers, requestLines, type Task } from './requests.ts';
 
 const NEWLINE = 0x0a;
-/** Milliseconds that a server has to answer the first request. */
 const FIRST_REPLY_TIMEOUT_MS = 10_000;
 
 /**
@@ -97,7 +96,7 @@ class LineCaller {
     });
   }
 
-  /** Sends a first request, and waits for the reply. If there is none, `fault` says why. */
+  /** Sends a first request, and waits for the reply. If there is none, `failure` says why. */
   checkReady(): Promise<void> {
     return new Promise(resolve => {
       const timer = setTimeout(() => {

@@ -4,10 +4,12 @@ import { openPromiseCallers, writeAll } from './promise-callers.ts';
 import type { Callers, GeneratorCommand, GeneratorReply, LoadResult, Task } from './requests.ts';
 
 async function run(task: Task): Promise<LoadResult> {
-  const { way, rate, warmUp, duration } = task;
+  const { clientKind, rate, warmUp, duration } = task;
   const latencies = new Histogram();
   const callers =
-    way === 'lines' ? await openLineCallers(task, latencies) : await openPromiseCallers(task, latencies);
+    clientKind === 'lines'
+      ? await openLineCallers(task, latencies)
+      : await openPromiseCallers(task, latencies);
   if (rate === undefined) callers.start();
   const pacer = rate === undefined ? undefined : startPacer(rate, callers);
   await pause(warmUp);
@@ -27,7 +29,7 @@ async function run(task: Task): Promise<LoadResult> {
   };
   clearInterval(pacer);
   await callers.stop();
-  if (result.opsPerSecond === 0) throw new Error(`${task.address} answered nothing in ${duration} ms`);
+  if (result.opsPerSecond === 0) throw new Error(`${task.address} completed no request in ${duration} ms`);
   return result;
 }
 

@@ -9,16 +9,15 @@ import { freePorts } from './ports.ts';
 /** Connections that guess passwords, and the users whose passwords they guess. */
 const ATTACKER_COUNT = 100;
 const USER_COUNT = 5;
-/** Changes in one round. */
 const WRITES_PER_ROUND = 200;
 
-/** The 99th percentiles of the time that a change takes, in milliseconds. */
+/** The 99th percentiles of write latency, in milliseconds. */
 export interface LoginMeasurement {
   readonly quiet: Spread;
   readonly flooded: Spread;
 }
 
-/** Measures the changes of one client, with and without a flood of wrong passwords on other connections. */
+/** Measures the writes of one client, with and without a flood of wrong passwords on other connections. */
 export async function measureLogins(directory: string, rounds: number): Promise<LoginMeasurement> {
   const [port] = await freePorts(1);
   const address = `127.0.0.1:${port}`;

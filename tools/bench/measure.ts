@@ -8,7 +8,6 @@ export interface Plan {
   /** Milliseconds of load before each measurement, and during it. */
   readonly warmUp: number;
   readonly duration: number;
-  /** Whether `--quick` was given. */
   readonly isQuick: boolean;
 }
 
@@ -32,7 +31,7 @@ export interface Measurement extends Load {
   readonly p50: number;
   readonly p99: number;
   readonly p999: number;
-  /** The processor time of the server's processes and of the load generator, as a share of one processor. */
+  /** The CPU time of the server's processes and of the load generator, as a share of one CPU. */
   readonly serverCpu: number;
   readonly loadCpu: number;
 }
@@ -40,7 +39,7 @@ export interface Measurement extends Load {
 /** The load of the warm-up: enough that V8 compiles all code, and low enough that some requests arrive alone. */
 const WARM_UP_LOAD: Load = { callers: 16, depth: 1 };
 
-/** With values of this many characters, all callers may wait longer for their first answer than a quick round takes. */
+/** With values of this many characters, all callers may wait longer for their first reply than a quick round takes. */
 const LARGE_VALUE_CHARS = 65_536;
 const MIN_LARGE_VALUE_DURATION_MS = 600;
 
@@ -94,16 +93,16 @@ class Bench {
 
   #subjectFor(row: Row): RunningSubject {
     const subject = this.#running.get(row.subject.name);
-    if (subject === undefined) throw new Error(`${row.subject.name} does not run`);
+    if (subject === undefined) throw new Error(`${row.subject.name} is not running`);
     return subject;
   }
 
   #taskFor(row: Row, { callers, depth }: Load): Task {
-    const { way, op, size } = row;
+    const { clientKind, op, size } = row;
     const { warmUp, duration: defaultDuration } = this.#plan;
     const duration =
       size < LARGE_VALUE_CHARS ? defaultDuration : Math.max(defaultDuration, MIN_LARGE_VALUE_DURATION_MS);
-    return { address: this.#subjectFor(row).address, way, op, size, callers, depth, warmUp, duration };
+    return { address: this.#subjectFor(row).address, clientKind, op, size, callers, depth, warmUp, duration };
   }
 
   /** Writes the keys that will be read, and warms up every server. */

@@ -4,7 +4,7 @@ import { NodeProcess } from '../../lab/cluster/node-process.ts';
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { freePorts } from './ports.ts';
 
-/** Milliseconds that a request may take on a busy machine. */
+/** Generous, for a busy machine. */
 const REQUEST_TIMEOUT_MS = 120_000;
 
 /** Starts one node and a client of it, and stops both after use. */
@@ -20,7 +20,7 @@ export async function withNode<T>(
   await node.start();
   const client = connect(address, { timeout: REQUEST_TIMEOUT_MS });
   try {
-    // A new cluster begins at the lowest level. Clients that connect from here on use all that the nodes can do.
+    // A new cluster starts at the lowest feature level. Clients that connect from here on use every feature.
     while ((await client.status()).level !== MAX_FEATURE_LEVEL)
       await new Promise(resolve => setTimeout(resolve, 20));
     return await use(client, node);

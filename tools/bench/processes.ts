@@ -10,12 +10,11 @@ export interface RunningSubject {
   stop(): Promise<void>;
 }
 
-/** Milliseconds that a process has to start, and to stop. */
 const STOP_TIMEOUT_MS = 30_000;
-/** Linux counts processor time in ticks. This is their number in a second. */
+/** Linux counts CPU time in ticks. This is their number in a second. */
 const TICKS_PER_SECOND = 100;
 
-/** The processor time of these processes so far, in milliseconds; NaN if the system does not report it. */
+/** The CPU time of these processes so far, in milliseconds; NaN if the system does not report it. */
 export function cpuTimeMs(pids: readonly number[]): number {
   try {
     let ticks = 0;
@@ -39,7 +38,7 @@ export async function startProcess(
 ): Promise<{ child: ChildProcess; line: string }> {
   const child = spawn(command, args, { stdio: ['pipe', 'pipe', 'inherit'], ...options });
   const failed = Promise.race([
-    once(child, 'exit').then(([code]) => Promise.reject(new Error(`${command} ended with ${code}`))),
+    once(child, 'exit').then(([code]) => Promise.reject(new Error(`${command} exited with ${code}`))),
     once(child, 'error').then(([error]) => Promise.reject(error)),
   ]);
   const line = await Promise.race([firstLine(child), failed]);
@@ -70,7 +69,7 @@ export async function stopProcess(child: ChildProcess): Promise<void> {
 const GUARD_SCRIPT = `"$0" "$@" >&2 & pid=$!; echo $pid; read -r _; exec >/dev/null 2>&1
 kill $pid; (sleep 20; kill -9 $pid) & wait $pid; kill $!`;
 
-/** A server of others, which knows nothing of the process that started it. It ends with this process all the same. */
+/** A third-party server. It does not watch its parent, so a guard script stops it when this process exits. */
 export class Daemon {
   readonly #command: string;
   readonly #args: readonly string[];
@@ -102,7 +101,6 @@ export class Daemon {
     this.#pid = Number(line);
   }
 
-  /** Ends the process with SIGKILL, so that it cannot react. */
   async kill(): Promise<void> {
     process.kill(this.#pid, 'SIGKILL');
     await this.stop();
@@ -114,6 +112,6 @@ export class Daemon {
 }
 
 export interface DaemonOptions extends Pick<SpawnOptions, 'cwd' | 'env' | 'uid' | 'gid'> {
-  /** The file that gets what the program prints. Without it, the output is lost. */
+  /** The file for the program's output. Without it, the output is discarded. */
   readonly log?: string;
 }

@@ -11,22 +11,22 @@ interface PromiseClient {
   set(key: string, value: string): Promise<unknown>;
 }
 
-/** One client for each server, kept until this process ends, as in a real program. */
+/** One client for each server, kept until this process exits, as in a real program. */
 const clients = new Map<string, PromiseClient>();
 
-function clientOf({ way, address }: Pick<Task, 'way' | 'address'>): PromiseClient {
-  const name = `${way} ${address}`;
+function clientOf({ clientKind, address }: Pick<Task, 'clientKind' | 'address'>): PromiseClient {
+  const name = `${clientKind} ${address}`;
   const cached = clients.get(name);
   if (cached !== undefined) return cached;
-  const client = way === 'etcd3' ? connectEtcd3(address) : connectRaftline(way, address);
+  const client = clientKind === 'etcd3' ? connectEtcd3(address) : connectRaftline(clientKind, address);
   clients.set(name, client);
   return client;
 }
 
-function connectRaftline(way: ClientKind, address: string): PromiseClient {
+function connectRaftline(clientKind: ClientKind, address: string): PromiseClient {
   const caPath = address.startsWith('raftlines:') ? process.env[CA_PATH_ENV] : undefined;
-  const client = connect(way === 'grpc' ? `grpc://${address}` : address, {
-    session: way !== 'unnumbered',
+  const client = connect(clientKind === 'grpc' ? `grpc://${address}` : address, {
+    session: clientKind !== 'unnumbered',
     ...(caPath !== undefined && { tls: { ca: readFileSync(caPath) } }),
   });
   return {
@@ -47,8 +47,8 @@ function connectEtcd3(address: string): PromiseClient {
 const WRITER_COUNT = 64;
 
 /** Writes every key once, for the reads that follow. */
-export async function writeAll({ way, address, size }: Task): Promise<void> {
-  const client = clientOf({ way: way === 'lines' ? 'raftline' : way, address });
+export async function writeAll({ clientKind, address, size }: Task): Promise<void> {
+  const client = clientOf({ clientKind: clientKind === 'lines' ? 'raftline' : clientKind, address });
   const keys = keysOf(size).values();
   const writer = async () => {
     for (const key of keys) await client.set(key, valueOfSize(size));
@@ -61,7 +61,7 @@ export async function openPromiseCallers(task: Task, latencies: Histogram): Prom
   const client = clientOf(task);
   const key = keysOf(task.size)[0] ?? '';
   if (task.op === 'get' && (await client.get(key)) !== valueOfSize(task.size)) {
-    throw new Error(`${task.way} read another value from ${key} than it wrote`);
+    throw new Error(`${task.clientKind} read another value from ${key} than it wrote`);
   }
   return new PromiseCallers(client, task, latencies);
 }

@@ -8,7 +8,6 @@ import { keysOf, valueOfSize } from './requests.ts';
 
 /** Entries that are written to the journal together. */
 const BATCH_SIZE = 1_000;
-/** Characters of a value. */
 const VALUE_CHARS = 100;
 
 /** How fast a node reads, checks and parses its log when it starts. */

@@ -2,13 +2,12 @@ import type { FigureLine, MeasuredFigure } from './figures.ts';
 import type { Measurement, Spread } from './measure.ts';
 import type { Load, Table } from './tables.ts';
 
-/** A table with its results. */
 export interface MeasuredTable {
   readonly table: Table;
   readonly measurements: readonly Measurement[];
 }
 
-/** If a load generator uses more of a processor than this, it may be the bottleneck itself. */
+/** If a load generator uses more of a CPU than this, it may be the bottleneck itself. */
 const MAX_LOAD_CPU_SHARE = 0.95;
 
 const COLUMNS: readonly (readonly [string, number])[] = [
@@ -39,7 +38,6 @@ function ratio(number: number): string {
 
 const formatRange = ({ least, most }: Spread) => `${ratio(least)}…${ratio(most)}`;
 
-/** Describes a load. */
 function describeLoad({ callers, depth, share }: Load): string {
   if (share !== undefined) return `${callers} callers, at a fixed rate`;
   if (depth > 1) return `${callers} × ${depth} pipelined`;

@@ -27,10 +27,9 @@ export function requestLines(op: Operation, size: number): string[] {
  */
 export type ClientKind = 'lines' | 'raftline' | 'unnumbered' | 'grpc' | 'etcd3' | 'etcd-go';
 
-/** A measurement that a load generator carries out. */
 export interface Task {
   readonly address: string;
-  readonly way: ClientKind;
+  readonly clientKind: ClientKind;
   readonly op: Operation;
   /** Characters of a value. */
   readonly size: number;
@@ -44,7 +43,7 @@ export interface Task {
   readonly duration: number;
 }
 
-/** The result. Latencies are in milliseconds. `cpu` is the share of one processor that the load generator used. */
+/** The result. Latencies are in milliseconds. `cpu` is the share of one CPU that the load generator used. */
 export interface LoadResult {
   readonly opsPerSecond: number;
   readonly p50: number;
@@ -63,10 +62,9 @@ export interface Callers {
   stop(): Promise<void>;
 }
 
-/** An order to a load generator: to measure, or to write all keys for the reads that follow. */
+/** Measure, or write all keys for the reads that follow. */
 export type GeneratorCommand = { readonly run: Task } | { readonly prepare: Task };
 
-/** The answer to an order. */
 export type GeneratorReply = { readonly seen?: LoadResult } | { readonly error: string };
 
 /** The environment variable with the path of the CA certificate. Load generators need it for nodes with TLS. */

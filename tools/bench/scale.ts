@@ -8,11 +8,9 @@ import { describeDisk, makeDirectory } from './disk.ts';
 import { freePorts } from './ports.ts';
 import type { ProcessStats } from './scale-node.ts';
 
-/** Bytes of a value. */
 const VALUE_BYTES = 100;
 /** Pending requests while the store is filled. */
 const FILL_CONCURRENCY = 2_048;
-/** Milliseconds that the bench waits for each condition. */
 const TIMEOUT_MS = 180_000;
 /** A limit so high that no node compacts its log by itself. The bench asks for each snapshot. */
 const NO_COMPACTION_LIMIT = 1e12;
@@ -22,9 +20,8 @@ export interface ScaleOptions {
   readonly directory: string | undefined;
 }
 
-/** One row of the table. */
 interface Row {
-  readonly what: string;
+  readonly label: string;
   readonly seconds: number;
   readonly rate: number;
   /** The longest stall of the event loop: at the node that did the work, and at the leader if that is another node. */
@@ -143,7 +140,7 @@ class ScaleBench {
 
   #node(index: number): Node {
     const node = this.#nodes[index];
-    if (node === undefined) throw new Error('there is no such node');
+    if (node === undefined) throw new Error('unknown node');
     return node;
   }
 
@@ -178,7 +175,7 @@ class ScaleBench {
     const { stall } = await node.processStats();
     const leaderStall = leader === undefined ? undefined : (await leader.processStats()).stall;
     const row = {
-      what: label,
+      label,
       seconds,
       rate: this.#keys / seconds,
       stall,
@@ -246,7 +243,7 @@ function pad(cell: string, width: number): string {
   return width < 0 ? cell.padEnd(-width) : cell.padStart(width);
 }
 
-function printRow({ what: label, seconds, rate, stall, leaderStall }: Row): void {
+function printRow({ label, seconds, rate, stall, leaderStall }: Row): void {
   const cells = [label, seconds.toFixed(2), Math.round(rate).toLocaleString('en'), stall.toFixed(1)];
   console.log(formatLine([...cells, leaderStall === undefined ? '' : leaderStall.toFixed(1)]));
 }

@@ -2,7 +2,7 @@ import type { Client } from '../../client/client.ts';
 import { type Spread, spread } from './measure.ts';
 import { withNode } from './one-node.ts';
 
-/** Calls at the same time, all by one client. */
+/** Concurrent calls, all through one client. */
 const CALLER_COUNT = 64;
 /** Operations in one transaction, and transactions at the same time, while a store is filled. */
 const OPS_PER_TXN = 100;

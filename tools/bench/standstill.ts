@@ -6,8 +6,8 @@ import { isMainThread, parentPort, Worker } from 'node:worker_threads';
 const DURATION_MS = 4_000;
 
 /**
- * The longest time in milliseconds for which a thread stands still while all processors compute. No server on the same
- * machine has shorter pauses. The host of a virtual machine may stop it when it has used up its share of the processors.
+ * The longest pause in milliseconds of a thread while all cores are busy, which is a lower bound for any server on this
+ * machine. A hypervisor may throttle a virtual machine that has used up its CPU share.
  */
 export async function measureStandstill(): Promise<number> {
   const threads = Array.from({ length: availableParallelism() }, () => new Worker(new URL(import.meta.url)));

@@ -19,7 +19,6 @@ export interface Subject {
 
 /** The stage that `raftline serve` runs. */
 const LAST_STAGE = STAGES.at(-1)?.number ?? 0;
-/** Milliseconds that a cluster has to elect a leader. */
 const ELECTION_TIMEOUT_MS = 30_000;
 
 /** The echo server. It answers every `get` with a value of this size. */
@@ -41,10 +40,7 @@ export function stage(number: number, flags: readonly string[] = []): Subject {
   return { name: `stage ${number}`, start: () => startNodes(1, stageFlags, undefined) };
 }
 
-/**
- * A cluster of the last stage. `how` describes the flags in the name of the cluster. `program` is the file that the nodes
- * run, if they are of another version.
- */
+/** A cluster of the last stage. `nameSuffix` describes the flags. `program` selects another version of raftline. */
 export function cluster(
   size: number,
   flags: readonly string[] = [],

@@ -28,7 +28,7 @@ export interface Load {
 export interface Row {
   readonly name: string;
   readonly subject: Subject;
-  readonly way: ClientKind;
+  readonly clientKind: ClientKind;
   readonly op: Operation;
   /** Characters of a value. */
   readonly size: number;
@@ -52,7 +52,6 @@ export interface Table {
   readonly shows: 'ratio' | 'rate' | 'latency';
 }
 
-/** The default size of a value, in characters. */
 const DEFAULT_VALUE_CHARS = 100;
 const KIB = 1_024;
 
@@ -67,7 +66,7 @@ function rowsOf(subject: Subject, clientKind: ClientKind, size = DEFAULT_VALUE_C
   return (['set', 'get'] as const).map(op => ({
     name: `${OP_LABELS[op]}, ${subject.name}`,
     subject,
-    way: clientKind,
+    clientKind,
     op,
     size,
   }));
@@ -87,7 +86,7 @@ function limitTable(): Table {
   const compared = (subject: Subject) => comparedWith('echo', rowsOf(subject, 'lines'));
   return {
     name: 'limit',
-    title: 'Beside the bare limit',
+    title: 'Compared with an echo server',
     about:
       'Compared with a server on the same platform that only parses each line, and answers with as many bytes. Each ' +
       'caller has its own socket. Values have 100 bytes. Reads are linearizable.',
@@ -117,7 +116,7 @@ function etcdTable(etcd: Etcd): Table {
   const unnumbered = rowsOf(ours, 'unnumbered').filter(row => row.op === 'set');
   return {
     name: 'etcd',
-    title: 'Beside etcd',
+    title: 'Compared with etcd',
     about:
       `Both clusters have three nodes and default settings. This is etcd ${etcd.version}. All callers share one client, ` +
       'which is connected to the leader. Values have 100 bytes. Reads are linearizable. ' +
@@ -126,7 +125,7 @@ function etcdTable(etcd: Etcd): Table {
           'itself, and has separate rows. '
         : 'The load for etcd comes from its Node client (the package etcd3), which is slower than etcd itself. ' +
           'Install Go to measure with its own Go client. ') +
-      'Our client numbers its changes, so that a repeated change is applied only once. ' +
+      'Our client numbers its writes in a session, so that a retry is applied only once. ' +
       'The clients of etcd do not. “Unnumbered” is our client without these numbers. “With etcd’s client” is its Go ' +
       'client at the port that `serve --etcd` opens.',
     loads: CLOSED_LOOP_LOADS,
@@ -166,7 +165,6 @@ function openTable(etcd: Etcd | undefined): Table {
   };
 }
 
-/** The sizes of larger values, with their names. */
 const VALUE_SIZES = [
   ['1 KiB', KIB],
   ['10 KiB', 10 * KIB],
@@ -177,7 +175,7 @@ function valuesTable(etcd: Etcd | undefined): Table {
   return {
     name: 'values',
     title: 'Larger values',
-    about: 'As in the table “Beside etcd”, with 64 callers and values of 1, 10 and 100 KiB.',
+    about: 'As in the table “Compared with etcd”, with 64 callers and values of 1, 10 and 100 KiB.',
     loads: [CONCURRENT_LOAD],
     shows: 'ratio',
     rows: VALUE_SIZES.flatMap(([label, size]) => {
@@ -199,7 +197,7 @@ function nodesTable(): Table {
     name: 'nodes',
     title: 'From one to seven nodes',
     about:
-      'All nodes share one machine, so each takes processor time from the others. 64 callers, each with its own socket.',
+      'All nodes share one machine, so each takes CPU time from the others. 64 callers, each with its own socket.',
     loads: [CONCURRENT_LOAD],
     shows: 'ratio',
     rows: [
@@ -235,7 +233,7 @@ function pageTable(): Table {
   const goals = { set: [0.97, 0.97], get: [0.97, 0.97] };
   return {
     name: 'page',
-    title: 'What the page of the lab costs',
+    title: 'What the lab’s web page costs',
     about:
       'Three nodes of the lab, with and without a page that shows them. All callers share one client, which is ' +
       'connected to the leader. Values have 100 bytes.',
@@ -252,7 +250,7 @@ function pageTable(): Table {
 export function comparisonTable(program: string): Table {
   return {
     name: 'beside',
-    title: 'Beside another version',
+    title: 'Compared with another version',
     about: `Compared with the nodes of ${program}. Each caller has its own socket. Values have 100 bytes. Reads are linearizable.`,
     loads: [...CLOSED_LOOP_LOADS, PIPELINED_LOAD],
     shows: 'ratio',
@@ -275,7 +273,7 @@ export function comparisonValuesTable(program: string): Table {
   const goals = { set: [0.97], get: [0.97] };
   return {
     name: 'beside-values',
-    title: 'Beside another version, with larger values',
+    title: 'Compared with another version, with larger values',
     about: `Compared with the nodes of ${program}. 64 callers share one client, which is connected to the leader.`,
     loads: [CONCURRENT_LOAD],
     shows: 'ratio',

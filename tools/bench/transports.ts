@@ -15,7 +15,6 @@ import type { Row, Table } from './tables.ts';
 
 const FULL_PLAN: Plan = { rounds: 5, warmUp: 300, duration: 1_000, isQuick: false };
 const QUICK_PLAN: Plan = { rounds: 3, warmUp: 100, duration: 300, isQuick: true };
-/** Characters of a value. */
 const VALUE_CHARS = 100;
 /** The number of operations whose bytes are counted, and the milliseconds for which the idle traffic is counted. */
 const COUNTED_OPS = 500;
@@ -54,7 +53,7 @@ function rowsFor(subject: Subject, clientKind: ClientKind, name: string, against
   return (['set', 'get'] as const).map(op => {
     const label = op === 'set' ? 'write' : 'read';
     const other = against === undefined ? {} : { against: `${label}, ${against}` };
-    return { name: `${label}, ${name}`, subject, way: clientKind, op, size: VALUE_CHARS, ...other };
+    return { name: `${label}, ${name}`, subject, clientKind, op, size: VALUE_CHARS, ...other };
   });
 }
 
@@ -144,7 +143,7 @@ async function countBytes(transport: Transport, directory: string): Promise<Byte
     await client.set('/first', '');
     const { leader } = await client.status();
     const clientProxy = await clientCounter.proxyTo(leader?.address ?? '');
-    // Without a session, which would add a request at the beginning, and two fields to each change.
+    // Without a session, which would add a request at the beginning, and two fields to each write.
     const counted = connect(`${transport === 'grpc' ? 'grpc://' : ''}${clientProxy.address}`, {
       session: false,
     });

@@ -2,10 +2,10 @@ import { decodeRecord } from '../../src/disk/record.ts';
 import type { TraceEvent } from './disk-faults.ts';
 import type { Verdicts } from './verdicts.ts';
 
-/** Identifies a change: the id of its request, which is also the value that it writes. */
+/** Identifies a write: the id of its request, which is also the value that it writes. */
 export type WriteId = string;
 
-/** The times at which changes became durable at a node, and at which the node acknowledged them. */
+/** The times at which writes became durable at a node, and at which the node acknowledged them. */
 export interface AuditTimes {
   readonly durable: ReadonlyMap<WriteId, number>;
   readonly acknowledged: ReadonlyMap<WriteId, number>;
@@ -101,12 +101,12 @@ export class Audit {
     const term = Number(message.term);
     if (message.type === 'appended') {
       this.#checkDurableBeforeSend(
-        'an append answer leaves after the fsync of its entries',
+        'an append response leaves after the fsync of its entries',
         this.#entriesUpTo(message),
         line,
       );
       this.#checkDurableBeforeSend(
-        'an append answer leaves after the fsync of its term',
+        'an append response leaves after the fsync of its term',
         this.#ballotsUpTo(term),
         line,
       );
@@ -139,7 +139,7 @@ export class Audit {
 }
 
 /**
- * Checks that every acknowledgement left after the change was durable on a majority. The clocks of the nodes may differ by
+ * Checks that every acknowledgement left after the write was durable on a majority. The clocks of the nodes may differ by
  * `blur` milliseconds. Returns the number of acknowledgements.
  */
 export function checkAcknowledgements(

@@ -1,15 +1,14 @@
 import { NodeConnection } from './node-connection.ts';
 
-/** Milliseconds between two probes of a node, and that one probe may take. */
 const PROBE_INTERVAL_MS = 50;
 const PROBE_TIMEOUT_MS = 1_000;
 /** Milliseconds without service that do not count as a disturbance. */
 const MAX_TOLERATED_GAP_MS = 500;
-/** Milliseconds between two checks whether this process itself was delayed. */
+/** How often this process checks whether it was itself delayed. */
 const STALL_CHECK_INTERVAL_MS = 20;
 
 /**
- * Measures when the cluster serves its clients. It sends small changes to every node all the time. Every acknowledged
+ * Measures when the cluster serves its clients. It sends small writes to every node all the time. Every acknowledged
  * change counts as service, also those of other clients.
  */
 export class AvailabilityMonitor {
@@ -35,7 +34,7 @@ export class AvailabilityMonitor {
     );
   }
 
-  /** The longest time without an acknowledged change, in milliseconds. */
+  /** The longest time without an acknowledged write, in milliseconds. */
   get maxGapMs(): number {
     return Math.max(this.#maxGapMs, performance.now() - this.#lastWriteAt);
   }
@@ -44,7 +43,7 @@ export class AvailabilityMonitor {
     return performance.now() - this.#lastWriteAt;
   }
 
-  /** The longest time without an acknowledged change since the last call, in milliseconds. */
+  /** The longest time without an acknowledged write since the last call, in milliseconds. */
   takeMaxGap(): number {
     const now = performance.now();
     const maxGapMs = Math.max(this.#maxGapSinceResetMs, now - Math.max(this.#lastWriteAt, this.#resetAt));
@@ -68,7 +67,6 @@ export class AvailabilityMonitor {
     return this.#stableSince !== undefined && this.#stableSince < time;
   }
 
-  /** Records an acknowledged change. */
   recordWrite(): void {
     const now = performance.now();
     if (now - this.#lastWriteAt > MAX_TOLERATED_GAP_MS && this.#stableSince !== undefined)

@@ -16,10 +16,10 @@ export interface WatchRecord {
   readonly range: readonly [after: number, last: number];
 }
 
-/** The most steps of the linearizability check for one key. If they are not enough, the check fails. */
+/** For each key. The check fails if this is not enough. */
 const MAX_LINEARIZABILITY_STEPS = 3_000_000;
 
-/** Codes that prove a bug: an internal error, or a valid request that was refused as invalid. */
+/** Codes that prove a bug: an internal error, or a valid request that was rejected as invalid. */
 const BUG_CODES = ['INTERNAL', 'BAD_JSON', 'BAD_ENCODING', 'BAD_REQUEST', 'UNKNOWN_OP', 'no code', GARBLED];
 
 /** Whether a node without bugs may answer a valid request with this code. */
@@ -54,8 +54,8 @@ export function checkHistory(history: History, verdicts: Verdicts): void {
 }
 
 /**
- * Checks the order of the revisions over all keys. Each change has its own revision, which is higher than every revision that
- * a client saw before the change began. No read shows a lower revision than a client saw before.
+ * Checks the order of the revisions over all keys. Each write has its own revision, which is higher than every revision that
+ * a client saw before the write began. No read shows a lower revision than a client saw before.
  */
 export function checkRevisions(history: History, verdicts: Verdicts): void {
   const byReturn = [...history.observations].sort((a, b) => a.returned - b.returned);
@@ -78,12 +78,12 @@ export function checkRevisions(history: History, verdicts: Verdicts): void {
     if (observation.kind === 'read') continue;
     const duplicate = writesByRev.get(observation.rev);
     const duplicateMessage = `${observation.what} and ${duplicate?.what} both have revision ${observation.rev}`;
-    verdicts.check('every change has a revision of its own', duplicate === undefined, duplicateMessage);
+    verdicts.check('every write has a unique revision', duplicate === undefined, duplicateMessage);
     writesByRev.set(observation.rev, observation);
   }
 }
 
-/** Checks that a watcher received all changes that were acknowledged while it watched, and none that were refused. */
+/** Checks that a watcher received all writes that were acknowledged while it watched, and none that were rejected. */
 export function checkWatchEvents(history: History, verdicts: Verdicts, watcher: WatchRecord): void {
   const { name, events, range } = watcher;
   const [after, last] = range;
@@ -92,7 +92,7 @@ export function checkWatchEvents(history: History, verdicts: Verdicts, watcher: 
     const found = events.get(mod)?.get(key);
     const message = `${name} received ${JSON.stringify(found ?? null)} for ${key} at revision ${mod}`;
     const isDelivered = found?.type === 'set' && found.value === value;
-    verdicts.check('a watch receives every acknowledged change', isDelivered, message);
+    verdicts.check('a watch receives every acknowledged write', isDelivered, message);
   };
   for (const { key, action, result } of history.operations) {
     if (action.op === 'set' && result.kind === 'ok') expectEvent(key, action.value, result.mod ?? 0);
@@ -104,8 +104,8 @@ export function checkWatchEvents(history: History, verdicts: Verdicts, watcher: 
   }
   for (const [rev, changes] of events) {
     const unexpectedKey = [...changes.keys()].find(key => rejected.has(key));
-    const message = `${name} received ${unexpectedKey} at revision ${rev}, but that change was refused`;
-    verdicts.check('a watch receives no refused change', unexpectedKey === undefined, message);
+    const message = `${name} received ${unexpectedKey} at revision ${rev}, but that write was rejected`;
+    verdicts.check('a watch receives no rejected write', unexpectedKey === undefined, message);
   }
 }
 
@@ -120,7 +120,7 @@ export function checkAgreement(a: WatchRecord, b: WatchRecord, verdicts: Verdict
   }
 }
 
-/** Checks that a node has every acknowledged change unaltered, and no refused one. */
+/** Checks that a node has every acknowledged write unaltered, and no rejected one. */
 export async function checkInsertions(
   history: History,
   verdicts: Verdicts,
@@ -150,10 +150,10 @@ export async function checkInsertions(
     if (outcome === 'done') {
       const isPresent = entry?.value === value && entry.mod === mod && entry.version === 1;
       const message = `${key} was acknowledged at revision ${mod}, but ${node} has ${JSON.stringify(entry ?? null)}`;
-      verdicts.check('every acknowledged change is present', isPresent, message);
+      verdicts.check('every acknowledged write is present', isPresent, message);
     } else if (outcome === 'failed') {
       verdicts.check(
-        'no refused change is present',
+        'no rejected write is present',
         entry === undefined,
         `${node} has ${key} at revision ${entry?.mod}`,
       );

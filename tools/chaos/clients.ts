@@ -19,9 +19,8 @@ export interface ClientOptions {
 
 /** Timeouts of requests, in milliseconds. */
 const REQUEST_TIMEOUTS_MS = [500, 1_000, 2_000, 3_000];
-/** The pending changes of each client that inserts keys. */
+/** For each client that inserts keys. */
 const INSERT_CONCURRENCY = 4;
-/** The most milliseconds between two operations of a client. */
 const MAX_THINK_TIME_MS = 12;
 /** The prefix of all inserted keys. */
 export const INSERTED_PREFIX = '/inserted/';
@@ -88,7 +87,7 @@ export function inserter(options: ClientOptions): WorkloadClient {
   return runInLoop(step, INSERT_CONCURRENCY, () => connection.close());
 }
 
-/** Transactions that write a mass of keys, keys in each transaction, and milliseconds until the next mass. */
+/** Transactions in one bulk write, keys in each transaction, and the pause between bulk writes. */
 const TXNS_PER_BULK = 40;
 const KEYS_PER_TXN = 100;
 const MAX_BULK_PAUSE_MS = 3_000;

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import type { NodeProcess } from '../../lab/cluster/node-process.ts';
 
-/** Milliseconds that each process has waited for a processor, by its process id. Only Linux reports them. */
+/** Milliseconds that each process has waited for a CPU, by its process id. Only Linux reports them. */
 export type CpuWaits = ReadonlyMap<number, number>;
 
 /** How long these nodes have been ready to run, but had to wait because the machine was busy. */

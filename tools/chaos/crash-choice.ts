@@ -1,9 +1,9 @@
 import type { Random } from '../shared/random.ts';
 
-/** Up to this many equal operations in a row on one file, each is tried. Of more, only the ends and some between. */
+/** In a run of equal operations on one file up to this long, each is tried. Of a longer run, only the ends and a sample. */
 const MAX_EXHAUSTIVE_RUN = 8;
 
-/** At most `most` of these points, chosen at random, in order. */
+/** A random sample of these points, in order. */
 export function samplePoints(
   all: readonly number[],
   rng: Random,

@@ -12,12 +12,12 @@ import type { Verdicts } from './verdicts.ts';
 
 export interface CrashOptions {
   readonly stage: number;
-  readonly folder: string;
+  readonly directory: string;
   readonly verdicts: Verdicts;
-  /** The most points that are tried for each workload and kind of crash. Without it, all points are tried. */
-  readonly most?: number;
+  /** For each workload and kind of crash. By default all points are tried. */
+  readonly maxPoints?: number;
   readonly rng: Random;
-  readonly say: (line: string) => void;
+  readonly print: (line: string) => void;
 }
 
 /** Whether the node crashes before or after the operation, and whether it also loses what was not synced. */
@@ -37,7 +37,6 @@ const CRASH_KINDS: readonly CrashKind[] = [
 const FAST_TIMING = ['--tick', '5', '--heartbeat', '10', '--election-timeout', '40'];
 /** The id of the cluster comes from this list. So the list stays the same, although each start uses another port. */
 const NODE_LIST = 'n1=127.0.0.1:9';
-/** The size at which a node replaces its file of votes. */
 const VOTE_FILE_MAX_BYTES = 65_536;
 /** Bytes of a large value, and how many such values nearly fill a segment of the log. */
 const LARGE_VALUE_BYTES = 500_000;
@@ -51,7 +50,7 @@ interface Workload {
   readonly steps: readonly Step[];
 }
 
-/** Changes that are sent together, or a snapshot, which needs stage 7. */
+/** Writes that are sent together, or a snapshot, which needs stage 7. */
 type Step = readonly Write[] | 'snapshot';
 
 interface Write {
@@ -76,7 +75,7 @@ const WORKLOADS: readonly Workload[] = [
     ],
   },
   {
-    name: 'a node whose log segment and file of votes are nearly full',
+    name: 'a node whose log segment and vote file are nearly full',
     prepare: prepareNearlyFull,
     steps: [
       [largeWrite('a'), smallWrite('b')],
@@ -90,30 +89,30 @@ const WORKLOADS: readonly Workload[] = [
 ];
 
 /**
- * Crashes a node before and after each write, sync, rename and removal of a file, with and without a loss of power. Then it
- * starts the node again, and checks that it has every acknowledged change.
+ * Crashes a node before and after each write, sync, rename and removal of a file, with and without a power loss. Then it
+ * starts the node again, and checks that it has every acknowledged write.
  */
 export async function crashAtEveryPoint(options: CrashOptions): Promise<void> {
   for (const workload of WORKLOADS) {
-    const template = join(options.folder, 'template');
+    const template = join(options.directory, 'template');
     rmSync(template, { recursive: true, force: true });
     await workload.prepare?.(options, template);
     const all = await findPoints(options, workload, template);
     const runs = CRASH_KINDS.map(kind =>
-      crashAtPoints(options, workload, kind, template, samplePoints(all, options.rng, options.most)),
+      crashAtPoints(options, workload, kind, template, samplePoints(all, options.rng, options.maxPoints)),
     );
     const counts = await Promise.all(runs);
-    options.say(`${workload.name}: ${counts.join(' + ')} crashes, at ${all.length} points`);
+    options.print(`${workload.name}: ${counts.join(' + ')} crashes, at ${all.length} points`);
   }
 }
 
 /** Runs the workload without a crash, and returns the numbers of the file operations at which a crash is worth trying. */
 async function findPoints(
-  { stage, folder, rng }: CrashOptions,
+  { stage, directory, rng }: CrashOptions,
   { steps }: Workload,
   template: string,
 ): Promise<number[]> {
-  const path = join(folder, 'whole');
+  const path = join(directory, 'whole');
   const points = `${path}.points`;
   copyTemplate(template, path);
   await runWorkload(await createSingleNode(stage, path, { points }), stepsAt(stage, steps), []);
@@ -139,7 +138,7 @@ async function crashAtPoints(
   let count = 0;
   for (const point of points) {
     const name = `${kind.moment}-${kind.isPowerCut ? 'power' : 'kill'}-${point}`;
-    const path = join(options.folder, name);
+    const path = join(options.directory, name);
     copyTemplate(template, path);
     const hasCrashed = await crashOnce(options, workload, kind, point, path);
     if (options.verdicts.allPassed) rmSync(path, { recursive: true, force: true });
@@ -164,7 +163,7 @@ async function crashOnce(
   const context = `${name}: ${moment} ${lastLine(points)}${isPowerCut ? ', the power cut' : ''} (${path})`;
   rmSync(points, { force: true });
   if (node.exit?.signal !== 'SIGKILL') {
-    const message = `${context}: it ended with ${node.exit?.status}: ${node.stderr.join('\n')}`;
+    const message = `${context}: it exited with ${node.exit?.status}: ${node.stderr.join('\n')}`;
     verdicts.check('the workload succeeds without a crash', node.exit?.status === 0, message);
     return false;
   }
@@ -180,11 +179,7 @@ async function crashOnce(
   for (const write of acknowledged) {
     const reply = await retryUntilReply(connection, { op: 'get', key: write.key });
     const isPresent = typeof reply !== 'string' && reply.value === write.value;
-    verdicts.check(
-      'no crash loses what was acknowledged',
-      isPresent,
-      `${context}: ${write.key} is not there`,
-    );
+    verdicts.check('no crash loses what was acknowledged', isPresent, `${context}: ${write.key} is missing`);
   }
   const reply = await retryUntilReply(connection, { op: 'set', key: '/crash/again', value: 'again' });
   const isServed = typeof reply !== 'string' && reply.ok;
@@ -203,7 +198,7 @@ function stepsAt(stage: number, steps: readonly Step[]): readonly Step[] {
   return steps.filter(step => stage >= 7 || step !== 'snapshot');
 }
 
-/** Runs the steps on a node until it crashes, or until all steps are done. Collects the acknowledged changes. */
+/** Runs the steps on a node until it crashes, or until all steps are done. Collects the acknowledged writes. */
 async function runWorkload(node: NodeProcess, steps: readonly Step[], acknowledged: Write[]): Promise<void> {
   try {
     await node.start();
@@ -271,7 +266,7 @@ export async function createSingleNode(
   return new NodeProcess({ id: 'n1', address: `127.0.0.1:${port}` }, { flags, nodeFlags });
 }
 
-/** Creates a data directory whose last log segment and file of votes are nearly full. */
+/** Creates a data directory whose last log segment and vote file are nearly full. */
 async function prepareNearlyFull({ stage }: CrashOptions, path: string): Promise<void> {
   const node = await createSingleNode(stage, path);
   await runWorkload(

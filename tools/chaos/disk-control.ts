@@ -2,10 +2,9 @@ import { createServer, type Server, type Socket } from 'node:net';
 import split2 from 'split2';
 import type { DiskFaults } from './disk-faults.ts';
 
-/** Milliseconds that a process has to confirm an order. */
 const CONFIRM_TIMEOUT_MS = 5_000;
 
-/** Controls the simulated disk faults of nodes. `disk-preload.ts`, in the process of each node, receives the orders. */
+/** Injects disk faults by sending commands to `disk-preload.ts` in the process of each node. */
 export class DiskControl {
   readonly path: string;
   readonly #server: Server;
@@ -23,7 +22,7 @@ export class DiskControl {
     });
   }
 
-  /** Resolves when the process confirms the order, or when it does not run. */
+  /** Resolves when the process confirms the command, or if it is not running. */
   setFaults(node: string, faults: DiskFaults): Promise<void> {
     const socket = this.#disks.get(node);
     if (socket === undefined) return Promise.resolve();

@@ -1,8 +1,8 @@
-/** The disk faults of one node from now on. Each order replaces the one before. */
+/** The disk faults of one node from now on. Each command replaces the previous one. */
 export interface DiskFaults {
   /** Milliseconds by which every sync is delayed. */
   readonly delay?: number;
-  /** No asynchronous sync ends until the next order. */
+  /** No asynchronous sync completes until the next command. */
   readonly stalled?: boolean;
   /** Every sync fails, as after an I/O error. */
   readonly failing?: boolean;
@@ -10,7 +10,7 @@ export interface DiskFaults {
   readonly lying?: boolean;
   /** The disk is full: the next write is cut short, and later ones fail. */
   readonly full?: boolean;
-  /** Power is lost now: the process ends, and a random part of what was not synced is lost. This is the seed. */
+  /** Power is lost now: the process exits, and a random part of what was not synced is lost. This is the seed. */
   readonly powerCut?: number;
   /** With `powerCut`: everything that was not synced is lost. */
   readonly isAllLost?: boolean;
@@ -27,14 +27,14 @@ export interface DiskSetup {
   /** The process kills itself at this file operation, counted from 1. */
   readonly crashAt?: number;
   readonly moment?: 'before' | 'after';
-  /** The crash is also a loss of power, with this seed. */
+  /** The crash is also a power loss, with this seed. */
   readonly powerCut?: number;
   /** Files to which the process writes its file operations, and the events for an audit. */
   readonly points?: string;
   readonly trace?: string;
 }
 
-/** The flag of Node.js that loads `disk-preload.ts` with these options. */
+/** The Node.js flag that loads `disk-preload.ts` with these options. */
 export function diskFlag(setup: DiskSetup): string {
   const module = new URL('./disk-preload.js', import.meta.url);
   module.searchParams.set('setup', JSON.stringify(setup));

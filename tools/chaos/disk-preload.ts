@@ -4,8 +4,8 @@ import net from 'node:net';
 import type { DiskFaults, DiskSetup, TraceEvent } from './disk-faults.ts';
 import { UnsyncedTracker } from './unsynced.ts';
 
-// This module is loaded into the process of a node before the program itself (`--import`). It replaces the file functions
-// of Node.js, so that they fail as the chaos test orders, and records what a loss of power would destroy.
+// Preloaded into a node's process with `--import`. It patches `node:fs` to inject the faults that the chaos test
+// requests, and tracks what a power loss would destroy.
 
 const setup = JSON.parse(new URL(import.meta.url).searchParams.get('setup') ?? '{}') as DiskSetup;
 const realFs = { ...fs };
@@ -17,7 +17,7 @@ let pointCount = 0;
 let syncCount = 0;
 /** Whether a write was cut short since the disk became full. */
 let hadShortWrite = false;
-/** The ends of the syncs that wait while the disk is stalled. */
+/** The completion callbacks of stalled syncs. */
 const stalledSyncs: (() => void)[] = [];
 
 const openForAppend = (path: string | undefined) =>

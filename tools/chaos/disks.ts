@@ -34,7 +34,7 @@ export class Disks {
     return join(this.#directory, id);
   }
 
-  /** The flag of Node.js that makes the disk of a node controllable. */
+  /** The Node.js flag that makes the disk of a node controllable. */
   flagOf(id: string, isTraced: boolean): string {
     const trace = isTraced ? { trace: this.traceOf(id) } : {};
     return diskFlag({ data: this.pathOf(id), control: this.#control.path, node: id, ...trace });

@@ -10,21 +10,20 @@ import { canTrace, Strace } from './strace.ts';
 import type { Verdicts } from './verdicts.ts';
 import { World } from './world.ts';
 
-/** Milliseconds by which every sync is delayed. */
 const SYNC_DELAY_MS = 200;
 /** Milliseconds by which two timers may differ. */
 const CLOCK_SKEW_MS = 2;
 
 export interface DurabilityOptions {
   readonly stage: number;
-  readonly folder: string;
+  readonly directory: string;
   readonly verdicts: Verdicts;
-  readonly say: (line: string) => void;
+  readonly print: (line: string) => void;
   /** Receives what this machine cannot test. */
   readonly note: (message: string) => void;
 }
 
-/** Checks that no answer leaves before the fsync that it depends on: with slow syncs, failing syncs, and strace. */
+/** Checks that no reply leaves before the fsync that it depends on: with slow syncs, failing syncs, and strace. */
 export async function auditDurability(options: DurabilityOptions): Promise<void> {
   for (const nodes of [1, 3]) {
     await checkSlowSyncs(options, nodes);
@@ -34,19 +33,19 @@ export async function auditDurability(options: DurabilityOptions): Promise<void>
   if (canTrace()) await checkTracedSyscalls(options, 3);
   else
     options.note(
-      'strace does not work here, so the order of writes, syncs and answers was only recorded inside the nodes',
+      'strace does not work here, so the order of writes, syncs and replies was only recorded inside the nodes',
     );
 }
 
 export async function withWorld(
-  { stage, folder, verdicts }: DurabilityOptions,
+  { stage, directory, verdicts }: DurabilityOptions,
   name: string,
   nodes: number,
   body: (world: World, leader: string) => Promise<void>,
 ): Promise<void> {
-  const runDir = join(folder, name);
+  const runDir = join(directory, name);
   mkdirSync(runDir, { recursive: true });
-  const world = await World.start({ stage, nodes, folder: runDir, verdicts, isTraced: true });
+  const world = await World.start({ stage, nodes, directory: runDir, verdicts, isTraced: true });
   try {
     const leader = await world.cluster.waitForLeader(30_000);
     if (leader === undefined) throw new Error('no leader was elected');
@@ -59,12 +58,12 @@ export async function withWorld(
 }
 
 /**
- * Waits until every node has the origin of the cluster, and has noted its level, which is the format of `node.json`. After that, a
- * node writes only what a client requests.
+ * Waits until every node has the cluster's origin, and has recorded its feature level in `node.json`. After that, a node
+ * writes only what a client requests.
  */
-async function waitUntilIdle(world: World, folder: string): Promise<void> {
+async function waitUntilIdle(world: World, directory: string): Promise<void> {
   const storedFeatureLevel = (id: string): number =>
-    JSON.parse(readFileSync(join(folder, id, 'node.json'), 'utf8').slice(9)).format;
+    JSON.parse(readFileSync(join(directory, id, 'node.json'), 'utf8').slice(9)).format;
   const connections = world.ids.map(id => new NodeConnection(world.node(id).address));
   const isIdle = await world.waitUntil(async () => {
     const replies = await Promise.all(
@@ -78,19 +77,19 @@ async function waitUntilIdle(world: World, folder: string): Promise<void> {
     );
   }, 30_000);
   for (const connection of connections) connection.close();
-  if (!isIdle) throw new Error('the cluster did not come to rest');
+  if (!isIdle) throw new Error('the cluster did not become idle');
 }
 
 const isOk = (reply: RequestOutcome) => typeof reply !== 'string' && reply.ok;
 
-/** Sets a key. The mark is the id of the request and the value, so the audit can find both. */
+/** Sets a key. The write id is both the request id and the value, so the audit can find both. */
 export function writeWithId(connection: NodeConnection, writeId: string): Promise<RequestOutcome> {
   return connection.request({ op: 'set', id: writeId, key: `/audit/${writeId}`, value: writeId });
 }
 
 /** Every sync takes 200 ms longer. So every acknowledgement must take that long, too. */
 async function checkSlowSyncs(options: DurabilityOptions, nodes: number): Promise<void> {
-  options.say(`${nodes} nodes: every fsync takes ${SYNC_DELAY_MS} ms longer`);
+  options.print(`${nodes} nodes: every fsync takes ${SYNC_DELAY_MS} ms longer`);
   const { verdicts } = options;
   await withWorld(options, `slow-${nodes}`, nodes, async (world, leader) => {
     await Promise.all(world.ids.map(id => world.disks.setFaults(id, { delay: SYNC_DELAY_MS })));
@@ -103,14 +102,10 @@ async function checkSlowSyncs(options: DurabilityOptions, nodes: number): Promis
           const startedAt = performance.now();
           const reply = await writeWithId(connection, `${world.ids[index]}-${count}`);
           const elapsedMs = performance.now() - startedAt;
-          verdicts.check(
-            'changes are acknowledged in spite of slow syncs',
-            isOk(reply),
-            JSON.stringify(reply),
-          );
+          verdicts.check('writes are acknowledged despite slow syncs', isOk(reply), JSON.stringify(reply));
           const message = `${elapsedMs.toFixed(1)} ms at ${world.ids[index]}, where ${leader} leads`;
           verdicts.check(
-            `no answer before a sync that takes ${SYNC_DELAY_MS} ms`,
+            `no reply before a sync that takes ${SYNC_DELAY_MS} ms`,
             elapsedMs >= SYNC_DELAY_MS - CLOCK_SKEW_MS,
             message,
           );
@@ -127,9 +122,9 @@ async function checkSlowSyncs(options: DurabilityOptions, nodes: number): Promis
   });
 }
 
-/** Every sync fails. So no change may be acknowledged, and every node must stop with an error. */
+/** Every sync fails. So no write may be acknowledged, and every node must stop with an error. */
 async function checkFailingSyncs(options: DurabilityOptions, nodes: number): Promise<void> {
-  options.say(`${nodes} nodes: every fsync fails`);
+  options.print(`${nodes} nodes: every fsync fails`);
   const { verdicts } = options;
   await withWorld(options, `failing-${nodes}`, nodes, async world => {
     const connections = world.ids.map(id => new NodeConnection(world.node(id).address));
@@ -147,9 +142,14 @@ async function checkFailingSyncs(options: DurabilityOptions, nodes: number): Pro
 }
 
 /** A node whose first fsync fails must not start to listen. */
-async function checkFailingSyncAtStart({ stage, folder, verdicts, say }: DurabilityOptions): Promise<void> {
-  say('1 node: fsync fails from the start');
-  const node = await createSingleNode(stage, join(folder, 'never'), { orders: { failing: true } });
+async function checkFailingSyncAtStart({
+  stage,
+  directory,
+  verdicts,
+  print,
+}: DurabilityOptions): Promise<void> {
+  print('1 node: fsync fails from the start');
+  const node = await createSingleNode(stage, join(directory, 'never'), { orders: { failing: true } });
   const outcome = await node.start().then(
     () => 'it listens',
     (error: StartFailure) => error.message,
@@ -160,11 +160,11 @@ async function checkFailingSyncAtStart({ stage, folder, verdicts, say }: Durabil
 
 /** Checks the order of the system calls that strace records, during changes and an election. */
 async function checkTracedSyscalls(options: DurabilityOptions, nodes: number): Promise<void> {
-  options.say(`${nodes} nodes under strace`);
-  const { verdicts, folder } = options;
+  options.print(`${nodes} nodes under strace`);
+  const { verdicts, directory } = options;
   await withWorld(options, `traced-${nodes}`, nodes, async (world, leader) => {
     const traces = await Promise.all(
-      world.ids.map(id => Strace.attach(world.node(id).pid ?? 0, join(folder, `${id}.strace`))),
+      world.ids.map(id => Strace.attach(world.node(id).pid ?? 0, join(directory, `${id}.strace`))),
     );
     let count = 0;
     let acknowledged = 0;

@@ -1,7 +1,6 @@
 import type { Random } from '../shared/random.ts';
 import { type LineRequest, NodeConnection, type RequestOutcome } from './node-connection.ts';
 
-/** The most milliseconds that a client pauses before it changes the node. */
 const MAX_FAILOVER_PAUSE_MS = 30;
 
 export const pause = (milliseconds: number) =>

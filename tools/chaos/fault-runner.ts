@@ -13,8 +13,8 @@ export interface FaultCount {
 }
 
 /**
- * Makes the faults of a schedule happen, and checks after each episode that service is back. `length` is in milliseconds.
- * On a slow machine the last episodes are left out, so that the run does not take much longer.
+ * Injects the faults of a schedule, and checks after each episode that service is back. On a slow machine the last
+ * episodes are skipped, so that the run does not take much longer than planned.
  */
 export async function runFaultSchedule(
   world: World,
@@ -28,9 +28,7 @@ export async function runFaultSchedule(
   const deadline = performance.now() + 1.25 * durationMs;
   for (const [index, { faults, quiet }] of schedule.entries()) {
     if (index > 0 && performance.now() > deadline) {
-      print(
-        `the time is over: the last ${schedule.length - index} of ${schedule.length} episodes are left out`,
-      );
+      print(`out of time: the last ${schedule.length - index} of ${schedule.length} episodes are skipped`);
       break;
     }
     await world.findLeader();

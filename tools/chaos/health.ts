@@ -11,7 +11,7 @@ const POLL_INTERVAL_MS = 250;
 const REQUEST_TIMEOUT_MS = 5_000;
 /** How long a fault may take to show a symptom, and the reports may take to end after its repair. */
 const GIVE_UP_MS = 40_000;
-/** `raftline status` gives a member 1.5 s, so on a busy machine one look is not enough. */
+/** `raftline status` gives a member 1.5 s, so on a busy machine one attempt is not enough. */
 const MIN_ATTEMPTS = 3;
 /** A problem that returns before it was logged as solved is not logged again, so earlier warnings count too. */
 const LOG_LOOKBACK_MS = 60_000;
@@ -44,7 +44,7 @@ export async function checkFaultIsReported(
   const waits = readCpuWaits(world.cluster.nodes);
   const symptom = await awaitSymptom(world, msSinceLastWrite);
   if (symptom === undefined) return;
-  // The timers of a node do not count the time for which it waits for a processor.
+  // The timers of a node do not count the time for which it waits for a CPU.
   const deadline = performance.now() + maxCpuWait(waits, readCpuWaits(world.cluster.nodes));
   for (let attempt = 1; ; attempt += 1) {
     const findings = [

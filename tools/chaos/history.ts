@@ -4,18 +4,18 @@ import type { Action, Operation, Result } from '../../sim/register.ts';
 import type { Reply } from '../shared/line-client.ts';
 import type { RequestOutcome } from './node-connection.ts';
 
-/** A change of a key that no other change writes. */
+/** A write to a key that nothing else writes. */
 export interface Insertion {
   readonly key: string;
   readonly value: string;
   readonly outcome: 'done' | 'failed' | 'unknown';
-  /** Its revision, if the change was acknowledged. */
+  /** Its revision, if the write was acknowledged. */
   readonly mod: number;
   readonly invoked: number;
   readonly returned: number;
 }
 
-/** A revision that a client saw: that of its change, or that of the store in a linearizable read. */
+/** A revision that a client saw: that of its write, or that of the store in a linearizable read. */
 export interface RevisionObservation {
   readonly kind: 'change' | 'read';
   readonly invoked: number;
@@ -56,7 +56,7 @@ export class History {
     if (Number.isSafeInteger(rev)) this.observations.push({ kind, invoked, returned: this.now(), rev, what });
   }
 
-  /** Writes the operations and the revisions to files in a folder. */
+  /** Writes the operations and the revisions to files in a directory. */
   save(directory: string): void {
     saveLines(join(directory, 'history.ndjson'), [...this.operations, ...this.insertions]);
     saveLines(join(directory, 'revisions.ndjson'), this.observations);

@@ -9,14 +9,12 @@ import { GARBLED, parseReply } from './node-connection.ts';
 import type { Verdicts } from './verdicts.ts';
 import type { World } from './world.ts';
 
-/** Connections that send damaged lines, and lines that each sends before it waits for the replies. */
+/** Connections that send corrupt lines, and lines that each sends before it waits for the replies. */
 const CONNECTION_COUNT = 6;
 const BATCH_SIZE = 100;
-/** Milliseconds that a node has to answer a batch of lines. */
 const BATCH_TIMEOUT_MS = 20_000;
-/** The most mebibytes by which the memory of a node may grow. This includes its cache of the log. */
+/** The allowed growth of a node's memory, including its log cache. */
 const MAX_GROWTH_MIB = 300;
-/** Milliseconds between two measurements of memory. */
 const MEMORY_POLL_INTERVAL_MS = 1_000;
 /** Prefixes of the keys that the other clients check. */
 const PROTECTED_PREFIXES = ['/inserted/', '/contended/', '/probe/'];
@@ -25,11 +23,11 @@ export interface HostileResult {
   readonly lines: number;
   /** The number of replies with each error code. */
   readonly codes: Readonly<Record<string, number>>;
-  /** The most mebibytes by which the memory of each node grew. */
+  /** The peak memory growth of each node, in MiB. */
   readonly growth: Readonly<Record<string, number>>;
 }
 
-/** Sends damaged lines to all nodes. Every batch ends with a valid request, which must be answered. */
+/** Sends corrupt lines to all nodes. Every batch ends with a valid request, which must be answered. */
 export async function sendHostileLines(world: World, lines: number, seed: number): Promise<HostileResult> {
   const counts = new Map<string, number>();
   const initialMemory = new Map(world.ids.map(id => [id, residentMebibytes(world.node(id).pid)]));
@@ -68,7 +66,7 @@ export async function sendHostileLines(world: World, lines: number, seed: number
   return { lines, codes: Object.fromEntries(counts), growth: Object.fromEntries(growth) };
 }
 
-/** Damaged lines. Lines that happen to be a valid removal of keys that other clients check are left out. */
+/** Corrupt lines. Lines that happen to be a valid removal of keys that other clients check are left out. */
 function harmlessLines(rng: Random, count: number): Buffer[] {
   const lines: Buffer[] = [];
   while (lines.length < count) {
@@ -86,7 +84,7 @@ function isHarmful(line: string): boolean {
   );
 }
 
-/** A connection that sends mostly damaged lines. */
+/** A connection that sends mostly corrupt lines. */
 class FuzzConnection {
   readonly #socket: Socket;
   readonly #counts: Map<string, number>;
@@ -113,7 +111,7 @@ class FuzzConnection {
     const isOpen = await outcome;
     clearTimeout(timer);
     const message = `no answer within ${BATCH_TIMEOUT_MS} ms`;
-    verdicts.check('a valid request after damaged lines is answered', isOpen !== 'late', message);
+    verdicts.check('a valid request after corrupt lines is answered', isOpen !== 'late', message);
     if (isOpen !== true) this.close();
     return isOpen === true;
   }

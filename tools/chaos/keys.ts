@@ -1,10 +1,10 @@
 import type { Random } from '../shared/random.ts';
 
-/** The most operations on a key that are pending, or whose outcome is unknown. */
+/** For each key: operations that are pending, or whose outcome is unknown. */
 export const MAX_OPEN_OPERATIONS = 8;
 /** The number of unknown outcomes after which a key is no longer used. */
 const MAX_UNKNOWN_OUTCOMES = 4;
-/** The most operations on one key. It keeps the linearizability check short. */
+/** Keeps the linearizability check short. */
 const MAX_OPERATIONS_PER_KEY = 500;
 
 class KeySlot {

@@ -5,17 +5,16 @@ import type { RequestOutcome } from './node-connection.ts';
 const REQUEST_TIMEOUT_MS = 1_000;
 /** Leases count in seconds, and this client in milliseconds. */
 const SECOND_MS = 1_000;
-/** Milliseconds between two reads of the key of a lease. */
 const POLL_INTERVAL_MS = 40;
-/** Milliseconds that a lease may end late, and after which this client no longer waits for its end. */
+/** How late a lease may expire, and when this client stops waiting for it. */
 const MAX_EXPIRY_DELAY_MS = 2_000;
 const EXPIRY_TIMEOUT_MS = 60_000;
 
 const isOk = (reply: RequestOutcome) => typeof reply !== 'string' && reply.ok;
 
 /**
- * Takes a lease with a key, renews it a few times, and lets it end. The key must exist until the last renewal has expired.
- * That time counts from when the renewal was requested. If there was no fault, the key must be gone soon afterwards.
+ * Grants a lease with a key, renews it a few times, and lets it expire. The key must exist for a full TTL after the last
+ * renewal was requested. If there was no fault, it must be deleted soon afterwards.
  */
 export function leaseHolder(options: ClientOptions): WorkloadClient {
   const { name, rng, history, availability, verdicts } = options;
@@ -68,12 +67,12 @@ export function leaseHolder(options: ClientOptions): WorkloadClient {
       const now = performance.now();
       const isPresent = reply.value !== null;
       const earlyMessage = `${key} was gone ${Math.round(now - invoked)} ms after its lease of ${ttl} ms was renewed`;
-      verdicts.check('no lease ends early', isPresent || now >= invoked + ttl, earlyMessage);
+      verdicts.check('no lease expires early', isPresent || now >= invoked + ttl, earlyMessage);
       const sinceRenewalMs = Math.round(sentAt - lastRenewalAt);
       const isLate =
         isPresent && sinceRenewalMs > ttl + MAX_EXPIRY_DELAY_MS && availability.isStableSince(lastRenewalAt);
       verdicts.check(
-        'a lease ends in time when there is no fault',
+        'a lease expires on time when there is no fault',
         !isLate,
         `${key} is there ${sinceRenewalMs} ms after its renewal, for ${ttl} ms`,
       );

@@ -24,12 +24,12 @@ const FIRST_ELECTION_STAGE = OPS['transfer-leader'].stage;
 
 const USAGE = `usage: npm run chaos -- [FLAGS]
 
-Runs a cluster of real nodes with clients, and makes faults happen: nodes are killed, links are cut, disks fail. At the
-end it checks that no acknowledged change is lost, that the history of each key is linearizable, and that service was
+Runs a cluster of real nodes with clients, and injects faults: nodes are killed, links are cut, disks fail. At the
+end it checks that no acknowledged write is lost, that the history of each key is linearizable, and that service was
 back within 3 s of each repair. When writes fail or a member makes no progress for 10 s, status, the log and the metrics
 must say why.
 
-  --minutes N        how long faults happen (default 2)
+  --minutes N        how long to inject faults (default 2)
   --seed N           the same faults at the same times as in the run that printed this seed
   --nodes N          the number of nodes (default 5; 3 with --lines or --successors)
   --stage N          the stage to run, from ${FIRST_ELECTION_STAGE} on (default ${LAST_STAGE})
@@ -43,35 +43,37 @@ ${Object.entries(FAULTS)
 
 Each of these flags runs another test instead:
 
-  --lines N          sends N damaged lines to a cluster while clients use it
+  --lines N          sends N corrupt lines to a cluster while clients use it
   --successors N     replaces the cluster N times while applications use it. Each new cluster has the same addresses.
                      It is restored from a backup, recovered without a majority, or started empty
-  --durability       checks that each answer leaves after the fsync that it depends on
+  --durability       checks that each reply leaves after the fsync that it depends on
   --crash-points     crashes a node before and after each write, fsync, rename and removal of a file. If many writes
                      to one file follow each other, it tries the first, the last, and some between
   --most N           with --crash-points: tries at most N points of each kind, chosen by the seed
 
 Disk faults are simulated inside each node's process. Only the full disk is a real one, if this machine can mount it.`;
 
-const say = (text: string) => process.stdout.write(`${text}\n`);
+const print = (text: string) => process.stdout.write(`${text}\n`);
 
 function parseNumberFlag(name: string, text: string | undefined, fallback: number): number {
   if (text === undefined) return fallback;
   const number = Number(text);
   if (Number.isFinite(number) && number >= 0 && text !== '') return number;
-  throw new Error(`--${name} is a number, not ${JSON.stringify(text)}`);
+  throw new Error(`invalid value ${JSON.stringify(text)} for --${name}: expected a number`);
 }
 
 function parseFaultKinds(
   text: string | undefined,
-  { stage, nodes }: Omit<RunOptions, 'folder'>,
+  { stage, nodes }: Omit<RunOptions, 'directory'>,
 ): FaultKind[] {
   const all = kindsFor(stage, nodes);
   if (text === undefined) return all;
   return text.split(',').map(name => {
     const kind = all.find(candidate => candidate === name);
     if (kind === undefined)
-      throw new Error(`there is no fault ${name} at this stage and size; --only takes ${all.join(', ')}`);
+      throw new Error(
+        `unknown fault "${name}" for this stage and cluster size; expected one of ${all.join(', ')}`,
+      );
     return kind;
   });
 }
@@ -95,7 +97,7 @@ async function main(): Promise<number> {
     },
   });
   if (flags.help) {
-    say(USAGE);
+    print(USAGE);
     return 0;
   }
   const lines = flags.lines === undefined ? undefined : parseNumberFlag('lines', flags.lines, 0);
@@ -108,7 +110,7 @@ async function main(): Promise<number> {
     ),
     stage: parseNumberFlag('stage', flags.stage, LAST_STAGE),
     ...(flags.transport !== undefined && { transport: flags.transport }),
-    say,
+    print,
   };
   findStage(plan.stage);
   const isDiskTest = flags.durability === true || flags['crash-points'] === true;
@@ -122,8 +124,8 @@ async function main(): Promise<number> {
   const kinds = parseFaultKinds(flags.only, plan);
   const status = await runWithMounts();
   if (status !== undefined) return status;
-  say(`chaos: seed ${plan.seed}`);
-  const options = { ...plan, folder: mkdtempSync(join(tmpdir(), 'raftline-chaos-')) };
+  print(`chaos: seed ${plan.seed}`);
+  const options = { ...plan, directory: mkdtempSync(join(tmpdir(), 'raftline-chaos-')) };
   const result = await (flags.durability
     ? runDurability(options)
     : flags.successors !== undefined
@@ -133,12 +135,12 @@ async function main(): Promise<number> {
         : lines === undefined
           ? runFaults(options, kinds, durationMs)
           : runCorruptLines(options, lines));
-  say(`\n${formatReport(result, flagsToRepeat(flags, plan.seed))}`);
+  print(`\n${formatReport(result, flagsToRepeat(flags, plan.seed))}`);
   if (flags.json !== undefined) writeFileSync(flags.json, `${jsonOf(result)}\n`);
   return result.verdicts.allPassed ? 0 : 1;
 }
 
-/** The flags that repeat the faults of this run. What real processes do never repeats exactly. */
+/** The flags that repeat the fault schedule of this run. Real processes never behave exactly the same. */
 function flagsToRepeat(
   { seed: _, json: __, ...flags }: Readonly<Record<string, unknown>>,
   seed: number,

@@ -1,7 +1,6 @@
 import type { Reply } from '../shared/line-client.ts';
 import { pause } from './failover-connection.ts';
 
-/** The cluster whose members change. */
 interface Cluster {
   readonly ids: readonly string[];
   node(id: string): { readonly address: string };
@@ -9,11 +8,10 @@ interface Cluster {
   request(id: string, request: Readonly<Record<string, unknown>>): Promise<Reply | undefined>;
 }
 
-/** Milliseconds that one request may take, and between two requests. */
 const REQUEST_TIMEOUT_MS = 2_000;
 const RETRY_INTERVAL_MS = 100;
 
-/** Changes the members of a cluster. It repeats each change until it succeeds, because faults may prevent it for a time. */
+/** Drives membership changes, and retries each until it succeeds, because faults may delay it. */
 export class MembershipDriver {
   readonly #cluster: Cluster;
 

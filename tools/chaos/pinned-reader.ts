@@ -2,10 +2,9 @@ import type { ClientOptions } from './clients.ts';
 import type { WorkloadClient } from './failover-connection.ts';
 import { NodeConnection } from './node-connection.ts';
 
-/** Milliseconds between two reads, and that one read may take. */
 const READ_INTERVAL_MS = 40;
 const READ_TIMEOUT_MS = 5_000;
-/** The most pending reads at a node that does not answer. */
+/** Bounds the reads at a node that does not respond. */
 const MAX_IN_FLIGHT = 100;
 
 /**
@@ -21,7 +20,7 @@ export function pinnedReader({ name, history }: ClientOptions, address: string):
     const invoked = history.now();
     const reply = await connection.request({ op: 'get', key: '/seen', timeout: READ_TIMEOUT_MS });
     history.countOutcome('look', reply);
-    history.observeRevision('read', invoked, reply, `${name} looks at ${address}`);
+    history.observeRevision('read', invoked, reply, `${name} reads at ${address}`);
   };
 
   const timer = setInterval(() => {

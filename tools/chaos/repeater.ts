@@ -3,23 +3,21 @@ import { FailoverConnection, pause, runInLoop, type WorkloadClient } from './fai
 import { isOutcomeKnown } from './history.ts';
 import type { LineRequest, RequestOutcome } from './node-connection.ts';
 
-/** Milliseconds for which a change is repeated. */
 const RETRY_TIMEOUT_MS = 60_000;
-/** The most milliseconds between two changes, and between two attempts at one change. */
 const MAX_THINK_TIME_MS = 30;
 const REQUEST_TIMEOUT_MS = 1_000;
-/** The number of latest changes that may be repeated although they were answered. */
+/** How many recent acknowledged writes may be retried. */
 const MAX_REPEATABLE_WRITES = 200;
 
 /**
- * Makes changes in a session, and repeats each until it is answered. Sometimes it also repeats a change that was answered
- * long ago. The session must apply each change once, and return the first answer again. The checks at the end find a key
- * that was written twice, because its version is 2.
+ * Sends writes in a session, and retries each until it gets a reply. Sometimes it also retries a write that was
+ * acknowledged long ago. The session must apply each write once, and return the original reply. The final checks detect a
+ * key that was written twice, because its version is 2.
  */
 export function repeater(options: ClientOptions): WorkloadClient {
   const { name, rng, history, availability, verdicts } = options;
   const connection = new FailoverConnection(options.addresses, rng);
-  /** The changes that were answered, with their revisions. */
+  /** The writes that were answered, with their revisions. */
   const acknowledged: { line: LineRequest; mod: number }[] = [];
   let session: number | undefined;
   let seq = 0;
@@ -56,7 +54,7 @@ export function repeater(options: ClientOptions): WorkloadClient {
     // A conflict would mean that an earlier attempt was applied, and that the session did not recognise this one.
     const isExpected = isDone || typeof reply === 'string';
     verdicts.check(
-      'a repeated change happens once',
+      'a retried write is applied once',
       isExpected,
       `${JSON.stringify(line)}: ${JSON.stringify(reply)}`,
     );
@@ -75,7 +73,7 @@ export function repeater(options: ClientOptions): WorkloadClient {
     const reply = await retryUntilReply(line);
     if (typeof reply === 'string') return;
     const message = `${JSON.stringify(line)}: ${mod} at first, then ${JSON.stringify(reply)}`;
-    verdicts.check('a repeated change gets its first answer', reply.ok && reply.mod === mod, message);
+    verdicts.check('a retried write gets its original reply', reply.ok && reply.mod === mod, message);
   };
 
   const step = async () => {

@@ -52,16 +52,16 @@ function checkRow({ name, times, failures }: Verdict): string[] {
   return [name, String(times), failures.length === 0 ? '' : 'FAILED'];
 }
 
-function debuggingHints({ folder }: RunResult, flags: string): string {
-  const lines = [`${folder} has a folder with the data of each node.`];
-  if (existsSync(join(folder, 'history.ndjson'))) {
+function debuggingHints({ folder: directory }: RunResult, flags: string): string {
+  const lines = [`${directory} has the data directory of each node.`];
+  if (existsSync(join(directory, 'history.ndjson'))) {
     lines.push(
       'To read the log of a node:',
-      `  npx raftline log --data ${folder}/n1`,
-      `What a node printed is in ${folder}/n1.log, if it printed anything. history.ndjson has the operations of all`,
+      `  npx raftline log --data ${directory}/n1`,
+      `What a node printed is in ${directory}/n1.log, if it printed anything. history.ndjson has the operations of all`,
       'clients, revisions.ndjson every revision that a client saw, and w1.ndjson what the first watcher received.',
       'To see the operations on one key:',
-      `  jq -c 'select(.key == "/contended/0/0")' ${folder}/history.ndjson`,
+      `  jq -c 'select(.key == "/contended/0/0")' ${directory}/history.ndjson`,
     );
   }
   if (flags !== '') lines.push(`To repeat these faults: npm run chaos -- ${flags}`);

@@ -18,9 +18,9 @@ export interface RunOptions {
   readonly stage: number;
   /** How nodes talk to each other; `lines` by default. */
   readonly transport?: string;
-  /** The folder for all files of the run. It is kept if a check fails. */
-  readonly folder: string;
-  readonly say: (line: string) => void;
+  /** The directory for all files of the run. It is kept if a check fails. */
+  readonly directory: string;
+  readonly print: (line: string) => void;
 }
 
 /** The results of a run. The optional fields are missing if the run did not measure them. */
@@ -45,12 +45,12 @@ type Findings = Partial<Omit<RunResult, 'title' | 'seed' | 'nodes' | 'millisecon
 
 async function runWithReport(
   title: string,
-  { seed, nodes, folder }: RunOptions,
+  { seed, nodes, directory }: RunOptions,
   body: (verdicts: Verdicts) => Promise<Findings>,
 ): Promise<RunResult> {
   const startedAt = performance.now();
   const verdicts = new Verdicts();
-  mkdirSync(folder, { recursive: true });
+  mkdirSync(directory, { recursive: true });
   let findings: Findings = {};
   try {
     findings = await body(verdicts);
@@ -58,14 +58,14 @@ async function runWithReport(
     // The report must still show what was found before.
     verdicts.check('the run ends without an exception', false, (error as Error).stack ?? String(error));
   }
-  if (verdicts.allPassed) rmSync(folder, { recursive: true, force: true });
+  if (verdicts.allPassed) rmSync(directory, { recursive: true, force: true });
   return {
     title,
     seed,
     nodes,
     milliseconds: performance.now() - startedAt,
     verdicts,
-    folder,
+    folder: directory,
     notes: [],
     ...findings,
   };
@@ -79,7 +79,7 @@ function compactEntries(durationMs: number): number {
   return 1_000 + 500 * Math.floor(durationMs / 60_000);
 }
 
-/** The flags of `serve` for every node, in a run of `length` milliseconds. */
+/** The `serve` flags for every node. */
 function flagsOf({ stage, transport }: RunOptions, durationMs = 0): string[] {
   const compaction = stage >= 7 ? ['--compact-entries', String(compactEntries(durationMs))] : [];
   // A watch that resumes at another node must find the history that it missed, however large the values are.
@@ -95,7 +95,7 @@ async function runWithWorkload<T>(
   action: (world: World, runWithWorkload: Workload) => Promise<T>,
 ) {
   const world = await World.start(options);
-  const { verdicts, folder } = options;
+  const { verdicts, directory } = options;
   let clients: Workload | undefined;
   let hasPassed = false;
   try {
@@ -107,18 +107,18 @@ async function runWithWorkload<T>(
     hasPassed = verdicts.allPassed;
     return { outcome, findings: { longestWithout, recoveries, outcomes: history.outcomes } };
   } finally {
-    if (!hasPassed) clients?.save(folder);
+    if (!hasPassed) clients?.save(directory);
     await world.stop(hasPassed);
   }
 }
 
-/** Makes faults of these kinds happen for `length` milliseconds. */
+/** Injects faults of these kinds. */
 export function runFaults(
   options: RunOptions,
   kinds: readonly FaultKind[],
   durationMs: number,
 ): Promise<RunResult> {
-  const { seed, nodes, stage, folder, say } = options;
+  const { seed, nodes, stage, directory, print } = options;
   return runWithReport(`faults at stage ${stage}`, options, async verdicts => {
     // The store grows during the whole run. The disk must have room for the log and three snapshots.
     const smallDisk = 256 + Math.ceil(durationMs / 60_000) * 48;
@@ -131,9 +131,9 @@ export function runFaults(
     const flags = [...flagsOf(options, durationMs), '--http', '127.0.0.1:0'];
     const schedule = drawSchedule({ seed, length: durationMs, ids, kinds });
     const { outcome, findings } = await runWithWorkload(
-      { stage, nodes, spares, folder, verdicts, smallDisk, heap, flags },
+      { stage, nodes, spares, directory, verdicts, smallDisk, heap, flags },
       seed,
-      (world, clients) => runFaultSchedule(world, clients, schedule, durationMs, say),
+      (world, clients) => runFaultSchedule(world, clients, schedule, durationMs, print),
     );
     const simulatedDiskNote =
       'this machine cannot mount a small disk, so the full disk was simulated inside the process of the node';
@@ -141,12 +141,12 @@ export function runFaults(
   });
 }
 
-/** Sends damaged lines to a cluster while clients use it. */
+/** Sends corrupt lines to a cluster while clients use it. */
 export function runCorruptLines(options: RunOptions, lines: number): Promise<RunResult> {
-  const { seed, nodes, stage, folder } = options;
+  const { seed, nodes, stage, directory } = options;
   return runWithReport(`${lines} damaged lines at stage ${stage}`, options, async verdicts => {
     const { outcome, findings } = await runWithWorkload(
-      { stage, nodes, folder, verdicts, flags: flagsOf(options) },
+      { stage, nodes, directory, verdicts, flags: flagsOf(options) },
       seed,
       async (world, clients) => {
         const result = await sendHostileLines(world, lines, seed);
@@ -177,7 +177,7 @@ export function runSuccessors(options: RunOptions, count: number): Promise<RunRe
   );
 }
 
-/** Checks that each answer leaves after the fsync that it depends on. */
+/** Checks that each reply leaves after the fsync that it depends on. */
 export function runDurability(options: RunOptions): Promise<RunResult> {
   const notes: string[] = [];
   return runWithReport(`durability at stage ${options.stage}`, options, async verdicts => {
@@ -186,11 +186,11 @@ export function runDurability(options: RunOptions): Promise<RunResult> {
   });
 }
 
-/** Crashes a node at every file operation of a fixed workload, or at `most` of them, chosen by the seed. */
-export function runCrashPoints(options: RunOptions, most?: number): Promise<RunResult> {
+/** Crashes a node at every file operation of a fixed workload, or at `maxPoints` of them, chosen by the seed. */
+export function runCrashPoints(options: RunOptions, maxPoints?: number): Promise<RunResult> {
   return runWithReport(`crash points at stage ${options.stage}`, options, async verdicts => {
     const rng = new Random(options.seed);
-    await crashAtEveryPoint({ ...options, verdicts, rng, ...(most !== undefined && { most }) });
+    await crashAtEveryPoint({ ...options, verdicts, rng, ...(maxPoints !== undefined && { maxPoints }) });
     return {};
   });
 }

@@ -60,7 +60,7 @@ function isLasting(kind: FaultKind): boolean {
   return FAULTS[kind].cause !== undefined;
 }
 
-/** The most links that are named. Of more links, only the number is shown. */
+/** Beyond this, only the number of links is shown. */
 const MAX_LINKS_NAMED = 4;
 
 /** A fault in a few words. */

@@ -12,14 +12,13 @@ import type { Verdicts } from './verdicts.ts';
 /** How a new cluster can begin at the addresses of the previous one. */
 const START_MODES = ['restored', 'recovered', 'started empty'] as const;
 /**
- * The most milliseconds that applications work with each cluster. The first cluster lives only briefly, and an empty one
- * follows. So the revisions of the second cluster soon exceed those that the clients know from the first.
+ * How long applications use each cluster. The first cluster is short-lived and an empty one follows, so the second
+ * cluster's revisions soon exceed those that the clients know from the first.
  */
 const MAX_WORK_MS = 4_000;
 const SHORT_WORK_MS = 300;
-/** Milliseconds that clients have to reach the state of the cluster. */
 const CONVERGE_TIMEOUT_MS = 15_000;
-/** Keys that are written once in each cluster. If a watch misses such a change, no later change hides the error. */
+/** Keys that are written once in each cluster. If a watch misses such a write, no later write hides the error. */
 const QUIET_KEY_COUNT = 20;
 /** Seconds until the lock of a lost holder is free. */
 const LOCK_TTL_SECONDS = 2;
@@ -29,10 +28,10 @@ export interface SuccessorsOptions {
   readonly nodes: number;
   /** The number of clusters after the first. */
   readonly count: number;
-  readonly folder: string;
+  readonly directory: string;
   readonly verdicts: Verdicts;
   readonly rng: Random;
-  readonly say: (line: string) => void;
+  readonly print: (line: string) => void;
 }
 
 /** The current cluster: its number, and which application wrote under each fence of the lock. */
@@ -41,10 +40,10 @@ interface Generation {
   readonly holders: Map<number, string>;
 }
 
-/** Replaces the cluster again and again at the same addresses, while applications keep running. */
+/** Replaces the cluster repeatedly at the same addresses, while applications keep running. */
 export async function replaceClusters(options: SuccessorsOptions): Promise<void> {
-  const { stage, nodes, count, folder, verdicts, rng, say } = options;
-  const data = join(folder, 'nodes');
+  const { stage, nodes, count, directory, verdicts, rng, print } = options;
+  const data = join(directory, 'nodes');
   const cluster = await Cluster.start({ stage, nodes, data });
   const generation: Generation = { number: 0, holders: new Map() };
   const applications = ['a', 'b', 'c'].map(
@@ -61,10 +60,10 @@ export async function replaceClusters(options: SuccessorsOptions): Promise<void>
       // After a recovery only the survivor has the data, so it cannot be recovered again.
       const modes = survivor === undefined ? START_MODES : START_MODES.filter(other => other !== 'recovered');
       const mode = generation.number === 0 ? 'started empty' : rng.pick(modes);
-      say(`cluster ${generation.number + 1} is ${mode}`);
-      const backup = join(folder, `${generation.number}.ndjson`);
+      print(`cluster ${generation.number + 1} is ${mode}`);
+      const backup = join(directory, `${generation.number}.ndjson`);
       await runOrThrow(['backup', backup, '--address', cluster.addresses.join()]);
-      // These changes are not in the backup. The next cluster must not use their revisions and fences for other changes.
+      // These writes are not in the backup. The next cluster must not use their revisions and fences for other writes.
       for (const application of applications) application.startWork();
       await pause(rng.below(SHORT_WORK_MS));
       const running = survivor === undefined ? cluster.nodes : [survivor];
@@ -157,7 +156,7 @@ class Application {
     await Promise.all(this.#loops.splice(0).map(work => work.stop()));
   }
 
-  /** Changes may fail while the cluster is replaced. `agree` checks those that must succeed. */
+  /** Writes may fail while the cluster is replaced. `checkConvergence` checks those that must succeed. */
   async #write(): Promise<void> {
     this.#count += 1;
     try {
@@ -165,7 +164,7 @@ class Application {
     } catch (error) {
       const { code, message } = error as ClientError;
       this.#verdicts.check(
-        'no change is confused with that of another client',
+        'no write is confused with that of another client',
         code !== 'BAD_REQUEST',
         message,
       );
@@ -197,7 +196,7 @@ class Application {
     this.#count += 1;
     const [key, value] = [`/jobs/${this.#name}`, `${this.#count}`];
     const deadline = performance.now() + CONVERGE_TIMEOUT_MS;
-    // An idle application may notice the new cluster only when its first change fails.
+    // An idle application may notice the new cluster only when its first write fails.
     const isSet = () =>
       this.#client.set(key, value).then(
         () => true,
@@ -209,7 +208,7 @@ class Application {
       const { value: found } = await freshClient.get(key);
       const isPresent = found === value;
       this.#verdicts.check(
-        'every acknowledged change is there',
+        'every acknowledged write is present',
         isPresent,
         `${key} is ${found}, not ${value}`,
       );

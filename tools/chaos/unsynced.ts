@@ -29,7 +29,7 @@ interface PendingRename {
 }
 
 /**
- * Records what a loss of power would destroy: bytes that were written and not synced, and new or changed names in a directory
+ * Records what a power loss would destroy: bytes that were written and not synced, and new or changed names in a directory
  * that was not synced. `kill -9` alone loses nothing, since the page cache outlives the process.
  */
 export class UnsyncedTracker {
@@ -81,7 +81,7 @@ export class UnsyncedTracker {
     this.#newNames.delete(path);
   }
 
-  /** Destroys a random part of what was not synced, or all of it, as a loss of power does. */
+  /** Destroys a random part of what was not synced, or all of it, as a power loss does. */
   simulatePowerLoss(seed: number, isAllLost = false): void {
     const rng = new Random(seed);
     for (const [path, { durable, written }] of this.#tails) {

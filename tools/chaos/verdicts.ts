@@ -5,14 +5,14 @@ export interface Verdict {
   readonly failures: readonly string[];
 }
 
-/** The most failures of one check that are reported. The first ones say most. */
+/** For each check. The first failures are the most informative. */
 const MAX_REPORTED_FAILURES = 5;
 
 /** The results of all checks of a run. */
 export class Verdicts {
   readonly #checks = new Map<string, { times: number; failed: number; failures: string[] }>();
 
-  /** Records the result of a check, and returns it. `words` describe the failure. */
+  /** Records the result of a check, and returns it. `message` describes the failure. */
   check(name: string, holds: boolean, message: string): boolean {
     let check = this.#checks.get(name);
     if (check === undefined) {

@@ -3,15 +3,13 @@ import type { ClientOptions } from './clients.ts';
 import { pause, type WorkloadClient } from './failover-connection.ts';
 import { NodeConnection } from './node-connection.ts';
 
-/** Milliseconds between two attempts to watch. */
 const RETRY_INTERVAL_MS = 50;
 /** The prefix of every key, so that every revision has an event. */
 const ALL_KEYS_PREFIX = '';
 
-/** The longest value that is kept whole. Of a longer one, the checks need only the beginning. */
+/** Longer values are truncated, since the checks need only their prefix. */
 const MAX_KEPT_VALUE_CHARS = 50_000;
 
-/** Milliseconds that a watcher has to receive the last change. */
 const CATCH_UP_TIMEOUT_MS = 20_000;
 
 /**
@@ -79,7 +77,7 @@ export class Watcher implements WorkloadClient {
       else this.#onWatchStarted(reply);
       while (this.#isOpen && connection.isUp && !this.#isStopped) {
         await pause(RETRY_INTERVAL_MS);
-        // Sometimes it changes the node without a reason.
+        // Sometimes it fails over without a reason.
         if (rng.chance(0.003)) break;
       }
       connection.close();

@@ -31,12 +31,11 @@ const REPEATERS = 2;
 const LEASE_HOLDERS = 3;
 const WATCHERS = 3;
 const CONTENDED_KEYS = 4;
-/** Milliseconds without faults at the end of a run. In this time every lease must end when it should. */
+/** A period without faults at the end of a run, in which every lease must expire on time. */
 const FINAL_QUIET_MS = 5_000;
 /** Milliseconds within which service must be back, and after which the run no longer waits for it. */
 const MAX_RECOVERY_MS = 3_000;
 const RECOVERY_TIMEOUT_MS = 30_000;
-/** Milliseconds that the nodes have to reach equal hashes. */
 const CONVERGE_TIMEOUT_MS = 20_000;
 
 /** Clients that use a cluster during faults, and the checks of what they saw. */
@@ -91,7 +90,7 @@ export class Workload {
     return new Workload(world, seed, hello?.ops ?? []);
   }
 
-  /** The longest time without an acknowledged change, in milliseconds. */
+  /** The longest time without an acknowledged write, in milliseconds. */
   get longestWithout(): number {
     return this.#availability.maxGapMs;
   }
@@ -111,7 +110,7 @@ export class Workload {
     this.#world.check('service is back within 3 s while a majority works', hasRecovered, message);
   }
 
-  /** Returns a function that says how many milliseconds the nodes or this process have waited for a processor since now. */
+  /** Returns a function that says how many milliseconds the nodes or this process have waited for a CPU since now. */
   #startCpuWaitTimer(): () => number {
     const stalled = this.#availability.stalledMs;
     const before = readCpuWaits(this.#world.cluster.nodes);
@@ -143,7 +142,7 @@ export class Workload {
     this.#availability.setDisturbed(false);
   }
 
-  /** Stops the clients after their pending operations, and the watchers after the last change. */
+  /** Stops the clients after their pending operations, and the watchers after the last write. */
   async stop(): Promise<void> {
     if (this.#hasLeases) await pause(FINAL_QUIET_MS);
     await Promise.all(this.#clients.map(client => client.stop()));
@@ -186,7 +185,7 @@ export class Workload {
     checkRevisions(this.history, verdicts);
   }
 
-  /** Writes what the clients saw, and what each watcher received, to files in a folder. */
+  /** Writes what the clients saw, and what each watcher received, to files in a directory. */
   save(directory: string): void {
     this.history.save(directory);
     for (const { name, events } of this.#watchers) {
@@ -195,21 +194,20 @@ export class Workload {
     }
   }
 
-  /** Waits until there are no leases any more. */
   async #waitForLeaseExpiry(): Promise<void> {
     const hasEnded = await this.#world.waitUntil(async () => {
       const reply = await this.#requestUntilOk({ op: 'leases' });
       return reply?.leases?.length === 0;
     }, RECOVERY_TIMEOUT_MS);
     this.#world.check(
-      'every lease ends',
+      'every lease expires',
       hasEnded,
       `some leases are still there after ${RECOVERY_TIMEOUT_MS} ms`,
     );
   }
 
   /**
-   * Reads every key at one node, and adds the reads to the history. So the history shows a change that this node has lost.
+   * Reads every key at one node, and adds the reads to the history. So the history shows a write that this node has lost.
    * Returns false if the node does not answer.
    */
   async #readAll(id: string): Promise<boolean> {
@@ -278,5 +276,5 @@ export class Workload {
 
 /** Says how long a node waited for a busy machine, if it was long enough to matter. */
 function busyNote(cpuWaitMs: number): string {
-  return cpuWaitMs < 100 ? '' : `, of which a node waited ${Math.round(cpuWaitMs)} ms for a processor`;
+  return cpuWaitMs < 100 ? '' : `, of which a node waited ${Math.round(cpuWaitMs)} ms for a CPU`;
 }

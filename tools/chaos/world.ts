@@ -12,11 +12,8 @@ import { MembershipDriver } from './members.ts';
 import { GARBLED, type LineRequest, parseReply } from './node-connection.ts';
 import type { Verdicts } from './verdicts.ts';
 
-/** Milliseconds between two checks of a condition. */
 const POLL_INTERVAL_MS = 25;
-/** Milliseconds that a node has to stop when it must. */
 const EXIT_TIMEOUT_MS = 15_000;
-/** Milliseconds within which the founders must be the voters again. */
 const SETTLE_TIMEOUT_MS = 30_000;
 
 export interface WorldOptions {
@@ -24,8 +21,8 @@ export interface WorldOptions {
   readonly nodes: number;
   /** The number of additional nodes, which start without a cluster and can be added to it. */
   readonly spares?: number;
-  /** The folder for all files of this run. */
-  readonly folder: string;
+  /** The directory for all files of this run. */
+  readonly directory: string;
   readonly verdicts: Verdicts;
   /** The size in mebibytes of the disk that can be filled. Without it, there is none. */
   readonly smallDisk?: number;
@@ -41,7 +38,7 @@ export interface WorldOptions {
 
 let nextProgramPath: string | undefined;
 
-/** Creates the program of the next version. It is removed when this process ends. */
+/** Creates the program of the next version. It is removed when this process exits. */
 function nextProgram(): string {
   if (nextProgramPath !== undefined) return nextProgramPath;
   const root = join(DIST_DIR, 'next', `${process.pid}`);
@@ -76,7 +73,7 @@ export class World {
     this.cluster = cluster;
     this.verdicts = options.verdicts;
     this.disks = disks;
-    this.#directory = options.folder;
+    this.#directory = options.directory;
     this.founders = cluster.ids.slice(0, options.nodes);
     this.#isMembershipChanged = cluster.ids.length > options.nodes;
     this.#allowedToExit = allowedToExit;
@@ -87,7 +84,7 @@ export class World {
       stage,
       nodes,
       spares = 0,
-      folder,
+      directory,
       verdicts,
       smallDisk,
       heap,
@@ -96,7 +93,7 @@ export class World {
       isTraced = false,
     } = options;
     const disks = await Disks.open(
-      folder,
+      directory,
       smallDisk === undefined ? undefined : { id: 'n1', mebibytes: smallDisk },
     );
     const allowedToExit = new Set<string>();
@@ -113,12 +110,12 @@ export class World {
       stage,
       nodes: nodes + spares,
       waiting: spares,
-      data: folder,
+      data: directory,
       flags,
       ...(program !== undefined && { program }),
       onEnd,
       onLine: ({ id }, line) =>
-        appendFileSync(join(folder, `${id}.log`), `${new Date().toISOString()} ${line}\n`),
+        appendFileSync(join(directory, `${id}.log`), `${new Date().toISOString()} ${line}\n`),
       nodeFlags: id => [
         disks.flagOf(id, isTraced),
         ...(heap === undefined ? [] : [`--max-old-space-size=${heap}`]),
@@ -187,7 +184,7 @@ export class World {
     return holds();
   }
 
-  /** Waits until another node leads, or `patience` milliseconds have passed. */
+  /** Waits until another node leads, or the timeout expires. */
   async waitForOtherLeader(id: string, timeoutMs: number): Promise<void> {
     await this.waitUntil(async () => {
       const leader = await this.findLeader();
@@ -211,7 +208,7 @@ export class World {
     );
   }
 
-  /** Starts a node again with the next version of the program, if no other fault has it. */
+  /** Restarts a node with the next version, unless another fault has reserved it. */
   async upgrade(target: Target): Promise<void> {
     this.#nextProgram ??= nextProgram();
     const [id] = this.reserve([target]);
@@ -229,7 +226,7 @@ export class World {
     const node = this.node(id);
     await node.stop();
     const message = `${id} ${node.exit === undefined ? 'still runs' : describeExit(node.exit)}: ${node.stderr.join('\n')}`;
-    this.check('SIGTERM ends a node with status 0', node.exit?.status === 0, message);
+    this.check('a node exits with status 0 on SIGTERM', node.exit?.status === 0, message);
   }
 
   /** Cuts the power of a node. A random part of what was not synced is lost, or all of it. */
@@ -251,7 +248,7 @@ export class World {
     const hasEnded = await this.waitUntil(() => node.pid === undefined, EXIT_TIMEOUT_MS);
     const name = 'a node whose fsync fails stops, and says why';
     if (!hasEnded) {
-      this.check(name, false, `${id} still runs`);
+      this.check(name, false, `${id} is still running`);
       await node.kill();
       return;
     }
@@ -264,9 +261,9 @@ export class World {
     );
   }
 
-  /** Checks that a node refuses to start, and that its error matches `words`. */
+  /** Checks that a node fails to start, with an error that matches `pattern`. */
   async checkStartFails(id: string, pattern: RegExp, cause: string): Promise<void> {
-    const name = 'a damaged file is refused, with its path and position';
+    const name = 'a corrupt file is rejected, with its path and position';
     const node = this.node(id);
     try {
       await node.start();
@@ -279,9 +276,9 @@ export class World {
     }
   }
 
-  /** Checks that a node reports its damaged snapshot. It starts from another snapshot, or does not start. */
+  /** Checks that a node reports its corrupt snapshot. It starts from another snapshot, or does not start. */
   async checkReportsCorruptSnapshot(id: string, path: string): Promise<void> {
-    const name = 'a damaged snapshot is reported with its path';
+    const name = 'a corrupt snapshot is reported with its path';
     try {
       await this.node(id).start();
       const stderr = this.node(id).stderr.join('\n');
@@ -359,7 +356,6 @@ export class World {
     this.cluster.delayLink(from, to, milliseconds);
   }
 
-  /** Stops everything. */
   async stop(hasPassed: boolean): Promise<void> {
     await this.cluster.stop();
     await this.disks.close(!hasPassed);

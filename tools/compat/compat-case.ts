@@ -5,16 +5,16 @@ import { fileURLToPath } from 'node:url';
 import { buildWithGo } from '../bench/etcd.ts';
 import type { Server, ServerRequirements } from './servers.ts';
 
-/** Clients of etcd that do the same at etcd and at raftline, and tell what they saw. */
+/** etcd clients that run the same operations against etcd and raftline, and report what they observe. */
 export interface CompatCase {
   readonly name: string;
   readonly description: string;
-  /** Finds, builds or installs the clients. Throws a `Missing` if that is impossible on this machine. */
+  /** Finds, builds or installs the clients. Throws a `MissingDependencyError` if that is impossible on this machine. */
   prepare(options: CompatOptions): PreparedCase;
 }
 
 export interface CompatOptions {
-  /** The folder of a checkout of the client library `etcd3`. */
+  /** The directory of a checkout of the client library `etcd3`. */
   readonly checkout: string | undefined;
 }
 
@@ -24,7 +24,7 @@ export interface PreparedCase {
   run(server: Server, directory: string): Promise<readonly string[]>;
 }
 
-/** Something that a trial needs is not on this machine. The message says what it is, and where to get it. */
+/** The message names the dependency, and where to get it. */
 export class MissingDependencyError extends Error {}
 
 /** The Go module with the clients that are written in Go. */
@@ -38,10 +38,7 @@ export function buildGoProgram(source: string, name: string): string {
   return program;
 }
 
-/**
- * The folder that has all of these programs: one of the path, or one of its own, which micromamba fills once with packages of
- * conda-forge.
- */
+/** The directory with all of these programs: one on PATH, or a private one that micromamba fills once from conda-forge. */
 export function findPrograms(name: string, programs: readonly string[], packages: readonly string[]): string {
   const home = fileURLToPath(new URL(`../../../.raftline/${name}`, import.meta.url));
   const directories = [join(home, 'bin'), ...(process.env.PATH ?? '').split(':')];
@@ -58,7 +55,7 @@ export function findPrograms(name: string, programs: readonly string[], packages
   return found;
 }
 
-/** Throws a `Missing` if the shell does not find this program. */
+/** Throws a `MissingDependencyError` if the program is not on PATH. */
 export function requireProgram(name: string): void {
   if (spawnSync(name, ['--version']).error !== undefined) throw new MissingDependencyError(name);
 }
@@ -72,10 +69,7 @@ export interface ProgramOptions {
   readonly mayFail?: boolean;
 }
 
-/**
- * Runs a program, and resolves with the lines that it prints to standard output. When it ends, so do all processes that it has
- * started.
- */
+/** Runs a program, and resolves with the lines of its standard output. Its process group is killed when it exits. */
 export async function runForLines(
   command: string,
   args: readonly string[],
@@ -91,7 +85,7 @@ export async function runForLines(
     try {
       if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL');
     } catch {
-      // Nothing of it is left.
+      // The process group is already gone.
     }
   };
   let hasTimedOut = false;
@@ -114,13 +108,13 @@ export async function runForLines(
   });
   clearTimeout(timer);
   process.off('exit', killAll);
-  const reason = hasTimedOut ? `did not end within ${timeout / 1_000} s` : `ended with ${status}`;
+  const reason = hasTimedOut ? `timed out after ${timeout / 1_000} s` : `exited with ${status}`;
   if (hasTimedOut || (status !== 0 && !mayFail))
     throw new Error(`${command} ${reason}: ${errors.slice(-2_000)}\n${output.slice(-2_000)}`);
   return output.trimEnd().split('\n');
 }
 
-/** Waits until a condition holds. An error counts as no. */
+/** Waits until a condition holds. An error counts as false. */
 export async function until(
   description: string,
   holds: () => Promise<boolean>,
@@ -136,6 +130,6 @@ export async function until(
     await new Promise(resolve => setTimeout(resolve, 100));
   }
   throw new Error(
-    `not within ${timeout / 1_000} s: ${description}${lastError instanceof Error ? `, last ${lastError.message}` : ''}`,
+    `timed out after ${timeout / 1_000} s: ${description}${lastError instanceof Error ? `, last ${lastError.message}` : ''}`,
   );
 }

@@ -25,16 +25,16 @@ const TEST_CASES: readonly CompatCase[] = [
   failover,
 ];
 
-const USAGE = `usage: npm run compat -- [TRIAL…] [--save DIR] [--etcd PATH] [--checkout DIR]
+const USAGE = `usage: npm run compat -- [CASE…] [--save DIR] [--etcd PATH] [--checkout DIR]
        npm run compat -- --list
 
-Runs the clients of etcd against a real etcd, and then against raftline. A trial passes if the clients see the same at
-both. A trial that needs what this machine does not have is skipped, and says what it needs.
+Runs etcd clients against a real etcd, and then against raftline. A test case passes if the clients observe the same
+results from both. A case with a missing dependency is skipped, and names the dependency.
 
-  --list          shows all trials
-  --save DIR      also writes what the clients saw at etcd to DIR/TRIAL.txt
-  --etcd PATH     the etcd program. The default is one that Go builds, or else the one on the path
-  --checkout DIR  for the trial etcd3: a checkout of the client library etcd3, with its packages installed
+  --list          lists the test cases
+  --save DIR      also writes what the clients saw at etcd to DIR/CASE.txt
+  --etcd PATH     the etcd binary (default: built with Go, or else found on PATH)
+  --checkout DIR  for the case etcd3: a checkout of the client library etcd3, with its packages installed
   --help          shows this help
 `;
 
@@ -57,11 +57,10 @@ async function main(): Promise<void> {
   const unknown = positionals.find(arg => !TEST_CASES.some(({ name }) => name === arg));
   if (unknown !== undefined)
     throw new Error(
-      `there is no trial ${unknown}; there are ${TEST_CASES.map(({ name }) => name).join(', ')}`,
+      `unknown test case "${unknown}"; expected one of ${TEST_CASES.map(({ name }) => name).join(', ')}`,
     );
   const etcd = findEtcd(values.etcd);
-  if (etcd === undefined)
-    throw new Error('there is no etcd: install Go or etcd, or name a program with --etcd');
+  if (etcd === undefined) throw new Error('etcd not found: install Go or etcd, or pass --etcd PATH');
 
   const directory = makeDirectory(undefined);
   chmodSync(directory, 0o711); // PostgreSQL may have to run as another user

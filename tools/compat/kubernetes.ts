@@ -15,7 +15,7 @@ const CONVERGE_TIMEOUT_MS = 90_000;
 /** The objects that are created while the leader is killed. */
 const FAILOVER_OBJECT_COUNT = 30;
 
-/** A machine that only exists as an object, so that the scheduler has a place for pods. */
+/** A Node object without a kubelet, so that the scheduler has somewhere to put pods. */
 const FAKE_NODE = {
   apiVersion: 'v1',
   kind: 'Node',
@@ -23,7 +23,7 @@ const FAKE_NODE = {
   status: { allocatable: { cpu: '8', memory: '8Gi', pods: '100' }, capacity: { cpu: '8', memory: '8Gi' } },
 };
 
-/** Three pods that may run on a machine that does not answer. */
+/** Three pods that tolerate an unreachable node. */
 const DEPLOYMENT = {
   apiVersion: 'apps/v1',
   kind: 'Deployment',
@@ -42,10 +42,10 @@ const DEPLOYMENT = {
   },
 };
 
-/** The nodes of raftline for Kubernetes, as our example has them. */
+/** Our example manifest for running raftline on Kubernetes. */
 const RAFTLINE_MANIFEST = fileURLToPath(new URL('../../../examples/deploy/kubernetes.yaml', import.meta.url));
 
-/** It ends by itself, since events have a lease. */
+/** Events have a lease, so this one expires. */
 const EVENT = {
   apiVersion: 'v1',
   kind: 'Event',
@@ -106,7 +106,7 @@ export const kubernetes: CompatCase = {
           const compactedUrl =
             '/api/v1/namespaces/shop/configmaps?resourceVersion=1&resourceVersionMatch=Exact';
           await until(
-            'the first revisions are forgotten',
+            'the first revisions are compacted',
             async () => (await kubectl('get', `--raw=${compactedUrl}`)).join('').includes('too old'),
             CONVERGE_TIMEOUT_MS,
           );
@@ -140,7 +140,7 @@ class ControlPlane {
     const path = (name: string) => join(directory, name);
     const key = path('accounts.key');
     const { status, stderr } = spawnSync('openssl', ['genrsa', '-out', key, '2048'], { encoding: 'utf8' });
-    if (status !== 0) throw new Error(`openssl made no key: ${stderr}`);
+    if (status !== 0) throw new Error(`openssl failed to generate a key: ${stderr}`);
     writeFileSync(path('tokens.csv'), 'compat,admin,1,"system:masters"\n');
     const named = (kind: string, fields: object) => ({ [`${kind}s`]: [{ name: 'compat', ...fields }] });
     const address = { server: `https://127.0.0.1:${port}`, 'insecure-skip-tls-verify': true };

@@ -8,7 +8,6 @@ import type { Certificate } from './servers.ts';
  * fail at etcd, too.
  */
 const ELECTION_TEST_RUNS = 20;
-/** Milliseconds that the whole suite may take. */
 const SUITE_TIMEOUT_MS = 600_000;
 
 /** What mocha writes with its reporter `json`. */
@@ -17,10 +16,10 @@ interface MochaResults {
   readonly failures: readonly { readonly fullTitle: string; readonly err: { readonly message?: string } }[];
 }
 
-/** The own tests of the Node client `etcd3`. Its package has no tests, so this needs a checkout. */
+/** The test suite of the Node.js client `etcd3`. Its package has no tests, so this needs a checkout. */
 export const etcd3: CompatCase = {
   name: 'etcd3',
-  description: 'the own tests of the Node client etcd3; needs --checkout',
+  description: 'the test suite of the Node.js client etcd3; needs --checkout',
   prepare({ checkout }) {
     const checkoutDir = checkout === undefined ? undefined : resolve(checkout);
     if (
@@ -28,7 +27,7 @@ export const etcd3: CompatCase = {
       !['lib/test', 'node_modules/mocha'].every(path => existsSync(join(checkoutDir, path)))
     )
       throw new MissingDependencyError(
-        'a built checkout of the client library etcd3: name its folder with --checkout',
+        'a built checkout of the client library etcd3: pass its directory with --checkout',
       );
     return {
       requirements: { isEncrypted: true },

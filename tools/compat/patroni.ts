@@ -8,15 +8,14 @@ import { type CompatCase, MissingDependencyError, runForLines, until } from './c
 
 /** The version of Patroni that is installed, with what it needs for etcd. */
 const PACKAGES = ['patroni[etcd3]==4.1.5', 'psycopg[binary]'];
-/** Seconds after which Patroni gives a silent leader up; the least that it takes. */
+/** The lowest leader TTL that Patroni accepts. */
 const LEADER_TTL_SECONDS = 20;
 /** Milliseconds for a change of the leader, and for a copy of the database. */
 const FAILOVER_TIMEOUT_MS = 120_000;
-/** Milliseconds for one statement of SQL. */
 const STATEMENT_TIMEOUT_MS = 20_000;
 const PASSWORD = 'compat';
 
-/** What Patroni tells at `GET /cluster`. */
+/** Patroni's response to `GET /cluster`. */
 interface Cluster {
   readonly members: readonly { readonly name: string; readonly role: string; readonly state: string }[];
 }
@@ -198,7 +197,7 @@ function settingsOf({ name, nodeDir, api, database, binaries, endpoints }: NodeS
   };
 }
 
-/** The folder with the programs of PostgreSQL: the newest of Debian's folders, or one of the path. */
+/** The directory with PostgreSQL's binaries: the newest of Debian's, or one on PATH. */
 function findPostgres(): string {
   const debian = '/usr/lib/postgresql';
   const versions = existsSync(debian) ? readdirSync(debian).sort((a, b) => Number(b) - Number(a)) : [];
@@ -213,7 +212,7 @@ function findPostgres(): string {
   return result;
 }
 
-/** Installs Patroni in a folder of its own, once. Returns the folder with its programs. */
+/** Installs Patroni in a virtual environment, once. Returns its bin directory. */
 function installPatroni(): string {
   const home = fileURLToPath(new URL('../../../.raftline/patroni', import.meta.url));
   const binDir = join(home, 'bin');

@@ -2,7 +2,6 @@ import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { buildGoProgram, type CompatCase, requireProgram, runForLines } from './compat-case.ts';
 
-/** Milliseconds that a script may take. */
 const SCRIPT_TIMEOUT_MS = 300_000;
 
 export const etcdctl: CompatCase = {
@@ -31,19 +30,19 @@ export const apisix: CompatCase = {
   },
 };
 
-/** Runs a shell script of this folder, since that is how people write such commands. Resolves with its comparable output. */
+/** Runs a shell script from this directory, and resolves with its normalized output. */
 export async function runScript(name: string, env: Readonly<Record<string, string>>): Promise<string[]> {
   const path = fileURLToPath(new URL(`../../../tools/compat/${name}`, import.meta.url));
   return (await runForLines('sh', [path], { env, timeout: SCRIPT_TIMEOUT_MS })).map(normalizeLine);
 }
 
-/** A line without what must differ: ids, addresses, times and the term of Raft. Of a line of the log, its status code is left. */
+/** Strips what must differ: ids, addresses, times and the Raft term. A log line is reduced to its status code. */
 function normalizeLine(line: string): string {
   const code = /^\{"level":"warn".*"error":"rpc error: code = (\w+)/.exec(line)?.[1];
   if (code !== undefined) return `code ${code}`;
   return (
     line
-      // Up to version 3.5, etcd said the message twice, and APISIX reads it there.
+      // Up to version 3.5, etcd repeated the message in a second field, which APISIX reads.
       .replace(/"error":("[^"]*"),(?="code":\d+,"message":\1)/, '')
       .replace(/"\d+\.\d+\.\d+"/g, '"VERSION"')
       .replace(/(\w+:\/\/)?127\.0\.0\.1:\d+/g, 'ADDRESS')

@@ -8,7 +8,7 @@ import { freePorts } from '../bench/ports.ts';
 /** Milliseconds that a cluster has to elect a leader, to answer a request, and to bring all nodes to the same state. */
 const TIMEOUT_MS = 30_000;
 
-/** What a trial needs of its server. */
+/** What a test case needs from its server. */
 export interface ServerRequirements {
   /** The number of nodes; by default 1. */
   readonly nodes?: number;
@@ -16,7 +16,7 @@ export interface ServerRequirements {
   readonly isEncrypted?: boolean;
 }
 
-/** A cluster for the clients of etcd: one of etcd, or one of raftline. */
+/** An etcd or raftline cluster that serves etcd clients. */
 export interface Server {
   readonly name: 'etcd' | 'raftline';
   /** The addresses for these clients, such as `127.0.0.1:2379`; one for each node. */
@@ -25,7 +25,7 @@ export interface Server {
   readonly certificate?: Certificate;
   /** Writes a key. At raftline, this is the line that a person sends with `nc`. */
   set(key: string, value: string): Promise<void>;
-  /** Ends the leader with SIGKILL. Resolves with a function that starts it again. */
+  /** Kills the leader with SIGKILL. Resolves with a function that restarts it. */
   killLeader(): Promise<() => Promise<void>>;
   /** The hash of the state at each node, once all nodes have applied the same changes. */
   hashes(): Promise<readonly string[]>;
@@ -91,7 +91,7 @@ async function post(address: string, path: string, body: object) {
     body: JSON.stringify(body),
   });
   const text = await response.text();
-  if (!response.ok) throw new Error(`etcd refuses ${path}: ${text}`);
+  if (!response.ok) throw new Error(`etcd rejected ${path}: ${text}`);
   return JSON.parse(text) as { readonly header: { readonly revision: string }; readonly hash?: number };
 }
 
@@ -118,7 +118,7 @@ export async function startRaftlineServer(
   };
   const request = async (address: string, line: object) => {
     const reply = JSON.parse(await requestOnce(address, JSON.stringify(line), TIMEOUT_MS));
-    if (!reply.ok) throw new Error(`raftline refuses ${JSON.stringify(line)}: ${JSON.stringify(reply)}`);
+    if (!reply.ok) throw new Error(`raftline rejected ${JSON.stringify(line)}: ${JSON.stringify(reply)}`);
     return reply;
   };
   try {

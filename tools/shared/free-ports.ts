@@ -28,7 +28,7 @@ export async function freeAddress(): Promise<string> {
   return address;
 }
 
-/** Keeps a port open until this process ends. Returns false if the port is in use. */
+/** Keeps a port open until this process exits. Returns false if the port is in use. */
 async function reservePort(port: number): Promise<boolean> {
   const server = createServer(socket => socket.destroy()).unref();
   try {

@@ -2,7 +2,6 @@ import { connect, type Socket } from 'node:net';
 import { onDeadline } from '../../sim/deadline.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 
-/** A reply as it came. */
 export interface Reply {
   readonly ok: boolean;
   readonly id?: unknown;
@@ -12,7 +11,7 @@ export interface Reply {
   readonly [field: string]: any;
 }
 
-/** How a connection ended: the other side closed it, or reset it. */
+/** How the peer ended the connection. */
 export type CloseReason = 'closed' | 'reset';
 
 /** Milliseconds on an idle machine. All deadlines here are longer on a busy one. */
@@ -104,18 +103,16 @@ export class LineClient {
       };
       const cancel = onDeadline(timeoutMs, elapsed => {
         this.#waiters.splice(this.#waiters.indexOf(waiter), 1);
-        reject(new Error(`no line came within ${elapsed}`));
+        reject(new Error(`no line received within ${elapsed}`));
       });
       this.#waiters.push(waiter);
     });
   }
 
-  /** The next line, parsed. */
   async readReply(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<Reply> {
     return JSON.parse(await this.readLine(timeoutMs)) as Reply;
   }
 
-  /** The next lines, parsed. */
   async readReplies(count: number, timeoutMs = DEFAULT_TIMEOUT_MS): Promise<Reply[]> {
     const replies: Reply[] = [];
     while (replies.length < count) replies.push(await this.readReply(timeoutMs));
@@ -178,6 +175,6 @@ export class LineClient {
   }
 
   #closedError(): Error {
-    return new Error(`the connection was ${this.#closeReason} before the line came`);
+    return new Error(`the connection was ${this.#closeReason} before a line was received`);
   }
 }

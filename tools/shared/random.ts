@@ -6,7 +6,7 @@ export class Random {
     this.#state = seed >>> 0;
   }
 
-  /** From 0 up to, not including, 1 (the generator is mulberry32). */
+  /** A number in [0, 1). The generator is mulberry32. */
   next(): number {
     this.#state = (this.#state + 0x6d2b79f5) >>> 0;
     let mixed = this.#state;
@@ -15,22 +15,21 @@ export class Random {
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32;
   }
 
-  /** An integer from 0 up to, not including, `end`. */
+  /** An integer in [0, end). */
   below(end: number): number {
     return Math.floor(this.next() * end);
   }
 
-  /** True with this probability. */
   chance(probability: number): boolean {
     return this.next() < probability;
   }
 
   pick<T>(items: readonly T[]): T {
-    if (items.length === 0) throw new Error('nothing to pick from');
+    if (items.length === 0) throw new Error('cannot pick from an empty list');
     return items[this.below(items.length)] as T;
   }
 
-  /** A string of up to `most` code points from an alphabet. */
+  /** A string of up to `maxLength` code points from an alphabet. */
   text(alphabet: readonly string[], maxLength: number): string {
     return Array.from({ length: this.below(maxLength + 1) }, () => this.pick(alphabet)).join('');
   }

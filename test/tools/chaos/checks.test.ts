@@ -83,7 +83,7 @@ describe('the checks of a chaos run', () => {
   });
 
   it('the checks find a lost, repeated, rejected or foreign write', async () => {
-    expect(await ofInsertions({}, [])).to.deep.equal(['every acknowledged change is present']);
+    expect(await ofInsertions({}, [])).to.deep.equal(['every acknowledged write is present']);
     expect(await ofInsertions({}, [{ ...found, version: 2 }])).to.have.length(1);
     expect(await ofInsertions({}, [{ ...found, mod: 4 }])).to.have.length(1);
     expect(await ofInsertions({ outcome: 'failed' }, [found])).to.have.length(1);
@@ -104,7 +104,7 @@ describe('the checks of a chaos run', () => {
 
   it('the checks find a write that a watch missed, and a rejected write that it received', () => {
     expect(ofWatch([[3, '/k', 'v']])).to.deep.equal([]);
-    expect(ofWatch([])).to.deep.equal(['a watch receives every acknowledged change']);
+    expect(ofWatch([])).to.deep.equal(['a watch receives every acknowledged write']);
     expect(ofWatch([[4, '/k', 'v']])).to.have.length(1);
     expect(ofWatch([[3, '/k', 'w']])).to.have.length(1);
     expect(

@@ -41,13 +41,13 @@ function grpcHealth(client: Client, service: string): Promise<string> {
 long.describe('health checks on real processes whose fsync stalls', function () {
   this.timeout(180_000);
   const variant = join(DIST_DIR, 'silent', `${process.pid}`);
-  let folder: string;
+  let directory: string;
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-health-'));
+    directory = mkdtempSync(join(tmpdir(), 'raftline-health-'));
   });
   afterEach(() => {
-    for (const path of [folder, variant]) rmSync(path, { recursive: true, force: true });
+    for (const path of [directory, variant]) rmSync(path, { recursive: true, force: true });
   });
 
   /** Stalls the disks under a steady load, runs the checks, repairs the disks, and calls `afterRepair`. */
@@ -60,7 +60,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
     const world = await World.start({
       stage,
       nodes: 3,
-      folder,
+      directory,
       verdicts,
       flags,
       ...(program && { program }),
@@ -98,7 +98,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
   it('gRPC and the etcd port report the stall too, and its end', async () => {
     const grpcAddress = `127.0.0.1:${await freePort()}`;
     const flags = ['--grpc-listen', grpcAddress, '--etcd', '127.0.0.1:0'];
-    const world = await World.start({ stage, nodes: 1, folder, verdicts: new Verdicts(), flags });
+    const world = await World.start({ stage, nodes: 1, directory, verdicts: new Verdicts(), flags });
     const client = new Client(`dns:${grpcAddress}`, credentials.createInsecure(), {
       'grpc.enable_http_proxy': 0,
     });

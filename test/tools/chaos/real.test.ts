@@ -29,17 +29,17 @@ const stage = STAGES.at(-1)?.number ?? 0;
 
 long.describe('chaos on real processes', function () {
   this.timeout(180_000);
-  let folder: string;
+  let directory: string;
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-chaos-'));
+    directory = mkdtempSync(join(tmpdir(), 'raftline-chaos-'));
   });
 
   /** Options for a run with a random seed, which a failure prints. */
   const options = (nodes: number): RunOptions => {
     const seed =
       process.env.SEED === undefined ? Math.floor(Math.random() * 2 ** 32) : Number(process.env.SEED);
-    return { seed, nodes, stage, folder, say: () => {} };
+    return { seed, nodes, stage, directory, print: () => {} };
   };
 
   function expectSound(result: RunResult): void {
@@ -48,7 +48,7 @@ long.describe('chaos on real processes', function () {
 
   it('a short run of faults finds no violation', async () => {
     const program = fileURLToPath(new URL('../../../tools/chaos/main.js', import.meta.url));
-    const json = join(folder, 'report.json');
+    const json = join(directory, 'report.json');
     const { seed } = options(3);
     // In its own process, since it may need its own mount namespace.
     const args = ['--minutes', '0.2', '--nodes', '3', '--seed', String(seed), '--json', json];
@@ -68,7 +68,7 @@ long.describe('chaos on real processes', function () {
     // The number of episodes depends on the speed of the machine.
     expect(Object.keys(faults).length).to.be.greaterThan(0);
     expect(recoveries.length).to.be.greaterThan(0);
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
 
   it('a cluster serves valid requests between mutated lines, and loses nothing', async () => {
@@ -91,7 +91,7 @@ long.describe('chaos on real processes', function () {
 
   it('a disk that lies about its syncs is found by the lost writes after a power loss', async () => {
     const verdicts = new Verdicts();
-    const world = await World.start({ stage, nodes: 1, folder, verdicts });
+    const world = await World.start({ stage, nodes: 1, directory, verdicts });
     const trial = await Workload.start(world, 1);
     await world.disks.setFaults('n1', { lying: true });
     await pause(1_000);
@@ -101,9 +101,9 @@ long.describe('chaos on real processes', function () {
     await trial.stop();
     await trial.verify();
     await world.stop(true);
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
     const failed = verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);
-    expect(failed).to.include('every acknowledged change is present');
+    expect(failed).to.include('every acknowledged write is present');
   });
 
   it('replies that are sent before their fsync are found in the system calls', async function () {
@@ -111,19 +111,19 @@ long.describe('chaos on real processes', function () {
       skip(this, 'strace cannot trace processes here');
     }
     const verdicts = new Verdicts();
-    const setting = { stage, folder, verdicts, say: () => {}, note: () => {} };
+    const setting = { stage, directory, verdicts, print: () => {}, note: () => {} };
     await withWorld(setting, 'lying', 3, async (world, leader) => {
       const follower = world.ids.find(id => id !== leader) ?? '';
       await world.disks.setFaults(follower, { lying: true });
-      const trace = await Strace.attach(world.node(follower).pid ?? 0, join(folder, 'strace'));
+      const trace = await Strace.attach(world.node(follower).pid ?? 0, join(directory, 'strace'));
       const wire = new NodeConnection(world.node(leader).address);
       for (let count = 0; count < 10; count += 1) await writeWithId(wire, `m${count}`);
       wire.close();
       auditTrace(follower, await trace.detach(), verdicts);
     });
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
     const check = verdicts.all.find(
-      ({ name }) => name === 'an append answer leaves after the fsync of its entries',
+      ({ name }) => name === 'an append response leaves after the fsync of its entries',
     );
     expect(check?.failures).to.not.deep.equal([]);
   });

@@ -1,5 +1,5 @@
-// Command etcd-load is the load generator for etcd that uses etcd's own Go client. It reads one order a line from its
-// standard input and answers each with a line, as load.ts does for the other clients. It ends with its standard input.
+// Command etcd-load is the load generator that uses etcd's Go client. Like load.ts, it reads one JSON command per line
+// from standard input and writes one reply per line. It exits when standard input closes.
 package main
 
 import (
@@ -20,7 +20,7 @@ import (
 
 const keyCount = 1_000
 
-// task is the Task of load.ts.
+// task mirrors Task in requests.ts.
 type task struct {
 	Address  string  `json:"address"`
 	Op       string  `json:"op"`
@@ -32,13 +32,13 @@ type task struct {
 	Duration int     `json:"duration"`
 }
 
-type order struct {
+type command struct {
 	Run     *task `json:"run"`
 	Prepare *task `json:"prepare"`
 }
 
-// seen is the Seen of load.ts: latencies in milliseconds, cpu as a share of one processor.
-type seen struct {
+// loadResult mirrors LoadResult in requests.ts: latencies in milliseconds, cpu as a share of one core.
+type loadResult struct {
 	OpsPerSecond float64 `json:"opsPerSecond"`
 	P50          float64 `json:"p50"`
 	P99          float64 `json:"p99"`
@@ -46,9 +46,9 @@ type seen struct {
 	CPU          float64 `json:"cpu"`
 }
 
-type answer struct {
-	Seen  *seen  `json:"seen,omitempty"`
-	Error string `json:"error,omitempty"`
+type response struct {
+	Seen  *loadResult `json:"seen,omitempty"`
+	Error string      `json:"error,omitempty"`
 }
 
 // clients has one client for each server, as a program would have it.
@@ -103,7 +103,7 @@ func (r *recorder) add(latency time.Duration, err error) {
 	}
 }
 
-func run(t *task) (*seen, error) {
+func run(t *task) (*loadResult, error) {
 	client, err := clientOf(t.Address)
 	if err != nil {
 		return nil, err
@@ -152,17 +152,17 @@ func run(t *task) (*seen, error) {
 		return nil, record.err
 	}
 	if len(latencies) == 0 {
-		return nil, fmt.Errorf("%s answered nothing in %d ms", t.Address, t.Duration)
+		return nil, fmt.Errorf("%s completed no request in %d ms", t.Address, t.Duration)
 	}
 	slices.Sort(latencies)
 	percentile := func(part float64) float64 {
 		return latencies[int(part*float64(len(latencies)-1))].Seconds() * 1_000
 	}
 	rate := float64(len(latencies)) / took.Seconds()
-	return &seen{rate, percentile(0.5), percentile(0.99), percentile(0.999), share}, nil
+	return &loadResult{rate, percentile(0.5), percentile(0.99), percentile(0.999), share}, nil
 }
 
-// pace sends at a rate, whatever the answers do. What is due in a millisecond counts from its beginning.
+// pace sends at a fixed rate (open loop). Latency counts from the start of the millisecond in which a request was due.
 func pace(rate float64, stopped *atomic.Bool, callers *sync.WaitGroup, ask func(time.Time)) {
 	start, sent := time.Now(), 0
 	for at := start; !stopped.Load(); at = at.Add(time.Millisecond) {
@@ -187,8 +187,8 @@ func main() {
 	out := json.NewEncoder(os.Stdout)
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
-		var o order
-		var result answer
+		var o command
+		var result response
 		err := json.Unmarshal(lines.Bytes(), &o)
 		switch {
 		case err != nil:
@@ -198,7 +198,7 @@ func main() {
 			err = prepare(o.Prepare)
 		}
 		if err != nil {
-			result = answer{Error: err.Error()}
+			result = response{Error: err.Error()}
 		}
 		if out.Encode(result) != nil {
 			return

@@ -9,7 +9,7 @@ export interface Fault {
   /** What happens, in a few words. */
   readonly description: string;
   readonly draw: (rng: Random, ids: readonly string[]) => FaultPlan;
-  /** Begins the fault. Returns nothing if that is impossible, for example because the node is down already. */
+  /** Injects the fault. Returns nothing if that is impossible, for example because the node is already down. */
   readonly begin: (world: World, plan: FaultPlan) => Promise<Heal | undefined> | Heal | undefined;
   /** A majority of the nodes still works during this fault, so service must be back before the fault ends. */
   readonly leavesMajority?: boolean;
@@ -18,7 +18,7 @@ export interface Fault {
    * checked.
    */
   readonly cause?: RegExp;
-  /** The first stage, and the lowest number of nodes, that this fault needs. */
+  /** The minimum stage and cluster size for this fault. */
   readonly stage?: number;
   readonly nodes?: number;
 }

@@ -13,7 +13,7 @@ function flipRandomBit(bytes: Buffer, rng: Random): number {
 
 const drawFile: Fault['draw'] = (rng, ids) => ({ on: [rng.pick(ids)], amount: randomSeed(rng) });
 
-/** Damage to the files of one node while it is down. */
+/** Corruption of one node's files while it is down. */
 export const fileFaults = {
   'torn-tail': {
     leavesMajority: true,
@@ -89,7 +89,7 @@ export const fileFaults = {
         flipRandomBit(bytes, new Random(amount));
         writeFileSync(path, bytes);
         await world.checkReportsCorruptSnapshot(id, path);
-        // If the older snapshot was damaged before, the node cannot start without this one.
+        // If the older snapshot was corrupt before, the node cannot start without this one.
         if (world.node(id).state === 'running') {
           rmSync(intactCopy);
           world.release(id);

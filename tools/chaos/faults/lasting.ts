@@ -58,7 +58,7 @@ export const lastingFaults = {
     },
   },
   'long-partition': {
-    description: 'for over 10 s one node is deaf or mute, or no node reaches any other',
+    description: 'for over 10 s one node cannot receive or cannot send, or no node reaches any other',
     cause: /does not (answer|hear)|no leader|No member that answers is the leader/,
     nodes: 3,
     draw: (rng, ids) =>

@@ -2,7 +2,7 @@ import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Fault, randomSubset } from './fault.ts';
 
-/** Stage 8: changes of the members. After each episode, the first nodes are the voters again. */
+/** Stage 8: membership changes. After each episode, the founding nodes are the voters again. */
 export const memberFaults = {
   'change-members': {
     leavesMajority: true,
@@ -33,7 +33,7 @@ export const memberFaults = {
     description: 'a node is removed, loses its disk, and is added as a new one',
     stage: 8,
     nodes: 3,
-    // Not a founder: with an empty disk, the flags of a founder would make it begin a new cluster.
+    // Not a founder: with an empty disk, a founder's flags would make it bootstrap a new cluster.
     draw: (_rng, ids) => ({ on: ids.slice(-1) }),
     async begin(world, { on = [] }) {
       const [id] = world.reserve(on);

@@ -8,7 +8,7 @@ export interface FaultPlan {
   /** The node that leads when the fault begins is left out of `on`. */
   readonly sparesLeader?: boolean;
   readonly links?: readonly DirectedLink[];
-  /** When the fault begins, this node and the leader change places in `links`. So the fault affects the leader. */
+  /** When the fault starts, this node and the leader are swapped in `links`, so that the fault hits the leader. */
   readonly swapLeaderWith?: string;
   /** Milliseconds, or the seed for what is decided when the fault begins. */
   readonly amount?: number;

@@ -9,7 +9,6 @@ import type { FaultPlan } from './plan.ts';
 const LARGE_VALUE_CHARS = 100_000;
 const MISSED_WRITES = 100;
 const WRITE_INTERVAL_MS = 25;
-/** Milliseconds that a node has to catch up before the writes stop. */
 const CATCH_UP_TIMEOUT_MS = 10_000;
 
 /** Writes large values to a few keys until it is told to stop, through all nodes in turn. */
@@ -24,7 +23,6 @@ async function writeLargeValues(world: World, shouldStop: (written: number) => b
   }
 }
 
-/** Milliseconds that a snapshot may take. */
 const SNAPSHOT_TIMEOUT_MS = 15_000;
 
 /** Kills nodes, and starts them again. */
@@ -198,7 +196,7 @@ export const processFaults = {
           // A snapshot may fail when the disk is full or the machine is busy.
           const isExpected = reply === undefined || reply.ok || isExpectedCode(reply.error?.code);
           world.check(
-            'a snapshot succeeds, or fails with a sound error',
+            'a snapshot succeeds, or fails with an expected error',
             isExpected,
             `${id}: ${JSON.stringify(reply)}`,
           );

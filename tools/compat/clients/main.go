@@ -26,8 +26,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// patience is how long one part may take. Only a request that never ends needs it.
-const patience = 30 * time.Second
+// partTimeout only matters if a request hangs.
+const partTimeout = 30 * time.Second
 
 // part is one subject, such as mutexes. It works on keys of its own.
 type part struct {
@@ -59,7 +59,7 @@ func main() {
 	}
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints:   os.Args[2:],
-		DialTimeout: patience,
+		DialTimeout: partTimeout,
 		Logger:      zap.NewNop(),
 	})
 	if err != nil {
@@ -73,7 +73,7 @@ func main() {
 	}
 	for _, part := range parts {
 		say("# %s", part.name)
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), partTimeout)
 		if err := part.run(ctx, client); err != nil {
 			say("ended with: %v", err)
 		}

@@ -1,4 +1,4 @@
-// Command coredns is CoreDNS with the few plugins that the trial needs. With all of them, its build would take much longer.
+// Command coredns is CoreDNS with the few plugins that the test needs. With all of them, its build would take much longer.
 package main
 
 import (
