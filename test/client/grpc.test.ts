@@ -72,7 +72,7 @@ describe('the client over gRPC', function () {
     expect(JSON.parse((await run('get', '/app/db', '--json')).out)).to.include({ ok: true, value: 'pg' });
   });
 
-  it('a watch resumes without a gap when its node has restarted', async () => {
+  long.it('a watch resumes without a gap when its node has restarted', async () => {
     const client = connect(address);
     const seen: unknown[] = [];
     const watching = (async () => {

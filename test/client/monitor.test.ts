@@ -13,7 +13,7 @@ describe('the events of a client', function () {
   this.timeout(90_000).slow(20_000);
   const real = TestCluster.forSuite();
 
-  it('events show which node the client uses, and why it has left the previous one', async () => {
+  long.it('events show which node the client uses, and why it has left the previous one', async () => {
     const [first = '', ...others] = real.cluster.ids;
     const addressOf = (id: string) => real.cluster.node(id).address;
     const client = real.client(undefined, { timeout: 30_000 });

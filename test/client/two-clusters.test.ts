@@ -82,7 +82,7 @@ describe('a client whose addresses lead to two clusters', function () {
     expect(existsSync(file)).to.equal(false);
   });
 
-  it('a node joins neither cluster', async () => {
+  long.it('a node joins neither cluster', async () => {
     const secretFile = join(directory, 'secret');
     writeFileSync(secretFile, 'a secret that is long enough');
     const security = new Security('c', { secretFile, isInsecure: true });

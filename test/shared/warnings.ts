@@ -1,5 +1,8 @@
 import { addEventsListener, printErrorSync } from '../../src/ports/events.ts';
 
+/** A node looks for these problems only while somebody listens, so the listener below is their cause. */
+const POLLED_EVENTS = ['no-leader', 'attention'];
+
 /**
  * Declares the events that the tests of a suite provoke on purpose in the nodes of this process. They are not printed;
  * any other warning or error still is.
@@ -8,7 +11,8 @@ export function allowWarnings(...expected: readonly string[]): void {
   let removeListener = () => {};
   before(() => {
     removeListener = addEventsListener(({ event, level, message }) => {
-      if (level !== 'info' && !expected.includes(event)) printErrorSync(`raftline: ${event}: ${message}`);
+      if (level !== 'info' && ![...POLLED_EVENTS, ...expected].includes(event))
+        printErrorSync(`raftline: ${event}: ${message}`);
     });
   });
   after(() => removeListener());

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { Program, raftline as run } from '../../shared/program.ts';
 
 describe('discovery through another cluster', function () {
@@ -90,30 +91,33 @@ describe('discovery through another cluster', function () {
   });
 
   // The last one, since it ends the registry.
-  it('the first three nodes bootstrap the cluster, a fourth becomes a learner, and a restarted node is recognised', async () => {
-    const [a, b] = [discover('a', 1), discover('b', 2)];
-    await a.waitForOutput(/2 of 3 have registered/);
-    const c = discover('c', 3);
-    await Promise.all([a, b, c].map(program => program.waitForOutput(/begins a cluster of/)));
-    await eventually('it takes changes', async () => {
-      return (await run(['set', '/order', '66', '--address', at(1)])).status === 0;
-    });
-    const d = discover('d', 4);
-    await d.waitForOutput(/is a learner now/);
-    await eventually('the first node knows it, too', async () => (await roles(1)).d !== undefined);
-    expect(await roles(1)).to.deep.equal({ a: 'voter', b: 'voter', c: 'voter', d: 'learner' });
-    await eventually('the latecomer has everything', async () => {
-      return (await run(['get', '/order', '--address', at(4)])).out === '66\n';
-    });
+  long.it(
+    'the first three nodes bootstrap the cluster, a fourth becomes a learner, and a restarted node is recognised',
+    async () => {
+      const [a, b] = [discover('a', 1), discover('b', 2)];
+      await a.waitForOutput(/2 of 3 have registered/);
+      const c = discover('c', 3);
+      await Promise.all([a, b, c].map(program => program.waitForOutput(/begins a cluster of/)));
+      await eventually('it takes changes', async () => {
+        return (await run(['set', '/order', '66', '--address', at(1)])).status === 0;
+      });
+      const d = discover('d', 4);
+      await d.waitForOutput(/is a learner now/);
+      await eventually('the first node knows it, too', async () => (await roles(1)).d !== undefined);
+      expect(await roles(1)).to.deep.equal({ a: 'voter', b: 'voter', c: 'voter', d: 'learner' });
+      await eventually('the latecomer has everything', async () => {
+        return (await run(['get', '/order', '--address', at(4)])).out === '66\n';
+      });
 
-    await a.end();
-    await registry.end();
-    const again = discover('a', 1);
-    await again.waitForOutput(/ listens on /);
-    await eventually('it is back, though the registry is away', async () => {
-      const { role } = JSON.parse((await run(['status', '--json', '--address', at(1)])).out);
-      return role === 'follower' || role === 'leader';
-    });
-    expect((await roles(1)).a).to.equal('voter');
-  });
+      await a.end();
+      await registry.end();
+      const again = discover('a', 1);
+      await again.waitForOutput(/ listens on /);
+      await eventually('it is back, though the registry is away', async () => {
+        const { role } = JSON.parse((await run(['status', '--json', '--address', at(1)])).out);
+        return role === 'follower' || role === 'leader';
+      });
+      expect((await roles(1)).a).to.equal('voter');
+    },
+  );
 });

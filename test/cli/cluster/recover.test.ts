@@ -5,6 +5,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { NodeProcess } from '../../../lab/cluster/node-process.ts';
 import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { raftline } from '../../shared/program.ts';
 
@@ -40,7 +41,7 @@ describe('raftline recover --survivor', function () {
     await Promise.all(cluster.nodes.map(node => node.kill()));
   }
 
-  it('without --yes, recover lists what may be lost, and changes nothing', async () => {
+  long.it('without --yes, recover lists what may be lost, and changes nothing', async () => {
     await loseAll();
     const { status, out } = await recover('--survivor');
     expect(status).to.equal(0);
@@ -53,7 +54,7 @@ describe('raftline recover --survivor', function () {
     expect((await ask('n1', { op: 'get', key: '/kept/7' })).value).to.equal('7');
   });
 
-  it('recover rejects the directory of a running node, and one that is no data directory', async () => {
+  long.it('recover rejects the directory of a running node, and one that is no data directory', async () => {
     const running = await recover('--survivor', '--yes');
     expect(running.status).to.equal(2);
     expect(running.err).to.match(/a node runs on .*: .*stop every node first/);

@@ -107,7 +107,7 @@ describe('the file that raftline backup writes', function () {
     expect(readdirSync(join(folder, 'far'))).to.deep.equal(['target']);
   });
 
-  it('a backup can write to a pipe or a device, and does not replace it', async () => {
+  long.it('a backup can write to a pipe or a device, and does not replace it', async () => {
     expect(spawnSync('mkfifo', [file]).status).to.equal(0);
     const [read, ran] = await Promise.all([readFile(file, 'utf8'), backUp(file)]);
     expect(ran, ran.err).to.include({ status: 0, err: '' });
@@ -146,7 +146,7 @@ describe('the file that raftline backup writes', function () {
     expect(readdirSync(folder)).to.deep.equal(['all.ndjson.gz']);
   });
 
-  it('--json prints the reply with its hash, or the error', async () => {
+  long.it('--json prints the reply with its hash, or the error', async () => {
     const args = ['backup', file, '--json', '--address'];
     expect(await raftline([...args, node.address])).to.deep.equal({ status: 0, out: DONE, err: '' });
     const refuses = await served(({ op, id }, socket) => {
@@ -251,7 +251,7 @@ describe('the file that raftline backup writes', function () {
     expect(await backUp(file, slow.address)).to.include({ status: 0, err: '' });
   });
 
-  it('a backup starts again at the only node when its connection is lost', async () => {
+  long.it('a backup starts again at the only node when its connection is lost', async () => {
     let isLost = false;
     const only = await served((request, socket) => {
       if (request.op !== 'backup' || isLost) return act(request, socket);
@@ -300,31 +300,34 @@ describe('raftline backup --check', () => {
   });
   afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-  it('a valid backup is described, compressed or not, from a file or a pipe, without a node or a login', async () => {
-    const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
-    const content = `revision 2, 2 keys, ${Buffer.byteLength(whole)} bytes`;
-    expect(await runInProcess(['backup', '--check', file], env)).to.deep.equal({
-      status: 0,
-      out: `${file}: ${content}\n`,
-      err: '',
-    });
-    const compressed = `${file}.gz`;
-    writeFileSync(compressed, gzipSync(whole));
-    expect((await runInProcess(['backup', compressed, '--check'], env)).out).to.include(
-      `${compressed}: ${content}`,
-    );
-    const input = readFileSync(compressed);
-    const piped = await raftline(['backup', '--check', '-'], { input, env });
-    expect(piped).to.deep.equal({ status: 0, out: `standard input: ${content}\n`, err: '' });
-    const { out } = await runInProcess(['backup', '--check', '--json', file], env);
-    const { sha256, ...others } = JSON.parse(out);
-    expect(others).to.deep.equal({
-      rev: 2,
-      keys: 2,
-      bytes: Buffer.byteLength(whole),
-    });
-    expect(whole).to.include(sha256);
-  });
+  long.it(
+    'a valid backup is described, compressed or not, from a file or a pipe, without a node or a login',
+    async () => {
+      const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
+      const content = `revision 2, 2 keys, ${Buffer.byteLength(whole)} bytes`;
+      expect(await runInProcess(['backup', '--check', file], env)).to.deep.equal({
+        status: 0,
+        out: `${file}: ${content}\n`,
+        err: '',
+      });
+      const compressed = `${file}.gz`;
+      writeFileSync(compressed, gzipSync(whole));
+      expect((await runInProcess(['backup', compressed, '--check'], env)).out).to.include(
+        `${compressed}: ${content}`,
+      );
+      const input = readFileSync(compressed);
+      const piped = await raftline(['backup', '--check', '-'], { input, env });
+      expect(piped).to.deep.equal({ status: 0, out: `standard input: ${content}\n`, err: '' });
+      const { out } = await runInProcess(['backup', '--check', '--json', file], env);
+      const { sha256, ...others } = JSON.parse(out);
+      expect(others).to.deep.equal({
+        rev: 2,
+        keys: 2,
+        bytes: Buffer.byteLength(whole),
+      });
+      expect(whole).to.include(sha256);
+    },
+  );
 
   it('a corrupt backup is rejected with the position and the reason, and exit status 2', async () => {
     const lines = whole.split('\n');

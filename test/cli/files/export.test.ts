@@ -58,7 +58,7 @@ describe('raftline export and import', () => {
     expect(imported).to.deep.equal({ status: 0, out: reply, err: '' });
   });
 
-  it('export takes a prefix, and import accepts Windows line ends and empty lines', async () => {
+  long.it('export takes a prefix, and import accepts Windows line ends and empty lines', async () => {
     const many = Array.from({ length: 2_500 }, (_, at) => [`/many/${at}`, `${at}`] as const);
     const input = `\r\n${many.map(([key, value]) => JSON.stringify({ key, value, mod: 7 })).join('\r\n')}\n\n`;
     expect(await raftline(['import', ...address], { input })).to.include({

@@ -187,23 +187,26 @@ describe('raftline mirror', function () {
     expect(new Set(seen).size, seen.join()).to.equal(seen.length);
   });
 
-  it('a mirror whose source has compacted the missed changes writes only the differences, including removals', async () => {
-    const { client } = source;
-    for (const key of ['/app/gone', '/app/same', '/app/changed']) await client.set(key, '1');
-    const first = mirror(source, target);
-    await copied({ '/app/changed': '1', '/app/gone': '1', '/app/same': '1' });
-    await first.stop();
-    await client.remove('/app/gone');
-    await client.set('/app/changed', '2');
-    for (let count = 0; count < 50; count += 1) await client.set('/other', String(count));
-    const { mod } = await target.client.get('/app/same');
-    const second = mirror(source, target);
-    await copied({ '/app/changed': '2', '/app/same': '1' });
-    await eventually('it has compared', () => second.told.includes('1 written, 1 removed'));
-    expect((await target.client.get('/app/same')).mod).to.equal(mod);
-  });
+  long.it(
+    'a mirror whose source has compacted the missed changes writes only the differences, including removals',
+    async () => {
+      const { client } = source;
+      for (const key of ['/app/gone', '/app/same', '/app/changed']) await client.set(key, '1');
+      const first = mirror(source, target);
+      await copied({ '/app/changed': '1', '/app/gone': '1', '/app/same': '1' });
+      await first.stop();
+      await client.remove('/app/gone');
+      await client.set('/app/changed', '2');
+      for (let count = 0; count < 50; count += 1) await client.set('/other', String(count));
+      const { mod } = await target.client.get('/app/same');
+      const second = mirror(source, target);
+      await copied({ '/app/changed': '2', '/app/same': '1' });
+      await eventually('it has compared', () => second.told.includes('1 written, 1 removed'));
+      expect((await target.client.get('/app/same')).mod).to.equal(mod);
+    },
+  );
 
-  it('the second of two mirrors for one copy waits, and takes over', async () => {
+  long.it('the second of two mirrors for one copy waits, and takes over', async () => {
     const first = mirror(source, target);
     await source.client.set('/app/a', '1');
     await copied({ '/app/a': '1' });
@@ -215,29 +218,32 @@ describe('raftline mirror', function () {
     await eventually('the second has written it', () => second.mirror.progress.written > 0);
   });
 
-  it('foreign keys under the target prefix, or a copy of another source, are replaced only on request', async () => {
-    await source.client.set('/app/a', '1');
-    await target.client.set('/app/mine', 'x');
-    const refused = async (running: Running) => {
-      const error = await running.ended.catch((why: unknown) => why);
-      expect(error).to.be.instanceOf(MirrorConfigError);
-    };
-    await refused(mirror(source, target));
-    expect(await target.content()).to.deep.equal({ '/app/mine': 'x' });
-    const first = mirror(source, target, { overwrites: true });
-    await copied({ '/app/a': '1' });
-    await first.stop();
-    await refused(mirror(source, target, { from: '/other/', to: '/app/' }));
-    // The same addresses, but a cluster that knows nothing of the earlier one: an empty original must not empty the copy.
-    const anew = await Store.start('--temporary');
-    try {
-      await refused(mirror(anew, target));
-    } finally {
-      await anew.close();
-    }
-    await refused(mirror(source, source, { to: '/app/copy/' }));
-    expect(await target.content()).to.deep.equal({ '/app/a': '1' });
-  });
+  long.it(
+    'foreign keys under the target prefix, or a copy of another source, are replaced only on request',
+    async () => {
+      await source.client.set('/app/a', '1');
+      await target.client.set('/app/mine', 'x');
+      const refused = async (running: Running) => {
+        const error = await running.ended.catch((why: unknown) => why);
+        expect(error).to.be.instanceOf(MirrorConfigError);
+      };
+      await refused(mirror(source, target));
+      expect(await target.content()).to.deep.equal({ '/app/mine': 'x' });
+      const first = mirror(source, target, { overwrites: true });
+      await copied({ '/app/a': '1' });
+      await first.stop();
+      await refused(mirror(source, target, { from: '/other/', to: '/app/' }));
+      // The same addresses, but a cluster that knows nothing of the earlier one: an empty original must not empty the copy.
+      const anew = await Store.start('--temporary');
+      try {
+        await refused(mirror(anew, target));
+      } finally {
+        await anew.close();
+      }
+      await refused(mirror(source, source, { to: '/app/copy/' }));
+      expect(await target.content()).to.deep.equal({ '/app/a': '1' });
+    },
+  );
 
   it('a mirror target cannot lie inside the target of another source, since each mirror would remove the other’s keys', async () => {
     const { client } = source;
@@ -290,7 +296,7 @@ describe('raftline mirror', function () {
     expect(compared).to.include({ status: 1, out: 'extra\t/app/a\ndifferent\t/app/b\nmissing\t/app/d\n' });
   });
 
-  it('each cluster has its own user, who needs permissions only for the keys', async () => {
+  long.it('each cluster has its own user, who needs permissions only for the keys', async () => {
     const own = await Promise.all([Store.start('--temporary'), Store.start('--temporary')]);
     const [one, other] = own;
     const rights = [{ read: ['/app/'] }, { write: ['/copy/', '/mirrors/copy/'] }];
@@ -322,49 +328,52 @@ describe('raftline mirror', function () {
     }
   });
 
-  it('a mirror with limited permissions refuses to copy into a larger copy, or warns that there may be one', async () => {
-    const own = await Store.start('--temporary');
-    let program: Program | undefined;
-    try {
-      await source.client.set('/app/a', '1');
-      await source.client.set('/web/b', '2');
-      const outer = mirror(source, own, { to: '/copy/' });
-      await eventually('it copies', () => outer.told.length > 0);
-      await outer.stop();
-      const hash = cheapHash('secret');
-      const role = { role: 'copier', write: ['/copy/', '/mirrors/copy/'] };
-      await own.client.request('set-role', role);
-      await own.client.request('set-user', { user: 'copier', hash, roles: ['copier'] });
-      await own.client.request('set-user', { user: 'root', hash, all: true });
-      const root = connect(`raftline://root@${own.address}`, { password: 'secret' });
-      await root.request('access', { on: true });
-      const env = { RAFTLINE_ADDRESS: source.address, RAFTLINE_TO_PASSWORD: 'secret' };
-      const refusal = async () => {
-        program = new Program(
-          ['mirror', '/web', '--as', '/copy/web', '--to', `raftline://copier@${own.address}`],
-          'ignore',
-          env,
-        );
-        // Its exit status may be known before its last words are read.
-        let hasEnded = false;
-        void program.exit.then(() => {
-          hasEnded = true;
-        });
-        await eventually('it is refused', () => hasEnded || program?.output !== '');
-        return `${program.output}${program.errors}`;
-      };
-      expect(await refusal()).to.include('copies of different keys, one within the other');
-      await root.set('/copy/web/c', '3');
-      await root.request('set-role', { ...role, write: ['/copy/web/', '/mirrors/copy/web/'] });
-      expect(await refusal())
-        .to.include('has other keys already, such as /copy/web/c')
-        .and.include('which may belong to a larger copy: let this user read /mirrors/ to find out');
-      await root.close();
-    } finally {
-      await program?.end();
-      await own.close();
-    }
-  });
+  long.it(
+    'a mirror with limited permissions refuses to copy into a larger copy, or warns that there may be one',
+    async () => {
+      const own = await Store.start('--temporary');
+      let program: Program | undefined;
+      try {
+        await source.client.set('/app/a', '1');
+        await source.client.set('/web/b', '2');
+        const outer = mirror(source, own, { to: '/copy/' });
+        await eventually('it copies', () => outer.told.length > 0);
+        await outer.stop();
+        const hash = cheapHash('secret');
+        const role = { role: 'copier', write: ['/copy/', '/mirrors/copy/'] };
+        await own.client.request('set-role', role);
+        await own.client.request('set-user', { user: 'copier', hash, roles: ['copier'] });
+        await own.client.request('set-user', { user: 'root', hash, all: true });
+        const root = connect(`raftline://root@${own.address}`, { password: 'secret' });
+        await root.request('access', { on: true });
+        const env = { RAFTLINE_ADDRESS: source.address, RAFTLINE_TO_PASSWORD: 'secret' };
+        const refusal = async () => {
+          program = new Program(
+            ['mirror', '/web', '--as', '/copy/web', '--to', `raftline://copier@${own.address}`],
+            'ignore',
+            env,
+          );
+          // Its exit status may be known before its last words are read.
+          let hasEnded = false;
+          void program.exit.then(() => {
+            hasEnded = true;
+          });
+          await eventually('it is refused', () => hasEnded || program?.output !== '');
+          return `${program.output}${program.errors}`;
+        };
+        expect(await refusal()).to.include('copies of different keys, one within the other');
+        await root.set('/copy/web/c', '3');
+        await root.request('set-role', { ...role, write: ['/copy/web/', '/mirrors/copy/web/'] });
+        expect(await refusal())
+          .to.include('has other keys already, such as /copy/web/c')
+          .and.include('which may belong to a larger copy: let this user read /mirrors/ to find out');
+        await root.close();
+      } finally {
+        await program?.end();
+        await own.close();
+      }
+    },
+  );
 
   long.it('a mirror and nodes that are killed while others write lose and repeat nothing', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));

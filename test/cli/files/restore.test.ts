@@ -145,7 +145,7 @@ describe('raftline restore', function () {
     }
   });
 
-  it('a node does not begin without data where a restore was interrupted', async () => {
+  long.it('a node does not begin without data where a restore was interrupted', async () => {
     const data = join(folder, 'interrupted');
     mkdirSync(join(data, 'restoring', 'snapshots'), { recursive: true });
     const ran = await raftline(['serve', '--listen', '127.0.0.1:0', '--data', data]);

@@ -65,7 +65,7 @@ describe('raftline serve', () => {
     async () => {
       const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
       const child = spawn(process.execPath, [PROGRAM, 'serve', '--listen', '127.0.0.1:0', '--data', data], {
-        stdio: ['ignore', 'pipe', 'inherit', 'ipc'],
+        stdio: ['ignore', 'pipe', 'ignore', 'ipc'],
       });
       const exit = once(child, 'exit');
       const [line] = await once(child.stdout as Readable, 'data');
@@ -120,20 +120,23 @@ describe('raftline serve', () => {
   });
 
   for (const transport of ['lines', 'grpc']) {
-    it(`a start that fails after the sockets are open exits with status 3 and the reason, over ${transport}`, async () => {
-      const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-      const fault = 'Math.random=()=>{throw new Error("a planted fault")}';
-      const preload = `--import=data:text/javascript,${encodeURI(fault)}`;
-      const nodes = ['--nodes', 'n1=127.0.0.1:7001', '--listen', '127.0.0.1:0', '--data', data];
-      const args = ['serve', ...nodes, '--transport', transport, '--grpc-listen', '127.0.0.1:0'];
-      const node = new Program(args, 'pipe', { NODE_OPTIONS: preload });
-      started.push(node);
-      const { status } = await node.exit;
-      rmSync(data, { recursive: true });
-      expect(status).to.equal(3);
-      expect(node.output).to.equal('');
-      expect(node.errors).to.match(/^raftline: serve failed: a planted fault.*\n$/);
-    });
+    long.it(
+      `a start that fails after the sockets are open exits with status 3 and the reason, over ${transport}`,
+      async () => {
+        const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+        const fault = 'Math.random=()=>{throw new Error("a planted fault")}';
+        const preload = `--import=data:text/javascript,${encodeURI(fault)}`;
+        const nodes = ['--nodes', 'n1=127.0.0.1:7001', '--listen', '127.0.0.1:0', '--data', data];
+        const args = ['serve', ...nodes, '--transport', transport, '--grpc-listen', '127.0.0.1:0'];
+        const node = new Program(args, 'pipe', { NODE_OPTIONS: preload });
+        started.push(node);
+        const { status } = await node.exit;
+        rmSync(data, { recursive: true });
+        expect(status).to.equal(3);
+        expect(node.output).to.equal('');
+        expect(node.errors).to.match(/^raftline: serve failed: a planted fault.*\n$/);
+      },
+    );
   }
 
   long.it('a second signal terminates a node at once', async () => {
@@ -213,7 +216,7 @@ describe('raftline serve', () => {
       'n1 stops: /data/node.json cannot be read or written (EIO): check the disk',
     ],
   ] as const)
-    it(`${name} is reported, and the node exits with status 1`, async () => {
+    long.it(`${name} is reported, and the node exits with status 1`, async () => {
       const error = `Object.assign(new Error("a planted fault"),${fields})`;
       const fault = `data:text/javascript,process.once("SIGUSR2",()=>{throw ${error}})`;
       const args = ['serve', '--stage', '0', '--listen', '127.0.0.1:0', '--stop-with-stdin'];
@@ -225,7 +228,7 @@ describe('raftline serve', () => {
       expect(node.errors).to.contain(words);
     });
 
-  it('an address in use is reported on one line, with exit status 3', async () => {
+  long.it('an address in use is reported on one line, with exit status 3', async () => {
     const other = createServer().listen(0, '127.0.0.1');
     await once(other, 'listening');
     const address = `127.0.0.1:${(other.address() as AddressInfo).port}`;

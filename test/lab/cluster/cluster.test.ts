@@ -113,7 +113,7 @@ describe('a test cluster of real processes', () => {
     expect(await cluster.waitForLeader(50)).to.equal(undefined);
   });
 
-  it('stopping a cluster also stops paused nodes', async () => {
+  long.it('stopping a cluster also stops paused nodes', async () => {
     const cluster = await start({ stage: 0 });
     const pid = cluster.node('n1').pid ?? 0;
     cluster.node('n1').pause();
@@ -151,7 +151,7 @@ describe('a test cluster of real processes', () => {
       if (!has(2)) this.skip();
     });
 
-    it('a link can be cut in one direction', async () => {
+    long.it('a link can be cut in one direction', async () => {
       const cluster = await start({ stage: 2, nodes: 3 });
       const [n1, n2, n3] = ['n1', 'n2', 'n3'].map(id => cluster.node(id)) as [
         NodeProcess,

@@ -118,7 +118,7 @@ describe('a single node with a corrupt disk', function () {
     expect((await ask('n1', { op: 'get', key: '/kept/20' })).value).to.equal('of 20');
   });
 
-  it('raftline recover changes nothing if no entry can be recovered', async () => {
+  long.it('raftline recover changes nothing if no entry can be recovered', async () => {
     const [segment = ''] = segments(data);
     writeFileSync(segment, Buffer.concat([Buffer.alloc(40), readFileSync(segment).subarray(40)]));
     const before = contents(data);

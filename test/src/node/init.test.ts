@@ -9,9 +9,11 @@ import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { rejection, startScriptedServer } from '../../shared/scripted-server.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
 describe('nodes that wait for a cluster', function () {
   this.timeout(30_000);
+  allowWarnings('refused');
   let data: string;
   const running: RunningNode[] = [];
 

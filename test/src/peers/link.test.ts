@@ -8,10 +8,12 @@ import { dialLines } from '../../../src/peers/outgoing-lines.ts';
 import type { PeerLink } from '../../../src/peers/peers.ts';
 import type { Frame } from '../../../src/ports/transport.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
 const pause = (ms: number) => new Promise<false>(resolve => setTimeout(resolve, ms, false));
 
 describe('a link to another node', () => {
+  allowWarnings('refused');
   let server: Server;
   let link: PeerLink | undefined;
   let sockets: Socket[] = [];
@@ -168,6 +170,7 @@ describe('a link to another node', () => {
 });
 
 describe('the send queue of a peer', () => {
+  allowWarnings('refused');
   const frame = (text = ''): Frame => ({ header: { n: 1 }, lines: [text], text });
 
   it('messages wait until the connection is open, and those of one event-loop iteration are sent in one write', async () => {

@@ -3,9 +3,11 @@ import { ClientError } from '../../../client/errors.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
 describe('stage 8: replacing nodes during writes', function () {
   this.timeout(120_000);
+  allowWarnings('refused');
   let cluster: InProcessCluster;
 
   beforeEach(async () => {
