@@ -7,14 +7,11 @@ import { failure } from '../wire/errors.ts';
 import { failed } from '../wire/reply.ts';
 import type { ReplicaContext } from './context.ts';
 
-/** Characters of a chunk of a backup. */
 const CHUNK_CHARACTERS = 65_536;
-/** Milliseconds between two checks of a client that does not read the chunks. */
 const BACKPRESSURE_POLL_MS = 10;
-/** Records between two checks of the clock. */
 const RECORDS_PER_DEADLINE_CHECK = 32;
 
-/** A backup that is being sent: its text, and what the reply says of it. */
+/** A serialised backup, and the fields of the final reply. */
 export interface Backup {
   readonly text: SnapshotStream;
   readonly rev: number;
@@ -23,8 +20,8 @@ export interface Backup {
 }
 
 /**
- * Sends the present state to the client. The backup has the lowest level that its content allows, so that every version
- * that can restore it accepts it. The hash in the reply is that of the cluster.
+ * Streams the current state to the client. The backup is downgraded to the lowest feature level that its content
+ * allows, so that earlier versions can restore it. The hash in the reply is that of the live store.
  */
 export function streamBackup(
   { state, store, storage, clock }: Pick<ReplicaContext, 'state' | 'store' | 'storage' | 'clock'>,
@@ -41,10 +38,7 @@ export function streamBackup(
   sendBackup({ text, ...reply }, responder, clock);
 }
 
-/**
- * Sends a backup to a client: the lines of a snapshot as pushes, and then the reply. It makes chunks only as fast as
- * the client reads them.
- */
+/** Pushes the lines of a snapshot to the client, with backpressure, and then replies. */
 export function sendBackup({ text, ...reply }: Backup, responder: Responder, clock: Clock): void {
   const { client, deadline } = responder;
   if (client === undefined) {
@@ -53,7 +47,7 @@ export function sendBackup({ text, ...reply }: Backup, responder: Responder, clo
   }
   const sendSlice = (): void => {
     const sliceDeadline = clock.now() + TIME_SLICE_MS;
-    // The client has gone, or has already got a timeout.
+    // The client has disconnected or timed out.
     if (client.isClosed || sliceDeadline > deadline) return;
     while (!client.isFull && clock.now() < sliceDeadline) {
       let records = 0;

@@ -18,21 +18,20 @@ import type { Reads } from './reads.ts';
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'levelOf' | 'isAbsent' | 'holds' | 'transport'>;
 
 /**
- * The level of the cluster decides which commands its log may have (see `command-levels.ts`). During an upgrade, nodes of
- * several versions run side by side, and each must be able to apply every entry. So the leader refuses commands that
- * a member does not know yet. When all members know a higher level, the leader raises the level with an entry in the
- * log.
+ * The cluster's feature level determines which commands its log may contain (see `command-levels.ts`). During a
+ * rolling upgrade every version must be able to apply every entry, so the leader rejects commands that some member
+ * does not support. Once all members support a higher level, the leader raises it with a log entry.
  *
- * From then on, earlier versions refuse the data. So an operator can hold the level. This cannot be an entry of the log,
- * which earlier versions would not know. Instead, each node stores the hold in its data directory, and tells it to others
- * in its handshake. A leader raises the level only after a handshake with every member. So it knows of the hold if any
- * member does, and no node can forget it. The entry that raises the level ends the hold everywhere.
+ * After that, earlier versions cannot open the data, so an operator can hold the level to keep a rollback possible.
+ * The hold cannot be a log entry, which earlier versions would not understand. Instead, each node stores it in its
+ * data directory and announces it in its handshake. A leader raises the level only after a handshake with every
+ * member, so it knows of the hold if any member does. The entry that raises the level releases the hold everywhere.
  */
 export class ClusterFeatureLevel {
   readonly #context: Context;
-  /** The level that this node has proposed last, and in which term. */
+  /** The last upgrade that this node proposed. */
   #proposed = { level: 0, term: 0 };
-  /** The requests to release the level that wait until it has risen. */
+  /** Release requests that are waiting for the level to rise. */
   #releaseRequests: Responder[] = [];
 
   constructor(context: Context) {
@@ -40,8 +39,8 @@ export class ClusterFeatureLevel {
   }
 
   /**
-   * The members that have not said that they know a level. A founder that `init --force` left out does not count: it
-   * has no data to go back to, and if it appears with an earlier version, its handshake is rejected until it is upgraded.
+   * The members that have not announced support for a level. A founding member that `init --force` left out does not
+   * count: it has no data to roll back, and its handshake is rejected until it is upgraded.
    */
   #membersBelow(level: number): string[] {
     const { state, levelOf: levelOfNode, isAbsent } = this.#context;
@@ -52,7 +51,7 @@ export class ClusterFeatureLevel {
     );
   }
 
-  /** The present hold of the level; undefined if it may rise. */
+  /** The hold that is in effect, if any. */
   get hold(): LevelHold | undefined {
     const { store, holds } = this.#context;
     const hold = holds.latest();
@@ -60,8 +59,8 @@ export class ClusterFeatureLevel {
   }
 
   /**
-   * The command that raises the level, for the log; undefined until all members know a higher one, and while the level
-   * is held. Only for a leader that has applied its no-op.
+   * The command that raises the level; undefined while it is held or some member does not support a higher one. Call
+   * only at a leader that has applied its no-op.
    */
   proposeUpgrade(): UpgradeCommand | undefined {
     const { store, state } = this.#context;
@@ -73,13 +72,13 @@ export class ClusterFeatureLevel {
     return { op: 'upgrade', level, version: VERSION };
   }
 
-  /** Whether the log may have this change now. At the highest level it may have all changes. */
+  /** Whether the current feature level permits this write. */
   allows(request: WriteRequest): boolean {
     const { level } = this.#context.store;
     return level >= MAX_FEATURE_LEVEL || levelNeededBy(request) <= level;
   }
 
-  /** The error for a change that the log may not have yet. */
+  /** The error for a write that needs a higher feature level. */
   rejectionFor(request: WriteRequest): Failure {
     const { store } = this.#context;
     const level = levelNeededBy(request);
@@ -88,11 +87,11 @@ export class ClusterFeatureLevel {
     if (this.hold === undefined) {
       const hint =
         nodes.length === 0
-          ? 'all members know it by now: try again in a moment'
+          ? 'all members now support it: try again in a moment'
           : `${this.#upgradeHint(nodes)}, and try again`;
       return failure('CHANGE_IN_PROGRESS', `${message}; ${hint}`, { level, nodes });
     }
-    const heldNotice = 'the level is held, so that the upgrade can be taken back';
+    const heldNotice = 'the level is held, so that the upgrade can be rolled back';
     const upgradeStep = nodes.length === 0 ? ':' : `; first ${this.#upgradeHint(nodes)}; then`;
     const hint = `${heldNotice}${upgradeStep} raftline hold-level off releases it`;
     return failure('CHANGE_IN_PROGRESS', `${message}; ${hint}`, { level, nodes, retry: false });
@@ -103,10 +102,7 @@ export class ClusterFeatureLevel {
     return `start ${nodes.join(', ')} with the version that ${id} runs, or remove the nodes that are gone`;
   }
 
-  /**
-   * The error for a change that the leader does not know, since it runs an earlier version. Undefined when it knows
-   * the change.
-   */
+  /** Rejects a write that the leader does not support because it runs an earlier version. */
   checkLeaderSupport(leader: string, request: WriteRequest): Failure | undefined {
     const leaderLevel = this.#context.levelOf(leader) ?? MAX_FEATURE_LEVEL;
     if (leaderLevel >= MAX_FEATURE_LEVEL || levelNeededBy(request) <= leaderLevel) return undefined;
@@ -114,8 +110,8 @@ export class ClusterFeatureLevel {
   }
 
   /**
-   * Holds the level at this node. Unless another node has forwarded the request, also at all others that run this
-   * version, so that the present leader knows it. Nodes that are upgraded later learn it in their first handshake.
+   * Holds the level at this node and, unless the request was forwarded, at all peers that support holds, including
+   * the leader. Nodes that are upgraded later learn of it in their first handshake.
    */
   holdEverywhere(
     { forward }: Pick<RequestOf<'hold-level'>, 'forward'>,
@@ -126,7 +122,7 @@ export class ClusterFeatureLevel {
     const { id: selfId, role, term, configuration } = state;
     const isUpgradeInFlight =
       role === 'leader' && term === this.#proposed.term && store.level < this.#proposed.level;
-    // A node that is not upgraded yet knows no higher level, and still has to remember the hold.
+    // A node that is not upgraded yet supports no higher level, but must still store the hold.
     if (isUpgradeInFlight || (store.level >= MAX_FEATURE_LEVEL && forward !== false)) {
       responder.reply(failed(alreadyUpgraded(isUpgradeInFlight ? this.#proposed.level : store.level)));
       return;
@@ -144,11 +140,11 @@ export class ClusterFeatureLevel {
     );
     const unconfirmed = new Set(peers.map(([id]) => id));
     const finish = () => {
-      // After this, an entry that raises the level has been applied here, if it came before the hold.
+      // After the read barrier, any upgrade entry that preceded the hold has been applied here.
       reads.confirm(responder, () => {
         if (this.hold !== undefined) this.#replyWithLevel(responder);
         else if (store.level >= MAX_FEATURE_LEVEL) responder.reply(failed(alreadyUpgraded(store.level)));
-        // A young cluster has just reached the level of the earlier version, which is the one to hold.
+        // A new cluster has just reached the level of the earlier version, which is the one to hold.
         else this.holdEverywhere({}, responder, { reads, forwarding });
       });
     };
@@ -166,8 +162,8 @@ export class ClusterFeatureLevel {
   }
 
   /**
-   * Whether a node has to be told of a hold. A leader is asked even if it is not known which version it runs. So is a node
-   * that this one has greeted before the hold: it would learn of the hold only at the next handshake, and may lead before.
+   * Whether to send a hold to a node. If its version is unknown, assume support for the leader and for connected
+   * nodes: they would otherwise learn of the hold only at the next handshake, and might raise the level before.
    */
   #supportsHolds(id: string): boolean {
     const { state, levelOf: levelOfNode, transport } = this.#context;
@@ -175,7 +171,7 @@ export class ClusterFeatureLevel {
     return (levelOfNode(id) ?? assumedLevel) >= FEATURE_LEVEL.holdLevel;
   }
 
-  /** Why the level cannot be released through this leader, which runs an earlier version; undefined if it can. */
+  /** Rejects a release if the leader runs a version that does not support holds. */
   checkReleaseSupport(leader: string): Failure | undefined {
     return this.#supportsHolds(leader) ? undefined : this.#releaseRejection([leader]);
   }
@@ -185,7 +181,7 @@ export class ClusterFeatureLevel {
     return failure('CHANGE_IN_PROGRESS', message, { nodes });
   }
 
-  /** At the leader: raises the level although it is held, and answers when it has risen. */
+  /** Leader only: raises the level despite the hold, and replies once it has risen. */
   release(responder: Responder): void {
     const nodes = this.#membersBelow(this.#context.store.level + 1);
     if (this.hold === undefined) this.#replyWithLevel(responder);
@@ -198,7 +194,7 @@ export class ClusterFeatureLevel {
     responder.reply({ ok: true, rev, level });
   }
 
-  /** Answers the requests to release the level, once it has risen. Called regularly. */
+  /** Replies to release requests once the level has risen. Called periodically. */
   sweep(now: number): void {
     if (this.#releaseRequests.length === 0) return;
     const isLeader = this.#context.state.role === 'leader';
@@ -215,10 +211,7 @@ export class ClusterFeatureLevel {
     }
   }
 
-  /**
-   * Says which members run an earlier version, and so keep the cluster at its level. Members that are away are not
-   * included.
-   */
+  /** Names the connected members whose earlier version keeps the cluster at its level. */
   get notice(): string | undefined {
     const { store, state, levelOf: levelOfNode } = this.#context;
     if (store.level >= MAX_FEATURE_LEVEL) return undefined;
@@ -231,7 +224,6 @@ export class ClusterFeatureLevel {
   }
 }
 
-/** The error for a hold of a level that has risen. */
 function alreadyUpgraded(level: number): Failure {
   const message = `the cluster is at level ${level} already, so there is nothing to hold`;
   return failure(
@@ -240,7 +232,6 @@ function alreadyUpgraded(level: number): Failure {
   );
 }
 
-/** The level that a cluster needs for the command of a request. */
 function levelNeededBy({ id, timeout, forward, ...command }: WriteRequest): number {
   return requiredFeatureLevel(command);
 }

@@ -4,11 +4,11 @@ import type { MemberStatus } from '../wire/status.ts';
 import { getOwn } from '../wire/text.ts';
 import type { ReplicaContext } from './context.ts';
 
-/** The leader and the members, as this node knows them: for `status`, and as events for watches of the cluster. */
+/** This node's view of the leader and the members, for `status` and for cluster watches. */
 export class ClusterStatus {
   readonly #state: State;
   readonly #levelOf: ReplicaContext['levelOf'];
-  /** The state as of the last call of `changes`. */
+  /** The state as of the last `takeChanges`. */
   #previous: Pick<State, 'term' | 'leader' | 'configuration'>;
 
   constructor({ state, levelOf }: Pick<ReplicaContext, 'state' | 'levelOf'>) {
@@ -17,7 +17,7 @@ export class ClusterStatus {
     this.#previous = { term: state.term, leader: state.leader, configuration: state.configuration };
   }
 
-  /** The members. The leader also tells how far each has come. */
+  /** At the leader, this includes each member's replication progress. */
   get members(): readonly MemberStatus[] {
     const { id: selfId, role, log, progress, configuration } = this.#state;
     const { nodes, voters } = configuration;
@@ -28,7 +28,7 @@ export class ClusterStatus {
       if (id === selfId)
         return { ...member, match: lastIndex, lag: 0, active: true, level: MAX_FEATURE_LEVEL };
       const { matchIndex = 0, mode, isActive = false, wasActive = false } = progress.get(id) ?? {};
-      // A new leader knows it only once the member has answered.
+      // A new leader does not know the match index until the member has responded.
       const isMatchKnown = matchIndex > 0 || mode !== 'probe';
       const level = this.#levelOf(id);
       return {

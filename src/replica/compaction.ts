@@ -15,16 +15,16 @@ import { shuttingDown } from './leadership.ts';
 
 const log = logger('snapshots');
 
-/** When the log is compacted: after this many entries, or bytes of entries, since the last snapshot. */
+/** A snapshot is taken after this many entries, or bytes of entries, since the last one. */
 export interface CompactionLimits {
   readonly entries?: number;
   /** By default 16 times the size of the last snapshot, within limits (see `#thresholdBytesAfter`). */
   readonly bytes?: number;
-  /** Entries before a snapshot that stay in the log, if they are in memory, for followers that are a little behind. */
+  /** How many cached entries before a snapshot stay in the log, for slightly lagging followers. */
   readonly tail?: number;
-  /** Bytes of a piece of a snapshot, which a follower handles in one turn. */
+  /** The size of a snapshot chunk in bytes. */
   readonly piece?: number;
-  /** Bytes of the log that a leader keeps for nodes that are catching up. */
+  /** Bytes of log that a leader retains for followers that are catching up. */
   readonly catchUp?: number;
 }
 
@@ -41,30 +41,28 @@ export const NO_COMPACTION: CompactionLimits = {
   bytes: Number.POSITIVE_INFINITY,
 };
 
-/** Bytes of entries between two snapshots, at least: a small store must not write snapshots all the time. */
+/** Keeps a small store from taking snapshots all the time. */
 export const MIN_SNAPSHOT_INTERVAL_BYTES = 16_777_216;
 /**
- * To write as many bytes of a snapshot as of the log costs a quarter of the throughput. So there are this many times the
- * bytes of a snapshot between two, and it costs a few hundredths.
+ * Writing as many snapshot bytes as log bytes costs a quarter of the throughput. This ratio cuts that to a few
+ * percent.
  */
 const LOG_TO_SNAPSHOT_RATIO = 16;
-/** Bytes of entries between two snapshots, at most, unless the snapshot is large: a start has to read them. */
+/** Bounds the log that a restart has to replay, unless the snapshot itself is large. */
 export const MAX_SNAPSHOT_INTERVAL_BYTES = 67_108_864;
 /**
- * With large values, the snapshot itself soon has more bytes than that. Then there are this many times its bytes of entries
- * before the next one, up to a limit. Otherwise the disk would mostly write snapshots.
+ * With large values a snapshot soon exceeds that bound, and the disk would mostly write snapshots. The interval then
+ * grows with this ratio, up to a second limit.
  */
 const LOG_TO_LARGE_SNAPSHOT_RATIO = 4;
 const MAX_LARGE_SNAPSHOT_INTERVAL_BYTES = 6 * MAX_SNAPSHOT_INTERVAL_BYTES;
-/** A snapshot has at most this many times the bytes of the entries before it, however large the store is. */
+/** However large the store, a snapshot is at most this many times the size of the log that it replaces. */
 const MAX_WRITE_AMPLIFICATION = 4;
 
-/** Pieces of a snapshot that leave in one turn. */
 const MAX_CHUNKS_PER_CYCLE = 8;
 
-/** After this many milliseconds without a request, a snapshot is written at full speed. */
+/** After this long without a request, a snapshot is written at full speed. */
 const IDLE_THRESHOLD_MS = 50;
-/** Milliseconds until the next attempt when the disk was full. */
 const DISK_FULL_RETRY_MS = 10_000;
 
 type Context = Pick<
@@ -73,8 +71,8 @@ type Context = Pick<
 >;
 
 /**
- * Makes the snapshots of a node, sends them to other nodes, and installs those of the leader, which `IncomingSnapshot`
- * receives. The core decides which entries the log no longer needs, and this class removes them from the disk.
+ * Takes snapshots, sends them to followers, and installs those that `IncomingSnapshot` has received. The core decides
+ * which entries the log no longer needs, and this class removes them from disk.
  */
 export class Compaction {
   readonly #context: Context;
@@ -84,29 +82,25 @@ export class Compaction {
   readonly #state: State;
   readonly #snapshots: SnapshotStorage<Store>;
   readonly #clock: Clock;
-  /** Entries, and their bytes, since the last snapshot. */
   #entriesSinceSnapshot = 0;
   #bytesSinceSnapshot = 0;
   /** Bytes of entries after which the next snapshot is due. */
   #thresholdBytes: number;
   #isWriting = false;
-  /** The newest snapshot is damaged, so a new one is made even if nothing has changed. */
+  /** The newest snapshot is corrupt, so a new one is made even if nothing has changed. */
   #isSnapshotCorrupt = false;
   #notBefore = Number.NEGATIVE_INFINITY;
   /** When a request was last served while a snapshot was being written. */
   #servedAt = Number.NEGATIVE_INFINITY;
-  /** Requests for the snapshot that is being written, and requests that came after it was begun. */
+  /** Requests that the snapshot in progress will satisfy, and requests that arrived after it started. */
   #activeRequests: Responder[] = [];
   #queuedRequests: Responder[] = [];
   /** The entry up to which this node itself no longer needs the log. */
   #compactableIndex = 0;
-  /** How many snapshots were being sent when files were last removed. */
+  /** How many snapshot transfers were in progress at the last `#prune`. */
   #inFlightCount = 0;
 
-  /**
-   * `onRestored` is called when a snapshot from the leader has replaced the state: everything up to its index is
-   * applied.
-   */
+  /** `onRestored` is called when a snapshot from the leader replaces the state. */
   constructor(context: Context, limits: CompactionLimits, onRestored: (state: Store, index: number) => void) {
     this.#context = context;
     this.#limits = { ...DEFAULT_COMPACTION_LIMITS, ...limits };
@@ -118,7 +112,7 @@ export class Compaction {
     this.#thresholdBytes = limits.bytes ?? this.#thresholdBytesAfter(this.#snapshots.latest);
   }
 
-  /** Bytes of entries between the last snapshot and the next. A start has to read them into memory. */
+  /** How many bytes of entries to allow until the next snapshot. A restart has to load them into memory. */
   #thresholdBytesAfter({ bytes: snapshotBytes }: Pick<SnapshotInfo, 'bytes'> = { bytes: 0 }): number {
     const normalThreshold = Math.min(LOG_TO_SNAPSHOT_RATIO * snapshotBytes, MAX_SNAPSHOT_INTERVAL_BYTES);
     const largeThreshold = Math.min(
@@ -133,7 +127,7 @@ export class Compaction {
     );
   }
 
-  /** Makes a snapshot now, and answers when it is done. */
+  /** Takes a snapshot now, and replies when it is durable. */
   requestSnapshot(responder: Responder): void {
     this.#queuedRequests.push(responder);
     this.#context.scheduleTurn();
@@ -144,7 +138,7 @@ export class Compaction {
     this.#bytesSinceSnapshot += entry.size;
   }
 
-  /** Called at the end of each turn. `isServing`: in this turn, changes were applied or reads were answered. */
+  /** `isServing`: this cycle applied writes or served reads. */
   afterReadyCycle(isServing: boolean): void {
     if (isServing && this.#isWriting) this.#servedAt = this.#clock.now();
     // A snapshot must not have a later term than the vote file, or the node could not start from it.
@@ -163,7 +157,7 @@ export class Compaction {
     this.#thresholdBytes = this.#limits.bytes ?? this.#thresholdBytesAfter(snapshotInfo);
   }
 
-  /** Removes log entries and snapshots that other nodes no longer need. Called regularly. */
+  /** Removes log entries and snapshots that followers no longer need. Called periodically. */
   sweep(): void {
     if (this.#state.log.base.index < this.#compactableIndex) this.#compactLog(() => true);
     if (this.#core.inFlight.length < this.#inFlightCount) this.#prune();
@@ -197,7 +191,7 @@ export class Compaction {
 
   #positionOf(index: number): Position {
     const term = this.#state.log.termAt(index);
-    if (term === undefined) throw new Error(`broken invariant: ${index} is applied, and not in the log`);
+    if (term === undefined) throw new Error(`broken invariant: applied entry ${index} is not in the log`);
     return { index, term };
   }
 
@@ -217,8 +211,8 @@ export class Compaction {
       this.#isSnapshotCorrupt = false;
       this.#promote(snapshotInfo, true);
       this.#core.compact(snapshotInfo);
-      // The files keep the entries since the snapshot before this one. So the log keeps them, too, for nodes that
-      // were away for a short time. But after a request for a snapshot the log should be short.
+      // The files retain the entries since the previous snapshot, so the log does too, for nodes that were briefly
+      // down. An explicitly requested snapshot compacts as far as it can.
       const wasRequested = this.#activeRequests.length > 0;
       this.#compactableIndex = wasRequested
         ? base.index
@@ -230,13 +224,13 @@ export class Compaction {
     this.#context.scheduleTurn();
   }
 
-  /** Whether another node is connected. The log is not kept for nodes that are away. */
+  /** The log is not retained for nodes that are unreachable. */
   #isConnected(id: string): boolean {
     const { isActive = false, wasActive = false } = this.#state.progress.get(id) ?? {};
     return (isActive || wasActive) && this.#context.transport.isUp(id);
   }
 
-  /** Lets the core cut the log, and cuts the log on the disk at the same place. */
+  /** Compacts the log in the core, and then to the same index on disk. */
   #compactLog(isHeldFor: (id: string) => boolean): void {
     const { storage } = this.#context;
     const oldBaseIndex = this.#state.log.base.index;
@@ -252,7 +246,6 @@ export class Compaction {
     this.#snapshots.prune(inFlight);
   }
 
-  /** Answers the requests for the snapshot, which is there now. */
   #replyToRequests(): void {
     const { index, term } = this.#state.snapshot;
     const responders = this.#activeRequests;
@@ -261,7 +254,7 @@ export class Compaction {
       responder.reply({ ok: true, rev: this.#context.store.rev, index, term });
   }
 
-  /** The next pieces of a snapshot for another node, with their lines. Empty when the file is damaged. */
+  /** Reads the next chunks of a snapshot for a follower. Empty if the file is corrupt. */
   readChunks(to: string, message: InstallSnapshot): readonly InstallSnapshot[] {
     const { lastIndex: index, lastTerm: term, offset } = message;
     const chunks: InstallSnapshot[] = [];
@@ -291,13 +284,12 @@ export class Compaction {
     this.#entriesSinceSnapshot = 0;
     this.#bytesSinceSnapshot = 0;
     this.#compactableIndex = snapshotInfo.index;
-    // If the log restarts, the storage removes the old entries itself, once the restart is durable.
+    // If the log is reset instead, the storage removes the old entries itself once the reset is durable.
     if (logContinues) this.#context.storage.compact(snapshotInfo);
     this.#prune();
     this.#context.scheduleTurn();
   }
 
-  /** This node stops, so requests for a snapshot fail. */
   shutDown(): void {
     const responders = [...this.#activeRequests, ...this.#queuedRequests];
     this.#activeRequests = [];

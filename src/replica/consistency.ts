@@ -2,56 +2,55 @@ import type { StateHashCheck } from '../peers/heartbeat-extensions.ts';
 import { StateDivergedError } from '../raft/safety-errors.ts';
 import type { ReplicaContext } from './context.ts';
 
-/** Milliseconds between two questions of a leader. */
 const CHECK_INTERVAL_MS = 1_000;
-/** Milliseconds that a leader waits for more answers when two nodes differ and neither has a majority. */
+/** How long the leader waits for more hashes when nodes disagree and no hash has a majority. */
 const DISPUTE_TIMEOUT_MS = 5_000;
 
 type Context = Pick<ReplicaContext, 'state' | 'store' | 'clock'>;
 
 /**
- * Stops a node whose state differs from that of the other nodes, although all have applied the same entries.
+ * Stops a node whose state has diverged from that of its peers although all have applied the same entries.
  *
- * Raft excludes this as long as no disk forgets. But a node that was started on an old copy of its data directory may
- * vote twice in a term. Then two leaders of one term can commit two different entries with the same index and term, and
- * the logs look equal from then on. Only the states differ.
+ * Raft rules this out as long as stable storage loses nothing. But a node started from an old copy of its data
+ * directory may vote twice in a term. Two leaders can then commit different entries with the same index and term,
+ * after which the logs appear to match and only the states differ.
  *
- * So the leader asks now and then for the hash of the state after a certain entry. Every node takes it when it has
- * applied exactly that entry. The leader names the last entry that it knows as committed. No follower can be beyond it,
- * unless it has heard from another leader. Then it does not answer, and the next question comes soon.
+ * So the leader periodically requests the state hash at its commit index, and every node captures it when it has
+ * applied exactly that entry. A follower can be past it only if it has heard from another leader; it then skips this
+ * check.
  *
- * The state of most voters counts, so the leader itself may be the one that has to stop. If no state has a majority, for
- * example in a cluster of two, nobody can know which is right. Then nodes stop until one state is left, and a majority
- * may be missing. That is better than two answers to one question.
+ * The majority of the voters wins, so the leader itself may have to stop. If no hash has a majority, as in a two-node
+ * cluster, there is no way to tell which is right. Nodes then stop until one state is left, which gives up
+ * availability for consistency.
  *
- * Questions and answers are notes on heartbeats. Earlier versions ignore them, and so does Raft itself.
+ * Requests and responses are piggybacked on heartbeats (see `StateHashCheck`).
  */
 export class ConsistencyChecker {
   readonly #context: Context;
   readonly #onOutvoted: (index: number) => void;
-  /** The entry after which the hash is to be taken; 0 for none. */
+  /** The entry after which to capture the hash; 0 for none. */
   awaitedIndex = 0;
-  /** The last question, and this node's own answer. */
+  /** The index of the current check, and this node's hash at that index. */
   #checkIndex = 0;
   #hash: string | undefined;
-  /** At the leader: the answers, and when it asked. */
+  /** Leader only. */
   readonly #peerHashes = new Map<string, string>();
   #checkStartedAt = Number.NEGATIVE_INFINITY;
   #isDisputed = false;
-  /** Notes for the next heartbeats, or for the next answers to them, by their receiver. They count only in their term. */
+  /** What to piggyback on the next heartbeat or heartbeat response to each node. Valid only in `#term`. */
   readonly #outgoingChecks = new Map<string, StateHashCheck>();
   #term = 0;
 
   /**
-   * `onOutvoted` is called before this node stops because most voters have another state. It must not start again with
-   * its data.
+   * `onOutvoted` is called before this node stops for diverging from the majority. It must not restart with that
+   * data.
    */
   constructor(context: Context, onOutvoted: (index: number) => void) {
     this.#context = context;
     this.#onOutvoted = onOutvoted;
   }
 
-  /** Adds the note for a node to a heartbeat, if there is one. */
+  /** Adds the pending check for a node, if any, to a heartbeat or heartbeat response. */
   annotate<Heartbeat extends object>(to: string, heartbeat: Heartbeat): Heartbeat {
     const check = this.#outgoingChecks.get(to);
     if (check === undefined || this.#term !== this.#context.state.term) return heartbeat;
@@ -59,7 +58,7 @@ export class ConsistencyChecker {
     return { ...heartbeat, ...check };
   }
 
-  /** At the leader: asks again when it is time. Called regularly. */
+  /** Leader only: starts the next check when it is due. Called periodically. */
   sweep(): void {
     const { state, clock } = this.#context;
     if (state.role !== 'leader' || state.commitIndex === 0 || state.peers.length === 0) return;
@@ -82,7 +81,6 @@ export class ConsistencyChecker {
     this.#outgoingChecks.set(to, check);
   }
 
-  /** The hash of this node is wanted after an entry. */
   #requestHashAt(index: number): void {
     this.#checkIndex = index;
     this.#hash = undefined;
@@ -90,7 +88,7 @@ export class ConsistencyChecker {
     this.captureHash();
   }
 
-  /** Takes the hash if the awaited entry is the last one applied. Called when this may be so. */
+  /** Captures the hash if the awaited entry is the last one applied. */
   captureHash(): void {
     const { state, store } = this.#context;
     if (this.awaitedIndex === 0 || state.lastApplied < this.awaitedIndex) return;
@@ -103,13 +101,11 @@ export class ConsistencyChecker {
       this.#queueCheck(state.leader, { at: this.#checkIndex, hash: this.#hash });
   }
 
-  /** A snapshot of the leader has replaced the state. */
   onSnapshotRestored(): void {
     this.#hash = undefined;
     this.captureHash();
   }
 
-  /** A heartbeat, or the answer to one, has come with a note. */
   onHashCheck(from: string, { at: index, hash, most: hasMajority }: Partial<StateHashCheck>): void {
     const { role, leader } = this.#context.state;
     if (index === undefined) return;
@@ -124,11 +120,11 @@ export class ConsistencyChecker {
     }
   }
 
-  /** At the leader: compares the answers, and tells the nodes that have to stop. */
+  /** Leader only: compares the hashes, and notifies the nodes that have to stop. */
   #compareHashes(): void {
     const { state, clock } = this.#context;
     const localHash = this.#hash;
-    // Before its first question in this term, a leader has answers to other questions: from when it led before.
+    // Until its first check in this term, a leader holds hashes from an earlier term.
     if (localHash === undefined || this.#term !== state.term) return;
     const hashes = new Map([...this.#peerHashes, [state.id, localHash]]);
     this.#isDisputed = [...hashes.values()].some(hash => hash !== localHash);

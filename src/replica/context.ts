@@ -8,11 +8,11 @@ import type { State } from '../raft/state.ts';
 import type { LevelHold } from '../state/command-levels.ts';
 import type { Store } from '../state/store.ts';
 
-/** The holds of the cluster's level that this node has stored (see `ClusterLevel`). */
+/** Persists holds of the feature level (see `ClusterFeatureLevel`). */
 export interface LevelHoldStore {
-  /** The latest one. It may be over. */
+  /** The latest hold, which may have been released since. */
   latest(): LevelHold | undefined;
-  /** Stores that this level is held; false if the disk is full. */
+  /** Returns false if the disk is full. */
   hold(level: number): boolean;
 }
 
@@ -31,13 +31,13 @@ export interface ReplicaContext {
   readonly memory: MemoryMonitor;
   /** Milliseconds that a request waits for a leader, or for a revision that this node has not applied yet. */
   readonly leaderTimeout: number;
-  /** Whether the leader can confirm reads. In earlier stages each node answers them from its own store. */
+  /** Whether the leader can confirm reads. Before stage 5 each node serves them locally. */
   readonly hasHeartbeats: boolean;
-  /** The level that the program of another node knows; undefined while it is not connected to this node. */
+  /** The highest feature level that a peer supports; undefined while it is not connected. */
   readonly levelOf: (node: string) => number | undefined;
   /** Whether `init --force` created the cluster without a node, and that node has not appeared since. */
   readonly isAbsent?: ((node: string) => boolean) | undefined;
   readonly holds: LevelHoldStore;
-  /** Asks for another turn. */
+  /** Schedules another Ready cycle. */
   readonly scheduleTurn: () => void;
 }

@@ -3,24 +3,17 @@ import { fieldsOfAttribution, fieldsOfEvent } from '../state/change-list.ts';
 import type { Attribution, KeyEvent } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
 
-/** Events that are serialised in one step. */
 const EVENTS_PER_STEP = 64;
-/** The cache begins a new generation when the current one has this many events. */
+/** The cache starts a new generation when the current one has this many events. */
 const MAX_CACHED_EVENTS = 8_192;
-/** The same limit for the characters of the events. */
 const MAX_CACHED_CHARACTERS = 8_388_608;
-/**
- * Events are cached only if their revision has at most this many. A larger revision would push out all other events.
- */
+/** Events of larger revisions are not cached, since they would evict everything else. */
 const MAX_CACHEABLE_REVISION_EVENTS = 1_024;
 /** Events in a chunk of a large revision, which a protocol encodes in one step. */
 const EVENTS_PER_CHUNK = 1_024;
-/** Characters of a part of a long text. */
+/** Long notifications are split into strings of about this length. */
 const PART_CHARACTERS = 65_536;
-/**
- * The most characters that the events of one revision may take. More could fill the memory of this node and its
- * clients.
- */
+/** The size limit for one revision's notification, which protects the memory of this node and its clients. */
 export const MAX_NOTIFICATION_CHARACTERS = 67_108_864;
 
 /** Events as JSON, with and without the previous value. */

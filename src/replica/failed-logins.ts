@@ -3,15 +3,14 @@ import type { FailedLoginsCommand } from '../state/command-levels.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { ReplicaContext } from './context.ts';
 
-/** Milliseconds between two reports, so that a flood of guesses neither fills the log nor keeps the nodes busy. */
+/** Rate-limits reports, so that password guessing cannot flood the log. */
 const REPORT_INTERVAL_MS = 1_000;
-/** The most users in one report. The logins of all others count as logins of nobody. */
+/** Failures of further users are counted under the empty user name. */
 const MAX_USERS_PER_REPORT = 64;
 
 /**
- * Collects refused logins, so that administrators find them among the changes. A follower reports them to its leader with
- * an answer to a heartbeat, and the leader writes them into the log. A report can be lost when a node or a connection
- * fails.
+ * Collects failed logins for the audit log. A follower piggybacks them on a heartbeat response, and the leader
+ * appends them to the log. Delivery is best effort: a report is lost if a node or a connection fails.
  */
 export class FailedLoginReports {
   readonly #context: Pick<ReplicaContext, 'store' | 'clock'>;
@@ -22,14 +21,14 @@ export class FailedLoginReports {
     this.#context = context;
   }
 
-  /** `user`: empty if no user has the name that was sent, since people also type passwords there. */
+  /** `user` is empty if the name is unknown, since people sometimes type their password in its place. */
   add(user: string, count: number, address: string): void {
     const name =
       this.#failuresByUser.has(user) || this.#failuresByUser.size < MAX_USERS_PER_REPORT ? user : '';
     this.#failuresByUser.set(name, { count: count + (this.#failuresByUser.get(name)?.count ?? 0), address });
   }
 
-  /** Takes what is to be reported now; undefined if there is nothing, or if the last report was a moment ago. */
+  /** Undefined if there is nothing to report, or the last report was too recent. */
   #takeReport(): FailedLogins | undefined {
     if (this.#failuresByUser.size === 0 || this.#context.store.level < FEATURE_LEVEL.auditLog)
       return undefined;
@@ -49,13 +48,13 @@ export class FailedLoginReports {
     return logins && { op: 'refused', logins };
   }
 
-  /** At a follower: adds the report to an answer to the leader, if one is due. */
+  /** At a follower: adds the report to a response to the leader, if one is due. */
   annotate<HeartbeatReply extends object>(response: HeartbeatReply): HeartbeatReply {
     const logins = this.#takeReport();
     return logins === undefined ? response : { ...response, refused: JSON.stringify(logins) };
   }
 
-  /** At the leader: a follower has sent a report. */
+  /** Leader only: merges a follower's report. */
   receive(report: string): void {
     for (const [user, count, address] of JSON.parse(report) as FailedLogins) this.add(user, count, address);
   }

@@ -16,15 +16,15 @@ const MEMORY_CONSUMERS = {
   ],
   leases: ['leases', `revoke some, or ${MORE_MEMORY_HINT}`],
   sessions: [
-    'results that sessions remember for their clients',
-    `update clients from before version 0.3.0, which never say what they have received, let sessions end by a shorter ttl, or ${MORE_MEMORY_HINT}`,
+    'results retained by client sessions',
+    `upgrade clients older than 0.3.0, which never acknowledge results, give sessions a shorter ttl, or ${MORE_MEMORY_HINT}`,
   ],
   others: ['connections and watches', `close some, or ${MORE_MEMORY_HINT}`],
 } as const;
 
 /**
- * Whether changes that add data are refused, since the memory of this node is full. A leader also refuses them if so
- * many other nodes are full that the rest is no majority.
+ * Whether to reject writes that add data: this node's memory is full or, at the leader, too many voters are full for
+ * the rest to form a majority.
  */
 export function isMemoryFull({ id, role, isFull, quorum, progress }: State): boolean {
   if (isFull || role !== 'leader') return isFull;
@@ -46,7 +46,9 @@ export function needsMemory(
   return isReadOnly && store.memory.sessions > memory.capLimit(Number.POSITIVE_INFINITY);
 }
 
-/** Says what takes the most memory, and what helps. All nodes have the same data, so this holds for other full nodes, too. */
+/**
+ * Names the largest consumer of memory, with a hint. All nodes hold the same data, so it applies to other nodes too.
+ */
 export function describeMemoryUse(
   store: Pick<Store, 'memory'>,
   { others: otherBytes }: Pick<MemoryMonitor, 'others'>,
@@ -60,11 +62,10 @@ export function describeMemoryUse(
   return `most of it holds ${name} (${Math.ceil(sizes[largest] / 1_000_000)} MB): ${hint}`;
 }
 
-/** The error for a change that adds data. */
 export function memoryFullFailure(
   store: Pick<Store, 'memory'>,
   memory: Pick<MemoryMonitor, 'others'>,
 ): Failure {
-  const message = 'the memory of the nodes is full, so only changes that remove keys are accepted';
+  const message = 'the memory of the nodes is full, so only writes that remove keys are accepted';
   return failure('NO_SPACE', `${message}; ${describeMemoryUse(store, memory)}`);
 }

@@ -6,9 +6,9 @@ import { LatencyTimer, MemberTimer } from './stall-timers.ts';
 
 /** Work that has waited this long is stalled. It is the default timeout of a request, so writes fail from here on. */
 const STALL_TIMEOUT_MS = 5_000;
-/** The most that one sample adds to a timer. A process that was paused or starved must not blame its peers or its disk. */
+/** Caps what one sample adds to a timer. A process that was paused or starved must not blame its peers or its disk. */
 const MAX_SAMPLE_MS = 250;
-/** How long the leader must call this node stuck. After an outage its first heartbeats do, until it has had a response. */
+/** How long the leader must report this node as stuck. After an outage, its first heartbeats always do. */
 const STUCK_CONFIRMATION_MS = 1_000;
 
 type Context = Pick<
@@ -34,7 +34,7 @@ export class Health {
   #applyWaitedMs = 0;
   /** At the leader: the timers of its term. */
   #currentTermTimers: LeaderTimers | undefined;
-  /** At a follower: the last heartbeat of its leader, and for how long the heartbeats have called it stuck. */
+  /** Follower only: the leader's last heartbeat, and how long heartbeats have reported this node as stuck. */
   #heartbeat: ExtendedHeartbeat | undefined;
   #reportedStuckMs = 0;
 
@@ -105,7 +105,6 @@ export class Health {
     return leader !== null && this.#heartbeat?.term === term ? this.#heartbeat : undefined;
   }
 
-  /** At a follower: takes note of what a heartbeat reports. */
   onHeartbeat(heartbeat: ExtendedHeartbeat): void {
     if (heartbeat.term === this.#context.state.term) this.#heartbeat = heartbeat;
   }
@@ -132,7 +131,7 @@ export class Health {
     return timers.commits.isStalled || (this.#diskTimer.isStalled && this.#context.storage.isFull);
   }
 
-  /** What makes no progress, causes before their effects; undefined while all is well. */
+  /** The current stalls, causes before effects; undefined if there are none. */
   get stalls(): readonly Stall[] | undefined {
     const stalls: Stall[] = [];
     if (this.#diskTimer.isStalled) stalls.push('disk');
@@ -143,7 +142,7 @@ export class Health {
     return stalls.length === 0 ? undefined : stalls;
   }
 
-  /** The stalls as notices for the operator. A text stays the same while its stall lasts, so that it is logged once. */
+  /** The stalls as notices for the operator. The wording is constant during a stall, so that it is logged once. */
   get notices(): readonly string[] {
     const { id, peers } = this.#context.state;
     const stuck = peers.filter(member => this.isStuck(member));

@@ -12,14 +12,14 @@ import type { ReplicaContext } from './context.ts';
 
 const log = logger('snapshots');
 
-/** Bytes of received pieces that may wait. This is more than the window of a leader. */
+/** Larger than the leader's in-flight limit. */
 const MAX_BUFFERED_BYTES = 8_388_608;
-/** Milliseconds without a new piece after which an incomplete snapshot is discarded. */
+/** An incomplete snapshot is discarded after this long without a chunk. */
 const SNAPSHOT_TIMEOUT_MS = 60_000;
 
 type Context = Pick<ReplicaContext, 'core' | 'state' | 'storage' | 'clock' | 'scheduleTurn'>;
 
-/** A snapshot that comes from the leader, piece by piece. Until it is durable as a whole, it changes nothing. */
+/** Receives a snapshot from the leader in chunks. It has no effect until it is complete and durable. */
 export class IncomingSnapshot {
   readonly #scheduleTurn: () => void;
   readonly #core: SnapshotCore;
@@ -29,7 +29,7 @@ export class IncomingSnapshot {
   readonly #compaction: Pick<Compaction, 'install'>;
   #incoming: SnapshotReceiver<Store> | undefined;
   #lastChunkAt = 0;
-  /** Pieces that wait, by their first byte. */
+  /** Buffered chunks by offset. */
   readonly #chunks = new Map<number, readonly string[]>();
   #bufferedBytes = 0;
 
@@ -45,7 +45,7 @@ export class IncomingSnapshot {
     this.#compaction = compaction;
   }
 
-  /** A piece has come. It waits, since many pieces may come at once, and in any order. */
+  /** Buffers a chunk, since many may arrive at once and out of order. */
   receive({ lastIndex: index, lastTerm: term, offset, piece: chunk, hash }: InstallSnapshot): void {
     const position = { index, term };
     const incoming = this.#receiverFor(position, hash);
@@ -56,12 +56,12 @@ export class IncomingSnapshot {
       this.#chunks.set(offset, chunk);
       this.#bufferedBytes += sizeOf(chunk);
     }
-    // If the next piece is missing, the leader has to know where to continue.
+    // If the next chunk is missing, the leader has to know where to continue.
     if (!this.#chunks.has(incoming.size)) this.#core.acknowledgeChunks(position, incoming.size);
     this.#scheduleTurn();
   }
 
-  /** The snapshot that a piece belongs to; undefined when it cannot be received now. */
+  /** The snapshot that a chunk belongs to; undefined when it cannot be received now. */
   #receiverFor(position: Position, hash: string): SnapshotReceiver<Store> | undefined {
     const { index, term } = position;
     const current = this.#incoming;
@@ -73,14 +73,14 @@ export class IncomingSnapshot {
     return this.#incoming;
   }
 
-  /** Adds the pieces that have come, for a few milliseconds, and saves the snapshot when it is complete. */
+  /** Appends buffered chunks for one time slice, and saves the snapshot once it is complete. */
   afterReadyCycle(): void {
     this.#discardStale();
     this.#appendBufferedChunks();
     this.#save();
   }
 
-  /** Discards the snapshot when no more pieces come, or when the log has more. */
+  /** Discards the snapshot if the transfer has timed out or the log has overtaken it. */
   #discardStale(): void {
     const incoming = this.#incoming;
     if (incoming === undefined || incoming.isSaving) return;
@@ -116,7 +116,7 @@ export class IncomingSnapshot {
           this.#state.id,
           `the leader sends it a snapshot, and ${error.message}`,
         );
-      log('the snapshot of entry %d is refused: %s', incoming.position.index, error);
+      log('rejected the snapshot at index %d: %s', incoming.position.index, error);
       this.#core.acknowledgeChunks(incoming.position, 0);
     }
     this.#discard();

@@ -6,15 +6,12 @@ import type { ClusterTime } from './cluster-time.ts';
 import type { ReplicaContext } from './context.ts';
 import type { FailedLoginReports } from './failed-logins.ts';
 
-/**
- * Leases and keys that one entry of the log removes. It takes about 6 ms, and other
- * changes come between two such entries.
- */
+/** How many leases and keys one entry may expire. That takes about 6 ms, and writes interleave between such entries. */
 const MAX_EXPIRIES_PER_ENTRY = 512;
 
 type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'storage' | 'scheduleTurn'>;
 
-/** The entries that a leader writes by itself: the time, a higher level of the cluster, and refused logins. */
+/** Proposes the entries that no client asked for: cluster time, feature-level upgrades and failed logins. */
 export class LeaderEntries {
   readonly #context: Context;
   readonly #time: ClusterTime;

@@ -6,10 +6,9 @@ import { failed, type Outcome } from '../wire/reply.ts';
 import { getOwn } from '../wire/text.ts';
 import type { ReplicaContext } from './context.ts';
 
-/** Milliseconds between two attempts of a full leader to transfer leadership. */
+/** How often a leader whose disk or memory is full retries a transfer. */
 const RESIGN_INTERVAL_MS = 5_000;
 
-/** A `transfer-leader` that is under way. */
 interface PendingTransfer {
   readonly to: string;
   readonly responder: Responder;
@@ -24,14 +23,13 @@ type Context = Pick<
 export class LeadershipTransfers {
   readonly #context: Context;
   #pending: PendingTransfer | undefined;
-  /** When a leader that is full may try again. */
   #nextAttemptAt = 0;
 
   constructor(context: Context) {
     this.#context = context;
   }
 
-  /** At the leader: answers when the other node leads, or when the transfer has failed. */
+  /** Leader only: replies once the target is the leader, or the transfer has failed. */
   startTransfer({ to: requested }: RequestOf<'transfer-leader'>, responder: Responder): void {
     const { core, state, scheduleTurn } = this.#context;
     const { id, quorum, configuration } = state;
@@ -39,12 +37,14 @@ export class LeadershipTransfers {
     if (to === undefined || !quorum.has(to)) {
       const voters = quorum.voters.join(', ');
       const message =
-        to === undefined ? 'there is no other node to lead' : `${to} is not one of the voters, ${voters}`;
+        to === undefined
+          ? 'there is no other voter to transfer leadership to'
+          : `${to} is not one of the voters, ${voters}`;
       responder.reply(failed(failure('UNKNOWN_NODE', message)));
     } else if (to === id) {
       responder.reply(this.#successOutcome(to));
     } else if (this.#pending !== undefined) {
-      const message = `leadership is being handed to ${this.#pending.to} already (${getOwn(configuration.nodes, this.#pending.to)}); try again`;
+      const message = `a leadership transfer to ${this.#pending.to} (${getOwn(configuration.nodes, this.#pending.to)}) is already in progress; try again`;
       responder.reply(failed(failure('CHANGE_IN_PROGRESS', message)));
     } else {
       this.#pending = { to, responder };
@@ -53,7 +53,7 @@ export class LeadershipTransfers {
     }
   }
 
-  /** At the leader: begins to transfer leadership to the best voter that is connected; false when there is none. */
+  /** Starts a transfer to the best connected voter. Returns false if there is none, or this node is not the leader. */
   resign(isEligible: (id: string) => boolean = () => true): boolean {
     const { core, state, transport, scheduleTurn } = this.#context;
     if (state.role !== 'leader') return false;
@@ -86,12 +86,12 @@ export class LeadershipTransfers {
     this.#pending = undefined;
     if (leader === pending.to) pending.responder.reply(this.#successOutcome(pending.to));
     else {
-      const message = `${pending.to} did not take over within an election timeout; ${leader} leads: see its status, try again`;
+      const message = `${pending.to} did not take over within an election timeout; the leader is ${leader}: check the status of ${pending.to}, and try again`;
       pending.responder.reply(failed(failure('TIMEOUT', message)));
     }
   }
 
-  /** A leader whose disk or memory is full transfers leadership to a node that has the whole log, and so has room. */
+  /** A leader whose disk or memory is full hands over to a node that has the whole log, and thus has space. */
   #resignIfFull(): void {
     const { state, storage, clock } = this.#context;
     const { isFull, transfer, log, progress } = state;

@@ -7,17 +7,17 @@ import { type Failure, failure } from '../wire/errors.ts';
 import type { Role } from '../wire/status.ts';
 import { getOwn } from '../wire/text.ts';
 
-/** Milliseconds, and election timeouts, that a request waits for a leader. The longer time counts. */
+/** A request waits for a leader for the longer of these two. */
 const MIN_LEADER_WAIT_MS = 2_000;
 const LEADER_WAIT_ELECTION_TIMEOUTS = 4;
-/** A waiting request fails this many milliseconds before its deadline, so that the client still learns the reason. */
+/** A waiting request fails this long before its deadline, so that the client learns the reason. */
 const DEADLINE_MARGIN_MS = 200;
 
-/** A request that waits: for a leader to be known, for its turn, or for its entry to be applied. */
+/** A request that is waiting for a leader, for earlier requests, or for its entry to be applied. */
 export interface PendingRequest<Payload> {
   readonly request: Payload;
   readonly responder: Responder;
-  /** Until when it waits for a leader. */
+  /** When it stops waiting for a leader. */
   readonly until: number;
 }
 
@@ -26,7 +26,6 @@ export function leaderTimeoutOf({ tick, electionTicks }: Timing): number {
   return Math.max(MIN_LEADER_WAIT_MS, LEADER_WAIT_ELECTION_TIMEOUTS * electionTicks * tick);
 }
 
-/** Until when a new request waits for a leader. */
 export function leaderWaitDeadline(
   { deadline }: Pick<Responder, 'deadline'>,
   now: number,
@@ -35,7 +34,6 @@ export function leaderWaitDeadline(
   return Math.min(now + leaderTimeout, deadline - DEADLINE_MARGIN_MS);
 }
 
-/** The error when there is no leader. */
 export function noLeader({ state: { id, hasQuorum }, membership }: Core): Failure {
   if (membership.isRemoved)
     return failure('NOT_LEADER', removedNodeMessage(id), { leader: null, removed: true });
@@ -44,7 +42,6 @@ export function noLeader({ state: { id, hasQuorum }, membership }: Core): Failur
   return failure('NO_LEADER', message);
 }
 
-/** The error of a leader that has lost its majority. */
 export function noQuorum(): Failure {
   return failure('NO_QUORUM', 'the leader cannot reach a majority of the nodes; restart or reconnect them');
 }
@@ -69,16 +66,16 @@ export function leaderOf({ leader: id, configuration }: State): NodeAddress | nu
   return id === null ? null : { id, address: getOwn(configuration.nodes, id) ?? '' };
 }
 
-/** The error when this node does not lead, and must not forward the request. */
+/** The error for a request that only the leader can handle and that must not be forwarded. */
 export function notLeader(leader: NodeAddress | null): Failure {
   const message =
     leader === null
       ? 'no leader is known here; try again'
-      : `${leader.id} at ${leader.address} leads; send it there, or without "forward": false`;
+      : `the leader is ${leader.id} at ${leader.address}; send the request there, or omit "forward": false`;
   return failure('NOT_LEADER', message, { leader });
 }
 
-/** The error when this node stops before it has begun with a request. */
+/** The error for a request that had not started when the node shut down. */
 export function shuttingDown(): Failure {
-  return failure('SHUTTING_DOWN', 'this node is shutting down; ask another');
+  return failure('SHUTTING_DOWN', 'this node is shutting down; try another node');
 }

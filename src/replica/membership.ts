@@ -12,12 +12,9 @@ import type { ReplicaContext } from './context.ts';
 import { notLeader, shuttingDown } from './leadership.ts';
 import type { ClusterOrigin } from './origin.ts';
 
-/** Milliseconds that a new node has to answer who it is. */
+/** How long a joining node has to respond to `status`. */
 const STATUS_TIMEOUT_MS = 1_500;
-/**
- * A change that has not begun is cancelled this many milliseconds before its deadline, so that the answer arrives in
- * time.
- */
+/** A change that has not started is cancelled this long before its deadline, so that the client learns the reason. */
 const DEADLINE_MARGIN_MS = 250;
 
 export type MembershipRequest =
@@ -25,17 +22,13 @@ export type MembershipRequest =
   | RequestOf<'change-membership'>
   | RequestOf<'remove-node'>;
 
-/**
- * Asks a node for its `status`. The outcome is NODE_UNREACHABLE when it does not answer within `timeout`
- * milliseconds.
- */
+/** Requests a node's `status`. Fails with NODE_UNREACHABLE after `timeout` milliseconds. */
 export type StatusQuery = (node: NodeAddress, timeout: number, done: (status: Outcome) => void) => void;
 
-/** What decides whether another node may be added to the cluster, or may get another address. */
+/** What is needed to validate a node that joins the cluster or changes its address. */
 export interface AdmissionOptions {
   /** The id of this cluster. */
   readonly cluster: string;
-  /** Asks the node for its status. */
   readonly ask: StatusQuery;
   /** The data-directory id that the node had when this node first met it. */
   readonly directoryIdOf: (id: string) => string | undefined;
@@ -43,22 +36,21 @@ export interface AdmissionOptions {
 
 type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'clock' | 'scheduleTurn'>;
 
-/** The change that is under way. */
 interface PendingChange {
   readonly to: Configuration;
   readonly term: number;
   readonly responder: Responder;
-  /** It is in the log, so that it may be completed by another leader. */
+  /** Once in the log, the change may be completed by another leader. */
   isInLog: boolean;
 }
 
-/** The configuration that a request asks for. `force`: do not wait for nodes that are away. */
+/** `force` allows the change even if the new voters are unreachable or lagging. */
 interface RequestedChange {
   readonly to: Configuration;
   readonly force: boolean;
 }
 
-/** At the leader: checks requests to add, move and remove members, begins the change, and answers when it is done. */
+/** Leader only: validates requests to add, move and remove members, starts the change, and replies when it is done. */
 export class MembershipChanges {
   readonly #context: Context;
   readonly #core: MembershipCore;
@@ -66,7 +58,7 @@ export class MembershipChanges {
   readonly #status: ClusterStatus;
   readonly #admission: AdmissionOptions;
   #pending: PendingChange | undefined;
-  /** Requests that came while the cluster was getting its origin. */
+  /** Requests deferred until the cluster's origin is committed. */
   #awaitingOrigin: { readonly request: MembershipRequest; readonly responder: Responder }[] = [];
 
   constructor(context: Context, origin: ClusterOrigin, status: ClusterStatus, admission: AdmissionOptions) {
@@ -101,7 +93,6 @@ export class MembershipChanges {
     });
   }
 
-  /** Runs `work`. If it throws, the client gets the error. */
   #replyOnError(responder: Responder, action: () => void): void {
     try {
       action();
@@ -123,24 +114,24 @@ export class MembershipChanges {
       case 'no-op':
         rejectRequest(
           'CHANGE_IN_PROGRESS',
-          'the leader is new, and does not know yet what is committed; try again in a moment',
+          'the leader is new, and has not committed an entry in its term yet; try again in a moment',
         );
         break;
       case 'transfer':
-        rejectRequest('CHANGE_IN_PROGRESS', 'leadership is being handed over; try again in a moment');
+        rejectRequest('CHANGE_IN_PROGRESS', 'a leadership transfer is in progress; try again in a moment');
         break;
       case 'change': {
         const { voters, old } = this.#configuration;
         const detail = old === undefined ? '' : `, from the voters ${old.join(', ')} to ${voters.join(', ')}`;
         rejectRequest(
           'CHANGE_IN_PROGRESS',
-          `another change of the members is under way${detail}; try again when it is done`,
+          `another membership change is in progress${detail}; try again when it is done`,
         );
       }
     }
   }
 
-  /** Asks the new node for its status, and adds it when it has answered. */
+  /** Validates the new node's status, and then adds it. */
   #addLearner(node: NodeAddress, responder: Responder): void {
     const { nodes } = this.#configuration;
     const { id, address } = node;
@@ -155,7 +146,7 @@ export class MembershipChanges {
     this.#admission.ask(node, timeout, status => {
       this.#replyOnError(responder, () => {
         const instance = this.#validateJoiningNode(node, status);
-        // Another change may have begun meanwhile, or this node may no longer lead.
+        // Another change may have started meanwhile, or this node may no longer lead.
         this.#assertChangeAllowed();
         this.#startChange({ to: this.#withNode(node, instance), force: false }, responder);
       });
@@ -178,14 +169,11 @@ export class MembershipChanges {
     const { cluster, directoryIdOf } = this.#admission;
     if (!status.ok) {
       if (status.error.code === 'NODE_UNREACHABLE') throw new RaftlineError(status.error);
-      // A member that has moved knows the users, and this node has not proved that it is a node.
+      // A member that has moved enforces access control, and this node has not authenticated as a peer.
       if (status.error.code === 'UNAUTHENTICATED') {
         const hint =
           'start every node with the same --secret-file, or turn access control off for this change';
-        rejectRequest(
-          'UNAUTHENTICATED',
-          `${id} at ${address} answers only nodes that prove who they are: ${hint}`,
-        );
+        rejectRequest('UNAUTHENTICATED', `${id} at ${address} requires peer authentication: ${hint}`);
       }
       rejectRequest('NODE_UNREACHABLE', `${address} is not a raftline node: ${status.error.message}`);
     }
@@ -197,7 +185,7 @@ export class MembershipChanges {
     if (Number(status.stage) < 8 || typeof status.instance !== 'string')
       rejectRequest('WRONG_STAGE', `${id} at ${address} runs stage ${status.stage}; start it with stage 8`);
     const isUninitialised = status.role === 'uninitialised';
-    // A waiting node reports the highest level that its program knows.
+    // An uninitialised node reports the highest feature level that it supports.
     const rejection = isUninitialised
       ? featureLevelMismatch({ ...status, from: id }, this.#context.store.level)
       : undefined;
@@ -206,7 +194,7 @@ export class MembershipChanges {
       const message = `${id} at ${address} belongs to cluster ${status.cluster}, not to ${cluster}; to add it here, give it another data directory, and keep this one`;
       rejectRequest('CLUSTER_MISMATCH', message);
     }
-    // The log does not have the data-directory ids of the first members, but this node may have met them.
+    // The log lacks the data-directory ids of the founding members, but this node may know them from handshakes.
     const knownInstance = getOwn(this.#configuration.instances ?? {}, id) ?? directoryIdOf(id);
     const isMember = Object.hasOwn(this.#configuration.nodes, id);
     const isDifferentInstance =
@@ -217,12 +205,12 @@ export class MembershipChanges {
     return status.instance;
   }
 
-  /** The configuration with these voters. Refuses if `expect` is given and does not name the present voters. */
+  /** The configuration with these voters. Throws if `expect` is given and differs from the current voters. */
   #withVoters({ members: voters, expect }: RequestOf<'change-membership'>): Configuration {
     const current = this.#configuration;
     if (expect !== undefined && !haveSameVoters(current, { ...current, voters: expect })) {
       const message = `the voters are ${current.voters.join(', ')}, not ${expect.join(', ')}`;
-      rejectRequest('CONFLICT', `${message}; look at the members again and decide anew`);
+      rejectRequest('CONFLICT', `${message}; check the current members before you retry`);
     }
     const unknownVoter = voters.find(id => !Object.hasOwn(current.nodes, id));
     if (unknownVoter !== undefined) {
@@ -247,14 +235,14 @@ export class MembershipChanges {
     if (voters.length === 0)
       rejectRequest(
         'BAD_REQUEST',
-        `${node} is the last voter; a cluster needs one: make another the voter first`,
+        `${node} is the last voter and cannot be removed; promote another node first`,
       );
     return filterMembers(current, voters, id => id !== node);
   }
 
   #startChange({ to, force }: RequestedChange, responder: Responder): void {
     const { configuration, term } = this.#context.state;
-    // The change before may be committed, but not applied yet, and so its client has no answer.
+    // The previous change may be committed but not yet applied, in which case its client is still waiting.
     this.#checkPending();
     if (isSameConfiguration(configuration, to)) {
       responder.reply(this.#successOutcome());
@@ -270,14 +258,14 @@ export class MembershipChanges {
     this.#context.scheduleTurn();
   }
 
-  /** The error if the new voters would have no majority, since too many of them are away. */
+  /** Rejects a change whose new voters would have no reachable majority. */
   #checkReachableMajority(to: Configuration, force: boolean): Failure | undefined {
     if (force || haveSameVoters(this.#configuration, to)) return undefined;
     const unreachable = this.#status.members.flatMap(({ id, active }) =>
       to.voters.includes(id) && active !== true ? [id] : [],
     );
     if ((to.voters.length - unreachable.length) * 2 > to.voters.length) return undefined;
-    const message = `of the voters ${to.voters.join(', ')} the leader cannot reach ${unreachable.join(', ')}, so they would have no majority; restart them, name other voters, or add "force": true`;
+    const message = `the leader cannot reach ${unreachable.join(', ')}, so the voters ${to.voters.join(', ')} would have no majority; restart them, name other voters, or add "force": true`;
     return failure('NO_QUORUM', message);
   }
 
@@ -291,14 +279,14 @@ export class MembershipChanges {
       const deferred = this.#awaitingOrigin;
       this.#awaitingOrigin = [];
       for (const { request, responder } of deferred) {
-        // Nobody waits any more for a change whose client has got a timeout.
+        // Skip requests that have already timed out.
         if (responder.deadline > this.#context.clock.now()) this.change(request, responder);
       }
     }
     this.#checkPending();
   }
 
-  /** Answers the open change when it is done, or when this node can no longer complete it. */
+  /** Replies to the pending change once it is done, or once this node can no longer complete it. */
   #checkPending(): void {
     const pending = this.#pending;
     if (pending === undefined) return;
@@ -312,15 +300,15 @@ export class MembershipChanges {
       this.#finish(pending, failed(leadershipLost(pending)));
     else if (remainingMs < DEADLINE_MARGIN_MS && !pending.isInLog)
       this.#finish(pending, failed(this.#cancelOnTimeout(laggingVoters ?? [])));
-    else if (remainingMs < 0) this.#pending = undefined; // the client has got a timeout
+    else if (remainingMs < 0) this.#pending = undefined; // the client has timed out
   }
 
   #cancelOnTimeout(laggingVoters: readonly string[]): Failure {
     this.#core.cancelChange();
     const message =
       laggingVoters.length === 0
-        ? 'the change could not begin in time; nothing was changed: try again'
-        : `${laggingVoters.join(', ')} has not caught up yet, and as a voter would delay every change; nothing was changed: try again later, or with a longer timeout`;
+        ? 'the change could not start in time; nothing was changed: try again'
+        : `${laggingVoters.join(', ')} has not caught up yet, and as a voter would delay every write; nothing was changed: try again later, or with a longer timeout`;
     return failure('TIMEOUT', message, { definite: true });
   }
 
@@ -329,7 +317,6 @@ export class MembershipChanges {
     pending.responder.reply(outcome);
   }
 
-  /** This node stops. */
   shutDown(): void {
     const deferred = this.#awaitingOrigin;
     this.#awaitingOrigin = [];
@@ -348,7 +335,7 @@ export class MembershipChanges {
 
 function leadershipLost({ isInLog }: PendingChange): Failure {
   if (!isInLog) return notLeader(null);
-  const message = `this node lost the lead before the change was done; it may still happen: look at the members before you repeat it`;
+  const message = `this node lost leadership before the membership change was done; it may still take effect: check the members before you retry`;
   return failure('LEADER_LOST', message, { definite: false });
 }
 

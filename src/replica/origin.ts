@@ -2,19 +2,18 @@ import { configurationOf } from '../raft/configuration.ts';
 import type { ReplicaContext } from './context.ts';
 
 /**
- * The origin of a cluster: a random number that distinguishes it from another cluster with the same first nodes.
+ * A cluster's origin is a random id that distinguishes it from other clusters with the same founding members.
  *
- * The id of a cluster is computed from the list of its first nodes. So a cluster that is started from scratch with
- * the same list has the same id, and a node of the old cluster could join it with a wrong log. Therefore the first
- * leader writes a random origin into the log, and every later configuration contains it. Nodes with different origins
- * refuse each other. A client that finds another origin knows that its leases, its session and its revisions are
- * invalid.
+ * The cluster id is derived from the initial node list, so a cluster recreated from the same list has the same id,
+ * and a node of the old cluster could join it with an unrelated log. To prevent that, the first leader writes a
+ * random origin into the configuration, and nodes with different origins reject each other. A client that sees a new
+ * origin knows that its leases, session and revisions are invalid.
  */
 export class ClusterOrigin {
   readonly #context: Pick<ReplicaContext, 'core' | 'scheduleTurn'>;
   readonly #random: () => number;
 
-  /** `random`: evenly distributed in [0, 1). */
+  /** `random`: uniformly distributed in [0, 1). */
   constructor(context: Pick<ReplicaContext, 'core' | 'scheduleTurn'>, random: () => number) {
     this.#context = context;
     this.#random = random;

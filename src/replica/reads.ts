@@ -18,10 +18,10 @@ import {
 } from './leadership.ts';
 import { RangeReads } from './range-reads.ts';
 
-/** Milliseconds after which a follower asks its leader again, since the question or its answer may be lost. */
+/** A follower repeats its ReadIndex request after this long, since the request or the response may have been lost. */
 const READ_INDEX_RETRY_MS = 500;
 
-/** A callback that runs when a read would be answered: everything that was committed before is applied. */
+/** A callback that runs once everything committed before it has been applied, like a linearizable read. */
 interface ReadBarrier {
   readonly op: 'confirm';
   readonly run: () => void;
@@ -36,12 +36,12 @@ interface RevisionWait {
   readonly run: () => void;
 }
 
-/** The reads of one turn, which wait together. */
+/** The reads of one Ready cycle, which share a read index. */
 interface ReadBatch {
   readonly reads: readonly PendingRead[];
-  /** The number of the first question to the leader for these reads; 0 before it is asked. */
+  /** The id of the first ReadIndex request sent for this batch; 0 before that. */
   firstReadId: number;
-  /** The answer of the leader: the reads may be answered when this index is applied. */
+  /** The read index, once the leader has confirmed it. */
   index: number | undefined;
 }
 
@@ -51,35 +51,34 @@ type Context = Pick<
 >;
 
 /**
- * The reads that are under way. The reads of one turn are a batch. It waits for the index that the leader names for
- * it (ReadIndex).
+ * Serves reads. Linearizable reads are batched per Ready cycle, and each batch waits for its read index (thesis
+ * §6.4).
  *
- * Each question to the leader has its own number. An answer is valid for all reads that came before its question. So
- * if the question is repeated, because the leader is far away, the answer to the first one still counts. And no read
- * is answered before an earlier one.
+ * Every ReadIndex request has its own id, and a response is valid for all reads that arrived before its request. So
+ * when a request to a distant leader is retried, the response to the first attempt still counts, and no read
+ * overtakes an earlier one.
  */
 export class Reads {
   readonly #context: Context;
   readonly #core: Core;
   readonly #state: State;
-  /** Reads for this turn, and when the first of them came. */
+  /** The batch that is being collected, and when its first read arrived. */
   #newReads: PendingRead[] = [];
   #batchStartedAt = 0;
   #batches: ReadBatch[] = [];
-  /** Reads that can be answered now. */
+  /** Reads whose read index has been applied. */
   #readyReads: PendingRead[] = [];
   #isServeScheduled = false;
-  /** Milliseconds that stale reads have taken since the last turn. */
+  /** Time spent on stale reads since the last Ready cycle. */
   #staleReadMs = 0;
   readonly #ranges: RangeReads;
   #revisionWaits: RevisionWait[] = [];
-  /** The number of the latest question, and when it was asked. */
+  /** The latest ReadIndex request. */
   #lastReadId: number;
   #requestedAt = 0;
-  /** Whether the present leader has to be asked, for the first time or again. */
   #needsReadIndex = false;
 
-  /** `firstReadId` differs at each start, so that an answer to a question from before a restart is ignored. */
+  /** `firstReadId` differs at each start, so that responses to requests from before a restart are ignored. */
   constructor(context: Context, firstReadId: number) {
     this.#context = context;
     this.#core = context.core;
@@ -128,15 +127,15 @@ export class Reads {
   }
 
   /**
-   * Calls `run` when everything is applied that was committed before this call. If that fails, the client gets the
-   * error. Before stage 5 nobody can confirm it, and `run` is called at once.
+   * A read barrier: runs the callback once everything committed before this call has been applied. On failure the
+   * client gets the error instead. Before stage 5 there is no ReadIndex, so the callback runs immediately.
    */
   confirm(responder: Responder, callback: () => void): void {
     if (this.#context.hasHeartbeats) this.#enqueue({ op: 'confirm', run: callback }, responder);
     else callback();
   }
 
-  /** Calls `run` when a committed revision is applied here, or at the time `until` at the latest. */
+  /** Runs the callback once a committed revision has been applied here, or at `until` at the latest. */
   waitForRevision(rev: number, until: number, callback: () => void): void {
     this.#revisionWaits.push({ rev, until, run: callback });
   }
@@ -152,7 +151,7 @@ export class Reads {
 
   #enqueue(request: ReadRequest | ReadBarrier, responder: Responder): void {
     const { clock, leaderTimeout } = this.#context;
-    // One look at the clock is enough for all reads of a turn.
+    // The clock is read once per batch.
     if (this.#newReads.length === 0) this.#batchStartedAt = clock.now();
     this.#newReads.push({
       request,
@@ -162,7 +161,7 @@ export class Reads {
     this.#context.scheduleTurn();
   }
 
-  /** Asks the leader for an index for the reads of this turn, or again if an answer may be lost. */
+  /** Closes the current batch and requests its read index, or retries an earlier request. */
   requestReadIndex(): void {
     this.#staleReadMs = 0;
     if (this.#newReads.length > 0) {
@@ -182,19 +181,19 @@ export class Reads {
     return this.#batches.some(({ index }) => index === undefined);
   }
 
-  /** The leader has changed: reads that wait for the earlier one need a new question. */
+  /** Requests to the previous leader have to be repeated. */
   onLeaderChange(): void {
     this.#needsReadIndex ||= this.#isAwaitingReadIndex;
   }
 
   onReadIndex({ number: readId, index }: ReadGrant): void {
-    if (readId > this.#lastReadId) return; // asked before this node was restarted
+    if (readId > this.#lastReadId) return; // requested before this node restarted
     for (const batch of this.#batches) {
       if (batch.firstReadId > 0 && batch.firstReadId <= readId) batch.index ??= index;
     }
   }
 
-  /** Answers the reads that waited for an index up to `applied`. */
+  /** Serves the batches whose read index has been applied. */
   serveUpTo(lastApplied: number): void {
     if (this.#revisionWaits.length > 0) this.#resolveRevisionWaits(Number.NEGATIVE_INFINITY);
     const isReady = ({ index }: ReadBatch) => index !== undefined && index <= lastApplied;
@@ -204,7 +203,7 @@ export class Reads {
     this.#serveReadyReads();
   }
 
-  /** Answers reads for a few milliseconds, and continues in a later turn, so that long lists do not delay heartbeats. */
+  /** Serves reads in time slices, so that long lists do not delay heartbeats. */
   #serveReadyReads(): void {
     if (this.#isServeScheduled) return;
     const { clock } = this.#context;
@@ -230,7 +229,7 @@ export class Reads {
     });
   }
 
-  /** Fails reads that have waited too long, and asks the leader again if its answer may be lost. */
+  /** Fails reads that have waited too long, and retries an overdue ReadIndex request. */
   sweep(): void {
     const now = this.#context.clock.now();
     this.#resolveRevisionWaits(now);
@@ -239,7 +238,7 @@ export class Reads {
     this.#needsReadIndex ||= isOverdue && this.#isAwaitingReadIndex;
     const mustFail = (read: PendingRead) => isLeaderWaitOver(this.#core, read, now) || !this.#state.hasQuorum;
     this.#batches = this.#batches.flatMap(batch => {
-      // The connection answers reads whose deadline has passed. Here they are only forgotten.
+      // Expired reads are just dropped: their connection sends the timeout.
       const unexpired = batch.reads.filter(({ responder }) => responder.deadline > now);
       const reads = unexpired.filter(read => !mustFail(read));
       for (const read of unexpired) if (mustFail(read)) read.responder.reply(failed(noLeader(this.#core)));

@@ -37,10 +37,9 @@ import { RequestRouter } from './request-router.ts';
 import { Watches } from './watches.ts';
 import { Writes } from './writes.ts';
 
-/** Milliseconds between two checks for requests that have waited too long, and for other regular work. */
+/** How often timeouts are checked and other periodic work runs. */
 const SWEEP_INTERVAL_MS = 100;
 
-/** The first stage with heartbeats. In earlier stages each node answers reads from its own store. */
 const FIRST_STAGE_WITH_HEARTBEATS = 5;
 
 /** A stage: its number, and how to make its core. */
@@ -64,7 +63,7 @@ export interface ReplicaOptions extends Partial<AdmissionOptions> {
   readonly storage: Storage<Store>;
   readonly transport: Transport<NodeMessage>;
   readonly clock: Clock;
-  /** Evenly distributed in [0, 1). */
+  /** Uniformly distributed in [0, 1). */
   readonly random: () => number;
   readonly timing?: Timing | undefined;
   /** From stage 7: when the log is compacted. */
@@ -76,25 +75,24 @@ export interface ReplicaOptions extends Partial<AdmissionOptions> {
   readonly holds?: LevelHoldStore;
   /** The memory limit; none by default. */
   readonly memory?: MemoryMonitor | undefined;
-  /** Called before this node stops because most voters have another state after the entry with this index. */
+  /** Called before this node stops because its state at this index differs from the majority's. */
   readonly onOutvoted?: (index: number) => void;
-  /** Called regularly. The nodes that this one connects to may have changed, for example. */
+  /** Called periodically, for example to update the peer connections. */
   readonly onSweep?: () => void;
-  /** Called when there is another leader or term, and when the members have changed. */
+  /** Called when the leader, the term or the membership changes. */
   readonly onClusterChange?: () => void;
 }
 
-/** Bytes of entries that are read from the disk for one message. Each node gets one such message in a turn. */
+/** Bytes of entries read from disk for one message. Each follower gets one such message per Ready cycle. */
 const MAX_DISK_READ_BYTES = 1_048_576;
 
 /**
- * A member of a cluster: the core, the store, and the requests of clients. It uses sockets, files and clocks only
- * through interfaces, so that a simulator can provide them.
+ * A cluster member: the Raft core, the state machine, and the client requests in progress. It reaches sockets, files
+ * and clocks only through ports, so that the simulator can replace them.
  *
- * It works in turns. Each message goes to the core at once. When all input of the event loop has been handled, one
- * turn begins. It proposes the new changes, asks the core what is ready, and then sends, writes, applies and answers.
- * A vote or an acknowledgement leaves only when it is durable. Entries for followers leave while the leader writes
- * them to its own disk.
+ * Incoming messages are stepped into the core immediately. At the end of the event-loop iteration, one Ready cycle
+ * proposes the new writes, takes the core's `Ready`, and then sends, persists, applies and replies. Votes and
+ * acknowledgements are sent only once durable. The leader sends entries in parallel with its own disk write.
  */
 export class Replica implements TransportListener<NodeMessage>, StorageListener {
   readonly core: Core;
@@ -134,7 +132,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   /** The marks of the last batch that was passed to the storage, and of the last that is durable. */
   #writtenMark = 0;
   #durableMark = 0;
-  /** The leader as of the last turn, and whether it was this node and accepted changes. */
+  /** Leadership as of the last Ready cycle. */
   #lastLeadership:
     | { readonly term: number; readonly leader: string | null; readonly acceptsWrites: boolean }
     | undefined;
@@ -243,7 +241,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     scheduleTurn();
   }
 
-  // What arrives.
+  // Input.
 
   onMessage(from: string, message: NodeMessage): void {
     if (message.type === 'forward' || message.type === 'forwarded') this.#forwarding.step(from, message);
@@ -274,7 +272,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.core.onDurable(mark);
     this.#durableMark = mark;
     this.#sendDurable();
-    // A leader may commit now. For all others, this changes nothing that a turn could send or apply.
+    // A leader may now be able to commit. A follower has nothing new to send or apply.
     if (this.#state.role === 'leader') this.#scheduleReadyCycle();
   }
 
@@ -284,7 +282,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#scheduleReadyCycle();
   }
 
-  // The turn.
+  // The Ready cycle.
 
   readonly #scheduleReadyCycle = (): void => {
     if (this.#isCycleScheduled || this.#isStopped) return;
@@ -333,7 +331,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       this.#send(this.#messagesAwaitingSync.shift()?.messages ?? []);
   }
 
-  /** Sends messages to other nodes. Old entries and snapshots are no longer in memory, and are read from the disk here. */
+  /** Sends messages to other nodes. Old entries and snapshots are no longer in memory, and are read from disk here. */
   #send(envelopes: readonly Envelope[]): void {
     for (const { to, message } of envelopes) {
       if (message.type === 'append' && message.stored !== undefined) {
@@ -341,7 +339,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       } else if (message.type === 'install') {
         for (const chunk of this.#compaction.readChunks(to, message)) {
           this.#transport.send(to, chunk);
-          this.#scheduleReadyCycle(); // the core asks for more in the next turn
+          this.#scheduleReadyCycle(); // the core asks for more in the next cycle
         }
       } else this.#transport.send(to, this.#annotate(to, message));
     }
@@ -355,7 +353,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       : this.health.annotate(to, annotated);
   }
 
-  /** Sends a batch of entries from the disk. The core asks for more in the next turn. */
+  /** Sends a batch of entries from disk. The core requests more in the next cycle. */
   #sendStored(
     to: string,
     { stored: _, ...header }: AppendEntries,
@@ -363,7 +361,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   ): void {
     const entries = this.#storage.read(from, lastIndex, MAX_DISK_READ_BYTES);
     const lastEntry = entries.at(-1);
-    if (lastEntry === undefined) throw new Error(`broken invariant: entry ${from} is not on the disk`);
+    if (lastEntry === undefined) throw new Error(`broken invariant: entry ${from} is not on disk`);
     const size = entries.reduce((sum, entry) => sum + entry.size, 0);
     this.#state.progress.get(to)?.onStoredEntriesSent(lastEntry.index, size);
     this.#transport.send(to, { ...header, entries });
@@ -371,20 +369,20 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   }
 
   /**
-   * Applies what was committed before this node was started, all at once, so that nobody is answered before. Until then
-   * the node has the users and rights of long ago, or none, and access control may be off.
+   * Synchronously applies the entries that were committed before startup. No request may be served earlier: users and
+   * permissions would be outdated, and access control might appear to be off.
    */
   applyRecoveredEntries(): void {
     const { commitIndex } = this.#state;
     while (this.#state.lastApplied < commitIndex && !this.#isStopped) this.#runReadyCycle();
   }
 
-  /** Applies entries for a few milliseconds, and continues in the next turn, so that heartbeats are not delayed. */
+  /** Applies entries for one time slice per cycle, so that heartbeats are not delayed. */
   #applyCommitted(): void {
     const deadline = this.#clock.now() + TIME_SLICE_MS;
     for (let isPastDeadline = false; this.#appliedCount < this.#entriesToApply.length; ) {
       const entry = this.#entriesToApply[this.#appliedCount] as Entry;
-      if (!isPastDeadline && !this.#watches.dispatchBeforeApply()) return; // the watches schedule the next turn
+      if (!isPastDeadline && !this.#watches.dispatchBeforeApply()) return; // the watches schedule the next cycle
       if (isPastDeadline || !this.#writes.apply(entry)) {
         this.#scheduleReadyCycle();
         return;
@@ -393,14 +391,14 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       this.#state.lastApplied = entry.index;
       if (entry.index === this.#consistency.awaitedIndex) this.#consistency.captureHash();
       this.#compaction.onApplied(entry);
-      // After a no-op or a configuration, the next step of a change of the members may be due. A leader that was
-      // removed must answer now, since it may be stopped at any moment.
+      // A no-op or a configuration may unblock the next phase of a membership change. A removed leader must reply
+      // now, since it may be stopped at any moment.
       if (!isCommand(entry.command)) {
         this.#checkMembers();
         if (entry.command === null) {
-          // The first changes of a new cluster should have a time, which needs its highest level.
+          // Raise a new cluster's feature level first, so that its first writes get timestamps.
           this.#leaderEntries.propose();
-          this.#scheduleReadyCycle(); // changes have waited for the no-op
+          this.#scheduleReadyCycle(); // writes have been waiting for the no-op
         }
       }
       // Checked after every entry, since a short one can take long, for example if its session retains a large result.
@@ -462,22 +460,22 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#checkMembers();
   }
 
-  /** This node has refused a login. `user`: empty if no user has this name. */
+  /** `user` is empty if the name is unknown. */
   onFailedLogin(user: string, address: string): void {
     this.#failedLogins.add(user, 1, address);
   }
 
-  /** Another member says that this node was removed. A leader ignores that, since it knows the members best. */
+  /** A peer reports that this node was removed. A leader ignores that, since its own configuration is authoritative. */
   onReportedRemoved(): void {
     if (this.#state.role !== 'leader') this.core.membership.markRemoved();
   }
 
-  /** Begins to transfer leadership before this node stops. False when it does not lead, or no other node can. */
+  /** Starts to transfer leadership before this node stops. False when it does not lead, or no other node can. */
   resign(): boolean {
     return this.#transfers.resign();
   }
 
-  /** Whether other nodes still wait for answers from this node. */
+  /** Whether forwarded requests are still waiting for a reply from this node. */
   get hasPendingReplies(): boolean {
     return this.#forwarding.hasPendingReplies;
   }
@@ -488,7 +486,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     return this.#cluster.members;
   }
 
-  /** At the leader: says if members run an earlier version, and have to be upgraded. */
+  /** Leader only: names the members that still have to be upgraded. */
   get notice(): string | undefined {
     return this.#state.role === 'leader' ? this.#featureLevel.notice : undefined;
   }
@@ -498,7 +496,6 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     return this.#featureLevel.hold;
   }
 
-  /** What can become a problem soon. */
   get vitals(): HealthMetrics {
     const { id, configuration } = this.#state;
     const { lastBackupAt, level } = this.store;
@@ -517,7 +514,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     return this.#memory.isExhausted;
   }
 
-  /** What takes most of the memory, while it is so full that changes which add data are refused. */
+  /** The largest consumer of memory, while writes are being rejected for lack of it. */
   get fullMemoryCause(): string | undefined {
     return isMemoryFull(this.#state) ? describeMemoryUse(this.store, this.#memory) : undefined;
   }
@@ -550,7 +547,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     };
   }
 
-  /** Answers all open requests, done or not. */
+  /** Fails all pending requests. */
   abortPendingRequests(): void {
     this.#writes.shutDown();
     this.#reads.shutDown();
@@ -559,7 +556,6 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#membership.shutDown();
   }
 
-  /** Stops for good. */
   stop(): void {
     for (const timer of this.#timers) timer.stop();
     this.abortPendingRequests();
@@ -568,7 +564,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 }
 
 /**
- * Whether a message has entries or a piece of a snapshot. A node without memory for them ignores such messages, as if
+ * Whether a message has entries or a chunk of a snapshot. A node without memory for them ignores such messages, as if
  * they were lost, and falls behind. Otherwise it would run out of memory, and again at each restart.
  */
 function carriesData(message: Message): boolean {
@@ -589,5 +585,5 @@ const NO_HOLDS: LevelHoldStore = { latest: () => undefined, hold: () => false };
 
 /** Used where nodes cannot be added. */
 function unsupportedStatusQuery(): never {
-  throw new Error('nobody can be asked');
+  throw new Error('this replica cannot query other nodes');
 }

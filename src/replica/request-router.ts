@@ -32,7 +32,7 @@ export interface RequestHandlers {
   readonly level: ClusterFeatureLevel;
 }
 
-/** Gives each request, from a client or forwarded by another node, to the part of the replica that carries it out. */
+/** Dispatches each request, from a client or forwarded by a peer, to its handler. */
 export class RequestRouter {
   readonly #context: Context;
   readonly #handlers: RequestHandlers;
@@ -43,8 +43,8 @@ export class RequestRouter {
   }
 
   /**
-   * Whether a request has to wait until this node has applied the revision that its client knows. The client may learn
-   * earlier than this node that a change is committed, and must not be shown an earlier revision afterwards.
+   * Whether a request has to wait until this node has applied the last revision that its client saw. The client may
+   * learn of a commit before this node does, and must not read an earlier revision afterwards.
    */
   isBehind(request: Request, { pipeline }: Responder): boolean {
     const { store, hasHeartbeats } = this.#context;
@@ -53,8 +53,8 @@ export class RequestRouter {
   }
 
   /**
-   * Calls `run` when this node has applied the revision that the client knows, or after a few seconds, since a node
-   * that is cut off may never get it. Only `snapshot` waits until its deadline.
+   * Proceeds once this node has applied the client's revision, or after the leader timeout, since a partitioned node
+   * may never get there. Only `snapshot` waits until its deadline.
    */
   waitForClientRevision(request: Request, { pipeline, deadline }: Responder, proceed: () => void): void {
     const { clock, leaderTimeout } = this.#context;
@@ -62,12 +62,12 @@ export class RequestRouter {
     this.#handlers.reads.waitForRevision(pipeline?.rev ?? 0, until, proceed);
   }
 
-  /** Resolves when this node has applied all that is committed by now, or with the reason why it has not. */
+  /** Resolves once this node has applied everything committed so far, or with the failure that prevented it. */
   catchUpWithLeader(): Promise<Failure | undefined> {
     const { clock, leaderTimeout } = this.#context;
     return new Promise(resolve => {
       const message =
-        'this node is too far behind the others to check this; try again later, or ask another node';
+        'this node is too far behind the others to check this; try again later, or use another node';
       const timer = clock.after(leaderTimeout, () => resolve(failure('BUSY', message)));
       const finish = (error?: Failure) => {
         timer.stop();
@@ -106,7 +106,7 @@ export class RequestRouter {
       case 'hold-level':
         if (request.on) {
           const hold = () => this.#handlers.level.holdEverywhere(request, responder, this.#handlers);
-          // After a restart, this node may not know the present level yet.
+          // After a restart, this node may not know the current level yet.
           reads.confirm(responder, () => this.#authorizeLocally(request, responder, hold));
         } else this.#routeToLeader(request, responder);
         return;
@@ -125,13 +125,13 @@ export class RequestRouter {
     }
   }
 
-  /** Calls `run` if the user has the right to the request. Before it is refused, this node catches up with its leader. */
+  /** Proceeds if the user has permission. Before rejecting, it catches up with the leader and checks again. */
   authorize(request: Request, responder: Responder, proceed: () => void): void {
     if (this.#context.store.access.checkPermission(responder.login, request) === undefined) proceed();
     else this.#handlers.reads.confirm(responder, () => this.#authorizeLocally(request, responder, proceed));
   }
 
-  /** Calls `run` if the user has the right to the request, as far as this node knows. Otherwise answers the error. */
+  /** Proceeds if the local state grants the permission, and replies with the denial otherwise. */
   #authorizeLocally(request: Request, responder: Responder, proceed: () => void): void {
     const denial = this.#context.store.access.checkPermission(responder.login, request);
     if (denial === undefined) proceed();
@@ -151,8 +151,8 @@ export class RequestRouter {
         else if (request.op === 'hold-level') level.release(responder);
         else membership.change(request, responder);
       };
-      // A new leader has old rights until it has applied its no-op. It may not even know that access control is on. Until
-      // the no-op is committed, it refuses all changes of the members anyway.
+      // A new leader's permissions are stale until it has applied its no-op; it may not even know that access control
+      // is on. Until the no-op is committed, it rejects membership changes anyway.
       const { lastApplied, commitIndex, termStartIndex } = state;
       const hasStalePermissions =
         lastApplied < termStartIndex && (request.op === 'transfer-leader' || commitIndex >= termStartIndex);

@@ -27,7 +27,6 @@ export class LatencyTimer {
     return this.#waitedMs >= this.#timeoutMs ? this.#awaitedItem : undefined;
   }
 
-  /** `done` and `last` are the numbers of the last finished item and of the newest item. */
   sample(elapsedMs: number, lastDone: number, lastQueued: number): void {
     if (lastDone < this.#awaitedItem) {
       this.#waitedMs += elapsedMs;
@@ -46,7 +45,7 @@ export class MemberTimer {
   #silentMs = 0;
   #stuckMs = 0;
   #matchIndex = 0;
-  /** The bytes of a snapshot that the member had at the last sample, and the most that it has had since `match` rose. */
+  /** The member's snapshot offset at the last sample, and its maximum since `matchIndex` last advanced. */
   #offset = 0;
   #maxOffset = 0;
   #snapshotRestarts = 0;

@@ -4,12 +4,11 @@ import type { State } from '../raft/state.ts';
 import type { Store } from '../state/store.ts';
 import { truncateText } from '../wire/text.ts';
 
-/** How many entries at the end of a log a view has, how many keys, and how many characters of a key or a value. */
 const MAX_VIEW_ENTRIES = 40;
 const MAX_VIEW_KEYS = 12;
 const MAX_VIEW_CHARACTERS = 40;
 
-/** The end of a log. */
+/** The tail of a log. */
 export interface LogView {
   /** The entry just before the first of the log. */
   readonly base: number;
@@ -17,11 +16,11 @@ export interface LogView {
   readonly snapshot: number;
   readonly commit: number;
   readonly last: number;
-  /** The latest entries, up to `last`: the term of each, and in a few words what it does. */
+  /** The latest entries, up to `last`, each with its term and a short description. */
   readonly entries: readonly (readonly [term: number, text: string])[];
 }
 
-/** What the picture shows of a node. It is small, however much data the node has. */
+/** What the lab's web page shows of a node. Its size is bounded. */
 export interface NodeView {
   readonly role: State['role'];
   readonly term: number;
@@ -39,11 +38,10 @@ export interface NodeView {
   /** The revision of the store, and the number of its keys. */
   readonly rev: number;
   readonly size: number;
-  /** The first keys with their values, cut where they are long. */
+  /** The first keys and their values, truncated. */
   readonly keys: readonly (readonly [key: string, value: string])[];
 }
 
-/** A node of the stages from 4 on, as it is now. */
 export function viewOf({ state, election, membership }: LogCore & Partial<Chapters>, store: Store): NodeView {
   const { role, term, votedFor, leader, configuration } = state;
   const { nodes, voters, old } = configuration;
@@ -98,13 +96,13 @@ function describeCommand(command: unknown): string {
   return parts.map(part => truncateText(part, MAX_VIEW_CHARACTERS)).join(' ');
 }
 
-/** What the picture shows of a message between nodes. */
+/** What the lab's web page shows of a peer message. */
 export interface MessageView {
   readonly type: string;
   readonly term?: number;
   /** How many entries it carries. */
   readonly entries?: number;
-  /** Of a vote: whether it was given. */
+  /** Set on a vote response. */
   readonly granted?: boolean;
   /** Whether it belongs to a pre-vote. */
   readonly pre?: boolean;

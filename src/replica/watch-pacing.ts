@@ -10,7 +10,7 @@ const NOTIFICATION_OVERHEAD_CHARACTERS = 256;
 export const MAX_PAUSE_MS = 100;
 /** How often a pause checks whether it is over. Time beyond that went to other work, and does not count as pause. */
 export const PAUSE_CHECK_INTERVAL_MS = 1;
-/** How long pauses may hold back the entries that were committed when the first of them began. */
+/** How long pauses may hold back the entries that were committed when the first of them started. */
 export const MAX_APPLY_DELAY_MS = 1_500;
 
 /** The entries that a pause holds back. */
@@ -46,7 +46,7 @@ export class WatchPacing {
   /** The pause that all clients together can still get, and the characters that were applied when it was updated. */
   #budgetMs = MAX_PAUSE_MS;
   #appliedCharacters = 0;
-  /** When the current pause began. */
+  /** When the current pause started. */
   #pausedAt: number | undefined;
   /** The commit index up to which pauses hold entries back, since when, and the backlog if the hold was extended. */
   #hold = { commit: 0, since: 0, entries: 0 };
@@ -72,7 +72,7 @@ export class WatchPacing {
   }
 
   /**
-   * Begins a pause, unless writes have waited enough. `appliedCharacters`: a running total of the revisions that were
+   * Starts a pause, unless writes have waited enough. `appliedCharacters`: a running total of the revisions that were
    * applied.
    */
   pause(backlog: Backlog, appliedCharacters: number, now: number): boolean {

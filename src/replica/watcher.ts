@@ -4,16 +4,14 @@ import type { Work } from '../state/store.ts';
 import type { Failure } from '../wire/errors.ts';
 
 /**
- * The notification of a revision for a group, which is serialised in small steps. Watchers that read the history at
- * the same time share long notifications: after the loss of a node many watchers may come back at once, and each text
- * takes memory.
+ * A revision's notification for one group, serialised incrementally. Lagging watchers share long notifications,
+ * because after a node failure many of them may reconnect at once and each copy takes memory.
  */
 export class SharedNotification {
   readonly rev: number;
   readonly #work: Work<Notification | Failure | undefined>;
   #isDone = false;
   #result: Notification | Failure | undefined;
-  /** When it was last needed. */
   lastUsedAt = 0;
 
   constructor(rev: number, work: Work<Notification | Failure | undefined>) {
@@ -26,7 +24,7 @@ export class SharedNotification {
     return this.#result;
   }
 
-  /** Does the next step; true when the text is complete. */
+  /** Runs the next step. Returns true once the result is complete. */
   advance(): boolean {
     if (this.#isDone) return true;
     const { done, value } = this.#work.next();
@@ -37,34 +35,29 @@ export class SharedNotification {
   }
 }
 
-/** One watch of keys. */
+/** A watch on a key or prefix. */
 export class Watcher {
   readonly client: Client;
-  /** Its number among those of its client. */
+  /** Unique per client. */
   readonly id: number;
-  /** The login of the client that began it. */
+  /** The login of the client that started it. */
   readonly login: number | undefined;
   readonly group: WatchGroup;
-  /** The next revision that it has to get. */
+  /** The next revision to deliver. */
   nextRev: number;
-  /** It reads the history by itself, as fast as its client reads, and joins the others when it has caught up. */
+  /** A lagging watcher reads the history on its own, at its client's pace, until it has caught up. */
   isBehind = true;
-  /** It began at an earlier revision, and has not caught up yet: that does not count as slow. */
+  /** The watcher started at a past revision and has not caught up yet, which does not count as being slow. */
   isReplaying = true;
-  /** The notification of `next`, while it is being serialised or encoded. */
+  /** The notification for `nextRev`, while it is being serialised or encoded. */
   notification: SharedNotification | undefined;
-  /** Characters of the events for it that were applied while it was behind, since it last got one. */
+  /** The size of the events that have accumulated for it since its last delivery while lagging. */
   backlogCharacters = 0;
   /** When it last fell behind. */
   behindSince = 0;
-  /** When it last got something. */
   notifiedAt: number;
-  /**
-   * If it began at an earlier revision: the revision of the store at that time. The client is told when it gets
-   * there.
-   */
+  /** For a watch from a past revision: the store's revision when it started. The client is notified on reaching it. */
   replayEndRev = 0;
-  /** The last revision that it got. */
   lastNotifiedRev = 0;
 
   constructor(
@@ -89,7 +82,7 @@ export class Watcher {
   }
 }
 
-/** One watch of the leader and the members. */
+/** A watch on the leader and the members. */
 export interface ClusterWatcher {
   readonly client: Client;
   readonly id: number;
@@ -97,7 +90,6 @@ export interface ClusterWatcher {
   notifiedAt: number;
 }
 
-/** Events that are checked in one step. */
 const EVENTS_PER_STEP = 1_024;
 
 /** The keys of a watch: one key, or all keys with a prefix. */
@@ -131,7 +123,6 @@ export class WatchGroup {
   }
 }
 
-/** Characters of keys that are looked at in one step. */
 const KEY_CHARACTERS_PER_STEP = 16_384;
 
 /**
@@ -180,7 +171,7 @@ export class WatchGroups {
         if (length > 0) hash = nextHash(hash, key.charCodeAt(length - 1));
         const groups = this.#byHash.get(hash);
         if (groups === undefined) continue;
-        // Texts of other groups can have the same hash.
+        // Strings of other groups can have the same hash.
         for (const group of groups) {
           const { selection } = group;
           if (keyOrPrefixOf(selection).length === length && isSelected(selection, key))
@@ -217,7 +208,7 @@ function groupNameOf(selection: WatchSelection): string {
   return `${kind} ${selection.prev} ${selection.who === true} ${keyOrPrefixOf(selection)}`;
 }
 
-// FNV-1a. The hash of a text is computed from the hash of the text without its last character.
+// FNV-1a is incremental, so one pass over a key yields the hashes of all its prefixes.
 const FNV_OFFSET_BASIS = 0x811c9dc5 | 0;
 
 function nextHash(hash: number, character: number): number {

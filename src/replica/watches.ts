@@ -21,7 +21,6 @@ import {
   type WatchSelection,
 } from './watcher.ts';
 
-/** Watches that one connection may have. */
 const MAX_WATCHES_PER_CONNECTION = 10_000;
 
 /** A client that is behind and has read nothing for this long is stalled: the history retains nothing extra for it. */
@@ -32,13 +31,11 @@ const MAX_BACKLOG_CHARACTERS = 8_388_608;
 const MAX_UNDISPATCHED_CHARACTERS = 262_144;
 /** Characters of revisions that a reading client may be behind before the node pauses for it (see `WatchPacing`). */
 const MAX_LAG_CHARACTERS = 2_097_152;
-/** Milliseconds without events after which a watcher gets the current revision. */
+/** An idle watcher gets a progress notification after this long. */
 const PROGRESS_INTERVAL_MS = 10_000;
-/** Milliseconds between two checks for such watchers. */
 const PROGRESS_CHECK_INTERVAL_MS = 500;
 /** Revisions that one slow watcher reads before the next one has its turn. */
 const CATCH_UP_REVISIONS_PER_STEP = 64;
-/** Milliseconds after which an unused long text is removed. */
 const NOTIFICATION_CACHE_TTL_MS = 5_000;
 
 type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats' | 'scheduleTurn'>;
@@ -46,13 +43,12 @@ type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats'
 /** The watches of one connection. */
 interface ClientWatches extends ClientListener {
   readonly watchers: Map<number, Watcher | ClusterWatcher>;
-  /** The users of these watches, and of those that have a number and are about to begin. */
+  /** The user of each watch, including those that have an id but have not started yet. */
   readonly userByWatchId: Map<number, number>;
-  /** The number of the latest watch. */
   lastWatchId: number;
 }
 
-/** A question for the progress of all watches of a client, until they have got everything up to a revision. */
+/** A `progress` request. It completes when all watches of its client have been sent everything up to `rev`. */
 interface ProgressRequest {
   readonly client: Client;
   readonly rev: number;
@@ -60,16 +56,16 @@ interface ProgressRequest {
 }
 
 /**
- * Watches. Each node sends the events of the revisions that it has applied, so it never sends an uncommitted change.
+ * Serves watches from the locally applied revisions, so uncommitted changes are never sent.
  *
- * The events are sent in turns of their own, for a few milliseconds each, so that they do not delay the applying of
- * entries; if they pile up, the next entry waits (see `dispatchBeforeApply`). Watchers that are up to date get one revision after
- * the other. It is serialised once for all watchers of the same keys.
+ * Events are dispatched in their own time slices, so that they do not delay applying entries; if they pile up, the
+ * next entry waits (see `dispatchBeforeApply`). Up-to-date watchers get each revision in turn, serialised once per
+ * group of watchers on the same keys.
  *
- * A watcher falls behind when its client reads slowly, or when it begins at an earlier revision. Then it reads the
- * history by itself, as fast as its client reads. So no watcher needs a buffer of its own. While its client reads,
- * the history retains more for it, and the node may pause for it. A watcher that stalls or loses its next revision is
- * closed, and its client is told where to continue.
+ * A watcher lags if its client reads slowly or if it starts at a past revision. It then reads the shared history at
+ * its client's pace, so it needs no buffer of its own. As long as its client keeps reading, the history retains more
+ * for it and the node may pause for it. A watcher that stalls, or whose next revision is compacted, is closed with
+ * the revision to resume from.
  */
 export class Watches {
   readonly #context: Context;
@@ -84,7 +80,7 @@ export class Watches {
   /** The revision that the slowest watcher with pause credit has reached. */
   #pacedRev = Number.POSITIVE_INFINITY;
   #isPauseCheckDue = false;
-  /** When `dispatchBeforeApply` has used the time slice of the current turn; undefined until it dispatches. */
+  /** The end of this cycle's time slice for `dispatchBeforeApply`; undefined until it dispatches. */
   #dispatchDeadline: number | undefined;
   #progressRequests: ProgressRequest[] = [];
   #count = 0;
@@ -95,14 +91,14 @@ export class Watches {
   #currentDispatch: Work<void> | undefined;
   /** The latest long notification of each group, for slow watchers. */
   readonly #sharedNotifications = new Map<WatchGroup, SharedNotification>();
-  /** The current round through the slow watchers, and whether one of them may have room since the round began. */
+  /** The current round through the lagging watchers, and whether any may have gained capacity since it started. */
   #catchUpRound: Iterator<Watcher> | undefined;
   #mayCatchUp = false;
   /** The watcher whose client is encoding a large revision, and the remaining steps (see `#prepare`). */
   #preparing: { readonly watcher: Watcher; readonly steps: Work<void> } | undefined;
   #isScheduled = false;
   #progressCheckedAt = 0;
-  /** The users and rights with which the watches were last checked. */
+  /** The users and permissions with which the watches were last checked. */
   #access: Access;
 
   constructor(
@@ -131,7 +127,7 @@ export class Watches {
     return this.#watchesByClient.get(client)?.watchers.size ?? 0;
   }
 
-  /** Begins or ends a watch. */
+  /** Handles `watch`, `unwatch` and `progress`. */
   watch(request: WatchRequest, responder: Responder): void {
     const { client } = responder;
     const removalFailure = this.#removalFailure;
@@ -144,7 +140,7 @@ export class Watches {
       this.#progressRequests.push({ client, rev: this.#context.store.rev, responder });
       this.#replyToProgressRequests();
     } else if ((this.#watchesByClient.get(client)?.watchers.size ?? 0) >= MAX_WATCHES_PER_CONNECTION) {
-      const message = `this connection has ${MAX_WATCHES_PER_CONNECTION} watches already; end some, or open another connection`;
+      const message = `this connection has reached its limit of ${MAX_WATCHES_PER_CONNECTION} watches; cancel some, or open another connection`;
       responder.reply(failed(failure('BUSY', message)));
     } else if (removalFailure !== undefined) responder.reply(failed(removalFailure));
     else if (request.cluster) this.#watchCluster(client, responder);
@@ -164,8 +160,8 @@ export class Watches {
 
   #watchKeys(client: Client, request: RequestOf<'watch'>, responder: Responder): void {
     const { store } = this.#context;
-    // What comes from now on, and what this node has yet to hear of, take a word with the leader; so does the past, where
-    // this node may not have heard yet that a user was removed.
+    // A watch from now, or from a revision that this node has not applied, needs a read barrier. With access control
+    // on, every watch does, since this node may not know yet that a user was removed.
     if (request.from === undefined || request.from > store.rev + 1 || store.access.isOn) {
       this.#reads.confirm(responder, () => this.#openWatch(client, request, responder));
     } else this.#openWatch(client, request, responder);
@@ -193,7 +189,7 @@ export class Watches {
       if (watchId === undefined) return;
       responder.reply({ ok: true, rev, watch: watchId }, () => {
         const clientWatches = this.#watchesByClient.get(client);
-        if (clientWatches === undefined) return; // the client has gone meanwhile
+        if (clientWatches === undefined) return; // the client has disconnected
         const group = this.#groups.getOrCreate({ key, prefix, prev, who });
         const watcher = new Watcher(client, watchId, login, group, nextRev, clock.now());
         if (nextRev <= rev) watcher.replayEndRev = rev;
@@ -225,7 +221,7 @@ export class Watches {
     });
   }
 
-  /** The number of a new watch. Undefined if its user has too many: then the request is answered. */
+  /** If the user's quota is exhausted, replies with the error and returns undefined. */
   #allocateWatchId(client: Client, responder: Responder): number | undefined {
     const { access } = this.#context.store;
     const { login } = responder;
@@ -245,13 +241,16 @@ export class Watches {
         onDrain: () => this.#wake(),
         onClose: () => this.#removeClient(client),
         onShutDown: () =>
-          this.#closeAllOf(client, failure('SHUTTING_DOWN', 'this node is shutting down; watch at another')),
+          this.#closeAllOf(
+            client,
+            failure('SHUTTING_DOWN', 'this node is shutting down; resume the watch at another node'),
+          ),
       };
       this.#watchesByClient.set(client, clientWatches);
       client.setListener(clientWatches);
     }
     clientWatches.lastWatchId += 1;
-    // A client that has gone meanwhile begins no watch.
+    // `setListener` may have removed a client that has already disconnected.
     if (user !== undefined && this.#watchesByClient.has(client)) {
       clientWatches.userByWatchId.set(clientWatches.lastWatchId, user);
       this.#countByUser.set(user, userWatchCount + 1);
@@ -259,7 +258,6 @@ export class Watches {
     return clientWatches.lastWatchId;
   }
 
-  /** A watch has ended, and no longer counts for its user. */
   #releaseQuota({ userByWatchId }: ClientWatches, watchId: number): void {
     const user = userByWatchId.get(watchId);
     if (user === undefined) return;
@@ -297,7 +295,6 @@ export class Watches {
     this.#watchesByClient.delete(client);
   }
 
-  /** Called after each turn, in which entries may have been applied. */
   afterReadyCycle(): void {
     const { store } = this.#context;
     this.#dispatchDeadline = undefined;
@@ -315,8 +312,8 @@ export class Watches {
   }
 
   /**
-   * Called before an entry is applied, so that applying does not outrun the watches. Returns false if the entry has to
-   * wait; a later turn is then scheduled.
+   * Called before each entry is applied, so that applying does not outrun the watches. Returns false if the entry has
+   * to wait, in which case another Ready cycle is scheduled.
    */
   dispatchBeforeApply(): boolean {
     const { store, clock, scheduleTurn } = this.#context;
@@ -366,7 +363,7 @@ export class Watches {
     return true;
   }
 
-  /** Works out how far the watchers that are behind have got, for the history and for pauses. */
+  /** Recomputes the lagging watchers' progress, for history retention and pacing. */
   #updateWatchProgress(): void {
     const { store, clock } = this.#context;
     const now = clock.now();
@@ -376,7 +373,7 @@ export class Watches {
       const rev = watcher.nextRev - 1;
       if (rev < store.history.compacted || this.#isStalled(watcher, now)) continue;
       deliveredRev = Math.min(deliveredRev, rev);
-      // The past that a watcher has asked for is no lag.
+      // Replaying history on request does not count as lag.
       if (this.#pacing.hasCredit(watcher.client))
         this.#pacedRev = Math.min(this.#pacedRev, Math.max(rev, watcher.replayEndRev));
     }
@@ -398,13 +395,13 @@ export class Watches {
     }
   }
 
-  /** Called when there is something to send, or a slow watcher may have room. */
+  /** Called when there is something to send, or a lagging watcher may have capacity. */
   #wake(): void {
     this.#mayCatchUp = true;
     this.#scheduleDispatch();
   }
 
-  /** Schedules a turn. It does not set `#mayCatchUp`: a round that is longer than a turn would begin again for ever. */
+  /** Does not set `#mayCatchUp`, or a round that spans several time slices would restart forever. */
   #scheduleDispatch(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
@@ -414,7 +411,6 @@ export class Watches {
     });
   }
 
-  /** Sends events for a few milliseconds, and continues in a later turn. */
   #dispatchSlice(): void {
     const isDispatchDone = this.#withinTimeSlice(() => this.#dispatchStep());
     const isCatchUpDone = this.#withinTimeSlice(() => this.#catchUpNext());
@@ -423,7 +419,7 @@ export class Watches {
     if (!isDispatchDone || !isCatchUpDone) this.#scheduleDispatch();
   }
 
-  /** Repeats a step until it returns false. Returns false when the time of this turn was over before. */
+  /** Repeats a step until it returns false. Returns false if the time slice ran out first. */
   #withinTimeSlice(step: () => boolean, deadline = this.#context.clock.now() + TIME_SLICE_MS): boolean {
     this.#checkPermissions();
     const { clock } = this.#context;
@@ -431,7 +427,7 @@ export class Watches {
     return true;
   }
 
-  /** Ends the watches of users who have lost the right to them. Later revisions are sent only after this. */
+  /** Closes the watches whose users have lost permission. Runs before any later revision is sent. */
   #checkPermissions(): void {
     const { access } = this.#context.store;
     if (access === this.#access) return;
@@ -473,16 +469,16 @@ export class Watches {
       for (const watcher of group.watchers) {
         // A revision is serialised only once a watcher can take it.
         if (this.#isReadyFor(watcher, rev)) while (!notification.advance()) yield;
-        const { result: news } = notification;
-        if (news !== undefined && group.watchers.has(watcher) && this.#isReadyFor(watcher, rev)) {
-          if (needsPreparation(watcher, news)) {
+        const { result } = notification;
+        if (result !== undefined && group.watchers.has(watcher) && this.#isReadyFor(watcher, rev)) {
+          if (needsPreparation(watcher, result)) {
             // The encoding is left to `#catchUp`, because the next entry may be waiting for this loop.
             watcher.nextRev = rev;
             watcher.notification = notification;
             this.#markLagging(watcher);
             this.#wake();
-          } else if (news instanceof Notification) watcher.notify(news, this.#context.clock.now());
-          else this.#close(watcher, news);
+          } else if (result instanceof Notification) watcher.notify(result, this.#context.clock.now());
+          else this.#close(watcher, result);
         } else if (watcher.nextRev <= rev && !watcher.isReplaying) watcher.backlogCharacters += characters;
         yield;
       }
@@ -498,7 +494,6 @@ export class Watches {
     return false;
   }
 
-  /** From now on the watcher reads the history by itself. */
   #markLagging(watcher: Watcher): void {
     watcher.isBehind = true;
     watcher.behindSince = this.#context.clock.now();
@@ -582,9 +577,9 @@ export class Watches {
    * watcher encodes at a time, because no budget covers the chunks until they are pushed. The others wait, and then
    * find the chunks in their protocol's cache, or their client full.
    */
-  #prepare(watcher: Watcher, news: Notification): boolean {
+  #prepare(watcher: Watcher, notification: Notification): boolean {
     if (this.#preparing === undefined) {
-      const steps = watcher.client.prepare?.(news, watcher.id);
+      const steps = watcher.client.prepare?.(notification, watcher.id);
       if (steps === undefined || steps.next().done) return true;
       this.#preparing = { watcher, steps };
       return false;
@@ -648,7 +643,7 @@ export class Watches {
     watcher.client.push(new Notification({ closed }), watcher.id);
   }
 
-  /** Ends the watches of a client, and tells it from which revision to continue. */
+  /** Closes all watches of a client, each with the revision to resume from. */
   #closeAllOf(client: Client, reason: Failure): void {
     while (this.#currentDispatch !== undefined) this.#dispatchStep();
     for (const watcher of [...(this.#watchesByClient.get(client)?.watchers.values() ?? [])]) {
@@ -657,7 +652,7 @@ export class Watches {
     }
   }
 
-  /** The first revision that a watcher has not got. */
+  /** The first revision that has not been delivered to a watcher. */
   #resumeRevOf({ isBehind, nextRev }: Watcher): number {
     return isBehind ? nextRev : Math.max(nextRev, this.#dispatchedRev + 1);
   }
@@ -666,29 +661,27 @@ export class Watches {
     return new Notification({ rev: this.#dispatchedRev, progress: true });
   }
 
-  /** Answers the questions of clients whose watches have all got what there was at the time. */
   #replyToProgressRequests(): void {
     if (this.#progressRequests.length === 0 || this.#currentDispatch !== undefined) return;
     const progressRequests = this.#progressRequests;
-    this.#progressRequests = []; // an answer can bring the next question of its client
+    this.#progressRequests = []; // a reply can trigger the client's next request
     const now = this.#context.clock.now();
     for (const progressRequest of progressRequests) {
       const { client, rev, responder } = progressRequest;
-      if (responder.deadline <= now) continue; // the connection has answered it
+      if (responder.deadline <= now) continue; // the connection has sent a timeout
       if (this.#dispatchedRev < rev || this.#hasLaggingWatcher(client))
         this.#progressRequests.push(progressRequest);
       else responder.reply({ ok: true, rev: this.#dispatchedRev });
     }
   }
 
-  /** Whether a watch of a client is behind. */
   #hasLaggingWatcher(client: Client): boolean {
     for (const watcher of this.#watchesByClient.get(client)?.watchers.values() ?? [])
       if (watcher instanceof Watcher && watcher.isBehind) return true;
     return false;
   }
 
-  /** Sends the current revision to watchers that have had no event for a while. Called every so often. */
+  /** Closes stalled watchers, and sends progress notifications to idle ones. Called periodically. */
   sweep(): void {
     this.#replyToProgressRequests();
     const removalFailure = this.#removalFailure;
@@ -700,8 +693,8 @@ export class Watches {
         this.#close(watcher, slowConsumerFailure(watcher.nextRev));
     }
     if (this.#count > 0) this.#updateWatchProgress();
-    for (const [group, { lastUsedAt: neededAt }] of this.#sharedNotifications)
-      if (now - neededAt > NOTIFICATION_CACHE_TTL_MS) this.#sharedNotifications.delete(group);
+    for (const [group, { lastUsedAt }] of this.#sharedNotifications)
+      if (now - lastUsedAt > NOTIFICATION_CACHE_TTL_MS) this.#sharedNotifications.delete(group);
     if (now - this.#progressCheckedAt < PROGRESS_CHECK_INTERVAL_MS || this.#currentDispatch !== undefined)
       return;
     this.#progressCheckedAt = now;
@@ -730,11 +723,11 @@ function compactedFailure(rev: number): Failure {
 }
 
 /** Whether a watcher's client must encode a notification in steps before it can be pushed. */
-function needsPreparation({ client }: Watcher, news: Notification | Failure): boolean {
-  return news instanceof Notification && news.isLarge && client.prepare !== undefined;
+function needsPreparation({ client }: Watcher, result: Notification | Failure): boolean {
+  return result instanceof Notification && result.isLarge && client.prepare !== undefined;
 }
 
-/** How much these events add to what a watcher is owed. A single revision never exceeds the limit. */
+/** How much these events add to a watcher's backlog. Capped, so that one revision alone never exceeds the limit. */
 function charactersOf(events: readonly KeyEvent[], withPrev: boolean): number {
   let characters = 0;
   for (const { key, entry, prev } of events) {
@@ -745,7 +738,7 @@ function charactersOf(events: readonly KeyEvent[], withPrev: boolean): number {
   return characters;
 }
 
-/** The same code as `compacted`, since the client has to do the same. */
+/** Uses COMPACTED, since the client recovers in the same way. */
 function tooLargeFailure(rev: number): Failure {
   const message = `revision ${rev} takes more than ${MAX_NOTIFICATION_CHARACTERS} characters, too many to send; list again, then watch from its rev + 1`;
   return failure('COMPACTED', message, { compacted: rev, limit: MAX_NOTIFICATION_CHARACTERS });
@@ -759,7 +752,7 @@ function futureRevisionFailure(rev: number, isRetryable: boolean): Failure {
 }
 
 function slowConsumerFailure(resume?: number): Failure {
-  const message = 'this watch was not read fast enough, and has ended';
+  const message = 'this watch was cancelled because it was not read fast enough';
   if (resume === undefined) return failure('SLOW_CONSUMER', `${message}; watch again`);
   return failure('SLOW_CONSUMER', `${message}; read faster, and watch from ${resume}`, { resume });
 }

@@ -37,28 +37,25 @@ import {
   shuttingDown,
 } from './leadership.ts';
 
-/** Bytes of uncommitted changes that a leader accepts, unless its heap is small. */
+/** Lowered if the heap is small. */
 const MAX_UNCOMMITTED_BYTES = 67_108_864;
-/** Steps that a long command may take in one turn. */
 const MAX_STEPS_PER_CYCLE = 16;
 
-/** A change that this node has appended to its log as the leader of `term`. */
+/** A write that this node appended to its log as the leader of `term`. */
 interface ProposedWrite extends Omit<PendingRequest<WriteRequest>, 'request'> {
   readonly term: number;
   readonly size: number;
 }
 
-/**
- * The changes of one pipeline that were forwarded to the leader of one term, and those that wait for their answers.
- */
+/** The writes of one pipeline that were forwarded to the leader of one term, and those queued behind them. */
 interface ForwardQueue {
   leader: string | null;
   term: number;
-  /** Forwarded changes without an answer. */
+  /** Forwarded writes without a reply. */
   inFlight: number;
-  /** Changes since `unanswered` was last 0. Each gets this number as its place. */
+  /** Numbers the writes, to restore their order on a retry. Reset when `inFlight` reaches 0. */
   lastSequence: number;
-  /** Changes that the leader refused, or that came after the leader had changed, with their places in the series. */
+  /** Writes that the leader rejected, or that arrived after the leader had changed. */
   readonly held: { readonly sequence: number; readonly pending: PendingRequest<WriteRequest> }[];
 }
 
@@ -68,17 +65,15 @@ type Context = Pick<
 >;
 
 /**
- * The changes that are under way. The leader appends them to its log, and answers when their entries are applied.
- * Other nodes forward them to the leader, and keep them while there is none.
+ * The write path. The leader appends writes to its log and replies when their entries are applied. Other nodes
+ * forward them to the leader, or queue them while there is none.
  *
- * The changes of a pipeline take effect in the order in which they were sent, even if the leader changes. The rule:
- * changes for the same leader in the same term are forwarded without waiting. A change for another leader or term
- * waits until all before it are answered. Changes that a leader has refused are sent again, in their order, when it
- * has answered all of them.
+ * The writes of a pipeline take effect in the order sent, even across leader changes. Writes for the same leader and
+ * term are forwarded without waiting. A write for another leader or term waits for the replies to all earlier ones.
+ * Rejected writes are retried in order once the leader has replied to all of them.
  *
- * This is correct because a leader accepts forwarded changes in order, and only for the term for which they were
- * sent. So if it refuses one, it has accepted none behind it. And when an entry is replaced in the log, all entries
- * behind it are replaced, too.
+ * This is correct because a leader accepts forwarded writes in order, and only for the term that they were sent for:
+ * if it rejects one, it has accepted none after it. And when a log entry is overwritten, so are all later ones.
  */
 export class Writes {
   readonly #context: Context;
@@ -88,21 +83,21 @@ export class Writes {
   readonly #forwarding: RequestForwarder;
   readonly #time: ClusterTime;
   readonly #featureLevel: ClusterFeatureLevel;
-  /** Changes that go into the log in this turn. */
+  /** Writes to propose in the next Ready cycle. */
   #toPropose: PendingRequest<WriteRequest>[] = [];
-  /** Changes that wait until a leader is known, or until it accepts changes again. */
+  /** Writes that are waiting for a leader, or for a leadership transfer to finish. */
   #awaitingLeader: PendingRequest<WriteRequest>[] = [];
   readonly #forwardQueues = new WeakMap<Pipeline, ForwardQueue>();
-  /** Forwarded changes without an answer, in all pipelines. */
+  /** Across all pipelines. */
   #forwardsInFlight = 0;
-  /** The series in which changes wait. */
+  /** The queues that hold writes. */
   readonly #blockedQueues = new Set<ForwardQueue>();
   readonly #proposed = new IndexedQueue<ProposedWrite>();
   #uncommittedBytes = 0;
   readonly #maxUncommittedBytes: number;
-  /** The result of `isMemoryFull` at the last sweep. To ask all nodes again for each change would take too long. */
+  /** Cached at each sweep, since `isMemoryFull` is too slow to call for every write. */
   #isMemoryFull = false;
-  /** The command that is being applied, while it takes more than one turn. */
+  /** A command whose application spans several Ready cycles. */
   #longCommand: Work<Outcome> | undefined;
 
   constructor(
@@ -121,7 +116,7 @@ export class Writes {
     this.#maxUncommittedBytes = context.memory.capLimit(MAX_UNCOMMITTED_BYTES);
   }
 
-  /** Takes a change from a client, or one that another node has forwarded. */
+  /** Accepts a write from a client, or one that a peer has forwarded. */
   submit(request: WriteRequest, responder: Responder): void {
     if (request.op === 'set-user' && request.password !== undefined) {
       const message = 'a password is hashed by the node that a client talks to, and never forwarded';
@@ -136,7 +131,7 @@ export class Writes {
     return pipeline === undefined ? undefined : this.#forwardQueues.get(pipeline);
   }
 
-  /** Whether the next change of a pipeline can be sent on, although earlier ones are not answered yet. */
+  /** Whether the next write of a pipeline can be sent without waiting for the earlier replies. */
   #canSendNow({ inFlight, held, leader, term }: ForwardQueue): boolean {
     if (inFlight === 0) return true;
     // In `#awaitingLeader` the write would overtake those in flight, which join that queue if the leader rejects them.
@@ -154,7 +149,7 @@ export class Writes {
     this.#blockedQueues.add(queue);
   }
 
-  /** Appends a change to the log if this node leads, or else forwards it to the leader, or lets it wait for one. */
+  /** Accepts a write if this node is the leader, and otherwise forwards or queues it. */
   #route(pending: PendingRequest<WriteRequest>): void {
     const { request, responder } = pending;
     const queue = this.#forwardsInFlight === 0 ? undefined : this.#forwardQueueOf(responder);
@@ -175,7 +170,6 @@ export class Writes {
     else this.#awaitingLeader.push(pending);
   }
 
-  /** At the leader: a change goes into the log in this turn, unless there is a reason to refuse it. */
   #accept(pending: PendingRequest<WriteRequest>): void {
     const rejection = this.#checkAdmission(pending.request);
     if (rejection === undefined) {
@@ -194,10 +188,7 @@ export class Writes {
     } else responder.reply(failed(rejection));
   }
 
-  /**
-   * Handles the answer to a forwarded change. If the other node does not lead (any more), the change waits here
-   * again.
-   */
+  /** Relays the reply to a forwarded write, or queues the write for a retry if its target was not the leader. */
   #forwardResponder(pending: PendingRequest<WriteRequest>): Responder {
     const { responder } = pending;
     const queue = this.#trackForward(responder.pipeline);
@@ -218,7 +209,6 @@ export class Writes {
     };
   }
 
-  /** Counts a change of a pipeline that is forwarded to the leader. */
   #trackForward(pipeline: Pipeline | undefined): ForwardQueue | undefined {
     if (pipeline === undefined) return undefined;
     let queue = this.#forwardQueues.get(pipeline);
@@ -236,7 +226,7 @@ export class Writes {
     return queue;
   }
 
-  /** A forwarded change is answered. After the last answer of a series, the waiting changes are sent, in their order. */
+  /** After the last outstanding reply of a queue, resends its held writes in order. */
   #onForwardReply(queue: ForwardQueue): void {
     queue.inFlight -= 1;
     this.#forwardsInFlight -= 1;
@@ -245,16 +235,16 @@ export class Writes {
     if (!this.#blockedQueues.delete(queue)) return;
     const held = queue.held.splice(0).sort((a, b) => a.sequence - b.sequence);
     const { leader, term } = this.#state;
-    // The same leader would refuse them again now. They wait for the next sweep.
+    // The same leader would reject them again now. They wait for the next sweep.
     const isSameLeader = leader === queue.leader && term === queue.term;
     for (const { pending } of held) {
-      if (pending.responder.deadline <= this.#clock.now()) continue; // the client has got a timeout
+      if (pending.responder.deadline <= this.#clock.now()) continue; // the client has timed out
       if (isSameLeader) this.#awaitingLeader.push(pending);
       else this.#route(pending);
     }
   }
 
-  /** Why this leader refuses a change; undefined when it accepts it. */
+  /** Why this leader rejects a write; undefined if it accepts it. */
   #checkAdmission(request: WriteRequest): Failure | undefined {
     if (this.#context.storage.isFull) return diskFull("the leader's disk");
     const { store, memory } = this.#context;
@@ -263,7 +253,7 @@ export class Writes {
     return undefined;
   }
 
-  /** The leader has changed: sends it the changes that wait for a leader. */
+  /** Routes the writes that were waiting for a leader. */
   onLeaderChange(): void {
     if (this.#state.leader === null) return;
     const awaitingLeader = this.#awaitingLeader;
@@ -271,7 +261,7 @@ export class Writes {
     for (const pending of awaitingLeader) this.#route(pending);
   }
 
-  /** Appends the changes of this turn to the log, all at once. */
+  /** Appends this cycle's writes to the log as one batch. */
   propose(): void {
     const toPropose = this.#toPropose;
     if (toPropose.length === 0) return;
@@ -296,14 +286,15 @@ export class Writes {
         continue;
       }
       const command = this.#commandOf(request, responder, clusterTime);
-      // Asked only for a change that goes into the log, since the answer counts as written.
+      // `timeOfDay` assumes that its result is logged, so call it only for an accepted write.
       if (proposals.length === 0) Object.assign(command, this.#time.timeOfDay(clusterTime));
       const proposal = this.#context.storage.encode(firstIndex + proposals.length, state.term, command);
       proposals.push(proposal);
       accepted.push({ responder, until, term: state.term, size: proposal.size });
       this.#uncommittedBytes += proposal.size;
     }
-    // The records contain their indexes. So nobody gets a reply, which could append to the log, before they are in it.
+    // The records already contain their indexes, so they must be appended before any reply, which could itself
+    // append.
     if (proposals.length > 0) this.#core.propose(proposals);
     let index = firstIndex;
     for (const proposed of accepted) {
@@ -314,14 +305,14 @@ export class Writes {
     for (const [responder, rejection] of rejected) responder.reply(failed(rejection));
   }
 
-  /** Why a write cannot enter the log in this turn; undefined if it can. */
+  /** Why a write cannot be proposed now; undefined if it can. */
   #checkProposal(request: WriteRequest): Failure | undefined {
     if (!this.#featureLevel.allows(request)) return this.#featureLevel.rejectionFor(request);
     if (this.#uncommittedBytes < this.#maxUncommittedBytes) return undefined;
     return failure('BUSY', 'the leader has too many uncommitted writes; retry in a moment');
   }
 
-  /** Applies an entry, and answers its client. False when the entry takes longer: call again in a later turn. */
+  /** Applies an entry and replies to its client. Returns false if it is unfinished and needs another call. */
   apply({ index, term, command }: Entry): boolean {
     const proposed = this.#proposed.get(index);
     // This node knows the commands that it has proposed itself.
@@ -336,7 +327,7 @@ export class Writes {
     this.#removeProposal(index, proposed);
     if (proposed.term === term && outcome !== undefined) proposed.responder.reply(outcome);
     else {
-      const message = 'the leader changed, and this was not done; try again';
+      const message = 'the leader changed, and the write was not applied; try again';
       proposed.responder.reply(failed(failure('NOT_LEADER', message, { leader: null })));
     }
     return true;
@@ -372,10 +363,7 @@ export class Writes {
     return needsTime(request) ? Object.assign(command, { at: clusterTime }) : command;
   }
 
-  /**
-   * A snapshot has replaced the entries up to an index. It does not show whether it includes the changes proposed
-   * here.
-   */
+  /** A snapshot does not show whether it includes the writes proposed here, so their outcome is unknown. */
   onSnapshotRestored(throughIndex: number): void {
     this.#longCommand = undefined;
     for (const [index] of this.#proposed) {
@@ -388,11 +376,11 @@ export class Writes {
     this.#uncommittedBytes -= size;
   }
 
-  /** Looks whether memory is full, and fails changes that have waited too long. */
+  /** Refreshes `#isMemoryFull`, and fails writes that have waited too long. */
   sweep(): void {
     const now = this.#clock.now();
     this.#isMemoryFull = isMemoryFull(this.#state);
-    // A new leader may keep changes for long, if its no-op is not committed: their memory has no other bound.
+    // While a new leader's no-op is uncommitted, nothing else bounds this queue.
     if (this.#toPropose.length > 0)
       this.#toPropose = this.#toPropose.filter(({ responder }) => responder.deadline > now);
     this.#sweepAwaitingLeader(now);
@@ -414,8 +402,8 @@ export class Writes {
   }
 
   /**
-   * Answers changes whose outcome this node will not learn in time: it no longer leads, it has lost its majority, or
-   * its disk is full. So the client learns the reason, and need not wait for its timeout.
+   * Fails writes whose outcome this node will not learn in time, because it has lost leadership or its quorum, or its
+   * disk is full. The client then gets the reason instead of a timeout.
    */
   #sweepProposed(now: number): void {
     const { role, hasQuorum } = this.#state;
@@ -425,14 +413,11 @@ export class Writes {
       if (now <= proposed.until && hasQuorum) continue;
       if (isLeader) this.#replyOutcomeUnknown(index, "the leader's disk became full", 'NO_SPACE');
       else if (!hasQuorum) this.#replyOutcomeUnknown(index, 'the leader lost its majority', 'NO_QUORUM');
-      else this.#replyOutcomeUnknown(index, 'this node lost the lead');
+      else this.#replyOutcomeUnknown(index, 'this node lost leadership');
     }
   }
 
-  /**
-   * Answers the change that was proposed at an index, if there is one, with an error that says that its outcome is
-   * unknown.
-   */
+  /** Fails the write proposed at an index, if any, with an unknown outcome. */
   #replyOutcomeUnknown(
     index: number,
     reason: string,
@@ -443,12 +428,12 @@ export class Writes {
     this.#removeProposal(index, proposed);
     const hint = code === 'NO_SPACE' ? 'free some space there, and ' : '';
     const message = `${reason} before this was committed; it may or may not happen: ${hint}read before you repeat it`;
-    // The client can repeat the change at the leader, if one is known.
+    // The client can retry at the leader, if one is known.
     const leader = leaderOf(this.#state);
     proposed.responder.reply(failed(failure(code, message, { definite: false, leader })));
   }
 
-  /** This node stops. Changes that are not in the log were not applied. The outcome of the others is unknown. */
+  /** Writes that are not in the log yet definitely fail. The outcome of the others is unknown. */
   shutDown(): void {
     const held = [...this.#blockedQueues].flatMap(queue => queue.held.splice(0).map(item => item.pending));
     const pending = [...this.#toPropose, ...this.#awaitingLeader, ...held];

@@ -54,7 +54,7 @@ describe('stage 4: the log in memory', () => {
   });
 
   it('a log cannot be compacted beyond its last entry', () => {
-    expect(() => logOf(3, 10).compact(4)).to.throw('4 lies beyond the end of the log');
+    expect(() => logOf(3, 10).compact(4)).to.throw('index 4 is past the end of the log');
   });
 
   it('the search for a common entry ends at the base, even if that has a later term', () => {

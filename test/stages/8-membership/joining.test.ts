@@ -202,9 +202,7 @@ describe('stage 8: adding a node', function () {
     );
     const [, , , { error } = {}] = await client.readReplies(4);
     expect(error?.code).to.equal('UNAUTHENTICATED');
-    expect(error?.message).to.contain(
-      `${id} at ${cluster.address(id)} answers only nodes that prove who they are`,
-    );
+    expect(error?.message).to.contain(`${id} at ${cluster.address(id)} requires peer authentication`);
     await client.close();
   });
 });
