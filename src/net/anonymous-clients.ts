@@ -1,41 +1,39 @@
 /*
- * With access control on, connections that have not logged in share a small memory budget of their own, and take nothing
- * from the budget for the requests of users. When it is exceeded, the connections that have held the most for the longest
- * time are closed. Rejecting new ones instead would keep users from logging in.
+ * With access control on, unauthenticated connections share a small memory budget of their own, separate from that of
+ * logged-in users. When it is exceeded, the connections with the highest product of memory and age are evicted.
+ * Rejecting new connections instead would lock users out.
  */
 import type { Socket } from 'node:net';
 import type { Identity, Service } from '../ports/requests.ts';
 import type { MemoryBudget, Reservable } from './client-limits.ts';
 
-/** The memory of a connection that holds nothing else. */
+/** The baseline cost of an idle connection. */
 const CONNECTION_BYTES = 4_096;
-/** Evictions go on until this fraction of the budget is used, so that the connections are sorted only now and then. */
+/** Eviction continues down to this fraction of the budget, so that connections are rarely sorted. */
 const LOW_WATER_MARK = 0.875;
-/** Milliseconds that a connection has to log in before it can lose its slot to a new one. */
+/** How long a connection has to log in before it can lose its slot to a new one. */
 const LOGIN_GRACE_MS = 1_000;
 
-/** What the budget needs to know about a connection. */
 export interface MemoryHolder {
-  /** The approximate bytes that the connection holds now. */
+  /** An estimate of the memory that the connection currently holds. */
   readonly heldBytes: number;
-  /** Who the client is, by its certificate. Missing during the handshake. */
+  /** From the client certificate. Absent during the TLS handshake. */
   readonly identity?: Identity;
   /** Closes the connection. */
   evict(): void;
 }
 
-/** The part of a server that this budget depends on. */
+/** The part of the `Frontend` that this budget depends on. */
 interface Host {
   readonly service: Pick<Service, 'isAccessControlOn' | 'recognizes'>;
   readonly received: MemoryBudget;
   now(): number;
 }
 
-/** The connections that have not logged in. */
 export class AnonymousClients {
   readonly #host: Host;
   readonly #maxBytes: number;
-  /** The bytes of each connection when it was last measured. The oldest comes first. */
+  /** The last measured size of each connection, oldest connection first. */
   readonly #accounts = new Map<Account, number>();
   #total = 0;
 
@@ -49,7 +47,6 @@ export class AnonymousClients {
     return this.#host.service.isAccessControlOn === true;
   }
 
-  /** Opens the account of a new connection. */
   open(socket: Socket): Account {
     const holder = { heldBytes: 0, evict: () => socket.destroy() };
     const account = new Account(this, this.#host.received, holder, this.#host.now());
@@ -64,7 +61,7 @@ export class AnonymousClients {
     this.#accounts.delete(account);
   }
 
-  /** Counts a client certificate as a login if this node knows its user, which it may learn at any time. */
+  /** Treats a client certificate as a login once its user exists, which can happen at any time. */
   checkCertificate(account: Account): void {
     const { identity } = account.holder;
     if (identity !== undefined && this.#host.service.recognizes?.(identity)) account.logIn();
@@ -81,12 +78,12 @@ export class AnonymousClients {
     if (this.#total > this.#maxBytes) this.#shrink();
   }
 
-  /** Measures all connections, since not every protocol reports each byte that it receives. Called regularly. */
+  /** Measures all connections periodically, since not every protocol reports each byte that it receives. */
   sweep(): void {
     if (this.isEnforced) for (const account of this.#accounts.keys()) this.measure(account);
   }
 
-  /** Frees a connection slot for a new client; false if no connection has had its time to log in. */
+  /** Frees a slot for a new client. Returns false if every connection is still within its grace period. */
   evictOldest(): boolean {
     const [oldest] = this.#accounts.keys();
     if (!this.isEnforced || oldest === undefined) return false;
@@ -101,7 +98,7 @@ export class AnonymousClients {
       account,
       cost: bytes * (now - account.openedAt + 1),
     }));
-    // A connection that exceeds the budget by itself must not take others with it.
+    // A single oversized connection is evicted first, so that it does not take others with it.
     const offender = costs.find(({ account }) => (this.#accounts.get(account) ?? 0) > this.#maxBytes / 2);
     if (offender !== undefined) offender.cost = Number.MAX_VALUE;
     for (const { account } of costs.sort((a, b) => b.cost - a.cost)) {
@@ -116,7 +113,7 @@ export class AnonymousClients {
   }
 }
 
-/** Charges the memory of one connection to the anonymous clients until it logs in, and to the users afterwards. */
+/** Charges a connection's memory to the anonymous budget until it logs in, and to the main budget afterwards. */
 export class Account implements Reservable {
   readonly openedAt: number;
   /** Replaced when the protocol of the connection is known. */
@@ -124,7 +121,6 @@ export class Account implements Reservable {
   readonly #anonymous: AnonymousClients;
   readonly #received: MemoryBudget;
   #isLoggedIn = false;
-  /** The bytes that are reserved in `#received`. */
   #reserved = 0;
 
   constructor(anonymous: AnonymousClients, received: MemoryBudget, holder: MemoryHolder, now: number) {
@@ -138,18 +134,18 @@ export class Account implements Reservable {
     return !this.#isLoggedIn && this.#anonymous.isEnforced;
   }
 
-  /** A user or another node has proved its identity on this connection. */
+  /** Called when a user or a peer has authenticated on this connection. */
   logIn(): void {
     this.#isLoggedIn = true;
     this.#anonymous.remove(this);
   }
 
-  /** The connection may hold more than before. If it is anonymous, this may close it or others. */
+  /** Call when the connection may have grown. If it is anonymous, this can evict it or others. */
   check(): void {
     if (this.isAnonymous) this.#anonymous.measure(this);
   }
 
-  /** Reserves memory for a request. That of an anonymous client is measured instead. */
+  /** Anonymous clients are measured instead, so their reservations always succeed. */
   reserve(bytes: number): boolean {
     if (this.isAnonymous) return true;
     if (!this.#received.reserve(bytes)) return false;
@@ -158,7 +154,7 @@ export class Account implements Reservable {
   }
 
   release(bytes: number): void {
-    // Some of them may be from before the login.
+    // Some of these bytes may date from before the login, and were never reserved.
     const reserved = Math.min(bytes, this.#reserved);
     this.#reserved -= reserved;
     this.#received.release(reserved);

@@ -11,18 +11,18 @@ export const MAX_PENDING_LISTS = 8;
 export const MAX_PENDING_CHARS = 2_097_152;
 
 /**
- * New connections that wait until the node accepts them. Node.js would queue 511, and a client beyond that tries again only
- * after a second. The kernel has a limit of its own (`net.core.somaxconn`).
+ * Node.js defaults to 511, and a client beyond that waits a second before it retransmits its SYN. The kernel caps
+ * this at `net.core.somaxconn`.
  */
 export const LISTEN_BACKLOG = 65_535;
 
-/** The most connections that a node accepts, for a moment, beyond its limit for clients. */
+/** How many connections a node temporarily accepts beyond its client limit. */
 export const MAX_OVERFLOW_CONNECTIONS = 16;
-/** Milliseconds after which such a client is told to disconnect, and after which its connection is closed. */
+/** An overflow connection is rejected after the grace period, and destroyed after the timeout. */
 const OVERFLOW_GRACE_MS = 1_000;
 const OVERFLOW_TIMEOUT_MS = 3_000;
 
-/** Operations that a node answers even beyond its limit, so that an operator can find out what is wrong. */
+/** Served even over the connection limit, so that an operator can diagnose the problem. */
 export const ALWAYS_SERVED_OPS: ReadonlySet<string> = new Set<OpName>([
   'status',
   'hello',
@@ -31,27 +31,23 @@ export const ALWAYS_SERVED_OPS: ReadonlySet<string> = new Set<OpName>([
   'quit',
 ]);
 
-/** Reads the requests of a connection. */
 interface OverflowHandler {
-  /** Tells the client that the limit is reached, where the protocol allows it, and handles no further request. */
+  /** Reports the limit to the client if the protocol allows it, and serves no further requests. */
   rejectOverLimit(): void;
 }
 
 /**
- * The connections beyond the limit for clients. They are accepted because they may come from another node, or from an
- * operator who asks for the status. A client is turned away when it sends any other request, or stays too long. A new
- * connection replaces the oldest, so that idle clients cannot fill these places.
+ * Connections beyond the client limit. They are accepted because they may come from a peer, or from an operator who
+ * needs the status. A client is rejected when it sends any other request or stays too long. A new connection replaces
+ * the oldest, so that idle clients cannot occupy these slots.
  */
 export class OverflowConnections {
-  /** The error for a client that is turned away. */
   readonly rejection: Failure;
   readonly #connections = new Map<Socket, { readonly since: number; readonly handler: OverflowHandler }>();
 
-  /** `most`: the limit for clients. */
   constructor(maxClients: number) {
-    const hint =
-      'ask another node, close connections that are not needed, or let it open more files (ulimit -n)';
-    const message = `this node has as many connections as it can hold (${maxClients}), and closes this one: ${hint}`;
+    const hint = 'use another node, close unused connections, or raise the open file limit (ulimit -n)';
+    const message = `too many connections (limit ${maxClients}), closing this one: ${hint}`;
     this.rejection = failure('BUSY', message, { connections: maxClients });
   }
 
@@ -59,7 +55,7 @@ export class OverflowConnections {
     return this.#connections.size > 0 && this.#connections.has(socket);
   }
 
-  /** Adds a connection, or changes the reader of a known one. */
+  /** Adds a connection, or replaces the handler of a known one. */
   add(socket: Socket, now: number, handler: OverflowHandler): void {
     const since = this.#connections.get(socket)?.since;
     if (since === undefined) {
@@ -78,12 +74,12 @@ export class OverflowConnections {
     }
   }
 
-  /** Removes the connection of another node, which does not count as a client. */
+  /** Stops tracking a socket, for example because it belongs to a peer. */
   release(socket: Socket): void {
     this.#connections.delete(socket);
   }
 
-  /** Turns away connections that stay too long. `isBelowLimit`: enough clients have disconnected, so all may stay. */
+  /** Rejects connections that stay too long. Once the node is below its limit, all of them become regular clients. */
   sweep(now: number, isBelowLimit: boolean): void {
     if (isBelowLimit) this.#connections.clear();
     for (const [socket, { since, handler }] of this.#connections) {
@@ -96,12 +92,12 @@ export class OverflowConnections {
 
 /** Memory that has to be reserved before it is used, in bytes. */
 export interface Reservable {
-  /** Reserves memory; false if not enough is left. */
+  /** Returns false if the budget is exhausted. */
   reserve(bytes: number): boolean;
   release(bytes: number): void;
 }
 
-/** Limits the memory that all connections of a server take together, in bytes. */
+/** A memory budget in bytes, shared by all connections. */
 export class MemoryBudget implements Reservable {
   readonly #capacity: number;
   #reserved = 0;
@@ -125,7 +121,7 @@ export class MemoryBudget implements Reservable {
   }
 }
 
-/** How many files this process may still open; undefined if the system does not say. */
+/** How many more files this process may open; undefined without /proc. */
 export function availableDescriptors(): number | undefined {
   try {
     const limits = readFileSync('/proc/self/limits', 'utf8');

@@ -6,21 +6,19 @@ import type { RequestOf } from '../wire/ops.ts';
 import type { Outcome } from '../wire/reply.ts';
 import { formatIsoTime } from '../wire/text.ts';
 
-/** Milliseconds of a period. The rate of a connection is that of the last full period and the present one. */
+/** A connection's request rate covers the previous period and the current one. */
 export const RATE_PERIOD_MS = 5_000;
-/** The most clients in one page, so that it fits a line. */
+/** Keeps a page within the line limit. */
 const MAX_CLIENTS_PER_PAGE = 4_000;
 
-/** What a node remembers of the connection of a client, so that `clients` can list it. */
+/** The statistics of one connection, for the `clients` operation. */
 export class ClientRecord {
   static #lastNumber = 0;
   /** Later connections have higher numbers. */
   readonly number: number;
   readonly connectedAt = Date.now();
-  /** Requests of the last full period, and of the present one. */
   #previousCount = 0;
   #currentCount = 0;
-  /** When these two periods began. */
   #previousStartedAt: number;
   #currentStartedAt: number;
 
@@ -31,12 +29,10 @@ export class ClientRecord {
     this.#currentStartedAt = now;
   }
 
-  /** Counts a request. */
   countRequest(): void {
     this.#currentCount += 1;
   }
 
-  /** Begins a period. */
   startPeriod(now: number): void {
     this.#previousCount = this.#currentCount;
     this.#previousStartedAt = this.#currentStartedAt;
@@ -44,25 +40,23 @@ export class ClientRecord {
     this.#currentStartedAt = now;
   }
 
-  /** Requests a second, to one decimal. */
+  /** Requests per second, rounded to one decimal. */
   rateAt(now: number): number {
     const seconds = Math.max(1, (now - this.#previousStartedAt) / 1_000);
     return Math.round(((this.#previousCount + this.#currentCount) / seconds) * 10) / 10;
   }
 }
 
-/** The connection of a client. */
 export interface ConnectedClient {
   readonly record: ClientRecord;
   readonly protocol: 'lines' | 'grpc' | 'http';
-  /** Who has sent the last request. */
+  /** The identity behind the latest request. */
   readonly caller: Identity;
   readonly socket: { readonly remoteAddress?: string | undefined; readonly remotePort?: number | undefined };
-  /** The clients to which watches push. gRPC and HTTP have one for each call. */
+  /** The targets of watch notifications. gRPC and HTTP have one per call. */
   readonly receivers: Iterable<Client>;
 }
 
-/** What is needed to describe a client. */
 interface ListContext {
   readonly node: string;
   readonly rev: number;
@@ -72,7 +66,7 @@ interface ListContext {
   readonly watchesOf: (client: Client) => number;
 }
 
-/** Answers `clients`: a page of the connections, in the order of their numbers. */
+/** Handles `clients`: returns a page of connections, oldest first. */
 export function listClients(
   connected: readonly ConnectedClient[],
   { from = 0, limit = LIMITS.listDefault }: RequestOf<'clients'>,

@@ -4,12 +4,11 @@ import { emitEvent } from '../ports/events.ts';
 import { describeSystemError, isSystemError, rejectRequest } from '../wire/errors.ts';
 import type { NamedFile } from '../wire/pem.ts';
 
-/** Milliseconds between two checks of the credential files. */
 const POLL_INTERVAL_MS = 1_000;
 
 /**
- * Files that hold certificates, keys or secrets. They are read again when they change, so that a node need not be
- * restarted. If new contents cannot be used, the node says so and keeps the earlier ones.
+ * Certificate, key or secret files that are reloaded when they change, without a restart. If the new contents are
+ * invalid, the node reports that and keeps the previous ones.
  */
 export class CredentialFiles {
   readonly #node: string;
@@ -17,14 +16,13 @@ export class CredentialFiles {
   readonly #load: (files: readonly NamedFile[]) => void;
   #timer: NodeJS.Timeout | undefined;
   #isClosed = false;
-  /** The contents in use, and the contents at the last check. */
   #loadedContents: string;
   #lastPolledContents: string;
   #notice: string | undefined;
 
   /**
-   * `use` gets the files in the order of the paths, and throws an error that names the file if one is not valid. Throws
-   * BAD_REQUEST if the files cannot be used at the start. `node`: the id of the node, for its operator.
+   * `load` receives the files in the order of `paths`, and throws an error that names the file if one is invalid.
+   * Throws BAD_REQUEST if the initial load fails.
    */
   constructor(node: string, paths: readonly string[], load: (files: readonly NamedFile[]) => void) {
     this.#node = node;
@@ -43,7 +41,7 @@ export class CredentialFiles {
       this.#schedulePoll();
   }
 
-  /** Why the current contents are not used, as text for an operator. */
+  /** Why the latest reload failed, for `status`. */
   get notice(): string | undefined {
     return this.#notice;
   }
@@ -53,7 +51,7 @@ export class CredentialFiles {
     clearTimeout(this.#timer);
   }
 
-  /** One check begins after the other has ended, so that a slow file system does not keep many threads busy. */
+  /** Polls never overlap, so that a slow file system cannot exhaust the thread pool. */
   #schedulePoll(): void {
     if (this.#isClosed) return;
     this.#timer = setTimeout(
@@ -67,7 +65,7 @@ export class CredentialFiles {
       const files: NamedFile[] = [];
       for (const path of this.#paths) files.push({ name: path, content: await readCredential(path) });
       const contents = serializeContents(files);
-      // Files are replaced one after the other, so new contents are used only when two checks in a row have found them.
+      // Files are replaced one at a time, so wait until two consecutive polls agree.
       const isStable = contents === this.#lastPolledContents;
       this.#lastPolledContents = contents;
       if (!isStable) return;
@@ -106,7 +104,7 @@ async function readCredential(path: string): Promise<Buffer> {
   }
 }
 
-/** Some errors of the system, such as EISDIR, do not name the file. */
+/** Some system errors, such as EISDIR, do not name the file. */
 function withPathInMessage(error: unknown, path: string): unknown {
   return isSystemError(error) ? new Error(describeSystemError(error, path)) : error;
 }

@@ -5,34 +5,29 @@ import type { MemoryMonitor } from '../ports/memory.ts';
 import type { Store } from '../state/store.ts';
 
 const MEBIBYTE = 1_048_576;
-/** The most bytes of the heap limit that a supported version of V8 has for young objects, unless a flag says more. */
+/** The largest default young generation among the supported V8 versions. */
 const MAX_YOUNG_GENERATION_BYTES = 192 * MEBIBYTE;
-/** From this limit on, the part for young objects is too small to matter. */
+/** At this heap limit and above, the young generation is too small to matter. */
 const LARGE_HEAP_BYTES = 4_096 * MEBIBYTE;
-/** Milliseconds that a measurement may take on a busy machine. */
 const MEASURE_TIMEOUT_MS = 10_000;
-/** The least bytes that a node needs besides the store. */
+/** The minimum that a node needs in addition to the store. */
 const MIN_OVERHEAD_BYTES = 8_000_000;
-/** How many calls of `look` it may take until the memory of removed keys is free. */
+/** How many calls of `sample` may pass before the memory of deleted keys is freed. */
 const STORE_SIZE_SAMPLES = 20;
 /**
- * The memory counts as full from this fraction on, until less than `RECOVERED_RATIO` is used. V8 ends a process that uses nine
- * tenths of its heap for long. Requests, snapshots and garbage collection need some of the rest.
+ * Memory counts as full from `FULL_RATIO` until usage drops below `RECOVERED_RATIO`. V8 aborts a process that stays
+ * near 90% of its heap, and requests, snapshots and garbage collection need part of the remainder.
  */
 const FULL_RATIO = 0.65;
 const RECOVERED_RATIO = 0.6;
-/**
- * The memory counts as used up from this fraction on. This happens on a follower that has less memory than most
- * members, since the cluster goes on adding keys.
- */
+/** Reached by a follower with less memory than the majority, since the cluster keeps accepting writes. */
 const EXHAUSTED_RATIO = 0.8;
 
 let capacity: number | undefined;
 
 /**
- * Bytes of long-lived objects that V8 allows this process: `--max-old-space-size`, or what the container allows. This is
- * the heap limit without the part for young objects, which depends on the version of V8, the memory of the machine, and
- * flags.
+ * The size of V8's old space, set by `--max-old-space-size` or the container limit. It is the heap limit minus the
+ * young generation, whose size depends on the V8 version, the machine and flags.
  */
 export function heapCapacity(): number {
   if (capacity === undefined) {
@@ -46,8 +41,8 @@ export function heapCapacity(): number {
 }
 
 /**
- * V8 does not tell how it divides its limit. So this starts a second heap with the same settings and the least part for
- * young objects, and reads the limit of that one. Returns undefined where a process may not start threads.
+ * V8 does not report how it divides its heap limit, so this starts a worker with the same settings and a minimal
+ * young generation, and reads the limit there. Returns undefined if the process may not start threads.
  */
 function measureCapacity(): number | undefined {
   const megabytes = new Int32Array(new SharedArrayBuffer(4));
@@ -70,7 +65,7 @@ function measureCapacity(): number | undefined {
   return limit === 0 ? undefined : (limit - youngMegabytes) * MEBIBYTE;
 }
 
-/** A memory limit in bytes: the usual one, but at most an eighth of the heap, so that all limits together fit. */
+/** Caps a memory limit at an eighth of the heap, so that all limits together fit. */
 export function boundedByHeap(defaultBytes: number): number {
   return Math.min(defaultBytes, Math.floor(heapCapacity() / 8));
 }
@@ -86,16 +81,15 @@ export class Heap implements MemoryMonitor {
   #isExhausted = false;
   #liveBytes = 0;
   #store: Pick<Store, 'bytes'> = { bytes: 0 };
-  /** The size of the store at the last few calls of `look`, the latest last. */
+  /** The store's size at the last few calls of `sample`, oldest first. */
   #recentStoreSizes: number[] = [];
   /**
-   * Bytes in use after the last full garbage collection, without the store. The first value is low: a node may run for
-   * a minute before its first full collection, and with a higher value it could refuse changes that it accepted before
-   * the restart.
+   * Bytes in use after the last major GC, excluding the store. The initial value is deliberately low: the first major
+   * GC may be a minute away, and a higher value could reject writes that were accepted before the restart.
    */
   #overheadBytes = MIN_OVERHEAD_BYTES;
 
-  /** `room`: bytes that V8 allows. `used`: bytes in use now, including garbage that is not collected yet. */
+  /** `readUsedBytes` includes uncollected garbage. */
   constructor(capacity = heapCapacity(), readUsedBytes = () => getHeapStatistics().used_heap_size) {
     this.#capacity = capacity;
     this.#readUsedBytes = readUsedBytes;
@@ -104,7 +98,7 @@ export class Heap implements MemoryMonitor {
         readonly detail: { readonly kind: number };
       }[];
       const isMajor = collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR);
-      // Keys that were removed a moment ago may still be in memory. They do not count as other memory.
+      // Recently deleted keys may still be in memory, and must not count as overhead.
       if (isMajor) {
         this.#overheadBytes = Math.max(
           MIN_OVERHEAD_BYTES,
@@ -153,9 +147,9 @@ export class Heap implements MemoryMonitor {
 const GC_KIND_MAJOR = 4;
 
 /**
- * Turns off pretenuring in V8. If some requests are pending during a garbage collection, they survive it, and V8 may
- * then allocate all requests among the old objects for good. Only a full collection frees those, and a read takes twice
- * the time. Which nodes are affected is chance.
+ * Turns off pretenuring in V8. Requests that are pending during a GC survive it, after which V8 may permanently
+ * allocate all requests in the old space. Only a major GC frees those, which doubles the cost of a read on whichever
+ * nodes happen to be affected.
  */
 export function disablePretenuring(): void {
   setFlagsFromString('--no-allocation-site-pretenuring');

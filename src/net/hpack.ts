@@ -1,4 +1,4 @@
-/** Header fields that every connection knows, by their numbers from 1 on (RFC 7541, appendix A). */
+/** RFC 7541, appendix A. Indexes start at 1. */
 const STATIC_TABLE: readonly (readonly [name: string, value: string])[] = [
   [':authority', ''],
   [':method', 'GET'],
@@ -60,8 +60,8 @@ const STATIC_TABLE: readonly (readonly [name: string, value: string])[] = [
 ];
 
 /**
- * The bytes whose Huffman codes have these numbers of bits (RFC 7541, appendix B). The codes follow from that: they are in
- * the order of their lengths, and then of the bytes. The last code of 30 bits is for the end of a text, and never appears.
+ * Symbols by the bit length of their Huffman code (RFC 7541, appendix B). The code is canonical, ordered by length
+ * and then by symbol, so this determines it. The last 30-bit code is EOS, which never appears.
  */
 const BYTES_BY_LENGTH: Readonly<Record<number, readonly number[]>> = {
   5: [48, 49, 50, 97, 99, 101, 105, 111, 115, 116],
@@ -103,7 +103,7 @@ const BYTES_BY_LENGTH: Readonly<Record<number, readonly number[]>> = {
 };
 
 interface CodeLength {
-  /** The first code of this length, and the bytes of all codes of it. */
+  /** The first code of this length, and the symbols of all codes of this length. */
   readonly first: number;
   readonly bytes: readonly number[];
 }
@@ -122,28 +122,26 @@ function codesByLength(): (CodeLength | undefined)[] {
   return codes;
 }
 
-/** Bytes that each entry of the table counts in addition to its texts (RFC 7541 §4.1). */
+/** RFC 7541 §4.1. */
 const ENTRY_OVERHEAD_BYTES = 32;
-/** The size of the table, unless the settings of the connection say something else. */
 const DEFAULT_TABLE_BYTES = 4_096;
-/** The most characters of the headers of a request, and the most header blocks whose content is remembered. */
 const MAX_HEADER_LIST_CHARS = 65_536;
 const MAX_CACHED_BLOCKS = 64;
 
 export type Headers = ReadonlyMap<string, string>;
 
-/** Decodes the headers of the requests on one connection, which refer to earlier ones (RFC 7541). */
+/** The HPACK decoder of one connection (RFC 7541). */
 export class HeaderDecoder {
   /** The newest entry comes first. */
   readonly #dynamicTable: (readonly [name: string, value: string])[] = [];
   #tableSize = 0;
   #maxTableSize = DEFAULT_TABLE_BYTES;
-  /** What blocks have meant since the table last changed. Most calls of a client have the same headers. */
+  /** Blocks decoded since the dynamic table last changed. Most calls of a client repeat the same headers. */
   readonly #blockCache = new Map<string, Headers>();
   #block: Buffer = Buffer.alloc(0);
   #offset = 0;
 
-  /** Throws if the block is invalid. The connection is then over, since both sides may have different tables. */
+  /** Throws if the block is invalid. That is fatal for the connection, since the dynamic tables may have diverged. */
   decode(block: Buffer): Headers {
     const cacheKey = block.length <= 128 ? block.toString('latin1') : '';
     const cached = this.#blockCache.get(cacheKey);
@@ -170,7 +168,7 @@ export class HeaderDecoder {
       }
       const [name, value] = entry;
       characters += name.length + value.length + ENTRY_OVERHEAD_BYTES;
-      if (characters > MAX_HEADER_LIST_CHARS) throw new RangeError('the headers are too long');
+      if (characters > MAX_HEADER_LIST_CHARS) throw new RangeError('header list too large');
       headers.set(name, value);
     }
     if (hasChanged || this.#blockCache.size >= MAX_CACHED_BLOCKS) this.#blockCache.clear();
@@ -183,7 +181,7 @@ export class HeaderDecoder {
       index <= STATIC_TABLE.length
         ? STATIC_TABLE[index - 1]
         : this.#dynamicTable[index - STATIC_TABLE.length - 1];
-    if (entry === undefined) throw new RangeError(`there is no header number ${index}`);
+    if (entry === undefined) throw new RangeError(`invalid header index ${index}`);
     return entry;
   }
 
@@ -199,7 +197,7 @@ export class HeaderDecoder {
   }
 
   #resize(maxSize: number): void {
-    if (maxSize > DEFAULT_TABLE_BYTES) throw new RangeError('the table of headers may not be so large');
+    if (maxSize > DEFAULT_TABLE_BYTES) throw new RangeError('dynamic table size exceeds the limit');
     this.#maxTableSize = maxSize;
     this.#evict();
   }
@@ -211,7 +209,7 @@ export class HeaderDecoder {
     }
   }
 
-  /** A number that begins in the last bits of a byte (RFC 7541 §5.1). */
+  /** An integer with an N-bit prefix (RFC 7541 §5.1). */
   #readInteger(bits: number): number {
     const prefixMax = 2 ** bits - 1;
     let value = this.#readByte() & prefixMax;
@@ -221,12 +219,12 @@ export class HeaderDecoder {
       value += (byte & 0x7f) * scale;
       if (byte < 0x80) return value;
     }
-    throw new RangeError('a number in the headers is too large');
+    throw new RangeError('integer overflow in header block');
   }
 
   #readByte(): number {
     const byte = this.#block[this.#offset];
-    if (byte === undefined) throw new RangeError('the headers are cut off');
+    if (byte === undefined) throw new RangeError('truncated header block');
     this.#offset += 1;
     return byte;
   }
@@ -235,7 +233,7 @@ export class HeaderDecoder {
     const isHuffman = (this.#block[this.#offset] ?? 0) >= 0x80;
     const size = this.#readInteger(7);
     const bytes = this.#block.subarray(this.#offset, this.#offset + size);
-    if (bytes.length < size) throw new RangeError('the headers are cut off');
+    if (bytes.length < size) throw new RangeError('truncated header block');
     this.#offset += size;
     return isHuffman ? decodeHuffman(bytes) : bytes.toString('latin1');
   }
@@ -255,15 +253,15 @@ function decodeHuffman(bytes: Buffer): string {
         text.push(symbol);
         code = 0;
         length = 0;
-      } else if (length >= 30) throw new RangeError('a text in the headers has no valid code');
+      } else if (length >= 30) throw new RangeError('invalid Huffman code');
     }
   }
-  // The last byte is filled up with ones.
-  if (length > 7 || code !== 2 ** length - 1) throw new RangeError('a text in the headers is cut off');
+  // The last byte must be padded with ones.
+  if (length > 7 || code !== 2 ** length - 1) throw new RangeError('invalid Huffman padding');
   return Buffer.from(text).toString('latin1');
 }
 
-/** The bytes of a header that refers to no other. With `addsToTable` the client remembers it, and later ones can refer to it. */
+/** A literal header field. With `addsToTable`, it enters the client's dynamic table. */
 function encodeHeader(name: string, value: string, addsToTable = false): Buffer {
   return Buffer.concat([Buffer.from([addsToTable ? 0x40 : 0]), ...[name, value].map(encodeString)]);
 }
@@ -282,9 +280,9 @@ function encodeString(text: string): Buffer {
 }
 
 const EMPTY_BUFFER = Buffer.alloc(0);
-/** The most characters of an error. It must fit one frame, and each character may take nine bytes. */
+/** The message must fit one frame, and a percent-encoded character can take nine bytes. */
 const MAX_ERROR_MESSAGE_CHARS = 1_024;
-/** The headers before the first message, and after the last one, when the client remembers them. */
+/** Indexed forms of the response headers and trailers. */
 const STATUS_200 = 0x88;
 const INDEXED_REPLY_HEADERS = {
   newest: Buffer.from([STATUS_200, 0x80 | 62]),
@@ -293,25 +291,24 @@ const INDEXED_REPLY_HEADERS = {
 const INDEXED_OK_TRAILERS = Buffer.from([0x80 | 62]);
 
 /**
- * Encodes the few headers that gRPC replies have. The client remembers those of a successful reply, so that each takes one
- * byte from then on (RFC 7541 §2.3.2).
+ * Encodes the few headers of gRPC responses. Those of a successful response enter the client's dynamic table, and
+ * take one byte each from then on (RFC 7541 §2.3.2).
  */
 export class ReplyHeaderEncoder {
-  /** How many headers the client remembers: none, the content type, or a successful status, too. */
+  /** The entries in the client's dynamic table: none, `content-type`, or also `grpc-status: 0`. */
   #indexedCount = 0;
   #mayIndex = true;
   /** Must come first in the next block. */
   #prefix = EMPTY_BUFFER;
 
-  /** The client remembers headers of at most this size. If that is less than usual, it gets none to remember. */
+  /** Applies SETTINGS_HEADER_TABLE_SIZE. Anything below the default disables indexing. */
   setTableSize(size: number): void {
     if (size >= DEFAULT_TABLE_BYTES || !this.#mayIndex) return;
     this.#mayIndex = false;
     this.#indexedCount = 0;
-    this.#prefix = Buffer.from([0x20]); // empties its table
+    this.#prefix = Buffer.from([0x20]); // a dynamic table size update to 0
   }
 
-  /** The headers before the first message. */
   encodeHeaders(): Buffer {
     if (this.#indexedCount > 0)
       return this.#indexedCount === 1 ? INDEXED_REPLY_HEADERS.newest : INDEXED_REPLY_HEADERS.second;
@@ -320,7 +317,7 @@ export class ReplyHeaderEncoder {
     return this.#buildBlock(Buffer.from([STATUS_200]), type);
   }
 
-  /** The headers after the last message. `isTrailersOnly`: there was no message. */
+  /** `isTrailersOnly`: the response had no headers or messages. */
   encodeTrailers(isTrailersOnly: boolean, status: number, message: string): Buffer {
     if (isTrailersOnly)
       return Buffer.concat([this.encodeHeaders(), this.encodeTrailers(false, status, message)]);

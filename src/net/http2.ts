@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import { HeaderDecoder, type Headers, ReplyHeaderEncoder } from './hpack.ts';
 import { afterWrites } from './reply-budget.ts';
 
-/** The types of frames (RFC 9113 §6). Others are ignored. */
+/** Frame types (RFC 9113 §6). Others are ignored. */
 const DATA = 0;
 const HEADERS = 1;
 const RST_STREAM = 3;
@@ -12,14 +12,14 @@ const GOAWAY = 7;
 const WINDOW_UPDATE = 8;
 const CONTINUATION = 9;
 
-/** The flags of frames. Pings and settings have `ACK`, the others `END_STREAM`. */
+/** Frame flags. Bit 0 is `ACK` for PING and SETTINGS, and `END_STREAM` otherwise. */
 const ACK = 0x1;
 const END_STREAM = 0x1;
 const END_HEADERS = 0x4;
 const PADDED = 0x8;
 const HAS_PRIORITY = 0x20;
 
-/** The errors of streams and connections (RFC 9113 §7). */
+/** Error codes (RFC 9113 §7). */
 const ERROR = {
   NONE: 0,
   PROTOCOL: 1,
@@ -31,55 +31,49 @@ const ERROR = {
   ENHANCE_YOUR_CALM: 11,
 } as const;
 
-/** The settings that are used here (RFC 9113 §6.5.2). */
+/** Setting identifiers (RFC 9113 §6.5.2). */
 const HEADER_TABLE_SIZE = 1;
 const MAX_CONCURRENT_STREAMS = 3;
 const INITIAL_WINDOW_SIZE = 4;
 
-/** What every client sends first. */
 const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
-/** Bytes before the content of a frame: its size, type, flags and stream. */
 const FRAME_HEADER_BYTES = 9;
-/** The largest content of a frame, which no settings can make smaller, and the window before any settings. */
+/** Protocol defaults. No setting can lower the maximum frame size. */
 const MAX_FRAME_BYTES = 16_384;
 const DEFAULT_WINDOW_BYTES = 65_535;
 const MAX_WINDOW_BYTES = 2 ** 31 - 1;
-/** How much a client may send on a connection, and on one stream, before this side renews its window. */
 const RECEIVE_WINDOW_BYTES = 16_777_216;
 const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
 /**
- * The most streams of a connection. The client holds back further ones, also the one that would release the lock that all
- * others wait for.
+ * Deliberately high: a client queues calls beyond this limit, including the one that would release the lock that all
+ * the others are waiting for.
  */
 const MAX_STREAMS = 16_384;
-/** The most bytes of one block of headers. */
 const MAX_HEADER_BLOCK_BYTES = 65_536;
-/** Frames are gathered in pieces of memory of this size. */
 const WRITE_BUFFER_BYTES = 16_384;
-/** A stream is full, and a connection is not read, while the client has this many bytes unread. */
+/** Backpressure: streams report `isFull` and reading pauses while the client has this much unread. */
 const MAX_UNREAD_BYTES = 1_048_576;
 /**
- * Milliseconds that the answer to a ping waits for a reply to leave with. Go's client sends a ping with nearly each call, to
- * measure the connection, and an answer of its own would cost both sides as much as the reply.
+ * How long a PING ack waits to share a write with a response. Go's client sends a BDP ping with nearly every call,
+ * and a separate write would cost both sides as much as the response.
  */
 const PING_ACK_DELAY_MS = 10;
-/** The most streams that a client may give up in a second. Their requests are under way nevertheless. */
+/** Mitigates the Rapid Reset attack: the requests of a reset stream still consume resources. */
 const MAX_RESETS_PER_SECOND = 10_000;
 
-/** Is told what happens on a stream. */
 export interface StreamHandler {
   handleData(bytes: Buffer): void;
-  /** The client sends no more. */
+  /** The client has half-closed the stream. */
   handleEnd(): void;
-  /** The client has given up the stream, or its connection has closed. */
+  /** The client has reset the stream, or its connection has closed. */
   handleCancel(): void;
   /** `isFull` of the stream has become false. */
   handleDrain(): void;
-  /** Called regularly, to end what takes too long. */
+  /** Called periodically to enforce timeouts. */
   sweep(now: number): void;
 }
 
-/** Breaks the rules of HTTP/2, which ends the connection. */
+/** A protocol violation, which is fatal for the connection. */
 class ConnectionError extends Error {
   readonly code: number;
 
@@ -90,8 +84,8 @@ class ConnectionError extends Error {
 }
 
 /**
- * The server's side of HTTP/2 (RFC 9113), as far as gRPC needs it. With the module `node:http2` a call takes more time than
- * the request takes in the node. Here a reply is three small frames, and all replies of a moment leave in one write.
+ * An HTTP/2 server (RFC 9113), limited to what gRPC needs. With `node:http2`, the transport costs more than the
+ * request itself. Here a response is three small frames, and all responses of a tick share one write.
  */
 export class Http2Session {
   readonly #socket: Socket;
@@ -101,37 +95,33 @@ export class Http2Session {
   readonly #encoder = new ReplyHeaderEncoder();
   readonly #streams = new Map<number, Stream>();
   #lastStreamId = 0;
-  /** Received bytes that are no whole frame yet. */
   #partialFrame: Buffer | undefined;
   #hasPreface = false;
-  /** A block of headers that continues in the next frame. */
+  /** A header block that awaits a CONTINUATION frame. */
   #headerBlock: { readonly id: number; readonly flags: number; readonly parts: Buffer[] } | undefined;
-  /** Bytes of data since the window of the client was renewed. */
+  /** DATA bytes received since the last connection-level WINDOW_UPDATE. */
   #consumed = 0;
   #resets = 0;
   #resetsSince = 0;
-  /** What may still be sent on the connection, and at first on each stream. */
+  /** The connection's send window, and the initial send window of each stream. */
   #sendWindow = DEFAULT_WINDOW_BYTES;
   #initialStreamWindow = DEFAULT_WINDOW_BYTES;
-  /** Whether the client has widened a window since data was last sent. */
   #hasWindowGrown = false;
-  /** The frames that are written next. */
   #writeBuffer = Buffer.allocUnsafe(WRITE_BUFFER_BYTES);
   #writeOffset = 0;
   #isFlushScheduled = false;
-  /** Whether an answer to a ping waits for a reply, or has done so until a moment ago. */
+  /** Set for `PING_ACK_DELAY_MS` after a PING ack was buffered. */
   #hasPingTimer = false;
-  /** Bytes that wait for a window. */
+  /** Bytes blocked by flow control. */
   #blockedBytes = 0;
-  /** The streams that were told to wait until the client has read more. */
   readonly #awaitingDrain = new Set<Stream>();
   #isGoingAway = false;
-  /** When the client was last heard, in milliseconds of `performance.now()`. */
+  /** On the clock of `performance.now()`. */
   lastReceivedAt = performance.now();
 
   /**
-   * `begin` is called for each new stream. Its receiver is never called during that. `onUnread` is called with the bytes that
-   * the client has not read, when they change.
+   * `onStream` returns the handler of a new stream, which is never invoked during that call. `onUnread` reports
+   * changes in the number of bytes that the client has not read.
    */
   constructor(
     socket: Socket,
@@ -153,12 +143,10 @@ export class Http2Session {
     socket.once('close', () => this.#onClose());
   }
 
-  /** The streams that are open. */
   get streamCount(): number {
     return this.#streams.size;
   }
 
-  /** Calls `sweep` of each receiver. */
   sweep(now: number): void {
     for (const { handler } of this.#streams.values()) handler?.sweep(now);
   }
@@ -170,7 +158,6 @@ export class Http2Session {
     this.#sendGoAway(ERROR.NONE);
   }
 
-  /** Asks the client whether it is there. It answers at once. */
   ping(): void {
     this.#sendFrame(PING, 0, 0, Buffer.alloc(8));
   }
@@ -188,7 +175,7 @@ export class Http2Session {
     this.#awaitingDrain.clear();
   }
 
-  // ---- What the client sends ----
+  // ---- Receiving ----
 
   readonly #onSocketData = (chunk: Buffer): void => {
     this.lastReceivedAt = performance.now();
@@ -201,14 +188,14 @@ export class Http2Session {
           return;
         }
         if (!bytes.subarray(0, PREFACE.length).equals(PREFACE))
-          throw new ConnectionError('PROTOCOL', 'no preface');
+          throw new ConnectionError('PROTOCOL', 'invalid connection preface');
         this.#hasPreface = true;
         bytes = bytes.subarray(PREFACE.length);
       }
       let offset = 0;
       while (bytes.length - offset >= FRAME_HEADER_BYTES && !this.#socket.destroyed) {
         const size = bytes.readUIntBE(offset, 3);
-        if (size > MAX_FRAME_BYTES) throw new ConnectionError('FRAME_SIZE', `a frame of ${size} bytes`);
+        if (size > MAX_FRAME_BYTES) throw new ConnectionError('FRAME_SIZE', `frame too large: ${size} bytes`);
         const end = offset + FRAME_HEADER_BYTES + size;
         if (end > bytes.length) break;
         const id = bytes.readUInt32BE(offset + 5) & 0x7fff_ffff;
@@ -221,7 +208,7 @@ export class Http2Session {
         offset = end;
       }
       if (this.#hasWindowGrown) this.#sendBlocked();
-      // A copy, since a slice would keep all that came with it.
+      // Copied, since a slice would retain the whole chunk.
       if (offset < bytes.length) this.#partialFrame = Buffer.from(bytes.subarray(offset));
     } catch (error) {
       this.#sendGoAway(error instanceof ConnectionError ? error.code : ERROR.COMPRESSION);
@@ -234,7 +221,7 @@ export class Http2Session {
 
   #handleFrame(type: number, flags: number, id: number, payload: Buffer): void {
     if (this.#headerBlock !== undefined && (type !== CONTINUATION || id !== this.#headerBlock.id)) {
-      throw new ConnectionError('PROTOCOL', 'headers are cut off');
+      throw new ConnectionError('PROTOCOL', 'expected a CONTINUATION frame');
     }
     switch (type) {
       case DATA:
@@ -264,11 +251,11 @@ export class Http2Session {
         this.#sendFrame(SETTINGS, ACK, 0, EMPTY_BUFFER);
         break;
       case PING:
-        if (payload.length !== 8) throw new ConnectionError('FRAME_SIZE', 'a ping has 8 bytes');
+        if (payload.length !== 8) throw new ConnectionError('FRAME_SIZE', 'PING must have 8 bytes');
         if ((flags & ACK) === 0) this.#ackPing(payload);
         break;
       case WINDOW_UPDATE:
-        if (payload.length !== 4) throw new ConnectionError('FRAME_SIZE', 'a window has 4 bytes');
+        if (payload.length !== 4) throw new ConnectionError('FRAME_SIZE', 'WINDOW_UPDATE must have 4 bytes');
         this.#onWindowUpdate(id, payload.readUInt32BE(0) & 0x7fff_ffff);
         break;
     }
@@ -283,7 +270,7 @@ export class Http2Session {
     const stream = this.#streams.get(id);
     // The server may have ended the stream before the client knew it.
     if (stream === undefined) return;
-    if (stream.hasEnded) throw new ConnectionError('STREAM_CLOSED', 'data behind the end of a stream');
+    if (stream.hasEnded) throw new ConnectionError('STREAM_CLOSED', 'DATA after END_STREAM');
     const isLast = (flags & END_STREAM) !== 0;
     const increment = isLast ? 0 : stream.consume(payload.length);
     if (increment > 0) this.#sendUint32Frame(WINDOW_UPDATE, id, increment);
@@ -294,18 +281,18 @@ export class Http2Session {
 
   #onContinuation(flags: number, payload: Buffer): void {
     const parts = this.#headerBlock?.parts;
-    if (parts === undefined) throw new ConnectionError('PROTOCOL', 'a continuation of nothing');
+    if (parts === undefined) throw new ConnectionError('PROTOCOL', 'unexpected CONTINUATION frame');
     parts.push(payload);
     const size = parts.reduce((sum, { length }) => sum + length, 0);
     if (size > MAX_HEADER_BLOCK_BYTES || parts.length > 16)
-      throw new ConnectionError('ENHANCE_YOUR_CALM', 'endless headers');
+      throw new ConnectionError('ENHANCE_YOUR_CALM', 'header block too large');
     if ((flags & END_HEADERS) !== 0) this.#onHeaders();
   }
 
   #onHeaders(): void {
     const { id, flags, parts } = this.#headerBlock ?? { id: 0, flags: 0, parts: [] };
     this.#headerBlock = undefined;
-    // Decoded in any case, since later headers refer to these.
+    // Always decoded, to keep the HPACK dynamic table in sync.
     const headers = this.#decoder.decode(parts.length === 1 ? (parts[0] as Buffer) : Buffer.concat(parts));
     const isLast = (flags & END_STREAM) !== 0;
     if (id <= this.#lastStreamId) {
@@ -313,7 +300,7 @@ export class Http2Session {
       if (isLast) this.#streams.get(id)?.onRemoteEnd();
       return;
     }
-    if (id % 2 === 0) throw new ConnectionError('PROTOCOL', 'a client has odd streams');
+    if (id % 2 === 0) throw new ConnectionError('PROTOCOL', 'client stream ids must be odd');
     this.#lastStreamId = id;
     if (this.#isGoingAway || this.#streams.size >= MAX_STREAMS) {
       this.#sendUint32Frame(RST_STREAM, id, ERROR.REFUSED_STREAM);
@@ -334,7 +321,7 @@ export class Http2Session {
     }
     this.#resets += 1;
     if (this.#resets > MAX_RESETS_PER_SECOND)
-      throw new ConnectionError('ENHANCE_YOUR_CALM', 'too many streams were given up');
+      throw new ConnectionError('ENHANCE_YOUR_CALM', 'too many stream resets');
     this.#streams.delete(id);
     this.#awaitingDrain.delete(stream);
     stream.cancel();
@@ -343,7 +330,7 @@ export class Http2Session {
   #applySetting(name: number, value: number): void {
     if (name === HEADER_TABLE_SIZE) this.#encoder.setTableSize(value);
     else if (name === INITIAL_WINDOW_SIZE) {
-      if (value > MAX_WINDOW_BYTES) throw new ConnectionError('FLOW_CONTROL', 'a window is too large');
+      if (value > MAX_WINDOW_BYTES) throw new ConnectionError('FLOW_CONTROL', 'flow-control window overflow');
       this.#initialStreamWindow = value;
       this.#hasWindowGrown = true;
     }
@@ -357,26 +344,25 @@ export class Http2Session {
       this.#sendWindow > MAX_WINDOW_BYTES ||
       this.#initialStreamWindow + (stream?.windowDelta ?? 0) > MAX_WINDOW_BYTES
     ) {
-      throw new ConnectionError('FLOW_CONTROL', 'a window is too large');
+      throw new ConnectionError('FLOW_CONTROL', 'flow-control window overflow');
     }
     this.#hasWindowGrown = true;
   }
 
-  // ---- What this side sends ----
+  // ---- Sending ----
 
   /** The bytes that the client has not read. */
   get unread(): number {
     return this.#blockedBytes + this.#socket.writableLength;
   }
 
-  /** Whether a stream has to wait. It is told when it can go on. */
+  /** If this returns true, the stream's handler later gets `handleDrain`. */
   isFull(stream: Stream): boolean {
     if (this.unread < MAX_UNREAD_BYTES) return false;
     this.#awaitingDrain.add(stream);
     return true;
   }
 
-  /** Sends the headers of a reply. */
   sendHeaders(id: number): void {
     this.#sendFrame(HEADERS, END_HEADERS, id, this.#encoder.encodeHeaders());
   }
@@ -400,10 +386,9 @@ export class Http2Session {
     return offset;
   }
 
-  /** Counts the bytes that wait for a window. */
   addBlockedBytes(bytes: number): void {
     this.#blockedBytes += bytes;
-    // Reported at once, so that the limit also holds for the replies of a single turn.
+    // Reported immediately, so that the limit also holds within a single event-loop iteration.
     if (bytes > 0) this.#onUnread(this.unread);
     this.#flushSoon();
   }
@@ -413,17 +398,14 @@ export class Http2Session {
     afterWrites(this.#socket, done);
   }
 
-  /** Called once for all frames of a moment: a client can widen its windows thousands of times in it. */
+  /** Called once per received chunk, which can contain thousands of WINDOW_UPDATE frames. */
   #sendBlocked(): void {
     this.#hasWindowGrown = false;
     if (this.#blockedBytes === 0) return;
     for (const stream of this.#streams.values()) if (stream.isBlocked) stream.sendBlocked();
   }
 
-  /**
-   * Ends a stream with the status of gRPC. If the client has not ended its side, it is told that nothing more is needed.
-   * `isTrailersOnly`: no reply was sent before.
-   */
+  /** Ends a stream with a gRPC status. If the client is still sending, the stream is then reset with NO_ERROR. */
   sendTrailers(stream: Stream, isTrailersOnly: boolean, status: number, message: string): void {
     const { id, hasEnded } = stream;
     const block = this.#encoder.encodeTrailers(isTrailersOnly, status, message);
@@ -449,13 +431,11 @@ export class Http2Session {
     }, PING_ACK_DELAY_MS);
   }
 
-  /** Adds a frame, which leaves soon. */
   #sendFrame(type: number, flags: number, id: number, payload: Buffer): void {
     this.#appendFrame(type, flags, id, payload);
     this.#flushSoon();
   }
 
-  /** Adds a frame to those that are written next. */
   #appendFrame(type: number, flags: number, id: number, payload: Buffer): void {
     const size = FRAME_HEADER_BYTES + payload.length;
     if (this.#writeOffset + size > this.#writeBuffer.length) {
@@ -474,7 +454,7 @@ export class Http2Session {
     this.#writeOffset = offset + size;
   }
 
-  /** Writes when all promises that are settled now have run, so that their replies leave together. */
+  /** Deferred with `nextTick`, so that responses which are ready together share one write. */
   #flushSoon(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
@@ -492,20 +472,19 @@ export class Http2Session {
     if (this.#socket.writable)
       this.#socket.write(this.#writeBuffer.subarray(0, this.#writeOffset), this.#onDrain);
     if (this.#socket.writableLength >= MAX_UNREAD_BYTES) this.#onUnread(this.unread);
-    // The socket may still need these bytes. The next frames get the memory behind them.
+    // The socket may still reference these bytes, so later frames use the rest of the buffer.
     this.#writeBuffer = this.#writeBuffer.subarray(this.#writeOffset);
     this.#writeOffset = 0;
   }
 
-  /** Goes on with what has waited for the client to read. */
   readonly #onDrain = (): void => {
     const { unread } = this;
     this.#onUnread(unread);
-    // What waits for a window does not count here: the client can widen it only while the connection is read.
+    // Blocked bytes must not keep the socket paused: the WINDOW_UPDATE that unblocks them has to be read.
     if (this.#socket.isPaused() && this.#socket.writableLength < MAX_UNREAD_BYTES) this.#socket.resume();
     if (unread >= MAX_UNREAD_BYTES || this.#awaitingDrain.size === 0) return;
     const streams = [...this.#awaitingDrain];
-    this.#awaitingDrain.clear(); // one that fills up again waits again
+    this.#awaitingDrain.clear(); // a stream that fills up again re-registers
     for (const { handler } of streams) handler?.handleDrain();
   };
 }
@@ -515,25 +494,25 @@ const EMPTY_BUFFER = Buffer.alloc(0);
 function withoutPadding(flags: number, payload: Buffer): Buffer {
   if ((flags & PADDED) === 0) return payload;
   const end = payload.length - (payload[0] ?? 0);
-  if (end < 1) throw new ConnectionError('PROTOCOL', 'the padding is longer than its frame');
+  if (end < 1) throw new ConnectionError('PROTOCOL', 'padding exceeds the frame size');
   return payload.subarray(1, end);
 }
 
-/** One stream: a call of gRPC. */
+/** An HTTP/2 stream, which carries one gRPC call. */
 export class Stream {
   readonly id: number;
   handler: StreamHandler | undefined;
   /** Called once, when all data and the status are written, or the stream is cancelled. */
   onClosed: (() => void) | undefined;
-  /** By how much the client has widened the first window, without the bytes that were sent. */
+  /** The send window relative to the initial one: increments received, minus bytes sent. */
   windowDelta = 0;
   readonly #session: Http2Session;
-  /** Whether the client sends no more. */
+  /** Whether the client has half-closed the stream. */
   hasEnded = false;
   #hasReplied = false;
   #isClosed = false;
   #consumed = 0;
-  /** Data for which there was no window. */
+  /** Data blocked by flow control. */
   #blockedChunks: Buffer[] = [];
   #pendingTrailers: { readonly status: number; readonly message: string } | undefined;
 
@@ -542,7 +521,6 @@ export class Stream {
     this.id = id;
   }
 
-  /** True while the client has much unread. */
   get isFull(): boolean {
     return this.#session.isFull(this);
   }
@@ -551,7 +529,7 @@ export class Stream {
     return this.#blockedChunks.length > 0;
   }
 
-  /** Counts received data, and returns by how much the window has to be renewed. */
+  /** Counts received data, and returns the WINDOW_UPDATE increment to send, or 0. */
   consume(bytes: number): number {
     this.#consumed += bytes;
     if (this.#consumed < STREAM_RECEIVE_WINDOW_BYTES / 2) return 0;
@@ -592,7 +570,7 @@ export class Stream {
     this.#session.addBlockedBytes(bytes.length - sent);
   }
 
-  /** The client has widened a window. */
+  /** Called when a send window has grown. */
   sendBlocked(): void {
     for (let next = this.#blockedChunks[0]; next !== undefined; next = this.#blockedChunks[0]) {
       const sent = this.#session.sendData(this, next);
@@ -607,7 +585,7 @@ export class Stream {
       this.end(this.#pendingTrailers.status, this.#pendingTrailers.message);
   }
 
-  /** Ends the stream with a status of gRPC, after all data. */
+  /** Ends the stream with a gRPC status, after any blocked data. */
   end(status: number, message = ''): void {
     if (this.#isClosed) return;
     if (this.isBlocked) {

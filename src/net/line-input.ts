@@ -5,21 +5,18 @@ import type { Reservable } from './client-limits.ts';
 
 const NEWLINE = 0x0a;
 const EMPTY_BUFFER = Buffer.alloc(0);
-/**
- * Bytes of each half-received line that do not count into the budget. So only long lines are refused when the budget is
- * used up.
- */
+/** The start of each partial line is not charged, so an exhausted budget rejects only long lines. */
 const UNBUDGETED_BYTES = 16_384;
 
-/** Why no more input of a sender is handled. */
+/** Why a connection's input is no longer accepted. */
 export type InputFault = 'LINE_TOO_LONG' | 'BAD_ENCODING' | 'BUSY';
 
 /**
- * Collects bytes, and passes on whole lines only. So the code that splits the lines sees each byte once, however small
- * the packets are, and never half a character.
+ * Buffers bytes and emits only complete lines. The consumer therefore scans each byte once, however small the packets
+ * are, and never sees a partial character.
  *
- * A line that is too long, is not UTF-8, or exceeds the budget is a fault. The lines before it are passed on. It and
- * everything after it are dropped.
+ * A line that is too long, is not UTF-8, or exceeds the budget sets `fault`. Earlier lines are still emitted; that
+ * line and everything after it are dropped.
  */
 export class LineBuffer {
   readonly #onLines: (lines: Buffer) => void;
@@ -27,24 +24,22 @@ export class LineBuffer {
   #budget: Reservable | undefined;
   #reservedBytes = 0;
   #partialLine = EMPTY_BUFFER;
-  /** Bytes of the half-received line. */
   partialBytes = 0;
-  /** Set when no more input is accepted. */
   fault: InputFault | undefined;
 
-  /** `limit`: the most bytes of a line, without its newline. `budget`: the memory that half-received lines share. */
+  /** `maxLineBytes` excludes the newline. `budget` is shared by the partial lines of all connections. */
   constructor(onLines: (lines: Buffer) => void, maxLineBytes: number, budget?: Reservable) {
     this.#onLines = onLines;
     this.#maxLineBytes = maxLineBytes;
     this.#budget = budget;
   }
 
-  /** The size of the buffer for the half-received line. */
+  /** The memory allocated for the partial line. */
   get capacity(): number {
     return this.#partialLine.length;
   }
 
-  /** Allows lines of `limit` bytes from now on, outside the budget: the sender is another node. */
+  /** For peers: raises the line limit and exempts the connection from the budget. */
   trustSender(maxLineBytes: number): void {
     this.#budget?.release(this.#reservedBytes);
     this.#budget = undefined;
@@ -58,7 +53,7 @@ export class LineBuffer {
       this.#appendPartial(chunk);
       return;
     }
-    // Only the half-received line is copied. The lines after it are passed on without a copy.
+    // Only the buffered partial line is copied; the lines after it are emitted as a slice.
     const start = this.partialBytes > 0 ? firstLineEnd : 0;
     if (start > 0)
       this.#validateAndEmit(Buffer.concat([this.takePartial(), chunk.subarray(0, firstLineEnd)]));
@@ -67,7 +62,7 @@ export class LineBuffer {
     if (end < chunk.length && this.fault === undefined) this.#appendPartial(chunk.subarray(end));
   }
 
-  /** The input has ended. A last line without a newline counts, too. */
+  /** Emits a final line that has no newline. */
   end(): void {
     if (this.fault === undefined && this.partialBytes > 0) this.#validateAndEmit(this.takePartial());
   }
@@ -82,7 +77,7 @@ export class LineBuffer {
     }
   }
 
-  /** Makes room for a line of this length. The buffer doubles, so that each byte is copied only a few times. */
+  /** The buffer doubles, so that each byte is copied only a few times. */
   #grow(length: number): boolean {
     const size = Math.max(length, Math.min(this.#partialLine.length * 2, this.#maxLineBytes));
     const reservedBytes = Math.max(0, size - UNBUDGETED_BYTES);
@@ -94,7 +89,6 @@ export class LineBuffer {
     return true;
   }
 
-  /** Removes the half-received line, and returns it. */
   takePartial(): Buffer {
     const bytes = this.#partialLine.subarray(0, this.partialBytes);
     this.#budget?.release(this.#reservedBytes);
@@ -109,7 +103,7 @@ export class LineBuffer {
     else this.#emitValidLines(lines);
   }
 
-  /** Passes on the lines before the first bad one. */
+  /** Emits the lines before the first invalid one. */
   #emitValidLines(lines: Buffer): void {
     for (let start = 0; start < lines.length; ) {
       const newline = lines.indexOf(NEWLINE, start);
@@ -136,23 +130,22 @@ interface PausableSource {
   resume(): void;
 }
 
-/** Handles the lines of a `LineInput`. */
 export interface LineHandler {
-  /** `bytes`: the line with its newline, if it is long, has only ASCII, and comes from a trusted sender. */
+  /** `bytes` is the raw line with its newline. It is only passed for long ASCII lines from a trusted sender. */
   onLine(line: string, bytes?: Buffer): void;
   /** The input has ended, or has a `fault`. All lines before were handled. */
   onEnd(): void;
 }
 
 /**
- * Splits the input of a connection into lines, and can be paused between any two of them. `WholeLineStream` and split2 would
- * do the same in less code, but streams cost a sixth of the time of a read when each client has one pending request.
+ * Splits a connection's input into lines, and can pause between any two of them. Piping `WholeLineStream` into split2
+ * would take less code, but costs a sixth of the time of a read when each client has one pending request.
  */
 export class LineInput {
   readonly #source: PausableSource;
   readonly #handler: LineHandler;
   readonly #buffer: LineBuffer;
-  /** Whole lines that were received. */
+  /** Complete lines, decoded. */
   #text = '';
   /** The same lines as bytes, if the sender is trusted and each character is one byte. */
   #bytes: Buffer | undefined;
@@ -161,11 +154,10 @@ export class LineInput {
   #offset = 0;
   /** No line is handled until `resume`. */
   isPaused = false;
-  /** No more input comes. */
   #isEnding = false;
   #isEnded = false;
 
-  /** `limit`: the most bytes of a line, without its newline. `budget`: the memory that half-received lines share. */
+  /** `maxLineBytes` excludes the newline. `budget` is shared by the partial lines of all connections. */
   constructor(source: PausableSource, handler: LineHandler, maxLineBytes: number, budget: Reservable) {
     this.#source = source;
     this.#handler = handler;
@@ -176,17 +168,16 @@ export class LineInput {
     return this.#buffer.fault;
   }
 
-  /** Bytes of the half-received line. */
   get partialBytes(): number {
     return this.#buffer.partialBytes;
   }
 
-  /** The memory of the input that was not handled. */
+  /** The memory held by unprocessed input. */
   get heldBytes(): number {
     return this.#buffer.capacity + this.#text.length;
   }
 
-  /** Allows lines of `limit` bytes from now on, outside the budget: the sender is another node. */
+  /** For peers: raises the line limit and exempts the connection from the budget. */
   trustSender(maxLineBytes: number): void {
     this.#isTrusted = true;
     this.#buffer.trustSender(maxLineBytes);
@@ -199,14 +190,13 @@ export class LineInput {
     this.#endIfDone();
   }
 
-  /** The input has ended. */
   end(): void {
     this.#buffer.end();
     this.#isEnding = true;
     this.#endIfDone();
   }
 
-  /** Handles no further line until `resume`, not even one that was received. */
+  /** Takes effect immediately, even for lines that have already been received. */
   pause(): void {
     if (this.isPaused) return;
     this.isPaused = true;
@@ -273,7 +263,7 @@ export class LineInput {
 export class WholeLineStream extends Transform {
   readonly #buffer: LineBuffer;
 
-  /** `limit`: the most bytes of a line, without its newline. */
+  /** `maxLineBytes` excludes the newline. */
   constructor(maxLineBytes: number) {
     super();
     this.#buffer = new LineBuffer(lines => this.push(lines), maxLineBytes);

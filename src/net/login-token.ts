@@ -4,22 +4,21 @@ import type { Access } from '../state/access.ts';
 const CIPHER = 'aes-256-gcm';
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
-/** Passwords are padded to a multiple of this many bytes, so that a token does not tell how long its password is. */
+/** Passwords are padded, so that a token does not reveal their length. */
 const PADDING_BLOCK_BYTES = 64;
 
-/** What a client logs in with. */
 export interface Credentials {
   readonly user: string;
   readonly password: string;
 }
 
 /**
- * A text that a client can send in place of its user and password: the number of the login, and the password, encrypted
- * with a key that is derived from its hash. Every node has the hash, so every node accepts the token, and none has to
- * remember it. It ends with the password or the user, since the number of the login does.
+ * Creates a stateless auth token: the login id, and the password encrypted with a key derived from its hash. Every
+ * node has the hash, so every node can verify the token. Changing the password or deleting the user invalidates the
+ * login id, and with it the token.
  *
- * The hash alone is not enough to make a token, since the node checks the password in it. Otherwise everybody who may
- * make a backup could act as any user. Undefined when the login has ended.
+ * The hash alone cannot forge a token, because the node also verifies the password inside. Otherwise anyone with a
+ * backup could impersonate any user. Returns undefined if the login is no longer valid.
  */
 export function createToken(access: Access, login: number, password: string): string | undefined {
   const key = deriveTokenKey(access, login);
@@ -36,7 +35,7 @@ export function createToken(access: Access, login: number, password: string): st
   return `${login}.${encrypted.toString('base64url')}`;
 }
 
-/** The user and the password that a token stands for; undefined if it is not valid, or its login has ended. */
+/** Returns undefined if the token or its login is not valid. */
 export function decodeToken(access: Access, token: string): Credentials | undefined {
   const [, login = '', encoded = ''] = /^([1-9]\d{0,15})\.([\w-]+)$/.exec(token) ?? [];
   const user = access.nameOf(Number(login));
@@ -60,10 +59,10 @@ export function decodeToken(access: Access, token: string): Credentials | undefi
   return { user, password: padded.toString('utf8', 2, 2 + padded.readUInt16BE()) };
 }
 
-/** The key for the tokens of a login; undefined if it has ended, or its user has no password. */
+/** Returns undefined if the login is no longer valid, or its user has no password. */
 function deriveTokenKey(access: Access, login: number): Buffer | undefined {
   const user = access.user(access.nameOf(login) ?? '');
-  // A user also has the login of a certificate, which needs no token.
+  // A user has a second login id for certificates, which needs no token.
   if (user === undefined || user.login !== login || user.hash === '') return undefined;
   return createHmac('sha256', user.hash).update(`raftline token ${login}`).digest();
 }

@@ -5,56 +5,52 @@ import { type Failure, failure } from '../wire/errors.ts';
 import { boundedByHeap } from './heap.ts';
 import { PasswordCache } from './password-cache.ts';
 
-/** The cost of a new hash: 16 MiB, and about 0.2 s of a processor (the least that OWASP advises for scrypt). */
+/** 16 MiB and about 0.2 s of CPU time per hash, the minimum that OWASP recommends for scrypt. */
 const SCRYPT_COST = 'ln=14,r=8,p=5';
 const HASH_BYTES = 32;
 const SALT_BYTES = 16;
 
-/** Milliseconds until the next attempt after a wrong password. The wait doubles with each further wrong password. */
+/** The delay after a wrong password. It doubles with each further failure. */
 const INITIAL_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 1_000;
-/** Milliseconds before a refusal that needed no hash is sent. It slows down clients that flood a node with logins. */
+/** Delays rejections that needed no hash, to slow down login floods. */
 const REJECTION_DELAY_MS = 200;
-/** Milliseconds after which wrong passwords are forgotten, and the number of users and addresses to remember. */
 const FAILURE_RETENTION_MS = 600_000;
 const MAX_TRACKED_ENTRIES = 10_000;
-/** Wrong passwords of one user from one address after which the node prints a warning. */
+/** Counted per user and address. */
 const FAILURES_BEFORE_WARNING = 20;
-/** The most waiting attempts: from one address, and from all addresses. */
 const MAX_WAITING_PER_ADDRESS = 32;
 const MAX_WAITING_ATTEMPTS = 1_024;
-/** The memory of an attempt that shares a pending check, and of all such attempts. It outlasts their connections. */
+/** Bounds the attempts that share a pending check, since their memory outlives their connections. */
 const JOINED_ATTEMPT_BYTES = 8_192;
 const MAX_JOINED_BYTES = 268_435_456;
 
-/** An attempt to log in. */
 interface LoginAttempt {
-  /** The address and the user, which are slowed down together after a wrong password. */
+  /** The address and the user name. Backoff applies per source. */
   readonly source: string;
   readonly password: string;
   readonly hash: string;
-  /** Whether the password is in the cache by now, which saves the hash. */
+  /** Whether the password has been cached in the meantime, which saves the hash. */
   readonly isCached: () => boolean;
-  /** Undefined: the password could not be checked, for example because there was too little memory. */
+  /** Receives undefined if the password could not be checked, for example for lack of memory. */
   readonly done: (isCorrect: boolean | undefined) => void;
 }
 
-/** The wrong passwords of one user from one address. */
 interface FailedLogins {
   readonly count: number;
   readonly lastFailedAt: number;
 }
 
-const BAD_CREDENTIALS = failure('UNAUTHENTICATED', 'the name of the user or the password is wrong');
-const BUSY = failure('BUSY', 'the node has too many passwords to check; try again later');
+const BAD_CREDENTIALS = failure('UNAUTHENTICATED', 'invalid user name or password');
+const BUSY = failure('BUSY', 'too many pending password checks; try again later');
 
 /**
- * Checks passwords. A hash is slow on purpose, so it is computed outside the main thread. Only one is computed at a
- * time, because the same few threads sync the log to disk.
+ * Verifies passwords. Hashing is deliberately slow, so it runs on the thread pool, and only one hash at a time,
+ * because the same few threads sync the log.
  *
- * Addresses take turns. After a wrong password, the next attempt of this user from this address has to wait. Right
- * passwords are cached as fingerprints, with a key that only this process has. So a thousand clients of one user can
- * connect at once. While somebody guesses, the `PasswordCache` sends right passwords through the queue, too.
+ * Addresses are served round-robin, with backoff per user and address after a wrong password. Correct passwords are
+ * cached as HMACs under a per-process key, so a thousand clients of one user can connect at once. During a guessing
+ * attack, `PasswordCache` sends correct passwords through the queue as well.
  */
 export class PasswordVerifier {
   readonly #access: () => Access | undefined;
@@ -62,13 +58,13 @@ export class PasswordVerifier {
   /** Used for users who do not exist or have no password, so that their check takes the same time. */
   readonly #dummyHash = `$scrypt$${SCRYPT_COST}$${randomBytes(SALT_BYTES).toString('base64')}$`;
   readonly #cache = new PasswordCache();
-  /** Waiting attempts by address. The address whose turn is next comes first. */
+  /** Queued attempts by address, in round-robin order. */
   readonly #waiting = new Map<string, LoginAttempt[]>();
   #waitingCount = 0;
   #joinedCount = 0;
   /**
-   * Checks by address, user and password: the pending ones, and `false` for the latest wrong ones. So a program that
-   * keeps sending an old password costs one hash, not one for each attempt.
+   * Pending checks by address, user and password, and `false` for recent failures. A client that keeps retrying an
+   * old password thus costs one hash, not one per attempt.
    */
   readonly #checks = new Map<string, Promise<boolean | undefined> | false>();
   readonly #failedLogins = new Map<string, FailedLogins>();
@@ -76,14 +72,13 @@ export class PasswordVerifier {
   #timer: NodeJS.Timeout | undefined;
   #hashQueue: Promise<unknown> = Promise.resolve();
 
-  /** `access`: the users, as this node knows them now. */
   constructor(access: () => Access | undefined) {
     this.#access = access;
   }
 
   /**
-   * Resolves with the login of a user, or with a failure. The failure does not reveal whether the user exists.
-   * `isTrusted`: the password is no guess, since it comes from a token or was just accepted on the same connection.
+   * Resolves with the user's login id, or with a failure that does not reveal whether the user exists. `isTrusted`:
+   * the password cannot be a guess, because it comes from a token or was just accepted on this connection.
    */
   async logIn(
     name: string,
@@ -119,7 +114,8 @@ export class PasswordVerifier {
     const existing = this.#checks.get(id);
     if (existing === false) return delayIfRejected(false);
     const attempts = this.#waiting.get(address) ?? [];
-    // A full queue also rejects a password that is pending. Otherwise a guess that escapes BUSY would be a hit.
+    // A full queue also rejects a password that is already being checked. Otherwise, not getting BUSY would confirm a
+    // guess.
     if (attempts.length >= MAX_WAITING_PER_ADDRESS) return delayIfRejected(undefined);
     if (this.#waitingCount >= MAX_WAITING_ATTEMPTS && !this.#evictFromLongestQueue(attempts.length))
       return delayIfRejected(undefined);
@@ -150,9 +146,8 @@ export class PasswordVerifier {
   }
 
   /**
-   * Refuses the last attempt of the address with the most waiting attempts, so that a few busy addresses cannot keep
-   * out all others. `own`: the waiting attempts of the address that needs room. False if no address has more than that
-   * address would have with its new attempt.
+   * Rejects the newest attempt in the longest queue, so that a few busy addresses cannot starve the rest. Returns
+   * false if the caller's own queue would be at least as long with its new attempt.
    */
   #evictFromLongestQueue(ownQueueLength: number): boolean {
     let longest: LoginAttempt[] = [];
@@ -173,13 +168,13 @@ export class PasswordVerifier {
     const { password, hash, source, isCached, done } = next;
     const isCorrect = await (isCached() || verifyPassword(password, hash).catch(() => undefined));
     this.#isChecking = false;
-    // A right password does not reset the wait: it may come from another client at the address of a guesser.
+    // Success does not reset the backoff: it may come from another client at the attacker's address.
     if (isCorrect === false) this.#recordFailure(source);
     done(isCorrect);
     void this.#checkNext();
   }
 
-  /** Removes the next attempt that need not wait, from the address whose turn it is. If there is none, sets a timer. */
+  /** Dequeues the next attempt that is not backing off. If there is none, sets a timer. */
   #takeNextAttempt(): LoginAttempt | undefined {
     const now = performance.now();
     let soonest = Number.POSITIVE_INFINITY;
@@ -209,7 +204,7 @@ export class PasswordVerifier {
   #recordFailure(source: string): void {
     const now = performance.now();
     const previous = this.#failedLogins.get(source);
-    // Deleted first, so that it moves to the end of the map. The oldest come first there.
+    // Deleted first, to keep the map in LRU order.
     this.#failedLogins.delete(source);
     const count = (previous?.count ?? 0) + 1;
     this.#failedLogins.set(source, { count, lastFailedAt: now });
@@ -225,7 +220,7 @@ export class PasswordVerifier {
     }
   }
 
-  /** Resolves with the hash of a new password. These hashes, too, are computed one at a time. */
+  /** Hashes a new password. These hashes are also computed one at a time. */
   hash(password: string): Promise<string> {
     const hash = this.#hashQueue.then(() => hashPassword(password));
     this.#hashQueue = hash.catch(() => {});
@@ -233,17 +228,14 @@ export class PasswordVerifier {
   }
 }
 
-/** The hash of a password, with a salt of its own. */
+/** Returns a salted scrypt hash in the PHC string format. */
 export async function hashPassword(password: string): Promise<string> {
   const salt = randomBytes(SALT_BYTES).toString('base64').replaceAll('=', '');
   const derived = await deriveKey(password, SCRYPT_COST, salt);
   return `$scrypt$${SCRYPT_COST}$${salt}$${derived.toString('base64').replaceAll('=', '')}`;
 }
 
-/**
- * IPv6 addresses with the same first 64 bits usually belong to one customer of a provider, so they count as one
- * address.
- */
+/** An IPv6 /64 usually belongs to one subscriber, so it counts as one address. */
 function networkOf(address: string): string {
   if (!address.includes(':') || address.includes('.')) return address;
   const [start = [], end] = address.split('::').map(part => part.split(':'));
@@ -251,9 +243,8 @@ function networkOf(address: string): string {
   return [...start, ...Array<string>(Math.max(0, missing)).fill('0'), ...(end ?? [])].slice(0, 4).join(':');
 }
 
-/** Resolves with the same result, but delays a refusal. */
-async function delayIfRejected<T>(existing: T | Promise<T>): Promise<T> {
-  const isCorrect = await existing;
+async function delayIfRejected<T>(result: T | Promise<T>): Promise<T> {
+  const isCorrect = await result;
   if (isCorrect !== true) await new Promise(resolve => setTimeout(resolve, REJECTION_DELAY_MS).unref());
   return isCorrect;
 }

@@ -3,7 +3,7 @@ import type { Log } from '../ports/events.ts';
 import type { Address } from '../wire/address.ts';
 import { LISTEN_BACKLOG } from './client-limits.ts';
 
-/** Opens a port, and resolves with its number, which the system chooses where the address says 0. */
+/** Resolves with the bound port, which the OS chooses if `port` is 0. */
 export function openPort(server: Server, { host, port }: Address, log: Log): Promise<number> {
   return new Promise((resolve, reject) => {
     server.once('error', reject);

@@ -6,11 +6,11 @@ export interface Recipient {
   disconnectSlowClient(): void;
 }
 
-/** A client counts as reading each time it has taken this many characters, or all. */
-const MIN_PROGRESS = 65_536;
+/** A client makes progress when it reads this many characters, or everything. */
+const MIN_PROGRESS_CHARS = 65_536;
 /**
- * A client is stalled after this many sweeps without progress, which take two seconds. They are counted, not timed, so
- * that a pause of this process is not blamed on its clients.
+ * Two seconds without progress. Sweeps are counted rather than timed, so that a pause of this process is not blamed
+ * on its clients.
  */
 const STALL_SWEEPS = 40;
 
@@ -23,8 +23,8 @@ interface Unread {
 }
 
 /**
- * The unread replies of all connections of a server. When they take too much memory, the client that has made no
- * progress for the longest time is cut off.
+ * The unread replies of all connections. When they exceed the limit, the client that has been stalled the longest is
+ * disconnected.
  */
 export class ReplyBacklog {
   readonly maxBytes: number;
@@ -50,11 +50,11 @@ export class ReplyBacklog {
       unread.read += Math.max(0, unread.size - size);
       unread.size = size;
     }
-    if (unread === undefined || size === 0 || unread.read >= MIN_PROGRESS) {
+    if (unread === undefined || size === 0 || unread.read >= MIN_PROGRESS_CHARS) {
       this.#unreadByClient.delete(recipient);
       if (size > 0) this.#unreadByClient.set(recipient, { size, since: this.#sweeps, read: 0 });
     }
-    // The loop would be slow at each call: to find its first item, a `Map` walks over all items deleted before it.
+    // Avoid the loop where possible: to find its first entry, a `Map` scans past all deleted ones.
     if (this.#total <= this.maxBytes) return;
     for (const [slowest] of this.#unreadByClient) {
       if (this.#total <= this.maxBytes) return;
@@ -68,7 +68,6 @@ export class ReplyBacklog {
     return this.#sweeps - (this.#unreadByClient.get(recipient)?.since ?? this.#sweeps) >= STALL_SWEEPS;
   }
 
-  /** Called regularly. */
   sweep(): void {
     this.#sweeps += 1;
   }
@@ -76,38 +75,31 @@ export class ReplyBacklog {
 
 /** Backpressure: a connection is not read while its client has this many characters unread. */
 const MAX_UNSENT_CHARS = 1_048_576;
-/**
- * A connection is not read any further in a turn of the event loop that has produced this many characters for it, so
- * that other clients get their turn.
- */
+/** For fairness, a connection is not read further in an event-loop iteration that produced this much output for it. */
 const MAX_CHARS_PER_TICK = 65_536;
-/**
- * Replies of this many characters are written before the end of the turn, so that the client can already process them.
- */
+/** Output of this size is written before the iteration ends, so that the client can start processing it. */
 const FLUSH_THRESHOLD_CHARS = 16_384;
-/** The most characters of a long line that are written in one turn. */
 const LONG_LINE_CHARS_PER_TICK = 524_288;
-/** The size of the first piece of a turn, over all clients. It is smaller, since every client waits until then. */
+/** The threshold for the first write of an iteration is lower, since every client is idle until then. */
 const FIRST_FLUSH_THRESHOLD_CHARS = 8_192;
 
-/** Decides for all connections of a server when replies are written before the end of the turn. */
+/** Decides, across all connections, when replies are written before the event-loop iteration ends. */
 export class FlushThreshold {
   #size = FIRST_FLUSH_THRESHOLD_CHARS;
 
-  /** Whether waiting replies of this many characters should be written now. */
   shouldFlush(size: number): boolean {
     if (size < this.#size) return false;
     this.#size = FLUSH_THRESHOLD_CHARS;
     return true;
   }
 
-  /** Called at the end of a turn. */
+  /** Called at the end of each iteration. */
   reset(): void {
     this.#size = FIRST_FLUSH_THRESHOLD_CHARS;
   }
 }
 
-/** Writes the replies to one client. All replies of one turn of the event loop leave in a few writes. */
+/** Batches one client's replies into a few socket writes per event-loop iteration. */
 export class ReplyWriter {
   readonly #socket: Socket;
   readonly #recipient: Recipient;
@@ -118,7 +110,7 @@ export class ReplyWriter {
   /** Characters that were written and that the client has not read. */
   #unsentChars = 0;
   #charsThisTick = 0;
-  /** The parts of a long line that have not been written, the next one last, and the replies behind that line. */
+  /** The unwritten parts of a long line, in reverse order, and the replies queued behind it. */
   #longLineParts: string[] = [];
   #afterLongLine = '';
 
@@ -139,24 +131,22 @@ export class ReplyWriter {
     return this.isInLongLine || this.#buffered.length + this.#unsentChars >= MAX_UNSENT_CHARS;
   }
 
-  /** True while a part of a long line waits until the client has read the parts before it. */
+  /** True while parts of a long line are waiting for the client to read. */
   get isInLongLine(): boolean {
     return this.#longLineParts.length > 0;
   }
 
-  /** How many parts of a long line wait. */
   get waitingParts(): number {
     return this.#longLineParts.length;
   }
 
-  /** True when everything has been written. */
   get isFlushed(): boolean {
     return this.#buffered === '' && !this.isInLongLine;
   }
 
   /**
-   * Adds a long line as parts, which other clients may share. Each part is written when the client has read enough of
-   * the earlier ones. So the line takes little memory, and no turn takes long.
+   * Adds a long line as parts, which other clients may share. Parts are written only as fast as the client reads, so
+   * the line needs little memory and never blocks the event loop.
    */
   addLongLine(parts: readonly string[]): boolean {
     if (this.isInLongLine) return this.add(parts.join(''));
@@ -166,9 +156,7 @@ export class ReplyWriter {
     return isFirst;
   }
 
-  /**
-   * Adds a line. True if it is the first of this turn: then the caller must arrange a `flush` at the end of the turn.
-   */
+  /** Returns true for the first line of this iteration, in which case the caller must schedule a `flush`. */
   add(line: string): boolean {
     const isFirst = this.#charsThisTick === 0;
     if (this.isInLongLine) {
@@ -184,7 +172,7 @@ export class ReplyWriter {
     return isFirst;
   }
 
-  /** Writes the replies at the end of a turn. True if `flush` must be called again in the next turn. */
+  /** Returns true if `flush` must be called again in the next iteration. */
   flush(): boolean {
     this.#charsThisTick = 0;
     this.#flushThreshold.reset();
@@ -193,8 +181,7 @@ export class ReplyWriter {
   }
 
   /**
-   * Writes some parts of a long line, and the replies behind it after the last part. True if more can be written in the
-   * next turn.
+   * Writes some parts, and after the last one the replies behind it. Returns true if it can continue without a drain.
    */
   #writeLongLine(): boolean {
     for (let size = 0; this.isInLongLine; ) {
@@ -220,7 +207,6 @@ export class ReplyWriter {
     this.updateBacklog();
   }
 
-  /** Updates how much the client has not read. */
   updateBacklog(): void {
     this.#unsentChars = this.#socket.writableLength;
     this.#backlog.setUnread(this.#recipient, this.#unsentChars);

@@ -3,7 +3,7 @@ import { timingSafeEqual } from 'node:crypto';
 /** The most entries of each table below. */
 const MAX_ENTRIES = 10_000;
 
-/** How many new wrong passwords may be compared at once, and after how many milliseconds one more may. */
+/** The rate limit for distinct wrong passwords. */
 interface GuessRate {
   readonly burst: number;
   readonly intervalMs: number;
@@ -31,20 +31,19 @@ export class PasswordCache {
   readonly #perAddress = new LeakyBuckets(RATE_PER_ADDRESS);
   readonly #perUser = new LeakyBuckets(RATE_PER_USER);
 
-  /** Records a verified password. */
   add(login: number, fingerprint: Buffer, address: string): void {
     if (this.#fingerprints.size >= MAX_ENTRIES) this.#fingerprints.clear();
     this.#fingerprints.set(login, fingerprint);
     addBounded(this.#knownSources, `${login} ${address}`);
   }
 
-  /** Whether this is the verified password. The caller must limit how often a client can make it ask. */
+  /** The caller must rate-limit this check. */
   has(login: number, fingerprint: Buffer): boolean {
     const known = this.#fingerprints.get(login);
     return known !== undefined && timingSafeEqual(known, fingerprint);
   }
 
-  /** Like `has`, but false for every password while too many wrong ones have come. `now`: monotonic milliseconds. */
+  /** Like `has`, but always false while the rate limit is exceeded. `now` is in monotonic milliseconds. */
   lookUp(login: number, fingerprint: Buffer, address: string, now: number): boolean {
     if (!this.#fingerprints.has(login)) return false;
     const source = `${login} ${address}`;

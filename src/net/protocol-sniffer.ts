@@ -10,10 +10,9 @@ const HTTP2_PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 
 const TLS_REQUIRED = failure(
   'TLS_REQUIRED',
-  'this node speaks TLS: write raftlines:// before its address, or use openssl s_client -quiet, or ncat --ssl',
+  'this node requires TLS: prefix its address with raftlines://, or use openssl s_client -quiet or ncat --ssl',
 );
 
-/** The protocol of a connection. */
 export type Protocol = 'lines' | 'http2';
 
 /** The protocols that a new connection may use. */
@@ -26,7 +25,7 @@ export interface ProtocolOptions {
   readonly overflowConnections: OverflowConnections;
 }
 
-/** A new connection. Its first bytes show whether it uses TLS and which protocol it speaks. */
+/** Detects from the first bytes of a connection whether it uses TLS, and which protocol it speaks. */
 export class ProtocolSniffer {
   readonly socket: Socket;
   readonly #options: ProtocolOptions;
@@ -35,10 +34,7 @@ export class ProtocolSniffer {
   #firstByteAt: number | undefined;
   readonly #now: () => number;
 
-  /**
-   * `ready` is called once, when the protocol is known and the TLS handshake is done. Its socket still has all bytes of
-   * the client.
-   */
+  /** `onReady` is called once, after any TLS handshake. The sniffed bytes can still be read from its socket. */
   constructor(
     socket: Socket,
     now: () => number,
@@ -54,15 +50,11 @@ export class ProtocolSniffer {
     socket.once('end', this.#onEnd);
   }
 
-  /** The time of the first byte; undefined before it. */
   get firstByteAt(): number | undefined {
     return this.#firstByteAt;
   }
 
-  /**
-   * Clients of HTTP/2 and TLS send their first bytes at once. So a client that has sent nothing gets the refusal as a
-   * line.
-   */
+  /** HTTP/2 and TLS clients send their first bytes immediately, so a silent client is rejected with a JSON line. */
   rejectOverLimit(): void {
     this.#reject(this.#options.overflowConnections.rejection);
   }
@@ -72,10 +64,9 @@ export class ProtocolSniffer {
     else if (this.socket.writable) this.socket.end(this.#formatRejection(reason));
   }
 
-  /** A refusal in the protocol of the port. */
   #formatRejection(reason: Failure): string {
     if (this.#options.alpn === 'h2') return `${encodeReply(null, failed(reason))}\n`;
-    const message = reason === TLS_REQUIRED ? 'this port speaks TLS: ask for https://' : reason.message;
+    const message = reason === TLS_REQUIRED ? 'this port requires TLS: use https://' : reason.message;
     const headers = 'connection: close\r\ncontent-type: text/plain; charset=utf-8';
     return `HTTP/1.1 400 Bad Request\r\n${headers}\r\n\r\n${reason.code}: ${message}\n`;
   }

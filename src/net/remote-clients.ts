@@ -47,7 +47,7 @@ function rejectRemote(service: Service, request: Request, responder: Responder):
 function remoteClientRejection(stage: number): Failure {
   const reason = 'without access control, this node serves only clients on its own machine';
   const accessHint =
-    'there, make a user who may do everything (raftline user set NAME --all) and turn it on (raftline access on), or ';
+    'on that machine, create an administrator (raftline user set NAME --all) and enable access control (raftline access on), or ';
   const hint = `${stage < OPS.access.stage ? '' : accessHint}start the node with --insecure`;
   return failure('UNAUTHENTICATED', `${reason}: ${hint}`);
 }

@@ -1,14 +1,14 @@
 /*
  * Backpressure for large replies. A request reserves the estimated size of its reply before it is executed, and releases
  * it when the reply has left for the client. While its connection or the node has too much reserved, it waits. So replies
- * are built only as fast as clients read them. Estimates can be wrong: the hard limit for unread replies is the `Backlog`.
+ * are built only as fast as clients read them. Estimates can be wrong: the hard limit for unread replies is the `ReplyBacklog`.
  */
 import type { Socket } from 'node:net';
 import type { Recipient, ReplyBacklog } from './output.ts';
 
 /** Smaller replies need no reservation. The limits for pending requests bound them. */
 export const LARGE_REPLY_BYTES = 4_096;
-/** The requests of a connection wait while it has reserved this many bytes, unless the budget of the node is small. */
+/** The cap per connection. It is lower if the node's budget is small. */
 const MAX_CONNECTION_BYTES = 4_194_304;
 /** Replies up to this size can use the headroom, so that a slow reader of a huge reply does not block them. */
 const MAX_ORDINARY_REPLY_BYTES = 4_194_304;
@@ -32,7 +32,7 @@ export class ReplyBudget {
   #tookNewest = false;
   #isScheduled = false;
 
-  /** Half of the backlog is left for pushes, small replies and errors of estimates. */
+  /** Half of the backlog is left for notifications, small replies and underestimates. */
   constructor(backlog: ReplyBacklog) {
     this.#backlog = backlog;
     this.#maxBytes = backlog.maxBytes / 2;
@@ -64,7 +64,7 @@ export class ReplyBudget {
     this.#schedule();
   }
 
-  /** While requests wait, disconnects the clients that hold reservations and do not read. Called regularly. */
+  /** While requests are waiting, disconnects stalled clients that hold reservations. */
   sweep(): void {
     if (this.#waiting.length === 0 || this.#reserved < this.#maxBytes) return;
     for (const { recipient } of this.#holders)
@@ -80,11 +80,11 @@ export class ReplyBudget {
   }
 
   /**
-   * The oldest and the newest connection take turns. So nobody waits for ever, and a client need not wait until a
-   * thousand earlier ones have each been found not to read.
+   * Alternates between the oldest and the newest connection. No request starves, and a new client need not wait until
+   * a thousand stalled ones have each timed out.
    */
   readonly #startWaiting = (): void => {
-    // A connection that comes back during the loop waits for the next one, so that the event loop goes on.
+    // A connection rejoins only after this loop, so that the loop cannot block the event loop.
     const requeued: ReplyQueue[] = [];
     const fits = (queue: ReplyQueue) => this.#admits(queue.nextBytes);
     while (this.#admits(0)) {
@@ -133,7 +133,7 @@ export class ReplyQueue {
     return next?.bytes ?? 0;
   }
 
-  /** Calls `start` when there is room for the reply, perhaps at once, unless the connection closes first. */
+  /** Calls `start` once the bytes are reserved, possibly synchronously, unless the connection closes first. */
   reserve(bytes: number, start: (release: Release) => void): Release {
     const release = () => this.#release(reservation);
     const reservation = { bytes, start: () => start(release) };
@@ -147,7 +147,6 @@ export class ReplyQueue {
     return release;
   }
 
-  /** The budget has room for the next request. */
   startNext(): void {
     const [next] = this.#waiting;
     if (next === undefined) return;
@@ -155,7 +154,7 @@ export class ReplyQueue {
     this.#grant(next);
   }
 
-  /** This connection has had its turn, and asks for another if it needs one. */
+  /** Re-enters the budget's queue if more reservations are waiting. */
   rejoin(): void {
     this.#isEnqueued = false;
     this.#enqueue();

@@ -2,31 +2,28 @@ import { type Access, limitReached } from '../state/access.ts';
 import type { Failure } from '../wire/errors.ts';
 import { OPS, type OpName, type Request } from '../wire/ops.ts';
 
-/** The longest time, in milliseconds, that a refused client is told to wait. */
 const MAX_RETRY_AFTER_MS = 1_000;
-/** The most users whose rate is remembered. */
 const MAX_TRACKED_USERS = 10_000;
 
 /**
- * Whether a request counts. Questions about the node itself do not, since clients ask them before each request that
- * matters. Neither does what keeps a lease or ends a watch: a busy program must not lose its locks.
+ * Node-local requests are exempt, since clients send them before their real requests. So are `renew` and `unwatch`: a
+ * busy application must not lose its locks.
  */
 function isRateLimited(op: OpName): boolean {
   return OPS[op].kind !== 'node' && op !== 'renew' && op !== 'unwatch';
 }
 
 interface TokenBucket {
-  /** How many requests may come at once. It grows by the limit in each second, up to the limit. */
+  /** Refilled at the rate limit, up to one second's worth. */
   tokens: number;
-  /** When `left` was computed. */
   refilledAt: number;
-  /** When the last refused client should come back. */
+  /** The retry time given to the most recently rejected request. */
   nextRetryAt: number;
 }
 
 /**
- * Limits the requests a second of each user at this node. Each refused client is told a later time to come back, so
- * that a thousand refused requests do not all come back at once.
+ * Limits each user's requests per second at this node. Rejected requests get staggered retry times, to avoid a
+ * thundering herd.
  */
 export class RateLimiter {
   readonly #buckets = new Map<number, TokenBucket>();

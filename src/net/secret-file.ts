@@ -12,7 +12,7 @@ import { decodeTextFile } from '../wire/text-file.ts';
 
 /** A shorter secret could be guessed from a recorded handshake. */
 const MIN_SECRET_CHARS = 16;
-/** Tells a generated password from a ruler such as `#---------------`. */
+/** Distinguishes a generated password from a separator such as `#---------------`. */
 const MIN_DISTINCT_CHARS = 6;
 /** About half of all random bytes are invalid UTF-8 or control characters. Text in Latin-1 has far fewer. */
 const MIN_UNPRINTABLE_RATIO = 0.25;
@@ -36,7 +36,7 @@ export function parseSecretFile({ name, content }: NamedFile): readonly string[]
   for (const [index, line] of lines.entries()) {
     if (line === '' || line.startsWith('#')) continue;
     const position = `${name}, line ${index + 1},`;
-    // Everybody knows the first line of a PEM file.
+    // A PEM header is the same in every file, so it is not a secret.
     if (line.startsWith('-----'))
       rejectRequest('BAD_REQUEST', `${position} belongs to a key or a certificate: ${HINT}`);
     if (line.length < MIN_SECRET_CHARS) rejectRequest('BAD_REQUEST', `${position} is too short: ${HINT}`);

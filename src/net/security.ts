@@ -9,24 +9,23 @@ import { CredentialFiles } from './credential-files.ts';
 import { parseSecretFile } from './secret-file.ts';
 import { certifiedNamesOf, Tls, type TlsOptions } from './tls.ts';
 
-/** How nodes prove who they are, and how connections are protected. */
 export interface SecurityOptions {
   readonly tls?: TlsOptions;
-  /** The file of a secret that all nodes share. It proves who they are on connections without TLS. */
+  /** The cluster secret, which authenticates peers on plaintext connections. */
   readonly secretFile?: string;
-  /** Neither clients nor nodes have to prove who they are. */
+  /** Disables the authentication requirement for both clients and peers. */
   readonly isInsecure?: boolean;
 }
 
-/** The certificates and the secret of a node. Every port and every connection to another node uses the same. */
+/** A node's certificates and cluster secret, shared by all its ports and peer connections. */
 export class Security {
   readonly id: string;
   readonly tls: Tls | undefined;
   readonly secret: ClusterSecret | undefined;
-  /** Whether nodes without a proof are accepted, too. */
+  /** Whether unauthenticated peers are accepted as well. */
   readonly isInsecure: boolean;
 
-  /** `id`: the id of the node, which its certificate must name. Throws BAD_REQUEST if a file cannot be used. */
+  /** The certificate must name the node `id`. Throws BAD_REQUEST if a file is invalid. */
   constructor(id: string, { tls, secretFile, isInsecure = false }: SecurityOptions = {}) {
     this.id = id;
     this.tls = tls && new Tls(tls, id);
@@ -34,26 +33,24 @@ export class Security {
     this.isInsecure = isInsecure;
   }
 
-  /** Whether every other node has to prove who it is. */
   get authenticatesPeers(): boolean {
     const hasCertificates = this.tls !== undefined && !this.tls.isOptional;
     return hasCertificates || (this.secret !== undefined && !this.isInsecure);
   }
 
-  /** Whether every connection must use TLS. Certificates then prove who the nodes are. */
+  /** Whether TLS is mandatory, in which case certificates authenticate the peers. */
   get isEncrypted(): boolean {
     return this.tls !== undefined && !this.tls.isOptional;
   }
 
-  /** What an operator has to do about the certificates or the secret; undefined if nothing. */
+  /** A warning about the certificates or the secret that needs an operator's attention. */
   get notice(): string | undefined {
     return [this.tls?.notice, this.secret?.notice].filter(Boolean).join('; ') || undefined;
   }
 
-  /** Who is at the other end: its address, and the name in its certificate. */
   identityOf(socket: Socket): Identity {
     const { remoteAddress: address = '' } = socket;
-    // The local address takes a system call, and most clients on this machine do not need it.
+    // `localAddress` costs a system call, which loopback clients avoid.
     const isRemote = !isLoopback(address) && address !== socket.localAddress;
     if (this.tls === undefined) return { address, isRemote };
     const { nodes: [node] = [], user } = certifiedNamesOf(socket) ?? {};
@@ -67,18 +64,18 @@ export class Security {
   }
 }
 
-/** The default: all connections are without TLS, and nodes need no proof. */
+/** The default: plaintext connections and unauthenticated peers. */
 export const NO_SECURITY = new Security('');
 
-/** A statement as JSON, and the proof that its author knows the secret of the cluster. */
+/** A JSON statement and its HMAC under the cluster secret. */
 export interface SignedStatement {
   readonly statement: string;
   readonly mac: string;
 }
 
 /**
- * The secret that the nodes of a cluster share. Its file may have several lines: the first is used to sign, and
- * signatures with any of them are accepted. So a secret can be replaced while the nodes run.
+ * The secret that all nodes share. Its file may have several lines: the first signs, and all of them verify, which
+ * allows rotation without downtime.
  */
 class ClusterSecret {
   readonly #files: CredentialFiles;
@@ -123,21 +120,20 @@ function computeMac(secret: string, statement: string): Buffer {
   return createHmac('sha256', secret).update(`raftline peer ${statement}`).digest();
 }
 
-/** A random text that is used in one handshake only. */
 function nonce(): string {
   return randomBytes(24).toString('base64url');
 }
 
 /**
- * The handshake as the node that connects sees it. With a secret it has two rounds:
+ * The dialling side of the peer handshake. With a cluster secret, it is a mutual challenge-response:
  *
  *     → the handshake, with a nonce
  *     ← a challenge: the nonce of the other node
  *     → the handshake with both nonces, signed
  *     ← the welcome with the nonce of this node, signed
  *
- * Each node signs a text with a new nonce of the other node, so a recorded signature is useless. A statement of one
- * side is never valid as a statement of the other side.
+ * Each side signs the other's fresh nonce, which prevents replay. A statement from one side is never valid for the
+ * other, which prevents reflection.
  */
 export class HandshakeInitiator {
   readonly #handshake: Readonly<Record<string, unknown>>;
@@ -146,21 +142,20 @@ export class HandshakeInitiator {
   readonly #nonce = nonce();
   #hasSigned = false;
 
-  /** `isEncrypted`: the nodes have shown each other certificates, and need no secret. */
+  /** On an encrypted connection, certificates have already authenticated both sides. */
   constructor(handshake: object, { secret, isInsecure }: Security, isEncrypted: boolean) {
     this.#handshake = { ...handshake };
     this.#secret = isEncrypted ? undefined : secret;
     this.#isOptional = isInsecure;
   }
 
-  /** The first message of the handshake. */
   get firstMessage(): Readonly<Record<string, unknown>> {
     return this.#secret === undefined ? this.#handshake : { ...this.#handshake, nonce: this.#nonce };
   }
 
   /**
-   * The next message of the handshake, after an answer that is no refusal; undefined when the handshake is done. Throws
-   * if the other node does not prove that it belongs to the cluster.
+   * Takes a successful reply, and returns the next message, or undefined when the handshake is complete. Throws if
+   * the peer fails to authenticate.
    */
   nextMessage(reply: Readonly<Record<string, unknown>>): object | undefined {
     const secret = this.#secret;
@@ -174,12 +169,12 @@ export class HandshakeInitiator {
     const isAuthenticated = welcome?.op === 'welcome' && welcome.nonce === this.#nonce;
     if (isAuthenticated || (this.#isOptional && !this.#hasSigned)) return undefined;
     const hint = 'start it with the same --secret-file, or this node also with --insecure until it has one';
-    throw new Error(`it does not prove that it belongs to the cluster: ${hint}`);
+    throw new Error(`it did not authenticate as a member of the cluster: ${hint}`);
   }
 
   /**
-   * The error of a refusal. A stranger must not make this node believe that it was removed: with a secret, `removed`
-   * counts only if a node of the cluster has signed it.
+   * An attacker must not be able to convince this node that it was removed. With a cluster secret, `removed` counts
+   * only if it is signed.
    */
   verifyRejection(error: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
     const secret = this.#secret;
@@ -190,48 +185,46 @@ export class HandshakeInitiator {
   }
 }
 
-/** An accepted connection of another node, as its server sees it. */
+/** An inbound peer connection. */
 export interface PeerConnection {
-  /** True if the other node speaks lines, but this node speaks gRPC to other nodes, and so could not answer. */
+  /** True if the peer uses the line transport while this node uses gRPC, and so could not reply. */
   readonly hasWrongTransport?: boolean;
-  /** The socket. Its certificate, if there is one, names the other node. */
+  /** Its certificate, if any, names the peer. */
   readonly socket?: Socket | undefined;
   destroy(): void;
-  /** Sends an answer over the same connection; false if the transport or the message does not allow this. */
+  /** Replies on the same connection. Returns false if the transport or the message type does not allow that. */
   sendReply?(frame: Frame): boolean;
 }
 
 /** Handles the messages of an accepted connection. */
 export interface PeerSession {
-  /** One line of a frame. `bytes`: the same line with its newline, if it is long and has only ASCII. */
+  /** One line of a frame. `bytes` is the raw line with its newline, passed only for long ASCII lines. */
   receiveLine(text: string, bytes?: Buffer): void;
   receive(frame: Frame): void;
   onClosed(): void;
 }
 
-/** The answer to the handshake of another node. */
 export interface HandshakeResult {
   readonly outcome: Outcome;
-  /** Handles the messages of the other node, once it is accepted. */
+  /** Set once the peer is accepted. */
   readonly session?: PeerSession;
   /** Set if the handshake is not finished: the next line belongs to it, too. */
   readonly isUnfinished?: true;
-  /** Set if the other node will send requests like a client: its id, which it has proved. */
+  /** The authenticated id of a node that will send requests like a client. */
   readonly clientNode?: string;
 }
 
-/** Accepts or refuses the connections of other nodes. */
 export interface PeerAcceptor {
   accept(handshake: Readonly<Record<string, unknown>>, connection: PeerConnection): HandshakeResult;
 }
 
-/** The nonce that a caller has to sign, and the id that it gave. */
+/** The nonce that a caller must sign, and the id that it claimed. */
 interface Challenge {
   readonly nonce: string;
   readonly caller: string;
 }
 
-/** Accepts other nodes only after they have proved who they are, unless the node is configured without proofs. */
+/** Authenticates peers by certificate or cluster secret, if configured, before passing them to the acceptor. */
 export class PeerAuthenticator implements PeerAcceptor {
   readonly #acceptor: PeerAcceptor;
   readonly #security: Security;
@@ -269,7 +262,6 @@ export class PeerAuthenticator implements PeerAcceptor {
     );
   }
 
-  /** The caller has signed its handshake. */
   #verifySignedHandshake(
     secret: ClusterSecret,
     signed: Readonly<Record<string, unknown>>,
@@ -279,7 +271,7 @@ export class PeerAuthenticator implements PeerAcceptor {
     const { nonce: challenge, caller = 'the caller' } = this.#challenges.get(connection) ?? {};
     this.#challenges.delete(connection);
     const handshake = secret.verify(signed);
-    // Neither node knows which of the two has the wrong secret. Both say the same, so that status says it once.
+    // Neither node knows whose secret is wrong. Both use the same message, so that `status` shows it once.
     if (handshake === undefined) {
       const nodes = [id, caller].sort().join(' and ');
       return unauthenticated(`${nodes} have different secrets: start both with the same --secret-file`);
@@ -287,7 +279,7 @@ export class PeerAuthenticator implements PeerAcceptor {
     if (handshake.op !== 'peer' || challenge === undefined || handshake.challenge !== challenge)
       return unauthenticated(`${caller} has not signed this handshake with ${id}`);
     const { nonce: callerNonce, from, to } = handshake;
-    // Otherwise a stranger who receives a node's request could relay its signature here, and act as that node.
+    // Otherwise an attacker who receives a node's request could relay its signature here and impersonate it.
     if (handshake.asks === true && to !== undefined && to !== id)
       return unauthenticated(`this is ${id}, and ${caller} has signed a request for another node`);
     const reply = this.#admit(handshake, connection);
@@ -305,7 +297,7 @@ export class PeerAuthenticator implements PeerAcceptor {
   ): HandshakeResult {
     if (handshake.asks !== true) return this.#acceptor.accept(handshake, connection);
     const outcome = { ok: true, rev: 0 } as const;
-    // Without a proof, the caller continues as a normal client.
+    // An unauthenticated caller continues as an ordinary client.
     return isAuthenticated
       ? { outcome, clientNode: String(handshake.from) }
       : { outcome, isUnfinished: true };
@@ -313,8 +305,8 @@ export class PeerAuthenticator implements PeerAcceptor {
 }
 
 /**
- * Leaves out fields that are objects. A handshake has only strings, numbers and booleans, but a stranger may send
- * anything, and some objects throw when they are converted to a string.
+ * Drops fields that are objects. A valid handshake has none, and an untrusted object can throw when it is converted
+ * to a string.
  */
 function withoutObjects(rawHandshake: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
   return Object.fromEntries(Object.entries(rawHandshake).filter(([, value]) => typeof value !== 'object'));

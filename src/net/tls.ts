@@ -19,25 +19,22 @@ import {
 } from '../wire/pem.ts';
 import { CredentialFiles } from './credential-files.ts';
 
-/** The paths of the files in PEM format, and how they are used. */
+/** The files are in PEM format. */
 export interface TlsOptions {
   readonly cert: string;
   readonly key: string;
-  /** The certificate of the authority that signs the certificates of this cluster's nodes and users. */
+  /** The CA that signs the certificates of this cluster's nodes and users. */
   readonly ca: string;
-  /** Whether every client must show a certificate of the authority, which names its user. */
+  /** Mutual TLS: every client must present a certificate that names its user. */
   readonly clientAuth?: boolean;
-  /**
-   * Whether connections without TLS are accepted, too. This lets the nodes of a cluster change to TLS one after the
-   * other.
-   */
+  /** Also accept plaintext connections, so that a cluster can switch to TLS in a rolling restart. */
   readonly isOptional?: boolean;
 }
 
-/** The protocols that clients can ask for by ALPN (RFC 7301): gRPC, HTTP on its own port, or both at the port for etcd. */
+/** The ALPN protocols of a port (RFC 7301): gRPC, HTTP, or both for the etcd port. */
 export type Alpn = 'h2' | 'http/1.1' | 'both';
 
-/** A client that knows both gets HTTP/1.1: clients of gRPC know only HTTP/2. */
+/** A client that offers both gets HTTP/1.1, because gRPC clients offer only HTTP/2. */
 const ALPN: Readonly<Record<Alpn, string[]>> = {
   h2: ['h2'],
   'http/1.1': ['http/1.1'],
@@ -66,17 +63,16 @@ const log = logger('tls');
 /** TLS for the connections of a node, both those that it accepts and those that it opens. */
 export class Tls {
   readonly isOptional: boolean;
-  /** Whether clients must show certificates, which name their users. */
   readonly clientAuth: boolean;
   readonly #id: string;
   readonly #files: CredentialFiles;
-  /** A server for each protocol that ALPN can choose. These servers only do the handshakes. */
+  /** One server per ALPN configuration. They never listen, and only perform handshakes. */
   readonly #servers: Readonly<Record<Alpn, Server>>;
   #context: SecureContext | undefined;
   #pems = { cert: '', key: '', ca: '' };
-  /** The certificate in use, and those of the authorities that it depends on. */
+  /** This node's certificate, followed by its issuers. */
   #chain: readonly X509Certificate[] = [];
-  /** The certificates in the file of the authority. */
+  /** The certificates in the CA file. */
   #authorities: readonly X509Certificate[] = [];
   /** Pending handshakes, by the addresses of both ends. */
   readonly #handshakes = new Map<string, (socket: TLSSocket) => void>();
@@ -96,12 +92,12 @@ export class Tls {
 
   #createServer(protocol: Alpn): Server {
     const { createServer } = process.getBuiltinModule('node:tls');
-    // A certificate that cannot be verified counts as none: `certifiedNamesOf` looks at `authorized`.
+    // An unverifiable certificate counts as no certificate: `certifiedNamesOf` checks `authorized`.
     const options = { ALPNProtocols: ALPN[protocol], requestCert: true, rejectUnauthorized: false };
     return createServer(options)
       .on('secureConnection', socket => this.#onSecureConnection(socket))
       .on('tlsClientError', (error, socket) => {
-        log('%s: no TLS handshake: %s', socket.remoteAddress, error.message);
+        log('%s: TLS handshake failed: %s', socket.remoteAddress, error.message);
         socket.destroy();
       });
   }
@@ -130,7 +126,7 @@ export class Tls {
     const options: SecureContextOptions = {
       ...pems,
       minVersion: 'TLSv1.2',
-      // Each connection is verified anew, and a client cannot make the node work by renegotiation.
+      // No resumption, so that every connection is verified. No renegotiation, which is a denial-of-service vector.
       secureOptions: constants.SSL_OP_NO_RENEGOTIATION | constants.SSL_OP_NO_TICKET,
     };
     this.#context = secureContext(options, certFile.name);
@@ -141,8 +137,8 @@ export class Tls {
   }
 
   /**
-   * Refuses a certificate that is not valid now, if it would replace a valid one. At the start there is no other to use,
-   * and `notice` tells the operator.
+   * Never replaces a valid certificate with one that is expired or not yet valid. At startup there is no alternative,
+   * so it is accepted and reported in `notice`.
    */
   #rejectIfNotValidNow(chain: readonly X509Certificate[], certFile: NamedFile, caFile: NamedFile): void {
     if (this.#chain.length === 0 || this.#chain.some(x509 => describeInvalidPeriod(x509) !== undefined))
@@ -159,7 +155,7 @@ export class Tls {
     return this.#pems;
   }
 
-  /** When the certificate of the node and those of the authorities end, in milliseconds since 1970. */
+  /** When the node and CA certificates expire, in milliseconds since the epoch. */
   get expiries(): readonly {
     readonly of: 'node' | 'authority';
     readonly subject: string;
@@ -179,7 +175,7 @@ export class Tls {
     ];
   }
 
-  /** What an operator has to do about the certificate; undefined if nothing. */
+  /** A warning about the certificates that needs an operator's attention. */
   get notice(): string | undefined {
     const { notice } = this.#files;
     if (notice !== undefined) return notice;
@@ -191,15 +187,14 @@ export class Tls {
       const reason = describeInvalidPeriod(x509);
       if (reason !== undefined) return `${label} ${reason}: ${hint}`;
       if (certificateExpiry(x509) - Date.now() < EXPIRY_WARNING_DAYS * DAY_MS)
-        return `${label} ends on ${formatDay(certificateExpiry(x509))}: ${hint}`;
+        return `${label} expires on ${formatDay(certificateExpiry(x509))}: ${hint}`;
     }
     return undefined;
   }
 
   /**
-   * Does the handshake with a client or node that has connected, and calls `secured` with the socket to use from then
-   * on. If the handshake fails, the socket is destroyed. `protocol`: the protocol that a client may ask for by ALPN. A
-   * client of the line protocol asks for none.
+   * Performs the server side of the handshake, and passes the TLS socket to `onSecure`. On failure, the socket is
+   * destroyed. Clients of the line protocol do not use ALPN.
    */
   accept(socket: Socket, protocol: Alpn, onSecure: (socket: TLSSocket) => void): void {
     if (socket.remoteAddress === undefined) return; // already closed
@@ -217,7 +212,7 @@ export class Tls {
     else onSecure(socket);
   }
 
-  /** Why the client is refused; undefined if it is accepted. */
+  /** Returns the reason if the client must be rejected. */
   checkClientCertificate(socket: Socket): Failure | undefined {
     if (!this.clientAuth || certifiedNamesOf(socket) !== undefined) return undefined;
     return failure(
@@ -227,8 +222,7 @@ export class Tls {
   }
 
   /**
-   * The TLS options for connecting to another node. Both ends show certificates of the cluster. The certificate of the
-   * other end must name the node `id`, or any node if no id is given.
+   * The options for mutual TLS with a peer. Its certificate must name the node `id`, or any node if no id is given.
    */
   connectOptions(id?: string) {
     return {
@@ -237,10 +231,7 @@ export class Tls {
     };
   }
 
-  /**
-   * Does the handshake with another node, and then calls `secured`. If the handshake fails, the returned socket emits
-   * an error.
-   */
+  /** Performs the client side of the handshake with a peer. On failure, the returned socket emits an error. */
   connect(socket: Socket, id: string | undefined, onSecure: () => void): TLSSocket {
     const { connect } = process.getBuiltinModule('node:tls');
     return connect({ socket, servername: nodeDnsName(id ?? 'any'), ...this.connectOptions(id) }, onSecure);
@@ -251,17 +242,13 @@ export class Tls {
   }
 }
 
-/** Why the certificate of another node is not the expected one; undefined if it is. */
 function checkNodeName(certificate: PeerCertificate, id: string | undefined): Error | undefined {
   const nodes = certificateNodeIds(certificate);
   if (id === undefined ? nodes.length > 0 : nodes.includes(id)) return undefined;
   return new Error(`its certificate names ${nodes.join(', ') || 'no node'}, not ${id ?? 'a node'}`);
 }
 
-/**
- * The names in the certificate of a connection; undefined without TLS, without a valid certificate, or without names
- * in it.
- */
+/** Returns undefined unless the connection has a verified certificate that names a node or a user. */
 export function certifiedNamesOf(socket: Socket): CertifiedNames | undefined {
   const { authorized } = socket as Partial<TLSSocket>;
   if (authorized !== true) return undefined;
@@ -270,31 +257,30 @@ export function certifiedNamesOf(socket: Socket): CertifiedNames | undefined {
   return certified.nodes.length === 0 && certified.user === undefined ? undefined : certified;
 }
 
-/** What to do when a certificate has ended, or that of its authority. TLS does not tell which of them. */
+/** TLS does not report whether the leaf or the CA certificate has expired. */
 const RENEWAL_HINT =
   'renew the certificate with raftline certs, or replace the authority (docs/guides/security.md)';
 
-/** What is wrong with the certificate of a client, and what to do. */
 function describeCertificateProblem(socket: Socket): string {
   const tlsSocket = socket as TLSSocket;
   if (Object.keys(tlsSocket.getPeerCertificate() ?? {}).length === 0)
     return 'give one with --tls-cert and --tls-key';
   switch (String(tlsSocket.authorizationError)) {
     case 'CERT_HAS_EXPIRED':
-      return `that of this client or its authority has ended; ${RENEWAL_HINT}`;
+      return `the client certificate or its CA has expired; ${RENEWAL_HINT}`;
     case 'CERT_NOT_YET_VALID':
-      return 'that of this client is not valid yet; check the clocks of both machines';
+      return 'the client certificate is not valid yet; check the clocks of both machines';
     default:
-      return 'that of this client is from another authority, or not for clients';
+      return 'the client certificate is from another authority, or is not valid for client authentication';
   }
 }
 
-/** Why another node is not trusted; undefined if the error is one of the network. */
+/** Why a peer is not trusted; undefined for a network error. */
 export function describeTrustError({ code = '', message }: NodeJS.ErrnoException): string | undefined {
   if (/^E[A-Z]+$/.test(code)) return undefined;
   if (code === 'ERR_SSL_WRONG_VERSION_NUMBER')
     return 'it does not speak TLS: start it with certificates, or this node with --tls-optional until it has some';
-  if (code === 'CERT_HAS_EXPIRED') return `its certificate or its authority has ended: ${RENEWAL_HINT}`;
+  if (code === 'CERT_HAS_EXPIRED') return `its certificate or its CA has expired: ${RENEWAL_HINT}`;
   if (code === 'CERT_NOT_YET_VALID')
     return 'its certificate is not valid yet: check the clocks of both machines';
   if (/SELF_SIGNED|UNABLE_TO/.test(code)) return 'its certificate is not from the authority in --tls-ca';
