@@ -14,13 +14,13 @@ import type { ExtendedHeartbeat, ExtendedHeartbeatResponse } from './heartbeat-e
 /** The messages between nodes, from stage 4 on. */
 export type NodeMessage = Message | ExtendedHeartbeat | ExtendedHeartbeatResponse | ForwardMessage;
 
-/** The fields that each message must have. */
+/** The required fields of each message type. */
 export const MESSAGE_FIELDS: {
   readonly [Type in Message['type']]: {
     readonly numbers: string[];
     readonly flags?: string[];
     readonly strings?: string[];
-    /** Fields that may be missing, with their types. Earlier versions leave them out. */
+    /** Fields that older versions omit, with their types. */
     readonly optional?: Readonly<Record<string, 'number' | 'string' | 'boolean'>>;
   };
 } = {
@@ -45,8 +45,8 @@ export const MESSAGE_FIELDS: {
 };
 
 /**
- * Encodes messages as frames. Log entries and pieces of snapshots travel as the same records that the files hold: the
- * leader serialises each once, and a follower checks the checksum and appends the record as it came.
+ * Encodes messages as frames. Log entries and snapshot chunks travel in their on-disk record format: the leader
+ * serialises each once, and a follower verifies the checksum and appends the record unchanged.
  */
 export const raftCodec: Codec<NodeMessage> = {
   encode(message) {
@@ -56,7 +56,7 @@ export const raftCodec: Codec<NodeMessage> = {
     }
     if (message.type !== 'append') return { header: { ...message }, lines: [] };
     const { entries, ...header } = message;
-    // Without entries, it mostly tells the commit index.
+    // An empty AppendEntries mainly carries the commit index.
     if (entries.length === 0) return { header, lines: [], brings: 'news' };
     if (hasLongEntry(entries)) return new LazyAppendFrame(header, entries);
     return { header, ...encodeEntries(entries), size: totalBytes(entries), brings: 'entries' };
@@ -66,7 +66,7 @@ export const raftCodec: Codec<NodeMessage> = {
     const { type } = header;
     if (typeof type !== 'string' || !Object.hasOwn(MESSAGE_FIELDS, type)) {
       if (isForwardMessage(header)) return header;
-      throw new Error('there is no such message');
+      throw new Error('unknown message type');
     }
     const { numbers, flags = [], strings = [], optional } = MESSAGE_FIELDS[type as Message['type']];
     for (const name of numbers) {
@@ -79,7 +79,7 @@ export const raftCodec: Codec<NodeMessage> = {
     for (const name in optional) {
       const content = header[name];
       if (content !== undefined && typeof content !== optional[name])
-        throw new Error(`${type} has a wrong ${name}`);
+        throw new Error(`${type} has an invalid ${name}`);
     }
     // Unknown fields of the header are dropped.
     if (type === 'install') {
@@ -123,6 +123,6 @@ function totalBytes(entries: readonly Entry[]): number {
 
 function parseEntryAt(line: string, bytes: Buffer | undefined, index: number): Entry {
   const entry = parseEntry(line, bytes);
-  if (entry?.index !== index) throw new Error('an entry is damaged or out of place');
+  if (entry?.index !== index) throw new Error('corrupt or out-of-order log entry');
   return entry;
 }

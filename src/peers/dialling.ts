@@ -1,18 +1,18 @@
-import { lookup as bySystem } from 'node:dns';
+import { lookup as systemLookup } from 'node:dns';
 import { connect, type LookupFunction, type Socket } from 'node:net';
 import { parseAddress } from '../wire/address.ts';
 
 /**
- * Resolves the host name of a node, and uses its addresses in turn. A name can have several addresses: one for each IP
- * family, or the addresses of all nodes, as with a headless service in Kubernetes. After a failed attempt the next
- * address is tried. Otherwise an address that accepts connections and never answers would be tried for ever.
+ * Rotates through the addresses of a host name, which may have one per IP family, or one per node as with a headless
+ * service in Kubernetes. Without rotation, an address that accepts connections but never responds would be retried
+ * forever.
  */
 export class AddressRotation {
-  readonly #resolve: typeof bySystem;
+  readonly #resolve: typeof systemLookup;
   #index = 0;
   #count = 1;
 
-  constructor(resolve: typeof bySystem = bySystem) {
+  constructor(resolve: typeof systemLookup = systemLookup) {
     this.#resolve = resolve;
   }
 
@@ -52,7 +52,6 @@ interface Route {
   readonly proxy: URL | undefined;
 }
 
-/** Opens a connection to another node. Calls `opened` with the socket, or `broken`. */
 export function connectToNode(
   address: string,
   { lookup, proxy }: Route,
@@ -90,7 +89,7 @@ function openTunnel(
       return;
     }
     socket.destroy();
-    onError(new Error(`the proxy answered ${response.statusCode}`));
+    onError(new Error(`the proxy responded with status ${response.statusCode}`));
   });
   connectRequest.on('error', onError);
   connectRequest.end();

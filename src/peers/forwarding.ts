@@ -11,8 +11,8 @@ import { checkRequest } from '../wire/request.ts';
  * `forward` carries a request to another node, and `forwarded` carries its outcome back.
  *
  * - `patience`: the timeout in milliseconds.
- * - `term`: the term in which the other node leads, as far as the sender knows. A change is carried out only in that term.
- * - `login`: of the user who sent the request (see `kv/access.ts`). The other node checks its rights.
+ * - `term`: the term in which the sender believes the receiver to be leader. A write is executed only in that term.
+ * - `login`: the login id of the requesting user (see `state/access.ts`). The receiver checks its permissions.
  * - `who`: the name in the certificate of a client without a user.
  * - `op`: the operation of the request, since gRPC has a reply type for each.
  */
@@ -28,7 +28,7 @@ export type ForwardMessage =
     }
   | { readonly type: 'forwarded'; readonly number: number; readonly op: OpName; readonly outcome: Outcome };
 
-/** Whether the message has its fields. The forwarded request itself is checked when it is handled. */
+/** Validates the envelope. The forwarded request itself is validated when it is handled. */
 export function isForwardMessage(message: Readonly<Record<string, unknown>>): message is ForwardMessage {
   const { type, number, patience: timeoutMs, request, outcome, term = 0, login = 0, who = '' } = message;
   if (!Number.isSafeInteger(number) || !Number.isSafeInteger(login) || typeof who !== 'string') return false;
@@ -41,17 +41,16 @@ function isObject(input: unknown): input is object {
   return typeof input === 'object' && input !== null && !Array.isArray(input);
 }
 
-/** The answer to a request that was certainly not carried out. */
+/** A definite failure: the request was not executed. */
 function unreachable({ id, address }: NodeAddress): Outcome {
-  const errorMessage = `${id} at ${address} leads, but cannot be reached from this node; try again, or ask another node`;
-  return failed(failure('NO_LEADER', errorMessage));
+  const message = `${id} at ${address} is the leader, but cannot be reached from this node; try again, or use another node`;
+  return failed(failure('NO_LEADER', message));
 }
 
-/** The default of `deposedTimeoutMs`. */
 const DEPOSED_TIMEOUT_MS = 1_000;
 /**
- * Further requests wait while answers of about this many bytes are outstanding. The leader cannot hold back an answer,
- * and large ones share its connection with the heartbeats.
+ * Requests queue while the estimated size of outstanding replies exceeds this. The leader cannot hold back a reply,
+ * and large replies share a connection with its heartbeats.
  */
 const MAX_OUTSTANDING_BYTES = 4_194_304;
 
@@ -59,33 +58,33 @@ interface ForwardedRequest {
   readonly to: NodeAddress;
   readonly request: Request;
   readonly responder: Responder;
-  /** When this node noticed that the other node no longer leads. */
+  /** When this node noticed that the target is no longer the leader. */
   deposedAt: number | undefined;
-  /** The estimated size of the answer, once the request is sent. */
+  /** The estimated reply size, set when the request is sent. */
   replyBytes: number;
 }
 
 /**
- * Forwards requests that only the leader can answer, so that clients may ask any node. If the answer to a change is
- * lost, the client never gets a definite failure, since the change may have happened.
+ * Forwards requests to the leader, so that clients can use any node. If the reply to a write is lost, the client gets
+ * an indefinite failure, since the write may have been applied.
  */
 export class RequestForwarder {
   readonly #transport: Transport<ForwardMessage>;
   readonly #service: Service;
   readonly #clock: Clock;
   readonly #pending = new Map<number, ForwardedRequest>();
-  /** The terms of the open requests that wait to be sent, by their numbers, in order. */
+  /** The term of each pending request that has not been sent yet, by request number, in order. */
   readonly #unsent = new Map<number, number>();
   #outstandingBytes = 0;
-  /** Requests of other nodes that this node has not answered yet. */
+  /** Requests from other nodes that this node has yet to reply to. */
   readonly #inbound = new Set<Responder>();
   readonly #deposedTimeoutMs: number;
   #lastNumber: number;
 
   /**
-   * `firstNumber`: a random number, so that an answer to a request from before a restart matches no current request.
-   * `deposedTimeoutMs`: milliseconds to wait for the answer of a node that no longer leads. If that node can be reached,
-   * it answers at once. If it was cut off, it may never get the request, although the connection looks open.
+   * `firstNumber` is random, so that a reply to a request from before a restart matches no current request.
+   * `deposedTimeoutMs` bounds the wait for a former leader. A reachable one replies immediately, but a partitioned
+   * one may never receive the request, although the connection looks open.
    */
   constructor(
     transport: Transport<ForwardMessage>,
@@ -101,7 +100,7 @@ export class RequestForwarder {
     this.#lastNumber = firstNumber;
   }
 
-  /** `term`: the term in which that node leads, from stage 4 on. */
+  /** `term`: the leader's term, from stage 4 on. */
   forward(request: Request, responder: Responder, to: NodeAddress, term = 0): void {
     this.#lastNumber += 1;
     const forwarded = { to, request, responder, deposedAt: undefined, replyBytes: 0 };
@@ -132,7 +131,7 @@ export class RequestForwarder {
     return this.#transport.send(to.id, message);
   }
 
-  /** Sends the requests that have waited, as far as there is room for their answers. */
+  /** Sends queued requests while their replies fit within `MAX_OUTSTANDING_BYTES`. */
   #sendWaiting(): void {
     if (this.#unsent.size === 0) return;
     for (const [number, term] of this.#unsent) {
@@ -146,7 +145,7 @@ export class RequestForwarder {
     for (const { to, responder } of rejected) responder.reply(unreachable(to));
   }
 
-  /** Removes an open request, and returns it. */
+  /** Removes a pending request and returns it. */
   #close(number: number): ForwardedRequest | undefined {
     const forwarded = this.#pending.get(number);
     this.#pending.delete(number);
@@ -177,8 +176,7 @@ export class RequestForwarder {
     };
     this.#inbound.add(responder);
     try {
-      // The other node has checked the request, too. It is checked again, since one invalid change in the log would
-      // stop every node.
+      // The sender has validated the request too, but a single invalid entry in the log would stop every node.
       const checked = checkRequest({ ...request, forward: false }, this.#service.stage);
       this.#service.execute(checked, responder);
     } catch (error) {
@@ -186,7 +184,6 @@ export class RequestForwarder {
     }
   }
 
-  /** True while another node waits for an answer from this one. */
   get hasPendingReplies(): boolean {
     const now = this.#clock.now();
     for (const { deadline } of this.#inbound) if (deadline > now) return true;
@@ -194,8 +191,8 @@ export class RequestForwarder {
   }
 
   /**
-   * The connection to a node broke. The answers to the requests that were forwarded there are lost, whether these were
-   * carried out or not. If `wasUp` is false, the connection was never open, and the requests have not left.
+   * Fails the requests that were forwarded over a broken link. Their outcome is unknown, unless `wasUp` is false:
+   * then the link was never open, and they were never sent.
    */
   onLinkDown(to: string, wasUp: boolean): void {
     for (const [number, { to: node, responder }] of this.#pending) {
@@ -203,7 +200,7 @@ export class RequestForwarder {
       if (wasUp) {
         this.#failAsLost(
           number,
-          `the connection to ${node.id} at ${node.address} broke before its answer came`,
+          `the connection to ${node.id} at ${node.address} was lost before it replied`,
         );
       } else {
         this.#close(number);
@@ -212,10 +209,10 @@ export class RequestForwarder {
     }
   }
 
-  /** Answers all forwarded requests that are still pending. */
+  /** Fails all pending requests. */
   shutDown(): void {
     for (const [number, { to }] of this.#pending)
-      this.#failAsLost(number, `this node shut down before the answer of ${to.id} came`);
+      this.#failAsLost(number, `this node shut down before ${to.id} replied`);
   }
 
   #failAsLost(number: number, reason: string): void {
@@ -226,7 +223,7 @@ export class RequestForwarder {
     forwarded.responder.reply(failed(failure('LEADER_LOST', `${reason}; ${hint}`, { definite: !isWrite })));
   }
 
-  /** Ends forwarded requests whose deadline has passed, or whose node no longer leads and does not answer. */
+  /** Fails requests that are past their deadline, or whose target was deposed and has not replied. */
   sweep(leader: string | null): void {
     const now = this.#clock.now();
     for (const [number, forwarded] of this.#pending) {
@@ -236,7 +233,7 @@ export class RequestForwarder {
         this.#close(number);
         responder.reply(timeoutOutcome(forwarded.request, true));
       } else if (forwarded.deposedAt !== undefined && now - forwarded.deposedAt >= this.#deposedTimeoutMs)
-        this.#failAsLost(number, `${to.id} at ${to.address} no longer leads, and has not answered`);
+        this.#failAsLost(number, `${to.id} at ${to.address} is no longer the leader, and has not replied`);
     }
     this.#sendWaiting();
     for (const responder of this.#inbound) if (responder.deadline < now) this.#inbound.delete(responder);

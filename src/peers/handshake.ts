@@ -11,12 +11,14 @@ export interface Handshake {
   readonly cluster: string;
   readonly from: string;
   readonly to: string;
-  /** The highest level that the caller's program knows (see `command-levels.ts`); 1 if it is missing. */
+  /** The highest feature level that the caller supports; 1 if absent. */
   readonly level?: number | undefined;
-  /** From stage 8: the level at which an operator holds the cluster, and since when (see `LevelHold`). */
+  /** From stage 8: the feature level at which an operator holds the cluster, and since when (see `LevelHold`). */
   readonly held?: number | undefined;
   readonly since?: number | undefined;
-  /** Before stage 8: the data-directory id that the called node had when it began the cluster with the caller. */
+  /**
+   * Before stage 8: the data-directory id that the called node had when it bootstrapped the cluster with the caller.
+   */
   readonly founder?: string;
   /** From stage 8: the address of the caller, for a node that does not know it yet. */
   readonly address?: string;
@@ -28,14 +30,11 @@ export interface Handshake {
   readonly instance?: string;
   /** From stage 8: the origin of the caller's cluster, once it is known. */
   readonly origin?: string | undefined;
-  /** From stage 8: where the caller answers the clients of etcd, as `http://10.0.0.1:2379`. */
+  /** From stage 8: the caller's etcd client URL, such as `http://10.0.0.1:2379`. */
   readonly etcd?: string | undefined;
 }
 
-/**
- * What a node knows about the members of its cluster, from stage 8 on. It checks the handshakes of other nodes against
- * this.
- */
+/** From stage 8: a node's view of the cluster membership, against which it checks handshakes. */
 export interface MembershipView {
   readonly address: string;
   readonly member: number;
@@ -55,17 +54,17 @@ export interface MembershipView {
   readonly origin: string | undefined;
   /** Stores the data-directory id of a node after its first handshake. */
   readonly storeInstance: (id: string, instance: string) => void;
-  /** Where this node answers the clients of etcd, if it does and others can reach it. */
+  /** This node's etcd client URL, if it has one that others can reach. */
   readonly etcd?: string | undefined;
-  /** Set while an operator holds the level of the cluster. */
+  /** Set while an operator holds the feature level. */
   readonly hold: LevelHold | undefined;
-  /** Stores the hold that another node knows. */
+  /** Stores a hold that was learned from another node. */
   readonly storeHold: (hold: LevelHold) => void;
 }
 
 /**
- * The handshake of a node from stage 8 on. Some fields are getters, since each attempt to connect must send the current
- * values. `heard`: the data-directory id in the last handshake of the called node.
+ * The handshake from stage 8 on. Some fields are getters, because each connection attempt must send current values.
+ * `lastSeenInstance` returns the data-directory id from the called node's last handshake.
  */
 export function memberHandshake(
   base: Handshake,
@@ -107,17 +106,14 @@ export function memberHandshake(
   };
 }
 
-/** The node that answers a handshake. */
+/** The node that receives a handshake. */
 export interface LocalNode {
   readonly id: string;
   readonly cluster: string;
   readonly membershipView?: MembershipView | undefined;
 }
 
-/**
- * Why the caller has reached the wrong node; undefined if the node is right. The functions below check the caller
- * itself.
- */
+/** Checks that the caller has reached the node that it meant to. The functions below check the caller itself. */
 export function targetMismatch(
   { protocol, cluster, from, to, expects, member, origin }: Readonly<Record<string, unknown>>,
   local: LocalNode,
@@ -132,9 +128,8 @@ export function targetMismatch(
     return mismatch(otherOriginMessage(quoted(from)));
   const instance = local.membershipView?.instance;
   if (expects !== undefined && expects !== instance) return mismatch(lostDataMessage(local.id));
-  // A member that does not know yet that this node was added may still count the votes of an earlier node with this id.
-  // A caller that is no member counts no votes. It must be accepted, since it may be a learner that waits for its log
-  // from this node.
+  // A member that has not learned of this node's addition may still count the votes of an earlier node with this id.
+  // A non-member counts no votes, and must be accepted: it may be a learner that needs its log from this node.
   const recordedInstance = getOwn(local.membershipView?.instances ?? {}, local.id);
   if (expects === undefined && member !== 0 && recordedInstance !== undefined)
     return mismatch(`${local.id} was added since; the caller does not know it yet`, { retry: true });
@@ -142,9 +137,9 @@ export function targetMismatch(
 }
 
 /**
- * Why the data directory of a caller is the wrong one. The node may have lost its data, and with it its votes. At the
- * first handshake of a node, its data-directory id is stored. A later id is accepted only if the caller became a member
- * by a configuration that this node does not have yet.
+ * Detects a caller that has lost its data directory, and with it its votes. A node's data-directory id is recorded at
+ * its first handshake. A different id is accepted only if the caller became a member through a configuration that
+ * this node does not have yet.
  */
 export function directoryMismatch(
   { from, instance, member }: Readonly<Record<string, unknown>>,
@@ -162,21 +157,21 @@ export function directoryMismatch(
 }
 
 /**
- * Why a caller is refused as no member of the cluster; undefined if it is a member, or may be one that this node does
- * not know yet. A leader must be accepted even if it is not in the configuration of this node (§6).
+ * Rejects a caller that is not a member, unless it may be one that this node does not know about yet. A leader must
+ * be accepted even if it is not in this node's configuration (§6).
  */
 export function membershipMismatch(
   { from, member = 0 }: Readonly<Record<string, unknown>>,
   { id, membershipView }: LocalNode,
 ): Failure | undefined {
-  const unknownNode = mismatch(`${id} knows no node ${quoted(from)} in its cluster`);
+  const unknownNode = mismatch(`${id} has no member ${quoted(from)} in its cluster`);
   if (membershipView === undefined || !Number.isSafeInteger(member)) return unknownNode;
   const { latestConfigIndex, committedConfigIndex, isRemoved, contacts } = membershipView;
   const memberSince = member as number;
   if (Object.hasOwn(contacts, String(from))) return undefined;
   if (latestConfigIndex === 0 || isRemoved || memberSince > latestConfigIndex) return undefined;
   if (memberSince > 0 && memberSince <= committedConfigIndex) {
-    const message = `${from} was removed from the cluster: stop it; it can come back as a new node, with add-learner`;
+    const message = `${from} was removed from the cluster: stop it; it can rejoin as a new node with add-learner`;
     return mismatch(message, { removed: true });
   }
   return { ...unknownNode, retry: true };
@@ -195,19 +190,18 @@ export function dialableCaller({
   }
 }
 
-/** The level that the program of the caller knows. */
 export function featureLevelOf({ level = 1 }: Readonly<Record<string, unknown>>): number {
   return isNonNegativeInteger(level) ? level : 1;
 }
 
-/** Where the caller answers the clients of etcd. These clients get it, and connect to it. */
+/** Validated, because this URL is handed to etcd clients, which connect to it. */
 export function etcdUrlOf({ etcd }: Readonly<Record<string, unknown>>): string | undefined {
   return typeof etcd === 'string' && /^https?:\/\/[^\s/]{1,300}$/.test(etcd) ? etcd : undefined;
 }
 
 /**
- * Stores the hold of the level that the caller knows. So a leader knows of it before it knows that all members have a
- * higher level.
+ * Stores the feature-level hold that the caller announces. A leader therefore learns of a hold before it learns that
+ * all members support a higher level.
  */
 export function storeAnnouncedHold(
   { held: level, since }: Readonly<Record<string, unknown>>,
@@ -217,7 +211,7 @@ export function storeAnnouncedHold(
   if (hold !== undefined) membershipView?.storeHold(hold);
 }
 
-/** Why the program of a caller is too old: the log of the cluster may hold entries that it cannot apply. */
+/** Rejects a caller that is too old to apply the entries that the cluster's log may contain. */
 export function featureLevelMismatch(
   handshake: Readonly<Record<string, unknown>>,
   level: number,
@@ -228,7 +222,7 @@ export function featureLevelMismatch(
   return mismatch(`${message}: start it with the version that the other nodes run`);
 }
 
-/** Why a member with a new data directory must not continue, and the way back. */
+/** Explains why a member with a new data directory must not continue, and how it can rejoin. */
 export function lostDataMessage(id: string): string {
   const hint = `run raftline remove-node ${id} (if no leader is left, see raftline recover --help)`;
   return `${id} has lost its data, and so its votes: ${hint}, and it can join again`;
@@ -241,12 +235,12 @@ export function soleFounderHint(id: string): string {
 
 /** Why a node with the same cluster id does not belong to this cluster. */
 export function otherOriginMessage(node: string): string {
-  return `${node} has the data of another cluster, which began with the same list of nodes: keep its data directory, and choose one of the two clusters as raftline recover --help says`;
+  return `${node} has the data of another cluster, which was bootstrapped with the same list of nodes: keep its data directory, and choose one of the two clusters as raftline recover --help says`;
 }
 
 /** The error that a removed node returns to clients. */
 export function removedNodeMessage(node: string): string {
-  return `${node} was removed from its cluster, and has no current data: ask another node, and stop this one or add it again with add-learner`;
+  return `${node} was removed from its cluster, and has no current data: use another node, and stop this one or add it again with add-learner`;
 }
 
 function mismatch(message: string, details?: Record<string, unknown>): Failure {

@@ -8,12 +8,11 @@ import type { Handshake } from './handshake.ts';
 import { Outbox, type WriteBatch } from './outbox.ts';
 import type { LinkEvents, PeerLink } from './peers.ts';
 
-/** Milliseconds that an attempt to connect may take, including the answer to the handshake. */
+/** Includes the handshake. */
 const CONNECT_TIMEOUT_MS = 2_000;
 /**
- * Milliseconds to wait before connecting again. The wait doubles after each failure, up to the longest. Each wait is
- * random: between half of this and half as long again. It begins with the last attempt, so an attempt that timed out is
- * repeated at once.
+ * The reconnect delay doubles after each failure, with ±50% jitter. It is measured from the start of the previous
+ * attempt, so an attempt that timed out is retried almost immediately.
  */
 export const INITIAL_BACKOFF_MS = 25;
 export const MAX_BACKOFF_MS = 1_000;
@@ -25,15 +24,13 @@ const MAX_CLOSED_PORT_WAIT_MS = 150;
 
 const log = logger('link');
 
-/** How messages travel to another node. */
+/** A peer transport: lines or gRPC. */
 export interface Connector<Encoded> {
   /** Throws if the transport cannot express something in the frame. */
   encode(frame: Frame): Encoded;
-  /** Begins an attempt to connect. */
   open(destination: Destination, events: OutgoingEvents<Encoded>): OutgoingConnection;
 }
 
-/** Where an attempt leads. */
 export interface Destination {
   readonly peer: NodeAddress;
   readonly addresses: AddressRotation;
@@ -43,7 +40,7 @@ export interface Destination {
 
 /** One connection to another node, from the attempt to open it until it ends. */
 export interface OutgoingConnection {
-  /** The other node has been reached, and should answer soon. */
+  /** The peer is reachable, and should reply to the handshake soon. */
   readonly isReached: boolean;
   /** The attempt may have failed because the other node does not speak TLS. */
   readonly mayLackTls: boolean;
@@ -56,38 +53,33 @@ export interface OutgoingConnection {
 export interface OutgoingEvents<Encoded> {
   /** The handshake can begin. */
   onOpen(connection: OpenConnection<Encoded>): void;
-  /** The other node has answered a part of the handshake. */
   onHandshakeReply(reply: Readonly<Record<string, unknown>>): void;
   onRejected(rejection: HandshakeRejection): void;
   /** The certificate of the other node is not the expected one. */
   onUntrusted(reason: string): void;
   onBroken(reason: string): void;
-  /** An answer to a message came back on the same connection. */
+  /** A reply arrived on this same connection. */
   onReply(frame: Frame): void;
 }
 
-/** An open connection. */
 export interface OpenConnection<Encoded> {
-  /** Sends a part of the handshake. */
   sendHandshake(message: object): void;
-  /** Ends the handshake with its last answer. Returns the function that sends messages from now on. */
+  /** Takes the final handshake reply, and returns the function that sends messages from then on. */
   finishHandshake(reply: Readonly<Record<string, unknown>>): WriteBatch<Encoded>;
 }
 
-/** The answer of a node that does not accept the handshake. */
 export interface HandshakeRejection {
   readonly reason: string;
   /**
-   * The error as the other node sent it. With `retry` it is temporary: the other node waits for its cluster, or does
-   * not know yet that this one was added.
+   * The error as the peer sent it. With `retry` it is temporary: the peer is waiting for its cluster, or has not
+   * learned that this node was added.
    */
   readonly error: Readonly<Record<string, unknown>>;
 }
 
 /**
- * The connection from this node to another, over which this node sends its messages. It begins with a handshake.
- * Whenever it breaks, it is opened again with back-off. How bytes travel is left to the transport: `OutgoingLines` or
- * `OutgoingCall`.
+ * The outbound connection to one peer. It starts with a handshake, and reconnects with backoff whenever it breaks.
+ * The wire format is left to the transport: `OutgoingLines` or `OutgoingCall`.
  */
 export class Link<Encoded> implements PeerLink {
   readonly #peer: NodeAddress;
@@ -106,10 +98,7 @@ export class Link<Encoded> implements PeerLink {
   #isPlaintext = false;
   #isUp = false;
   isRejected = false;
-  /**
-   * Messages wait for the current attempt. True for the first attempt, and when the peer has just connected to this
-   * node.
-   */
+  /** True during the first attempt, and when the peer has just connected to this node. */
   #queuesWhileConnecting = true;
   #isClosed = false;
 
@@ -137,8 +126,8 @@ export class Link<Encoded> implements PeerLink {
   }
 
   /**
-   * Sends a message when `Outbox` says; false if the link is down or the peer reads too slowly. Messages wait until
-   * the handshake is answered, since the peer may already have accepted this node, and have sent requests to it.
+   * Queues a frame in the `Outbox`. Returns false if the link is down or the peer reads too slowly. Frames are queued
+   * during the handshake, since the peer may already have accepted this node and sent requests to it.
    */
   send(frame: Frame): boolean {
     const canQueue = this.#isUp || this.#queuesWhileConnecting || this.#connection?.isReached === true;
@@ -148,8 +137,7 @@ export class Link<Encoded> implements PeerLink {
   redial(): void {
     if (this.#isUp || this.#isClosed) return;
     this.#queuesWhileConnecting = true;
-    // An attempt that waits for the answer to its handshake is not interrupted. Otherwise two nodes that dial each
-    // other could interrupt each other for ever.
+    // Never interrupt a handshake, or two nodes that dial each other could livelock.
     if (this.#connection?.isReached || this.#connection?.isStuck) return;
     this.#destroyConnection();
     this.#backoff.retryNow();
@@ -216,11 +204,11 @@ export class Link<Encoded> implements PeerLink {
   #startConnectTimer(): void {
     this.#timer = setTimeout(() => {
       if (this.#connection?.isStuck) this.#startConnectTimer();
-      else this.#onBroken('no answer');
+      else this.#onBroken('connection timed out');
     }, CONNECT_TIMEOUT_MS).unref();
   }
 
-  /** The other node did not prove that it is the node that this link was opened to. */
+  /** The peer failed to authenticate. */
   #reportUntrusted(reason: string): void {
     this.#backoff.onUntrusted(reason);
     const { id, address } = this.#peer;
@@ -263,7 +251,7 @@ export class Link<Encoded> implements PeerLink {
   }
 }
 
-/** Retries with back-off: the waits between attempts to reach a node grow, and are random. */
+/** Exponential backoff with jitter. */
 class Backoff {
   readonly #peer: NodeAddress;
   readonly #connect: () => void;
@@ -288,7 +276,6 @@ class Backoff {
     this.#delayMs = Math.min(this.#delayMs * 2, MAX_BACKOFF_MS);
   }
 
-  /** Tries again at once, since the node has just connected to this one, and so can be reached. */
   retryNow(): void {
     clearTimeout(this.#retryTimer);
     this.#attemptStartedAt = performance.now();
@@ -300,14 +287,11 @@ class Backoff {
     this.#lastWarning = '';
   }
 
-  /**
-   * The node refused the handshake, and will refuse it again. So the reason is printed once, and the waits are long.
-   */
+  /** A rejection will repeat, so it is logged once and retried at the maximum delay. */
   onRejected(reason: string): void {
-    this.#warnOnce(`refuses this node: ${reason}`);
+    this.#warnOnce(`rejected this node: ${reason}`);
   }
 
-  /** The node did not prove who it is. This is handled like a refusal. */
   onUntrusted(reason: string): void {
     this.#warnOnce(`is not trusted: ${reason}`);
   }

@@ -3,28 +3,28 @@ import { logger } from '../ports/events.ts';
 import type { Frame } from '../ports/transport.ts';
 import { jsonBytesOf, utf8Bytes } from '../wire/text.ts';
 
-/** Bytes that may wait for a slow node. Further messages are dropped, and Raft sends again what is missing. */
+/** Beyond this, messages to a slow peer are dropped. Raft retransmits what is missing. */
 const MAX_WAITING_BYTES = 16_777_216;
-/** Nothing resends a forwarded request or its reply, so these are dropped later. */
+/** Nothing retransmits a forwarded request or its reply, so these have a higher limit. */
 const MAX_WAITING_BYTES_FOR_FORWARDS = 134_217_728;
-/** Bytes that are sent together, unless a single message is larger. Over gRPC they must fit in one message. */
+/** Exceeded only by a single larger message. Over gRPC, a batch must fit in one message. */
 const MAX_BATCH_BYTES = 1_048_576;
 /** An upper estimate for the header of a frame that has lines. */
 const HEADER_BYTES = 256;
 
-/** The most milliseconds for which news wait for the next entries. */
+/** How long a commit-index update may wait to be piggybacked on the next entries. */
 const COMMIT_UPDATE_DELAY_MS = 2;
 
 const log = logger('peers');
 
-/** Writes encoded messages to a connection, and calls `done` when they have left. */
+/** Writes encoded messages to a connection, and calls `done` when they are flushed. */
 export type WriteBatch<Encoded> = (messages: Encoded[], done: () => void) => void;
 
 /**
- * Sends messages to another node. All messages of one turn of the event loop leave together. There are two exceptions:
- * - Entries leave at once, so that the followers write them to their disks while the leader does.
- * - The commit index waits for the next entries while they follow each other closely, since they bring it, too. A message
- *   of its own would have to be read and answered by each follower, while they have the next entries to write.
+ * Batches the messages to one peer into one write per event-loop iteration, with two exceptions:
+ * - Entries are sent immediately, so that followers write them to disk in parallel with the leader.
+ * - While entries follow each other closely, a commit-index update waits for the next ones, which carry it anyway. A
+ *   separate message would have to be read and acknowledged by followers that are busy writing.
  */
 export class Outbox<Encoded> {
   readonly #encode: (frame: Frame) => Encoded;
@@ -33,16 +33,14 @@ export class Outbox<Encoded> {
   #write: WriteBatch<Encoded> | undefined;
   #queue: Encoded[] = [];
   #queuedBytes = 0;
-  /** What is to be sent together, while the connection is not ready. */
   #batchesBeforeOpen: { readonly messages: Encoded[]; readonly size: number }[] = [];
   /** Bytes that are queued, or written but not yet sent. */
   #waitingBytes = 0;
   #isFlushScheduled = false;
-  /** News that wait for the next entries. */
   #heldCommitUpdate: Frame | undefined;
   #commitUpdateTimer: NodeJS.Timeout | undefined;
   #commitUpdateAt = Number.NEGATIVE_INFINITY;
-  /** The latest entries came soon after news. So the next ones probably will, too. */
+  /** The latest entries closely followed a commit-index update, so the next ones probably will too. */
   #isStreaming = false;
 
   constructor(encode: (frame: Frame) => Encoded, now = () => performance.now()) {
@@ -55,7 +53,7 @@ export class Outbox<Encoded> {
     return this.#waitingBytes === 0;
   }
 
-  /** Sends the queued messages, and later ones without waiting for a connection. */
+  /** Called when the connection is ready. Sends whatever was queued before. */
   open(write: WriteBatch<Encoded>): void {
     this.#write = write;
     for (const { messages, size } of this.#batchesBeforeOpen.splice(0))
@@ -82,7 +80,7 @@ export class Outbox<Encoded> {
     return isQueued;
   }
 
-  /** Keeps news back if entries will probably follow at once. In a quiet cluster they leave without a delay. */
+  /** Holds the update only if more entries are likely to follow. An idle cluster sends it immediately. */
   #holdCommitUpdate(commitUpdate: Frame): void {
     this.#heldCommitUpdate = commitUpdate;
     this.#commitUpdateAt = this.#now();
@@ -105,7 +103,7 @@ export class Outbox<Encoded> {
     try {
       message = this.#encode(frame);
     } catch (error) {
-      log('a message that the schema has no place for: %s', error);
+      log('cannot encode message: %s', error);
       return false;
     }
     const size = frameBytes(frame, message);

@@ -15,12 +15,8 @@ import {
 } from './link.ts';
 import type { Dial } from './peers.ts';
 
-/** Milliseconds between two checks whether the other node still receives messages. */
 const RECEIPT_CHECK_INTERVAL_MS = 250;
-/**
- * Milliseconds without a receipt after which the connection counts as broken. While a node receives messages, it sends
- * a receipt at least every 250 ms.
- */
+/** A healthy peer that is receiving messages sends a receipt at least every 250 ms. */
 const RECEIPT_TIMEOUT_MS = 4_000;
 
 /** The `lines` transport, optionally through an HTTP proxy. */
@@ -100,7 +96,7 @@ class OutgoingLines implements OutgoingConnection {
   }
 }
 
-/** Writes messages in one call. Long lines are bytes already, and are not copied. */
+/** Writes a batch in one system call. Long lines are already bytes, and are not copied. */
 function writeFrames(socket: Socket, messages: readonly EncodedFrame[], done: () => void): void {
   if (messages.every(message => typeof message === 'string')) {
     socket.write(`${messages.join('\n')}\n`, done);
@@ -115,16 +111,10 @@ function writeFrames(socket: Socket, messages: readonly EncodedFrame[], done: ()
   socket.uncork();
 }
 
-/**
- * Notices when a node no longer confirms the messages that it is sent. Its receipts are blank lines (see
- * `connection.ts`).
- */
+/** Detects a peer that has stopped acknowledging data (see `sendReceipts` in incoming-lines.ts). */
 class ReceiptWatchdog {
   #isAwaitingReceipt = false;
-  /**
-   * How many checks in a row found a receipt missing. Checks are counted, not time, so that a process that was
-   * suspended does not take its own pause for silence.
-   */
+  /** Checks are counted rather than timed, so that a suspended process does not blame its own pause on the peer. */
   #missedChecks = 0;
   readonly #timer: NodeJS.Timeout;
 
@@ -147,7 +137,6 @@ class ReceiptWatchdog {
   }
 }
 
-/** Parses the answer to a part of the handshake. */
 function parseHandshakeReply(
   line: string,
 ): HandshakeRejection | { readonly welcome: Readonly<Record<string, unknown>> } {
@@ -157,6 +146,6 @@ function parseHandshakeReply(
     const { error = {} } = reply as { readonly error?: HandshakeRejection['error'] };
     return { reason: String(error.message ?? line), error };
   } catch {
-    return { reason: `it answered ${JSON.stringify(line.slice(0, 60))}`, error: {} };
+    return { reason: `unexpected handshake reply ${JSON.stringify(line.slice(0, 60))}`, error: {} };
   }
 }

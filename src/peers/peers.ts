@@ -21,21 +21,21 @@ import {
   targetMismatch,
 } from './handshake.ts';
 
-/** Milliseconds for which connections to a removed node stay open, so that pending requests can be answered. */
+/** How long connections to a removed node stay open, so that pending requests can complete. */
 const LINGER_MS = 1_000;
 
 const log = logger('peers');
 
-/** A connection to another node, which is opened again whenever it breaks. */
+/** An outbound connection to a peer, which reconnects whenever it breaks. */
 export interface PeerLink {
   readonly isUp: boolean;
-  /** At the last attempt to connect, the other node answered, but one of the two nodes did not accept the other. */
+  /** The last attempt reached the peer, but one side rejected the other. */
   readonly isRejected?: boolean;
   /** Sends a frame; false if it is already clear that the frame will not arrive. */
   send(frame: Frame): boolean;
   /**
-   * Connects at once if there is no connection, since the other node has just connected to this one, and so can be
-   * reached. Frames that are sent meanwhile wait, since they may be the answers to its first messages.
+   * Skips the backoff if the link is down. Called when the peer has just connected to this node, and so is reachable.
+   * Frames are queued meanwhile, since they may be the replies to its first messages.
    */
   redial(): void;
   /** Closes the connection, and opens a new one. */
@@ -45,11 +45,11 @@ export interface PeerLink {
 
 export interface LinkEvents {
   onUp(): void;
-  /** If `wasUp` is false, the connection was never open, and no message has left. */
+  /** If `wasUp` is false, the connection was never open, and nothing was sent. */
   onDown(wasUp: boolean): void;
-  /** The other node refused the handshake. */
+  /** The peer rejected the handshake. */
   onRejected?(error: Readonly<Record<string, unknown>>): void;
-  /** An answer came back on the same connection. */
+  /** A reply arrived on this same connection. */
   onReply(frame: Frame): void;
 }
 
@@ -60,9 +60,9 @@ export interface PeersOptions {
   readonly id: string;
   readonly cluster: string;
   readonly dial: Dial;
-  /** From stage 4: the level of the cluster. Nodes whose program knows less are refused. */
+  /** From stage 4: the cluster's feature level. Peers that do not support it are rejected. */
   readonly level?: () => number;
-  /** Before stage 8: the data-directory id that another node had when it began the cluster with this one. */
+  /** Before stage 8: the data-directory id that a peer had when it bootstrapped the cluster with this node. */
   readonly founderOf?: (id: string) => string | undefined;
   /** From stage 8: what this node knows about the members now. */
   readonly membershipView?: () => MembershipView;
@@ -103,13 +103,13 @@ export class Peers<Message> implements Transport<Message> {
   readonly #inbound = new Map<string, InboundConnection>();
   /** The nodes to dial, and where each listens. */
   #contacts: Readonly<Record<string, string>> = {};
-  /** Why other nodes refuse this one. Temporary reasons are left out. */
+  /** Why peers reject this node, excluding temporary reasons. */
   readonly #rejections = new Map<string, string>();
-  /** Nodes that were refused because they use another transport. This is printed once for each. */
+  /** Peers that were rejected for using the other transport, so that each is logged once. */
   readonly #wrongTransports = new Set<string>();
-  /** The level that the program of each node knows, from its last handshake. */
+  /** The highest feature level that each peer supports, from its last handshake. */
   readonly #featureLevels = new Map<string, number>();
-  /** Where each node answers the clients of etcd, from its last handshake. */
+  /** The etcd client URL of each peer, from its last handshake. */
   readonly #etcdUrls = new Map<string, string>();
   /** When each node was removed from the contacts. */
   readonly #removedAt = new Map<string, number>();
@@ -127,9 +127,9 @@ export class Peers<Message> implements Transport<Message> {
   }
 
   /**
-   * Keeps connections to these nodes from now on. Connections to other nodes are closed after a moment, so that
-   * requests under way with a node that has just left can still be answered. A node that may know a later
-   * configuration may stay connected. Called regularly, with the time.
+   * Sets the nodes to stay connected to; called periodically. Other connections are closed after `LINGER_MS`, so that
+   * requests to a node that has just left can complete. A node that may know a later configuration can stay
+   * connected.
    */
   setContacts(contacts: Readonly<Record<string, string>>, now: number): void {
     this.#contacts = contacts;
@@ -143,17 +143,17 @@ export class Peers<Message> implements Transport<Message> {
       if (!this.#links.has(id)) this.#dial({ id, address });
   }
 
-  /** The level that the program of another node knows; undefined while that node is not connected to this one. */
+  /** The highest feature level that a peer supports; undefined while it is not connected to this node. */
   featureLevelOf(id: string): number | undefined {
     return this.#inbound.has(id) ? this.#featureLevels.get(id) : undefined;
   }
 
-  /** Where another node answers the clients of etcd, as `http://10.0.0.1:2379`, even if it is down now. */
+  /** A peer's last known etcd client URL, even if it is down. */
   etcdUrlOf(id: string): string | undefined {
     return this.#etcdUrls.get(id);
   }
 
-  /** Whether the log may hold entries that the program of another node does not know. */
+  /** Whether the log may contain entries that the peer's version cannot apply. */
   #isOutdated(id: string): boolean {
     const peerLevel = this.#featureLevels.get(id);
     return peerLevel !== undefined && peerLevel < (this.#options.level?.() ?? 1);
@@ -237,12 +237,12 @@ export class Peers<Message> implements Transport<Message> {
     return this.#links.get(to)?.link.isUp === true;
   }
 
-  /** Whether another node answers, without a connection to it: one of the two nodes does not accept the other. */
+  /** Whether the peer is reachable, but one side rejects the other. */
   isRejected(to: string): boolean {
     return !this.isUp(to) && this.#links.get(to)?.link.isRejected === true;
   }
 
-  /** Why other nodes refuse this one, as text for an operator; undefined if none does. */
+  /** Why peers reject this node, for `status`. */
   get notice(): string | undefined {
     return this.#rejections.size === 0 ? undefined : [...new Set(this.#rejections.values())].join('; ');
   }
@@ -252,7 +252,7 @@ export class Peers<Message> implements Transport<Message> {
     for (const { connection } of this.#inbound.values()) connection.destroy();
   }
 
-  /** Answers the handshake of another node, with a session if it is accepted. A new connection replaces the old one. */
+  /** Handles a peer's handshake, and returns a session if it is accepted. A new connection replaces the old one. */
   accept(
     handshake: Readonly<Record<string, unknown>>,
     connection: PeerConnection,
@@ -261,8 +261,8 @@ export class Peers<Message> implements Transport<Message> {
     const { protocol, from, member, instance } = handshake;
     const mismatch = this.#checkHandshake(handshake) ?? this.#transportMismatch(handshake, connection);
     if (mismatch !== undefined || typeof from !== 'string') {
-      const rejection = mismatch ?? failure('CLUSTER_MISMATCH', 'it does not say who it is');
-      log('refused a node: %s', rejection.message);
+      const rejection = mismatch ?? failure('CLUSTER_MISMATCH', 'handshake has no node id');
+      log('rejected a peer: %s', rejection.message);
       return { outcome: failed(rejection) };
     }
     storeAnnouncedHold(handshake, this.#localNode);
@@ -275,7 +275,7 @@ export class Peers<Message> implements Transport<Message> {
     this.#inbound.set(from, {
       connection,
       member: typeof member === 'number' ? member : 0,
-      // When a machine is lost, its connection stays open for a while, and its successor must not be greeted as the old node.
+      // A lost machine's connection stays open for a while. Its replacement must not be addressed as the old node.
       instance: () => (typeof instance === 'string' && !isReplaced() ? instance : undefined),
     });
     if (!this.#links.has(from)) this.#dial({ id: from, address: String(handshake.address) });
@@ -286,7 +286,7 @@ export class Peers<Message> implements Transport<Message> {
       this.#closeStaleConnections(from);
     };
     const outcome: Outcome = { ok: true, rev: 0, node: id, cluster, protocol };
-    // Answers that the other node sent while its connection was broken are lost. The listener must ask again.
+    // Replies that the peer sent while its connection was down are lost, so the listener must resend.
     this.#listener.onLinkUp(from);
     return { outcome, session: this.#createSession(from, connection, onClosed, isReplaced) };
   }
@@ -307,7 +307,7 @@ export class Peers<Message> implements Transport<Message> {
     );
   }
 
-  /** Refuses a node that uses another transport. Both nodes report it. */
+  /** Rejects a peer that uses the other transport. Both nodes report it. */
   #transportMismatch(
     { from }: Readonly<Record<string, unknown>>,
     connection: PeerConnection,
@@ -316,10 +316,9 @@ export class Peers<Message> implements Transport<Message> {
     const wasReported = this.#wrongTransports.delete(from);
     if (connection.hasWrongTransport !== true) return undefined;
     this.#wrongTransports.add(from);
-    const errorMessage = `${from} speaks lines to other nodes, and ${this.#options.id} gRPC: start both with the same --transport`;
-    if (!wasReported)
-      emitEvent({ event: 'attention', level: 'warn', message: errorMessage, node: this.#options.id });
-    return failure('CLUSTER_MISMATCH', errorMessage);
+    const message = `${from} speaks lines to other nodes, and ${this.#options.id} gRPC: start both with the same --transport`;
+    if (!wasReported) emitEvent({ event: 'attention', level: 'warn', message, node: this.#options.id });
+    return failure('CLUSTER_MISMATCH', message);
   }
 
   #directoryIdOf(id: string): string | undefined {
@@ -327,9 +326,8 @@ export class Peers<Message> implements Transport<Message> {
   }
 
   /**
-   * Whether a node was added again with another data directory since this connection began. Messages of the earlier
-   * node about its log must not count for the new one. `own`: the data-directory id in the handshake of this
-   * connection.
+   * Whether a peer was re-added with a new data directory since this connection opened. The old node's messages about
+   * its log must not count for the new one. `handshakeId` is the data-directory id from this connection's handshake.
    */
   #isReplaced(id: string, previousId: string | undefined, handshakeId?: unknown): boolean {
     const directoryId = this.#directoryIdOf(id);
@@ -344,7 +342,7 @@ export class Peers<Message> implements Transport<Message> {
   ): PeerSession {
     const reader = new FrameReader();
     const onInvalid = (error: unknown): void => {
-      log('%s sent an invalid message (%s): its connection is closed', from, error);
+      log('%s sent an invalid message (%s); closing its connection', from, error);
       connection.destroy();
     };
     const receive = (frame: ReceivedFrame): void => {
@@ -352,10 +350,7 @@ export class Peers<Message> implements Transport<Message> {
       try {
         // Checked for each message, not for each line, since an append has thousands of lines.
         if (isReplaced()) {
-          log(
-            '%s was added again with another data directory: the connection of the earlier is closed',
-            from,
-          );
+          log('%s was re-added with a new data directory; closing its old connection', from);
           connection.destroy();
           return;
         }
@@ -383,7 +378,7 @@ export class Peers<Message> implements Transport<Message> {
 /** Why this node cannot connect to an unknown caller; undefined if it can. */
 function checkDialable(from: unknown, address: unknown): Failure | undefined {
   if (typeof from !== 'string' || !isNodeId(from))
-    return failure('CLUSTER_MISMATCH', 'it does not say who it is');
+    return failure('CLUSTER_MISMATCH', 'handshake has no node id');
   if (dialableCaller({ from, address }) !== undefined) return undefined;
-  return failure('CLUSTER_MISMATCH', 'it does not say where it listens');
+  return failure('CLUSTER_MISMATCH', 'handshake has no valid address');
 }

@@ -8,13 +8,12 @@ import { LIMITS, MAX_TIMER_MS } from '../wire/limits.ts';
 import type { Outcome } from '../wire/reply.ts';
 import { AddressRotation, connectToNode, type PendingConnection } from './dialling.ts';
 
-/** How a connection to another node is protected: by TLS, and by a proof that this node knows the secret. */
 interface SecurityMode {
   readonly isEncrypted: boolean;
   readonly usesSecret: boolean;
 }
 
-/** The ways to try, in this order. There are several only while a cluster changes to TLS or to a secret. */
+/** The modes to try, in order. There are several only while a cluster migrates to TLS or to a secret. */
 function securityModesOf({ tls, secret, isInsecure }: Security): readonly SecurityMode[] {
   const plain = { isEncrypted: false, usesSecret: secret !== undefined };
   return [
@@ -24,30 +23,28 @@ function securityModesOf({ tls, secret, isInsecure }: Security): readonly Securi
   ];
 }
 
-/** A node to ask. Without an id, any node of the cluster may answer. */
+/** Without an id, any node of the cluster is acceptable. */
 export interface TargetNode {
   readonly id?: string;
   readonly address: string;
 }
 
 export interface QueryOptions {
-  /** The certificates and the secret of this node. */
   readonly security?: Security | undefined;
   /** The HTTP proxy for connections to other nodes, if there is one. */
   readonly proxy?: string | undefined;
-  /** The user as whom to log in before the request. */
+  /** Credentials to log in with before the request. */
   readonly login?: { readonly user: string; readonly password: string } | undefined;
-  /** Ends the attempt. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The other node answers, but one of the two nodes does not accept the other. The message follows the name of the node. */
+/** The node is reachable, but one side rejects the other. The message is appended to the node's name. */
 class PeerRejectedError extends Error {}
 
 /**
- * Sends one request to another node, like a client. If this node has certificates or a secret, it proves that it is a
- * node of the cluster. Throws NODE_UNREACHABLE if no answer comes within `timeout` milliseconds, or with the detail
- * `rejected` if one of the two nodes does not accept the other. All addresses of the host name share the time.
+ * Sends one request to another node as a client would, but authenticates as a node if this one has certificates or a
+ * secret. Throws NODE_UNREACHABLE on timeout, or with the detail `rejected` if one side rejects the other. The
+ * timeout is shared among all addresses of the host name.
  */
 export async function queryNode(
   node: TargetNode,
@@ -84,8 +81,8 @@ export async function queryNode(
     const details = { node: node.id ?? node.address };
     if (lastError instanceof PeerRejectedError)
       rejectRequest('NODE_UNREACHABLE', `${name} ${lastError.message}`, { ...details, rejected: true });
-    const errorMessage = `${name} does not answer (${lastError?.message}); start it, or correct its address`;
-    rejectRequest('NODE_UNREACHABLE', errorMessage, details);
+    const message = `${name} does not answer (${lastError?.message}); start it, or correct its address`;
+    rejectRequest('NODE_UNREACHABLE', message, details);
   }
 }
 
@@ -95,7 +92,6 @@ interface Attempt {
   readonly addresses: AddressRotation;
   readonly proxy: URL | undefined;
   readonly login: QueryOptions['login'];
-  /** Milliseconds that are left for this attempt. */
   readonly timeBudgetMs: () => number;
   readonly signal: AbortSignal | undefined;
 }
@@ -149,7 +145,7 @@ interface Authentication {
   readonly login: QueryOptions['login'];
 }
 
-/** Does the handshake and the login if there are any, sends the request, and resolves with the answer. */
+/** Performs the handshake and login, if any, then sends the request and resolves with its reply. */
 async function exchangeMessages(
   socket: Socket,
   request: object,
@@ -170,7 +166,7 @@ async function exchangeMessages(
         send(request);
         continue;
       }
-      // A cluster without users refuses every login, and then accepts the request.
+      // A cluster without users rejects every login, but still serves the request.
       const isUnauthenticated = !reply.ok && reply.error.code === 'UNAUTHENTICATED';
       return isUnauthenticated && loginReply?.ok === false ? loginReply : reply;
     }
@@ -190,5 +186,5 @@ function untrustedError(reason: string): PeerRejectedError {
 }
 
 function rejectedError({ message }: Failure): PeerRejectedError {
-  return new PeerRejectedError(`refuses this node: ${message}`);
+  return new PeerRejectedError(`rejected this node: ${message}`);
 }
