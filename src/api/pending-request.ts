@@ -4,10 +4,9 @@ import type { Request } from '../wire/ops.ts';
 import type { Outcome } from '../wire/reply.ts';
 
 /**
- * A pending request that did not come on a line. Only its first outcome counts: that of the service, or the timeout when
- * the deadline has passed.
+ * A pending gRPC, HTTP or etcd request. Only its first outcome counts: the service's reply, or a timeout.
  *
- * Requests on lines do the same in `LineRequest`, a leaner object. Made from this class, it took a fifth longer.
+ * The line protocol has its own leaner `LineRequest`; deriving that from this class made it 20% slower.
  */
 export abstract class PendingRequest implements Responder {
   readonly #server: Frontend;
@@ -37,15 +36,14 @@ export abstract class PendingRequest implements Responder {
     this.sendReply(outcome, onSent);
   }
 
-  /** Sends the outcome to the client. */
   protected abstract sendReply(outcome: Outcome, onSent?: () => void): void;
 
-  /** Answers a request whose deadline has passed. A change may still take effect. */
+  /** The outcome is indefinite: a write may still take effect. */
   timeOut(): void {
     this.reply(timeoutOutcome(this.request, true));
   }
 
-  /** The client has disconnected. A request that has not begun is not carried out, since its deadline is now. */
+  /** Called when the client disconnects. Expiring the deadline keeps a request that has not started from running. */
   abandon(): void {
     this.#hasReplied = true;
     this.deadline = this.#server.now();

@@ -2,7 +2,7 @@ import type { Service } from '../ports/requests.ts';
 import type { Outcome } from '../wire/reply.ts';
 import { type Stall, type Status, tolerableFailures } from '../wire/status.ts';
 
-/** A node is ready while it has at most this many entries to apply, which takes only a moment. */
+/** A backlog of up to this many entries is applied quickly enough for the node to count as ready. */
 const MAX_APPLY_BACKLOG = 10_000;
 
 /** Health checks need no login, so they get these short reasons instead of the `notice` of the node. */
@@ -16,19 +16,16 @@ const STALL_REASONS: Readonly<Record<Stall, (node: string) => string>> = {
 /** The current status of this node. The request is sent as a node, so that it needs no login. */
 export function localStatus(service: Service): Status {
   let status: Outcome | undefined;
-  const answer = (outcome: Outcome) => {
+  const reply = (outcome: Outcome) => {
     status = outcome;
   };
-  service.execute(
-    { op: 'status' },
-    { deadline: Number.POSITIVE_INFINITY, identity: { node: '' }, reply: answer },
-  );
+  service.execute({ op: 'status' }, { deadline: Number.POSITIVE_INFINITY, identity: { node: '' }, reply });
   return status as unknown as Status;
 }
 
 /**
- * Why clients should not be sent to a node; undefined when it is ready. The health checks of all protocols share this
- * definition. The cause may lie with other nodes, so it is no reason to restart this one.
+ * Why a node should not receive traffic; undefined if it is ready. The health checks of all protocols share this
+ * definition. The cause may lie with other nodes, so it is not a reason to restart this one.
  */
 export function unreadyReason(status: Status): string | undefined {
   const { node, role, removed, leader, members, commit, applied, notice, stalled } = status;
@@ -36,7 +33,8 @@ export function unreadyReason(status: Status): string | undefined {
   if (removed === true) return `${node} was removed from its cluster`;
   if (role === 'uninitialised') return notice ?? `${node} waits for a cluster`;
   if (leader === null) return `${node} knows no leader`;
-  if (role === 'leader' && tolerableFailures(members) < 0) return `${node} leads, but hears no majority`;
+  if (role === 'leader' && tolerableFailures(members) < 0)
+    return `${node} is the leader, but cannot reach a majority`;
   if (stalled !== undefined) return stalled.map(stall => STALL_REASONS[stall](node)).join('; ');
   if (commit - applied > MAX_APPLY_BACKLOG) return `${node} has ${commit - applied} entries to apply`;
   return undefined;

@@ -25,7 +25,7 @@ import {
   type UserRevokeRoleRequest,
 } from './schema.ts';
 
-/** The role that may do everything in etcd. Here it is a role like others, with all rights. */
+/** etcd's superuser role. Here it is an ordinary role with all permissions. */
 const ROOT_NAME = 'root';
 
 /** The errors of etcd that only this service has. */
@@ -62,20 +62,20 @@ interface User {
 /** A role, as the operation `roles` lists it. */
 type Role = AccessRole & { readonly role: string };
 
-/** The condition that no rights have changed since a change began to read them. */
+/** Makes a write conditional on no user or role having changed since it was read. */
 type RevisionGuard = Pick<RequestOf<'set-role'>, 'seen'>;
 
 /**
- * The service Auth: the users and roles of raftline, as the clients of etcd see them. What means the same in both is carried
- * out. What a role of raftline cannot say is refused, since a right that is almost the same would be a hole.
+ * etcd's Auth service, mapped onto raftline's users and roles. A permission that a raftline role cannot express is
+ * rejected, since an approximation would be a security hole.
  */
 export function createAuthService(node: EtcdNode) {
   const { service } = node.server;
   let lastWrite: Promise<unknown> = Promise.resolve();
 
   /**
-   * Runs one change after the other, since each reads the rights first that it then replaces. If other nodes change rights
-   * meanwhile, it begins again. Before the cluster has the level for that, the later change wins.
+   * Serialises writes, since each is a read-modify-write. A conflict with another node causes a retry. Below the
+   * feature level that supports the guard, the last write wins.
    */
   function serialized<Request>(
     handler: (request: Request, call: Call, guard: RevisionGuard) => Promise<HeaderOnly>,
@@ -97,7 +97,7 @@ export function createAuthService(node: EtcdNode) {
     };
   }
 
-  /** Sends a change of rights, and waits until this node knows it, too. So the next call is judged by the new rights. */
+  /** Waits until this node has applied the write, so that the next call is checked against the new permissions. */
   async function writeAccess(request: AccessRequest, call: Call): Promise<HeaderOnly> {
     const { rev } = await node.send(request, call);
     await service.catchUp?.();
@@ -135,7 +135,6 @@ export function createAuthService(node: EtcdNode) {
     return role;
   }
 
-  /** Waits until this node knows all changes of rights so far. */
   async function catchUp(): Promise<void> {
     const catchUpFailure = await service.catchUp?.();
     if (catchUpFailure !== undefined) throw errorFromFailure(catchUpFailure);
@@ -160,7 +159,7 @@ export function createAuthService(node: EtcdNode) {
     return { header: node.header(rev), enabled: access === true, authRevision: rev };
   };
 
-  /** Answers a token that every node accepts. A wrong password is slowed down, as at the other ports. */
+  /** Returns a token that every node accepts. Wrong passwords are throttled, as on the other ports. */
   const Authenticate: UnaryMethod<AuthenticateRequest, AuthenticateResponse> = async (
     { name, password },
     call,
@@ -188,7 +187,7 @@ export function createAuthService(node: EtcdNode) {
 
   const UserGet: UnaryMethod<NameRequest, RolesResponse> = async ({ name }, call) => {
     const { rev, user, roles, all: isAdmin } = await node.send({ op: 'whoami' }, call);
-    // Users may ask for themselves, and administrators for everybody.
+    // Users may look up themselves; administrators may look up anyone.
     if (user === name && isAdmin !== true) return { header: node.header(rev), roles: roles as string[] };
     return { header: node.header(rev), roles: rolesOf(await requireUser(name, call)) };
   };
@@ -200,7 +199,7 @@ export function createAuthService(node: EtcdNode) {
 
   const UserDelete = serialized<NameRequest>(async ({ name: user }, call) => {
     await requireUser(user, call);
-    // This node knows by now whether access control is on.
+    // After that read, this node's view of whether access control is on is current.
     if (service.isAccessControlOn && user === ROOT_NAME) throw authError('lockOut');
     return writeAccess({ op: 'remove-user', user }, call);
   });
@@ -216,7 +215,7 @@ export function createAuthService(node: EtcdNode) {
     const user = await requireUser(name, call);
     const existingRole = await findRole(role, call);
     if (existingRole === undefined && role !== ROOT_NAME) throw authError('noRole');
-    // In etcd, this role can be granted before anybody has added it.
+    // etcd lets the root role be granted before it has been added.
     if (existingRole === undefined) await writeAccess({ op: 'set-role', role, all: true, ...guard }, call);
     const roles = [...new Set([...user.roles, role])];
     return writeAccess({ op: 'set-user', user: name, roles, all: user.all, ...guard }, call);
@@ -241,7 +240,7 @@ export function createAuthService(node: EtcdNode) {
 
   const RoleGet: UnaryMethod<RoleRequest, RoleGetResponse> = async ({ role }, call) => {
     const { rev, roles } = await node.send({ op: 'whoami' }, call);
-    // Users may see their own roles. Only an administrator may list them, so the node does it for them.
+    // Users may see their own roles. Listing roles needs an administrator, so the node does it on their behalf.
     const isOwn = (roles as readonly string[]).includes(role);
     const caller = isOwn ? { ...withoutCancellation(call), identity: { node: '' } } : call;
     return { header: node.header(rev), perm: permissionsOf(await requireRole(role, caller)) };
@@ -262,7 +261,7 @@ export function createAuthService(node: EtcdNode) {
     if (perm === null) throw authError('noPermission');
     const prefix = prefixOf(perm);
     if (perm.permType === PERMISSION.WRITE) {
-      const hint = 'whoever may write keys may read them, too; grant readwrite';
+      const hint = 'write access implies read access; grant readwrite';
       throw unimplemented('permission to write without reading', hint);
     }
     const permission = perm.permType === PERMISSION.READ ? 'read' : 'write';
@@ -287,12 +286,12 @@ export function createAuthService(node: EtcdNode) {
   };
 }
 
-/** The roles of a user. Whoever may do everything without a role has the role `root` in etcd. */
+/** An administrator without a role is reported with etcd's `root` role. */
 function rolesOf({ roles, all }: User): readonly string[] {
   return all && !roles.includes(ROOT_NAME) ? [...roles, ROOT_NAME].sort() : roles;
 }
 
-/** The rights of a role except those to a prefix. The limits of the role stay as they are, since they are left out. */
+/** Removes a prefix from a role. `limits` is omitted, which leaves the role's limits unchanged. */
 function withoutPrefix(prefix: string, { limits, ...role }: Role): Omit<Role, 'limits'> {
   const isOther = (each: string) => each !== prefix;
   return { ...role, read: role.read.filter(isOther), write: role.write.filter(isOther) };
@@ -302,19 +301,19 @@ function withoutPrefix(prefix: string, { limits, ...role }: Role): Omit<Role, 'l
 const ALL_KEYS_END = Buffer.alloc(1);
 
 /**
- * The prefix of the keys that a permission is about. A permission for one key, or for a range that is no prefix, is refused:
- * a role would allow more or less than was asked for.
+ * Converts a permission's range to a prefix. A single key or any other range is rejected, since the role would allow
+ * more or less than was requested.
  */
 function prefixOf({ key, rangeEnd }: { readonly key: Buffer; readonly rangeEnd: Buffer }): string {
   if (rangeEnd.equals(ALL_KEYS_END) && (key.length === 0 || key.equals(ALL_KEYS_END))) return '';
   const hint = 'a role allows all keys with a prefix; grant it with --prefix';
   if (rangeEnd.length === 0) throw unimplemented('permission for a single key', hint);
   if (!isUtf8(key) || !rangeEnd.equals(prefixRangeEnd(key)))
-    throw unimplemented('permission for a range that is no prefix', hint);
+    throw unimplemented('permission for a range that is not a prefix', hint);
   return key.toString();
 }
 
-/** The first text after all that begin with a prefix. The last byte of UTF-8 is never the largest. */
+/** The exclusive end of a prefix range. UTF-8 never contains 0xff, so the increment cannot overflow. */
 function prefixRangeEnd(prefix: Buffer): Buffer {
   const end = Buffer.from(prefix);
   end[end.length - 1] = (end.at(-1) ?? 0) + 1;

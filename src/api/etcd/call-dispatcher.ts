@@ -5,13 +5,12 @@ import type { Endpoint } from './endpoints.ts';
 import { EtcdError, errorFromFailure, errorFromThrown, invalidToken, noLeader } from './errors.ts';
 import type { ServerCall } from './server-call.ts';
 
-/** Milliseconds between two looks for a leader, and without one until clients are sent to another node. */
 const LEADER_CHECK_INTERVAL_MS = 500;
 const NO_LEADER_TIMEOUT_MS = 3_000;
 
 /**
- * Begins each call when it is known who makes it: the user of its token, or of the certificate. The latest token of each
- * connection is remembered, so that it is checked once. Whether its login has ended is checked with each request.
+ * Authenticates each call by its token or certificate, and then starts it. The latest token of each connection is
+ * cached, so that it is verified once. Every request still checks that the login is valid.
  */
 export class CallDispatcher {
   readonly #node: EtcdNode;
@@ -20,7 +19,6 @@ export class CallDispatcher {
     { readonly token: string; readonly identity: Identity }
   >();
 
-  /** The calls that go on until somebody ends them. */
   readonly #streams = new Set<ServerCall>();
   #leaderCheckedAt = 0;
   /** When this node was last seen to have a leader. */
@@ -31,7 +29,7 @@ export class CallDispatcher {
     this.#leaderSeenAt = node.server.now();
   }
 
-  /** Begins a call. `token`: as Authenticate has answered it, with or without "Bearer" before it. */
+  /** `token` comes from Authenticate, with or without a "Bearer" prefix. */
   dispatch(call: ServerCall, endpoint: Endpoint, token: string | undefined): void {
     const { connection } = call;
     const run = (identity: Identity) => {
@@ -50,14 +48,14 @@ export class CallDispatcher {
     else this.#identify(connection, token).then(run, error => call.end(errorFromThrown(error)));
   }
 
-  /** Whether this node has had no leader for longer than an election takes. Then another node may serve its clients. */
+  /** True after longer than an election without a leader. Clients should then fail over to another node. */
   get #isLeaderless(): boolean {
     return (
       this.#leaderCheckedAt - this.#leaderSeenAt >= NO_LEADER_TIMEOUT_MS && this.#node.status.leader === null
     );
   }
 
-  /** Forgets the streams that are over, and ends those that need a leader if there is none. Called regularly. */
+  /** Drops finished streams, and aborts those that require a leader if there is none. */
   sweep(now: number): void {
     for (const call of this.#streams) if (call.isFinished) this.#streams.delete(call);
     if (now - this.#leaderCheckedAt < LEADER_CHECK_INTERVAL_MS) return;
@@ -67,7 +65,7 @@ export class CallDispatcher {
     for (const call of this.#streams) if (call.needsLeader) call.abort(noLeader());
   }
 
-  /** The node shuts down: clients go on to another one. */
+  /** Aborts all streams, so that clients fail over. */
   shutDown(): void {
     for (const call of this.#streams) call.abort(new EtcdError('UNAVAILABLE', 'etcdserver: server stopped'));
   }
@@ -80,7 +78,7 @@ export class CallDispatcher {
     const identity = await connection.identify(`Bearer ${bare}`);
     if ('code' in identity)
       throw identity.code === 'UNAUTHENTICATED' ? invalidToken() : errorFromFailure(identity);
-    // Without access control a token means nothing, but it may later.
+    // Without access control a token is ignored, but it may matter later, so it is not cached.
     if (identity.login !== undefined) this.#tokenCache.set(connection, { token, identity });
     return identity;
   }

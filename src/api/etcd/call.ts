@@ -1,4 +1,4 @@
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { Frontend } from '../../net/frontend.ts';
 import type { HttpConnection } from '../../net/http-connection.ts';
 import type { Client, Identity } from '../../ports/requests.ts';
@@ -11,15 +11,15 @@ import type { ResponseHeader } from './schema.ts';
 
 /** One call of an etcd client, over gRPC or over HTTP with JSON. */
 export interface Call {
-  /** Who calls: the certificate of the client, and the login of its token. */
+  /** From the client certificate and the auth token. */
   readonly identity: Identity;
   /** In milliseconds of `performance.now()`; infinite if the client has set none. */
   readonly deadline: number;
   /** The connection, for the list of clients and for backpressure. */
   readonly connection: HttpConnection;
   /**
-   * Calls the listener once when the client cancels the call, or its connection closes. A call can have several. Returns
-   * a function that removes the listener: the requests of a long stream must not add up.
+   * Registers a listener for when the client cancels the call or disconnects. Returns a function that removes it, so
+   * that listeners do not accumulate on a long-lived stream.
    */
   onCancelled(listener: () => void): () => void;
 }
@@ -27,22 +27,19 @@ export interface Call {
 /** A call with one reply. */
 export interface UnaryCall extends Call {
   /**
-   * Backpressure: resolves when there is room for a reply with the results of these requests. Undefined if the call need
-   * not wait, since the reply is small or has its room already.
+   * Backpressure: resolves once memory is reserved for the results of these requests. Returns undefined if the reply
+   * is small or already has a reservation.
    */
   reserveReply(requests: readonly Request[]): Promise<void> | undefined;
 }
 
 /** A call with any number of messages in both directions. */
 export interface StreamCall<Request, Reply> extends Call {
-  /** Set during the call of the method, so that no message is missed. */
+  /** Must be called synchronously by the method, so that no message is missed. */
   onMessage(listener: (message: Request) => void): void;
-  /** Calls the listener when the client sends no more. */
+  /** Fires when the client half-closes the stream. */
   onEnd(listener: () => void): void;
-  /**
-   * Sends a message. `shared`: more of its fields, as an object that is also sent to other clients. It is encoded once for all
-   * of them.
-   */
+  /** `shared` holds further fields that are also sent to other clients, and is encoded only once. */
   send(message: Reply, shared?: Partial<Reply>): void;
   /** The name of the call's encoding. Calls with the same one can share what `encodeItems` returns. */
   readonly encoding: string;
@@ -50,7 +47,7 @@ export interface StreamCall<Request, Reply> extends Call {
   encodeItems(list: keyof Reply & string, items: readonly object[]): Buffer;
   /** Sends a message with a list that is too long to encode in one go. */
   sendWithItems(message: Reply, list: keyof Reply & string, chunks: readonly Buffer[]): void;
-  /** Backpressure: true while the client has much unread. */
+  /** Backpressure: true while the client is behind on reading. */
   readonly isFull: boolean;
   /** Calls the listener each time when `isFull` has become false. */
   onDrain(listener: () => void): void;
@@ -58,7 +55,7 @@ export interface StreamCall<Request, Reply> extends Call {
   end(error?: EtcdError): void;
 }
 
-/** A method with one reply. What it throws, the client gets as an error. */
+/** Whatever it throws is sent to the client as an error. */
 export type UnaryMethod<Request, Reply> = (request: Request, call: UnaryCall) => Promise<Reply>;
 /** A method whose request or reply is a stream. */
 export type StreamingMethod<Request, Reply> = (call: StreamCall<Request, Reply>) => void;
@@ -67,31 +64,31 @@ export type StreamingMethod<Request, Reply> = (call: StreamCall<Request, Reply>)
 // biome-ignore lint/suspicious/noExplicitAny: each method has messages of its own.
 export type Service = Readonly<Record<string, UnaryMethod<any, any> | StreamingMethod<any, any>>>;
 
-/** The node, as the services of etcd see it. */
+/** The node, as the etcd services see it. */
 export interface EtcdNode {
   readonly server: Frontend;
   /**
-   * Sends a request of the line protocol, after the checks that a line has, and resolves with its successful outcome.
-   * Rejects with an `EtcdError`, also when the client has cancelled the call. `client`: gets the notifications of a watch.
+   * Validates and executes a request of the line protocol. Rejects with an `EtcdError` if it fails or the call is
+   * cancelled. `client` receives the notifications of a watch.
    */
   send(request: Request, call: Call, client?: Client): Promise<Success>;
-  /** What `status` says of this node. It needs no login, so none of it may go to a client without one. */
+  /** Read without authentication, so it must not be exposed to anonymous clients. */
   readonly status: Status;
   /**
-   * The revision after the latest one, if this node can tell without its leader: it has applied all that clients of this port
-   * know of, and needs nobody's rights. Otherwise undefined.
+   * The next revision, if this node can determine it without the leader: it has applied every revision that this port
+   * has reported, and no permissions need checking.
    */
   readonly nextRevision: number | undefined;
   /** The header of a reply at this revision. */
   header(revision: number): ResponseHeader;
 }
 
-/** The same caller, for requests that are finished although the client has cancelled its call. */
+/** The same caller, for requests that must complete even if the call is cancelled. */
 export function withoutCancellation({ identity, connection }: Call): Call {
   return { identity, connection, deadline: Number.POSITIVE_INFINITY, onCancelled: () => () => {} };
 }
 
-/** Does long work step by step, so that others get their turn. Resolves with undefined if `isCancelled` becomes true before. */
+/** Yields to the event loop between steps. Resolves with undefined if cancelled. */
 export async function runInSteps<Result>(
   work: Work<Result>,
   isCancelled = () => false,
@@ -99,7 +96,7 @@ export async function runInSteps<Result>(
   while (!isCancelled()) {
     const step = work.next();
     if (step.done === true) return step.value;
-    await turn();
+    await yieldToEventLoop();
   }
   return undefined;
 }

@@ -6,7 +6,7 @@ import type { Work } from '../../state/store.ts';
 import { PACKAGE } from '../../wire/version.ts';
 import type { Int64 } from './schema.ts';
 
-/** A field of a message, as its file in `proto/etcd` has it. */
+/** A message field, as declared in `proto/etcd`. */
 export interface Field {
   /** Its name in messages, such as `rangeEnd`. */
   readonly key: string;
@@ -15,13 +15,12 @@ export interface Field {
   readonly kind: 'int64' | 'number' | 'boolean' | 'string' | 'bytes' | 'enum' | 'message';
   readonly isRepeated: boolean;
   /** For a message: its type. */
-  readonly shape: MessageType | undefined;
-  /** For an enum: its numbers by their names, and the names by their numbers. */
+  readonly messageType: MessageType | undefined;
+  /** For an enum: the mappings from name to number, and from number to name. */
   readonly values: Readonly<Record<string, number>>;
   readonly labels: Readonly<Record<number, string>>;
 }
 
-/** A type of messages. */
 export interface MessageType {
   readonly name: string;
   readonly fields: readonly Field[];
@@ -29,7 +28,6 @@ export interface MessageType {
   create(): object;
 }
 
-/** A method of a service, with its messages. */
 export interface Method {
   /** The path of its gRPC calls, such as `/etcdserverpb.KV/Range`. */
   readonly path: string;
@@ -37,14 +35,11 @@ export interface Method {
   readonly reply: MessageType;
   /** Whether the request or the reply is a stream of messages. */
   readonly isStreaming: boolean;
-  /** Decodes a request. Throws if the bytes are no such message. */
+  /** Throws if the bytes are not a valid request. */
   decode(bytes: Buffer): object;
-  /**
-   * Encodes a reply, after the five bytes that gRPC puts before each message. `rest`: how many bytes of the message follow,
-   * from `encodeShared`.
-   */
-  encode(reply: object, rest?: number): Buffer;
-  /** Encodes a long reply step by step, without the prefix. Its parts follow each other. */
+  /** Encodes a reply with gRPC's five-byte prefix. `sharedLength`: how many bytes from `encodeShared` will follow. */
+  encode(reply: object, sharedLength?: number): Buffer;
+  /** Encodes a large reply incrementally, as consecutive parts without the prefix. */
   encodeInSteps(reply: object): Work<readonly Buffer[]>;
   /** Encodes some fields of a reply. The same object is encoded only once, however many replies have it. */
   encodeShared(fields: object): Buffer;
@@ -73,7 +68,7 @@ const DEFAULT_VALUES = {
 /** The names of the fields in the files, such as `range_end`. The types have `rangeEnd` in their place. */
 const protoFieldNames = new Map<protobuf.Field, string>();
 
-/** Takes the names from the files, and renames the fields. Reading the files twice would take longer than all the rest. */
+/** Records the original field names and renames the fields. Parsing the files twice would dominate startup. */
 function camelCaseFields(namespace: protobuf.NamespaceBase): void {
   for (const nested of namespace.nestedArray) {
     if (nested instanceof protobuf.Type) {
@@ -104,26 +99,25 @@ function messageTypeOf(type: protobuf.Type): MessageType {
   const cached = messageTypes.get(type.fullName);
   if (cached !== undefined) return cached;
   const fields: Field[] = [];
-  const shape = { name: type.name, fields, create: () => type.create() };
-  messageTypes.set(type.fullName, shape);
+  const messageType = { name: type.name, fields, create: () => type.create() };
+  messageTypes.set(type.fullName, messageType);
   for (const field of type.fieldsArray) {
     const { name, type: typeName, repeated, resolvedType } = field;
     const compositeKind = resolvedType instanceof protobuf.Enum ? 'enum' : 'message';
     const kind = resolvedType === null ? SCALAR_KINDS[typeName] : compositeKind;
-    if (kind === undefined)
-      throw new Error(`${type.name}.${name} has the type ${typeName}, which has no place here`);
+    if (kind === undefined) throw new Error(`${type.name}.${name} has the unsupported type ${typeName}`);
     if (!repeated) Object.assign(type.ctor.prototype, { [name]: DEFAULT_VALUES[kind] });
     fields.push({
       key: name,
       name: protoFieldNames.get(field) ?? name,
       kind,
       isRepeated: repeated,
-      shape: resolvedType instanceof protobuf.Type ? messageTypeOf(resolvedType) : undefined,
+      messageType: resolvedType instanceof protobuf.Type ? messageTypeOf(resolvedType) : undefined,
       values: resolvedType instanceof protobuf.Enum ? resolvedType.values : {},
       labels: resolvedType instanceof protobuf.Enum ? resolvedType.valuesById : {},
     });
   }
-  return shape;
+  return messageType;
 }
 
 /** The methods of a service, such as `etcdserverpb.KV`, by their names. */
@@ -149,10 +143,9 @@ export function methodsOf(service: string): ReadonlyMap<string, Method> {
   return methods;
 }
 
-/** The most items of a list that one step encodes. */
 export const ITEMS_PER_STEP = 2_048;
 
-/** Lists are encoded a few thousand items at a time, and messages with lists after their parts, whose size comes first. */
+/** Repeated fields are encoded in batches. A nested message is encoded before its length prefix is known. */
 function* encodeParts(type: protobuf.Type, message: object): Work<Buffer[]> {
   const parts: Buffer[] = [];
   const remainingFields: Record<string, unknown> = { ...message };
@@ -191,12 +184,12 @@ function encodeSharedFields(type: protobuf.Type, fields: object): Buffer {
   return bytes;
 }
 
-/** The largest 64-bit number that begins with 49 bits: what seven bytes of a varint hold. */
+/** Seven bytes of a varint hold 49 bits, which a `number` represents exactly. */
 const SEVEN_BYTE_VARINT_LIMIT = 2 ** 49;
 
 /**
- * Reads 64-bit numbers as `Int64`. Text that is not UTF-8 is refused: the reader of protobufjs repairs it, so that
- * different names could become the same.
+ * Reads 64-bit integers as `Int64`, and rejects invalid UTF-8. protobufjs would repair it, which could make distinct
+ * names equal.
  */
 class MessageReader extends protobuf.BufferReader {
   // @ts-expect-error: an `Int64` in place of a `Long`
@@ -215,7 +208,7 @@ class MessageReader extends protobuf.BufferReader {
       bigValue |= BigInt(byte & 0x7f) << shift;
       if (byte < 0x80) return int64Of(BigInt.asIntN(64, bigValue));
     }
-    throw new RangeError('a number is longer than 64 bits');
+    throw new RangeError('varint exceeds 64 bits');
   }
 
   // @ts-expect-error: see above
@@ -226,25 +219,25 @@ class MessageReader extends protobuf.BufferReader {
 
   override string(): string {
     const bytes = this.bytes();
-    if (!isUtf8(bytes)) throw new RangeError('a text is not UTF-8');
+    if (!isUtf8(bytes)) throw new RangeError('invalid UTF-8 in a string field');
     return bytes.toString();
   }
 
   #readByte(): number {
-    if (this.pos >= this.len) throw new RangeError('a number is cut off');
+    if (this.pos >= this.len) throw new RangeError('truncated varint');
     const byte = this.buf[this.pos] as number;
     this.pos += 1;
     return byte;
   }
 }
 
-/** A number if that is exact, otherwise a text of digits. */
+/** A number if that is exact, otherwise a decimal string. */
 export function int64Of(value: bigint): Int64 {
   const number = Number(value);
   return Number.isSafeInteger(number) ? number : String(value);
 }
 
-/** Writes `Int64`, and text for fields of bytes. */
+/** Writes `Int64`, and accepts strings for `bytes` fields. */
 class MessageWriter extends protobuf.BufferWriter {
   override int64(value: Int64): this {
     if (typeof value === 'string') {
@@ -268,7 +261,7 @@ class MessageWriter extends protobuf.BufferWriter {
     return this;
   }
 
-  /** A message after the prefix of gRPC: one byte for "not compressed", and its length with the `rest` that follows. */
+  /** Adds gRPC's prefix: a zero compression flag, and the length including the `sharedLength` bytes that follow. */
   frame(type: protobuf.Type, message: object, sharedLength: number): Buffer {
     this.fixed32(0).uint32(0);
     type.encode(message, this);

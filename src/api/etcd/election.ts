@@ -25,7 +25,7 @@ import type {
 const NOT_LEADER = 'election: not leader';
 const NO_LEADER = 'election: no leader';
 
-/** The service Election. The leader is the first client in the queue of an election, and the value of its key is what it says. */
+/** etcd's Election service. The leader is first in the election's queue, and its key holds the proclaimed value. */
 export function createElectionService(node: EtcdNode) {
   const queueOf = (name: Buffer) => new WaitQueue(node, decodeUtf8(name, 'name'), NOT_LEADER);
 
@@ -35,7 +35,7 @@ export function createElectionService(node: EtcdNode) {
     return { header: node.header(queueEntry.rev), leader };
   };
 
-  /** Changes the key of a leader, if it still is the one of its campaign. */
+  /** Writes the leader's key, provided that it is still the key that its campaign created. */
   async function writeLeaderKey(
     leader: LeaderKey<Buffer> | null,
     op: 'set' | 'remove',
@@ -73,7 +73,7 @@ export function createElectionService(node: EtcdNode) {
     return { header: node.header(rev), kv: keyValueOf(entry) };
   };
 
-  /** Sends the leader, and each one after it, until the client ends the call. */
+  /** Streams the current leader and every later one, until the client ends the call. */
   const Observe: StreamingMethod<LeaderRequest, LeaderResponse> = call => {
     call.onMessage(({ name }) => {
       observe(name, call).catch(error => call.end(errorFromThrown(error)));

@@ -1,12 +1,12 @@
 import type { Service } from './call.ts';
 import { type Method, methodsOf } from './codec.ts';
 
-/** A method with the function that carries it out. */
+/** A method with its handler. */
 export interface Endpoint extends Method {
   readonly run: Service[string];
 }
 
-/** The paths of the methods for JSON, below `/v3/`. Some have two. */
+/** The JSON gateway's paths below `/v3/`. Some methods have two. */
 const JSON_PATHS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   'etcdserverpb.KV': {
     'kv/range': 'Range',
@@ -73,8 +73,8 @@ const JSON_PATHS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
 };
 
 /**
- * The methods of the services by their paths, both those for gRPC (`/etcdserverpb.KV/Range`) and those for JSON
- * (`/v3/kv/range`). `services`: by their full names.
+ * Maps both gRPC paths (`/etcdserverpb.KV/Range`) and JSON paths (`/v3/kv/range`) to endpoints. `services` is keyed
+ * by fully qualified name.
  */
 export function buildEndpoints(services: Readonly<Record<string, Service>>): ReadonlyMap<string, Endpoint> {
   const endpoints = new Map<string, Endpoint>();

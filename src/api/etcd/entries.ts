@@ -3,7 +3,7 @@ import { decodeBinaryValue } from '../../wire/binary-value.ts';
 import { NotUtf8Error } from './errors.ts';
 import type { Int64, KeyValue } from './schema.ts';
 
-/** A key with its value and numbers, as the line protocol has them. */
+/** A key with its value and metadata, in the format of the line protocol. */
 export interface Entry {
   readonly key: string;
   readonly value: string | null;
@@ -13,7 +13,6 @@ export interface Entry {
   readonly lease?: Int64;
 }
 
-/** The same as the clients of etcd know it. */
 export function keyValueOf({ key, value, create, mod, version, lease }: Entry): KeyValue {
   const keyValue = {
     key,
@@ -25,7 +24,7 @@ export function keyValueOf({ key, value, create, mod, version, lease }: Entry): 
   return lease === undefined ? keyValue : { ...keyValue, lease };
 }
 
-/** The text in a field of bytes. In etcd, keys can have any bytes, too. */
+/** etcd allows any bytes in a key, but raftline requires UTF-8. */
 export function decodeUtf8(bytes: Buffer, fieldName: string): string {
   if (isUtf8(bytes)) return bytes.toString();
   throw new NotUtf8Error(fieldName);

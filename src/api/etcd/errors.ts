@@ -3,10 +3,10 @@ import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 
 type CodeName = keyof typeof GRPC_STATUS;
 
-/** An error with a status code of gRPC, and the text that etcd has for it. Clients compare both. */
+/** A gRPC status code with etcd's exact message. Clients match on both. */
 export class EtcdError extends Error {
   readonly code: number;
-  /** Why the node has refused a request, with all details. Undefined if the error has another source. */
+  /** The underlying failure, if the node rejected a request. */
   readonly failure: Failure | undefined;
 
   constructor(code: CodeName, message: string, failure?: Failure) {
@@ -22,42 +22,41 @@ export function invalidArgument(message: string): EtcdError {
   return new EtcdError('INVALID_ARGUMENT', message);
 }
 
-/** The error for a key or a value that is not text. In etcd, both can have any bytes. */
+/** etcd accepts any bytes where raftline requires UTF-8. */
 export class NotUtf8Error extends EtcdError {
   constructor(what: string) {
     super('INVALID_ARGUMENT', `the ${what} is not UTF-8, and raftline keeps only text`);
   }
 }
 
-/** The error for a method that raftline does not have. `remedy`: the command to use in its place. */
+/** `hint` names the alternative. */
 export function unimplemented(what: string, hint: string): EtcdError {
   return new EtcdError('UNIMPLEMENTED', `raftline has no ${what}: ${hint}`);
 }
 
-/** The error while a cluster elects a leader. Clients try again. */
+/** Clients retry on this error. */
 export function noLeader(): EtcdError {
   return new EtcdError('UNAVAILABLE', 'etcdserver: no leader');
 }
 
-/** The error for a token that is not valid, or whose login has ended. */
 export function invalidToken(): EtcdError {
   return new EtcdError('UNAUTHENTICATED', 'etcdserver: invalid auth token');
 }
 
 /**
- * The error for a request with an `Origin`: a web page has made a browser send it. On this machine the browser is let in like
- * any program, so a page could read and change everything. Browsers send the header with each request that changes something.
+ * Rejects a request with an `Origin` header, which browsers add to every state-changing request. A local browser is
+ * trusted like any local client, so any web page could otherwise read and write all keys.
  */
 export function crossOriginError(): EtcdError {
   return new EtcdError(
     'PERMISSION_DENIED',
-    'raftline answers no web pages here: send the request without an Origin',
+    'browser requests are not allowed on this port: send the request without an Origin header',
   );
 }
 
 /**
- * The status code for each error, and the text that etcd has for the same. Clients know these texts, and decide by them
- * whether to try again or to log in. Without a text, the message of raftline is sent.
+ * The gRPC status and etcd message for each error code. Clients match these messages to decide whether to retry or
+ * log in again. Where etcd has no equivalent, raftline's message is sent.
  */
 const ETCD_ERRORS: Readonly<Record<ErrorCode, readonly [code: CodeName, text?: string]>> = {
   BAD_JSON: ['INVALID_ARGUMENT'],
@@ -102,7 +101,7 @@ export function errorFromFailure(failure: Failure): EtcdError {
   return new EtcdError(name, text, failure);
 }
 
-/** The error for a call that has thrown anything. Only a fault in this node throws something else than an `EtcdError`. */
+/** Anything other than an `EtcdError` is a bug in this node. */
 export function errorFromThrown(thrown: unknown): EtcdError {
   if (thrown instanceof EtcdError) return thrown;
   return new EtcdError(

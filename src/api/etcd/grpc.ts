@@ -9,14 +9,12 @@ import { crossOriginError, EtcdError, errorFromThrown } from './errors.ts';
 import { IncomingBytes } from './incoming-bytes.ts';
 import { isLargeReply, ServerCall } from './server-call.ts';
 
-/** The most bytes of a message. The largest transaction that the log can take has fewer. */
+/** Larger than any transaction that the log accepts. */
 export const MAX_REQUEST_BYTES = 2_097_152;
-/** The bytes before each message: whether it is compressed, and its size. */
+/** The compression flag and the length. */
 const MESSAGE_PREFIX_BYTES = 5;
-/** Milliseconds of silence after which a client is asked whether it is there, and that it has to answer. */
 const KEEP_ALIVE_INTERVAL_MS = 60_000;
 const KEEP_ALIVE_TIMEOUT_MS = 20_000;
-/** Milliseconds that a client has to send a message, and between two checks of that and of silent clients. */
 const REQUEST_TIMEOUT_MS = 30_000;
 const CHECK_INTERVAL_MS = 5_000;
 
@@ -29,14 +27,12 @@ export class GrpcServer {
   #isShuttingDown = false;
   #checkedAt = 0;
 
-  /** `endpoints`: by the paths of their calls. */
   constructor(server: Frontend, endpoints: ReadonlyMap<string, Endpoint>, dispatcher: CallDispatcher) {
     this.#server = server;
     this.#endpoints = endpoints;
     this.#dispatcher = dispatcher;
   }
 
-  /** Begins HTTP/2 on a connection. */
   accept(connection: HttpConnection): void {
     const { socket } = connection;
     let countedUnread = 0;
@@ -64,7 +60,7 @@ export class GrpcServer {
     return call;
   }
 
-  /** Closes the connections of clients that are gone, and after a shutdown those without calls. */
+  /** Closes dead connections, and during shutdown also idle ones. */
   sweep(now: number): void {
     const isDue = now - this.#checkedAt >= CHECK_INTERVAL_MS;
     if (isDue) this.#checkedAt = now;
@@ -92,7 +88,7 @@ const TIMEOUT_UNIT_MS: Readonly<Record<string, number>> = {
   n: 1e-6,
 };
 
-/** The milliseconds of a `grpc-timeout`, such as `5S`. One that is invalid does not count. */
+/** Parses a `grpc-timeout` such as `5S` into milliseconds. An invalid one is ignored. */
 function parseGrpcTimeout(text: string | undefined): number {
   if (text === undefined) return Number.POSITIVE_INFINITY;
   const timeout = Number.parseInt(text, 10) * (TIMEOUT_UNIT_MS[text.slice(-1)] ?? Number.NaN);
@@ -103,7 +99,7 @@ function parseGrpcTimeout(text: string | undefined): number {
 class GrpcCall extends ServerCall implements StreamHandler {
   readonly #stream: Stream;
   readonly #incoming = new IncomingBytes();
-  /** When the client was first seen to owe the rest of a message. */
+  /** When a sweep first found a message incomplete. */
   #incompleteSince: number | undefined;
   #releaseReply: Release | undefined;
 
@@ -135,7 +131,7 @@ class GrpcCall extends ServerCall implements StreamHandler {
     this.connection.account.check();
   }
 
-  /** Takes the messages that are complete, and keeps the rest. */
+  /** Delivers the complete messages, and buffers the rest. */
   #readMessages(received: Buffer): void {
     const bytes = this.#incoming.append(received);
     let offset = 0;
@@ -168,7 +164,7 @@ class GrpcCall extends ServerCall implements StreamHandler {
 
   handleEnd(): void {
     if (this.isFinished || this.endpoint === undefined) return;
-    if (this.#incoming.size > 0) this.end(new EtcdError('INTERNAL', 'the request is cut off'));
+    if (this.#incoming.size > 0) this.end(new EtcdError('INTERNAL', 'the request is truncated'));
     else if (this.isAwaitingRequest) this.end(new EtcdError('INTERNAL', 'the call has no request'));
     else this.deliverEnd();
   }
@@ -224,14 +220,13 @@ function decodeRequest(endpoint: Endpoint, bytes: Buffer): object {
     return endpoint.decode(bytes);
   } catch (error) {
     const { name } = endpoint.request;
-    throw new EtcdError('INTERNAL', `the request is no ${name}: ${(error as Error).message}`);
+    throw new EtcdError('INTERNAL', `the request is not a valid ${name}: ${(error as Error).message}`);
   }
 }
 
-/** The size of the message whose prefix is here. */
 function readMessageSize(bytes: Buffer, offset: number): number {
   if (bytes[offset] !== 0) {
-    throw new EtcdError('UNIMPLEMENTED', 'raftline reads no compressed messages: send them without gzip');
+    throw new EtcdError('UNIMPLEMENTED', 'compressed messages are not supported: send them without gzip');
   }
   const size = bytes.readUInt32BE(offset + 1);
   if (size > MAX_REQUEST_BYTES) throw new EtcdError('INVALID_ARGUMENT', 'etcdserver: request is too large');

@@ -1,8 +1,8 @@
 const EMPTY_BUFFER = Buffer.alloc(0);
 
 /**
- * The received bytes of a message that is not complete. They are copied, since a slice would keep everything that came with
- * it. The memory for them doubles when it is full, so a message in a million pieces takes little more than one in a few.
+ * Buffers an incomplete message. The bytes are copied, since a slice would retain its whole chunk. The buffer
+ * doubles, so the cost stays linear however fragmented the message is.
  */
 export class IncomingBytes {
   #buffer: Buffer = EMPTY_BUFFER;
@@ -12,7 +12,7 @@ export class IncomingBytes {
     return this.#size;
   }
 
-  /** The bytes that were kept, and these behind them. */
+  /** Returns the buffered bytes followed by `bytes`. */
   append(bytes: Buffer): Buffer {
     if (this.#size === 0) return bytes;
     const size = this.#size + bytes.length;
@@ -26,7 +26,7 @@ export class IncomingBytes {
     return this.#buffer.subarray(0, size);
   }
 
-  /** Keeps what `with` has returned, except the first `used` bytes. Messages may still refer to those. */
+  /** Keeps what `append` returned, minus the first `consumed` bytes. Decoded messages may still reference those. */
   keepRemainder(bytes: Buffer, consumed: number): void {
     if (consumed === 0 && this.#size > 0) return;
     this.#buffer = consumed === bytes.length ? EMPTY_BUFFER : Buffer.from(bytes.subarray(consumed));

@@ -10,15 +10,15 @@ function throwInvalidField(field: Field, expected: string): never {
 }
 
 /**
- * Reads a message from JSON, as protobuf defines it: fields by either of their names, 64-bit numbers as texts or numbers, and
- * bytes as base64. Fields that the message does not have are ignored, as etcd does.
+ * Follows protobuf's JSON mapping: either spelling of a field name, 64-bit integers as strings or numbers, and bytes
+ * as base64. Unknown fields are ignored, as in etcd.
  */
-export function messageFromJson(shape: MessageType, input: unknown): object {
+export function messageFromJson(messageType: MessageType, input: unknown): object {
   if (typeof input !== 'object' || input === null || Array.isArray(input)) {
-    throw new EtcdError('INVALID_ARGUMENT', `${shape.name} must be a JSON object`);
+    throw new EtcdError('INVALID_ARGUMENT', `${messageType.name} must be a JSON object`);
   }
-  const message = shape.create() as Fields;
-  for (const field of shape.fields) {
+  const message = messageType.create() as Fields;
+  for (const field of messageType.fields) {
     const content = (input as Fields)[field.name] ?? (input as Fields)[field.key];
     if (content === undefined || content === null) continue;
     if (!field.isRepeated) message[field.key] = valueFromJson(field, content);
@@ -31,7 +31,7 @@ export function messageFromJson(shape: MessageType, input: unknown): object {
 function valueFromJson(field: Field, content: unknown): unknown {
   switch (field.kind) {
     case 'message':
-      return messageFromJson(field.shape as MessageType, content);
+      return messageFromJson(field.messageType as MessageType, content);
     case 'int64':
     case 'number':
       if (Number.isSafeInteger(content)) return content;
@@ -41,7 +41,7 @@ function valueFromJson(field: Field, content: unknown): unknown {
     case 'bytes':
       // Both alphabets of base64, with or without its padding.
       if (typeof content !== 'string' || !/^[\w+/-]*=*$/.test(content))
-        return throwInvalidField(field, 'a text in base64');
+        return throwInvalidField(field, 'a base64 string');
       return Buffer.from(content, 'base64');
     case 'enum': {
       const number = typeof content === 'string' ? field.values[content] : content;
@@ -52,16 +52,16 @@ function valueFromJson(field: Field, content: unknown): unknown {
     case 'string':
       return typeof content === 'string' && content.isWellFormed()
         ? content
-        : throwInvalidField(field, 'a text');
+        : throwInvalidField(field, 'a string');
     case 'boolean':
       return typeof content === 'boolean' ? content : throwInvalidField(field, 'true or false');
   }
 }
 
-/** Writes a message as JSON. Fields with 0, false or nothing are left out. */
-export function messageToJson(shape: MessageType, message: object): Fields {
+/** Fields with default values are omitted. */
+export function messageToJson(messageType: MessageType, message: object): Fields {
   const fields: Fields = {};
-  for (const field of shape.fields) {
+  for (const field of messageType.fields) {
     const content = (message as Fields)[field.key];
     if (content === undefined || content === null) continue;
     if (!field.isRepeated) {
@@ -76,16 +76,16 @@ export function messageToJson(shape: MessageType, message: object): Fields {
   return fields;
 }
 
-/** Writes a long message as JSON step by step. The parts make up the text. */
-export function* stringifyInSteps(shape: MessageType, message: object): Work<string[]> {
+/** Serialises a large message incrementally, as consecutive parts. */
+export function* stringifyInSteps(messageType: MessageType, message: object): Work<string[]> {
   const parts: string[] = [];
-  for (const field of shape.fields) {
+  for (const field of messageType.fields) {
     const content = (message as Fields)[field.key] ?? [];
     const items = Array.isArray(content) ? content : [content];
     if (items.length === 0) continue;
     const list: string[] = [];
-    if (field.shape?.fields.some(({ kind }) => kind === 'message')) {
-      for (const item of items) list.push(',', ...(yield* stringifyInSteps(field.shape, item)));
+    if (field.messageType?.fields.some(({ kind }) => kind === 'message')) {
+      for (const item of items) list.push(',', ...(yield* stringifyInSteps(field.messageType, item)));
     } else if (field.isRepeated) {
       for (let offset = 0; offset < items.length; offset += ITEMS_PER_STEP) {
         const batch = items
@@ -105,7 +105,7 @@ export function* stringifyInSteps(shape: MessageType, message: object): Work<str
   return parts.length === 0 ? ['{}'] : [...parts, '}'];
 }
 
-/** What an empty item of a list is. */
+/** Default values cannot be omitted inside a list. */
 const EMPTY_VALUES: Readonly<Record<Field['kind'], unknown>> = {
   int64: '0',
   number: 0,
@@ -116,17 +116,17 @@ const EMPTY_VALUES: Readonly<Record<Field['kind'], unknown>> = {
   message: {},
 };
 
-/** Undefined for 0, false and an empty text. */
+/** Returns undefined for a default value. */
 function valueToJson(field: Field, content: unknown): unknown {
   switch (field.kind) {
     case 'message':
-      return messageToJson(field.shape as MessageType, content as object);
+      return messageToJson(field.messageType as MessageType, content as object);
     case 'int64':
       return Number(content) === 0 ? undefined : String(content);
     case 'enum':
       return content === 0 ? undefined : (field.labels[content as number] ?? content);
     case 'bytes':
-      // A text is sent as UTF-8.
+      // A string is encoded as UTF-8.
       return Buffer.from(content as string | Uint8Array).toString('base64') || undefined;
     default:
       return content || undefined;

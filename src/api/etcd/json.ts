@@ -29,25 +29,21 @@ const HTTP_STATUS: Readonly<Record<number, number>> = {
   [GRPC_STATUS.UNAUTHENTICATED]: 401,
 };
 
-/** What `/version` answers. */
+/** The response to `/version`. */
 const VERSIONS = { etcdserver: ETCD_VERSION, etcdcluster: ETCD_VERSION, storage: ETCD_VERSION };
 
 const httpStatusOf = ({ code }: EtcdError) => HTTP_STATUS[code] ?? 500;
 
-/** The most bytes of a request. Base64 makes it a third longer. */
+/** Allows for the overhead of base64. */
 const MAX_REQUEST_BYTES = 3_145_728;
-/** Milliseconds that a client has to send the headers, and a request with one reply. */
+/** Applies to the headers, and to the body of a unary call. */
 const REQUEST_TIMEOUT_MS = 30_000;
-/** A call is full while its client has this many bytes unread. */
 const MAX_UNREAD_BYTES = 1_048_576;
-/** A reply is written in chunks of this size, one after the other, which shows whether its client still reads. */
+/** Replies are written chunk by chunk, which reveals whether the client is still reading. */
 const CHUNK_BYTES = 262_144;
 const BASE64_RATIO = 4 / 3;
 
-/**
- * Serves the methods of etcd as JSON over HTTP/1.1, under the paths and with the errors of etcd's gateway. Some clients use
- * nothing else.
- */
+/** etcd's JSON gateway over HTTP/1.1, with its paths and errors. Some clients support nothing else. */
 export class JsonServer {
   readonly #requests: RequestBridge;
   readonly #endpoints: ReadonlyMap<string, Endpoint>;
@@ -56,12 +52,11 @@ export class JsonServer {
   readonly #connections = new WeakMap<Socket, HttpConnection>();
   #isShuttingDown = false;
 
-  /** `endpoints`: by their paths, such as `/v3/kv/range`. */
   constructor(requests: RequestBridge, endpoints: ReadonlyMap<string, Endpoint>, dispatcher: CallDispatcher) {
     this.#requests = requests;
     this.#endpoints = endpoints;
     this.#dispatcher = dispatcher;
-    // A watch may send its request for as long as it lasts.
+    // A watch can keep its request body open indefinitely.
     const timeouts = {
       headersTimeout: REQUEST_TIMEOUT_MS,
       requestTimeout: 0,
@@ -69,11 +64,10 @@ export class JsonServer {
     };
     this.#http = createServer(timeouts, (request, response) => this.#route(request, response));
     rejectOtherProtocols(this.#http, 'gRPC, and JSON over HTTP, for clients of etcd', requests.server);
-    // It gets its connections from the port, and never listens. But only then does it enforce its time limits.
+    // This server is handed its connections, but Node.js enforces timeouts only after `listening`.
     this.#http.emit('listening');
   }
 
-  /** Begins HTTP on a connection. */
   accept(connection: HttpConnection): void {
     this.#connections.set(connection.socket, connection);
     this.#http.emit('connection', connection.socket);
@@ -127,7 +121,7 @@ function writeHead(response: ServerResponse, status: number, size: number): void
 }
 
 function sendError(request: IncomingMessage, response: ServerResponse, error: EtcdError): void {
-  // A plain key such as /app/db is mostly valid base64 too, for bytes that are no text.
+  // A plain key such as /app/db is often valid base64 too, but decodes to invalid UTF-8.
   const hint = error instanceof NotUtf8Error ? '; in JSON, write keys and values in base64' : '';
   const message = error.message + hint;
   sendJson(request, response, httpStatusOf(error), { error: message, code: error.code, message });
@@ -138,7 +132,7 @@ class JsonCall extends ServerCall {
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
   readonly #input = new JsonObjectSplitter();
-  /** The text of the only reply of a call, in parts. */
+  /** The serialised reply of a unary call. */
   #replyParts: Buffer[] | undefined;
   #unreadBytes = 0;
 
@@ -193,7 +187,7 @@ class JsonCall extends ServerCall {
     if (this.isFinished) return;
     try {
       const { rest } = this.#input;
-      // A request without a body is one without fields.
+      // An empty body is an empty message.
       if (rest !== '') this.#handleMessage(rest);
       else if (this.isAwaitingRequest) this.#handleMessage('{}');
       this.deliverEnd();
@@ -215,13 +209,13 @@ class JsonCall extends ServerCall {
 
   protected override reply(message: object): void {
     if (this.isFinished || this.endpoint === undefined) return;
-    const { reply: shape } = this.endpoint;
+    const { reply: messageType } = this.endpoint;
     const finish = (parts: readonly string[]) => {
       this.#replyParts = parts.map(part => Buffer.from(part));
       this.end();
     };
-    if (isLargeReply(message)) void this.encode(stringifyInSteps(shape, message), finish);
-    else finish([JSON.stringify(messageToJson(shape, message))]);
+    if (isLargeReply(message)) void this.encode(stringifyInSteps(messageType, message), finish);
+    else finish([JSON.stringify(messageToJson(messageType, message))]);
   }
 
   send(message: object, shared?: object): void {
@@ -265,7 +259,6 @@ class JsonCall extends ServerCall {
     this.#response.write(text, () => this.#onWritten(text.length));
   }
 
-  /** Counts what the client has to read, until it has read it or is gone. */
   #addUnread(bytes: number): void {
     this.#unreadBytes += bytes;
     this.connection.addUnread(bytes);
@@ -321,10 +314,9 @@ class JsonCall extends ServerCall {
 const EMPTY_BUFFER = Buffer.alloc(0);
 const [QUOTE, BACKSLASH, OPEN_BRACE, CLOSE_BRACE] = Buffer.from('"\\{}');
 
-/** Finds the objects in JSON texts that follow each other, as they arrive. */
+/** Splits a stream of concatenated JSON objects. */
 class JsonObjectSplitter {
   readonly #incoming = new IncomingBytes();
-  /** Up to where the bytes were looked at, and how deep in objects that is. */
   #scanOffset = 0;
   #depth = 0;
   #isInString = false;
@@ -334,7 +326,7 @@ class JsonObjectSplitter {
     return this.#incoming.size;
   }
 
-  /** The same as text. Many clients end a request with a newline, which means nothing. */
+  /** The incomplete input, without the trailing newline that many clients send. */
   get rest(): string {
     return this.#incoming.append(EMPTY_BUFFER).toString().trim();
   }

@@ -9,10 +9,10 @@ export interface KeyEvent extends Entry {
   readonly type: 'set' | 'remove';
 }
 
-/** Events that may wait before the watches pause. */
+/** The watches pause at this many buffered events. */
 const MAX_BUFFERED_EVENTS = 64;
 
-/** The changes of a few keys, for a call that waits for them. */
+/** A queue of the events on a few keys, for a call that waits on them. */
 export class KeyEvents implements Client {
   readonly #node: EtcdNode;
   readonly #call: Call;
@@ -31,17 +31,17 @@ export class KeyEvents implements Client {
     });
   }
 
-  /** Also follows these keys, from a revision on. */
+  /** Adds a watch from the given revision. */
   async watch(keys: { readonly key: string } | { readonly prefix: string }, from: number): Promise<void> {
     await this.#node.send({ op: 'watch', ...keys, from }, this.#call, this);
   }
 
-  /** Throws if the call was cancelled, or the node cannot go on. */
+  /** Throws if the call was cancelled or a watch was closed. */
   throwIfFailed(): void {
     if (this.#error !== undefined) throw this.#error;
   }
 
-  /** Resolves with the next change. Rejects when `check` throws. */
+  /** Resolves with the next event, or rejects like `throwIfFailed`. */
   async next(): Promise<KeyEvent> {
     for (;;) {
       this.throwIfFailed();

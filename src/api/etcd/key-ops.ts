@@ -15,12 +15,12 @@ import {
 } from './schema.ts';
 
 type Op<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
-/** For objects that are made step by step. */
+/** For objects that are built incrementally. */
 export type Writable<Fields> = { -readonly [Name in keyof Fields]: Fields[Name] };
 
 const SORT_TARGETS = [undefined, 'version', 'create', 'mod', 'value'] as const;
 
-/** A Range as an operation on keys. It leaves out whether the read is serializable, and its revision. */
+/** The caller adds the read mode and the revision. */
 export function toRangeOp(request: RangeRequest): Op<'range'> {
   const { limit, sortTarget, sortOrder } = request;
   const op: Writable<Op<'range'>> = { op: 'range', ...toKeyRange(request.key, request.rangeEnd) };
@@ -39,7 +39,6 @@ export function toRangeOp(request: RangeRequest): Op<'range'> {
   return op;
 }
 
-/** A Put as an operation on keys. */
 export function toSetOp({ key, value, lease, prevKv, ignoreValue, ignoreLease }: PutRequest): Op<'set'> {
   if (key.length === 0) throw invalidArgument('etcdserver: key is not provided');
   if (ignoreValue && value.length > 0) throw invalidArgument('etcdserver: value is provided');
@@ -52,7 +51,6 @@ export function toSetOp({ key, value, lease, prevKv, ignoreValue, ignoreLease }:
   return op;
 }
 
-/** A DeleteRange as an operation on keys. */
 export function toRemoveOp({ key, rangeEnd, prevKv }: DeleteRangeRequest): Op<'remove'> {
   const op: Writable<Op<'remove'>> = { op: 'remove', ...toKeyRange(key, rangeEnd) };
   if (prevKv) op.prev = true;

@@ -1,4 +1,4 @@
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { LIMITS } from '../../wire/limits.ts';
 import type { Request, RequestOf } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
@@ -38,32 +38,29 @@ import { type TxnResult, toTxnOp, txnResponse } from './transactions.ts';
 
 const COMPACTED_MESSAGE = 'etcdserver: mvcc: required revision has been compacted';
 const FUTURE_REV_MESSAGE = 'etcdserver: mvcc: required revision is a future revision';
-const RANGE_TOO_LARGE_MESSAGE =
-  'the keys of this range take more than a reply can have: read them in parts, with a limit';
+const RANGE_TOO_LARGE_MESSAGE = 'the range exceeds the maximum response size: read it in pages, with a limit';
 const TXN_TOO_LARGE_MESSAGE =
-  'the ranges of this transaction take more than a reply can have: read them one after the other';
+  'the ranges of this transaction exceed the maximum response size: read them separately';
 
-/** The keys that are read in one step. */
 const KEYS_PER_PAGE = 4_096;
 
-/** About how many bytes keys take in a reply. */
 function estimateBytes(keys: readonly { readonly key?: Bytes; readonly value?: Bytes | null }[]): number {
   return keys.reduce((sum, { key, value }) => sum + 64 + (key?.length ?? 0) + (value?.length ?? 0), 0);
 }
 
 /** Some keys of a range, and the revision of the store when they were read. */
 type Page = RangeResult & { readonly rev: number };
-/** Is told how many bytes of keys a reply gets, and throws when they are too many. */
+/** Accumulates the size of a reply, and throws if it grows too large. */
 type ByteCounter = (bytes: number) => void;
 
-/** The service `KV`: keys, ranges and transactions. */
+/** etcd's KV service: keys, ranges and transactions. */
 export function createKvService(node: EtcdNode) {
   const isCompacted = (rev: number) => {
     const { compactedRev = 0 } = node.server.service;
     return compactedRev > 0 && rev <= compactedRev;
   };
 
-  /** Sends a change when there is room for its reply. */
+  /** Sends a write once memory for its reply is reserved. */
   function write(request: Request, call: UnaryCall): Promise<Success> {
     return call.reserveReply([request])?.then(() => node.send(request, call)) ?? node.send(request, call);
   }
@@ -80,7 +77,7 @@ export function createKvService(node: EtcdNode) {
         by === 'key' ? readByKey(query, call, countBytes) : readSorted(query, by, call, countBytes);
       return response.catch(error => {
         const { code } = (error as EtcdError).failure ?? {};
-        // The revision was forgotten meanwhile, or the rate of the user does not allow so many steps.
+        // The revision was compacted between pages, or paging exceeded the user's rate limit.
         if (code === 'COMPACTED' || code === 'LIMIT_REACHED') return readUnpaged(query, call, countBytes);
         throw error;
       });
@@ -106,7 +103,7 @@ export function createKvService(node: EtcdNode) {
     return rangeResponse(node.header(reply.rev), result);
   }
 
-  /** Reads a range a few thousand keys at a time, so that a node can do other work between them. All are of one revision. */
+  /** Reads a range in pages at a single revision, yielding to the event loop between them. */
   async function* readPages(query: RequestOf<'range'>, call: Call): AsyncGenerator<Page, void> {
     const { limit = Number.POSITIVE_INFINITY, desc } = query;
     let pageQuery: RequestOf<'range'> = { ...query, limit: Math.min(KEYS_PER_PAGE, limit) };
@@ -115,7 +112,7 @@ export function createKvService(node: EtcdNode) {
       yield page;
       remaining -= page.entries.length;
       if (!page.more || remaining <= 0) return;
-      await turn();
+      await yieldToEventLoop();
       const last = page.entries.at(-1)?.key ?? '';
       const cursor = desc ? { to: last } : { key: `${last}\0` };
       const rev = pageQuery.rev ?? page.rev;
@@ -137,16 +134,16 @@ export function createKvService(node: EtcdNode) {
       const bytes = estimateBytes(entries);
       countBytes(bytes);
       size += bytes;
-      // A page with fewer keys than it may have had no room for more.
+      // A short page means that the node hit its reply size limit.
       if (size > MAX_REPLY_BYTES || entries.length < KEYS_PER_PAGE) break;
     }
-    // A client that has set no limit expects all keys, and does not look at `more`.
+    // A client that set no limit expects all keys, and does not check `more`.
     if (reply.more && query.limit === undefined)
       throw new EtcdError('RESOURCE_EXHAUSTED', RANGE_TOO_LARGE_MESSAGE);
     return reply;
   }
 
-  /** Reads a range in another order than that of its keys. They are sorted here, since the node would do it in one go. */
+  /** Sorts here, incrementally, because the node would block the event loop for the whole sort. */
   async function readSorted(
     query: RequestOf<'range'>,
     by: SortField,
@@ -154,7 +151,7 @@ export function createKvService(node: EtcdNode) {
     countBytes: ByteCounter,
   ): Promise<RangeResponse> {
     const { by: _, desc = false, limit = Number.POSITIVE_INFINITY, only, ...unsortedQuery } = query;
-    // To sort by values takes the values, also if the client does not want them.
+    // Sorting by value needs the values, even for a keys-only request.
     const stripsValues = only === 'keys' && by === 'value';
     const sortAndLimit = async (keys: readonly KeyValue[]) =>
       ((await runInSteps(sortInSteps(keys, by, desc))) ?? []).slice(0, limit);
@@ -169,7 +166,7 @@ export function createKvService(node: EtcdNode) {
       total ||= page.count;
       found += page.entries.length;
       for (const entry of page.entries) kvs.push(keyValueOf(entry));
-      // Most clients want only the first key. So the others are not kept until the end.
+      // Most clients want only the first key, so keep only the top `limit`.
       if (limit <= KEYS_PER_PAGE) kvs = await sortAndLimit(kvs);
       else size += estimateBytes(page.entries);
       if (size > MAX_REPLY_BYTES) return readUnpaged(query, call, countBytes);
@@ -183,8 +180,8 @@ export function createKvService(node: EtcdNode) {
   }
 
   /**
-   * Carries out a transaction that only reads, without an entry of the log. Its reads are sent together, and mostly have one
-   * revision. Undefined if they have not, or if the transaction does more.
+   * Serves a read-only transaction without a log entry, by issuing its reads concurrently. Returns undefined if the
+   * reads saw different revisions, or the transaction is not read-only.
    */
   async function tryReadOnlyTxn(request: TxnRequest, call: UnaryCall): Promise<TxnResponse | undefined> {
     const { compare, success, failure } = request;
@@ -212,7 +209,7 @@ export function createKvService(node: EtcdNode) {
       if (reserved !== undefined) await reserved;
       const reply = await read(query, call, () => {});
       const rev = clampToStoreRange(request.revision);
-      // The node still knows the keys as of the last revision that it has forgotten. etcd does not, unless they are the present ones.
+      // The node can still read at its last compacted revision. etcd cannot, unless that is the current one.
       if (rev !== 0 && rev !== reply.header?.revision && isCompacted(rev))
         throw new EtcdError('OUT_OF_RANGE', COMPACTED_MESSAGE);
       return reply;
@@ -236,8 +233,8 @@ export function createKvService(node: EtcdNode) {
     },
 
     /**
-     * After it, watches can begin with this revision, and the keys as of it can be read. So only the changes before it are
-     * forgotten. A node also forgets by itself, and a revision that is gone already is an error to etcd's clients.
+     * In etcd, the given revision stays readable and watchable, so only earlier ones are discarded. The node also
+     * compacts automatically, and etcd clients expect an error for a revision that is already compacted.
      */
     async Compact({ revision }: CompactionRequest, call: Call): Promise<HeaderOnly> {
       const history = await node.send({ op: 'changes', limit: 1 }, call);
@@ -249,7 +246,7 @@ export function createKvService(node: EtcdNode) {
   };
 }
 
-/** A Range as a read of the line protocol. Most ask for one key as it is now, which `get` answers fastest. */
+/** Most Range requests are for the current value of one key, for which `get` is fastest. */
 function toReadRequest(request: RangeRequest): RequestOf<'get'> | RequestOf<'range'> {
   const mode = request.serializable ? ({ read: 'stale' } as const) : undefined;
   if (isGet(request)) return { op: 'get', key: decodeUtf8(request.key, 'key'), ...mode };

@@ -21,21 +21,18 @@ import type {
   LeaseTimeToLiveResponse,
 } from './schema.ts';
 
-/**
- * Seconds. etcd grants no shorter lease, and its clients count on that: they renew a lease of a second so late that it would
- * end on a busy machine.
- */
+/** etcd's minimum. Its clients rely on it: they would renew a one-second lease too late for a busy machine. */
 const MIN_TTL_SECONDS = 2;
 
 /** A lease, as the operation `leases` lists it. */
 interface Lease {
   readonly lease: Int64;
   readonly ttl: number;
-  /** Seconds that are left. */
+  /** The remaining TTL in seconds. */
   readonly left: number;
 }
 
-/** The service Lease. */
+/** etcd's Lease service. */
 export function createLeaseService(node: EtcdNode) {
   const renewals = new RenewalBatcher(node);
 
@@ -76,7 +73,7 @@ export function createLeaseService(node: EtcdNode) {
     }
   };
 
-  /** Answers each renewal in the order of the requests. A lease that has ended gets a TTL of 0. */
+  /** Responds in request order. An expired lease gets a TTL of 0. */
   const LeaseKeepAlive: StreamingMethod<LeaseRequest, LeaseKeepAliveResponse> = call => {
     let lastReply: Promise<void> = Promise.resolve();
     call.onMessage(({ ID }) => {
@@ -91,19 +88,18 @@ export function createLeaseService(node: EtcdNode) {
   return { LeaseGrant, LeaseRevoke, LeaseTimeToLive, LeaseLeases, LeaseKeepAlive };
 }
 
-/** Whether a lease can have this number. In etcd it can also be negative. */
+/** Unlike etcd, raftline has no negative lease ids. */
 function isValidLeaseId(id: Int64): boolean {
   return typeof id === 'number' ? id > 0 : !id.startsWith('-');
 }
 
-/** Milliseconds for which renewals are collected. */
 const RENEWAL_BATCH_WINDOW_MS = 20;
-/** The most leases that one `renew` takes. */
+/** The limit of one `renew` request. */
 const MAX_RENEWALS_PER_BATCH = 1_000;
 
 interface Renewal {
   readonly rev: number;
-  /** 0 if the lease has ended. */
+  /** 0 if the lease has expired. */
   readonly ttl: number;
 }
 
@@ -114,12 +110,12 @@ interface RenewalBatch {
 }
 
 /**
- * Renews the leases of many clients with one change. Otherwise thousands of clients, each of which renews a lease every few
- * seconds, would keep the disks of all nodes busy.
+ * Batches the renewals of many clients into one log entry. Otherwise thousands of clients that each renew every few
+ * seconds would keep all disks busy.
  */
 class RenewalBatcher {
   readonly #node: EtcdNode;
-  /** The batches that are being collected, by their users. */
+  /** The open batch of each user. */
   readonly #batches = new Map<string, RenewalBatch>();
 
   constructor(node: EtcdNode) {
@@ -127,9 +123,9 @@ class RenewalBatcher {
   }
 
   async renew(lease: Int64, call: Call): Promise<Renewal> {
-    // One such number would make the node refuse the whole batch.
+    // One invalid id would fail the whole batch.
     if (!isValidLeaseId(lease)) return { rev: (await this.#node.send({ op: 'ping' }, call)).rev, ttl: 0 };
-    // It is rejected at once. In a batch, it would hold memory even after its connection is closed.
+    // This fails immediately. In a batch, it would hold memory even after its connection has closed.
     if (call.connection.account.isAnonymous) await this.#node.send({ op: 'renew', leases: [lease] }, call);
     const user = batchKeyOf(call.identity);
     let batch = this.#batches.get(user);
@@ -158,7 +154,7 @@ class RenewalBatcher {
   }
 }
 
-/** Tells callers apart who may renew different leases. */
+/** Callers share a batch only if they have the same permissions. */
 function batchKeyOf({ login, user, node, isRemote }: Identity): string {
   return JSON.stringify([login, user, node, isRemote]);
 }

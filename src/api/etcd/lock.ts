@@ -4,7 +4,7 @@ import { EtcdError } from './errors.ts';
 import { WaitQueue } from './queue.ts';
 import type { HeaderOnly, LockRequest, LockResponse, UnlockRequest } from './schema.ts';
 
-/** The service Lock. The holder of a lock is the first client in its queue. */
+/** etcd's Lock service. The first client in a lock's queue holds the lock. */
 export function createLockService(node: EtcdNode) {
   const Lock: UnaryMethod<LockRequest, LockResponse> = async ({ name, lease }, call) => {
     const queue = new WaitQueue(node, decodeUtf8(name, 'name'), 'mutex: session is expired');

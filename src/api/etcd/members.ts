@@ -18,15 +18,14 @@ import {
   type StatusResponse,
 } from './schema.ts';
 
-/** The version of etcd whose interface this is. Clients see by its first two numbers what they may ask for. */
+/** The etcd version whose API is implemented. Clients detect features by its major and minor number. */
 export const ETCD_VERSION = '3.6.0';
 
-/** A method that raftline does not have, and what to use in its place. */
 const unimplementedMethod = (what: string, hint: string) => async () => {
   throw unimplemented(what, hint);
 };
 
-/** The service Cluster: who the members are, and where clients reach them. */
+/** etcd's Cluster service. */
 export function createClusterService(node: EtcdNode) {
   const MemberList: UnaryMethod<MemberListRequest, MemberListResponse> = async ({ linearizable }, call) => {
     const catchUpFailure = linearizable ? await node.server.service.catchUp?.() : undefined;
@@ -65,8 +64,8 @@ function toEtcdMember({ id, address, role, etcd }: MemberStatus): Member {
 }
 
 /**
- * The members for a client without a login, while access control is on: only where clients connect. Clients ask for that
- * before they log in. Throws the error if it has another reason.
+ * Clients fetch the member list before they log in, so an anonymous client gets the client URLs but no names or peer
+ * URLs. Any error other than a missing login is rethrown.
  */
 function membersForAnonymous(node: EtcdNode, error: unknown): Member[] {
   const isUnauthenticated = error instanceof EtcdError && error.failure?.code === 'UNAUTHENTICATED';
@@ -74,7 +73,7 @@ function membersForAnonymous(node: EtcdNode, error: unknown): Member[] {
   return node.status.members.map(member => ({ ...toEtcdMember(member), name: '', peerURLs: [] }));
 }
 
-/** The service Maintenance: what a client asks about one node. */
+/** etcd's Maintenance service. */
 export function createMaintenanceService(node: EtcdNode) {
   const fetchStatus = async (call: Call) =>
     (await node.send({ op: 'status' }, call)) as unknown as Status & Success;
@@ -121,13 +120,13 @@ export function createMaintenanceService(node: EtcdNode) {
     };
   };
 
-  /** The checksum that `status` shows, of which etcd's answer has room for 32 bits. */
+  /** The first 32 bits of the state hash, which is all that etcd's response can hold. */
   const Hash: UnaryMethod<Empty, HashResponse> = async (_request, call) => {
     const { rev, hash } = await node.send({ op: 'hash' }, call);
     return { header: node.header(rev), hash: Number.parseInt(String(hash).slice(0, 8), 16) };
   };
 
-  /** raftline has nothing to defragment: its files are written anew with each snapshot. */
+  /** A no-op: raftline rewrites its files with each snapshot. */
   const Defragment: UnaryMethod<Empty, HeaderOnly> = async (_request, call) => {
     const { rev } = await node.send({ op: 'status' }, call);
     return { header: node.header(rev) };

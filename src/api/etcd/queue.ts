@@ -7,9 +7,9 @@ import { EtcdError } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
 import type { Int64 } from './schema.ts';
 
-/** Seconds that a place lasts if its client has no lease of its own. As in etcd, nobody renews that lease. */
+/** For a client without its own lease. As in etcd, this lease is never renewed. */
 const DEFAULT_TTL_SECONDS = 60;
-/** The most attempts to leave a queue, and the milliseconds between them. If all fail, the lease ends the place. */
+/** If every attempt fails, the entry is removed when its lease expires. */
 const MAX_LEAVE_ATTEMPTS = 50;
 const RETRY_DELAY_MS = 200;
 
@@ -21,19 +21,18 @@ const LEADERLESS_CODES: ReadonlySet<string | undefined> = new Set([
   'TIMEOUT',
 ]);
 
-/** The place of a client in a queue. */
 export interface QueueEntry {
   readonly key: string;
   readonly lease: Int64;
-  /** The revision that created the key. Whoever has the lowest is the first. */
+  /** The key's create revision. The lowest is first in the queue. */
   readonly create: number;
-  /** The revision of the store when the client came first. */
+  /** The store's revision when the client reached the front. */
   readonly rev: number;
 }
 
 /**
- * The clients that wait for a lock, or to win an election. Each has a key `NAME/LEASE`, with the number of its lease in
- * hexadecimal digits. They come first in the order in which their keys were created.
+ * The clients waiting for a lock or an election, ordered by create revision. Each owns a key `NAME/LEASE`, with its
+ * lease id in hexadecimal.
  */
 export class WaitQueue {
   readonly #node: EtcdNode;
@@ -41,27 +40,26 @@ export class WaitQueue {
   readonly #keys: { readonly key: string; readonly to: string };
   readonly #keyLostMessage: string;
 
-  /** `lost`: the error for a client whose key was removed while it waited, for example since its lease has ended. */
+  /** `keyLostMessage`: the error for a waiter whose key is deleted, for example because its lease expired. */
   constructor(node: EtcdNode, name: string, keyLostMessage: string) {
     this.#node = node;
     this.#keys = { key: `${name}/`, to: `${name}0` };
     this.#keyLostMessage = keyLostMessage;
   }
 
-  /** What all its keys begin with. */
   get prefix(): string {
     return this.#keys.key;
   }
 
   /**
-   * Enters the queue, and resolves when all who came before have left. A client that is in the queue already keeps its place.
-   * It leaves the queue if the call is cancelled or fails. A `lease` of 0 stands for a new one.
+   * Joins the queue and resolves on reaching the front. A client that is already queued keeps its position, and one
+   * whose call fails or is cancelled leaves. A `lease` of 0 grants a new lease.
    */
   async enter(lease: Int64, value: string, call: Call): Promise<QueueEntry> {
     const events = new KeyEvents(this.#node, call);
     const send = (request: Request) => this.#node.send(request, withoutCancellation(call));
-    // What leaves the queue. Undefined until it is sure that this call has entered it: a client whose call has failed before
-    // may come again with the same lease, and finds its place.
+    // Undefined until this call has definitely joined. A client whose call failed earlier may retry with the same
+    // lease, and must find its position intact.
     let leaveRequest: Request | undefined;
     try {
       let leaseId = lease;
@@ -70,8 +68,8 @@ export class WaitQueue {
         leaveRequest = { op: 'revoke', lease: leaseId };
       }
       const key = `${this.#keys.key}${BigInt(leaseId).toString(16)}`;
-      // The key is written even if it is there. So if an earlier call for the same lease is cancelled later, it sees that
-      // the key has been taken over, and leaves it.
+      // The key is rewritten even if it exists. If an earlier call with the same lease is cancelled later, it sees
+      // that the key was taken over, and does not delete it.
       const { rev, results } = await send({
         op: 'txn',
         // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
@@ -89,7 +87,7 @@ export class WaitQueue {
         },
       ] = results as [Entry, object, { entries: [Entry] }];
       const isFirst = first.key === key;
-      // Who was the first before this call stays the first, whatever becomes of the call.
+      // A client that was already at the front stays there, even if this call fails.
       if (!isFirst || existing.create === 0) leaveRequest ??= { op: 'remove', key, if: [{ mod: rev }] };
       const queueEntry = { key, lease: leaseId, create: existing.create || rev };
       const acquiredRev = isFirst ? rev : await this.#waitUntilFirst(queueEntry, events, send);
@@ -97,7 +95,7 @@ export class WaitQueue {
       return { ...queueEntry, rev: acquiredRev };
     } catch (error) {
       if (leaveRequest !== undefined) void leaveWithRetries(() => send(leaveRequest as Request));
-      // The same text as from the service KV, but there is no code of its own for it here.
+      // etcd uses the same message as the KV service here, but with the code UNKNOWN.
       const isUnknownLease = error instanceof EtcdError && error.failure?.code === 'LEASE_NOT_FOUND';
       throw isUnknownLease ? new EtcdError('UNKNOWN', error.message) : error;
     } finally {
@@ -105,10 +103,7 @@ export class WaitQueue {
     }
   }
 
-  /**
-   * Waits until nobody is before a place, and resolves with the revision at that time. The place outlasts an election, and so
-   * does the wait.
-   */
+  /** Resolves with the revision at which the entry reached the front. The wait survives Raft leader elections. */
   async #waitUntilFirst(
     { key, create }: Pick<QueueEntry, 'key' | 'create'>,
     events: KeyEvents,
@@ -143,7 +138,7 @@ export class WaitQueue {
   }
 }
 
-/** Repeats reads while no node leads, until the call is cancelled. */
+/** Retries a read while the cluster has no leader, until the call is cancelled. */
 async function retryWhileLeaderless<Result>(events: KeyEvents, read: () => Promise<Result>): Promise<Result> {
   for (;;) {
     try {
@@ -156,7 +151,6 @@ async function retryWhileLeaderless<Result>(events: KeyEvents, read: () => Promi
   }
 }
 
-/** Tries to leave a queue, also while no node leads. */
 async function leaveWithRetries(attempt: () => Promise<unknown>): Promise<void> {
   for (let count = 1; count <= MAX_LEAVE_ATTEMPTS; count += 1) {
     try {

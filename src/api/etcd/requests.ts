@@ -12,41 +12,39 @@ import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
 import { EtcdError, errorFromFailure, invalidToken, noLeader } from './errors.ts';
 import type { ResponseHeader } from './schema.ts';
 
-/** The id of a member or a cluster: always the same number for a name. It has 48 bits, so that every client keeps it exact. */
+/** A stable member or cluster id. It has 48 bits, so that every client can represent it exactly. */
 export function numericIdOf(name: string): number {
   return createHash('sha256').update(name).digest().readUIntBE(0, 6);
 }
 
-/** A key that the first revision creates and removes. People may find it in the history. */
+/** Created and deleted to make revision 1. Users may come across it in the history. */
 const BOOTSTRAP_KEY = 'the first revision, for the clients of etcd';
 
-/** The requests that etcd clients cause at this node. */
+/** Executes the requests of the etcd services on this node. */
 export class RequestBridge implements EtcdNode {
   readonly server: Frontend;
   readonly #memberId: number;
   #clusterId = 0;
   readonly #pending = new Set<EtcdRequest>();
-  /** The latest revision in a reply. The leader answers a change, maybe before this node has applied it. */
+  /** The leader may reply to a write before this node has applied it. */
   #highestRepliedRev = 0;
-  /** Whether the store of this node is known to have a revision, and what finds it out. */
   #hasFirstRevision = false;
   #bootstrapping: Promise<void> | undefined;
 
-  /** `id`: of this node. */
   constructor(server: Frontend, id: string) {
     this.server = server;
     this.#memberId = numericIdOf(id);
   }
 
   send(request: Request, call: Call, client?: Client): Promise<Success> {
-    // Without a leader nothing can begin, and people ask a node for its state just then.
+    // Bootstrapping needs a leader, but status requests matter most when there is none.
     const isForNode =
       !this.#hasFirstRevision && OPS[request.op].kind === 'node' && this.status.leader === null;
     if (this.#hasFirstRevision || isForNode) return this.#send(request, call, client);
     this.#bootstrapping ??= this.#ensureFirstRevision(withoutCancellation(call));
     return this.#bootstrapping.then(async () => {
       const reply = await this.#send(request, call, client);
-      // A read without the leader, and this node does not have the first revision yet. A stage without a log has no leader.
+      // A stale read on a node that does not have revision 1 yet. Stages without a log have no leader to wait for.
       const hasLog = this.server.service.rev !== undefined;
       if (hasLog && reply.rev === 0 && OPS[request.op].kind !== 'node') throw noLeader();
       return reply;
@@ -54,13 +52,13 @@ export class RequestBridge implements EtcdNode {
   }
 
   /**
-   * Makes sure that the store is not at revision 0. In etcd an empty store is at 1, and 0 stands for "now" or "any": a client
-   * that makes the first revision of an election would wait for itself, and one that watches from 0 would miss a change.
+   * Moves the store past revision 0. In etcd an empty store is at revision 1, and 0 means "now" or "any". At 0, the
+   * first candidate of an election would wait for itself, and a watch from that revision would miss an event.
    */
   async #ensureFirstRevision(call: Call): Promise<void> {
     try {
       const { rev } = await this.#send({ op: 'ping' }, call);
-      // This node may only be behind.
+      // This node may merely be lagging.
       const isEmpty = rev === 0 && (await this.#send({ op: 'get', key: BOOTSTRAP_KEY }, call)).rev === 0;
       const then = [
         { op: 'set', key: BOOTSTRAP_KEY, value: '' } as const,
@@ -98,9 +96,9 @@ export class RequestBridge implements EtcdNode {
     });
   }
 
-  /** Clients log in again by themselves when a token has ended, and know by the text that it has. */
+  /** Clients re-authenticate automatically when they recognise etcd's message for an invalid token. */
   #toEtcdError(failure: Failure, { identity: { login, user, isRemote } }: Call): EtcdError {
-    // A login would not help a client on another machine that needs access control first.
+    // Logging in would not help a remote client while access control is off.
     const isAboutLogin =
       failure.code === 'UNAUTHENTICATED' && (this.server.service.isAccessControlOn || !isRemote);
     if (isAboutLogin && login !== undefined) return invalidToken();
@@ -124,21 +122,18 @@ export class RequestBridge implements EtcdNode {
     return { clusterId: this.#clusterId, memberId: this.#memberId, revision, raftTerm };
   }
 
-  /** The status of this node. It is asked for as a node, so that it needs no login. */
   get status(): Status {
     return localStatus(this.server.service);
   }
 
-  /** Answers the requests whose deadline has passed. */
   sweep(now: number): void {
     for (const request of this.#pending) if (request.deadline <= now) request.timeOut();
   }
 }
 
-/** The most bytes of the keys in a reply. A line has fewer, but clients of etcd expect a range as a whole. */
+/** Far above the line limit, because etcd clients expect a whole range in one response. */
 export const MAX_REPLY_BYTES = 67_108_864;
 
-/** A request for a call of an etcd client. */
 class EtcdRequest extends PendingRequest {
   readonly maxReplyBytes = MAX_REPLY_BYTES;
   readonly identity: Identity;

@@ -1,12 +1,12 @@
 /**
- * The messages of etcd, as types. The files in `proto/etcd` have their numbers. A decoded request has every field: an absent one
- * is 0, false or empty, and an absent message is null. In a reply such fields can be left out.
+ * TypeScript types for the messages in `proto/etcd`. A decoded request has every field: an absent scalar has its
+ * default value, and an absent message is null. Replies may omit such fields.
  */
 
-/** A 64-bit number. Beyond 2^53 it is a text of digits, as in the line protocol, so that it stays exact. */
+/** Beyond 2^53, a 64-bit integer is a decimal string, as in the line protocol. */
 export type Int64 = number | string;
 
-/** A field of bytes in a reply. A text is sent as UTF-8. */
+/** A `bytes` field of a reply. A string is encoded as UTF-8. */
 export type Bytes = string | Uint8Array;
 
 export interface ResponseHeader {
@@ -16,12 +16,10 @@ export interface ResponseHeader {
   readonly raftTerm: number;
 }
 
-/** A reply that says only at which revision something was done. */
 export interface HeaderOnly {
   readonly header: ResponseHeader;
 }
 
-/** A request without fields. */
 export type Empty = Readonly<Record<string, never>>;
 
 // ---- Keys ----

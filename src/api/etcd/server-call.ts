@@ -14,12 +14,11 @@ import { EtcdError, errorFromThrown } from './errors.ts';
 import { MAX_REPLY_BYTES } from './requests.ts';
 import type { RangeResponse, TxnResponse } from './schema.ts';
 
-/** The most keys of a reply that is encoded in one go. */
 const MAX_KEYS_ENCODED_AT_ONCE = 2_048;
-/** What an anonymous client is charged for a message of a stream. It is high, since each is rejected, which takes time. */
+/** What an anonymous client is charged per stream message. It is high, because rejecting each one takes time. */
 const MESSAGE_BYTES = 65_536;
 
-/** Whether a reply has so many keys that it is encoded step by step. */
+/** Whether a reply must be encoded incrementally. */
 export function isLargeReply(reply: object): boolean {
   const { kvs = [], responses = [] } = reply as Partial<RangeResponse & TxnResponse>;
   const addKeyCount = (sum: number, { responseRange }: (typeof responses)[number]) =>
@@ -27,20 +26,17 @@ export function isLargeReply(reply: object): boolean {
   return kvs.length + responses.reduce(addKeyCount, 0) > MAX_KEYS_ENCODED_AT_ONCE;
 }
 
-/**
- * A call that the server has received, over gRPC or with JSON: gives its messages to the method, and tells the method what
- * becomes of the call.
- */
+/** The protocol-independent part of a call. It passes messages, cancellation and backpressure to the method. */
 export abstract class ServerCall implements StreamCall<object, object>, UnaryCall {
   identity: Identity;
   readonly deadline: number;
   readonly connection: HttpConnection;
-  /** Whether the client wants to stay only at a node that has a leader. */
+  /** etcd's `hasleader` metadata: the call fails if this node has no leader. */
   readonly needsLeader: boolean;
-  /** Set once it is known who calls. */
+  /** Set once the caller is authenticated. */
   protected endpoint: Endpoint | undefined;
   #isFinished = false;
-  /** The received bytes of this call that count towards the limit of the server. */
+  /** The bytes that this call has reserved in the request budget. */
   #reservedBytes = 0;
   #hasReplyReservation = false;
   #onMessage: ((message: object) => void) | undefined;
@@ -59,7 +55,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     return this.#isFinished;
   }
 
-  /** Begins the call. What the client has sent before has waited. */
+  /** Starts the call. Input that arrived earlier has been buffered. */
   run(endpoint: Endpoint): void {
     if (this.#isFinished) return;
     this.endpoint = endpoint;
@@ -78,14 +74,14 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     this.#onMessage = undefined;
     try {
       const reply = await run(request, this);
-      // The connection may have been cut off for a reply of this same turn.
+      // The client may have been disconnected over another reply in this same tick.
       if (!this.connection.socket.destroyed) this.reply(reply);
     } catch (error) {
       this.end(errorFromThrown(error));
     }
   }
 
-  /** Encodes a long reply in steps, and calls `send` with its parts, unless the call ends before. */
+  /** Encodes a large reply incrementally, and passes the parts to `send` unless the call has ended. */
   protected async encode<Part>(
     steps: Work<readonly Part[]>,
     send: (parts: readonly Part[]) => void,
@@ -110,18 +106,18 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   abstract encodeItems(list: string, items: readonly object[]): Buffer;
   abstract sendWithItems(message: object, list: string, chunks: readonly Buffer[]): void;
   abstract readonly isFull: boolean;
-  /** Tells the client that the call is over. */
+  /** Sends the final status. */
   protected abstract finish(error: EtcdError | undefined): void;
 
   // ---- For the protocol, which receives the call ----
 
-  /** Counts received bytes. If too many are under way at this node, the call ends. */
+  /** Ends the call if the request budget is exhausted. */
   protected reserveBytes(bytes: number): void {
     if (this.connection.account.reserve(bytes)) this.#reservedBytes += bytes;
     else this.end(new EtcdError('RESOURCE_EXHAUSTED', 'etcdserver: too many requests'));
   }
 
-  /** Messages of a stream count until they were taken, and a single request until it is answered. `rest`: bytes that wait. */
+  /** Stream messages are released once delivered. A unary request stays reserved until its reply. */
   protected releaseConsumed(bufferedBytes: number): void {
     if (this.endpoint?.isStreaming && !this.#isFinished)
       this.#releaseBytes(this.#reservedBytes - bufferedBytes);
@@ -142,7 +138,6 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     if (!this.connection.socket.destroyed) this.#onMessage?.(message);
   }
 
-  /** The client sends no more. */
   protected deliverEnd(): void {
     this.#onEnd?.();
   }
@@ -151,7 +146,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     this.#onDrain?.();
   }
 
-  /** The client has given up the call, or its connection has closed. */
+  /** The client has cancelled the call or disconnected. */
   handleCancel(): void {
     if (this.#isFinished) return;
     this.#markFinished();

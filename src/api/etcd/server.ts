@@ -17,10 +17,9 @@ import { createClusterService, createMaintenanceService } from './members.ts';
 import { RequestBridge } from './requests.ts';
 import { createWatchService } from './watches.ts';
 
-/** Milliseconds of silence after which the system sends a TCP keep-alive. */
 const TCP_KEEP_ALIVE_MS = 60_000;
 
-/** A port for the clients of etcd. Its services turn their calls into requests of the line protocol. */
+/** The etcd client port. Its services translate calls into requests of the line protocol. */
 export class EtcdListener implements ProtocolListener {
   readonly #server: Frontend;
   readonly #requests: RequestBridge;
@@ -29,7 +28,6 @@ export class EtcdListener implements ProtocolListener {
   readonly #json: JsonServer;
   readonly #listener: Server;
 
-  /** `id`: of this node. */
   constructor(server: Frontend, id: string) {
     this.#server = server;
     const requests = new RequestBridge(server, id);
@@ -65,7 +63,7 @@ export class EtcdListener implements ProtocolListener {
     });
   }
 
-  /** Resolves with the port that was opened, which the system chooses where the address says 0. */
+  /** Resolves with the bound port. */
   listen(address: Address): Promise<number> {
     return openPort(this.#listener, address, this.#server.log);
   }

@@ -18,12 +18,11 @@ import {
 import { clampToStoreRange, toKeyRange } from './ranges.ts';
 import type { Compare, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse } from './schema.ts';
 
-/** The most operations of a transaction with all inner ones. etcd limits only each list of them. */
+/** Includes nested transactions. etcd limits only each individual list. */
 const MAX_TOTAL_OPERATIONS = 1_024;
 
 /**
- * A Txn as a transaction of the line protocol. First it makes the checks of etcd that need no look at the keys: most of all,
- * no way through the transaction may write a key twice.
+ * Converts a Txn, after etcd's static checks. In particular, no path through it may write a key twice.
  */
 export function toTxnOp(request: TxnRequest): RequestOf<'txn'> {
   const txn = convertTxn(request, LIMITS.operations);
@@ -35,7 +34,7 @@ export function toTxnOp(request: TxnRequest): RequestOf<'txn'> {
 
 const tooManyOpsError = () => invalidArgument('etcdserver: too many operations in txn request');
 
-/** `most`: the operations that a list may have. Inner transactions may have fewer. */
+/** `maxOps` limits each list. Nested transactions get what is left of it. */
 function convertTxn({ compare, success, failure }: TxnRequest, maxOps: number): RequestOf<'txn'> {
   const remainingOps = maxOps - Math.max(compare.length, success.length, failure.length);
   if (remainingOps < 0) throw tooManyOpsError();
@@ -56,7 +55,7 @@ function toKeyOp(
   if (requestPut !== null) return toSetOp(requestPut);
   if (requestDeleteRange !== null) return toRemoveOp(requestDeleteRange);
   if (requestTxn !== null) return convertTxn(requestTxn, remainingOps);
-  // etcd has no better words for an operation that is not there.
+  // This is etcd's message for an empty operation.
   if (requestRange === null) throw invalidArgument('etcdserver: key not found');
   if (requestRange.revision !== 0)
     throw invalidArgument(
@@ -67,7 +66,7 @@ function toKeyOp(
 
 /** The comparisons by their numbers in etcd. */
 const COMPARISONS: readonly (Comparison | undefined)[] = ['=', '>', '<', '!='];
-/** What is compared, by its number in etcd: the name in a condition, and the field that has the operand. */
+/** Indexed by etcd's compare target: the condition's field, and the request field with the operand. */
 const COMPARE_TARGETS = [
   ['version', 'version'],
   ['create', 'createRevision'],
@@ -77,12 +76,12 @@ const COMPARE_TARGETS = [
 ] as const;
 
 function toCondition(compare: Compare): Condition {
-  // Filled step by step. A literal with `...range` and a computed name is a slow object, and every later look at it takes longer.
+  // Built incrementally: a literal with a spread and a computed key is a slow object in V8.
   const condition: Writable<Condition> = toKeyRange(compare.key, compare.rangeEnd);
   const operator = COMPARISONS[compare.result];
   const target = COMPARE_TARGETS[compare.target];
   if (operator === undefined || target === undefined)
-    throw invalidArgument('raftline does not know this comparison');
+    throw invalidArgument('unknown compare result or target');
   condition.is = operator;
   const [name, field] = target;
   if (name === 'value') {
@@ -105,9 +104,9 @@ interface WriteSet {
 }
 
 /**
- * Refuses operations that would write a key twice, as etcd does. Only one branch of an inner transaction is carried out, so
- * both may write the same key. What an inner transaction deletes, a later one may not write, while an earlier one may; and
- * etcd does not look at deletions without an end.
+ * Rejects operations that would write a key twice, following etcd's rules. Only one branch of a nested transaction
+ * runs, so both may write the same key. A key that a nested transaction deletes may be written by an earlier one, but
+ * not by a later one. Unbounded deletions are not checked.
  */
 function checkDuplicateWrites(ops: readonly RequestOp[]): WriteSet {
   const puts = new Set<string>();
@@ -134,15 +133,15 @@ function checkDuplicateWrites(ops: readonly RequestOp[]): WriteSet {
   return { puts, deletions };
 }
 
-/** The reply to a `txn`, also to an inner one. */
+/** The result of a `txn`, top-level or nested. */
 export interface TxnResult {
   readonly succeeded: boolean;
   readonly results: readonly object[];
 }
 
-/** The reply to a Txn. `header`: at the revision after it. */
+/** `header` has the revision after the transaction. */
 export function txnResponse(request: TxnRequest, result: TxnResult, header: ResponseHeader): TxnResponse {
-  // Each operation has a header, too: before the first change with the revision from before.
+  // Each operation has its own header. Those before the first write carry the previous revision.
   const headerBeforeWrites = { ...header };
   let currentHeader: ResponseHeader = headerBeforeWrites;
   const markWritten = () => {

@@ -22,16 +22,17 @@ import {
 
 /** The number that stands for no watch, or for all watches of a stream. */
 const NO_WATCH_ID = -1;
-/** Bytes from which on the events of a revision are split for clients that want that. */
+/** Larger revisions are split for clients that set `fragment`. */
 const FRAGMENT_BYTES = 1_572_864;
-/** About how many bytes an event takes beside its keys and values. */
 const EVENT_OVERHEAD_BYTES = 64;
 /** The largest message that a gRPC client accepts with its default settings. */
 const DEFAULT_MAX_MESSAGE_BYTES = 4_194_304;
-/** Revisions without an event after which a client is told its progress, also if it has not asked: a part of the history. */
+/**
+ * An idle watch gets a progress notification after this many revisions, even unrequested, to stay within the history.
+ */
 const FORCED_PROGRESS_REVISIONS = 2_500;
 
-/** The service Watch. Each stream has any number of watches. */
+/** etcd's Watch service. A stream multiplexes any number of watches. */
 export function createWatchService(node: EtcdNode) {
   const Watch: StreamingMethod<WatchRequest, WatchResponse> = call => {
     new WatchStream(node, call);
@@ -39,16 +40,15 @@ export function createWatchService(node: EtcdNode) {
   return { Watch };
 }
 
-/** A watch of a stream. */
 interface Watch {
   readonly id: Int64;
-  /** Its number at the node, which its notifications have. */
+  /** The node's id for this watch, which its notifications carry. */
   readonly number: number;
   /** The first revision that the client wants. */
   readonly from: number;
   /** The last revision that the client knows of. */
   lastSentRev: number;
-  /** Until its first event: the revision of the store when it began. */
+  /** The store's revision when the watch started. Reset by its first event. */
   replaysUntil: number;
   /** The events of a large revision between `prepare` and `push`, in encoded chunks. */
   prepared: readonly Buffer[] | undefined;
@@ -58,7 +58,6 @@ interface Watch {
   readonly filter: ((event: Event) => boolean) | undefined;
 }
 
-/** A notification of the node about a watch of keys. */
 interface WatchNotification {
   readonly rev?: number;
   readonly progress?: boolean;
@@ -66,12 +65,12 @@ interface WatchNotification {
   readonly closed?: Pick<Failure, 'code' | 'message' | 'compacted'>;
 }
 
-/** A change of a key, with the key as it was before if the client wants that. */
+/** An event, with the key's previous state if the client requested it. */
 type NodeEvent = KeyEvent & { readonly prev?: Omit<Entry, 'key'> | null };
 
 /**
- * One stream of an etcd client. Each of its watches is a watch of the node. Its requests are carried out one after the
- * other, since clients know by the order of the answers which watch has begun.
+ * One Watch stream, whose watches map one-to-one to watches of the node. Requests are handled sequentially, since
+ * clients match `created` responses to them by order.
  */
 class WatchStream implements Client {
   readonly #node: EtcdNode;
@@ -79,9 +78,8 @@ class WatchStream implements Client {
   readonly #watches = new Map<Int64, Watch>();
   readonly #byNumber = new Map<number, Watch>();
   #nextId = 0;
-  /** Resolves when the requests that have arrived are carried out. */
   #requestChain: Promise<void> = Promise.resolve();
-  /** Whether the client has asked for its progress, and whether it has asked again meanwhile. */
+  /** Whether a progress request is being handled, and whether another has arrived meanwhile. */
   #isReportingProgress = false;
   #isProgressRequested = false;
   #listener: ClientListener | undefined;
@@ -118,7 +116,7 @@ class WatchStream implements Client {
     const { key, rangeEnd } = request.createRequest ?? {};
     const size = EVENT_OVERHEAD_BYTES + (key?.length ?? 0) + (rangeEnd?.length ?? 0);
     if (!received.reserve(size)) {
-      this.#end(new EtcdError('UNAVAILABLE', 'too much is under way at this node; try again later'));
+      this.#end(new EtcdError('UNAVAILABLE', 'too many requests in flight; try again later'));
       return;
     }
     this.#requestChain = this.#requestChain
@@ -172,9 +170,9 @@ class WatchStream implements Client {
   }
 
   /**
-   * Where a watch begins whose client has named no revision. The first one of a stream asks the leader (0), so no client stays
-   * at a node that is behind. The others begin with the next revision of this node, as in etcd: clients begin thousands of
-   * watches one after the other, and a round through the cluster for each takes seconds.
+   * The start revision of a watch that names none. The first watch of a stream asks the leader (0), so that no client
+   * stays on a lagging node. Later ones start at this node's next revision, as in etcd: clients create thousands of
+   * watches sequentially, and a round trip to the leader for each would take seconds.
    */
   get #defaultStartRev(): number {
     return this.#watches.size === 0 ? 0 : (this.#node.nextRevision ?? 0);
@@ -186,7 +184,7 @@ class WatchStream implements Client {
     return this.#nextId - 1;
   }
 
-  /** Begins a watch at the node. The client may have to wait for its first revision, or because of its rate. */
+  /** Retries if the start revision is in the future, or the user is rate-limited. */
   async #startWatch(request: RequestOf<'watch'>, first: number): Promise<Success> {
     for (let from = first; ; ) {
       try {
@@ -204,7 +202,7 @@ class WatchStream implements Client {
   async #rejectWatch(id: Int64, error: EtcdError): Promise<void> {
     if (this.#isClosed) return;
     const { code, retry, compacted }: Partial<Failure> = error.failure ?? {};
-    // Clients try again at another node if the stream ends. They give up a watch that is refused.
+    // Clients fail over when the stream ends, but give up on a watch that is rejected.
     if (retry === true && code !== 'BUSY') {
       this.#end(new EtcdError('UNAVAILABLE', error.failure?.message ?? ''));
       return;
@@ -243,8 +241,8 @@ class WatchStream implements Client {
   }
 
   /**
-   * Tells the client up to which revision all watches of this stream have got everything. A slow reader may have to wait for
-   * it. One answer is enough for all requests that come meanwhile.
+   * Reports the revision up to which every watch of this stream has received all events. A slow reader may have to
+   * wait for it. One response covers all requests that arrive meanwhile.
    */
   async #reportProgress(): Promise<void> {
     this.#isReportingProgress = true;
@@ -252,7 +250,7 @@ class WatchStream implements Client {
       this.#isProgressRequested = false;
       const reply = await this.#node.send({ op: 'progress' }, this.#call, this).catch(() => undefined);
       if (reply === undefined) continue; // it reads too slowly, and can ask again
-      // A client would continue from here, also a watch that waits for a later revision.
+      // A client resumes every watch from this revision, even one that starts at a later revision.
       const isReached = [...this.#watches.values()].every(({ from }) => from <= reply.rev);
       if (isReached) this.#call.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH_ID });
     }
@@ -291,7 +289,7 @@ class WatchStream implements Client {
     if (chunks.length === 0) return;
     const bytes = chunks.reduce((sum, { length }) => sum + length, 0);
     if (!wantsFragments && rev <= watch.replaysUntil && bytes > DEFAULT_MAX_MESSAGE_BYTES) {
-      // A client that cannot take this message comes back for it, and would do so for ever.
+      // A client that cannot accept this message would reconnect and request it again forever.
       this.#unwatch(watch);
       this.#onWatchClosed(watch, { code: 'COMPACTED', message: '', compacted: rev });
       return;
@@ -319,7 +317,7 @@ class WatchStream implements Client {
     if (closed !== undefined) this.#onWatchClosed(watch, closed);
     else if (rev < watch.from) return;
     else if (progress === undefined) this.#sendEvents(watch, this.#batchOf(notification, rev));
-    // A client continues from the last revision that it was told. The history of a busy store may not reach back that far.
+    // A client resumes from the last revision that it received, which a busy store may have compacted.
     else if (watch.wantsProgress || rev - watch.lastSentRev >= FORCED_PROGRESS_REVISIONS) {
       watch.lastSentRev = rev;
       this.#call.send({ header: this.#node.header(rev), watchId: watch.id });
@@ -355,7 +353,7 @@ class WatchStream implements Client {
   #onWatchClosed(watch: Watch, { code, message, compacted }: NonNullable<WatchNotification['closed']>): void {
     this.#removeWatch(watch);
     if (ERRORS[code].retry) {
-      // Clients begin all watches of the stream again, each after the last revision that it has got.
+      // Clients recreate all watches of the stream, each after its last received revision.
       this.#end(new EtcdError('UNAVAILABLE', message));
       return;
     }
@@ -384,7 +382,7 @@ class WatchStream implements Client {
   }
 }
 
-/** The keys of a range: what the node watches, and which of these keys are in the range, if not all of them. */
+/** What the node watches, and a filter if that covers more than the requested range. */
 interface WatchedRange {
   readonly watched: { readonly key: string } | { readonly prefix: string };
   readonly includes?: (key: string) => boolean;
@@ -412,7 +410,7 @@ function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
   let length = 0;
   while (length < key.length && key[length] === end[length]) length += 1;
   const commonPrefix = key.subarray(0, stem.length).equals(stem) ? stem : key.subarray(0, length);
-  // The text has a replacement character where a character is cut off.
+  // A truncated character decodes to U+FFFD.
   const [prefix = ''] = commonPrefix.toString().split('\ufffd', 1);
   return {
     watched: { prefix },
@@ -423,7 +421,6 @@ function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
   };
 }
 
-/** Whether a watch wants an event. Undefined if it wants all. */
 function createEventFilter(filters: readonly number[], includes: WatchedRange['includes']): Watch['filter'] {
   if (filters.length === 0 && includes === undefined) return undefined;
   const isFilteredOut = (type: number) =>
@@ -434,7 +431,7 @@ function createEventFilter(filters: readonly number[], includes: WatchedRange['i
 /** What all watches of the same keys are sent for a revision. */
 type EventBatch = Required<Pick<WatchResponse, 'header' | 'events'>>;
 
-/** The changes in notifications, made once for all streams. */
+/** Converted once per notification, and shared by all streams. */
 const batchCache = new WeakMap<Notification, EventBatch>();
 
 /** The encoded chunks of large revisions, by encoding. */

@@ -34,14 +34,14 @@ import { failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
 import { PendingRequest } from '../pending-request.ts';
 
-/** A received request: its fields as a request line has them, or why it is invalid. */
+/** A decoded request, with the fields of the line protocol, or the reason why it is invalid. */
 export type IncomingRequest =
   | { readonly size: number; readonly fields: Fields }
   | { readonly size: number; readonly failure: Failure };
 
 /** Decodes a request. Never throws, whatever the bytes are. */
 export function readRequest(
-  { op, impliedFields: fixed, request, definition }: Method,
+  { op, impliedFields, request, definition }: Method,
   bytes: Buffer,
 ): IncomingRequest {
   const size = bytes.length;
@@ -52,17 +52,14 @@ export function readRequest(
   try {
     validateEncoding(request, bytes);
     const fields = fromMessage(request, definition.requestDeserialize(bytes) as Message);
-    return { size, fields: { op, ...fields, ...fixed } };
+    return { size, fields: { op, ...fields, ...impliedFields } };
   } catch (error) {
     if (error instanceof RaftlineError) return { size, failure: error.failure };
     return { size, failure: failure('BAD_REQUEST', `the bytes are not a valid ${request.name}`) };
   }
 }
 
-/**
- * The client of a call whose connection closed before the call was handled. It counts as remote, since its address is
- * no longer known.
- */
+/** For a call whose connection has already closed. It counts as remote, since its address is no longer known. */
 const DISCONNECTED_IDENTITY: Identity = { isRemote: true };
 
 /** The checks that began before the request of their call was received. */
@@ -77,10 +74,7 @@ export function identifyEarly(metadata: Metadata, connection: HttpConnection): P
   return check;
 }
 
-/**
- * Checks the request of a call, and passes it to the server. If the metadata has an `authorization`, its user is checked
- * first. `patience`: the most milliseconds that the client waits.
- */
+/** Validates and authenticates a call, then executes it. `timeoutMs` is the time left until its gRPC deadline. */
 function serveCall(
   server: Frontend,
   { request: incoming, metadata }: { readonly request: IncomingRequest; readonly metadata: Metadata },
@@ -154,14 +148,14 @@ export class UnaryCall extends PendingRequest {
     call.once('cancelled', () => this.#onCancelled());
     if (!this.#received.reserve(size)) {
       this.#size = 0;
-      this.reply(failed(failure('BUSY', 'too much is under way at this node; try again later')));
+      this.reply(failed(failure('BUSY', 'too many requests in flight; try again later')));
       return;
     }
     this.#size = size;
     serveCall(server, call, this, connection, msUntilDeadline(call.getDeadline()));
   }
 
-  /** Executes the request when there is room for its reply. The default timeout starts after this wait. */
+  /** Executes the request once memory for its reply is reserved. The default timeout starts after that wait. */
   execute(request: Request): void {
     if (this.hasReplied) return;
     const bytes = this.#connection?.bytesToReserve([request]) ?? 0;
@@ -195,8 +189,8 @@ export class UnaryCall extends PendingRequest {
     try {
       bytes = this.#encodeReply(outcome);
     } catch (error) {
-      this.#server.log('%s: its reply has no place in the schema: %O', this.#method.op, error);
-      // The request was carried out; only its reply cannot be encoded.
+      this.#server.log('%s: cannot encode reply: %O', this.#method.op, error);
+      // The request was executed; only its reply cannot be encoded.
       this.#done(serviceErrorOf(failure('INTERNAL', `a fault in this node: ${error}`)));
       return;
     }
@@ -208,8 +202,8 @@ export class UnaryCall extends PendingRequest {
 
   #encodeReply(outcome: Outcome): Buffer {
     const { ok, ...reply } = outcome as Outcome & Fields;
-    const { reply: shape, definition } = this.#method;
-    return definition.responseSerialize(toMessage(shape, reply));
+    const { reply: replyType, definition } = this.#method;
+    return definition.responseSerialize(toMessage(replyType, reply));
   }
 
   #onCancelled(): void {
@@ -222,27 +216,26 @@ export class UnaryCall extends PendingRequest {
   }
 }
 
-/** Milliseconds until the deadline of a call. gRPC gives the deadline as a time of day. */
+/** gRPC reports the deadline as wall-clock time. */
 function msUntilDeadline(deadline: Date | number): number {
   const remainingMs = Number(deadline) - Date.now();
   return Number.isFinite(remainingMs) ? Math.max(0, remainingMs) : Number.POSITIVE_INFINITY;
 }
 
-/** Backpressure: a call is pushed nothing more while this many bytes are unread. */
+/** Backpressure: notifications pause while this many bytes are unread. */
 const MAX_UNREAD_BYTES = 1_048_576;
 
-/** The most bytes of a message that a gRPC client takes with its usual settings. */
 const DEFAULT_CLIENT_MAX_MESSAGE_BYTES = 4_194_304;
 
 /** Notifications as protobuf, encoded once for all watchers. */
 const encodedNotifications = new WeakMap<
   Notification,
-  { readonly shape: MessageType; readonly bytes: Buffer }
+  { readonly replyType: MessageType; readonly bytes: Buffer }
 >();
 
 /**
- * A call whose reply is a stream: the events of a watch, or the pieces of a backup. Unread messages count towards the
- * same limits as unread replies on lines.
+ * A server-streaming call: the events of a watch, or the chunks of a backup. Unread messages count towards the same
+ * limits as unread replies of the line protocol.
  */
 export class StreamCall extends PendingRequest implements Client {
   readonly #method: Method;
@@ -253,7 +246,7 @@ export class StreamCall extends PendingRequest implements Client {
   identity: Identity;
   #isFinished = false;
   #unreadBytes = 0;
-  /** A watch that began in the past: the revision of the store at that time, until the first event is sent. */
+  /** For a watch that replays history: the store's revision when it started. Reset by the first event. */
   #replayEndRev = 0;
 
   constructor(
@@ -299,24 +292,24 @@ export class StreamCall extends PendingRequest implements Client {
     if (this.#method.op === 'watch') this.#replayEndRev = Number(reply.rev);
     this.#write(this.#encodeReply(reply));
     onSent?.();
-    // A watch goes on after its reply; any other call ends with it.
+    // A watch continues after its reply; any other call ends with it.
     if (this.#method.op !== 'watch') this.#close();
   }
 
   /** Protobuf messages can be concatenated: their lists are joined, and the other fields are the same in each. */
   *prepare(notification: Notification): Work<void> {
-    const shape = this.#method.reply;
+    const replyType = this.#method.reply;
     const chunks: Buffer[] = [];
     for (const fields of notification.revision?.chunks() ?? []) {
-      if (encodedNotifications.get(notification)?.shape === shape) return; // another call was faster
+      if (encodedNotifications.get(notification)?.replyType === replyType) return; // another call was faster
       try {
         chunks.push(this.#encodeReply(fields));
       } catch {
-        return; // `push` meets the same error, and ends the call with it
+        return; // `push` hits the same error, and ends the call with it
       }
       yield;
     }
-    encodedNotifications.set(notification, { shape, bytes: Buffer.concat(chunks) });
+    encodedNotifications.set(notification, { replyType, bytes: Buffer.concat(chunks) });
   }
 
   push(notification: Notification): void {
@@ -328,15 +321,15 @@ export class StreamCall extends PendingRequest implements Client {
       this.#endWithError(code, message, details);
       return;
     }
-    const shape = this.#method.reply;
+    const replyType = this.#method.reply;
     let cached = encodedNotifications.get(notification);
     try {
-      if (cached?.shape !== shape) {
-        cached = { shape, bytes: this.#encodeReply(notification.fields) };
+      if (cached?.replyType !== replyType) {
+        cached = { replyType, bytes: this.#encodeReply(notification.fields) };
         encodedNotifications.set(notification, cached);
       }
       if (cached.bytes.length > DEFAULT_CLIENT_MAX_MESSAGE_BYTES && rev > 0 && rev <= this.#replayEndRev) {
-        // A client that cannot take this message comes back for it. It would do so for ever.
+        // A client that cannot accept this message would reconnect and request it again forever.
         const reason = `revision ${rev} takes ${cached.bytes.length} bytes, more than most gRPC clients accept`;
         const hint = 'list again, then watch from its rev + 1';
         this.#endWithError('COMPACTED', `${reason}; ${hint}`, {
@@ -348,7 +341,7 @@ export class StreamCall extends PendingRequest implements Client {
       if (rev > 0) this.#replayEndRev = 0;
       this.#write(cached.bytes);
     } catch (error) {
-      // Only this client gets an error, and the node goes on.
+      // Fail this call, not the node.
       this.#endWithError('INTERNAL', `this event cannot be sent: ${(error as Error).message}`, {});
     }
   }
@@ -366,7 +359,7 @@ export class StreamCall extends PendingRequest implements Client {
     else this.#listener = listener;
   }
 
-  /** The node shuts down: watches can send a last notification. */
+  /** Lets a watch send a final notification. */
   shutDown(): void {
     this.#listener?.onShutDown();
   }

@@ -31,13 +31,10 @@ import {
   withIntegers,
 } from './peer-stream.ts';
 
-/**
- * Milliseconds of silence after which a keep-alive ping is sent, and milliseconds that the other node has to answer it.
- */
 const KEEP_ALIVE_INTERVAL_MS = 2_000;
 const KEEP_ALIVE_TIMEOUT_MS = 2_000;
 
-// Connection errors are logged in our own words.
+// `Link` reports connection errors itself.
 setLogVerbosity(logVerbosity.NONE);
 
 /** The `grpc` transport, optionally through an HTTP proxy. */
@@ -51,11 +48,11 @@ export function dialGrpc(proxy: string | undefined, security: Security, addresse
 }
 
 /**
- * A connection to another node that carries one gRPC call. Each has a channel of its own: a shared channel would stay
- * with its first address and its first certificate, and would wait by itself before it connects again.
+ * An outbound peer connection that carries one gRPC call. Each has its own channel: a shared one would keep its first
+ * address and certificate, and would apply its own reconnect backoff.
  */
 class OutgoingCall implements OutgoingConnection {
-  /** gRPC does not tell whether an attempt failed before TLS or because of it. */
+  /** gRPC does not report whether an attempt failed before the TLS handshake or during it. */
   readonly mayLackTls = true;
   readonly #destination: Destination;
   readonly #events: OutgoingEvents<Message>;

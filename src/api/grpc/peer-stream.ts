@@ -22,12 +22,12 @@ import type { Outcome } from '../../wire/reply.ts';
 import { serviceErrorOf } from './calls.ts';
 
 /**
- * The most bytes of one gRPC message. This is more than the largest message between nodes. It is also more than the
- * limit for requests, so that a request that is too long is refused with raftline's own error.
+ * Larger than any peer message. It also exceeds the request limit, so that an oversized request gets raftline's own
+ * error rather than gRPC's.
  */
 export const MAX_MESSAGE_BYTES = 4_194_304;
 
-/** One gRPC message between nodes. It holds several messages of Raft. */
+/** A batch of Raft messages in one gRPC message. */
 export interface PeerMessages {
   readonly messages: readonly Message[];
 }
@@ -39,12 +39,12 @@ export const CONVERSE_METHOD = converse;
 
 const PEER_MESSAGE = messageTypeOf('PeerMessage');
 const FORWARD_VARIANT = PEER_MESSAGE.variants.get('forward');
-/** The key of the error that was found in the bytes of a forwarded request. */
+/** Marks a forwarded request whose encoding is invalid. */
 const DECODE_ERROR = Symbol('fault');
 const FAILURE = messageTypeOf('Failure');
 const ANY_REPLY = messageTypeOf('AnyReply');
 
-/** The types of answers. An answer is sent on the stream on which its request came. */
+/** Replies are sent on the stream that carried their request. */
 const REPLY_TYPES: ReadonlySet<unknown> = new Set([
   'appended',
   'append-refused',
@@ -57,9 +57,8 @@ const REPLY_TYPES: ReadonlySet<unknown> = new Set([
 ]);
 
 /**
- * Decodes the messages of another node. The protobuf decoder skips unknown fields. In a request that a later version
- * forwards, such a field may be a condition for a change. So a forwarded request with an unknown field is refused, as
- * it is on lines.
+ * Decodes a peer's messages. The protobuf decoder skips unknown fields, but in a request forwarded by a newer
+ * version, such a field could be a write condition. Such requests are therefore rejected, as on the line transport.
  */
 export function readMessages(bytes: Buffer): PeerMessages {
   const decoded = CONVERSE_METHOD.requestDeserialize(bytes) as PeerMessages;
@@ -130,7 +129,7 @@ function decodeForwarded({ number = 0, reply, error }: Message): Fields {
   return { type, number: decodeInt64(number), op, outcome: { ok: true, ...fields } };
 }
 
-/** A greeting or a welcome as JSON. A field that is not set stays away. */
+/** Converts a handshake message to JSON fields. Unset fields are omitted. */
 export function withIntegers(message: Message = {}): Fields {
   return Object.fromEntries(Object.entries(message).map(([name, content]) => [name, decodeInt64(content)]));
 }
@@ -139,9 +138,7 @@ const log = logger('grpc');
 
 type Stream = ServerDuplexStream<PeerMessages, PeerMessages>;
 
-/**
- * A call from another node. It begins with the handshake, and the messages follow. Answers are sent on the same stream.
- */
+/** An inbound call from a peer: the handshake, then Raft messages. Replies are sent on the same stream. */
 export class RaftCall implements PeerConnection {
   readonly #stream: Stream;
   readonly #acceptor: PeerAcceptor;
@@ -188,7 +185,7 @@ export class RaftCall implements PeerConnection {
     try {
       frame = decodeFrame(message);
     } catch (error) {
-      log('a node sent an invalid message (%s): its call ends', error);
+      log('a peer sent an invalid message (%s); ending its call', error);
       this.destroy();
       return;
     }
@@ -209,7 +206,7 @@ export class RaftCall implements PeerConnection {
     const { node, cluster, protocol, statement, mac } = outcome;
     this.#session = session;
     this.#connection?.becomePeer();
-    // The welcome must be sent before the waiting messages.
+    // The welcome must precede any queued messages.
     this.#stream.write({ messages: [{ welcome: { node, cluster, protocol, statement, mac } }] });
     this.#outbox.open((messages, done) => this.#stream.write({ messages }, done));
   }

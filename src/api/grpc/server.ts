@@ -38,21 +38,16 @@ import {
 } from './calls.ts';
 import { MAX_MESSAGE_BYTES, type PeerMessages, RaftCall, readMessages } from './peer-stream.ts';
 
-/** The most pending calls of one connection. The client holds back further ones. */
+/** The client queues any further calls. */
 const MAX_CALLS_PER_CONNECTION = 256;
-/**
- * Milliseconds of silence after which the server sends a keep-alive ping, and milliseconds that the client has to
- * answer it.
- */
 const KEEP_ALIVE_INTERVAL_MS = 60_000;
 const KEEP_ALIVE_TIMEOUT_MS = 20_000;
-/** Milliseconds that a shutdown waits for pending calls, as for requests on lines. */
+/** The same as for the line protocol. */
 const SHUTDOWN_TIMEOUT_MS = 3_000;
-/** The methods that are refused beyond the limit for connections. */
+/** The methods that are rejected over the connection limit. */
 const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
   METHODS.filter(({ op }) => !ALWAYS_SERVED_OPS.has(op)).map(({ definition }) => definition.path),
 );
-/** Milliseconds between two checks of the node's health. */
 const HEALTH_CHECK_INTERVAL_MS = 500;
 
 /** A pending call, which ends at its deadline. */
@@ -76,7 +71,7 @@ export class GrpcServer implements ProtocolListener {
   #isShuttingDown = false;
   #isIdle = false;
 
-  /** `hasPeers`: the server also accepts other nodes. */
+  /** `hasPeers`: whether to serve the peer transport as well. */
   constructor(server: Frontend, hasPeers: boolean) {
     this.#server = server;
     this.#admission = new AdmissionControl(
@@ -133,7 +128,7 @@ export class GrpcServer implements ProtocolListener {
     this.#grpc.register(path, handle, (bytes: Buffer) => bytes, read, type);
   }
 
-  /** The error for a call on a connection beyond the limit for clients; undefined if the method is allowed there. */
+  /** Returns the error for a call that is not allowed on an overflow connection. */
   #rejectionFor(path: string, peer: string): Failure | undefined {
     const connection = this.#http2Connections.get(peer);
     const { overflowConnections } = this.#server;
@@ -154,19 +149,18 @@ export class GrpcServer implements ProtocolListener {
     else new RaftCall(call, peers, this.#http2Connections.get(call.getPeer()));
   }
 
-  /** Starts to serve gRPC on a connection. */
   accept(connection: HttpConnection): void {
     const { name, socket } = connection;
-    // This name is all that gRPC tells about the connection of a call, so it must be unique. Two connections have the
-    // same name if a client connects from one port to two addresses of this machine.
+    // gRPC identifies a call's connection only by this name, so it must be unique. It can collide if a client
+    // connects from one port to two addresses of this machine.
     if (this.#http2Connections.has(name)) {
       socket.destroy();
       return;
     }
     this.#http2Connections.set(name, connection);
     socket.once('close', () => this.#http2Connections.delete(name));
-    // Lines may be half-closed, but an HTTP/2 connection is over when one side has ended it. Otherwise the calls of a
-    // process that was killed would go on until a keep-alive ping fails.
+    // Unlike a line connection, HTTP/2 cannot be half-closed. Without this, the calls of a killed process would
+    // linger until a keep-alive ping fails.
     socket.once('end', () => socket.end());
     this.#injector.injectConnection(socket);
   }
@@ -184,9 +178,8 @@ export class GrpcServer implements ProtocolListener {
   }
 
   /**
-   * Closes the connections whose clients have read everything. Otherwise a watch of the health service would keep them
-   * open for ever. The status of a call is sent shortly after the call has ended, so a connection is closed only when
-   * two checks in a row have found no call.
+   * Closes connections whose clients have read everything; otherwise a health watch would keep them open forever. A
+   * call's status is sent shortly after it ends, so this waits for two consecutive sweeps without calls.
    */
   #closeIdleConnections(): void {
     const wasIdle = this.#isIdle;
@@ -231,7 +224,7 @@ export class GrpcListener implements ProtocolListener {
     });
   }
 
-  /** Resolves with the port that was opened, which the system chooses where the address says 0. */
+  /** Resolves with the bound port. */
   listen(address: Address): Promise<number> {
     return openPort(this.#listener, address, this.#server.log);
   }
@@ -250,27 +243,24 @@ export class GrpcListener implements ProtocolListener {
   }
 }
 
-/** The most calls whose request is still being received, over all connections. */
+/** The limit on calls whose request is still being received, across all connections. */
 const MAX_RECEIVING_CALLS = 16_384;
-/**
- * Milliseconds after which a request that is still being received counts as slow, and the most slow ones. Each may be
- * large.
- */
+/** Requests that take this long to arrive count as slow. Few are allowed, since each may be large. */
 const SLOW_REQUEST_MS = 1_000;
 const MAX_SLOW_REQUESTS = 64;
-/** Milliseconds within which a request must be received, the same as for a half-sent line. */
+/** The same as the timeout for a partial line. */
 const REQUEST_TIMEOUT_MS = 30_000;
 /** What an anonymous client is charged for a message. The reply of the reflection service is about this large. */
 const MESSAGE_BYTES = 32_768;
 
-const BUSY_FAILURE = failure('BUSY', 'too many requests are half-sent to this node; try again later');
-const TIMEOUT_FAILURE = failure('TIMEOUT', `the request did not come within ${REQUEST_TIMEOUT_MS} ms`, {
+const BUSY_FAILURE = failure('BUSY', 'too many partially received requests; try again later');
+const TIMEOUT_FAILURE = failure('TIMEOUT', `the request was not received within ${REQUEST_TIMEOUT_MS} ms`, {
   definite: true,
 });
 
 /**
- * Limits the number and time of calls whose request is still being received. No handler knows of them yet. The calls of
- * anonymous clients count towards their own budget instead, so that they cannot displace those of users.
+ * Limits the number and duration of calls whose request is still being received, which no handler has seen yet.
+ * Anonymous calls count towards their own budget instead, so that they cannot displace those of users.
  */
 class AdmissionControl {
   /** The start time of each call, the oldest first. */
@@ -280,15 +270,14 @@ class AdmissionControl {
   readonly #now: () => number;
   readonly #rejectionFor: (path: string, peer: string) => Failure | undefined;
 
-  /** `refusal`: the error for a client that may not call a method now; undefined if it may. */
   constructor(
     now: () => number,
-    rejection: (path: string, peer: string) => Failure | undefined,
+    rejectionFor: (path: string, peer: string) => Failure | undefined,
     connectionOf: (peer: string) => HttpConnection | undefined,
   ) {
     this.#connectionOf = connectionOf;
     this.#now = now;
-    this.#rejectionFor = rejection;
+    this.#rejectionFor = rejectionFor;
   }
 
   readonly interceptor: ServerInterceptor = (method, call) => {
@@ -364,7 +353,7 @@ const [KV_SERVICE, CLUSTER_SERVICE] = CLIENT_SERVICES;
 
 /**
  * The standard health service (grpc.health.v1). The server itself and `Cluster` are healthy as long as they accept
- * calls. `Kv` is healthy while this node is ready, so that a load balancer chooses nodes that can answer.
+ * calls. `Kv` is healthy while this node is ready, so that a load balancer picks nodes that can serve.
  */
 class HealthService {
   readonly #server: Frontend;
@@ -384,7 +373,6 @@ class HealthService {
     this.#health.addToServer(server);
   }
 
-  /** Called regularly. */
   check(): void {
     if (this.#isShutDown) return;
     this.#setServing(unreadyReason(localStatus(this.#server.service)) === undefined);

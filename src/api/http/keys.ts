@@ -16,39 +16,34 @@ import { encodeReply, failed, type Outcome, outcomeOfError } from '../../wire/re
 import { checkRequest } from '../../wire/request.ts';
 import { PendingRequest } from '../pending-request.ts';
 
-/** The paths that belong to keys: their values, and what has happened to them. */
 export type KeyPath = '/keys' | '/changes';
 
-/**
- * A URL below one of these paths, converted to a request of the line protocol. With `wait`, the request first waits for a change
- * after that revision.
- */
+/** A URL translated into request fields. With `wait`, it first long-polls for a change after that revision. */
 interface KeyQuery {
   readonly fields: Record<string, unknown>;
   readonly wait: number | undefined;
-  /** The most milliseconds to wait. */
+  /** In milliseconds. */
   readonly waitTimeout: number;
-  /** Whether to answer with the bytes for which the value stands. */
+  /** Whether to respond with the decoded bytes of a binary value. */
   readonly wantsBytes?: boolean;
 }
 
-/** The URL parameters that are numbers, and those that are booleans. All others are text. */
+/** All other URL parameters are strings. */
 const NUMBER_PARAMETERS: ReadonlySet<string> = new Set(['depth', 'from', 'limit', 'timeout', 'wait']);
 const BOOLEAN_PARAMETERS: ReadonlySet<string> = new Set(['bytes', 'values']);
 
-/** Milliseconds for which a request waits for a change: the default, and the maximum. */
 const DEFAULT_WAIT_MS = 60_000;
 const MAX_WAIT_MS = 600_000;
 
 /**
- * Parses the path behind `/keys` or `/changes`, and the query. A path that ends with a slash lists the keys that begin with it. A key
- * is any text, not a file name, so `..` and `//` are left as they are. Throws BAD_REQUEST.
+ * Parses the query and the path after `/keys` or `/changes`. A path that ends with a slash lists that prefix. Keys
+ * are not file names, so `..` and `//` are not normalised. Throws BAD_REQUEST.
  */
 function parseKeyUrl(basePath: KeyPath, path: string, query: string): KeyQuery {
   const queryParameters = parseQuery(query);
   // The operation must not come from the URL: any web page can make a browser send a GET request.
   if ('op' in queryParameters)
-    rejectRequest('BAD_REQUEST', 'HTTP can only read: leave out op, and change keys with raftline', {
+    rejectRequest('BAD_REQUEST', 'the HTTP API is read-only: omit op, and write keys with raftline', {
       field: 'op',
     });
   const { wait, timeout, bytes, ...others } = queryParameters;
@@ -56,24 +51,26 @@ function parseKeyUrl(basePath: KeyPath, path: string, query: string): KeyQuery {
   if (hasKeyInQuery && path !== '' && path !== '/')
     rejectRequest('BAD_REQUEST', 'name the key in the path or in the query, not in both');
   const selector = hasKeyInQuery ? {} : selectorFromPath(path);
-  // The list of changes has no `wait`: the node refuses it as an unknown field.
+  // `changes` does not support `wait`, and the node rejects it as an unknown field.
   if (basePath === '/changes')
     return { fields: { ...selector, ...queryParameters, op: 'changes' }, wait: undefined, waitTimeout: 0 };
   const isList = 'prefix' in queryParameters || 'prefix' in selector;
   const values = isList && { values: true };
   const fields = { ...selector, ...values, ...others, op: isList ? 'list' : 'get' };
   if (bytes !== undefined && (isList || typeof bytes !== 'boolean'))
-    rejectRequest('BAD_REQUEST', 'bytes is for one key, as in /keys/app/keystore?bytes', { field: 'bytes' });
+    rejectRequest('BAD_REQUEST', 'bytes applies only to a single key, as in /keys/app/keystore?bytes', {
+      field: 'bytes',
+    });
   const wantsBytes = bytes === true;
   if (wait === undefined) {
     const fieldsWithTimeout = { ...fields, ...(timeout !== undefined && { timeout }) };
     return { fields: fieldsWithTimeout, wait, waitTimeout: 0, wantsBytes };
   }
   if (!Number.isSafeInteger(wait))
-    rejectRequest('BAD_REQUEST', 'wait is a revision, as in ?wait=42', { field: 'wait' });
+    rejectRequest('BAD_REQUEST', 'wait must be a revision, as in ?wait=42', { field: 'wait' });
   const waitTimeout = timeout ?? DEFAULT_WAIT_MS;
   if (!Number.isSafeInteger(waitTimeout))
-    rejectRequest('BAD_REQUEST', 'timeout is a number of milliseconds', { field: 'timeout' });
+    rejectRequest('BAD_REQUEST', 'timeout must be a number of milliseconds', { field: 'timeout' });
   return { fields, wait: Number(wait), waitTimeout: Math.min(Number(waitTimeout), MAX_WAIT_MS), wantsBytes };
 }
 
@@ -88,7 +85,7 @@ function parseQuery(query: string): Record<string, unknown> {
     if (part === '') continue;
     const equals = part.indexOf('=');
     const name = percentDecode(equals === -1 ? part : part.slice(0, equals));
-    // A form writes a space as a plus. In a path it is a plus.
+    // A plus means a space in a query, but not in a path.
     const text = equals === -1 ? '' : percentDecode(part.slice(equals + 1).replaceAll('+', ' '));
     if (Object.hasOwn(parameters, name)) rejectRequest('BAD_REQUEST', `${name} is given twice in the URL`);
     Object.defineProperty(parameters, name, { value: parseParameter(name, text), enumerable: true });
@@ -102,24 +99,18 @@ function parseParameter(name: string, text: string): unknown {
   return text;
 }
 
-/** Decodes percent signs. Throws if the result is not UTF-8. */
+/** Throws if the result is not UTF-8. */
 function percentDecode(text: string): string {
   if (text.length > LIMITS.key * 9)
     rejectRequest('TOO_LARGE', `a key has at most ${LIMITS.key} bytes`, { limit: LIMITS.key });
   try {
     return decodeURIComponent(text);
   } catch {
-    rejectRequest(
-      'BAD_REQUEST',
-      'the URL is not valid UTF-8 after decoding its percent signs: write a % as %25',
-    );
+    rejectRequest('BAD_REQUEST', 'the URL is not valid UTF-8 after percent-decoding: write a % as %25');
   }
 }
 
-/**
- * The HTTP status for an error code. The status for all other codes is 503 if the client should try again, and 400 if
- * not.
- */
+/** Other error codes map to 503 if they are retryable, and to 400 otherwise. */
 const HTTP_STATUS: { readonly [Code in ErrorCode]?: number } = {
   UNAUTHENTICATED: 401,
   DENIED: 403,
@@ -128,7 +119,7 @@ const HTTP_STATUS: { readonly [Code in ErrorCode]?: number } = {
   INTERNAL: 500,
 };
 
-/** Answers requests for keys. Each is an operation of the line protocol, with the same rights and the same limits. */
+/** Serves the key routes. Each maps to an operation of the line protocol, with the same permissions and limits. */
 export class KeyRoutes {
   readonly #server: Frontend;
   readonly #longPolls = new Set<LongPoll>();
@@ -137,7 +128,7 @@ export class KeyRoutes {
     this.#server = server;
   }
 
-  /** `path`: what follows `below` in the URL, as it was sent. */
+  /** `path`: the undecoded part of the URL after `basePath`. */
   async respond(
     basePath: KeyPath,
     path: string,
@@ -188,7 +179,6 @@ export class KeyRoutes {
     return { ...outcome, value: Buffer.from(decodeBinaryValue(outcome.value)) };
   }
 
-  /** Sends a request to the node, and resolves with its outcome. */
   #execute(request: Request, identity: Identity, client?: Client): Promise<Outcome> {
     return new Promise(resolve => {
       const pending = new HttpRequest(this.#server, request, identity, client, resolve);
@@ -196,7 +186,7 @@ export class KeyRoutes {
     });
   }
 
-  /** Resolves when one of the keys has changed or the time is up, or with the failure of the watch. */
+  /** Resolves when a watched key changes or the wait times out, or with the failure of the watch. */
   async #waitForChange(
     watched: Record<string, unknown>,
     waitTimeout: number,
@@ -213,7 +203,7 @@ export class KeyRoutes {
       const request = checkRequest({ op: 'watch', ...watched }, this.#server.service.stage);
       const outcome = await this.#execute(request, identity, longPoll);
       if (outcome.ok) return await longPoll.done;
-      // The revision is too old for the history, or is in the future. The client then gets the current keys.
+      // The revision is compacted or in the future, so the client gets the current keys.
       return isOutsideHistory(outcome.error.code) ? undefined : outcome.error;
     } finally {
       clearTimeout(timer);
@@ -223,13 +213,13 @@ export class KeyRoutes {
     }
   }
 
-  /** The node shuts down: ends all waiting requests with an error. */
+  /** Fails all long polls. */
   shutDown(): void {
     for (const longPoll of this.#longPolls) longPoll.shutDown();
   }
 }
 
-/** A request that came over HTTP. `client`: set for a watch. */
+/** `client` is set for a watch. */
 class HttpRequest extends PendingRequest {
   readonly identity: Identity;
   readonly client?: Client;
@@ -310,9 +300,7 @@ type NumericHeaders = Readonly<Record<string, number>>;
 
 const TEXT_HEADERS = { 'content-type': 'text/plain; charset=utf-8' };
 
-/**
- * The outcome of an operation as an HTTP response: a value as plain text or as bytes, a list as a reply line of the line protocol.
- */
+/** A value is sent as plain text or raw bytes, and a list as its JSON reply line. */
 function toHttpResponse(
   outcome: Outcome,
 ): [status: number, headers: Record<string, string | number>, content: string | Buffer] {

@@ -8,35 +8,35 @@ import type { HealthMetrics, MetricsRecorder } from '../../ports/requests.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import { STALLS, type Status } from '../../wire/status.ts';
 
-/**
- * The buckets of the histograms, in seconds. A read from memory takes less than the first. A change takes one or two
- * syncs.
- */
+/** A read from memory falls in the first bucket. A write takes one or two fsyncs. */
 const LATENCY_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
 
 /** A disk that hangs must not hold up the metrics that report it. */
 const STATFS_TIMEOUT_MS = 1_000;
 
-/** Values that are read from `status` and from the server when the metrics are requested. */
+/** Gauges that are read from `status` and the frontend at each scrape. */
 const GAUGES: Readonly<
   Record<string, readonly [help: string, read: (status: Status, server: Frontend) => number]>
 > = {
-  raftline_leader: ['1 if this node leads', ({ role }) => Number(role === 'leader')],
+  raftline_leader: ['1 if this node is the leader', ({ role }) => Number(role === 'leader')],
   raftline_has_leader: ['1 if this node knows a leader', ({ leader }) => Number(leader !== null)],
   raftline_needs_attention: [
-    '1 if an operator has to solve a problem; status says which',
+    '1 if the node needs an operator; see the notice in status',
     ({ notice }) => Number(notice !== undefined),
   ],
-  raftline_term: ['The term of Raft', ({ term }) => term],
+  raftline_term: ['The current Raft term', ({ term }) => term],
   raftline_leader_silence_seconds: [
     'On a follower: seconds since the last message of its leader',
     ({ silence = 0 }) => silence / 1_000,
   ],
-  raftline_log_last_index: ['The last entry of the log', ({ log }) => log.last],
+  raftline_log_last_index: ['The index of the last log entry', ({ log }) => log.last],
   raftline_log_bytes: ['Bytes of the log', ({ log }) => log.bytes],
-  raftline_commit_index: ['The last entry that is known to be committed', ({ commit }) => commit],
-  raftline_applied_index: ['The last entry that is applied', ({ applied }) => applied],
-  raftline_snapshot_index: ['The last entry in the newest snapshot', ({ snapshot }) => snapshot.index],
+  raftline_commit_index: ['The index of the last entry known to be committed', ({ commit }) => commit],
+  raftline_applied_index: ['The index of the last applied entry', ({ applied }) => applied],
+  raftline_snapshot_index: [
+    'The index of the last entry in the newest snapshot',
+    ({ snapshot }) => snapshot.index,
+  ],
   raftline_snapshot_bytes: [
     'Bytes of the newest snapshot: the size of the store on disk',
     ({ snapshot }) => snapshot.bytes,
@@ -47,11 +47,11 @@ const GAUGES: Readonly<
     ({ bytes = 0 }) => bytes,
   ],
   raftline_keys: ['Keys in the store', ({ keys }) => keys],
-  raftline_watches: ['Watches of clients', ({ watches }) => watches],
-  raftline_connections: ['Clients that are connected', ({ connections }) => connections],
-  raftline_pending_requests: ['Requests of clients without a reply yet', (_, server) => server.pending],
+  raftline_watches: ['Active watches', ({ watches }) => watches],
+  raftline_connections: ['Connected clients', ({ connections }) => connections],
+  raftline_pending_requests: ['Client requests awaiting a reply', (_, server) => server.pending],
   raftline_received_bytes: [
-    'Bytes of half-sent and unanswered requests',
+    'Bytes of partially received and pending requests',
     (_, server) => server.received.reserved,
   ],
   raftline_unread_characters: [
@@ -68,7 +68,7 @@ const VITALS_GAUGES: Readonly<
     'Bytes of the heap in use, without garbage; the memory counts as full at 65 % of the limit',
     ({ heap }) => heap.used,
   ],
-  raftline_heap_limit_bytes: ['The most bytes that V8 allows for the heap', ({ heap }) => heap.most],
+  raftline_heap_limit_bytes: ['The V8 heap limit in bytes', ({ heap }) => heap.most],
   raftline_last_backup_timestamp_seconds: [
     'When the last backup of the cluster was complete; 0 before the first',
     ({ backedUp = Number.NaN }) => backedUp / 1_000,
@@ -82,7 +82,7 @@ export interface MetricDefinition {
   readonly labelNames: readonly string[];
 }
 
-/** The metrics of a node for Prometheus. The gauges are updated only when the metrics are requested. */
+/** A node's Prometheus metrics. Gauges are updated only when scraped. */
 export class Metrics implements MetricsRecorder {
   readonly #registry = new Registry();
   readonly #gauges: ReadonlyMap<string, Gauge>;
@@ -99,16 +99,12 @@ export class Metrics implements MetricsRecorder {
   /** The call of `statfs` that is under way. Scrapes share it, so that a hung disk blocks only one thread of the pool. */
   #statfs: Promise<StatsFs | undefined> | undefined;
   readonly #requests: Counter;
-  /**
-   * The number of replies since the metrics were last requested, by operation and error code. This is ten times as fast
-   * as a `Counter`.
-   */
+  /** Replies since the last scrape, by operation and error code. A `Map` is ten times as fast as a `Counter`. */
   readonly #replyCounts = new Map<string, number>();
   readonly #latency: Histogram;
   readonly #fsyncLatency: Histogram;
   readonly #unsubscribe: () => void;
 
-  /** `data`: the data directory, if the node has one. */
   constructor(node: string, dataDir?: string) {
     this.#dataDir = dataDir;
     const registers = [this.#registry];
@@ -129,7 +125,7 @@ export class Metrics implements MetricsRecorder {
       'On the leader: entries that a member does not have yet',
       ['member'],
     );
-    this.#memberActive = gauge('raftline_member_active', 'On the leader: 1 if the member answers', [
+    this.#memberActive = gauge('raftline_member_active', 'On the leader: 1 if the member responds', [
       'member',
     ]);
     this.#memberStuck = gauge(
@@ -149,14 +145,14 @@ export class Metrics implements MetricsRecorder {
     );
     this.#certificateExpiry = gauge(
       'raftline_certificate_expiry_timestamp_seconds',
-      'When a TLS certificate ends: that of the node, or of an authority, which signs those of nodes and clients',
+      'When the TLS certificate of this node, or of a certificate authority, expires',
       ['certificate', 'subject'],
     );
     this.#diskFree = gauge('raftline_disk_free_bytes', 'Free bytes of the disk with the data directory');
-    this.#diskSize = gauge('raftline_disk_size_bytes', 'All bytes of the disk with the data directory');
+    this.#diskSize = gauge('raftline_disk_size_bytes', 'Total bytes of the disk with the data directory');
     this.#requests = new Counter({
       name: 'raftline_requests_total',
-      help: 'Requests that were answered, by operation and by error code, or OK',
+      help: 'Completed requests, by operation and by error code, or OK',
       labelNames: ['op', 'code'],
       registers,
     });
@@ -168,7 +164,7 @@ export class Metrics implements MetricsRecorder {
     this.#fsyncLatency = histogram('raftline_fsync_duration_seconds', 'Seconds to make the log durable');
     const leaderChanges = new Counter({
       name: 'raftline_leader_changes_total',
-      help: 'Changes of the leader that this node has seen',
+      help: 'Leader changes seen by this node',
       registers,
     });
     this.#unsubscribe = addEventsListener(event => {
@@ -229,7 +225,7 @@ export class Metrics implements MetricsRecorder {
   }
 
   async #updateDiskGauges(): Promise<void> {
-    // A stage without data, or a disk that does not answer, has no numbers.
+    // NaN for a stage without a data directory, or for an unresponsive disk.
     const disk = this.#dataDir === undefined ? undefined : await this.#readDiskStats(this.#dataDir);
     const bytesOf = (blocks = Number.NaN) => blocks * (disk?.bsize ?? 1);
     this.#diskFree.set(bytesOf(disk?.bavail));

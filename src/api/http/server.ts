@@ -10,7 +10,6 @@ import { localStatus, unreadyReason } from '../readiness.ts';
 import { type KeyPath, KeyRoutes } from './keys.ts';
 import { Metrics } from './metrics.ts';
 
-/** Milliseconds that a client has to send a request. */
 const REQUEST_TIMEOUT_MS = 30_000;
 
 const INDEX_PAGE = `/livez           200 while this process works
@@ -25,8 +24,8 @@ const INDEX_PAGE = `/livez           200 while this process works
 const KEY_PATHS: readonly KeyPath[] = ['/keys', '/changes'];
 
 /**
- * Serves HTTP on a separate port: health, metrics, and the keys, which can only be read. Connections count towards
- * the limits of the `Frontend`, and requests are handled like all others.
+ * Serves health checks, metrics and read-only key access on a separate port. Its connections count towards the limits
+ * of the `Frontend`.
  */
 export class HttpListener implements ProtocolListener {
   readonly #server: Frontend;
@@ -37,7 +36,6 @@ export class HttpListener implements ProtocolListener {
   #isLocal = true;
   #isShuttingDown = false;
 
-  /** `node`: its id. `data`: its data directory, if it has one. */
   constructor(server: Frontend, node: string, dataDir?: string) {
     this.#server = server;
     this.#keyRoutes = new KeyRoutes(server);
@@ -55,7 +53,7 @@ export class HttpListener implements ProtocolListener {
       });
     });
     rejectOtherProtocols(this.#http, 'HTTP', server);
-    // The `Frontend` counts each connection and does its TLS handshake. Then HTTP begins.
+    // Intercept connections, so that the `Frontend` admits each one and performs its TLS handshake first.
     const [startHttp] = this.#http.listeners('connection');
     this.#http.removeAllListeners('connection').on('connection', (socket: Socket) => {
       socket.on('error', error => server.log('%s', error.message));
@@ -70,7 +68,7 @@ export class HttpListener implements ProtocolListener {
     });
   }
 
-  /** Resolves with the port that was opened, which the system chooses where the address says 0. */
+  /** Resolves with the bound port. */
   listen(address: Address): Promise<number> {
     this.#isLocal = isLoopback(address.host);
     return openPort(this.#http, address, this.#server.log);
@@ -87,7 +85,11 @@ export class HttpListener implements ProtocolListener {
     if (this.#isShuttingDown) response.setHeader('connection', 'close');
     if (request.method !== 'GET' && request.method !== 'HEAD') {
       response.setHeader('allow', 'GET, HEAD');
-      sendText(response, 405, 'HTTP can only read: change keys with raftline, or with lines of JSON\n');
+      sendText(
+        response,
+        405,
+        'the HTTP API is read-only: write keys with raftline, or over the line protocol\n',
+      );
       return;
     }
     // A proxy may send the whole URL. It is not normalised: a key may have `..` in it.
@@ -97,8 +99,8 @@ export class HttpListener implements ProtocolListener {
     const basePath = KEY_PATHS.find(keyPath => path === keyPath || path.startsWith(`${keyPath}/`));
     if (basePath !== undefined) {
       if (this.#mayBeDnsRebinding(request, connection)) {
-        const message = 'this node does not know this host name, and a web page may have sent the request';
-        sendText(response, 421, `${message}: ask for localhost, or for its IP address\n`);
+        const message = 'unknown host name, rejected to prevent DNS rebinding';
+        sendText(response, 421, `${message}: use localhost or an IP address\n`);
         return;
       }
       const query = queryStart === -1 ? '' : url.slice(queryStart + 1);
@@ -128,7 +130,7 @@ export class HttpListener implements ProtocolListener {
         return sendText(response, 200, text, this.#metrics.contentType);
       }
       default:
-        return sendText(response, 404, `there is nothing at this path. The paths are:\n\n${INDEX_PAGE}`);
+        return sendText(response, 404, `not found. Available paths:\n\n${INDEX_PAGE}`);
     }
   }
 

@@ -51,10 +51,7 @@ const INPUT_FAILURES: Readonly<Record<InputFault, Failure>> = {
     },
   ),
   BAD_ENCODING: failure('BAD_ENCODING', 'a line is not UTF-8; the connection closes'),
-  BUSY: failure(
-    'BUSY',
-    'too many long lines are half-sent to this node; the connection closes: try again later',
-  ),
+  BUSY: failure('BUSY', 'too many partially received long lines; the connection closes: try again later'),
 };
 
 const EVICTED = failure(
@@ -62,7 +59,7 @@ const EVICTED = failure(
   'this node has too many clients that have not logged in; the connection closes: connect again and log in',
 );
 
-const SHUTTING_DOWN = failure('SHUTTING_DOWN', 'this node is shutting down; ask another');
+const SHUTTING_DOWN = failure('SHUTTING_DOWN', 'this node is shutting down; use another node');
 
 /**
  * A client connection: reads request lines, passes them to the service and writes the replies. It applies backpressure
@@ -238,7 +235,7 @@ export class Connection
     if (!this.#account.reserve(size)) {
       this.#replyImmediately(
         request.id,
-        failed(failure('BUSY', 'too much is under way at this node; try again later')),
+        failed(failure('BUSY', 'too many requests in flight; try again later')),
       );
       return;
     }

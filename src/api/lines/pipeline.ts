@@ -44,7 +44,7 @@ export class LineRequest implements Responder {
   }
 
   logIn(login: number): void {
-    // This login has timed out, and the client was told so.
+    // The login has already timed out, and the client was told so.
     if (this.replyLine !== undefined) return;
     this.client.identity = { ...this.client.identity, login };
   }
@@ -57,13 +57,13 @@ export class LineRequest implements Responder {
     this.client.onReplied(this, outcome);
   }
 
-  /** A reply can be too long to be written as JSON. The client then gets an error, and the node goes on. */
+  /** A reply can exceed the maximum string length. That must fail the request, not the node. */
   #encodeReply(outcome: Outcome): string {
     const { id, op } = this.request;
     try {
       return encodeReply(id, outcome);
     } catch (error) {
-      const message = `the reply cannot be written as JSON (${(error as Error).message}); ask for less at a time`;
+      const message = `the reply cannot be written as JSON (${(error as Error).message}); request less data at a time`;
       return encodeReply(id, failed(failure('TOO_LARGE', message, { definite: !isMutating(op) })));
     }
   }
@@ -107,17 +107,17 @@ interface QueuedReply {
   readonly onSent?: undefined;
 }
 
-/** Carries out the requests of a pipeline, and sends their replies. */
+/** Executes the requests of a pipeline, and sends their replies. */
 export interface PipelineOwner {
   execute(pending: LineRequest): void;
   send(reply: string): void;
 }
 
 /**
- * The requests of one connection that have no id: they take effect, and are answered, in the order sent.
+ * A connection's requests without an id. They take effect, and are replied to, in the order sent.
  *
- * Requests on the same route do not wait for each other. A request on another route begins when all requests before it
- * are answered. `Changes` describes what happens to pending changes when the leader changes.
+ * Consecutive requests on the same route run concurrently. A request on a different route is blocked until all
+ * earlier ones have their replies.
  */
 export class Pipeline {
   readonly #owner: PipelineOwner;
@@ -136,12 +136,12 @@ export class Pipeline {
     return this.#rev;
   }
 
-  /** The number of requests that have begun, and of replies that wait behind them. */
+  /** The number of started requests and queued replies. */
   get size(): number {
     return this.#slots.length;
   }
 
-  /** The request that waits for the requests before it. Until it begins, no other may be added. */
+  /** The request that is waiting for earlier ones. No other may be added until it starts. */
   get blocked(): LineRequest | undefined {
     return this.#blocked;
   }
@@ -162,13 +162,13 @@ export class Pipeline {
     this.#owner.execute(pending);
   }
 
-  /** Sends the reply to a line that is no valid request, after the replies to the lines before it. */
+  /** Queues the reply to an invalid line behind the replies to earlier lines. */
   enqueueReply(reply: string): void {
     this.#slots.push({ replyLine: reply });
     this.advance();
   }
 
-  /** Answers the waiting request without carrying it out. */
+  /** Replies to the blocked request without executing it. */
   rejectBlocked(outcome: Outcome): void {
     const blocked = this.#blocked;
     if (blocked === undefined) return;
@@ -177,18 +177,16 @@ export class Pipeline {
     blocked.reply(outcome);
   }
 
-  /** Drops the waiting request, since the client has disconnected. */
   dropBlocked(): void {
     this.#blocked = undefined;
   }
 
-  /** Updates `rev` from the outcome of a request. */
   observeRevision(outcome: Outcome): void {
     const rev = outcome.ok ? outcome.rev : Number(outcome.error.mod ?? 0);
     if (rev > this.#rev) this.#rev = rev;
   }
 
-  /** Sends the replies that wait for no earlier one. When none is left, begins the waiting request. */
+  /** Sends the replies that are ready, in order. Once the pipeline is empty, starts the blocked request. */
   advance(): void {
     for (let first = this.#slots[0]; first?.replyLine !== undefined; first = this.#slots[0]) {
       this.#slots.shift();

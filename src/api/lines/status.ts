@@ -30,19 +30,18 @@ export const STATUS_WITHOUT_LOG: Omit<
   watches: 0,
 };
 
-/** The reply to the word `help`: for each operation an example line to paste, and below it what the operation does. */
+/** The reply to the bare word `help`: an example request and a description for each operation. */
 export function helpText(stage: number): string {
   return opsOfStage(stage)
     .map(op => `${OPS[op].example}\n    ${OPS[op].about}`)
     .join('\n');
 }
 
-/** The reply to `ping`. */
 export function pong(rev: number): Outcome {
   return { ok: true, rev, pong: true };
 }
 
-/** Answers the operations that are about this node itself. They are the same at every stage. */
+/** Handles the node-local operations, which are the same at every stage. */
 export function handleNodeRequest(request: Request, status: NodeStatus, server: ServerStatus): Outcome {
   const { op } = request;
   if (!isOfKind(request, 'node') || op === 'auth' || op === 'whoami' || op === 'clients') {
