@@ -107,7 +107,7 @@ describe('the client with a user and password', function () {
     const { code, message } = (await failureOf(stranger.get('/jobs/last'))) as ClientError;
     expect(code).to.equal('UNAUTHENTICATED');
     expect(message)
-      .to.match(/the name of the user or the password is wrong/)
+      .to.match(/invalid user name or password/)
       .and.not.include('wrong password');
   });
 

@@ -168,7 +168,9 @@ describe('managing a cluster with processes and the command line', function () {
       board.register('n2', at(1));
       board.register('n3', at(2));
       const second = await serve('n2', 1, '--join', at(0), '--peer-proxy', board.proxyOf('n2'));
-      await second.waitForOutput(/n2 cannot join yet, and tries again: .*the proxy answered 404/);
+      await second.waitForOutput(
+        /n2 cannot join yet, and tries again: .*the proxy responded with status 404/,
+      );
       expect(await roles()).to.deep.equal({ n1: 'voter' });
       board.register('n1', at(0));
       await second.waitForOutput(/n2 is a voter now/);

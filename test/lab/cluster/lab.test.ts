@@ -92,7 +92,7 @@ describe('raftline lab', () => {
         return spawnSync(process.execPath, args, { env: environment, encoding: 'utf8' });
       };
       expect(get(env).stdout).to.equal('1\n');
-      expect(get(process.env).stderr).to.include('this node speaks TLS');
+      expect(get(process.env).stderr).to.include('this node requires TLS');
       program.child.stdin?.end('quit\n');
       expect((await program.exit).status).to.equal(0);
       expect(existsSync(env.RAFTLINE_TLS_CA ?? '')).to.equal(false);

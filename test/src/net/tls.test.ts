@@ -118,9 +118,9 @@ describe('TLS', () => {
     writeFileSync(both, `${readFileSync(certificates.path('ca.crt'))}${authority.cert}`);
     const address = await start({ ca: both, clientAuth: true });
     for (const [options, words] of [
-      [{ issuer: authority, from: -9, to: -1 }, 'that of this client or its authority has ended'],
-      [{ issuer: authority, from: 1 }, 'that of this client is not valid yet'],
-      [{}, 'that of this client is from another authority'],
+      [{ issuer: authority, from: -9, to: -1 }, 'the client certificate or its CA has expired'],
+      [{ issuer: authority, from: 1 }, 'the client certificate is not valid yet'],
+      [{}, 'the client certificate is from another authority'],
     ] as const) {
       const { cert, key } = await issueCertificate('app', options);
       const [line = ''] = await (await secured(address, undefined, { cert, key })).readUntilClosed();
@@ -185,7 +185,7 @@ describe('TLS', () => {
         return { serialNumber, notice };
       };
       const first = await look();
-      expect(first.notice).to.match(/certificate of n1 ends on \d{4}-\d\d-\d\d: renew it/);
+      expect(first.notice).to.match(/certificate of n1 expires on \d{4}-\d\d-\d\d: renew it/);
       const good = readFileSync(own.path('n1.key'));
       writeFileSync(own.path('n1.key'), 'not a key');
       await eventually('the broken key is told of', async () =>
@@ -281,8 +281,8 @@ describe('TLS', () => {
         security.close();
       }
       expect(notices).to.deep.equal([
-        'the authority of the TLS certificates ends on DAY: replace it as docs/guides/security.md describes',
-        'the TLS certificate of n2 ends on DAY: renew it with raftline certs',
+        'the authority of the TLS certificates expires on DAY: replace it as docs/guides/security.md describes',
+        'the TLS certificate of n2 expires on DAY: renew it with raftline certs',
         undefined,
       ]);
     } finally {

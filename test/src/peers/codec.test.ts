@@ -26,7 +26,7 @@ describe('the peer message codec', () => {
     const sound = encodeRecord([1, 1, { op: 'no-op' }]);
     expect(raftCodec.decode(APPEND, [sound])).to.have.nested.property('entries[0].index', 1);
     for (const line of [sound.replace('no-op', 'no-oq'), encodeRecord([2, 1, null]), '', '{}'])
-      expect(() => raftCodec.decode(APPEND, [line]), line).to.throw('damaged or out of place');
+      expect(() => raftCodec.decode(APPEND, [line]), line).to.throw('corrupt or out-of-order');
   });
 
   it('long entries are written as bytes, and arrive like others', () => {

@@ -68,7 +68,7 @@ describe('the users and roles of a cluster, for clients of etcd', function () {
   it('a permission that no role of raftline can express is refused, and changes nothing', async () => {
     const role = await client.role('exact').create();
     expect(await messageOf(grant('exact', '/app/db', '', 'Read'))).to.include('single key');
-    expect(await messageOf(grant('exact', '/a', '/c', 'Read'))).to.include('no prefix');
+    expect(await messageOf(grant('exact', '/a', '/c', 'Read'))).to.include('not a prefix');
     expect(await messageOf(grant('exact', '/a', '/b', 'Write'))).to.include('grant readwrite');
     expect(await role.permissions()).to.deep.equal([]);
     await role.delete();

@@ -43,9 +43,9 @@ describe('gRPC message framing', () => {
 
   it('an invalid or truncated request is rejected', async () => {
     expect(await ask([Buffer.from([0, 0, 0, 0, 2, 0x0a, 9])])).to.match(
-      /^13 the request is no RangeRequest: /,
+      /^13 the request is not a valid RangeRequest: /,
     );
-    expect(await ask([Buffer.from([0, 0, 0, 0, 9, 0x0a])])).to.equal('13 the request is cut off');
+    expect(await ask([Buffer.from([0, 0, 0, 0, 9, 0x0a])])).to.equal('13 the request is truncated');
   });
 
   it('a non-numeric timeout is ignored', async () => {

@@ -88,7 +88,7 @@ describe('the etcd JSON gateway', () => {
       revision: 7,
     });
     expect(read({ revision: '9223372036854775807' })).to.include({ revision: '9223372036854775807' });
-    expect(() => read({ key: 5 })).to.throw('"key" must be a text in base64');
+    expect(() => read({ key: 5 })).to.throw('"key" must be a base64 string');
     expect(() => read({ limit: 'x' })).to.throw('"limit" must be an integer');
   });
 

@@ -253,7 +253,7 @@ describe('the etcd KV service', () => {
     expect(responses.map(({ responseRange }) => responseRange?.kvs.length)).to.deep.equal([2, 2]);
     const refused = (await client.call('Txn', { success: reads(128) })) as { code: number; error: string };
     expect(refused.code).to.equal(8);
-    expect(refused.error).to.include('read them one after the other');
+    expect(refused.error).to.include('read them separately');
   });
 
   it('a range that is too long for a reply is rejected if the client has set no limit', async () => {

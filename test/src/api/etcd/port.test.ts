@@ -42,7 +42,7 @@ describe('the port for clients of etcd', () => {
       const { ok, error } = JSON.parse(await text(socket));
       expect([ok, error.code]).to.deep.equal([false, 'BAD_REQUEST']);
       expect(error.message).to.match(
-        /speaks gRPC, and JSON over HTTP, .*: send them to port \d+ \(serve --listen\)/,
+        /speaks gRPC, and JSON over HTTP, .*: send JSON lines to port \d+ \(serve --listen\)/,
       );
     }
   });
@@ -79,7 +79,7 @@ describe('the port for clients of etcd', () => {
       const address = cluster.etcdAddress('n1');
       const typed = connect({ ...parseAddress(address), ca, servername: 'localhost' });
       typed.write('ping\n');
-      expect(JSON.parse(await text(typed)).error.message).to.include('send them to port');
+      expect(JSON.parse(await text(typed)).error.message).to.include('send JSON lines to port');
       const client = new Etcd3({
         hosts: `https://localhost:${parseAddress(address).port}`,
         credentials: { rootCertificate: ca },

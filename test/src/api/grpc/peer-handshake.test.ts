@@ -103,7 +103,7 @@ describe('peer calls over gRPC', () => {
   const strangers: [title: string, greeting: object, words: RegExp][] = [
     ['of another cluster', { ...GREETING, cluster: 'other' }, /belongs to cluster .*, not "other"/],
     ['for another node', { ...GREETING, to: 'n9' }, /this is n1, not "n9"/],
-    ['from a node that is no member', { ...GREETING, from: 'n9' }, /knows no node "n9"/],
+    ['from a node that is no member', { ...GREETING, from: 'n9' }, /has no member "n9"/],
     ['of another version', { ...GREETING, protocol: 2 }, /speaks version 1/],
     ['without any field', {}, /speaks version 1/],
   ];

@@ -89,7 +89,7 @@ describe('the HTTP port', () => {
     expect(response.headers.get('content-type')).to.equal('application/octet-stream');
     expect(Buffer.from(await response.arrayBuffer())).to.deep.equal(Buffer.of(0xff, 0));
     expect((await get('/keys/app/file')).text, 'the value itself').to.match(/^data:/);
-    expect((await get('/keys/app/?bytes')).text).to.include('bytes is for one key');
+    expect((await get('/keys/app/?bytes')).text).to.include('bytes applies only to a single key');
   });
 
   it('a path is taken literally: it is not normalised, and is percent-decoded once', async () => {
@@ -153,8 +153,8 @@ describe('the HTTP port', () => {
     for (const [query, words] of [
       ['?dept=1', /has no field "dept": did you mean "depth"/],
       ['?limit=many', /"limit" must be/],
-      ['?wait=now', /wait is a revision/],
-      ['?wait=1&timeout=soon', /timeout is a number/],
+      ['?wait=now', /wait must be a revision/],
+      ['?wait=1&timeout=soon', /timeout must be a number/],
       ['?read=stale&read=stale', /given twice/],
       ['?key=%2Fa', /not in both/],
       ['?__proto__=1', /has no field/],
@@ -176,13 +176,13 @@ describe('the HTTP port', () => {
     ]) {
       const { status, text } = await get(path);
       expect(status, path).to.equal(400);
-      expect(text).to.match(/HTTP can only read/);
+      expect(text).to.match(/the HTTP API is read-only/);
     }
     expect((await get('/keys/kept')).headers).to.include({ 'raftline-mod': `${mod}` });
   });
 
   it('a non-HTTP client gets an error that names this port’s protocol and the line-protocol port', async () => {
-    const words = `this port speaks HTTP, and takes no lines: send them to port ${parseAddress(node.address).port}`;
+    const words = `this port speaks HTTP, not the line protocol: send JSON lines to port ${parseAddress(node.address).port}`;
     const answers = await Promise.all(
       ['{"op":"ping"}\n', 'ping\n', 'PING\n', 'get / HTTP/1.1\r\n\r\n', 'GET / HTTP/1.1\r\n:\r\n\r\n'].map(
         input => {
@@ -338,7 +338,7 @@ describe('the HTTP port', () => {
       expect(await ask(strict)).to.equal('400');
       const plain = await get('/livez', {}, 'GET', other);
       expect(plain.status).to.equal(400);
-      expect(plain.text).to.equal('TLS_REQUIRED: this port speaks TLS: ask for https://\n');
+      expect(plain.text).to.equal('TLS_REQUIRED: this port requires TLS: use https://\n');
     } finally {
       await Promise.all([strict.close(), other.close()]);
       certificates.remove();

@@ -133,7 +133,7 @@ describe('the memory and connection limits of a server', function () {
       const said = (await client.readUntilClosed()).map(line => JSON.parse(line).error);
       expect(said).to.have.length(1);
       expect(said[0]).to.include({ code: 'BUSY', definite: true, retry: true, connections: 3 });
-      expect(said[0].message).to.include('ask another node');
+      expect(said[0].message).to.include('use another node');
     }
     await three[0]?.close();
     const isOpen = async () => (await three[1]?.request('status'))?.connections === 2;
