@@ -1,6 +1,6 @@
 import { type CommandLoaders, runProgram } from '../cli/program/program.ts';
 
-/** The node and the lab are large, and clients do not need them. So each verb is loaded only when it is used. */
+/** The server and the lab are large, so each of these commands is loaded on demand. */
 export const STANDALONE_COMMANDS: CommandLoaders = {
   serve: async () => (await import('../cli/nodes/serve.ts')).serve,
   lab: async () => (await import('../lab/cluster/lab.ts')).lab,
@@ -19,7 +19,7 @@ export const STANDALONE_COMMANDS: CommandLoaders = {
   log: async () => (await import('../cli/nodes/log.ts')).log,
 };
 
-/** Runs the whole program, and resolves with its exit status. */
+/** Runs the CLI with all commands, and resolves with its exit status. */
 export function run(args: readonly string[]): Promise<number> {
   return runProgram(args, STANDALONE_COMMANDS);
 }

@@ -1,12 +1,11 @@
 #!/usr/bin/env node
 import module from 'node:module';
 
-// From Node 22 on, compiled code is cached for the next start. This works only for modules that are loaded after this
-// call.
+// Node 22 and later can cache compiled code, but only for modules that are loaded after this call.
 (module as { enableCompileCache?: () => void }).enableCompileCache?.();
 
-// The kernel discards a signal to the first process of a container unless the process handles it. So that a container
-// stops at once, a signal ends this process like any other, until a verb handles the signal itself.
+// The kernel discards unhandled signals to PID 1. Emulate the default action until a command installs its own handler,
+// so that a container stops promptly.
 if (process.pid === 1)
   for (const [signal, status] of [
     ['SIGHUP', 129],

@@ -6,8 +6,7 @@ import { type ClientError, localError } from './errors.ts';
 import { performance } from './timers.ts';
 
 /**
- * The most bytes that `id`, `op`, `timeout`, `session`, `seq` and `answered` add to a line, without the name of the
- * operation.
+ * The maximum size that `id`, `op`, `timeout`, `session`, `seq` and `answered` add to a line, excluding the op name.
  */
 const MAX_ENVELOPE_BYTES = 128;
 
@@ -15,9 +14,9 @@ const MAX_ENVELOPE_BYTES = 128;
 interface OpTraits {
   /** The name as JSON. */
   readonly quotedName: string;
-  /** Whether it can be repeated without harm. */
+  /** Whether it is idempotent. */
   readonly isSafe: boolean;
-  /** Whether it can be numbered in a session, so that the cluster applies it only once. */
+  /** Whether it can carry a session sequence number, so that the cluster deduplicates it. */
   readonly isNumberable: boolean;
   /** Whether it may contain revisions or leases, which mean something else to another cluster. */
   readonly isBound: boolean;
@@ -25,7 +24,7 @@ interface OpTraits {
 
 const OP_TRAITS: ReadonlyMap<string, OpTraits> = new Map(
   (Object.keys(OPS) as OpName[]).map(op => {
-    // Opening a second session does no harm, since an unused session ends by itself.
+    // Opening a second session does no harm, since an unused session expires.
     const isSafe = op === 'session' || !isMutating(op);
     const isNumberable = op !== 'session' && Object.hasOwn(OPS[op].optional, 'seq');
     const isBound = (isNumberable && op !== 'grant') || op === 'watch';
@@ -33,7 +32,7 @@ const OP_TRAITS: ReadonlyMap<string, OpTraits> = new Map(
   }),
 );
 
-/** An operation that this version does not know counts as a change. */
+/** An operation that this version does not know counts as a write. */
 function traitsOf(op: string): OpTraits {
   return (
     OP_TRAITS.get(op) ?? { quotedName: JSON.stringify(op), isSafe: false, isNumberable: false, isBound: true }
@@ -47,53 +46,51 @@ export type Fields = Readonly<Record<string, unknown>>;
 function encodeBody(op: string, fields: Fields): string {
   if (fields.id !== undefined || fields.op !== undefined || fields.timeout !== undefined) {
     const reservedField = ['id', 'op', 'timeout'].find(name => fields[name] !== undefined);
-    throw localError('BAD_REQUEST', `"${reservedField}" is not a field to give: the client fills it in`, {
+    throw localError('BAD_REQUEST', `"${reservedField}" is a reserved field: the client sets it`, {
       op,
     });
   }
   const isLong = typeof fields.value === 'string' && fields.value.length >= LONG_STRING_LENGTH;
   const json = (isLong && stringifyLong(fields)) || JSON.stringify(fields);
   if (isLongerThan(json, LIMITS.line - MAX_ENVELOPE_BYTES - op.length)) {
-    const message = `the request is longer than a line may be (${LIMITS.line} bytes); split it up`;
+    const message = `the request exceeds the maximum line length (${LIMITS.line} bytes); split it up`;
     throw localError('LINE_TOO_LONG', message, { op }, { limit: LIMITS.line });
   }
   return json === '{}' ? '}' : `,${json.slice(1)}`;
 }
 
-/** The number of a change in a session: the cluster applies it only once, however often it is sent (thesis §6.3). */
+/** Identifies a write within a session, so that the cluster applies it exactly once (thesis §6.3). */
 export interface SessionStamp {
   readonly session: number;
   readonly seq: number;
-  /** The client has the answers to all changes up to this number, so the cluster can forget them. */
+  /** The client has received all replies up to this sequence number, so the cluster can evict them. */
   readonly answered?: number;
 }
 
-/** A request, and how long it may take. */
 export interface CallRequest {
   readonly op: string;
   readonly fields: Fields;
   /** Milliseconds. */
   readonly timeout: number;
-  /** The time limit from when it is sent, if that is another one. So a silent node is noticed as soon as with other requests. */
+  /** A longer timeout that applies once the request is sent. Until then, an unresponsive node is detected as usual. */
   readonly sentTimeout?: number | undefined;
   /** The caller wants the reply line unchanged, not its parsed fields. */
   readonly wantsLine?: boolean;
-  /** The client itself needs the answer, not the caller. */
+  /** An internal request of the client, such as opening its session. */
   readonly isOwn?: boolean;
 }
 
-/** A request, from its beginning until its promise is settled. It may be sent several times. */
+/** A pending request, across all its attempts. */
 export class Call {
   readonly op: string;
   readonly isOwn: boolean;
   readonly #traits: OpTraits;
-  /** Whether the client should number it in its session. */
   readonly needsSessionStamp: boolean;
-  /** The caller uses a session of its own, and has numbered the change. */
+  /** The caller manages its own session, and has set `session` and `seq`. */
   readonly #hasCallerSession: boolean;
   /** On the clock of `performance.now`. */
   deadline: number;
-  /** The time limit, in milliseconds. */
+  /** Milliseconds. */
   timeout: number;
   readonly #sentTimeout: number | undefined;
   readonly fields: Fields;
@@ -103,16 +100,14 @@ export class Call {
   readonly #reject: (error: ClientError) => void;
   /** The id of the latest attempt. Each attempt has its own id, so that a late reply is not taken for the next one. */
   id = 0;
-  /** How often it was sent. */
   attempts = 0;
   sentAt = 0;
-  /** When it may be sent again, after a temporary error. */
+  /** The end of the backoff after a retryable error. */
   notBefore = 0;
-  /** The last temporary error. It is reported if the deadline passes. */
+  /** The last retryable error. It is reported if the deadline passes. */
   lastError: ClientError | undefined;
-  /** Its number in the client's session, once it has one. */
   sessionStamp: SessionStamp | undefined;
-  /** The node that got it last and did not answer. If this is set, a change may have been applied. */
+  /** The last node that was sent the request and did not reply. If set, a write may have been applied. */
   unansweredBy: string | undefined;
   #isSettled = false;
   #onSettled: (() => void) | undefined;
@@ -146,12 +141,12 @@ export class Call {
     return this.#isSettled;
   }
 
-  /** Whether it can be repeated without harm. */
+  /** Whether it is idempotent. */
   get isSafe(): boolean {
     return this.#traits.isSafe;
   }
 
-  /** Whether it may be sent again, even if an earlier attempt may have been carried out. */
+  /** Whether it can be retried even if an earlier attempt may have been applied. */
   get isRepeatable(): boolean {
     return this.isSafe || this.sessionStamp !== undefined || this.#hasCallerSession;
   }
@@ -164,13 +159,11 @@ export class Call {
     return this.#traits.isBound || this.sessionStamp !== undefined || this.#hasCallerSession;
   }
 
-  /** Forgets its session number, and that it was sent. */
   resetSession(): void {
     this.sessionStamp = undefined;
     this.unansweredBy = undefined;
   }
 
-  /** Calls back once it is settled. */
   onSettled(callback: () => void): void {
     this.#onSettled = callback;
   }

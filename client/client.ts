@@ -89,8 +89,7 @@ export type {
 export { ClientError, RaftlineError };
 
 /**
- * Operations without a method: the client opens its session itself, and people manage users and roles, with
- * `request`.
+ * Operations without a method: the client opens its session itself, and administrative operations go through `request`.
  */
 type WithoutMethod =
   | 'session'
@@ -104,24 +103,22 @@ type WithoutMethod =
   | 'users'
   | 'roles';
 
-/** What a client in a namespace is made of. */
 interface NamespaceParts {
   readonly root: RootContext;
   readonly context: ClientContext;
 }
 
-/** A method for each other operation of the store. */
+/** Makes the compiler check that every other store operation has a method. */
 type StoreMethods = {
   readonly [Name in Exclude<(ReadRequest | WriteRequest)['op'], WithoutMethod>]: unknown;
 };
 
 /**
- * A client of one cluster. It connects when the first request is made.
+ * A client of one cluster. It connects on the first request.
  *
- * All requests share one connection and do not wait for each other. Start as many as you like; await one before the
- * next where their order matters. A request that fails for a temporary reason is tried again until its deadline, if
- * that is safe. A promise rejects with a `ClientError`, whose `definite` tells whether the change can still have
- * happened.
+ * Requests are pipelined over one connection, so await one before sending the next if their order matters. Transient
+ * failures are retried until the deadline when that is safe. Promises reject with a `ClientError`; if its `definite` is
+ * false, the write may still have been applied.
  */
 export class Client implements StoreMethods {
   readonly #root: RootContext;
@@ -135,23 +132,23 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * A client whose keys are all below a prefix: `client.namespace('/app/').get('db')` reads `/app/db`. Its locks,
-   * elections and services are there too, apart from those of the whole store. It shares the connection, and closing one
-   * of the two closes both.
+   * Returns a client that prefixes all keys: `client.namespace('/app/').get('db')` reads `/app/db`. Its locks,
+   * elections and services are scoped to the namespace too. The two clients share a connection, and closing either
+   * closes both.
    */
   namespace(prefix: string): Client {
     const parts: NamespaceParts = { root: this.#root, context: new Namespace(this.#context, prefix) };
     return new Client(parts as never);
   }
 
-  /** The address of the node that receives the requests at the moment, such as `127.0.0.1:7001`. */
+  /** The address of the node that currently receives requests, such as `127.0.0.1:7001`. */
   get address(): string {
     return this.#root.address;
   }
 
   /**
-   * Calls the listener when a node gets the requests (`connected`), when it no longer does (`disconnected`), or when the
-   * cluster has another `leader`. Returns a function that removes the listener.
+   * Adds a listener for `connected`, `disconnected` or `leader` (the cluster's leader changed). Returns a function that
+   * removes the listener.
    *
    *     client.on('disconnected', ({ address, reason }) => log.warn(`${address} ${reason}`));
    */
@@ -169,8 +166,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Reads several keys at the same time, and resolves with the results in the same order. Each read is linearizable. To
-   * read keys as of one revision, use `txn`.
+   * Reads several keys concurrently, and resolves with the results in the same order. Each read is linearizable. To
+   * read keys at a single revision, use `txn`.
    *
    *     const [host, port] = await client.getMany(['/db/host', '/db/port']);
    */
@@ -182,8 +179,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Writes one key, and resolves once a majority of the cluster has stored it. With conditions (`if`) that do not hold
-   * it rejects with CONFLICT, and nothing is written.
+   * Writes one key, and resolves once the write is durable on a majority. If a condition (`if`) fails, it rejects with
+   * CONFLICT and writes nothing.
    */
   set(key: string, value: string, options: SetOptions<LeaseId> = {}): Promise<SetReply> {
     const { if: conditions, prev, lease, keep, ttl, ...rest } = options;
@@ -192,7 +189,7 @@ export class Client implements StoreMethods {
     return this.request('set', fields, rest) as Promise<SetReply>;
   }
 
-  /** Writes a key that does not exist yet. False if it exists: then nothing is written. */
+  /** Writes a key only if it does not exist. Resolves with false if it does. */
   async create(
     key: string,
     value: string,
@@ -209,8 +206,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Adds to the number in a key, and resolves with the new number as `value`. A key that does not exist counts as 0. The
-   * nodes add in turn, so no call gets in the way of another, as a `transaction` would.
+   * Atomically increments the number in a key, and resolves with the new number as `value`. A missing key counts as 0.
+   * Unlike transactions, concurrent calls never conflict.
    *
    *     const { value } = await client.add('/limits/ann', 1, { ttl: 60 });
    *     if (value > 100) throw new Error('ann has made 100 requests in this minute');
@@ -222,8 +219,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Removes one key, every key that begins with `prefix`, or all from `key` up to, but without, `to`. `removed` is the
-   * number of keys that were removed; 0 is not an error. With conditions (`if`) that do not hold it rejects with CONFLICT.
+   * Removes one key, all keys with a `prefix`, or the range from `key` to `to` (exclusive). `removed` is the number of
+   * keys removed; 0 is not an error. If a condition (`if`) fails, it rejects with CONFLICT.
    */
   remove(
     keyOrPrefix: string | { readonly prefix: string } | { readonly key: string; readonly to: string },
@@ -236,8 +233,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Reads the keys from `key` up to, but without, `to`, as of one revision, and counts them. They come in the order of
-   * `by`, in one reply: if there are more than fit or than `limit`, `more` is true.
+   * Reads and counts the keys from `key` to `to` (exclusive) at a single revision, sorted by `by`. `more` is true if
+   * the result was truncated by `limit` or by the maximum reply size.
    *
    *     const { entries } = await client.range('/jobs/', { to: '/jobs0', by: 'create', limit: 1 });
    */
@@ -253,7 +250,7 @@ export class Client implements StoreMethods {
    *
    *     for await (const { key, value } of client.list('/app/', { values: true })) …
    *
-   * Keys are requested page by page, and `timeout` counts for each page. Later pages show changes made meanwhile.
+   * Keys are fetched in pages, and `timeout` applies to each page. Later pages reflect concurrent writes.
    */
   list(prefix: string, options: ListOptions & { readonly values: true }): AsyncGenerator<Entry, void, void>;
   list(
@@ -273,8 +270,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Carries out several operations in one revision: those of `then` when all conditions hold, otherwise those of
-   * `else`. Which of the two is `succeeded` in the reply; `results` has one result for each operation, with its type.
+   * Runs several operations atomically, in one revision: `then` if all conditions hold, otherwise `else`. In the reply,
+   * `succeeded` says which branch ran, and `results` has a typed result for each operation.
    */
   txn<const TxnRequest extends Txn>(
     transaction: TxnRequest,
@@ -288,10 +285,9 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Runs `work`, which reads and changes keys, as one atomic step. The changes are written in one revision, and only if
-   * no key that `work` read has changed since; otherwise `work` runs again. So it must have no side effects of its own.
-   * An error that it throws cancels the transaction. `timeout` (milliseconds) covers all runs together; after it, the
-   * promise rejects with TIMEOUT or CONFLICT.
+   * Runs `work` as an optimistic transaction. Its writes commit in one revision, and only if no key that it read has
+   * changed since; otherwise `work` is retried, so it must have no other side effects. Throwing aborts the transaction.
+   * `timeout` (milliseconds) covers all attempts; when it expires, the promise rejects with TIMEOUT or CONFLICT.
    *
    *     await client.transaction(async tx => {
    *       const stock = Number(await tx.get('/stock'));
@@ -308,10 +304,10 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Iterates over the changes of all keys that begin with a prefix, or of one `key`. Each revision comes once, complete
-   * and in order, even when nodes fail meanwhile. If the cluster no longer has the history that is needed, an update of
-   * type `reset` brings all existing entries instead. The watch starts with the first step of the iteration, and ends
-   * with `break`, when the client is closed, or with an AbortError when the `signal` is aborted.
+   * Iterates over the changes to all keys with a prefix, or to one `key`. Each revision is delivered exactly once,
+   * complete and in order, even across failovers. If the required history has been compacted, a `reset` update delivers
+   * all current entries instead. The watch starts on the first iteration. It ends on `break` or when the client is
+   * closed, and throws an AbortError when `signal` is aborted.
    *
    *     for await (const update of client.watch('/app/', { initial: true })) …
    */
@@ -326,25 +322,24 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * What happened to a key, oldest first, with its value before each change. Nodes forget the distant past: the result
-   * says from which revision on they know it.
+   * Returns the changes to a key, oldest first, each with the previous value. Old history is compacted: `from` in the
+   * result is the first revision that is covered.
    */
   history(key: string, options?: HistoryOptions): Promise<KeyHistory> {
     return history(this.#context, key, options);
   }
 
   /**
-   * Reads one key as it was at an earlier revision; `value` is null if it did not exist then. Rejects with COMPACTED when
-   * the nodes no longer know, and with FUTURE_REV when the store has not reached this revision.
+   * Reads one key at an earlier revision; `value` is null if it did not exist then. Rejects with COMPACTED if the
+   * revision is no longer retained, and with FUTURE_REV if the store has not reached it.
    */
   getAt(key: string, rev: number, options?: CallOptions): Promise<Entry> {
     return getAt(this.#context, key, rev, options);
   }
 
   /**
-   * Iterates over what has happened to the keys that begin with a prefix, or to one `key`, oldest first: each change with
-   * its time, its user, and what the key was before. Changes of rights and refused logins are included if the user of this
-   * client has all rights.
+   * Iterates over the audit log for a prefix or one `key`, oldest first: each change with its time, its user and the
+   * previous value. Permission changes and failed logins are included if the client's user has all permissions.
    *
    *     for await (const { time, user, type } of client.changes('/app/', { since: yesterday })) …
    */
@@ -361,8 +356,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Iterates over the keys that begin with a prefix, in order, exactly as they were at an earlier revision or time. They
-   * have to fit into memory. Rejects with COMPACTED when the nodes no longer know.
+   * Iterates in order over the keys with a prefix as they were at an earlier revision or time. The result must fit in
+   * memory. Rejects with COMPACTED if that history is no longer retained.
    *
    *     for await (const { key, value } of client.listAt('/app/', new Date('2026-12-22T18:00'))) …
    */
@@ -389,16 +384,16 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Keeps all keys that begin with a prefix in memory, and up to date. This is the way to read configuration often:
-   * reads are synchronous and cost no request. Await `ready` before the first read.
+   * Returns an in-memory cache of all keys with a prefix, kept current by a watch. Reads are synchronous and send no
+   * request, which suits frequently read configuration. Await `ready` before the first read.
    */
   cached(prefix: string): Cached {
     return new Cached(this.#context, prefix, this.#root.hasExplicitTimeout);
   }
 
   /**
-   * Settings as the properties of an object that is kept up to date. `defaults` says which there are, and what each
-   * contains: text, a number, a boolean, or JSON. A key that does not fit leaves the last good value, and is reported.
+   * Returns an object whose properties track the keys under a prefix. `defaults` defines the properties and their
+   * types: string, number, boolean or JSON. An invalid value is reported, and the last valid one is kept.
    *
    *     const settings = client.settings('/app/', { pageSize: 20, banner: null as Banner | null });
    *     settings.pageSize;
@@ -412,21 +407,21 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Creates a lease that ends after `ttl` seconds unless it is renewed with `renew`. Keys that were set with its id are
-   * removed when it ends. `client.lease` creates one that is renewed automatically.
+   * Grants a lease that expires after `ttl` seconds unless it is renewed with `renew`. Keys attached to it are removed
+   * when it expires. For automatic renewal, use `client.lease`.
    *
-   * A program can choose the id with the option `lease`. If there is such a lease, this rejects with LEASE_EXISTS.
+   * The `lease` option chooses the id. If that lease already exists, this rejects with LEASE_EXISTS.
    */
   grant(ttl: number, { lease, ...options }: GrantOptions = {}): Promise<LeaseReply> {
     return this.request('grant', { ttl, lease }, options) as Promise<LeaseReply>;
   }
 
-  /** Restarts the time of a lease. Rejects with LEASE_NOT_FOUND when it has ended. */
+  /** Resets the TTL of a lease. Rejects with LEASE_NOT_FOUND if it has expired or was revoked. */
   renew(lease: LeaseId, options?: CallOptions): Promise<LeaseReply> {
     return this.request('renew', { lease }, options) as Promise<LeaseReply>;
   }
 
-  /** Ends a lease now, and removes its keys. Rejects with LEASE_NOT_FOUND when it has ended. */
+  /** Revokes a lease and removes its keys. Rejects with LEASE_NOT_FOUND if it has expired or was revoked. */
   revoke(lease: LeaseId, options?: CallOptions): Promise<Success> {
     return this.request('revoke', { lease }, options);
   }
@@ -442,20 +437,19 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Creates a lease of `ttl` seconds and renews it automatically, until it is revoked or the client is closed. `lost`
-   * of the lease is aborted when the lease ends without being revoked by this client.
+   * Grants a lease of `ttl` seconds and keeps it alive until it is revoked or the client is closed. The lease's `lost`
+   * signal is aborted if it expires or another client revokes it.
    */
   lease(ttl: number, options?: CallOptions): Promise<Lease> {
     return Lease.grant(this.#context, ttl, options);
   }
 
   /**
-   * Waits for a lock, and resolves once this client holds it. Waiting clients get it in the order in which they came.
-   * It is held until `release`, or until the client is closed. If the cluster hears nothing from this process for `ttl`
-   * seconds, the lock passes to the next one. Add `lock.guard` to each write that the lock protects: the write then
-   * fails when the lock is no longer held.
+   * Acquires a lock. Waiters are served in FIFO order. The lock is held until `release` or until the client is closed;
+   * if this process is silent for `ttl` seconds, it passes to the next waiter. For fencing, add `lock.guard` as a
+   * condition to each protected write, which then fails if the lock has been lost.
    *
-   * `withLock` releases it in any case.
+   * Prefer `withLock`, which always releases the lock.
    */
   async lock(name: string, options: LockOptions = {}): Promise<Lock> {
     checkOptions('lock', options);
@@ -479,8 +473,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Takes part in an election, and resolves once this client is the leader. Other clients read `value` with
-   * `client.leader`. It leads until `resign`, but can lose the leadership, just as a lock can be lost.
+   * Campaigns in an election, and resolves once this client is the leader. Other clients read `value` with
+   * `client.leader`. Leadership lasts until `resign`, but it can be lost, like a lock.
    */
   async elect(name: string, value: string, options: KeepOptions = {}): Promise<Leadership> {
     checkOptions('elect', options);
@@ -488,10 +482,10 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Leads an election for as long as `work` runs, and resolves with its result. When the leadership is lost, the
-   * `signal` of the turn is aborted. This client then waits until `work` has ended, campaigns again, and runs `work` again
-   * once it leads. An error that `work` throws while it leads ends this, and another client leads. Resolves with
-   * undefined when the client is closed.
+   * Runs `work` as the leader of an election, and resolves with its result. If leadership is lost, the turn's `signal`
+   * is aborted; the client waits for `work` to finish, campaigns again, and reruns `work` once re-elected. If `work`
+   * throws while leading, the client resigns and the promise rejects. Resolves with undefined when the client is
+   * closed.
    *
    *     await client.lead('scheduler', 'web-1', async ({ signal, guard }) => {
    *       while (!signal.aborted) await schedule(signal, guard);
@@ -508,10 +502,10 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Does `work` once, however many instances call this with the same name and id. Resolves when it is done: with true if
-   * this instance has done it, and with false if another has. The others wait meanwhile. If the instance that works dies,
-   * or its work throws, the next one begins. After `attempts` (3) without success, all of them reject. The cluster
-   * remembers for `keep` seconds, a day by default, that the work is done.
+   * Runs `work` once across all instances that call this with the same name and id. Resolves when it is done: with true
+   * if this instance ran it, and with false if another did. If the running instance dies or its `work` throws, the next
+   * one takes over. After `attempts` failures (default: 3), all of them reject. Completion is recorded for `keep`
+   * seconds (default: one day).
    *
    *     cron.schedule('0 2 * * *', ({ date }) => client.once('report', date.toISOString(), makeReport));
    */
@@ -531,8 +525,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Registers an instance of a service, so that other clients find it with `client.services`. It stays registered until
-   * `withdraw`, until the client is closed, or until this process is gone for `ttl` seconds.
+   * Registers a service instance, which other clients discover with `client.services`. It stays registered until
+   * `withdraw`, until the client is closed, or until this process has been silent for `ttl` seconds.
    */
   async register(service: string, instance: Instance, options: KeepOptions = {}): Promise<Registration> {
     checkOptions('register', options);
@@ -549,22 +543,22 @@ export class Client implements StoreMethods {
     return countInstances(this.#context, options);
   }
 
-  /** The state of the node that answers: its role, the leader, the members, indexes and sizes. */
+  /** The state of the connected node: its role, the leader, the members, indexes and sizes. */
   status(options?: CallOptions): Promise<StatusReply> {
     return this.request('status', {}, options) as Promise<StatusReply>;
   }
 
-  /** The name, version, limits and operations of the node that answers. */
+  /** The name, version, limits and operations of the connected node. */
   hello(options?: CallOptions): Promise<HelloReply> {
     return this.request('hello', {}, options) as Promise<HelloReply>;
   }
 
-  /** Resolves when a node answers. */
+  /** Resolves when a node responds. */
   ping(options?: CallOptions): Promise<PingReply> {
     return this.request('ping', {}, options) as Promise<PingReply>;
   }
 
-  /** The operations of the node that answers, each with its fields and an example. */
+  /** The operations of the connected node, each with its fields and an example. */
   help(options?: CallOptions): Promise<HelpReply> {
     return this.request('help', {}, options) as Promise<HelpReply>;
   }
@@ -584,24 +578,23 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Releases locks, leaderships, registrations and leases, and closes the connection. Open requests are rejected; a
-   * change that was already sent has `definite: false`.
+   * Releases locks, leaderships, registrations and leases, and closes the connection. Pending requests are rejected; a
+   * write that was already sent has `definite: false`.
    *
-   * It never rejects, since a program that ends can do no more. If no node confirms the release within a second,
-   * `unreleased` says so.
+   * Never rejects. If the release is not confirmed within a second, `unreleased` is set.
    */
   close(): Promise<void> {
     return this.#root.close();
   }
 
-  /** Closes the client at the end of a block that has it as `await using`. */
+  /** Supports `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
   /**
-   * After `close`: why something that this client held is not released yet. `failure.until` is the time (ISO 8601) at
-   * which the last lease ends by itself. Undefined if everything is released.
+   * After `close`: the error if a lease could not be released, otherwise undefined. `failure.until` is the time (ISO
+   * 8601) at which the last lease expires.
    */
   get unreleased(): ClientError | undefined {
     return this.#root.unreleased;
@@ -609,9 +602,9 @@ export class Client implements StoreMethods {
 }
 
 /**
- * Creates a client. `addresses` are one or several nodes of the cluster, as a list or as one text with commas:
- * `127.0.0.1:7001,[::1]:7002`. They are tried in turn, in random order unless `shuffle` is false. With `grpc://` before each address the client uses gRPC. Throws
- * a `RaftlineError` with the code BAD_REQUEST when an address is not valid.
+ * Creates a client. `addresses` lists one or more nodes, as an array or a comma-separated string:
+ * `127.0.0.1:7001,[::1]:7002`. They are tried in random order unless `shuffle` is false. Prefix each address with
+ * `grpc://` to use gRPC. Throws a `RaftlineError` with the code BAD_REQUEST if an address is invalid.
  */
 export function connect(addresses: string | readonly string[], options: ClientOptions = {}): Client {
   return new Client(addresses, options);

@@ -8,12 +8,11 @@ import {
 } from '../src/wire/errors.ts';
 import { excerpt } from '../src/wire/text.ts';
 
-/** More information about a failure. */
-interface Circumstances {
+interface ErrorContext {
   readonly op: string;
-  /** The node that answered, or was asked last. */
+  /** The node that replied, or was tried last. */
   readonly address?: string | undefined;
-  /** The reply line, if a node has answered. */
+  /** The reply line, if a node replied. */
   readonly line?: string | undefined;
   readonly cause?: unknown;
 }
@@ -22,12 +21,12 @@ interface Circumstances {
  * Why a request failed.
  *
  * - `code`: the kind of error, from the list in PROTOCOL.md.
- * - `definite`: true if the request had no effect and never will. False if a change may have happened: read before you
- *   repeat it.
+ * - `definite`: true if the request had no effect and never will. False if a write may have been applied: read before you
+ *   retry it.
  * - `retry`: true if the same request may succeed later.
- * - `address`: the node that answered, or the one that was asked last.
+ * - `address`: the node that replied, or the one that was tried last.
  * - `line`: the reply of the node. Undefined if the client itself found the error: NODE_UNREACHABLE (nothing was sent),
- *   TIMEOUT, LEADER_LOST (the connection was lost after a change was sent) or SHUTTING_DOWN (the client was closed).
+ *   TIMEOUT, LEADER_LOST (the connection was lost after a write was sent) or SHUTTING_DOWN (the client was closed).
  *
  * If the caller's `signal` ended the request, `name` is `AbortError`, `code` is TIMEOUT, and `cause` is the signal's
  * reason.
@@ -37,7 +36,7 @@ export class ClientError extends RaftlineError {
   readonly address: string | undefined;
   readonly line: string | undefined;
 
-  constructor(details: Failure, { op, address, line, cause }: Circumstances) {
+  constructor(details: Failure, { op, address, line, cause }: ErrorContext) {
     super(details);
     this.name = 'ClientError';
     this.op = op;
@@ -48,14 +47,13 @@ export class ClientError extends RaftlineError {
 }
 
 /**
- * Rejects with the error, whose stack now names the lines that wait for the result. The error was made when a reply came,
- * so its own stack has only the socket. V8 finds the waiting functions through their promises, so a request that succeeds
- * costs nothing.
+ * Rejects with the error, after replacing its stack (which shows only the socket handler) with the async stack of the
+ * callers. V8 builds that from the promise chain, so successful requests pay nothing.
  *
- * `caller` was made when the request was, if somebody wants to pay for that. It also names a line that waits for nothing.
+ * `callSite` is captured when the request is made, in debug mode only. It also locates a caller that does not await.
  */
 export async function rethrowWithCallerStack(error: Error, callSite?: Error): Promise<never> {
-  // By the second turn the caller's promise follows this one.
+  // After two microtasks, the caller's promise is chained to this one.
   await undefined;
   await undefined;
   Error.captureStackTrace(error, rethrowWithCallerStack);
@@ -70,11 +68,11 @@ export function withCurrentStack(error: ClientError): ClientError {
   return error;
 }
 
-/** An error that the client itself has found. */
+/** An error that originates in the client rather than in a reply. */
 export function localError(
   code: ErrorCode,
   message: string,
-  errorContext: Circumstances,
+  errorContext: ErrorContext,
   details?: Record<string, unknown>,
 ): ClientError {
   return new ClientError(failure(code, message, details), errorContext);
@@ -96,48 +94,47 @@ export function replyError(error: unknown, op: string, address: string, line: st
 /** The properties of a request that the errors below need. */
 interface PendingRequest {
   readonly op: string;
-  /** The time limit from the caller, in milliseconds. */
+  /** Milliseconds. */
   readonly timeout: number;
-  /** Whether it can be repeated without harm. */
+  /** Whether it is idempotent. */
   readonly isSafe: boolean;
-  /** The last refusal that was temporary. */
+  /** The last retryable error. */
   readonly lastError: ClientError | undefined;
-  /** The node that got the request last and did not answer. */
+  /** The last node that was sent the request and did not reply. */
   readonly unansweredBy: string | undefined;
 }
 
 /** The error of a request that was sent, but got no reply before its deadline. */
 export function timeoutError(call: PendingRequest, address: string): ClientError {
   const advice = call.isSafe ? 'try again' : UNKNOWN_OUTCOME;
-  const message = `${address} did not answer within ${call.timeout} ms; ${advice}${describeLastError(call)}`;
+  const message = `${address} did not respond within ${call.timeout} ms; ${advice}${describeLastError(call)}`;
   return localError('TIMEOUT', message, { op: call.op, address }, { definite: call.isSafe });
 }
 
 /**
- * Corrects a TIMEOUT from a node for a request that was sent several times. The node names only the time that was
- * left for the last attempt. The caller should see the whole time, and the error that delayed the attempts before.
+ * Corrects a node's TIMEOUT for a request that was retried. The node reports only the time that was left for the last
+ * attempt; the caller should see the total, and the error that caused the retries.
  */
 export function withTotalTimeout(call: PendingRequest, error: ClientError): ClientError {
   const { code, address, line, failure } = error;
   if (code !== 'TIMEOUT' || failure.timeout === undefined) return error;
   const message = timeoutMessage(call.op, call.timeout, !error.definite) + describeLastError(call);
-  const corrected = { ...failure, message: message, timeout: call.timeout };
+  const corrected = { ...failure, message, timeout: call.timeout };
   return new ClientError(corrected, { op: call.op, address, line });
 }
 
-/** The temporary error of an earlier attempt, if there was one. */
 function describeLastError({ lastError }: PendingRequest): string {
   if (lastError === undefined) return '';
-  return `; before that, ${lastError.address} answered ${lastError.code}: ${lastError.message}`;
+  return `; earlier, ${lastError.address} replied ${lastError.code}: ${lastError.message}`;
 }
 
-/** The error of a change whose connection was lost before the reply. */
+/** The error of a write whose connection was lost before the reply. */
 export function outcomeUnknownError(call: PendingRequest, address: string, reason: string): ClientError {
-  const message = `${address} ${reason} before it answered; ${UNKNOWN_OUTCOME}`;
+  const message = `${address} ${reason} before replying; ${UNKNOWN_OUTCOME}`;
   return localError('LEADER_LOST', message, { op: call.op, address });
 }
 
-/** Errors that hold for all attempts of a change, not only for the last one. */
+/** Errors that hold for all attempts of a write, not only for the last one. */
 const CONCLUSIVE_CODES: ReadonlySet<string> = new Set([
   'CONFLICT',
   'KEY_NOT_FOUND',
@@ -147,21 +144,18 @@ const CONCLUSIVE_CODES: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * The final error of a call. If an earlier attempt got no answer, the change may have been applied, even if the last
- * attempt was refused.
+ * The final error of a call. If an earlier attempt got no reply, the write may have been applied even though the last
+ * attempt was rejected.
  */
 export function withUncertainOutcome(call: PendingRequest, error: ClientError): ClientError {
   const { unansweredBy, op } = call;
   if (unansweredBy === undefined || !error.definite || CONCLUSIVE_CODES.has(error.code)) return error;
-  const message = `${error.message}; ${unansweredBy} was sent it before and did not answer: ${UNKNOWN_OUTCOME}`;
+  const message = `${error.message}; ${unansweredBy} did not reply to an earlier attempt: ${UNKNOWN_OUTCOME}`;
   const { address, line } = error;
-  return new ClientError({ ...error.failure, message: message, definite: false }, { op, address, line });
+  return new ClientError({ ...error.failure, message, definite: false }, { op, address, line });
 }
 
-/**
- * The error of a call that has waited without success. `error` is the reason, which may be the answer to another
- * request.
- */
+/** Fails a queued call with `error`, which may be the reply to a different request. */
 export function errorForCall(call: PendingRequest, error: ClientError): ClientError {
   const { address, line, failure } = error;
   const isUnknown = call.unansweredBy !== undefined && !error.definite;
@@ -169,23 +163,25 @@ export function errorForCall(call: PendingRequest, error: ClientError): ClientEr
   return withUncertainOutcome(call, callError);
 }
 
-/** The error of a call that was made for an earlier cluster, since another one answers at `address` now. */
+/** The error for a call that was made before the cluster at `address` was replaced. */
 export function staleClusterError(call: PendingRequest, address: string): ClientError {
   return withUncertainOutcome(call, clusterReplacedError(call.op, address));
 }
 
-/** The error that all revisions, leases and sessions are invalid, since another cluster answers at `address` now. */
+/** The cluster at `address` was replaced, so all known revisions, leases and sessions are invalid. */
 export function clusterReplacedError(op: string, address: string): ClientError {
-  const message = `${address} belongs to another cluster than the one before, which was restored, recovered or begun anew`;
-  const advice = 'nothing was sent there that rests on the one before: read what is there, and decide anew';
+  const message = `${address} now belongs to a different cluster: the previous one was restored, recovered or recreated`;
+  const advice =
+    'no request that depends on the previous cluster was sent; read the current state before retrying';
   return localError('CLUSTER_MISMATCH', `${message}; ${advice}`, { op, address }, { definite: true });
 }
 
 /** The error of a call that must be sent only to its own cluster, when the node does not know its cluster yet. */
 export function noClusterError(call: PendingRequest, address: string, isUninitialised: boolean): ClientError {
   const errorContext = { op: call.op, address };
-  if (isUninitialised) return localError('NOT_INITIALISED', `${address} waits for a cluster`, errorContext);
-  return localError('NO_LEADER', `${address} has yet to hear from its cluster; try again`, errorContext);
+  if (isUninitialised)
+    return localError('NOT_INITIALISED', `${address} is not part of a cluster yet`, errorContext);
+  return localError('NO_LEADER', `${address} has not heard from its cluster yet; try again`, errorContext);
 }
 
 /** The client was closed. `sentTo` is the node that got the request, if it was sent. */
@@ -196,7 +192,7 @@ export function clientClosedError(call: PendingRequest, sentTo: string | undefin
   }
   return localError(
     'LEADER_LOST',
-    `this client was closed before the reply came; ${UNKNOWN_OUTCOME}`,
+    `this client was closed before the reply arrived; ${UNKNOWN_OUTCOME}`,
     errorContext,
   );
 }
@@ -221,7 +217,7 @@ export function isConnectionLimit({ code, failure }: ClientError): boolean {
   return code === 'BUSY' && failure.connections !== undefined;
 }
 
-/** Whether the cluster or the user has reached a limit, such as that for sessions. This may last much longer than a request. */
+/** Whether the cluster or the user has exhausted a quota, such as that for sessions, which may outlast any retry. */
 export function isQuotaExceeded({ code, failure }: ClientError): boolean {
   if (code === 'LIMIT_REACHED') return failure.resource !== 'rate';
   return code === 'BUSY' && failure.limit !== undefined;
@@ -238,27 +234,27 @@ export function isTruncatedLine(
   return line.startsWith('{') && (socket.readableEnded || socket.destroyed);
 }
 
-/** Which protocol a server speaks that has sent an invalid line, as text that follows its address. */
+/** The `describe…` functions return a predicate that follows the address in an error message. */
 export function describeProtocolMismatch(line: string): string {
-  if (HTTP2_SETTINGS_FRAME.test(line)) return 'speaks gRPC, and no lines: put grpc:// before its address';
+  if (HTTP2_SETTINGS_FRAME.test(line))
+    return 'speaks gRPC, not the line protocol: put grpc:// before its address';
   return `does not speak this protocol: it sent ${excerpt(line, 40)}`;
 }
 
-/** Why a gRPC connection failed before the first answer, as text that follows the address. */
+/** Why a gRPC connection failed before the first reply. */
 export function describeGrpcFailure(error: Error): string {
   const reason = describeSocketError(error);
   const { code } = error as NodeJS.ErrnoException;
   // The node accepts the connection, and closes it after the first bytes. HTTP/2 has no message for the reason.
   const isDropped = code === 'EPIPE' || code === 'ECONNRESET';
   const hints =
-    'if it speaks only lines, leave out grpc://; if it speaks TLS, write grpcs://, with the --tls-cert that it may ask for';
+    'if it serves only the line protocol, omit grpc://; if it uses TLS, use grpcs://, and --tls-cert if it requires a client certificate';
   return isDropped ? `${reason}: ${hints}` : reason;
 }
 
 const UNTRUSTED_CA_MESSAGE =
-  'shows a certificate of an authority that is not trusted: name the ca.crt of the cluster with --tls-ca';
+  "presented a certificate from an untrusted CA: pass the cluster's ca.crt with --tls-ca";
 
-/** Why a connection failed, as text that follows the address. */
 export function describeSocketError(error: Error): string {
   const code = (error as NodeJS.ErrnoException).code ?? '';
   const descriptions: Readonly<Record<string, string>> = {
@@ -266,19 +262,18 @@ export function describeSocketError(error: Error): string {
     ECONNRESET: 'reset the connection',
     EPIPE: 'closed the connection',
     ENOTFOUND: 'is not a known host',
-    EAI_AGAIN: 'could not be looked up',
-    ETIMEDOUT: 'did not answer',
+    EAI_AGAIN: 'could not be resolved',
+    ETIMEDOUT: 'did not respond',
     EHOSTUNREACH: 'cannot be reached',
     ENETUNREACH: 'is on a network that cannot be reached',
-    ERR_SSL_WRONG_VERSION_NUMBER:
-      'does not speak TLS: leave out the s in raftlines:// or grpcs://, and --tls-ca',
+    ERR_SSL_WRONG_VERSION_NUMBER: 'does not speak TLS: use raftline:// or grpc://, without --tls-ca',
     SELF_SIGNED_CERT_IN_CHAIN: UNTRUSTED_CA_MESSAGE,
     DEPTH_ZERO_SELF_SIGNED_CERT: UNTRUSTED_CA_MESSAGE,
     UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED_CA_MESSAGE,
     UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNTRUSTED_CA_MESSAGE,
-    CERT_NOT_YET_VALID: 'shows a certificate that is not valid yet: check the clocks of both machines',
+    CERT_NOT_YET_VALID: 'presented a certificate that is not valid yet: check the clocks of both machines',
     CERT_HAS_EXPIRED:
-      'shows a certificate that has ended, or whose authority has: renew it with raftline certs, or replace the authority (docs/guides/security.md)',
+      'presented a certificate that has expired, or whose CA has: renew it with raftline certs, or rotate the CA (docs/guides/security.md)',
   };
   const description = descriptions[code];
   return description === undefined ? `failed: ${error.message}` : `${description} (${code})`;

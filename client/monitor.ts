@@ -1,16 +1,16 @@
 import { notifyListeners } from './recipes/context.ts';
 import type { ClusterEvent } from './results.ts';
 
-/** What `client.on` can tell. */
+/** The events of `client.on`. */
 export interface ClientEvents {
-  /** A node has answered, and gets the requests from now on. */
+  /** A node has responded, and receives the requests from now on. */
   readonly connected: { readonly address: string };
   /**
-   * The node no longer gets the requests: the connection is lost, or the node is of no use at the moment. The client goes
-   * on to the next address. If no address has worked yet, this comes once all have failed.
+   * The connection was lost or the node cannot serve requests, and the client moves on to the next address. Before the
+   * first connection, this is emitted only once all addresses have failed.
    */
   readonly disconnected: { readonly address: string; readonly reason: string };
-  /** The cluster has another leader. The first event names the present one. */
+  /** The leader changed. The first event names the current leader. */
   readonly leader: Extract<ClusterEvent, { readonly type: 'leader' }>;
 }
 
@@ -18,15 +18,12 @@ const DEBUG_NAMESPACE = 'raftline:client';
 
 type Listeners<Payload> = Set<(payload: Payload) => void>;
 
-/**
- * Tells the program, and people with `DEBUG=raftline*`, what happens to the connection of a client. The lines for people
- * never contain a key, a value or a password.
- */
+/** Emits connection events, and logs them with `DEBUG=raftline*`. The log never contains keys, values or passwords. */
 export class ConnectionMonitor {
   readonly #connectedListeners: Listeners<ClientEvents['connected']> = new Set();
   readonly #disconnectedListeners: Listeners<ClientEvents['disconnected']> = new Set();
   readonly #log = createDebugLogger();
-  /** The node that was told last; null after it was left, and undefined at first. */
+  /** The last reported node; null after a disconnect, and undefined initially. */
   #address: string | null | undefined;
 
   on<Name extends 'connected' | 'disconnected'>(
@@ -40,38 +37,40 @@ export class ConnectionMonitor {
     return () => listeners.delete(listener);
   }
 
-  /** Whether people have asked for lines, so that more may be spent on what helps them. */
   get isDebugEnabled(): boolean {
     return this.#log !== undefined;
   }
 
   reportDial(address: string): void {
-    this.#log?.(`connects to ${address}`);
+    this.#log?.(`connecting to ${address}`);
   }
 
   reportConnected(address: string): void {
     if (this.#address === address) return;
     this.#address = address;
-    this.#log?.(`uses ${address}`);
+    this.#log?.(`connected to ${address}`);
     notifyListeners(this.#connectedListeners, { address });
   }
 
-  /** The node does not get the requests any more. `isLast`: no other address is left to try for now. */
+  /** `isLast`: no other address is left to try in this round. */
   reportDisconnected(address: string, reason: string, isLast = true): void {
-    // What follows a colon may be a part of what a server has sent.
-    this.#log?.(`leaves ${address}: it ${reason.replace(/: .*/s, '')}`);
+    // The part after a colon may quote data from the server.
+    this.#log?.(`disconnected from ${address}: it ${reason.replace(/: .*/s, '')}`);
     if (this.#address === null || (this.#address === undefined && !isLast)) return;
     this.#address = null;
     notifyListeners(this.#disconnectedListeners, { address, reason });
   }
 
-  /** Requests are sent again: `what` says which, and `why` begins with the node. */
+  /** `reason` starts with the node's address. */
   reportRetry(subject: string, reason: string, delayMs = 0): void {
-    this.#log?.(`sends ${subject} again${delayMs > 0 ? ` in ${Math.ceil(delayMs)} ms` : ''}: ${reason}`);
+    this.#log?.(`retrying ${subject}${delayMs > 0 ? ` in ${Math.ceil(delayMs)} ms` : ''}: ${reason}`);
   }
 }
 
-/** Prints lines in the format of the package `debug`, whose variable this is. Undefined if nobody has asked for them. */
+/**
+ * Logs in the format of the `debug` package, which the client cannot import: the client-only package has no
+ * dependencies (see docs/design/dependencies.md). Undefined unless `DEBUG` enables the namespace.
+ */
 function createDebugLogger(): ((line: string) => void) | undefined {
   const patterns = (process.env.DEBUG ?? '').split(/[\s,]+/).filter(pattern => pattern !== '');
   const matchesNamespace = (pattern: string) => {

@@ -20,10 +20,10 @@ const KEYED_OPS: ReadonlySet<unknown> = new Set([
 ]);
 
 /**
- * The part of a client whose keys all begin with a prefix. Requests get the prefix, and replies lose it, so that every
- * recipe works in here, and has its own keys here too.
+ * A context that adds a prefix to the keys in requests and strips it from replies, so that every recipe works unchanged
+ * inside a namespace.
  *
- * A key may begin with `/` or not: both name the same key, and a reply names it as the request did.
+ * A leading `/` is optional: both forms name the same key, and a reply uses the form of the request.
  */
 export class Namespace implements ClientContext {
   readonly #parent: ClientContext;
@@ -85,7 +85,7 @@ export class Namespace implements ClientContext {
     return this.#prefix + key.replace(/^\//, '');
   }
 
-  /** The fields of a request or of an operation in a `txn`, with whole keys. */
+  /** Prefixes the keys of a request, or of an operation in a `txn`. */
   #prefixFields(op: unknown, fields: Fields): Fields {
     const prefixed: Record<string, unknown> = { ...fields };
     // Without a prefix, a list would have all keys of the store.
@@ -112,12 +112,12 @@ export class Namespace implements ClientContext {
   /** The end of a range that begins at `key`. No range leaves the namespace. */
   #prefixRangeEnd(key: string, to: string): string {
     if (to !== '' && byCodePoint(to, key) <= 0) return this.#addPrefix(key);
-    // `/a` and `a` are the same key here. So a range from `/a` that ends behind all keys with a slash has all that follow.
+    // `/a` and `a` are the same key here, so a range from `/a` that ends after all keys with a leading slash is
+    // unbounded.
     const isOpenEnded = to === '' || (key.startsWith('/') && !to.startsWith('/'));
     return isOpenEnded ? (prefixEnd(this.#prefix) ?? '') : this.#addPrefix(to);
   }
 
-  /** What a node has sent for these fields, with the keys as the program knows them. */
   #stripPrefixes(requestFields: Fields, replyFields: Fields): Fields {
     const hasSlash = String(requestFields.key ?? requestFields.prefix ?? '').startsWith('/');
     const stripPrefix = (key: unknown) => {

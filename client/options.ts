@@ -10,13 +10,13 @@ import { localError } from './errors.ts';
 // biome-ignore lint/suspicious/noExplicitAny: see above
 type Unchecked = any;
 
-/** Certificates and a key in PEM format: their text, not the names of files. */
+/** PEM-encoded certificates and key: the contents, not file names. */
 export interface TlsOptions {
-  /** The authority that has signed the certificates of the nodes. Default: the authorities that Node.js trusts. */
+  /** The CA that signed the nodes' certificates. Default: the CAs that Node.js trusts. */
   readonly ca?: string | Uint8Array;
-  /** The certificate of the user, if the nodes ask for one. */
+  /** The client certificate, for mTLS. */
   readonly cert?: string | Uint8Array;
-  /** The key of `cert`. */
+  /** The private key of `cert`. */
   readonly key?: string | Uint8Array;
 }
 
@@ -25,8 +25,8 @@ type NoTls = false & { readonly [Name in keyof TlsOptions]?: never };
 
 export interface ClientOptions {
   /**
-   * The user of this client, for a cluster with access control. Default: the user in an address, as in
-   * `raftline://app@host:7001`, or `RAFTLINE_USER`. An empty text: no user.
+   * The user to log in as. Default: the user in an address, as in `raftline://app@host:7001`, or `RAFTLINE_USER`. The
+   * empty string means no login.
    */
   readonly user?: string;
   /**
@@ -35,15 +35,15 @@ export interface ClientOptions {
    */
   readonly password?: string;
   /**
-   * Certificates in PEM format, for addresses such as `raftlines://host:7001`. Default: those of the files that
-   * `RAFTLINE_TLS_CA`, `RAFTLINE_TLS_CERT` and `RAFTLINE_TLS_KEY` name, which are read again for each connection. False:
-   * no TLS, whatever these variables say, for a program that uses two clusters.
+   * TLS credentials, for addresses such as `raftlines://host:7001`. Default: the files named by `RAFTLINE_TLS_CA`,
+   * `RAFTLINE_TLS_CERT` and `RAFTLINE_TLS_KEY`, which are reread for each connection. False disables TLS regardless of
+   * these variables, which helps an application that uses two clusters.
    */
   readonly tls?: TlsOptions | NoTls;
   /**
-   * Milliseconds that a request may take, retries included. Each request can set its own. Default: 5,000, and 60,000 for
-   * `set-user`. If it is set, `watch`, `watchCluster`, `register`, `elect` and the `ready` of a cache or of services also
-   * reject when no node answers at their start. Without it they keep waiting.
+   * The request timeout in milliseconds, including retries. Each request can override it. Default: 5,000, and 60,000
+   * for `set-user`. If set, it also limits how long `watch`, `watchCluster`, `register`, `elect` and the `ready` of a
+   * cache or service list wait for a node when they start. Otherwise they retry until the cluster is reachable.
    */
   readonly timeout?: number;
   /**
@@ -52,75 +52,74 @@ export interface ClientOptions {
    */
   readonly lookup?: (name: string) => Promise<readonly string[]>;
   /**
-   * Whether the client uses the addresses in random order, so that many clients with the same list spread over the
-   * nodes. False: it begins with the first, for example because that is the nearest. Default: true.
+   * Whether to shuffle the addresses, so that clients with the same list spread over the nodes. If false, they are
+   * tried in order, for example nearest first. Default: true.
    */
   readonly shuffle?: boolean;
   /**
-   * What a request does when no node can be reached, or the node is not yet part of a cluster. True: it fails as soon
-   * as every address was tried once. False, the default: it tries again until its deadline, so it survives a restart.
+   * What a request does when no node is reachable, or the node has not joined a cluster yet. True: it fails once every
+   * address has been tried. False (default): it retries until its deadline, so it survives a restart.
    */
   readonly failFast?: boolean;
   /**
-   * Whether changes are numbered in a session. A numbered change whose reply was lost is sent again, and still happens
-   * exactly once. The first change takes one round trip more, to open the session; reads need none. Default: true.
+   * Whether to use a client session for exactly-once writes: a write whose reply was lost is retried and deduplicated.
+   * Opening the session adds one round trip to the first write; reads need none. Default: true.
    *
-   * `ttl` is the number of seconds for which the cluster remembers an unused session; default 3,600. A cluster holds at
-   * most 100,000 sessions, so give many short-lived programs a short `ttl`, or `false`. With `false`, before stage 6,
-   * and while the cluster has no room for a session, a change whose reply was lost is not sent again: it fails with
-   * `definite: false`.
+   * `ttl` is the number of seconds for which the cluster retains an idle session (default: 3,600). A cluster holds at
+   * most 100,000 sessions, so give short-lived clients a short `ttl`, or `false`. Without a session (with `false`,
+   * before stage 6, or while the session limit is reached), a write whose reply was lost fails with `definite: false`.
    */
   readonly session?: boolean | { readonly ttl: number };
 }
 
 export interface CallOptions {
-  /** Milliseconds that the request may take, retries included. Default: the `timeout` of the client. */
+  /** The timeout in milliseconds, including retries. Default: the client's `timeout`. */
   readonly timeout?: number;
-  /** Aborts the request: it rejects at once with an AbortError. A change that was already sent may still happen. */
+  /** Aborts the request: it rejects at once with an AbortError. A write that was already sent may still be applied. */
   readonly signal?: AbortSignal;
 }
 
 export interface ReadOptions extends CallOptions {
   /**
-   * "linearizable", the default, sees every change that was confirmed before the read began. "stale" returns what the
-   * node itself has, at once and even without a leader; it may be out of date.
+   * "linearizable" (default) sees every write that was acknowledged before the read started. "stale" reads the node's
+   * local state, even without a leader, and may be out of date.
    */
   readonly read?: ReadMode;
 }
 
 export interface ChangeOptions extends CallOptions {
   /**
-   * One condition or several, such as `{ mod: 7 }` or `{ absent: true }`. Unless all hold, the change fails with
+   * One or more conditions, such as `{ mod: 7 }` or `{ absent: true }`. If any fails, the write is rejected with
    * CONFLICT.
    */
   readonly if?: Condition | readonly Condition[];
 }
 
-/** `Id` is the type of `lease`: a number, and beyond 2^53 its digits as a string. */
+/** `Id` is the type of `lease`: a number, or a decimal string beyond 2^53. */
 export interface SetOptions<Id extends LeaseId = Unchecked> extends ChangeOptions {
-  /** True: the reply has the entry that was there before, as `prev`. */
+  /** Include the previous entry in the reply, as `prev`. */
   readonly prev?: boolean;
-  /** Seconds after which the cluster removes the key, unless it is written again. Not together with `lease`. */
+  /** Seconds after which the key expires, unless it is written again. Cannot be combined with `lease`. */
   readonly ttl?: number;
-  /** The id of a lease. The key is removed when the lease ends. Without it, the key belongs to no lease any more. */
+  /** The lease to attach the key to. The key is removed when the lease expires. If omitted, the key is detached. */
   readonly lease?: Id;
   /**
-   * What stays as it is: the `value` (then the given one must be empty), the `lease`, or `both`. The key must exist.
+   * Keep the current `value` (the given one must then be empty), the current `lease`, or `both`. The key must exist.
    */
   readonly keep?: 'value' | 'lease' | 'both';
 }
 
 export interface GrantOptions extends CallOptions {
-  /** The id of the new lease: a positive integer, and beyond 2^53 its digits as text. Default: the next one. */
+  /** The id of the new lease: a positive integer, or a decimal string beyond 2^53. Default: the cluster assigns one. */
   readonly lease?: LeaseId;
 }
 
 export interface AddOptions extends ChangeOptions {
-  /** True: the reply has the entry that was there before, as `prev`. */
+  /** Include the previous entry in the reply, as `prev`. */
   readonly prev?: boolean;
   /**
-   * If the key does not exist yet, it is removed after this many seconds, however often it is added to. An existing key
-   * keeps the lease that it has.
+   * If this call creates the key, it expires after this many seconds, regardless of later increments. An existing key
+   * keeps its lease.
    */
   readonly ttl?: number;
 }
@@ -134,15 +133,15 @@ export interface ListOptions extends ReadOptions {
   readonly limit?: number;
 }
 
-/** What `range` asks for. */
+/** The parameters of `range`. */
 export interface RangeFields {
-  /** The end: the range has the keys before this one. The empty text is the end of all keys. Default: only the one key. */
+  /** The exclusive end of the range. The empty string means no upper bound. Default: only `key` itself. */
   readonly to?: string;
-  /** The most keys in the reply. Default: as many as fit. */
+  /** The maximum number of keys in the reply. Default: as many as fit. */
   readonly limit?: number;
-  /** The order of the keys. Default: `key`. */
+  /** The sort order. Default: `key`. */
   readonly by?: 'key' | 'version' | 'create' | 'mod' | 'value';
-  /** True: the last one in this order comes first. */
+  /** Sort in descending order. */
   readonly desc?: boolean;
   /** `keys`: entries without their values. `count`: only the number of keys. */
   readonly only?: 'keys' | 'count';
@@ -158,14 +157,14 @@ export interface RangeFields {
 
 export interface RangeOptions extends RangeFields, ReadOptions {
   /**
-   * Reads the keys as they were at this revision. Rejects with COMPACTED when the node no longer knows, and with FUTURE_REV
-   * when the store has not reached it.
+   * Reads at this revision. Rejects with COMPACTED if it is no longer retained, and with FUTURE_REV if the store has
+   * not reached it.
    */
   readonly rev?: number;
 }
 
 export interface RemoveOptions extends ChangeOptions {
-  /** True: the reply has the removed keys, as `entries`. */
+  /** Include the removed keys in the reply, as `entries`. */
   readonly prev?: boolean;
 }
 
@@ -232,13 +231,13 @@ export type TxnOp =
       readonly after?: string;
     };
 
-/** The conditions and operations of `client.txn`. All changes happen in one revision, or none does. */
+/** The conditions and operations of `client.txn`. All writes are applied atomically, in one revision. */
 export interface Txn {
-  /** One condition or several, each with its `key`. Without any, `then` is carried out. */
+  /** One condition or several, each with its `key`. Without any, `then` runs. */
   readonly if?: Condition | readonly Condition[];
-  /** Carried out when all conditions hold; at most 128 operations. */
+  /** Runs if all conditions hold; at most 128 operations. */
   readonly then: readonly TxnOp[];
-  /** Carried out when a condition does not hold; at most 128 operations. */
+  /** Runs if a condition fails; at most 128 operations. */
   readonly else?: readonly TxnOp[];
 }
 
@@ -254,13 +253,13 @@ export interface WatchOptions {
   readonly from?: number;
   /** True: the first update is a `reset` with all existing entries. Cannot be combined with `from`. */
   readonly initial?: boolean;
-  /** True: each event has the entry that was there before, as `prev`. */
+  /** Include the previous entry in each event, as `prev`. */
   readonly prev?: boolean;
   /** True: each update of type `events` has the `time` of the revision, and the `user` who made it. */
   readonly who?: boolean;
   /**
-   * True: also reports, with an update without events, up to which revision nothing else has happened to the keys. That
-   * comes about every 10 s, and when a watch from the past has caught up. A program can continue from there later.
+   * Also deliver progress notifications: updates without events, whose `rev` is a safe point to resume from. They
+   * arrive about every 10 s, and when a watch from a past revision has caught up.
    */
   readonly progress?: boolean;
   /** Aborts the watch: the iteration throws an AbortError. */
@@ -268,20 +267,20 @@ export interface WatchOptions {
 }
 
 export interface HistoryOptions extends CallOptions {
-  /** The first revision of interest. Default: as far back as the nodes know. */
+  /** The first revision to include. Default: the oldest one retained. */
   readonly from?: number;
 }
 
 export interface ChangesOptions extends CallOptions {
-  /** The first time of interest: a `Date`, or ISO 8601 with its zone. Default: as far back as the nodes know. */
+  /** The start time: a `Date`, or ISO 8601 with a time zone. Default: the oldest retained change. */
   readonly since?: Date | string;
-  /** The first revision of interest, in place of a time. */
+  /** The first revision to include, as an alternative to `since`. */
   readonly from?: number;
 }
 
 /** Options of locks, leaderships and service registrations, which the client keeps alive with a lease. */
 export interface KeepOptions {
-  /** Seconds after which the cluster ends it when it no longer hears from this process. Default: 10. */
+  /** The TTL of the lease in seconds. Default: 10. */
   readonly ttl?: number;
   /** Aborts the wait: the promise rejects with an AbortError. It has no effect once the promise has resolved. */
   readonly signal?: AbortSignal;
@@ -289,14 +288,11 @@ export interface KeepOptions {
 
 export interface LockOptions extends KeepOptions {
   /**
-   * Seconds to wait for the lock while others have it. Then the promise rejects with CONFLICT, and names the holder. With
-   * 0 it does not wait. Default: as long as it takes.
+   * Seconds to wait for a held lock before rejecting with CONFLICT, which names the holder. 0 means do not wait.
+   * Default: no limit.
    */
   readonly wait?: number;
-  /**
-   * The value of this client's key in the queue, which shows others who holds or waits. Default: host name and process
-   * id.
-   */
+  /** Identifies this client to others as a holder or waiter. Default: host name and process id. */
   readonly value?: string;
   /** Called with the current holder each time the client finds that another client is ahead of it in the queue. */
   readonly onWait?: (holder: {
@@ -307,9 +303,9 @@ export interface LockOptions extends KeepOptions {
 }
 
 export interface OnceOptions extends KeepOptions {
-  /** Seconds for which the cluster remembers that the work is done. Default: 86,400, which is a day. */
+  /** Seconds for which the completion is recorded. Default: 86,400 (one day). */
   readonly keep?: number;
-  /** How often the work may begin before all instances give it up. Default: 3. */
+  /** The maximum number of attempts across all instances. Default: 3. */
   readonly attempts?: number;
 }
 
@@ -324,7 +320,7 @@ type AnyOptions = ClientOptions &
   LockOptions &
   OnceOptions;
 
-/** Their names. A new option is missing here until the program compiles again. */
+/** The type makes the compiler report an option that is missing here. */
 const OPTION_NAMES: Readonly<Record<keyof AnyOptions, true>> = {
   attempts: true,
   by: true,
@@ -365,15 +361,14 @@ const OPTION_NAMES: Readonly<Record<keyof AnyOptions, true>> = {
 };
 
 /**
- * Refuses an option that does not exist. Otherwise a misspelt condition would be ignored, and the change would happen
- * without it. For the same reason, a condition is refused where `takesCondition` is false. An option of another call is
- * ignored, so that a program can use one object of options for several calls.
+ * Rejects unknown options, and `if` where `takesCondition` is false: an ignored condition would make the write
+ * unconditional. Options of other methods are allowed, so that one options object can be shared between calls.
  */
 export function checkOptions(op: string, options: object, takesCondition = false): void {
   for (const [name, value] of Object.entries(options)) {
     const isKnown = name === 'if' ? takesCondition : Object.hasOwn(OPTION_NAMES, name);
     if (isKnown || value === undefined) continue;
-    const message = `${op} has no option ${excerpt(name)}: correct its name, or leave it out`;
+    const message = `${op} has no option ${excerpt(name)}; check the spelling or remove it`;
     throw localError('BAD_REQUEST', message, { op }, { field: name });
   }
 }

@@ -10,7 +10,7 @@ export type { MemberStatus, Role, RoleLimits };
 /** A key with its value and revisions. */
 export interface Entry {
   readonly key: string;
-  /** null for a directory, which `list` shows with `depth` instead of the keys below it, and if only keys were asked for. */
+  /** null if only keys were requested, and for a directory (which `list` returns with `depth`). */
   readonly value: string | null;
   /** The revision in which the key was created. */
   readonly create: number;
@@ -18,7 +18,7 @@ export interface Entry {
   readonly mod: number;
   /** How often the key was written since it was created: 1 after the first write. */
   readonly version: number;
-  /** The id of the lease with which the key ends, if it has one. */
+  /** The id of the lease that the key is attached to, if any. */
   readonly lease?: number;
 }
 
@@ -60,14 +60,14 @@ export interface RangeReply extends Success {
   readonly entries: readonly Entry[];
   /** The number of all keys in the range, whatever the other options are. */
   readonly count: number;
-  /** Whether there are more keys than the reply has. */
+  /** Whether the result was truncated. */
   readonly more: boolean;
 }
 
 /** One page of `list`. */
 export interface PageReply extends Success {
   readonly keys?: readonly string[];
-  /** In place of `keys` when the request asked for values. */
+  /** Replaces `keys` if values were requested. */
   readonly entries?: readonly Entry[];
   /** The value of `after` for the next page, or null after the last one. */
   readonly next: string | null;
@@ -80,11 +80,11 @@ export interface PingReply extends Success {
 
 /** The result of `help`. */
 export interface HelpReply extends Success {
-  /** Each operation of the node asked: how it is used, with an example line. */
+  /** The usage and an example request for each operation. */
   readonly ops: Readonly<Record<string, string>>;
 }
 
-/** The node that answers, and what it supports. */
+/** The connected node, and what it supports. */
 export interface HelloReply extends Success {
   readonly name: string;
   readonly version: string;
@@ -101,14 +101,14 @@ export interface HelloReply extends Success {
   readonly ops: readonly (OpName | (string & {}))[];
 }
 
-/** The state of the node that answers. Indexes count log entries, `bytes` are bytes, and `uptime` is in seconds. */
+/** The state of the connected node. Indexes count log entries, `bytes` are bytes, and `uptime` is in seconds. */
 export interface StatusReply extends Success, Status {}
 
 export interface MembersReply extends Success {
   readonly members: readonly MemberStatus[];
 }
 
-/** The newest snapshot of the node that answers: it covers the log up to this index. */
+/** The node's latest snapshot, which covers the log up to `index`. */
 export interface SnapshotReply extends Success {
   readonly index: number;
   readonly term: number;
@@ -119,13 +119,13 @@ export interface TransferReply extends Success {
 }
 
 export interface HoldLevelReply extends Success {
-  /** The level of the cluster. */
+  /** The feature level of the cluster. */
   readonly level: number;
 }
 
 /** The result of `txn`. */
 export interface TxnReply extends Success {
-  /** True if all conditions held and `then` was carried out; false if `else` was. */
+  /** True if all conditions held and `then` ran; false if `else` ran. */
   readonly succeeded: boolean;
   /** One result for each operation, in order, with the fields that the same operation has alone. */
   readonly results: readonly Readonly<Record<string, unknown>>[];
@@ -146,31 +146,31 @@ export type TxnResult<Op> = Readonly<Record<string, unknown>> &
   (Op extends { readonly op: infer Name extends keyof ResultFields } ? ResultFields[Name] : unknown);
 
 type TxnResults<Ops> = Ops extends readonly unknown[]
-  ? { readonly [At in keyof Ops]: TxnResult<Ops[At]> }
+  ? { readonly [Index in keyof Ops]: TxnResult<Ops[Index]> }
   : TxnReply['results'];
 
 /** The reply to a `txn` with these operations. With conditions, `succeeded` says which results it has. */
-export type TxnReplyTo<Asked extends Txn> = 'if' extends keyof Asked
+export type TxnReplyTo<Request extends Txn> = 'if' extends keyof Request
   ?
-      | (TxnReply & { readonly succeeded: true; readonly results: TxnResults<Asked['then']> })
-      | (TxnReply & { readonly succeeded: false; readonly results: TxnResults<Asked['else']> })
-  : TxnReply & { readonly results: TxnResults<Asked['then']> };
+      | (TxnReply & { readonly succeeded: true; readonly results: TxnResults<Request['then']> })
+      | (TxnReply & { readonly succeeded: false; readonly results: TxnResults<Request['else']> })
+  : TxnReply & { readonly results: TxnResults<Request['then']> };
 
 /** The result of `grant` and `renew`. */
 export interface LeaseReply extends Success {
   readonly lease: number;
-  /** Seconds after which the lease ends unless it is renewed. */
+  /** The TTL in seconds. */
   readonly ttl: number;
 }
 
 /** One lease, as `leases` lists it. */
 export interface LeaseStatus {
   readonly lease: number;
-  /** Seconds after which the lease ends unless it is renewed, counted from the last renewal. */
+  /** The TTL in seconds, counted from the last renewal. */
   readonly ttl: number;
-  /** Seconds until the lease ends unless it is renewed. */
+  /** Seconds until the lease expires unless it is renewed. */
   readonly left: number;
-  /** The number of keys that are removed when the lease ends. */
+  /** The number of attached keys. */
   readonly keys: number;
 }
 
@@ -197,8 +197,8 @@ export interface SetEvent {
 }
 
 /**
- * A key was removed, or its lease ended. If the key was created and removed in one revision, the watch never reported
- * it before.
+ * A key was removed, or its lease expired. A key that was created and removed in one revision has no preceding set
+ * event.
  */
 export interface RemoveEvent {
   readonly type: 'remove';
@@ -209,11 +209,11 @@ export interface RemoveEvent {
 
 export type WatchEvent = SetEvent | RemoveEvent;
 
-/** When a revision was made, and by whom. A watch tells this with the option `who`. */
+/** When a revision was made, and by whom. A watch includes this with the option `who`. */
 export interface Attribution {
   /** In UTC, as `2026-12-22T18:00:00.100Z`. Missing if the revision is from an earlier version of raftline. */
   readonly time?: string;
-  /** The name of the user, or the name in the certificate. Missing if nobody had logged in. */
+  /** The name of the user, or the name in the certificate. Missing if the client was not logged in. */
   readonly user?: string;
 }
 
@@ -236,27 +236,27 @@ export interface ResetUpdate {
 
 export type WatchUpdate = EventsUpdate | ResetUpdate;
 
-/** A change of a key in the past, with what the key was before (`prev`). */
+/** A past change to a key, with the previous value (`prev`). */
 export type HistoryEvent = WatchEvent & Attribution & { readonly rev: number };
 
-/** A change of rights, or logins that were refused. Only users with all rights see these. */
+/** A permission change or failed logins. Visible only to users with all permissions. */
 export interface AccessEvent extends Attribution {
   readonly type: 'access';
-  /** The revision of the change; for refused logins the last one before them. */
+  /** The revision of the change; for failed logins, the revision that was current. */
   readonly rev: number;
-  /** What was done: `set-user`, `remove-user`, `set-role`, `remove-role` or `access`. For refused logins `auth`. */
+  /** `set-user`, `remove-user`, `set-role`, `remove-role` or `access`; `auth` for failed logins. */
   readonly op: string;
   /** The user or the role. Missing for `access`, and for logins with a name that no user has. */
   readonly name?: string;
-  /** The new rights, in words for people. */
+  /** A human-readable description of the new permissions. */
   readonly about?: string;
-  /** How many logins were refused. */
+  /** The number of failed logins. */
   readonly count?: number;
-  /** The address from which the last refused login came. */
+  /** The source address of the last failed login. */
   readonly address?: string;
 }
 
-/** What has happened, as `changes` lists it. */
+/** An audit log entry, as `changes` returns it. */
 export type Change = HistoryEvent | AccessEvent;
 
 /** A revision, and when it was made, if that is known. */
@@ -270,15 +270,15 @@ export interface ChangesReply extends Success {
   readonly changes: readonly Change[];
   /** The value of `after` for the next page, or null after the last one. */
   readonly next: string | null;
-  /** The revision before the first one that was asked for, or before the first one that the node still has. */
+  /** The revision before the first requested one, or before the first retained one. */
   readonly before: RevisionTime;
-  /** The oldest revision as of which the node knows every key. */
+  /** The oldest revision that the node can read at. */
   readonly oldest: RevisionTime;
 }
 
-/** The past of a key, as far as the nodes know it. */
+/** The retained history of a key. */
 export interface KeyHistory {
-  /** The first revision that the nodes still know: the requested one, or a later one. */
+  /** The first revision covered: the requested one, or a later one if that was compacted. */
   readonly from: number;
   /** The changes since, oldest first. */
   readonly events: readonly HistoryEvent[];
@@ -287,17 +287,17 @@ export interface KeyHistory {
 /** What a role allows, as `roles` lists it. */
 export interface RoleStatus {
   readonly role: string;
-  /** The beginnings of the keys that may be read. */
+  /** Readable key prefixes. */
   readonly read: readonly string[];
-  /** The beginnings of the keys that may be written, and read. */
+  /** Writable (and readable) key prefixes. */
   readonly write: readonly string[];
-  /** Whether nodes and members may be changed. */
+  /** Whether the role may manage nodes and membership. */
   readonly cluster: boolean;
-  /** Set if backups may be made. */
+  /** Set if the role may take backups. */
   readonly backup?: true;
-  /** Whether everything may be done. */
+  /** Whether the role has all permissions. */
   readonly all: boolean;
-  /** What each user with the role may hold and do at most. */
+  /** The quotas of each user with the role. */
   readonly limits?: RoleLimits;
 }
 
@@ -311,7 +311,7 @@ export interface ConnectedClient {
   readonly user: string | null;
   /** ISO 8601, in UTC. */
   readonly since: string;
-  /** Requests a second, in the last 5 to 10 seconds. */
+  /** Requests per second, over the last 5 to 10 seconds. */
   readonly rate: number;
   readonly watches: number;
 }
@@ -320,7 +320,7 @@ export interface ConnectedClient {
 export interface UserStatus {
   readonly user: string;
   readonly roles: readonly string[];
-  /** Whether the user may do everything, whatever the roles are. */
+  /** Whether the user has all permissions, regardless of roles. */
   readonly all: boolean;
   /** Whether the user has a password. */
   readonly password: boolean;

@@ -13,22 +13,18 @@ import { notRevokedError } from './recipes/lease.ts';
 import { followLeader } from './recipes/watch.ts';
 import { clearTimeout, setTimeout } from './timers.ts';
 
-/** Milliseconds that `close` waits for the cluster to end the leases of the client. */
+/** How long `close` waits for the cluster to revoke the client's leases. */
 const CLOSE_TIMEOUT_MS = 1_000;
 
-/**
- * What a client and its recipes share: the exchange of requests and replies, and everything that has to be ended when
- * the client is closed.
- */
+/** The state that a client and its recipes share: the request exchange, and the handles to release on close. */
 export class RootContext implements ClientContext {
   readonly timeout: number;
-  /** The timeout that the program has chosen for all requests. */
   readonly #explicitTimeout: number | undefined;
   readonly failFast: boolean;
   readonly #exchange: Exchange;
   readonly #monitor = new ConnectionMonitor();
   readonly #scheme: string;
-  /** The function that ends each open handle, and the time at which it ends by itself, if it has one. */
+  /** Maps the release function of each open handle to a function that returns its expiry time, if it has one. */
   readonly #handles = new Map<() => Promise<void>, (() => number) | undefined>();
   #closing: Promise<void> | undefined;
   #unreleased: ClientError | undefined;
@@ -84,7 +80,7 @@ export class RootContext implements ClientContext {
     if (event === 'connected' || event === 'disconnected')
       return this.#monitor.on(event, listener as () => void);
     if (event !== 'leader') {
-      const message = `a client tells of "connected", "disconnected" and "leader", not of ${excerpt(String(event))}`;
+      const message = `unknown event ${excerpt(String(event))}; the events are "connected", "disconnected" and "leader"`;
       throw localError('BAD_REQUEST', message, { op: 'on' });
     }
     const stopController = new AbortController();
@@ -150,10 +146,7 @@ export class RootContext implements ClientContext {
     await this.#exchange.close();
   }
 
-  /**
-   * Ends all handles. If the cluster does not confirm that in time, resolves with the time at which the last lease ends
-   * by itself.
-   */
+  /** Releases all handles. If that is not confirmed in time, resolves with the expiry time of the last lease. */
   async #closeHandles(): Promise<number | undefined> {
     if (this.#handles.size === 0) return undefined;
     const allClosed = Promise.allSettled([...this.#handles.keys()].map(end => end()));

@@ -4,29 +4,29 @@ import { join } from 'node:path';
 import { PACKAGE } from '../src/wire/version.ts';
 import { connect } from './client.ts';
 
-/** Milliseconds until the store must be ready. It is long, since the machine may be busy with other tests. */
+/** Generous, because the machine may be busy with other tests. */
 const START_TIMEOUT_MS = 30_000;
 
-/** A store of its own for the tests of a program. */
+/** A disposable store for an application's tests. */
 export interface TestStore {
   /** For `connect`, and for programs that read `RAFTLINE_ADDRESS`. */
   readonly address: string;
   /** Stops the store, and removes its data. */
   close(): Promise<void>;
-  /** Does the same at the end of a block: `await using store = await startStore()`. */
+  /** Supports `await using store = await startStore()`. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
 /**
- * Starts a store for tests, and resolves when it can be used. It is a real node of the last stage, in a process of its
- * own, so that fake timers and blocking code of the tests do not reach it. The system chooses a free port.
+ * Starts a store for tests on a free port, and resolves when it is ready. It is a real node in a separate process, so
+ * fake timers and blocking test code do not affect it.
  *
- * A store that is not closed does not keep this process running, and ends with it, however it ends.
+ * An unclosed store does not keep this process alive, and exits with it, even after a crash.
  */
 export async function startStore(): Promise<TestStore> {
   const binaryPath = join(PACKAGE.folder, 'dist', 'raftline.cjs');
   const flags = ['--temporary', '--listen', '127.0.0.1:0', '--stop-with-stdin'];
-  // Windows ends the other children of a process with it, and the store could not remove its data (see uv_spawn).
+  // Windows kills attached children along with their parent, before the store could remove its data (see uv_spawn).
   const detached = process.platform === 'win32';
   const child = spawn(process.execPath, [binaryPath, 'serve', ...flags], {
     env: childEnvironment(),
@@ -53,9 +53,9 @@ export async function startStore(): Promise<TestStore> {
   return { address, close, [Symbol.asyncDispose]: close };
 }
 
-/** Without the settings of this process for raftline and for Node.js, such as a user, a debugger or coverage. */
+/** Clears raftline and Node.js settings, such as a user, a debugger or coverage. */
 function childEnvironment(): NodeJS.ProcessEnv {
-  // A variable that is missing here would be inherited if it asks for coverage.
+  // Set them to undefined instead of omitting them: Node.js propagates an omitted NODE_V8_COVERAGE.
   return Object.fromEntries(
     Object.entries(process.env).map(([name, value]) => [
       name,
@@ -74,7 +74,7 @@ function waitForAddress(child: ChildProcess): Promise<string> {
       printed += text;
       const [, address] = / listens on (\S+)\s/.exec(printed) ?? [];
       if (address === undefined) return;
-      // The node goes on printing. Its pipes must not fill, and this process need not keep the text.
+      // Keep draining the pipes, so that the node never blocks on them.
       for (const output of [stdout, stderr]) output?.off('data', onOutput).resume();
       resolve(address);
     };

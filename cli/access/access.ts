@@ -14,24 +14,27 @@ import {
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, quoteIfNeeded } from '../program/output.ts';
 
-const ALL_FLAG: Flag = { type: 'boolean', about: 'all rights, including users and roles' };
+const ALL_FLAG: Flag = {
+  type: 'boolean',
+  about: 'grant all permissions, including user and role management',
+};
 
 export const user = commandGroup(
   {
     name: 'user',
     about: 'creates, changes or removes a user',
     usage: 'user set NAME [--roles R[,R…]] [--all] | user remove NAME',
-    details: `Asks for the password, or reads it from standard input: the first line. Without one the password stays as it is, and a new
-user can log in only with a certificate. --roles and --all replace the earlier rights. A removed user loses all access
-at once, and so do clients that have logged in with an earlier password.
+    details: `Prompts for the password, or reads the first line of standard input. An empty password leaves the current one unchanged; a new
+user without one can log in only with a client certificate. --roles and --all replace the previous permissions. Removing a user
+revokes access immediately, and changing a password does so for clients that logged in with the old one.
 
   raftline user set me --all
   raftline user set app --roles web < password
   raftline user set app --roles web,jobs --no-password`,
     flags: {
-      roles: { type: 'string', value: 'R[,R…]', about: 'the roles that say what the user may do' },
+      roles: { type: 'string', value: 'R[,R…]', about: 'the roles of the user' },
       all: ALL_FLAG,
-      'no-password': { type: 'boolean', about: 'read no password, and leave it as it is' },
+      'no-password': { type: 'boolean', about: 'leave the password unchanged' },
     },
     arity: [2, 2],
   },
@@ -42,7 +45,7 @@ at once, and so do clients that have logged in with an earlier password.
       const permissions =
         roles !== undefined || all === true ? { roles: splitList(roles), all: all === true } : {};
       const shouldPrompt = !invocation.flags['no-password'] && !context.isPrompt;
-      const password = shouldPrompt ? await readNewPassword(name, '(Enter: none, or as it was)') : '';
+      const password = shouldPrompt ? await readNewPassword(name, '(Enter: none, or unchanged)') : '';
       const fields = { user: name, ...(password !== '' && { password }), ...permissions };
       const reply = await sendRequest<{ readonly password: boolean }>(
         'set-user',
@@ -68,15 +71,15 @@ at once, and so do clients that have logged in with an earlier password.
 export const role = commandGroup(
   {
     name: 'role',
-    about: 'says what users with a role may do, or removes the role',
+    about: 'sets the permissions and quotas of a role, or removes it',
     usage:
       'role set NAME [--read P[,P…]] [--write P[,P…]] [--cluster] [--backup] [--all] [--max-… N] | role remove NAME',
-    details: `Keys are named by how they begin: /app/ stands for all keys below it, and '' for every key. What may be written may be
-read, too. The role allows what the last "role set" with rights says, and nothing else.
+    details: `Permissions apply to key prefixes: /app/ covers all keys under it, and '' covers every key. Write permission implies read
+permission. Each "role set" that gives permissions replaces all previous ones.
 
---max-… limits what each user with the role may hold and do, so that one program cannot take the store from all others. A limit
-stays until it is changed, or removed with "none". Rights stay as they are if only limits are given. A key counts for the user
-who wrote it last. Watches and requests are counted by each node for itself. Of several roles the largest limit counts.
+The --max-… options set quotas for each user with the role, so that one application cannot starve the others. A quota stays until
+it is changed, or removed with "none". Setting only quotas leaves the permissions unchanged. A key is charged to the user who wrote
+it last. Watches and requests are counted per node. If a user has several roles, the largest quota applies.
 
   raftline role set web --read /app/ --write /app/web/,/locks/web/
   raftline role set web --max-keys 1000 --max-bytes 10M --max-leases 10
@@ -84,24 +87,28 @@ who wrote it last. Watches and requests are counted by each node for itself. Of 
   raftline role set operator --cluster
   raftline role set nightly --backup`,
     flags: {
-      read: { type: 'string', value: 'P[,P…]', about: 'the beginnings of keys that may be read' },
+      read: { type: 'string', value: 'P[,P…]', about: 'readable key prefixes' },
       write: {
         type: 'string',
         value: 'P[,P…]',
-        about: 'the beginnings of keys that may be written and read',
+        about: 'writable (and readable) key prefixes',
       },
-      cluster: { type: 'boolean', about: 'to change nodes and members' },
+      cluster: { type: 'boolean', about: 'allow managing nodes and membership' },
       backup: {
         type: 'boolean',
-        about: 'to make backups, which have all keys and the hashes of all passwords',
+        about: 'allow backups, which contain all keys and password hashes',
       },
       all: ALL_FLAG,
-      'max-keys': { type: 'string', value: 'N', about: 'most keys of each user, or none for no limit' },
-      'max-bytes': { type: 'string', value: 'SIZE', about: 'most bytes of these keys and their values: 10M' },
-      'max-leases': { type: 'string', value: 'N', about: 'most leases of each user' },
-      'max-sessions': { type: 'string', value: 'N', about: 'most sessions of each user' },
-      'max-watches': { type: 'string', value: 'N', about: 'most watches of each user at each node' },
-      'max-rate': { type: 'string', value: 'N', about: 'most requests a second of each user at each node' },
+      'max-keys': { type: 'string', value: 'N', about: 'maximum keys per user, or none for no limit' },
+      'max-bytes': {
+        type: 'string',
+        value: 'SIZE',
+        about: 'maximum bytes in those keys and values, such as 10M',
+      },
+      'max-leases': { type: 'string', value: 'N', about: 'maximum leases per user' },
+      'max-sessions': { type: 'string', value: 'N', about: 'maximum sessions per user' },
+      'max-watches': { type: 'string', value: 'N', about: 'maximum watches per user and node' },
+      'max-rate': { type: 'string', value: 'N', about: 'maximum requests per second, per user and node' },
     },
     arity: [2, 2],
   },
@@ -140,7 +147,6 @@ who wrote it last. Watches and requests are counted by each node for itself. Of 
   },
 );
 
-/** Each limit, and how people read it. */
 const LIMIT_FORMATTERS: Readonly<Record<keyof RoleLimits, (max: number) => string>> = {
   keys: max => formatCount(max, 'key'),
   bytes: max => formatCount(max, 'byte'),
@@ -163,7 +169,9 @@ function describeLimits(limits: RoleLimits): string {
 
 const SIZE_UNITS: Readonly<Record<string, number>> = { '': 1, K: 1_024, M: 1_048_576, G: 1_073_741_824 };
 
-/** The limits on a command line. 0 removes a limit, which is `none` there, since 0 could also mean that nothing is allowed. */
+/**
+ * The protocol removes a limit with 0. The command line uses `none`, because 0 could be read as "nothing is allowed".
+ */
 function parseLimitFlags({ flags }: Invocation): RoleLimits {
   const limits: Partial<Record<keyof RoleLimits, number>> = {};
   for (const name of LIMIT_NAMES) {
@@ -182,7 +190,7 @@ function parseLimitFlags({ flags }: Invocation): RoleLimits {
   return limits;
 }
 
-/** Splits a list at its commas. An empty text is not a valid name, but it is a valid prefix: that of all keys. */
+/** Splits at commas. The empty string is not a valid name, but it is a valid prefix, which matches all keys. */
 function splitList(text: unknown, mayBeEmpty = false): string[] {
   if (text === undefined) return [];
   return String(text)
@@ -195,7 +203,7 @@ export const access = commandGroup(
     name: 'access',
     about: 'turns access control on or off',
     usage: 'access on | access off',
-    details: `This needs a user with --all, who can turn it off again. While access control is on, every request needs a user.
+    details: `Requires an existing user with --all, who can turn it off again. While access control is on, every request requires a login.
 
   raftline user set me --all
   raftline access on
@@ -226,8 +234,8 @@ export const users = clientCommand({
   name: 'users',
   about: 'lists the users and their roles',
   usage: 'users [--usage]',
-  details: `With --usage each line also has the keys that the user was the last to write, their bytes, and the leases and sessions of the user. So it
-shows who takes the memory of the nodes.`,
+  details: `With --usage, also shows each user's quota usage: the keys that the user wrote last, their size in bytes, and the user's leases
+and sessions.`,
   flags: { usage: { type: 'boolean', about: 'also show the keys, bytes, leases and sessions of each user' } },
   arity: [0, 0],
   async perform(invocation, context) {
@@ -293,7 +301,7 @@ async function printAllPages<Item>(
 
 export const whoami = clientCommand({
   name: 'whoami',
-  about: 'shows your user, and what it may do',
+  about: 'shows the current user and its permissions',
   usage: 'whoami',
   flags: {},
   arity: [0, 0],
@@ -329,7 +337,7 @@ function describePermissions({ read, write, cluster, backup, all }: Omit<RoleSta
 export async function readNewPassword(name: string, hint = ''): Promise<string> {
   if (!process.stdin.isTTY) return readFirstLine();
   const password = await promptSecret(`New password for ${escapeInvisible(name)}${hint && ` ${hint}`}: `);
-  if (password !== '' && (await promptSecret('Once more: ')) !== password)
+  if (password !== '' && (await promptSecret('Retype password: ')) !== password)
     throw new UsageError('user: the two passwords differ; try again');
   return password;
 }

@@ -7,7 +7,6 @@ import { PROGRAM_NAME } from '../program/npm.ts';
 import { exitOnOutputError, print, quoteIfNeeded } from '../program/output.ts';
 
 const DAY_MS = 86_400_000;
-/** The default validity of a certificate, in days. */
 const DEFAULT_VALIDITY_DAYS = 365;
 
 export const certs: Command = {
@@ -34,12 +33,12 @@ certificates. Running nodes load changed files by themselves.
     user: {
       type: 'string',
       value: 'NAME',
-      about: 'a user that needs a certificate (the first time: admin)',
+      about: 'a user that needs a certificate (default on the first run: admin)',
     },
     days: {
       type: 'integer',
       value: 'N',
-      about: `days for which the certificates are valid (${DEFAULT_VALIDITY_DAYS})`,
+      about: `the validity period in days (default: ${DEFAULT_VALIDITY_DAYS})`,
       min: 1,
     },
   },
@@ -51,7 +50,7 @@ certificates. Running nodes load changed files by themselves.
     try {
       const isNew = !existsSync(join(directory, 'ca.crt'));
       const added = nodes.filter(({ id }) => !existsSync(join(directory, `${id}.crt`)));
-      // Loaded here, because it imports large packages that no other verb needs.
+      // Loaded here, because it imports large packages that no other command needs.
       const { makeCertificates } = await import('./certificates.ts');
       const createdNames = await makeCertificates(directory, { nodes, ...(user && { users: [user] }), days });
       const expiryDate = new Date(Date.now() + days * DAY_MS).toISOString().slice(0, 10);

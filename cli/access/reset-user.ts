@@ -13,11 +13,11 @@ import { readNewPassword } from './access.ts';
 
 export const resetUser: Command = {
   name: 'reset-user',
-  about: 'sets a new password when nobody can log in as a user with --all',
+  about: 'restores administrator access when the password is lost',
   usage: 'reset-user NAME --data DIR',
-  details: `Run this on the machine of a node, as the owner of its data directory. It asks for a password, or reads the first line of
-standard input. When the node is started again, it creates the user for the whole cluster, with all rights. Access control
-stays on, and other users are not affected.
+  details: `Run this on a node's machine, as the owner of its data directory. It prompts for a password, or reads the first line of standard
+input. When the node restarts, it creates the user cluster-wide, with all permissions. Access control stays on, and other users are
+not affected.
 
   raftline reset-user me --data /var/lib/raftline
   systemctl restart raftline`,
@@ -26,7 +26,7 @@ stays on, and other users are not affected.
   async run({ args: [name], flags: { data } }) {
     exitOnOutputError();
     if (typeof data !== 'string' || data === '')
-      throw new UsageError('reset-user: --data is missing: name the data directory of a node');
+      throw new UsageError('reset-user: missing option --data: give the data directory of a node');
     const user = accountName.check(name, 'NAME', 0);
     try {
       const identity = new DataDirectory(REAL_FILE_SYSTEM, data).readIdentity();

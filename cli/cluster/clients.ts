@@ -6,7 +6,6 @@ import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError, printTable } from '../program/output.ts';
 import { formatLocalTime } from '../program/times.ts';
 
-/** Milliseconds that each member has to answer. */
 const MEMBER_TIMEOUT_MS = 1_500;
 
 interface ClientsPage {
@@ -17,11 +16,10 @@ interface ClientsPage {
 
 export const clients = clientCommand({
   name: 'clients',
-  about: 'lists who is connected to the nodes, the busiest first',
+  about: 'lists the connected clients, busiest first',
   usage: 'clients [NODE]',
-  details: `Asks one node for the members, and then each of them, or only NODE, for its clients. REQUESTS are those in a second, on
-average over the last 5 to 10 seconds. With access control this needs a role with --cluster. Exits with 3 if a member does not
-answer.
+  details: `Lists the clients of every member, or only of NODE. REQUESTS is the rate per second, averaged over the last 5 to 10 seconds.
+With access control, this needs a role with --cluster. Exits with 3 if a member does not respond.
 
   raftline clients
   raftline clients n2`,
@@ -35,7 +33,7 @@ answer.
     if (selected.length === 0) {
       const ids = allMembers.map(({ id }) => id).join(', ');
       throw new UsageError(
-        `clients: there is no member ${JSON.stringify(escapeInvisible(nodeId ?? ''))}: there are ${ids}`,
+        `clients: there is no member ${JSON.stringify(escapeInvisible(nodeId ?? ''))}: the members are ${ids}`,
       );
     }
     const rows: (ConnectedClient & { readonly node: string })[] = [];

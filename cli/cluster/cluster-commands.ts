@@ -36,29 +36,29 @@ export const members = clientCommand({
 
 export const init = clientCommand({
   name: 'init',
-  about: 'makes a cluster of nodes that wait for one',
+  about: 'bootstraps a cluster from uninitialised nodes',
   usage: 'init --nodes n1=…,n2=… [--force]',
-  details: `The nodes must run, and have no data. Send this to one of them. If a node does not answer, or belongs to another cluster,
+  details: `The nodes must be running and empty. Send this to any one of them. If a node does not respond or belongs to another cluster,
 nothing is changed.
 
-Nodes that are started with --nodes need no init: they begin by themselves once all of them have answered that they have no
-data. If one of them will never start, or if all of them have lost their data, begin without waiting, with the same list:
+Nodes that are started with --nodes need no init: they bootstrap once all of them have confirmed that they are empty. If one of
+them will never start, or all of them have lost their data, force the bootstrap with the same list:
 
   raftline init --address 127.0.0.1:8001 --nodes a=127.0.0.1:8001,b=127.0.0.1:8002 --force
 
-A node that is away then and has data keeps that data, but does not belong to the new cluster. So use --force only if no node has
-data that you want to keep.`,
+A node that is down at that point keeps its data, but does not belong to the new cluster. Use --force only if no node has data
+that you want to keep.`,
   flags: {
     nodes: { type: 'string', value: 'n1=…,n2=…', about: 'all nodes of the cluster' },
     force: {
       type: 'boolean',
-      about: 'begin even if some nodes do not answer, or have lost their data',
+      about: 'bootstrap even if some nodes do not respond or have lost their data',
     },
   },
   arity: [0, 0],
   async perform(invocation, context) {
     if (invocation.flags.nodes === undefined)
-      throw new UsageError('init: --nodes is missing: name all nodes of the cluster');
+      throw new UsageError('init: missing option --nodes: list all nodes of the cluster');
     const nodes = Object.fromEntries(
       parseNodeList('init: --nodes', String(invocation.flags.nodes)).map(({ id, address }) => [id, address]),
     );
@@ -73,7 +73,6 @@ data that you want to keep.`,
   },
 });
 
-/** The nodes in the flag `--nodes` or `--node`. */
 function parseNodeList(label: string, text: string): NodeAddress[] {
   try {
     return parseNodes(text);
@@ -92,10 +91,10 @@ async function printMembers({ members: memberList }: MembersReply): Promise<void
 
 export const snapshot = clientCommand({
   name: 'snapshot',
-  about: 'makes a snapshot and compacts the log of a node now',
+  about: 'takes a snapshot on one node and compacts its log',
   usage: 'snapshot',
-  details: `The node writes a snapshot of its state, and removes the log entries that it replaces. Nodes do this by themselves when the log
-has grown enough. A large store may need more time:
+  details: `The node writes a snapshot of its state and discards the log entries that it covers. Nodes do this automatically as the log
+grows. A large store may need a longer timeout:
 
   raftline snapshot --address 10.0.0.1:7001 --timeout 60000`,
   flags: {},
@@ -113,10 +112,10 @@ has grown enough. A large store may need more time:
 
 export const transferLeader = clientCommand({
   name: 'transfer-leader',
-  about: 'hands leadership to another node',
+  about: 'transfers leadership to another node',
   usage: 'transfer-leader [ID]',
-  details: `Without a node, the one with the longest log is chosen. The leader accepts no changes until the other node has everything and
-leads. If that takes longer than an election timeout, the leader stays, and the exit status is 3.
+  details: `Without an ID, the node with the longest log is chosen. The leader accepts no writes until the target has caught up and taken
+over. If that takes longer than an election timeout, the transfer is aborted and the exit status is 3.
 
   raftline transfer-leader n2`,
   flags: {},
@@ -137,14 +136,14 @@ leads. If that takes longer than an election timeout, the leader stays, and the 
 export const holdLevel = commandGroup(
   {
     name: 'hold-level',
-    about: 'keeps the way back to the earlier version open during an upgrade',
+    about: 'holds the feature level, so that an upgrade can be rolled back',
     usage: 'hold-level on | hold-level off',
-    details: `When the last node is upgraded, the level of the cluster rises, and earlier versions refuse its data. Hold the level before
-that: upgrade the first node, and send this to it. The whole cluster remembers it, also after restarts. Until you release the level,
-any node can go back to the earlier version, and raftline status names what is refused.
+    details: `When the last node is upgraded, the cluster raises its feature level, and older versions can no longer open its data. To keep
+a rollback possible, upgrade the first node and send this command to it. The hold is replicated and survives restarts. Until it is
+released, any node can be downgraded, and raftline status lists the features that are blocked.
 
   raftline hold-level on
-  raftline hold-level off            you are content: from now on there is no way back
+  raftline hold-level off            finalises the upgrade; this cannot be undone
 
 A single node is upgraded in one step, so start it with RAFTLINE_HOLD_LEVEL=yes.`,
     flags: {},
@@ -161,7 +160,7 @@ async function setLevelHold(on: boolean, invocation: Invocation, context: Comman
     (error: unknown) => {
       if (!(error instanceof ClientError) || error.code !== 'UNKNOWN_OP') throw error;
       const message = `${context.client.address} runs an earlier version`;
-      throw new UsageError(`hold-level: ${message}: name a node that is upgraded already (--address)`);
+      throw new UsageError(`hold-level: ${message}: send this to an upgraded node (--address)`);
     },
   );
   const message = on
@@ -171,12 +170,12 @@ async function setLevelHold(on: boolean, invocation: Invocation, context: Comman
   return 0;
 }
 
-/** The default timeout for a change of the voters, in milliseconds. A new voter must first receive all data. */
+/** Long, because a new voter must catch up first. */
 const MEMBERSHIP_CHANGE_TIMEOUT_MS = 60_000;
 
 const FORCE_FLAG: Flag = {
   type: 'boolean',
-  about: 'do it even if a majority of the new voters is away; then nothing works until they are back',
+  about: 'proceed even if a majority of the new voters is down, which stops the cluster until they return',
 };
 
 /** Requests a change of the members, and prints the new members. */
@@ -201,21 +200,21 @@ async function requestMembershipChange(
 
 export const addLearner = clientCommand({
   name: 'add-learner',
-  about: 'adds a node that gets all data and does not vote',
+  about: 'adds a non-voting member',
   usage: 'add-learner --node n4=HOST:PORT',
-  details: `The node must run, and have no data. If it does not answer, or belongs to another cluster, nothing is changed. To tell the cluster the new address of a member, give its id with that address.
+  details: `The node must be running and empty. If it does not respond or belongs to another cluster, nothing is changed. To change the address of a member, give its id with the new address.
 
-  raftline serve --id n4 --listen 10.0.0.4:7001 --data data --secret-file ./secret      (there)
+  raftline serve --id n4 --listen 10.0.0.4:7001 --data data --secret-file ./secret      (on n4)
   raftline add-learner --node n4=10.0.0.4:7001
   raftline change-membership --members n1,n2,n3,n4`,
-  flags: { node: { type: 'string', value: 'n4=HOST:PORT', about: 'its id, and where it listens' } },
+  flags: { node: { type: 'string', value: 'n4=HOST:PORT', about: 'the id and address of the node' } },
   arity: [0, 0],
   async perform(invocation, context) {
     if (invocation.flags.node === undefined)
-      throw new UsageError('add-learner: --node is missing: name the node, as n4=HOST:PORT');
+      throw new UsageError('add-learner: missing option --node, such as --node n4=HOST:PORT');
     const [node, ...extra] = parseNodeList('add-learner: --node', String(invocation.flags.node));
     if (node === undefined || extra.length > 0)
-      throw new UsageError('add-learner: --node: name one node, as n4=HOST:PORT');
+      throw new UsageError('add-learner: --node takes exactly one node, such as n4=HOST:PORT');
     return requestMembershipChange('add-learner', { node }, invocation, context);
   },
 });
@@ -224,9 +223,9 @@ export const changeMembership = clientCommand({
   name: 'change-membership',
   about: 'sets which members vote',
   usage: 'change-membership --members n1,n2,n3 [--expect n1,n2] [--force]',
-  details: `Replaces the whole set of voters in one step. Writes continue meanwhile. New voters must be members already (add-learner). The
-change waits until they have all data, up to --timeout. Voters that are not named are removed from the cluster. Learners that are
-not named stay learners.
+  details: `Replaces the whole set of voters in one step, while writes continue. New voters must already be members (see add-learner), and
+the change waits up to --timeout for them to catch up. Voters that are not listed are removed from the cluster; learners that are
+not listed remain learners.
 
   raftline change-membership --members n1,n2,n4
   raftline change-membership --members n1,n2,n4 --expect n1,n2`,
@@ -235,12 +234,12 @@ not named stay learners.
     expect: {
       type: 'string',
       value: 'n1,n2,…',
-      about: 'change the voters only if they are exactly these now, so that no other change is undone',
+      about: 'proceed only if these are the current voters, to guard against concurrent changes',
     },
     force: FORCE_FLAG,
     timeout: {
       type: 'milliseconds',
-      about: `milliseconds that new voters may need to get all data (${MEMBERSHIP_CHANGE_TIMEOUT_MS})`,
+      about: `milliseconds to wait for new voters to catch up (default: ${MEMBERSHIP_CHANGE_TIMEOUT_MS})`,
     },
   },
   arity: [0, 0],
@@ -248,7 +247,7 @@ not named stay learners.
     const { members: membersFlag, expect } = invocation.flags;
     const members = parseIds(membersFlag);
     if (members.length === 0)
-      throw new UsageError('change-membership: --members is missing: name all members that should vote');
+      throw new UsageError('change-membership: missing option --members: list all members that should vote');
     const fields = {
       members,
       ...(expect !== undefined && { expect: parseIds(expect) }),
@@ -258,7 +257,6 @@ not named stay learners.
   },
 });
 
-/** The ids in a list. */
 function parseIds(text: unknown): string[] {
   const ids = String(text ?? '').split(ADDRESS_SEPARATORS);
   return ids.filter(id => id !== '');
@@ -272,9 +270,9 @@ export const removeNode = clientCommand({
   name: 'remove-node',
   about: 'removes a node from the cluster',
   usage: 'remove-node ID [--force]',
-  details: `The node may be a voter or a learner, running or lost. A running node learns that it was removed, and serves no more requests;
-stop its process yourself. You can add it again (add-learner). A node that has lost its data, and runs with --nodes, joins again by
-itself.
+  details: `The node may be a voter or a learner, running or lost. A running node learns that it was removed and stops serving requests,
+but you must stop its process. It can be added again with add-learner. A node that has lost its data and runs with --nodes rejoins
+automatically.
 
   raftline remove-node n3`,
   flags: { force: FORCE_FLAG },
@@ -290,7 +288,7 @@ itself.
 
 export const ping = clientCommand({
   name: 'ping',
-  about: 'tells whether a node answers, and how fast',
+  about: 'checks that a node responds, and prints the latency',
   usage: 'ping',
   details: `  raftline ping --address 127.0.0.1:7001`,
   flags: {},
@@ -306,7 +304,7 @@ export const ping = clientCommand({
 
 export const hello = clientCommand({
   name: 'hello',
-  about: 'tells who a node is and what it can do',
+  about: 'prints the identity, version and operations of a node',
   usage: 'hello',
   flags: {},
   arity: [0, 0],

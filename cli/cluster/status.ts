@@ -7,24 +7,22 @@ import { type CommandContext, clientCommand, sendRequest } from '../program/comm
 import type { Invocation } from '../program/command-spec.ts';
 import { alignColumns, colourise, formatCount, print, reportError } from '../program/output.ts';
 
-/** Milliseconds that each member has to answer. */
 const MEMBER_TIMEOUT_MS = 1_500;
-/** Milliseconds between two updates with `--watch`. */
 const WATCH_INTERVAL_MS = 1_000;
 
 export const status = clientCommand({
   name: 'status',
-  about: 'shows every member, and says in words what is wrong',
+  about: 'shows the health of the cluster and of each member',
   usage: 'status [--watch]',
-  details: `Asks one node for the members, and then each member for its status. REACHABLE shows which members answer this machine. Exits with 0
-if the cluster works (a member leads, a majority of the voters answers it, and writes are committed), with 1 if it does not, and with 3
-if the first node does not answer.
+  details: `Gets the member list from one node, then queries each member. REACHABLE shows which members respond to this machine. Exits
+with 0 if the cluster is healthy (there is a leader, it hears a majority of the voters, and writes commit), with 1 if it is not,
+and with 3 if the first node does not respond.
 
-With --json it prints only the reply of the first node, and exits with 0 if there is one.
+With --json, prints only the first node's reply, and exits with 0 if there is one.
 
   raftline status
   raftline status --watch            every second, until Ctrl-C`,
-  flags: { watch: { type: 'boolean', about: 'look again every second, until Ctrl-C' } },
+  flags: { watch: { type: 'boolean', about: 'refresh every second, until Ctrl-C' } },
   arity: [0, 0],
   perform: (invocation, context) =>
     invocation.flags.watch ? watchStatus(invocation, context) : printStatus(invocation, context, ''),
@@ -70,7 +68,7 @@ async function watchStatus(invocation: Invocation, context: CommandContext): Pro
   return signal.aborted ? 0 : exitCode;
 }
 
-/** Asks all members for their status at the same time, except the node that has already answered. */
+/** Queries all members concurrently, except the seed node, which has already replied. */
 function probeMembers(seedStatus: StatusReply, { signal }: CommandContext): Promise<MemberProbe[]> {
   const self: MemberStatus = { id: seedStatus.node, address: seedStatus.address, role: 'voter' };
   const isListed = seedStatus.members.some(({ id }) => id === seedStatus.node);
@@ -90,7 +88,7 @@ async function probeMember(member: MemberStatus, signal: AbortSignal | undefined
     const reason = error.message.replace(/^no node answers: /, '');
     const { code = '' } = error instanceof ClientError ? error : {};
     if (code === 'NODE_UNREACHABLE') return { member, why: reason };
-    // A node that has lost its data has no users, and so no login succeeds there. Without one, it answers.
+    // A node that has lost its data has no users, so every login fails there. Retry without one.
     const status = await fetchStatus(member, signal, { user: '' }).catch(() => undefined);
     if (status !== undefined) return { member, status };
     if (code === 'NOT_INITIALISED') return { member, why: reason, isOutside: true };
@@ -111,7 +109,7 @@ async function fetchStatus(
   }
 }
 
-/** Errors of a member that works, but does not show its status to this client. */
+/** Errors from a member that is up, but denies this client its status. */
 const AUTH_ERROR_CODES: ReadonlySet<string> = new Set(['UNAUTHENTICATED', 'DENIED']);
 
 /** A member, with its status, or the reason why there is none. */
@@ -119,9 +117,9 @@ export interface MemberProbe {
   readonly member: MemberStatus;
   readonly status?: StatusReply;
   readonly why?: string;
-  /** It answers, but does not show its status to this client. */
+  /** It responds, but denies this client its status. */
   readonly isUp?: true;
-  /** It answers that it belongs to no cluster, and tells no more. */
+  /** It responds only that it belongs to no cluster. */
   readonly isOutside?: true;
 }
 
@@ -130,21 +128,18 @@ function identityMismatch(seedStatus: StatusReply, { member, status }: MemberPro
   if (status === undefined) return undefined;
   if (status.node !== member.id) return 'another node';
   if (status.removed === true) return 'removed';
-  // A node that waits for a cluster shows the others as they are.
+  // An uninitialised seed has no cluster id to compare with.
   if (seedStatus.cluster === null) return undefined;
   if (status.cluster !== seedStatus.cluster)
     return status.cluster === null ? 'no cluster' : 'another cluster';
-  // Two clusters that began with the same list of nodes have the same id.
+  // Two clusters that were bootstrapped with the same list of nodes have the same id.
   const hasOrigins = seedStatus.origin !== undefined && status.origin !== undefined;
   if (hasOrigins && seedStatus.origin !== status.origin) return 'another cluster';
   // The node is new, or it has lost its data. Until it has the log of this cluster, its vote does not count.
   return seedStatus.origin !== undefined && status.origin === undefined ? 'no data' : undefined;
 }
 
-/**
- * The members that have answered, without other nodes at their addresses. Only these count for the majority and the
- * leader.
- */
+/** The members that responded and have the expected identity. Only these count towards the majority. */
 function respondingMembers(seedStatus: StatusReply, probes: readonly MemberProbe[]): RespondingMember[] {
   return probes.flatMap(probe =>
     probe.status === undefined || identityMismatch(seedStatus, probe) !== undefined
@@ -157,7 +152,6 @@ interface RespondingMember extends MemberProbe {
   readonly status: StatusReply;
 }
 
-/** A member that is more entries behind the leader than this is reported. */
 const LAG_WARNING_ENTRIES = 1_000;
 const EMPTY_CELL = '–';
 
@@ -196,7 +190,6 @@ function formatUptime(seconds: number): string {
 }
 
 const HEADER = ['MEMBER', 'ADDRESS', 'ROLE', 'TERM', 'COMMIT', 'APPLIED', 'LAG', 'REACHABLE'];
-/** The columns of numbers. */
 const NUMERIC_COLUMNS: ReadonlySet<number> = new Set([3, 4, 5, 6]);
 
 function formatTable(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
@@ -224,16 +217,16 @@ function leaderOf(responding: readonly RespondingMember[]): StatusReply | undefi
 }
 
 /**
- * The leader that the asked node follows, if that leader answers, but shows its status only to others. A leader that no
- * majority hears steps down, and its followers soon know no leader.
+ * The leader that the seed node follows, if it responds but denies this client its status. The seed's view can be
+ * trusted, because a leader without a majority steps down.
  */
 function hiddenLeader({ leader }: StatusReply, probes: readonly MemberProbe[]): string | undefined {
   return probes.find(({ member, isUp }) => isUp === true && member.id === leader?.id)?.member.id;
 }
 
 /**
- * Whether the cluster works, as seen from this machine: there is a leader that hears a majority and can commit,
- * and a majority answers. A second cluster with data at the addresses of the members needs a decision, so it counts as a fault.
+ * Whether the cluster is available as seen from this machine: a leader hears a majority and can commit. A second
+ * cluster with data at the members' addresses needs the operator's decision, so it counts as a failure.
  */
 export function isClusterAvailable(seedStatus: StatusReply, probes: readonly MemberProbe[]): boolean {
   if (seedStatus.role === 'single') return true;
@@ -251,8 +244,8 @@ function isCommitStalled({ stalled }: StatusReply): boolean {
 }
 
 /**
- * The voters that respond to the leader, but store nothing. A leader of an earlier version does not notice that, so what
- * the members say of their own disks counts too.
+ * The voters that respond to the leader but persist nothing. Older leaders do not detect this, so the members' own
+ * reports of a stalled disk count too.
  */
 function stuckVoters({ members }: StatusReply, responding: readonly RespondingMember[]): string[] {
   const hasStalledDisk = (id: string) =>
@@ -379,7 +372,7 @@ function hiddenStatusFindings(probes: readonly MemberProbe[]): string[] {
   return [`${ids.join(', ')} ${ids.length === 1 ? 'shows' : 'show'} no more from here: ${reason}.`];
 }
 
-/** An operator holds the level, and what waits for its release. A member of an earlier version does not know it. */
+/** Reports a held feature level and the operations that it blocks. Members of older versions do not know about it. */
 function levelHoldFindings(responding: readonly RespondingMember[]): string[] {
   const { level, hold } = responding.find(({ status }) => status.hold !== undefined)?.status ?? {};
   if (hold === undefined) return [];
@@ -442,7 +435,7 @@ function isMajorityLost(probes: readonly MemberProbe[]): boolean {
 
 /** The notices of the members for the operator. Several members may have the same one. */
 function noticeFindings(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
-  // Without a leader, no node can be removed. `quorum` tells the way out.
+  // Without a leader, no node can be removed. `quorumFindings` explains how to recover.
   const lost = isMajorityLost(probes) ? votersWithLostData(probes) : [];
   const isMoot = (notice: string) => lost.some(id => notice.startsWith(`${id} has lost its data`));
   const reported = probes.flatMap(probe => {
@@ -490,7 +483,7 @@ function quorumFindings(
   return [`${answeringText}${isLastFailure ? NO_SPARE_VOTER_NOTE : ''}.`];
 }
 
-/** How a cluster goes on whose last copies are too few to elect a leader. */
+/** How to recover when too few voters still have data to elect a leader. */
 function recoveryAdvice({ node }: StatusReply, probes: readonly MemberProbe[]): string {
   const lost = votersWithLostData(probes);
   const others = probes.flatMap(({ member, why }) => (why === undefined ? [] : [member.id]));
@@ -506,8 +499,8 @@ function recoveryAdvice({ node }: StatusReply, probes: readonly MemberProbe[]): 
 const NO_SPARE_VOTER_NOTE = ': one more failure, and writes stop';
 
 /**
- * Whether a leader has lately heard a majority, including members that do not answer this machine. A member that
- * refuses connections has ended, even if the leader does not know that yet.
+ * Whether the leader has recently heard a majority, including members that this machine cannot reach. A member that
+ * refuses connections is down, even if the leader does not know that yet.
  */
 function leaderHearsMajority({ node, members }: StatusReply, probes: readonly MemberProbe[]): boolean {
   const stoppedIds = new Set(
@@ -520,7 +513,7 @@ function leaderHearsMajority({ node, members }: StatusReply, probes: readonly Me
   return activeVoters.length >= majorityOf(voters.length);
 }
 
-/** Members that answer this machine, but not their leader. The network between them is broken. */
+/** Members that this machine can reach but the leader cannot, which indicates a network partition. */
 function partitionFindings(
   responding: readonly RespondingMember[],
   leader: StatusReply | undefined,

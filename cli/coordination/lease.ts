@@ -6,7 +6,6 @@ import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printTable } from '../program/output.ts';
 import { parseSeconds } from '../program/times.ts';
 
-/** The actions of `lease`, by their names. */
 const SUBCOMMANDS: Readonly<
   Record<string, (invocation: Invocation, context: CommandContext) => Promise<number>>
 > = {
@@ -37,7 +36,7 @@ const SUBCOMMANDS: Readonly<
     return 0;
   },
   async list(invocation, context) {
-    if (invocation.args.length > 1) throw new UsageError('lease list: it takes no further words');
+    if (invocation.args.length > 1) throw new UsageError('lease list: takes no arguments');
     let from: LeaseId | undefined;
     do {
       const page = await sendRequest<LeasesReply>('leases', { from }, invocation, context);
@@ -54,15 +53,14 @@ const SUBCOMMANDS: Readonly<
   },
 };
 
-/** The words that may follow `lease`. */
 export const LEASE_SUBCOMMANDS: readonly string[] = Object.keys(SUBCOMMANDS);
 
 export const lease = clientCommand({
   name: 'lease',
   about: 'grants, renews, revokes or lists leases',
   usage: 'lease grant TTL | lease renew ID | lease revoke ID | lease list',
-  details: `A lease ends TTL seconds after it was granted or last renewed, or when it is revoked. Then the keys that were set with it are
-removed. Exits with 1 if there is no such lease.
+  details: `A lease expires TTL seconds after it was granted or last renewed. When it expires or is revoked, the keys attached to it are
+removed. Exits with 1 if the lease does not exist.
 
   raftline lease grant 30
   id=$(raftline lease grant 30 --json | jq .lease)     for a script
@@ -77,8 +75,10 @@ removed. Exits with 1 if there is no such lease.
     if (perform !== undefined) return perform(invocation, context);
     const suggestion = closestMatch(action, LEASE_SUBCOMMANDS);
     const hint =
-      suggestion === undefined ? `there are ${LEASE_SUBCOMMANDS.join(', ')}` : `did you mean ${suggestion}?`;
-    throw new UsageError(`lease: ${JSON.stringify(escapeInvisible(action))} is not known: ${hint}`);
+      suggestion === undefined
+        ? `the subcommands are ${LEASE_SUBCOMMANDS.join(', ')}`
+        : `did you mean ${suggestion}?`;
+    throw new UsageError(`lease: unknown subcommand ${JSON.stringify(escapeInvisible(action))}: ${hint}`);
   },
 });
 
@@ -93,8 +93,10 @@ function parseLeaseIdArg(invocation: Invocation): LeaseId {
 }
 
 function rejectArgument({ args: [action, text = ''] }: Invocation, name: string): never {
-  const rule = name === 'TTL' ? 'seconds, or a time such as 5m' : 'a positive integer';
+  const rule = name === 'TTL' ? 'seconds, or a duration such as 5m' : 'a positive integer';
   const problem =
-    text === '' ? 'is missing' : `must be ${rule}, not ${JSON.stringify(escapeInvisible(text))}`;
-  throw new UsageError(`lease ${action}: ${name} ${problem}`);
+    text === ''
+      ? `missing argument ${name}`
+      : `${name} must be ${rule}, not ${JSON.stringify(escapeInvisible(text))}`;
+  throw new UsageError(`lease ${action}: ${problem}`);
 }

@@ -16,33 +16,24 @@ import { print, printError, quoteIfNeeded } from '../program/output.ts';
 
 export const TTL_FLAG: Flag = {
   type: 'seconds',
-  about: 'seconds after which it ends when this process is gone (10)',
+  about: 'the TTL of the lease, which expires if this process dies (default: 10)',
   min: 1,
 };
 
 const DEFAULT_TTL_SECONDS = 10;
 /**
- * Milliseconds for each second of `ttl`. When a lock is lost, a tenth of its `ttl` is left before another client can
- * get it. The command has this time to end.
+ * A lock is reported lost a tenth of its TTL before another client can acquire it. The child must exit in that time.
  */
 const LOST_GRACE_MS_PER_TTL_SECOND = 100;
-/**
- * Milliseconds for each second of `ttl` that the command has to end when this process is killed. The lock is held for
- * longer than that.
- */
+/** The child's grace period if this process is killed. The lock outlasts it. */
 const ORPHAN_GRACE_MS_PER_TTL_SECOND = 300;
-/** Milliseconds that background processes of the command have to end after it. */
+/** The grace period of background processes that outlive the child. */
 const STOP_TIMEOUT_MS = 10_000;
-/** Milliseconds until the user is told that no node has recorded the run yet. From then on, Ctrl-C ends the wait. */
+/** When to warn that a completed run is not recorded yet. After the warning, Ctrl-C cancels the wait. */
 const UNRECORDED_WARNING_DELAY_MS = 2_000;
-/** The exit status when the lock or leadership is lost. */
 const EXIT_LOCK_LOST = 3;
-/** The exit status when no node answered in time. */
 const EXIT_NO_REPLY = 3;
-/**
- * The exit status when another client holds the lock. It means "try again later" in sysexits.h, and commands hardly
- * ever use it.
- */
+/** EX_TEMPFAIL in sysexits.h, which child commands rarely use. */
 const EXIT_LOCK_HELD = 75;
 
 export const lock = clientCommand({
@@ -51,32 +42,32 @@ export const lock = clientCommand({
   hasSession: true,
   about: 'runs a command while holding a lock',
   usage: 'lock NAME [--wait SECONDS | --once RUN] -- COMMAND…',
-  details: `Waits for the lock, runs COMMAND, and releases the lock. Clients get the lock in the order in which they came. raftline exits with
-the status of COMMAND. Signals go to COMMAND and to all processes that it has started. Processes that are left when COMMAND ends
-are ended before the lock is released, unless they have their own process group (setsid).
+  details: `Acquires the lock, runs COMMAND, releases the lock, and exits with the status of COMMAND. Waiters are served in FIFO order.
+Signals are forwarded to COMMAND and its descendants. Processes that outlive COMMAND are terminated before the lock is released,
+unless they have their own process group (setsid).
 
-COMMAND gets the fencing token in RAFTLINE_FENCE, and the key of the lock in RAFTLINE_LOCK_KEY. A change with the condition
-"if":{"key":RAFTLINE_LOCK_KEY,"create":RAFTLINE_FENCE} is refused when the lock is no longer held.
+COMMAND gets the fencing token in RAFTLINE_FENCE, and the key of the lock in RAFTLINE_LOCK_KEY. A write with the condition
+"if":{"key":RAFTLINE_LOCK_KEY,"create":RAFTLINE_FENCE} is rejected once the lock is no longer held.
 
-If no node can be reached in time, the lock is lost. Then COMMAND and its processes get SIGTERM and soon after SIGKILL (on
-Windows they end at once), and the exit status is 3. When --wait is over, the exit status is ${EXIT_LOCK_HELD} if another client holds the
-lock, and 3 if no node answered. It is 127 if COMMAND does not exist.
+If the lease cannot be renewed in time, the lock is lost: COMMAND and its descendants get SIGTERM and then SIGKILL (on Windows
+they are killed at once), and the exit status is 3. If --wait expires, the exit status is ${EXIT_LOCK_HELD} if another client holds the lock,
+and 3 if no node responded. It is 127 if COMMAND is not found.
 
-With --once, COMMAND succeeds only once for each RUN, such as a date, even if another machine starts a moment later. Others wait
-until it is done, and exit with 0. If it fails, the next of them tries, up to 3 times. The cluster forgets the RUN after a day.
+With --once, COMMAND succeeds only once for each RUN id, such as a date, even if another machine starts later. The others wait
+until it is done and exit with 0. If it fails, the next one tries, up to 3 attempts in all. A RUN is recorded for one day.
 
   raftline lock report -- ./make-report
   raftline lock report --wait 0 -- ./make-report     only if nobody holds it
   raftline lock report --once "$(date +\\%F)" -- ./make-report     in a crontab, on several machines`,
   flags: {
     ttl: TTL_FLAG,
-    json: { type: 'boolean', about: 'changes nothing: only COMMAND prints' },
-    wait: { type: 'seconds', about: 'give up after this time; with 0, ask only once' },
-    once: { type: 'string', value: 'RUN', about: 'only if no machine has done this run yet' },
+    json: { type: 'boolean', about: 'has no effect' },
+    wait: { type: 'seconds', about: 'give up after this time; 0 means do not wait' },
+    once: { type: 'string', value: 'RUN', about: 'run only if no machine has completed this RUN yet' },
     'conflict-exit-code': {
       type: 'integer',
       value: 'N',
-      about: `the exit status when another holds it after --wait (${EXIT_LOCK_HELD})`,
+      about: `the exit status if the lock is still held after --wait (default: ${EXIT_LOCK_HELD})`,
     },
   },
   arity: [1, 1],
@@ -84,11 +75,11 @@ until it is done, and exit with 0. If it fails, the next of them tries, up to 3 
   async perform(invocation, context) {
     const [name = ''] = invocation.args;
     if (invocation.childArgv.length === 0)
-      throw new UsageError('lock: the command is missing: put it after --, as in lock a -- ls');
+      throw new UsageError('lock: missing COMMAND: put it after --, as in lock a -- ls');
     rejectAtPrompt('lock', context);
     if (invocation.flags.once !== undefined && invocation.flags.wait !== undefined)
-      throw new UsageError('lock: --once waits until the run is done: leave out --wait');
-    const labels = { verb: 'lock', what: `lock ${quoteIfNeeded(name)}` };
+      throw new UsageError('lock: --once and --wait are mutually exclusive');
+    const labels = { commandName: 'lock', subject: `lock ${quoteIfNeeded(name)}` };
     return runUntilStopped(context, async stopSignal => {
       if (invocation.flags.once !== undefined) return runOnce(name, invocation, context, stopSignal, labels);
       const handle = await acquireLock(name, invocation, context, stopSignal);
@@ -119,13 +110,13 @@ async function acquireLock(
     return await client.lock(name, { ttl: ttlOrDefault(ttl), signal: stopSignal, ...waitOption });
   } catch (error) {
     if (stopSignal.aborted) return exitCodeForSignal(stopSignal.reason);
-    // Only the end of the wait has a holder, which is undefined if no node has answered.
+    // Only a wait that timed out has `holder`, which is undefined if no node responded.
     if (!(error instanceof ClientError) || !('holder' in error.failure)) throw error;
     const { holder } = error.failure;
     const message =
       typeof holder === 'string'
-        ? `it is held by another, ${quoteIfNeeded(holder)}`
-        : `no answer within ${wait} s; see how the nodes are (raftline status)`;
+        ? `it is held by ${quoteIfNeeded(holder)}`
+        : `no response within ${wait} s; check the cluster (raftline status)`;
     printError(`lock ${quoteIfNeeded(name)} at ${client.address}: ${message}`);
     return typeof holder === 'string'
       ? Number(invocation.flags['conflict-exit-code'] ?? EXIT_LOCK_HELD)
@@ -133,7 +124,7 @@ async function acquireLock(
   }
 }
 
-/** Runs the command, unless another client has done this run. Resolves with 0 if it is done, here or there. */
+/** Runs the command unless another client has completed this run. Resolves with 0 in either case. */
 async function runOnce(
   name: string,
   invocation: Invocation,
@@ -147,9 +138,7 @@ async function runOnce(
   let status = 0;
   let warningTimer: NodeJS.Timeout | undefined;
   const warnUnrecorded = () => {
-    printError(
-      `${labels.what}: the command has succeeded, but this is not recorded: it waits until a node answers`,
-    );
+    printError(`${labels.subject}: the command succeeded, but this is not recorded yet: waiting for a node`);
     if (stopSignal.aborted) endWait();
     else stopSignal.addEventListener('abort', endWait);
   };
@@ -161,7 +150,7 @@ async function runOnce(
       warningTimer = setTimeout(warnUnrecorded, UNRECORDED_WARNING_DELAY_MS);
       return;
     }
-    // An error says that the run is not done. This program does not try it again.
+    // Throwing marks the run as failed. Aborting first keeps this process from retrying it.
     waitController.abort();
     throw new Error(`exit status ${status}`);
   };
@@ -182,21 +171,20 @@ function ttlOrDefault(ttl: unknown): number {
   return typeof ttl === 'number' ? ttl : DEFAULT_TTL_SECONDS;
 }
 
-/** The verb that runs a command, and the name of what it holds. */
 interface MessageLabels {
-  readonly verb: string;
-  readonly what: string;
+  readonly commandName: string;
+  readonly subject: string;
 }
 
 /**
- * Runs the command of a verb while a lock or a leadership is held. Resolves when all processes of the command have
- * ended, with the exit status of the command, or with `EXIT_LOCK_LOST`.
+ * Runs the child while a lock or leadership is held. Resolves when its whole process tree has exited, with its exit
+ * status or `EXIT_LOCK_LOST`.
  */
 async function runWhileHeld(
   { childArgv, flags }: Invocation,
   handle: Pick<Lock, 'key' | 'fence' | 'lost'>,
   stopSignal: AbortSignal,
-  { verb: commandName, what: subject }: MessageLabels,
+  { commandName, subject }: MessageLabels,
 ): Promise<number> {
   // The user has already stopped this program, before the command was started.
   if (stopSignal.aborted) return exitCodeForSignal(stopSignal.reason);
@@ -209,7 +197,7 @@ async function runWhileHeld(
   });
   const onLost = () => {
     printError(
-      `${subject} is lost (${abortReason(handle.lost)}): ending ${quoteIfNeeded(childArgv[0] ?? '')}`,
+      `${subject} is lost (${abortReason(handle.lost)}): terminating ${quoteIfNeeded(childArgv[0] ?? '')}`,
     );
     void child.terminate(ttl * LOST_GRACE_MS_PER_TTL_SECOND);
   };
@@ -221,7 +209,7 @@ async function runWhileHeld(
   return handle.lost.aborted ? EXIT_LOCK_LOST : status;
 }
 
-/** Releases what a command has needed. If that fails, the client reports it when it is closed. */
+/** A failure is reported when the client is closed. */
 async function releaseQuietly(handle: Lock | Leadership): Promise<void> {
   await ('release' in handle ? handle.release() : handle.resign()).catch(() => {});
 }
@@ -230,15 +218,15 @@ export const elect = clientCommand({
   name: 'elect',
   staysConnected: true,
   hasSession: true,
-  about: 'prints the leader of an election, or takes part in it',
+  about: 'prints the leader of an election, or campaigns in it',
   usage: 'elect NAME | elect NAME VALUE | elect NAME [VALUE] -- COMMAND…',
-  details: `With only a NAME it prints the value of the leader, and exits with 1 if nobody leads.
+  details: `With only a NAME, prints the leader's value, or exits with 1 if there is no leader.
 
-With a VALUE it waits until it is the leader, says so, and leads until Ctrl-C. With a COMMAND it leads while COMMAND runs, and exits
-with the status of COMMAND. The default VALUE is then this host and process. COMMAND gets the same variables and signals as with
-raftline lock.
+With a VALUE, campaigns until it is elected, prints a confirmation, and leads until Ctrl-C. With a COMMAND, leads while COMMAND
+runs and exits with its status; VALUE then defaults to the host name and process id. COMMAND gets the same variables and signals
+as with raftline lock.
 
-The exit status is 3 when the leadership is lost, since no node could be reached in time.
+The exit status is 3 if leadership is lost because the lease could not be renewed in time.
 
   raftline elect scheduler
   raftline elect scheduler "$(hostname)"
@@ -265,7 +253,7 @@ The exit status is 3 when the leadership is lost, since no node could be reached
       }
       const subject = `the leadership of ${quoteIfNeeded(name)}`;
       if (hasCommand)
-        return runWhileHeld(invocation, leadership, stopSignal, { verb: 'elect', what: subject }).finally(
+        return runWhileHeld(invocation, leadership, stopSignal, { commandName: 'elect', subject }).finally(
           () => releaseQuietly(leadership),
         );
       const { key, fence, lost } = leadership;
@@ -291,7 +279,10 @@ async function printLeader(
 ): Promise<number> {
   const leader = await client.leader(name, signal && { signal });
   if (leader === null)
-    return reportNoResult(invocation, `elect ${quoteIfNeeded(name)} at ${client.address}: nobody leads`);
+    return reportNoResult(
+      invocation,
+      `elect ${quoteIfNeeded(name)} at ${client.address}: there is no leader`,
+    );
   await print(invocation.flags.json ? JSON.stringify({ name, ...leader }) : leader.value);
   return 0;
 }

@@ -17,36 +17,34 @@ import { formatCount, print, printError, printTable, quoteIfNeeded } from '../pr
 import { killProcessTree, strippedQuotesHint } from '../program/windows.ts';
 import { rejectAtPrompt, TTL_FLAG } from './lock.ts';
 
-/** The default time between two checks, in milliseconds. */
 const DEFAULT_CHECK_INTERVAL_MS = 10_000;
-/** The shortest timeout of a check, in milliseconds. */
 const MIN_CHECK_TIMEOUT_MS = 10_000;
-/** The most milliseconds that a command runs on until its instance is removed, when it has to end. */
+/** How long a shutdown waits for deregistration before it signals the child. */
 const DEREGISTER_TIMEOUT_MS = 1_000;
 
 export const register = clientCommand({
   name: 'register',
   staysConnected: true,
   hasSession: true,
-  about: 'registers an instance of a service, so that others find it',
+  about: 'registers a service instance for discovery',
   usage: 'register SERVICE ID ADDRESS [--check COMMAND] [-- COMMAND…]',
-  details: `The instance stays registered until Ctrl-C, or while COMMAND runs. Then raftline exits with the status of COMMAND. If this process is
-killed, the instance is removed after --ttl seconds. When COMMAND has to end, the instance is removed first, so that clients no
-longer use it.
+  details: `The instance stays registered until Ctrl-C, or while COMMAND runs; raftline then exits with the status of COMMAND. If this
+process is killed, the instance expires after --ttl seconds. On shutdown, the instance is deregistered before COMMAND is
+signalled, so that clients stop using it first.
 
-With --check, a shell runs that command regularly. The instance is registered only while the command exits with 0. A check fails if
-it takes longer than 10 s, or than --every if that is more.
+--check runs a shell command periodically as a health check, and the instance is registered only while it exits with 0. A check
+times out after 10 s, or after --every if that is longer.
 
-If no node could be reached for some time, the instance is registered again later. If another process registers the same id, it
-replaces this instance. This process says so, and registers again when the other one is gone.
+After an outage, the instance is registered again automatically. If another process registers the same id, it replaces this
+instance; this process reports that, and registers again when the other one is gone.
 
   raftline register web web-1 10.0.0.5:8080 --meta '{"zone":"a"}'
   raftline register web web-1 10.0.0.5:8080 --check 'curl -fs localhost:8080/health' --every 5s
   raftline register web web-1 10.0.0.5:8080 -- ./web-server`,
   flags: {
-    meta: { type: 'string', value: 'JSON', about: 'further information for clients' },
+    meta: { type: 'string', value: 'JSON', about: 'metadata for clients' },
     check: { type: 'string', value: 'COMMAND', about: 'remove the instance while this command fails' },
-    every: { type: 'duration', about: 'the time from one check to the next (10s)' },
+    every: { type: 'duration', about: 'the health check interval (default: 10s)' },
     ttl: TTL_FLAG,
     json: { type: 'boolean', about: 'print the instance as a JSON object' },
   },
@@ -55,7 +53,7 @@ replaces this instance. This process says so, and registers again when the other
   async perform(invocation, context) {
     const { check, every } = invocation.flags;
     if (every !== undefined && check === undefined)
-      throw new UsageError('register: --every goes with --check');
+      throw new UsageError('register: --every requires --check');
     if (invocation.childArgv.length > 0) rejectAtPrompt('register', context);
     const managed = new ManagedRegistration(invocation, context.client);
     return runUntilStopped(context, async stopSignal => {
@@ -183,7 +181,7 @@ class ManagedRegistration {
   }
 }
 
-/** Runs a check in a shell. Resolves with the fault, or with undefined if the check passes. */
+/** Runs a check in a shell. Resolves with the reason for a failure, or with undefined if the check passes. */
 function runHealthCheck(check: string, timeout: number, signal: AbortSignal): Promise<string | undefined> {
   return new Promise(resolve => {
     const isWindows = process.platform === 'win32';
@@ -199,7 +197,7 @@ function runHealthCheck(check: string, timeout: number, signal: AbortSignal): Pr
     };
     const timer = setTimeout(
       () => {
-        problem = `did not end within ${timeout / 1_000} s`;
+        problem = `timed out after ${timeout / 1_000} s`;
         killCheck();
         warnOfOrphans('register');
       },
@@ -214,7 +212,7 @@ function runHealthCheck(check: string, timeout: number, signal: AbortSignal): Pr
     child.on('error', error => done(`cannot be run: ${error.message}`));
     child.on('exit', (status, name) => {
       if (status === 0) done(undefined);
-      else done(status === null ? `was ended by ${name}` : `exits with ${status}`);
+      else done(status === null ? `was killed by ${name}` : `exits with ${status}`);
     });
   });
 }
@@ -223,10 +221,10 @@ function runHealthCheck(check: string, timeout: number, signal: AbortSignal): Pr
 function describeAbsence({ successor, failure }: Registration): string {
   if (successor !== undefined) {
     const successorAddress = quoteIfNeeded(successor.address);
-    return `is taken over by another, registered at ${successorAddress}: it is registered here again once that one is gone`;
+    return `was replaced by an instance at ${successorAddress}: it will be registered again once that one is gone`;
   }
   if (failure !== undefined) return `is no longer registered: ${failure.message}`;
-  return 'is not registered at the moment: no node could be reached in time; it is tried again';
+  return 'is not registered at the moment: no node could be reached in time; retrying';
 }
 
 function parseMeta(text: string): unknown {
@@ -242,23 +240,23 @@ export const services = clientCommand({
   staysConnected: true,
   about: 'lists the services, or the instances of one',
   usage: 'services [SERVICE [--watch]]',
-  details: `Without a SERVICE it prints a line for each service: its name and the number of its instances. With a SERVICE it prints a line for
-each instance, with tabs: its id, its address, and its meta as JSON if it has any. Exits with 1 if there is none. With --watch it
-prints a line when an instance is registered ("up" and the same fields) or removed ("down" and its id), until Ctrl-C.
+  details: `Without a SERVICE, prints each service with its number of instances. With a SERVICE, prints one tab-separated line per
+instance: id, address, and metadata as JSON, if any. Exits with 1 if there are none. With --watch, prints a line whenever an
+instance is registered ("up" and the same fields) or removed ("down" and its id), until Ctrl-C.
 
   raftline services
   raftline services web
   raftline services web --watch`,
   flags: {
-    watch: { type: 'boolean', about: 'continue, with a line for each change' },
-    json: { type: 'boolean', about: 'a JSON object for each' },
+    watch: { type: 'boolean', about: 'keep running, and print each change' },
+    json: { type: 'boolean', about: 'print JSON objects' },
   },
   arity: [0, 1],
   async perform(invocation, context) {
     const [service] = invocation.args;
     const { watch, json } = invocation.flags;
     if (service === undefined) {
-      if (watch) throw new UsageError('services: --watch needs a SERVICE: whose instances?');
+      if (watch) throw new UsageError('services: --watch requires a SERVICE');
       return listServices(invocation, context);
     }
     const serviceList = context.client.services(service);
@@ -273,7 +271,7 @@ prints a line when an instance is registered ("up" and the same fields) or remov
       if (instances.length === 0)
         return reportNoResult(
           invocation,
-          `services ${quoteIfNeeded(service)} at ${context.client.address}: there is none`,
+          `services ${quoteIfNeeded(service)} at ${context.client.address}: no instances are registered`,
         );
       if (json) for (const instance of instances) await print(JSON.stringify(instance));
       else await printTable(['ID', 'ADDRESS', 'META'], instances.map(instanceColumns));

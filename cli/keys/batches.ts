@@ -2,12 +2,12 @@ import type { TxnOp } from '../../client/client.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { jsonBytesOf } from '../../src/wire/text.ts';
 
-/** The most bytes of JSON for the changes of one revision, so that they fit into one line of the protocol. */
+/** Leaves room for the envelope, so that a transaction fits in one protocol line. */
 const MAX_BATCH_BYTES = LIMITS.line - 65_536;
 
 /**
- * Groups items so that the changes of each group fit into one transaction, and so into one revision. `own`: how many
- * operations the caller adds to each transaction.
+ * Groups items so that the writes of each group fit in one transaction. `reservedOps` is the number of operations that
+ * the caller adds to each.
  */
 export async function* batchesOf<Item>(
   items: AsyncIterable<Item> | Iterable<Item>,

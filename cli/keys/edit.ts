@@ -14,12 +14,12 @@ export const edit = clientCommand({
   name: 'edit',
   about: 'opens a key in an editor',
   usage: 'edit KEY',
-  details: `Runs the editor in VISUAL or EDITOR, or vi if neither is set (on Windows, notepad). When the editor ends, the new value is
-written. Nothing is written if the text is unchanged or the editor failed. If another client has changed the key in the
-meantime, nothing is written, and the exit status is 1. The message then names a file with your text.
+  details: `Opens the value in VISUAL or EDITOR (default: vi, or notepad on Windows), and writes it back when the editor exits. Nothing
+is written if the value is unchanged or the editor failed. If another client has modified the key in the meantime, nothing is
+written, the exit status is 1, and the error names a file that contains your edits.
 
-If the key does not exist, it is created. Most editors add a newline at the end of a text. This newline is removed if the old
-value did not end with one, or if the value of a new key is a single line.
+A missing key is created. The final newline that most editors add is removed if the old value did not end with one, or if the
+value of a new key is a single line.
 
   raftline edit /nginx/site.conf`,
   flags: {},
@@ -39,7 +39,7 @@ value did not end with one, or if the value of a new key is a single line.
       await runEditor(file);
       const bytes = await readFile(file);
       keepsTempFile = true;
-      // A byte-order mark that the editor adds is dropped, but one that the value had is a part of it.
+      // Drop a byte-order mark that the editor added, but keep one that was part of the value.
       const bom = original.startsWith('\ufeff') && bytes.toString().startsWith('\ufeff') ? '\ufeff' : '';
       const text = bom + restoreLineEndings(decodeTextFile(bytes, file), original);
       const isSingleLine = original === '' && text.indexOf('\n') === text.length - 1;
@@ -50,7 +50,7 @@ value did not end with one, or if the value of a new key is a single line.
       await printConfirmation(invocation, `${quoteIfNeeded(key)} is ${isUnchanged ? 'unchanged' : 'set'}`);
       return 0;
     } catch (error) {
-      if (error instanceof ClientError) printError(`edit: your text is in ${file}`);
+      if (error instanceof ClientError) printError(`edit: your edits are saved in ${file}`);
       throw error;
     } finally {
       if (!keepsTempFile) rmSync(directory, { recursive: true, force: true });
@@ -58,7 +58,7 @@ value did not end with one, or if the value of a new key is a single line.
   },
 });
 
-/** Resolves when the editor has ended. Throws if it failed, since the text must not be written then. */
+/** Throws if the editor failed, so that nothing is written. */
 async function runEditor(file: string): Promise<void> {
   const isWindows = process.platform === 'win32';
   const editor = process.env.VISUAL || process.env.EDITOR || (isWindows ? 'notepad' : 'vi');
@@ -75,7 +75,7 @@ async function runEditor(file: string): Promise<void> {
     throw new UsageError(`edit: ${editor} failed, and nothing was written; set EDITOR to use another editor`);
 }
 
-/** Many editors on Windows end each line with CR LF. The value keeps the line ends that it had. */
+/** Many Windows editors write CRLF; restore the value's original line endings. */
 export function restoreLineEndings(text: string, original: string, platform = process.platform): string {
   return platform !== 'win32' || original.includes('\r\n') ? text : text.replaceAll('\r\n', '\n');
 }

@@ -29,10 +29,12 @@ import {
 import { strippedQuotesHint } from '../program/windows.ts';
 import { containsName, directoryPrefix } from './prefix.ts';
 
-/** Keys that may be removed by prefix without a question. */
 const MAX_UNCONFIRMED_REMOVALS = 10;
 
-const STALE_FLAG = { type: 'boolean', about: 'what the node has itself, even without a leader' } as const;
+const STALE_FLAG = {
+  type: 'boolean',
+  about: 'read local state, which works without a leader but may be stale',
+} as const;
 
 function readMode(isStale: unknown): string | undefined {
   return isStale ? 'stale' : undefined;
@@ -42,12 +44,13 @@ export const get = clientCommand({
   name: 'get',
   about: 'prints the value of a key',
   usage: 'get KEY [--raw | --bytes] [--default VALUE] [--rev REV | --stale]',
-  details: `Prints the value and a newline; with --raw only the value. If there is no such key, it prints nothing and exits with 1. With --default it prints that VALUE and exits with 0, but still fails if no node answers.
+  details: `Prints the value and a newline. If the key does not exist, prints nothing and exits with 1, or with --default prints that
+VALUE and exits with 0. An unreachable cluster is an error even with --default.
 
-With --rev it prints the value that the key had at that revision, if the nodes still know it (see history). With --stale the node
-answers with what it has itself, even when there is no leader. That may be out of date.
+With --rev, prints the value at that revision, unless it has been compacted (see history). With --stale, the node reads its
+local state, which works without a leader but may be out of date.
 
-A value that is not text is printed as a data URL. With --bytes its bytes are written as they were before set --bytes.
+A binary value is printed as a data URL. --bytes writes the original bytes that were stored with set --bytes.
 
   raftline get /app/db
   raftline get /app/db --json        with its revisions
@@ -56,25 +59,25 @@ A value that is not text is printed as a data URL. With --bytes its bytes are wr
   raftline get /app/keystore --bytes > keystore.p12`,
   flags: {
     raw: { type: 'boolean', about: 'print no newline after the value' },
-    bytes: { type: 'boolean', about: 'write the bytes of a value that is not text' },
-    default: { type: 'string', value: 'VALUE', about: 'the value to print if there is no such key' },
-    rev: { type: 'integer', value: 'REV', about: 'the value at this revision', min: 1 },
+    bytes: { type: 'boolean', about: 'write a binary value as raw bytes' },
+    default: { type: 'string', value: 'VALUE', about: 'the value to print if the key does not exist' },
+    rev: { type: 'integer', value: 'REV', about: 'read at this revision', min: 1 },
     stale: STALE_FLAG,
   },
   arity: [1, 1],
   async perform(invocation, context) {
     const [key = ''] = invocation.args;
-    const { raw, bytes, rev, stale, json, default: alternative } = invocation.flags;
+    const { raw, bytes, rev, stale, json, default: fallback } = invocation.flags;
     const { client, signal } = context;
-    if (stale && rev !== undefined) throw new UsageError('get: give --rev or --stale, not both');
-    if (json && alternative !== undefined)
-      throw new UsageError('get: --json prints the reply as it came: leave out --default');
+    if (stale && rev !== undefined) throw new UsageError('get: --rev and --stale are mutually exclusive');
+    if (json && fallback !== undefined)
+      throw new UsageError('get: --json and --default are mutually exclusive');
     let entry: Entry;
     if (typeof rev === 'number') {
       entry = await client.getAt(key, rev, signal && { signal });
       if (json) await print(JSON.stringify(entry));
     } else entry = await sendRequest<GetReply>('get', { key, read: readMode(stale) }, invocation, context);
-    const value = entry.value ?? alternative;
+    const value = entry.value ?? fallback;
     if (value === undefined) {
       const notFoundMessage =
         rev !== undefined
@@ -90,13 +93,13 @@ A value that is not text is printed as a data URL. With --bytes its bytes are wr
 });
 
 /**
- * The end of the message for a missing key: people forget the first slash, or name a folder. Says nothing if there are
- * no such keys, or the user may not read them.
+ * A hint for a missing key: users often omit the leading slash or name a directory. Empty if there is no similar key
+ * that the user may read.
  */
 async function similarKeysHint(key: string, { flags }: Invocation, client: Client): Promise<string> {
   if (flags.quiet) return '';
   const [curlyQuote] = /^[“”„‘’]|[“”„‘’]$/.exec(key) ?? [];
-  if (curlyQuote !== undefined) return `; ${curlyQuote} is a part of its name here: write plain quotes (")`;
+  if (curlyQuote !== undefined) return `; ${curlyQuote} is treated as part of the key: use plain quotes (")`;
   const otherSpelling = toggleLeadingSlash(key);
   const directory = directoryPrefix(key);
   try {
@@ -108,7 +111,7 @@ async function similarKeysHint(key: string, { flags }: Invocation, client: Clien
   return (await hasKeys(directory, client)) ? `, but there are keys below ${quoteIfNeeded(directory)}` : '';
 }
 
-/** Keys in Consul begin without a slash, and most others with one. */
+/** Consul keys have no leading slash; most others do. */
 function toggleLeadingSlash(name: string): string {
   return name.startsWith('/') ? name.slice(1) : `/${name}`;
 }
@@ -117,14 +120,14 @@ export const set = clientCommand({
   name: 'set',
   about: 'writes a key',
   usage: 'set KEY VALUE [--bytes] [--if-changed | --if-mod N | --if-absent] [--ttl SECONDS]',
-  details: `Writes the key and prints its new revision ("mod"). With - as VALUE, the value is read from standard input. If a condition does
-not hold, nothing is written, and the exit status is 1. An empty pipe does not replace a value, since the command before it may
-have failed. A file that is not text, such as a keystore, needs --bytes, and get --bytes gives it back.
+  details: `Writes the key and prints its new mod revision. If VALUE is -, the value is read from standard input. If a condition fails,
+nothing is written and the exit status is 1. An empty pipe never overwrites a value, because the command feeding it may have
+failed. Binary data, such as a keystore, needs --bytes; read it back with get --bytes.
 
-With --if-changed nothing is written if the key already has this VALUE. So there is no new revision, and watches report nothing.
-This is useful for scripts that write the same value again and again.
+With --if-changed, nothing is written if the key already has this VALUE, so there is no new revision and no watch event. This
+suits scripts that run repeatedly.
 
-With --ttl the key is removed after that time, unless it is set again.
+With --ttl, the key expires after that time unless it is set again.
 
   raftline set /app/db postgres
   raftline set /app/db mysql --if-mod 1
@@ -132,12 +135,16 @@ With --ttl the key is removed after that time, unless it is set again.
   raftline set /app/cert - --if-changed < cert.pem
   raftline set /app/keystore - --bytes < keystore.p12`,
   flags: {
-    'if-changed': { type: 'boolean', about: 'only if it does not have this value yet' },
-    'if-mod': { type: 'integer', value: 'N', about: 'only if its revision is still N (0: it is absent)' },
-    'if-absent': { type: 'boolean', about: 'only if there is no such key yet' },
-    bytes: { type: 'boolean', about: 'standard input may have any bytes' },
-    ttl: { type: 'seconds', about: 'remove it after this time', min: 1 },
-    lease: { type: 'string', value: 'ID', about: 'the lease that the key ends with' },
+    'if-changed': { type: 'boolean', about: 'write only if the value differs' },
+    'if-mod': {
+      type: 'integer',
+      value: 'N',
+      about: 'write only if the mod revision is N (0: the key is absent)',
+    },
+    'if-absent': { type: 'boolean', about: 'write only if the key does not exist' },
+    bytes: { type: 'boolean', about: 'read binary data from standard input' },
+    ttl: { type: 'seconds', about: 'expire the key after this time', min: 1 },
+    lease: { type: 'string', value: 'ID', about: 'attach the key to this lease' },
   },
   arity: [1, 2],
   async perform(invocation, context) {
@@ -145,16 +152,16 @@ With --ttl the key is removed after that time, unless it is set again.
     const { 'if-mod': mod, 'if-absent': absent, 'if-changed': ifChanged, ttl, json } = invocation.flags;
     const lease = parseLeaseFlag(invocation);
     if ([mod !== undefined, absent, ifChanged].filter(Boolean).length > 1)
-      throw new UsageError('set: give one of --if-changed, --if-mod and --if-absent');
+      throw new UsageError('set: --if-changed, --if-mod and --if-absent are mutually exclusive');
     if (ttl !== undefined && lease !== undefined)
-      throw new UsageError('set: give --ttl or --lease, not both');
+      throw new UsageError('set: --ttl and --lease are mutually exclusive');
     const value = await readValueArg(arg, key, invocation.flags.bytes === true, context);
     if (strippedQuotesHint(value) !== '')
       printError(`set: the value is ${quoteIfNeeded(value)}${strippedQuotesHint(value)}`);
     if (ifChanged) {
-      // An additional read costs the nodes less than a change that changes nothing.
+      // An extra read is cheaper than a redundant write.
       const entry = await context.client.get(key);
-      // With another lease, the key would end at another time.
+      // A different lease would change when the key expires.
       if (entry.value === value && entry.lease === lease && ttl === undefined) {
         if (json) await print(JSON.stringify(entry));
         await printConfirmation(invocation, `${quoteIfNeeded(key)} has this value already`);
@@ -177,13 +184,12 @@ With --ttl the key is removed after that time, unless it is set again.
       );
       return 0;
     } catch (error) {
-      await client.revoke(granted.lease).catch(() => {}); // it ends by itself
+      await client.revoke(granted.lease).catch(() => {}); // it expires anyway
       throw error;
     }
   },
 });
 
-/** The value that `set` writes. */
 async function readValueArg(
   arg: string | undefined,
   key: string,
@@ -192,52 +198,53 @@ async function readValueArg(
 ): Promise<string> {
   if (arg === undefined)
     throw new UsageError(
-      'set: the value is missing: set KEY VALUE, or set KEY - to read it from standard input',
+      'set: missing argument VALUE. Usage: set KEY VALUE, or set KEY - to read it from standard input',
     );
   if (arg !== '-' && isBinary)
-    throw new UsageError('set: --bytes is for standard input: set KEY - --bytes < FILE');
+    throw new UsageError('set: --bytes requires standard input: set KEY - --bytes < FILE');
   if (arg !== '-') return arg;
   if (context.isPrompt)
     throw new UsageError(
-      'set: - reads standard input, where these commands come from; give the value itself',
+      'set: cannot read a value from standard input at the prompt; pass it as an argument',
     );
   const bytes = await readStdin('set', LIMITS.value);
-  // The value is the file to the last byte, its byte-order mark too, so that `get --raw` gives the same file back.
+  // Keep every byte, including a byte-order mark, so that `get --raw` returns the same file.
   if (!isBinary && !isUtf8(bytes))
-    throw new UsageError('set: standard input is not UTF-8; if it is not meant to be text, add --bytes');
+    throw new UsageError('set: standard input is not UTF-8; for binary data, add --bytes');
   const value = isBinary ? encodeBinaryValue(bytes) : bytes.toString();
   if (value.length > LIMITS.value)
     throw new UsageError(
-      `set: standard input has ${bytes.length} bytes, and a value that is not text has at most ${MAX_BINARY_VALUE_BYTES}`,
+      `set: standard input has ${bytes.length} bytes, but the limit for a binary value is ${MAX_BINARY_VALUE_BYTES}`,
     );
-  // An empty pipe may come from a command that failed, and must not replace a value. An empty file is meant.
+  // An empty pipe may come from a failed command, and must not overwrite a value. An empty file is deliberate.
   if (bytes.length > 0 || !isPipe(STDIN_FD) || !(await context.client.get(key)).value) return value;
-  throw new UsageError('set: standard input is empty, and nothing was written; if that is meant: set KEY ""');
+  throw new UsageError(
+    'set: standard input is empty, and nothing was written; to store an empty value, use set KEY ""',
+  );
 }
 
-/** The descriptor of standard input. */
 const STDIN_FD = 0;
 
 /** Whether an input is a pipe or a socket. */
 function isPipe(descriptor: number): boolean {
-  // `isFIFO` of Node.js is always false on Windows, although the mode says it.
+  // `isFIFO` of Node.js is always false on Windows, although the mode bits are right.
   const type = fstatSync(descriptor).mode & 0o170000;
   return type === 0o010000 || type === 0o140000;
 }
 
 export const add = clientCommand({
   name: 'add',
-  about: 'adds to the number in a key',
+  about: 'atomically increments the number in a key',
   usage: 'add KEY [BY] [--ttl SECONDS]',
-  details: `Adds BY, which is 1 if not given and may be negative, and prints the new number. A key that does not exist counts as 0. Any
-number of programs can add to one key at the same time, and nothing is lost.
+  details: `Adds BY (default: 1; may be negative) and prints the new number. A missing key counts as 0. Concurrent increments are never
+lost.
 
-With --ttl a new key is removed after that time, and the count begins again. An existing key keeps the time that it has.
+With --ttl, a newly created key expires after that time, which restarts the count. An existing key keeps its expiry.
 
   raftline add /visits
   raftline add /stock -3
-  raftline add /limits/ann --ttl 60     requests of ann in this minute`,
-  flags: { ttl: { type: 'seconds', about: 'remove a new key after this time', min: 1 } },
+  raftline add /limits/ann --ttl 60     counts requests per minute`,
+  flags: { ttl: { type: 'seconds', about: 'expire a new key after this time', min: 1 } },
   arity: [1, 2],
   async perform(invocation, context) {
     const [key = '', arg = '1'] = invocation.args;
@@ -257,18 +264,18 @@ With --ttl a new key is removed after that time, and the count begins again. An 
 
 export const remove = clientCommand({
   name: 'remove',
-  about: 'removes a key, or all that begin with a prefix',
+  about: 'removes a key, or all keys with a prefix',
   usage: 'remove KEY [--prefix [--yes]]',
   details: `Exits with 1 when there was nothing to remove.
 
-With --prefix, at a terminal, it says how many keys there are and asks, if there are more than ${MAX_UNCONFIRMED_REMOVALS}. In a script it
-does not ask, but a prefix without a name in it, as "" or "/", needs --yes: it may come from a variable that is not set.
+With --prefix, asks for confirmation at a terminal if more than ${MAX_UNCONFIRMED_REMOVALS} keys match. Scripts are not asked, but a prefix
+such as "" or "/" requires --yes, because it may come from an unset variable.
 
   raftline remove /app/db
   raftline remove /app/ --prefix     everything that begins with /app/`,
   flags: {
     prefix: { type: 'boolean', about: 'remove every key that begins with KEY' },
-    yes: { type: 'boolean', about: 'do not ask, however many keys there are' },
+    yes: { type: 'boolean', about: 'do not ask for confirmation' },
   },
   arity: [1, 1],
   async perform(invocation, context) {
@@ -300,10 +307,7 @@ does not ask, but a prefix without a name in it, as "" or "/", needs --yes: it m
   },
 });
 
-/**
- * Whether to remove all keys with a prefix. At a terminal the user is asked. A script needs `--yes` if the prefix has
- * no name.
- */
+/** Asks for confirmation at a terminal. A script needs `--yes` if the prefix is empty or only slashes. */
 async function confirmPrefixRemoval(
   prefix: string,
   { client, signal, isPrompt }: CommandContext,
@@ -317,11 +321,11 @@ async function confirmPrefixRemoval(
   const message = `${formatCount(keys, 'key')} ${keys === 1 ? 'begins' : 'begin'} with ${quoteIfNeeded(prefix)}`;
   if (isAtTerminal && !isPrompt)
     return promptYesNo(`${message}. Remove ${keys === 1 ? 'it' : 'them all'}? [y/N] `);
-  const warning = isNamed ? '' : ', which has no name in it: is a variable not set?';
+  const warning = isNamed ? '' : ', which contains no name: is a variable unset?';
   throw new UsageError(`remove: ${message}${warning} Nothing was removed; add --yes to remove them`);
 }
 
-/** Asks the user at the terminal. No answer counts as no. */
+/** Anything but yes, including end of input, counts as no. */
 async function promptYesNo(question: string): Promise<boolean> {
   const { createInterface } = await import('node:readline'); // loaded only here, since it would slow down every command
   const lines = createInterface({ input: process.stdin, output: process.stderr });
@@ -337,10 +341,9 @@ export const list = clientCommand({
   name: 'list',
   about: 'lists keys in order',
   usage: 'list [PREFIX] [--depth N] [--values] [--stale]',
-  details: `Prints one key on each line; with --values also a tab and the value. A key or value that is empty, has control characters such
-as a newline, begins or ends with a space, or begins with a quote, is printed as a JSON string. So text that begins with a quote
-is always JSON, and all other text is unchanged. With --depth, deeper keys are shown as their directory, which ends in /. With
---json there is one line for each page.
+  details: `Prints one key per line, and with --values a tab and the value. A key or value is printed as a JSON string if it is empty,
+contains control characters such as a newline, starts or ends with a space, or starts with a quote; everything else is printed
+verbatim. With --depth, deeper keys are collapsed into their directory, which ends in /. With --json, prints one line per page.
 
   raftline list
   raftline list /app/ --values
@@ -367,22 +370,22 @@ is always JSON, and all other text is unchanged. With --depth, deeper keys are s
       isEmpty &&= (page.entries ?? page.keys ?? []).length === 0;
       after = page.next ?? undefined;
     } while (after !== undefined && !context.signal?.aborted);
-    const alternative = toggleLeadingSlash(prefix);
+    const fallback = toggleLeadingSlash(prefix);
     if (
       isEmpty &&
       containsName(prefix) &&
       !stale &&
       !invocation.flags.quiet &&
-      (await hasKeys(alternative, context.client))
+      (await hasKeys(fallback, context.client))
     )
       printError(
-        `list ${quoteIfNeeded(prefix)}: no key begins with it, but some begin with ${quoteIfNeeded(alternative)}`,
+        `list ${quoteIfNeeded(prefix)}: no key begins with it, but some begin with ${quoteIfNeeded(fallback)}`,
       );
     return 0;
   },
 });
 
-/** Whether a key begins with a prefix. False if the user may not know. */
+/** False also if the user may not read the prefix. */
 async function hasKeys(prefix: string, client: Client): Promise<boolean> {
   try {
     for await (const _ of client.list(prefix, { depth: 1, limit: 1 })) return true;
@@ -407,11 +410,10 @@ async function printPage({ entries, keys = [] }: PageReply): Promise<void> {
 
 export const txn = clientCommand({
   name: 'txn',
-  about: 'does several operations at once, or none',
+  about: 'runs several operations atomically',
   usage: 'txn [JSON]',
-  details: `Takes a transaction as an argument, or reads it from standard input. If all conditions of "if" hold, the operations of "then" are
-carried out in one revision, and otherwise those of "else". Prints the result of each operation on a line, as JSON. Exits with 1
-if a condition did not hold.
+  details: `Takes a transaction as an argument, or reads it from standard input. If all "if" conditions hold, the "then" operations run
+in one revision; otherwise the "else" operations do. Prints each result as a line of JSON. Exits with 1 if a condition failed.
 
   raftline txn <<'END'
   { "if": {"key":"/stock","value":"1"},
@@ -424,7 +426,9 @@ if a condition did not hold.
     const [jsonArg] = invocation.args;
     const arg = jsonArg === '-' ? undefined : jsonArg;
     if (arg === undefined && context.isPrompt) {
-      throw new UsageError(`txn: give the transaction after the verb, in quotes: txn '{"then":[…]}'`);
+      throw new UsageError(
+        `txn: at the prompt, pass the transaction as a quoted argument: txn '{"then":[…]}'`,
+      );
     }
     const fields = parseTxn(arg ?? decodeTextFile(await readStdin('txn', LIMITS.line), 'standard input'));
     const reply = await sendRequest<TxnReply>('txn', fields, invocation, context);
@@ -448,20 +452,19 @@ function parseTxn(text: string): Readonly<Record<string, unknown>> {
   try {
     input = JSON.parse(text);
   } catch {
-    throw new UsageError(`txn: this is not JSON${describeJsonFault(text)}${strippedQuotesHint(text)}`);
+    throw new UsageError(`txn: invalid JSON${describeJsonFault(text)}${strippedQuotesHint(text)}`);
   }
   if (typeof input !== 'object' || input === null || Array.isArray(input)) {
-    throw new UsageError('txn: a transaction is an object with "then", and perhaps "if" and "else"');
+    throw new UsageError('txn: a transaction must be an object with "then", and optionally "if" and "else"');
   }
   const { op = 'txn', ...fields } = input as Record<string, unknown>;
   if (op !== 'txn')
     throw new UsageError(
-      `txn: this is another operation, ${JSON.stringify(op)}: write it as {"then":[{"op":…}]}`,
+      `txn: expected a transaction, not the operation ${JSON.stringify(op)}: wrap it as {"then":[{"op":…}]}`,
     );
   return fields;
 }
 
-/** The whole standard input. `limit`: the most bytes that it may have. */
 async function readStdin(commandName: string, limit: number): Promise<Buffer> {
   const chunks: Buffer[] = [];
   let size = 0;
@@ -471,19 +474,18 @@ async function readStdin(commandName: string, limit: number): Promise<Buffer> {
     if (size > limit) {
       const subject = commandName === 'set' ? 'a value' : 'a request';
       throw new UsageError(
-        `${commandName}: standard input is longer than ${subject} may be (${limit} bytes)`,
+        `${commandName}: standard input exceeds the size limit of ${subject} (${limit} bytes)`,
       );
     }
   }
   return Buffer.concat(chunks);
 }
 
-/** The lease in the flags, if there is one. */
 function parseLeaseFlag({ flags: { lease } }: Invocation): LeaseId | undefined {
   if (lease === undefined) return undefined;
   const id = parseLeaseId(String(lease).replace(/^\+?0*(?=\d)/, ''));
   if (id !== undefined) return id;
   throw new UsageError(
-    `set: --lease must be an integer from 1, not ${JSON.stringify(escapeInvisible(String(lease)))}`,
+    `set: --lease must be an integer of at least 1, not ${JSON.stringify(escapeInvisible(String(lease)))}`,
   );
 }

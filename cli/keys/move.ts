@@ -13,28 +13,27 @@ import {
 import { batchesOf } from './batches.ts';
 import { endsWithName, keyPrefix } from './prefix.ts';
 
-/** The keys that fit into one revision: each is written at its new place, and removed from its old one. */
+/** Each key takes two operations: a set and a remove. */
 const MAX_KEYS_PER_TXN = LIMITS.operations / 2;
-/** How often keys that others change are read again before the command gives up. */
+/** Retries of a batch that conflicts with concurrent writes. */
 const MAX_ATTEMPTS = 100;
 
 export const move = clientCommand({
   name: 'move',
   hasSession: true,
-  about: 'renames a key, or all that begin with a prefix',
+  about: 'renames a key, or all keys with a prefix',
   usage: 'move PREFIX TO [--overwrite]',
-  details: `With /a/ and /b/, the key /a/x becomes /b/x. Without slashes at the end, /a and /b mean the key of that name and all keys below
-it. Up to ${MAX_KEYS_PER_TXN} keys are renamed in one revision, and more of them step by step. Each step writes some keys at their new place and
-removes them from the old one, both or neither. So the command can be interrupted, and run again to do the rest.
+  details: `With /a/ and /b/, the key /a/x becomes /b/x. Without trailing slashes, /a means that key and all keys under it. Up to
+${MAX_KEYS_PER_TXN} keys are renamed in one revision, and more in several atomic batches, so an interrupted move can be resumed by running it again.
 
-Changes that others make meanwhile are kept, and so are leases. But the old key of a lock or a registered service is gone, and its
-holder loses it. If a key exists at the new place, nothing is renamed, and the exit status is 1. With --overwrite it is replaced.
-Other keys there always stay. If a program goes on writing old names, they are kept and reported, and the exit status is 1.
+Concurrent writes and leases are preserved, but renaming the key of a lock or service registration makes its holder lose it. If a
+destination key exists, nothing is renamed and the exit status is 1, unless --overwrite is given. Other keys under the destination
+are never touched. If an application keeps writing the old names, those keys are kept and reported, and the exit status is 1.
 
   raftline move /app/ /shop/
   raftline move /app/db /app/database`,
   flags: {
-    overwrite: { type: 'boolean', about: 'replace keys that exist at the new place' },
+    overwrite: { type: 'boolean', about: 'replace existing destination keys' },
     ...PROGRESS_FLAG,
     json: { type: 'boolean', about: 'print the numbers of keys and revisions as a JSON object' },
   },
@@ -67,7 +66,7 @@ Other keys there always stay. If a program goes on writing old names, they are k
       if (totals.moved > 0)
         printError(`move: stopped after ${formatCount(totals.moved, 'key')}; run it again for the rest`);
       if (error instanceof ClientError && error.code === 'LEASE_NOT_FOUND')
-        printError('move: only a user with --all can rename keys with the lease of another user');
+        printError('move: only a user with --all can rename keys attached to the lease of another user');
       throw error;
     }
     progress.end();
@@ -84,7 +83,7 @@ Other keys there always stay. If a program goes on writing old names, they are k
     const message = `${formatCount(remainingKeys, 'key')} with old names were written meanwhile, and are still there`;
     return reportNoResult(
       invocation,
-      `move: ${message}: have programs use ${quoteIfNeeded(to)}, and run it again`,
+      `move: ${message}: switch your applications to ${quoteIfNeeded(to)}, and run it again`,
     );
   },
 });
@@ -103,7 +102,6 @@ function parseMoveArgs([from = '', to = '']: readonly string[]): {
   return { from, to };
 }
 
-/** The renaming of all keys that begin with `from`. */
 class KeyMover {
   readonly from: string;
   readonly to: string;
@@ -121,7 +119,7 @@ class KeyMover {
     this.#overwrites = overwrites;
   }
 
-  /** The number of keys to rename, and the keys that exist at their new places. */
+  /** Counts the keys to rename, and finds the destination keys that already exist. */
   async scan(): Promise<{ readonly keys: number; readonly taken: readonly string[] }> {
     const names = new Set<string>();
     for await (const { key } of this.#listEntries(this.from, false)) {
@@ -169,7 +167,7 @@ class KeyMover {
     ];
   }
 
-  /** Renames some keys in one revision, as they are then. Undefined if others have removed them all. */
+  /** Renames a batch in one revision, retrying on conflict. Undefined if other clients have removed all its keys. */
   async #moveBatch(batch: readonly (Pick<Entry, 'key'> & Partial<Entry>)[]) {
     let entries = batch;
     for (let attempt = 1; entries.length > 0; attempt += 1) {
@@ -185,7 +183,7 @@ class KeyMover {
         const modByKey = new Map(entries.map(({ key, mod }) => [key, mod]));
         const hasChanged =
           current.length < entries.length || current.some(({ key, mod }) => modByKey.get(key) !== mod);
-        // Others have changed a key, or its lease has ended. Everything else is a reason to stop.
+        // Retry only if a key was modified concurrently or its lease expired.
         if (!hasChanged || !['CONFLICT', 'LEASE_NOT_FOUND'].includes(error.code)) throw error;
         entries = current;
       }

@@ -1,27 +1,24 @@
-/*
- * Prefixes as people type them. `/app` names a folder of keys, as a path does, and `/app/web_` is the beginning of
- * names in one.
- */
+/* Prefixes on the command line: `/app` names a directory of keys, like a path, and `/app/web_` is a plain prefix. */
 
 /**
- * The prefix of the keys that are meant: after a name comes a slash, so that `/app` does not stand for
- * `/application/db`. A prefix that ends with another character, such as `_` or `:`, stays as it is.
+ * Appends a slash after a name, so that `/app` does not match `/application/db`. A prefix that ends with another
+ * character, such as `_` or `:`, is unchanged.
  */
 export function keyPrefix(input: string): string {
   return endsWithName(input) ? `${input}/` : input;
 }
 
-/** Whether a prefix ends with a name, and not with a character that a name could follow. */
+/** Whether a prefix ends with a letter or digit rather than a separator. */
 export function endsWithName(input: string): boolean {
   return /[\p{L}\p{M}\p{N}]$/u.test(input);
 }
 
-/** The prefix for the keys of a folder. It ends with a slash, except the empty prefix, which means all keys. */
+/** Appends a slash, except to the empty prefix, which matches all keys. */
 export function directoryPrefix(input: string): string {
   return input === '' || input.endsWith('/') ? input : `${input}/`;
 }
 
-/** A key below a prefix. Where both have a slash, there is one. */
+/** Joins a prefix and a key without doubling the slash. */
 export function joinKey(prefix: string, key: string): string {
   const normalised = keyPrefix(prefix);
   return normalised + (normalised.endsWith('/') && key.startsWith('/') ? key.slice(1) : key);

@@ -4,11 +4,11 @@ import { type Command, type Flag, type Invocation, UsageError } from './command-
 import { formatLocalTime, MS_PER_UNIT, parseSeconds, parseTime, TIME_RULE } from './times.ts';
 
 /**
- * Parses the arguments of a verb. Throws a UsageError that names the wrong argument.
+ * Parses the arguments of a command. Throws a UsageError that names the offending argument.
  *
- * minimist would guess: it takes `-5` for a flag, the `true` in `set /on --json true` for the value of `--json`, and
- * `007` for 7. Values must stay unchanged. So words and flags are separated here, and minimist gets only flags in the
- * form `--name=value`.
+ * minimist guesses: it takes `-5` for an option, and the `true` in `set /on --json true` for the value of `--json`.
+ * Values must be stored verbatim, so positional arguments are separated here and minimist gets only `--name=value` (see
+ * docs/design/dependencies.md).
  */
 export function parseInvocation(command: Command, args: readonly string[]): Invocation {
   const separatorIndex = args.indexOf('--');
@@ -26,7 +26,7 @@ export function parseInvocation(command: Command, args: readonly string[]): Invo
     const { name, flag, value } = lookUpFlag(command, arg);
     if (flag.type === 'boolean') {
       if (value !== undefined && value !== 'true' && value !== 'false') {
-        throw usageError(command, `--${name} is on or off and takes no value`);
+        throw usageError(command, `option --${name} takes no value`);
       }
       flags.push(`--${name}=${value ?? 'true'}`);
     } else if (value !== undefined) {
@@ -34,7 +34,7 @@ export function parseInvocation(command: Command, args: readonly string[]): Invo
     } else {
       const next = before[index + 1];
       if (next === undefined || next.startsWith('--'))
-        throw usageError(command, `--${name} needs a value (${flagPlaceholder(flag)})`);
+        throw usageError(command, `option --${name} requires a value (${flagPlaceholder(flag)})`);
       flags.push(`--${name}=${next}`);
       index += 1;
     }
@@ -48,15 +48,15 @@ export function parseInvocation(command: Command, args: readonly string[]): Invo
   };
 }
 
-/** PowerShell removes a plain `--` before the scripts that npm installs get it. */
+/** PowerShell strips an unquoted `--` before it reaches a script that npm installed. */
 const CHILD_COMMAND_HINT = `put the command after --${process.platform === 'win32' ? " (in PowerShell, after '--' with its quotes)" : ''}`;
-/** Word processors and chats replace two hyphens by one of these, and quotes by curly ones. */
+/** Word processors and chat applications replace `--` with one of these dashes, and quotes with curly ones. */
 const UNICODE_DASH = /^[‒–—―−]-?(?=[a-z])/;
 const CURLY_QUOTE = /[“”„‟‘’‚]/;
 
-/** How to write a key or a value that looks like a flag. Some verbs take neither. */
+/** Explains how to pass a key or value that looks like an option, if the command takes arguments. */
 function literalArgumentHint({ arity: [, maxArgs] }: Command): string {
-  return maxArgs === 0 ? '' : '; if it is meant as it is, put -- before it';
+  return maxArgs === 0 ? '' : '; to pass it as an argument, put -- before it';
 }
 
 function lookUpFlag(command: Command, arg: string): { name: string; flag: Flag; value: string | undefined } {
@@ -69,9 +69,9 @@ function lookUpFlag(command: Command, arg: string): { name: string; flag: Flag; 
   const advice = command.takesCommand ? `; ${CHILD_COMMAND_HINT}` : literalArgumentHint(command);
   const hint =
     suggestion === undefined
-      ? `its flags are ${flagNames(command)}${advice}`
+      ? `valid options are ${flagNames(command)}${advice}`
       : `did you mean --${suggestion}?`;
-  throw usageError(command, `there is no flag ${escapeInvisible(`--${name}`)}: ${hint}`);
+  throw usageError(command, `unknown option ${escapeInvisible(`--${name}`)}: ${hint}`);
 }
 
 function flagNames(command: Command): string {
@@ -81,7 +81,7 @@ function flagNames(command: Command): string {
 function shortFlagError(command: Command, arg: string): UsageError {
   return usageError(
     command,
-    `${escapeInvisible(arg)} is no flag: flags are spelt out (${flagNames(command)})${literalArgumentHint(command)}`,
+    `unknown option ${escapeInvisible(arg)}: only long options are supported (${flagNames(command)})${literalArgumentHint(command)}`,
   );
 }
 
@@ -95,25 +95,38 @@ const PLACEHOLDERS = {
   time: 'TIME',
 } as const;
 
-/** How help shows the value of a flag. */
 export function flagPlaceholder(flag: Flag): string {
   return flag.value ?? PLACEHOLDERS[flag.type];
 }
 
 function checkArity(command: Command, positionals: readonly string[]): void {
   const [minArgs, maxArgs] = command.arity;
-  if (positionals.length < minArgs) throw usageError(command, `something is missing: it is ${command.usage}`);
+  if (positionals.length < minArgs)
+    throw usageError(
+      command,
+      `missing ${nameMissingArgument(command, positionals.length)}. Usage: ${command.usage}`,
+    );
   if (positionals.length > maxArgs) {
     const firstExtra = escapeInvisible(positionals[maxArgs] ?? '');
     const hint = UNICODE_DASH.test(firstExtra)
       ? `write ${firstExtra.replace(UNICODE_DASH, '--')} with two plain hyphens`
       : positionals.some(arg => CURLY_QUOTE.test(arg))
-        ? 'write plain quotes (") around what has spaces'
+        ? 'use plain quotes (") around arguments that contain spaces'
         : command.takesCommand
           ? CHILD_COMMAND_HINT
-          : 'quote what has spaces';
-    throw usageError(command, `${JSON.stringify(firstExtra)} is too much: it is ${command.usage}; ${hint}`);
+          : 'quote arguments that contain spaces';
+    throw usageError(
+      command,
+      `unexpected argument ${JSON.stringify(firstExtra)}: ${hint}. Usage: ${command.usage}`,
+    );
   }
+}
+
+/** Names the positional argument at `index` after its placeholder in the usage line. */
+function nameMissingArgument({ usage }: Command, index: number): string {
+  const placeholder = usage.split(' ')[index + 1] ?? '';
+  if (/^[a-z]/.test(placeholder)) return 'subcommand';
+  return /^[A-Z]/.test(placeholder) ? `argument ${placeholder}` : 'argument';
 }
 
 function parseFlags(command: Command, flagArgs: string[]): Invocation['flags'] {
@@ -126,7 +139,10 @@ function parseFlags(command: Command, flagArgs: string[]): Invocation['flags'] {
   for (const [name, flag] of Object.entries(command.flags)) {
     const value = parsed[name];
     if (Array.isArray(value))
-      throw usageError(command, `--${name} is given ${value.length} times; give it once`);
+      throw usageError(
+        command,
+        `option --${name} is given ${value.length} times, but can be given only once`,
+      );
     if (flag.type === 'integer' && typeof value === 'string')
       flags[name] = parseIntegerFlag(command, name, flag, value);
     else if ((flag.type === 'duration' || flag.type === 'milliseconds') && typeof value === 'string')
@@ -146,30 +162,30 @@ function parseIntegerFlag(command: Command, name: string, { min = 0 }: Flag, tex
   if (Number.isSafeInteger(number) && number >= min) return number;
   throw usageError(
     command,
-    `--${name} must be an integer from ${min}, not ${JSON.stringify(escapeInvisible(text))}`,
+    `--${name} must be an integer of at least ${min}, not ${JSON.stringify(escapeInvisible(text))}`,
   );
 }
 
 function parseSecondsFlag(command: Command, name: string, { min = 0 }: Flag, text: string): number {
   const parsed = parseSeconds(text);
   if (parsed !== undefined && parsed >= min) return parsed;
-  const rule = `a whole number of seconds from ${min}, or a time such as 90s, 5m or 12h`;
+  const rule = `a whole number of seconds (at least ${min}), or a duration such as 90s, 5m or 12h`;
   throw usageError(command, `--${name} must be ${rule}, not ${JSON.stringify(escapeInvisible(text))}`);
 }
 
-/** A length of time such as `30m`, in milliseconds. */
+/** Parses a duration such as `30m` into milliseconds. */
 function parseDurationFlag(command: Command, name: string, { type, min = 1 }: Flag, text: string): number {
-  const isPlain = type === 'milliseconds';
-  const [, amount, unit = isPlain ? 'ms' : 's'] = /^\+?(\d+)(ms|[smhd])?$/.exec(text) ?? [];
+  const defaultsToMs = type === 'milliseconds';
+  const [, amount, unit = defaultsToMs ? 'ms' : 's'] = /^\+?(\d+)(ms|[smhd])?$/.exec(text) ?? [];
   const milliseconds = Number(amount) * (MS_PER_UNIT[unit] ?? 1);
   if (milliseconds >= min && Number.isSafeInteger(milliseconds)) return milliseconds;
-  const rule = isPlain
-    ? `milliseconds from ${min}, or a time such as 30s or 5m`
-    : 'a time such as 90s, 30m, 12h or 7d';
+  const rule = defaultsToMs
+    ? `a number of milliseconds (at least ${min}), or a duration such as 30s or 5m`
+    : 'a duration such as 90s, 30m, 12h or 7d';
   throw usageError(command, `--${name} must be ${rule}, not ${JSON.stringify(escapeInvisible(text))}`);
 }
 
-/** A point in time such as `yesterday`, in milliseconds since 1970. */
+/** Parses a point in time such as `yesterday` into a Unix timestamp in milliseconds. */
 function parseTimeFlag(command: Command, name: string, text: string): number {
   const parsed = parseTime(text);
   if (parsed === undefined)
@@ -182,10 +198,10 @@ function parseTimeFlag(command: Command, name: string, text: string): number {
 }
 
 function usageError(command: Command, message: string): UsageError {
-  return new UsageError(`${command.name}: ${message} (raftline ${command.name} --help says more)`);
+  return new UsageError(`${command.name}: ${message} (see raftline ${command.name} --help)`);
 }
 
-/** Verbs that the prompt does not have, since they work with files, or do not end. */
+/** Commands that are unavailable at the prompt, because they work with files or run indefinitely. */
 export const SHELL_ONLY_COMMANDS: readonly string[] = [
   'serve',
   'lab',
@@ -206,23 +222,22 @@ export const SHELL_ONLY_COMMANDS: readonly string[] = [
   'completion',
 ];
 
-/** The error for an unknown verb. It says where the verb can be used, or which verb may have been meant. */
 export function unknownCommandMessage(name: string, commandNames: readonly string[]): string {
   if (SHELL_ONLY_COMMANDS.includes(name))
-    return `${name} is for a shell, not for this prompt: raftline ${name} --help`;
+    return `${name} is not available at the prompt; run it from a shell: raftline ${name} --help`;
   const suggestion = closestMatch(name, commandNames);
   const hint =
-    suggestion === undefined ? `the verbs are ${commandNames.join(', ')}` : `did you mean ${suggestion}?`;
-  return `there is no verb ${JSON.stringify(escapeInvisible(name))}: ${hint}`;
+    suggestion === undefined ? `the commands are ${commandNames.join(', ')}` : `did you mean ${suggestion}?`;
+  return `unknown command ${JSON.stringify(escapeInvisible(name))}: ${hint}`;
 }
 
-/** The error for an unknown flag without a verb. */
+/** The error for an unknown option when no command is given. */
 export function unknownFlagMessage(flag: string): string {
   const globalFlags = ['--version', '--help', '--address', '--timeout'];
   const suggestion = closestMatch(flag, globalFlags);
   const hint =
     suggestion === undefined
-      ? `without a verb there are ${globalFlags.join(', ')}`
+      ? `the global options are ${globalFlags.join(', ')}`
       : `did you mean ${suggestion}?`;
-  return `${escapeInvisible(flag)} is no flag of the program: ${hint}`;
+  return `unknown option ${escapeInvisible(flag)}: ${hint}`;
 }

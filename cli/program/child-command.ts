@@ -10,63 +10,60 @@ import { printError, quoteIfNeeded } from './output.ts';
 import { killProcessTree, toSpawnSpec } from './windows.ts';
 
 const IS_WINDOWS = process.platform === 'win32';
-const NOT_EXECUTABLE_HINT = 'it is no program; put the program that runs it first, as in node app.js';
-/** Why a command cannot be run, and what to do, by the error code of the system. */
+const NOT_EXECUTABLE_HINT = 'not an executable; put its interpreter first, as in node app.js';
 const SPAWN_ERROR_HINTS: Readonly<Record<string, string>> = {
-  ENOENT: `there is no such command; check its name, and PATH${IS_WINDOWS ? ' (echo, dir and the like need cmd /c before them)' : ''}`,
-  EACCES: 'it is not executable by this user; check its mode',
-  E2BIG: 'its words and variables are larger than this system allows; give it less',
+  ENOENT: `command not found; check its name and PATH${IS_WINDOWS ? ' (echo, dir and the like need cmd /c before them)' : ''}`,
+  EACCES: 'permission denied; check that it is executable',
+  E2BIG: 'argument list or environment too long',
   EFTYPE: NOT_EXECUTABLE_HINT,
   UNKNOWN: NOT_EXECUTABLE_HINT, // the same on Windows before Node 22
 };
-/** The exit statuses of shells for a command that does not exist, and for one that cannot be run. */
+/** The exit statuses that shells use for these failures. */
 export const EXIT_NOT_FOUND = 127;
 const EXIT_NOT_EXECUTABLE = 126;
 
-/** The default time in milliseconds that a command has to end when this process is killed. */
+/** The grace period of the child if this process is killed. */
 const DEFAULT_STOP_TIMEOUT_MS = 10_000;
-/** Milliseconds between two checks whether processes of a command are left. */
 const EXIT_POLL_INTERVAL_MS = 50;
-/** Milliseconds to wait after all its processes were killed. A process that still does not end is left alone. */
+/** How long to wait after SIGKILL before giving up on a process. */
 const KILL_WAIT_MS = 1_000;
-/** A second SIGTERM within this many milliseconds is ignored: npm and a supervisor may both send one. */
+/** A second SIGTERM within this window is ignored: npm and a supervisor may both send one. */
 const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
 /** Signals that a terminal sends to all its foreground processes. */
 const TERMINAL_SIGNALS: ReadonlySet<NodeJS.Signals> = new Set<NodeJS.Signals>(['SIGINT', 'SIGQUIT']);
 const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGBREAK'] as const;
-/** The environment variable by which the processes of a command are found. Nested commands add their own mark to it. */
+/** Marks the child and its descendants. Nested commands append their own marker. */
 const MARKER_VARIABLE = 'RAFTLINE_COMMAND';
 
 export interface ChildCommandOptions {
-  /** The verb that runs the command. Messages about the command begin with it. */
+  /** The prefix of error messages. */
   readonly commandName: string;
   /** Environment variables in addition to those of this process. */
   readonly env?: Readonly<Record<string, string>>;
-  /** The text for its standard input. Default: it shares the standard input of this process. */
+  /** Written to the child's stdin. Default: the child inherits stdin. */
   readonly input?: string;
-  /** Milliseconds that it has to end when this process is killed. Default: 10,000. */
+  /** The child's grace period in milliseconds if this process is killed. Default: 10,000. */
   readonly stopTimeout?: number;
   /** False: signals to this process are forwarded only after `forwardSignals` was called. */
   readonly forwardsSignals?: boolean;
-  /** True: the only word is a line for the shell of the system, which is cmd on Windows. */
+  /** True: the only argument is a command line for the system shell (cmd on Windows). */
   readonly isShellLine?: boolean;
 }
 
-/** The exit status of shells for a command that was ended by a signal. */
+/** The exit status that shells report for a process that was terminated by a signal. */
 export function exitCodeForSignal(name: NodeJS.Signals): number {
   return 128 + constants.signals[name];
 }
 
 /**
- * The COMMAND of a verb, with all processes that it starts. Signals to this process are forwarded to it until it has
- * ended.
+ * The COMMAND that `lock`, `env` and others run, with all its descendants. Signals are forwarded until it exits.
  *
- * Without a terminal, the command gets its own process group. At a terminal it stays in the group of this process:
- * otherwise Ctrl-C, Ctrl-Z and password prompts would not work. Then its processes are found by a mark in their
- * environment. That is possible only on Linux; on other systems only the command itself is found.
+ * Without a terminal, the child gets its own process group. At a terminal it stays in our group, because Ctrl-C, Ctrl-Z
+ * and password prompts would not work otherwise. Its descendants are then found by a marker in their environment, which
+ * works only on Linux; elsewhere only the child itself is found.
  *
- * On Windows, a console tells all its programs of Ctrl-C, so nothing is forwarded. There the command is ended at once, with
- * all that it has started.
+ * On Windows, the console delivers Ctrl-C to all its processes, so nothing is forwarded, and terminating kills the
+ * process tree at once.
  */
 export class ChildCommand {
   /** Its exit status, as in a shell. If the command cannot be run, this is 126 or 127, and a message was printed. */
@@ -95,12 +92,12 @@ export class ChildCommand {
     const reportSpawnError = (error: NodeJS.ErrnoException) => {
       const { code = '', message } = error;
       printError(
-        `${commandName}: ${quoteIfNeeded(command)} cannot be run: ${SPAWN_ERROR_HINTS[code] ?? message}`,
+        `${commandName}: cannot run ${quoteIfNeeded(command)}: ${SPAWN_ERROR_HINTS[code] ?? message}`,
       );
       return code === 'ENOENT' ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE;
     };
-    // Both come first: the command is guarded from its beginning, and may signal this process at once.
-    // On Windows, the system ends the command with this process, but not what the command has started (see uv_spawn).
+    // Set up both before spawning, so that the child is supervised from the start and may signal us at once. Windows
+    // kills the child along with this process, but not its descendants (see uv_spawn).
     this.#watchdog = IS_WINDOWS ? undefined : spawnWatchdog(stopTimeout);
     if (forwardsSignals) this.forwardSignals();
     try {
@@ -124,7 +121,7 @@ export class ChildCommand {
     }
     const { pid, stdin } = this.#child;
     if (pid !== undefined) this.#watchdog?.stdin?.write(`${this.#isAtTerminal ? pid : -pid}\n`);
-    // The command may end without reading its input.
+    // The command may exit without reading its input.
     stdin?.on('error', () => {});
     stdin?.end(input);
     this.status = once(this.#child, 'exit').then(
@@ -134,7 +131,6 @@ export class ChildCommand {
     );
   }
 
-  /** Whether the terminal at which it was started was closed. */
   get hasLostTerminal(): boolean {
     return this.#isAtTerminal && ![0, 1, 2].some(fd => isatty(fd));
   }
@@ -158,7 +154,7 @@ export class ChildCommand {
     return status;
   }
 
-  /** Asks all its processes to end, and kills them after `stopTimeout` milliseconds. Resolves when none is left. */
+  /** Sends SIGTERM to the process tree, and SIGKILL after `stopTimeout` milliseconds. Resolves when all have exited. */
   terminate(stopTimeout: number): Promise<void> {
     this.#killAt = Math.min(this.#killAt, performance.now() + stopTimeout);
     this.#terminating ??= this.#terminate();
@@ -205,14 +201,14 @@ export class ChildCommand {
 let hasWarned = false;
 
 /**
- * Says once what to do about processes that have lost their parent. Their new parent is the first process of the
- * container, which has to wait for them when they end. Node.js waits only for the processes that it has started.
+ * Warns once about orphans. They are reparented to PID 1, which must reap them, but Node.js reaps only the processes
+ * that it spawned.
  */
 export function warnOfOrphans(commandName: string): void {
   if (hasWarned || process.pid !== 1) return;
   hasWarned = true;
-  const message = `${commandName}: processes that a command leaves behind stay as zombies when they end`;
-  const reason = 'since this program is the first process of its container';
+  const message = `${commandName}: orphaned processes will remain as zombies when they exit`;
+  const reason = 'because raftline is PID 1';
   printError(`${message}, ${reason}: start the container with an init process (docker run --init)`);
 }
 
@@ -226,8 +222,8 @@ function tryKill(target: number, signal: NodeJS.Signals | 0): boolean {
 }
 
 /**
- * Starts a shell that ends the command if this process is killed, for example by `kill -9`. The first line of its
- * standard input names the process or the group to end. When that input ends, this process is gone.
+ * Starts a shell that terminates the child if this process is killed, for example by `kill -9`. The first line of its
+ * stdin names the process or group; end of input means that this process has died.
  */
 function spawnWatchdog(stopTimeout: number): ChildProcess {
   const script = `read -r it || exit; read -r _; kill -TERM "$it"; left=$1

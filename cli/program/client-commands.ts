@@ -1,9 +1,9 @@
 import type { ClientCommand } from './command-context.ts';
 
 /**
- * The verbs that ask a node, in the order in which help shows them. Each is loaded when it is needed, so that a command
- * starts quickly. To add one, write it with `clientVerb` in the folder of its group, as `get` in keys/keys.ts, and name it here.
- * Verbs of the program itself, such as `serve`, are listed in bin/commands.ts.
+ * The commands that send requests to a node. Each is loaded on demand, to keep start-up fast. To add one, define it
+ * with `clientCommand` (like `get` in keys/keys.ts) and list it here. Standalone commands such as `serve` are listed in
+ * bin/commands.ts.
  */
 export const CLIENT_COMMANDS: Readonly<Record<string, () => Promise<ClientCommand>>> = {
   get: async () => (await import('../keys/keys.ts')).get,
@@ -41,7 +41,7 @@ export const CLIENT_COMMANDS: Readonly<Record<string, () => Promise<ClientComman
   hello: async () => (await import('../cluster/cluster-commands.ts')).hello,
 };
 
-/** Loads all client verbs, for help and the prompt. */
+/** Loads all client commands, for help and the prompt. */
 export function loadClientCommands(): Promise<readonly ClientCommand[]> {
   return Promise.all(Object.values(CLIENT_COMMANDS).map(load => load()));
 }

@@ -7,28 +7,26 @@ import { defaultAddresses } from './lab-addresses.ts';
 import { endWithNpm } from './npm.ts';
 import { exitOnOutputError, print, printError } from './output.ts';
 
-/** Seconds for which the cluster remembers the session of a verb after the verb has ended. */
 const SESSION_TTL_SECONDS = 60;
 
-/** The client of a verb, and how the verb was started. */
 export interface CommandContext {
   readonly client: Client;
-  /** Aborted when the user no longer wants the answer. */
+  /** Aborted when the user cancels the command. */
   readonly signal: AbortSignal | undefined;
-  /** True at the prompt, where standard input has the next commands. */
+  /** True at the prompt, where stdin carries the following commands. */
   readonly isPrompt: boolean;
 }
 
-/** A verb that asks a node. At the prompt, all verbs share one client. */
+/** A command that sends requests to a node. At the prompt, all commands share one client. */
 export interface ClientCommand extends Command {
   /**
-   * Set if the verb uses a session, so that changes are retried safely after a lost reply. A verb that makes only one
-   * change has no session, since opening one costs as much as the change. The user can check the result themselves.
+   * Set if the command opens a session, so that writes are retried safely after a lost reply. Commands with a single
+   * write do not, because opening a session costs as much as the write itself.
    */
   readonly hasSession?: true;
   /**
-   * Set if the verb may run for long. It then begins with any of the addresses, so that many such programs spread over
-   * the nodes. The other verbs ask the first node first, as a person expects.
+   * Set for long-running commands. They connect to a random address, to spread over the nodes. Other commands try the
+   * addresses in order.
    */
   readonly staysConnected?: true;
   perform(invocation: Invocation, context: CommandContext): Promise<number>;
@@ -37,7 +35,7 @@ export interface ClientCommand extends Command {
 export function clientCommand(command: Omit<ClientCommand, 'run'>): ClientCommand {
   return {
     ...command,
-    // The verb's own flags come first in help, and take precedence over common flags of the same name.
+    // The command's own flags come first in help, and take precedence over common flags of the same name.
     flags: { ...command.flags, ...CLIENT_FLAGS, ...command.flags },
     async run(invocation) {
       exitOnOutputError();
@@ -59,15 +57,11 @@ export async function closeClient(client: Client, commandName: string): Promise<
     printError(`${commandName} at ${client.address}: ${client.unreleased.message}`);
 }
 
-/** The nodes in a command line, or the default ones. */
 export function targetsOf(invocation: Invocation): Targets {
   return withAddresses(invocation, parseTargets);
 }
 
-/**
- * The client for a command line. It fails fast instead of waiting for nodes to come back, since a user waits for the
- * result.
- */
+/** Creates a client that fails fast instead of waiting for nodes to come back, because a user is waiting. */
 export function clientFor(invocation: Invocation, command: Partial<ClientCommand> = {}): Client {
   const { timeout } = invocation.flags;
   const timeoutOption = typeof timeout === 'number' ? { timeout } : {};
@@ -77,7 +71,7 @@ export function clientFor(invocation: Invocation, command: Partial<ClientCommand
   return withAddresses(invocation, addresses => connect(addresses, options));
 }
 
-/** Calls `make` with the addresses. An error names the source of the addresses, or the file that cannot be used. */
+/** Calls `use` with the addresses. An error names where they came from, or the file that cannot be used. */
 function withAddresses<T>({ flags: { address } }: Invocation, use: (addresses: string) => T): T {
   const envAddress = process.env.RAFTLINE_ADDRESS || undefined;
   try {
@@ -128,10 +122,7 @@ export function reportNoResult({ flags }: Invocation, message: string): number {
 
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
-/**
- * Runs work without an end until Ctrl-C, SIGTERM, or the end of the terminal. `stopped` is then aborted, with the name
- * of the signal as its reason.
- */
+/** Runs `work` until Ctrl-C, SIGTERM or SIGHUP. `stopSignal` is then aborted, with the signal's name as its reason. */
 export async function runUntilStopped<T>(
   { signal, isPrompt }: CommandContext,
   work: (stopSignal: AbortSignal) => Promise<T>,
@@ -149,7 +140,6 @@ export async function runUntilStopped<T>(
   }
 }
 
-/** Resolves when the signal is aborted. */
 export function whenAborted(signal: AbortSignal): Promise<void> {
   return new Promise(resolve => {
     if (signal.aborted) resolve();
@@ -157,12 +147,12 @@ export function whenAborted(signal: AbortSignal): Promise<void> {
   });
 }
 
-/** The second words of a verb, such as `set` in `user set`. */
+/** Handlers by subcommand name, such as `set` in `user set`. */
 type Subcommands = Readonly<
   Record<string, (invocation: Invocation, context: CommandContext) => Promise<number>>
 >;
 
-/** A verb whose first word says what to do. */
+/** A command that dispatches on its first argument. */
 export function commandGroup(
   command: Omit<ClientCommand, 'run' | 'perform'>,
   subcommands: Subcommands,
@@ -174,9 +164,9 @@ export function commandGroup(
       const perform = Object.hasOwn(subcommands, subcommand) ? subcommands[subcommand] : undefined;
       if (perform !== undefined) return perform(invocation, context);
       const suggestion = closestMatch(subcommand, Object.keys(subcommands));
-      const hint = suggestion === undefined ? `it is ${command.usage}` : `did you mean ${suggestion}?`;
+      const hint = suggestion === undefined ? `usage: ${command.usage}` : `did you mean ${suggestion}?`;
       throw new UsageError(
-        `${command.name}: ${JSON.stringify(escapeInvisible(subcommand))} is not known: ${hint}`,
+        `${command.name}: unknown subcommand ${JSON.stringify(escapeInvisible(subcommand))}: ${hint}`,
       );
     },
   });

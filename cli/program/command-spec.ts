@@ -1,12 +1,12 @@
 import { OP_ALIASES } from '../../src/wire/ops.ts';
 
-/** A flag of a verb. Every flag may be given as `--name value` or `--name=value`; a boolean one as `--name`. */
+/** An option of a command, given as `--name value` or `--name=value`; a boolean one as `--name`. */
 export interface Flag {
   /**
-   * A `duration` is written as `500ms`, `5s`, `30m`, `12h` or `7d`, or as seconds, and comes in milliseconds. `milliseconds` are
-   * the same, but a number without a unit counts milliseconds. A `time` is a point in time in the past, as people type it (see
-   * `times.ts`), and comes in milliseconds since 1970. `seconds` is a length of time, too: `30`, `30s` or `5m`. It comes in
-   * seconds.
+   * - `duration`: `500ms`, `5s`, `30m`, `12h`, `7d`, or a number of seconds. Parsed into milliseconds.
+   * - `milliseconds`: the same, but a bare number means milliseconds.
+   * - `seconds`: `30`, `30s` or `5m`. Parsed into seconds.
+   * - `time`: a point in the past (see times.ts). Parsed into a Unix timestamp in milliseconds.
    */
   readonly type: 'boolean' | 'string' | 'integer' | 'duration' | 'milliseconds' | 'seconds' | 'time';
   /** How the value is shown in help, such as `MS` or `A[,B…]`. */
@@ -16,86 +16,85 @@ export interface Flag {
   readonly min?: number;
 }
 
-/** The parsed arguments of a verb: the words in their order, and the flags. */
+/** A parsed command line. */
 export interface Invocation {
   readonly args: readonly string[];
   readonly flags: Readonly<Record<string, string | number | boolean | undefined>>;
-  /** The command after `--`, for a verb that takes one. For other verbs, everything after `--` belongs to `words`. */
+  /** The arguments after `--`, if the command runs a child process. Otherwise they are part of `args`. */
   readonly childArgv: readonly string[];
 }
 
-/** One verb of the program. */
 export interface Command {
   readonly name: string;
-  /** One line for the list of verbs. */
+  /** One line for the list of commands. */
   readonly about: string;
   /** The arguments, such as `get KEY`. */
   readonly usage: string;
   /** Paragraphs and examples for its own `--help`. */
   readonly details?: string;
   readonly flags: Readonly<Record<string, Flag>>;
-  /** Fewest and most words after the verb. */
-  readonly arity: readonly [least: number, most: number];
-  /** Set if flags may also come from variables and a file. Then `--flag=false` takes precedence over them. */
+  /** The number of positional arguments. */
+  readonly arity: readonly [min: number, max: number];
+  /** Set if options can also come from the environment or a config file, which `--flag=false` then overrides. */
   readonly hasSettings?: true;
-  /** Whether a command can follow `--`. It is then in `rest`. */
+  /** Whether a child command can follow `--` (see `childArgv`). */
   readonly takesCommand?: boolean;
-  /** False if a command line is only about files, so that it needs no login. Default: every one asks a node. */
+  /** False if the invocation touches only files and so needs no login. Default: true. */
   contactsNode?(invocation: Invocation): boolean;
-  /**
-   * Runs the verb, and resolves with the exit status: 0 done, 1 no, 2 wrong usage or bad request, 3 no answer, 4
-   * denied.
-   */
+  /** Resolves with the exit status (see `EXIT_STATUS_HELP`). */
   run(invocation: Invocation): Promise<number>;
 }
 
-/** Other names for some verbs, which people know from other programs. */
+/** Command names that users know from other tools. */
 export const ALIASES: ReadonlyMap<string, string> = new Map<string, string>([...OP_ALIASES, ['mv', 'move']]);
 
-/** The verb that a word stands for. */
 export function resolveAlias(name: string): string {
   return ALIASES.get(name) ?? name;
 }
 
 export const DEFAULT_ADDRESS = '127.0.0.1:7001';
 
-/** The flags of every client verb for the connection: the nodes, the user, TLS and the timeout. */
 export const CONNECTION_FLAGS: Readonly<Record<string, Flag>> = {
   address: {
     type: 'string',
     value: 'A[,B…]',
-    about: `nodes to ask, tried in turn (RAFTLINE_ADDRESS, or ${DEFAULT_ADDRESS})`,
+    about: `node addresses, tried in order (default: RAFTLINE_ADDRESS, or ${DEFAULT_ADDRESS})`,
   },
   user: {
     type: 'string',
     value: 'NAME',
-    about: 'log in as this user (RAFTLINE_USER); the password is asked for, or in RAFTLINE_PASSWORD(_FILE)',
+    about:
+      'log in as this user (RAFTLINE_USER); prompts for the password unless RAFTLINE_PASSWORD(_FILE) is set',
   },
   'tls-ca': {
     type: 'string',
     value: 'FILE',
-    about: 'speak TLS, and trust nodes with a certificate of this authority (RAFTLINE_TLS_CA)',
+    about: 'use TLS, and verify nodes with this CA certificate (RAFTLINE_TLS_CA)',
   },
-  'tls-cert': { type: 'string', value: 'FILE', about: 'certificate of the user (RAFTLINE_TLS_CERT)' },
-  'tls-key': { type: 'string', value: 'FILE', about: 'its key (RAFTLINE_TLS_KEY)' },
+  'tls-cert': { type: 'string', value: 'FILE', about: 'client certificate for mTLS (RAFTLINE_TLS_CERT)' },
+  'tls-key': {
+    type: 'string',
+    value: 'FILE',
+    about: 'private key of the client certificate (RAFTLINE_TLS_KEY)',
+  },
   timeout: {
     type: 'milliseconds',
-    about: 'milliseconds to wait for an answer (5000), or a time such as 30s',
+    about: 'request timeout in milliseconds, or a duration such as 30s (default: 5000)',
   },
 };
 
 export const QUIET_FLAG: Flag = {
   type: 'boolean',
-  about: 'print only what was asked for, and errors; the exit status tells the rest',
+  about: 'print only results and errors, no confirmations',
 };
 
 export const CLIENT_FLAGS: Readonly<Record<string, Flag>> = {
   ...CONNECTION_FLAGS,
-  json: { type: 'boolean', about: 'print the reply line as it came' },
+  json: { type: 'boolean', about: 'print the raw JSON reply' },
   quiet: QUIET_FLAG,
 };
 
-/** The error for a wrong command line. The message says what is wrong, and how to correct it. The exit status is 2. */
+/** An invalid command line. The exit status is 2. */
 export class UsageError extends Error {
   constructor(message: string) {
     super(message);

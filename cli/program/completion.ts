@@ -2,14 +2,12 @@ import { flagPlaceholder } from './arguments.ts';
 import { ALIASES, type Command, type Flag, UsageError } from './command-spec.ts';
 import { print } from './output.ts';
 
-/** What can be completed after a verb. */
 interface CompletionSpec {
   readonly name: string;
   readonly about: string;
   readonly flags: readonly (readonly [name: string, Flag])[];
-  /** The possible first words, if there are only a few. */
   readonly subcommands: readonly string[];
-  /** Whether its first word is a key or a prefix. */
+  /** Whether its first argument is a key or a prefix. */
   readonly takesKey: boolean;
 }
 
@@ -37,10 +35,7 @@ function choicesOf({ value = '' }: Flag): string[] {
 
 const takesValue = ({ type }: Flag) => type !== 'boolean';
 
-/**
- * Lists the next level of keys with a prefix. Standard input is no terminal, so that the program cannot ask for a
- * password.
- */
+/** Lists the next level of keys under a prefix. Stdin is redirected so that it cannot prompt for a password. */
 const LIST_KEYS_COMMAND = 'raftline list "$1" --depth 1 --timeout 500 </dev/null 2>/dev/null';
 
 function bashScript(commands: readonly CompletionSpec[]): string {
@@ -84,7 +79,7 @@ ${cases.join('\n')}
 complete -F _raftline raftline`;
 }
 
-/** Text in single quotes for zsh and fish. */
+/** Quotes a string for zsh and fish. */
 function singleQuote(text: string): string {
   return `'${text.replaceAll('\\', '\\\\').replaceAll("'", "'\\''")}'`;
 }
@@ -153,7 +148,7 @@ function powershellScript(commands: readonly CompletionSpec[]): string {
   const table = (rows: readonly (readonly [string, string])[]) =>
     `[ordered]@{ ${rows.map(([name, value]) => `${text(name)} = ${value}`).join('; ')} }`;
   const lines = commands.map(({ name, about, flags, subcommands, takesKey }) => {
-    // Of a flag with a value: its choices, which may be none.
+    // The choices of each option that takes a value; there may be none.
     const valueFlags = flags.filter(([, flag]) => takesValue(flag));
     const choices = valueFlags.map(
       ([flag, spec]) => [`--${flag}`, `@(${choicesOf(spec).map(text)})`] as const,
@@ -201,13 +196,13 @@ const SHELLS: Readonly<Record<string, (commands: readonly CompletionSpec[]) => s
   powershell: powershellScript,
 };
 
-/** The verb `raftline completion`. The scripts are made from all verbs, including this one. */
+/** `raftline completion`. The scripts are generated from all commands, including this one. */
 export function completionCommand(load: () => Promise<readonly Command[]>): Command {
   return {
     name: 'completion',
-    about: 'prints what a shell needs to complete verbs, flags and keys',
+    about: 'prints a shell completion script for commands, options and keys',
     usage: `completion ${Object.keys(SHELLS).join('|')}`,
-    details: `Put the line for your shell into its start file:
+    details: `Add the line for your shell to its startup file:
 
   source <(raftline completion bash)            ~/.bashrc
   source <(raftline completion zsh)             ~/.zshrc, after compinit
@@ -218,7 +213,7 @@ export function completionCommand(load: () => Promise<readonly Command[]>): Comm
     async run({ args: [shell = ''] }) {
       const script = Object.hasOwn(SHELLS, shell) ? SHELLS[shell] : undefined;
       if (script === undefined)
-        throw new UsageError(`completion: the shell is one of ${Object.keys(SHELLS).join(', ')}`);
+        throw new UsageError(`completion: the shell must be one of ${Object.keys(SHELLS).join(', ')}`);
       await print(script(completionsOf(await load())));
       return 0;
     },

@@ -3,7 +3,7 @@ import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { DEFAULT_ADDRESS } from './command-spec.ts';
 
-/** The path of a file that the program keeps for its user between runs. */
+/** The path of a per-user state file. */
 export function statePath(name: string): string {
   const { XDG_STATE_HOME, LOCALAPPDATA } = process.env;
   const defaultStateHome =
@@ -12,9 +12,8 @@ export function statePath(name: string): string {
 }
 
 /**
- * Saves the addresses of a lab on the default ports. So a command without an address finds the other nodes when the
- * first is down. Returns a function that removes the file. If the file cannot be written, commands try only the first
- * node.
+ * Saves the addresses of a lab that uses the default ports, so that commands without `--address` can fail over when the
+ * first node is down. Best effort. Returns a function that removes the file.
  */
 export function saveLabAddresses(addresses: readonly string[]): () => void {
   const path = statePath('lab.json');

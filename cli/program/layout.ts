@@ -1,4 +1,3 @@
-/** The width of a line of help, and the widest left column that has its right column on the same line. */
 const LINE_WIDTH = 80;
 const MAX_LEFT_COLUMN_WIDTH = 26;
 
@@ -13,7 +12,7 @@ export function wrapParagraphs(text: string): string {
   return wrapped.join('\n\n');
 }
 
-/** Text after a head. The further lines are indented by the length of the head. */
+/** Wraps `text` after `head`, and aligns continuation lines with it. */
 export function hangingIndent(head: string, text: string): string {
   return `${head}${wrap(text, LINE_WIDTH - head.length).join(`\n${' '.repeat(head.length)}`)}`;
 }
@@ -31,7 +30,7 @@ function wrap(text: string, width: number): string[] {
   return [...lines, line];
 }
 
-/** Two columns. A text that is too long for the left column gets its own line. */
+/** Formats two columns. An overlong left cell gets a line of its own. */
 export function formatColumns(rows: readonly (readonly [string, string])[]): string {
   const fitting = rows.map(([left]) => left.length).filter(length => length <= MAX_LEFT_COLUMN_WIDTH);
   const width = Math.max(0, ...fitting);

@@ -4,10 +4,13 @@ import { ALIASES, CLIENT_FLAGS, type Command, type Flag } from './command-spec.t
 import { EXIT_STATUS_HELP } from './help.ts';
 
 const ENV_VARIABLES: readonly (readonly [names: string, about: string])[] = [
-  ['RAFTLINE_ADDRESS', 'Nodes to ask, with commas between them.'],
-  ['RAFTLINE_USER, RAFTLINE_PASSWORD, RAFTLINE_PASSWORD_FILE', 'As whom to log in.'],
-  ['RAFTLINE_TLS_CA, RAFTLINE_TLS_CERT, RAFTLINE_TLS_KEY', 'The files for TLS.'],
-  ['RAFTLINE_DATA, RAFTLINE_NODES, ...', 'The flags of serve.'],
+  ['RAFTLINE_ADDRESS', 'Comma-separated node addresses.'],
+  ['RAFTLINE_USER, RAFTLINE_PASSWORD, RAFTLINE_PASSWORD_FILE', 'Login credentials.'],
+  [
+    'RAFTLINE_TLS_CA, RAFTLINE_TLS_CERT, RAFTLINE_TLS_KEY',
+    'CA certificate, client certificate and private key.',
+  ],
+  ['RAFTLINE_DATA, RAFTLINE_NODES, ...', 'Options of serve.'],
 ];
 
 /** Escapes text for troff: hyphens can be copied from the page, and no line begins like a command. */
@@ -46,15 +49,15 @@ function commandSection({ name, about, usage, details = '', flags }: Command): s
     `.B ${escapeTroff(`raftline ${usage}`)}`,
     '.PP',
     escapeTroff(
-      `${about[0]?.toUpperCase()}${about.slice(1)}.${aliases.length > 0 ? ` Also called ${aliases.join(', ')}.` : ''}`,
+      `${about[0]?.toUpperCase()}${about.slice(1)}.${aliases.length > 0 ? ` Aliases: ${aliases.join(', ')}.` : ''}`,
     ),
     ...(details === '' ? [] : formatParagraphs(details)),
-    // Flags that many verbs share are described only once.
+    // Shared options are described only once.
     ...formatFlags(Object.entries(flags).filter(([flag, spec]) => CLIENT_FLAGS[flag] !== spec)),
   ];
 }
 
-/** The manual page. It is made from the same texts as `--help`. */
+/** The man page, generated from the same strings as `--help`. */
 export function manPage(commands: readonly Command[]): string {
   const commandsByName = commands.toSorted((a, b) => a.name.localeCompare(b.name));
   return [
@@ -63,14 +66,14 @@ export function manPage(commands: readonly Command[]): string {
     'raftline \\- a replicated configuration store',
     '.SH SYNOPSIS',
     '.B raftline',
-    '.I VERB',
+    '.I COMMAND',
     '\\&...',
     '.SH DESCRIPTION',
-    'Keeps keys and values on several nodes, and answers to one JSON object a line over TCP.',
-    'Without a verb, at a terminal, it opens a prompt.',
-    '.SH FLAGS OF ALL VERBS THAT ASK A NODE',
+    'Replicates keys and values across several nodes, and serves them as newline-delimited JSON over TCP.',
+    'Without a command, it opens an interactive prompt.',
+    '.SH COMMON CLIENT OPTIONS',
     ...formatFlags(Object.entries(CLIENT_FLAGS)),
-    '.SH VERBS',
+    '.SH COMMANDS',
     ...commandsByName.flatMap(commandSection),
     '.SH ENVIRONMENT',
     ...ENV_VARIABLES.flatMap(([names, about]) => ['.TP', `.B ${names}`, about]),

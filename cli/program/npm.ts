@@ -1,19 +1,18 @@
 import { readFileSync } from 'node:fs';
 
-/** How this program was called, for commands that are printed to be pasted. In a clone, only npx finds it. */
+/** The program name for printed commands that users will paste. In a clone, only npx finds it. */
 export const PROGRAM_NAME = process.env.npm_command === 'exec' ? 'npx raftline' : 'raftline';
 
-/** Milliseconds between two checks of npm. */
 const POLL_INTERVAL_MS = 250;
 
 /** A script that starts its command in the background, or detaches it. Such a command should outlive npm. */
 const DETACHING_SCRIPT = /(^|[^&<>])&([^&>]|$)|\b(nohup|setsid|disown)\b/;
 
 /**
- * Calls `end` if npm or npx has started this process, and ends before it. Both run a program in a shell. They forward a
- * signal only to that shell, and then end, so the program would run on. Returns whether npm waits for this process.
- * Other processes, such as a daemon that a script has started, are not ended. On Windows, each process of a console gets its
- * signals, so there is nothing to do.
+ * Calls `onNpmExit` if npm or npx started this process and exits before it. They run programs through a shell and
+ * forward signals only to that shell, so this process would otherwise be orphaned. Daemons that a script detached are
+ * not affected, and Windows delivers signals to every process of a console. Returns whether npm is waiting for this
+ * process.
  */
 export function endWithNpm(onNpmExit: () => void = () => process.kill(process.pid, 'SIGTERM')): boolean {
   const parent = process.ppid;
@@ -33,12 +32,12 @@ export function endWithNpm(onNpmExit: () => void = () => process.kill(process.pi
 function findNpmAncestor(parent: number): number | undefined {
   const { npm_lifecycle_script: script, npm_execpath: npm } = process.env;
   if (script === undefined || process.platform === 'win32') return undefined;
-  const { command, above } = inspectProcess(parent);
+  const { command, parentPid } = inspectProcess(parent);
   // Some shells replace themselves with the program, so npm is the parent. npm also changes its process title to its
   // own arguments.
   if (command.startsWith('npm ') || (npm !== undefined && command.includes(` ${npm}`))) return parent;
   const isShell = command.includes(` -c ${script}`);
-  return isShell && !DETACHING_SCRIPT.test(stripQuotedText(command)) ? above : undefined;
+  return isShell && !DETACHING_SCRIPT.test(stripQuotedText(command)) ? parentPid : undefined;
 }
 
 function stripQuotedText(command: string): string {
@@ -46,19 +45,19 @@ function stripQuotedText(command: string): string {
 }
 
 /** The command line and the parent of a process; empty if the process has ended. */
-function inspectProcess(pid: number): { readonly command: string; readonly above: number } {
+function inspectProcess(pid: number): { readonly command: string; readonly parentPid: number } {
   try {
     if (process.platform === 'linux') {
       const command = readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ');
-      const above = /^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1];
-      return { command, above: Number(above) };
+      const parentPid = /^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1];
+      return { command, parentPid: Number(parentPid) };
     }
     const line = process
       .getBuiltinModule('node:child_process')
       .execFileSync('ps', ['-o', 'ppid=,args=', '-p', String(pid)], { encoding: 'utf8' });
-    return { command: line.replace(/^\s*\d+\s+/, '').trimEnd(), above: Number.parseInt(line, 10) };
+    return { command: line.replace(/^\s*\d+\s+/, '').trimEnd(), parentPid: Number.parseInt(line, 10) };
   } catch {
-    return { command: '', above: 0 };
+    return { command: '', parentPid: 0 };
   }
 }
 

@@ -5,14 +5,14 @@ import { escapeControls, escapeInvisible, truncateText } from '../../src/wire/te
 import { type Command, type Invocation, UsageError } from './command-spec.ts';
 
 /*
- * What the command line writes to the terminal: results (`print`), errors (`complain`, `report`) and progress. Anything that
- * concerns all output, such as escaping or colours, belongs here, and so does the exit status of each error code.
+ * Terminal output of the CLI: results, errors and progress, with escaping and colours, and the exit status for each
+ * error code.
  */
 
 /**
- * A name or value as one line. Plain text stays unchanged, and other text is quoted as in JSON. Text that begins with a
- * quote is always quoted, so that each line has one meaning. Text with a space at its end is quoted, too, since the
- * space would not be seen. Invisible characters are escaped only for a terminal: a program needs the text itself.
+ * Formats a key or value as one unambiguous line. It is JSON-quoted if it is empty, starts with a quote, has leading or
+ * trailing whitespace, or contains control characters. Other invisible characters are escaped only for a terminal,
+ * because a script needs the exact string.
  */
 export function quoteIfNeeded(text: string): string {
   const escapeText = process.stdout.isTTY ? escapeInvisible : escapeControls;
@@ -20,7 +20,7 @@ export function quoteIfNeeded(text: string): string {
   return isPlain ? text : escapeText(JSON.stringify(text));
 }
 
-/** Prints a line, and waits if the reader of the output is slow. */
+/** Prints a line, and respects backpressure. */
 export function print(line: string): Promise<void> {
   return write(`${line}\n`);
 }
@@ -30,12 +30,11 @@ export async function write(text: string | Uint8Array): Promise<void> {
   if (!process.stdout.write(text)) await once(process.stdout, 'drain');
 }
 
-/** Prints one line to standard error. */
 export function printError(line: string): void {
   process.stderr.write(`${colourise('bad', 'raftline:', process.stderr)} ${escapeInvisible(line)}\n`);
 }
 
-/** The terminal codes of the colours, by their meaning. */
+/** ANSI SGR codes. */
 const COLOURS = { bad: 31, good: 32, directory: 34, heading: 1 } as const;
 
 /** Text in colour on a terminal that supports it, unless NO_COLOR is set. Otherwise the text is unchanged. */
@@ -48,7 +47,7 @@ export function colourise(
   return hasColours ? `\u001b[${COLOURS[colour]}m${text}\u001b[0m` : text;
 }
 
-/** Formats rows as lines with aligned columns. `numbers`: the indexes of right-aligned columns. */
+/** Formats rows as aligned columns. `numericColumns` are right-aligned. */
 export function alignColumns(
   rows: readonly (readonly string[])[],
   numericColumns: ReadonlySet<number> = new Set(),
@@ -78,12 +77,11 @@ export async function printTable(
   } else await print(rows.map(row => row.join('\t')).join('\n'));
 }
 
-/** The exit status when the output cannot be written. */
 const EXIT_OUTPUT_FAILED = 3;
 
 /**
- * Ends this process when its output cannot be written. If the reader has closed the pipe, as `head -1` does, this is no
- * error. Otherwise the reason is printed. The request itself may have succeeded.
+ * Exits when stdout cannot be written. A closed pipe (`| head -1`) is not an error; any other cause is printed. The
+ * request itself may have succeeded.
  */
 export function exitOnOutputError(): void {
   if (process.stdout.listenerCount('error') > 0) return;
@@ -96,14 +94,14 @@ export function exitOnOutputError(): void {
 
 /**
  * Formats a count: `1 key`, `2 keys`, `1,000 keys`. `toLocaleString` is not used, since loading a locale takes longer
- * than most verbs.
+ * than most commands.
  */
 export function formatCount(number: number, singular: string, plural = `${singular}s`): string {
   const grouped = String(number).replace(/\B(?=(?:\d{3})+$)/g, ',');
   return `${grouped} ${number === 1 ? singular : plural}`;
 }
 
-/** 1: the key does not exist, or a condition does not hold. 2: wrong usage or a bad request. 3: no answer. 4: access denied. */
+/** See `EXIT_STATUS_HELP` for what each status means. */
 const EXIT_STATUS_BY_CODE: Readonly<Record<ErrorCode, 1 | 2 | 3 | 4>> = {
   BAD_JSON: 2,
   BAD_ENCODING: 2,
@@ -146,12 +144,12 @@ const EXIT_STATUS_BY_CODE: Readonly<Record<ErrorCode, 1 | 2 | 3 | 4>> = {
   LIMIT_REACHED: 4,
 };
 
-/** The exit status for an error code. An unknown code, from a newer node, counts as no answer. */
+/** An unknown code, from a newer node, counts as "cluster unavailable". */
 export function exitStatus(code: string): number {
   return Object.hasOwn(EXIT_STATUS_BY_CODE, code) ? EXIT_STATUS_BY_CODE[code as ErrorCode] : 3;
 }
 
-/** The beginning of an error message: the verb and its first word. */
+/** The prefix of an error message: the command and its first argument. */
 export function errorPrefixOf({ name }: Command, { args: [first] }: Invocation): string {
   return first === undefined ? name : `${name} ${first === '' ? '""' : truncateText(quoteIfNeeded(first))}`;
 }
@@ -181,16 +179,15 @@ function describeFailure(error: RaftlineError): string {
   if (error.line !== undefined)
     return ` at ${error.address}: ${error.message} (${error.code})${trailingSlashHint(error)}`;
   if (error.code !== 'NODE_UNREACHABLE') return `: ${error.message}`;
-  return `: ${error.message}; start a node there (raftline serve), or name another with --address`;
+  return `: ${error.message}; start a node there (raftline serve), or choose another with --address`;
 }
 
-/** What helps a user who has rights to `/app/` and asks for `/app`, which would also show `/application`. */
+/** A hint for a user who may read `/app/` but requests `/app`, which would also match `/application`. */
 function trailingSlashHint({ code, failure: { prefix } }: RaftlineError): string {
   const isName = typeof prefix === 'string' && prefix !== '' && !prefix.endsWith('/');
-  return code === 'DENIED' && isName ? `; for the keys below it, write ${quoteIfNeeded(`${prefix}/`)}` : '';
+  return code === 'DENIED' && isName ? `; for the keys under it, use ${quoteIfNeeded(`${prefix}/`)}` : '';
 }
 
-/** Milliseconds between two reports of progress. */
 const PROGRESS_INTERVAL_MS = 250;
 
 /**
@@ -207,7 +204,7 @@ export class ProgressReporter {
     this.#isEnabled = isRequested || this.#isTerminal;
   }
 
-  /** Prints the progress, unless it was printed a moment ago. */
+  /** Prints the progress, throttled. */
   update(getMessage: () => string): void {
     const now = performance.now();
     if (!this.#isEnabled || now - this.#lastPrintedAt < PROGRESS_INTERVAL_MS) return;
@@ -223,7 +220,6 @@ export class ProgressReporter {
   }
 }
 
-/** The flag of all verbs that report progress. */
 export const PROGRESS_FLAG = {
-  progress: { type: 'boolean', about: 'say how far it is, although standard error is no terminal' },
+  progress: { type: 'boolean', about: 'report progress even if standard error is not a terminal' },
 } as const;

@@ -15,10 +15,10 @@ import { commandHelp, programHelp } from './help.ts';
 import { errorPrefixOf, exitOnOutputError, print, printError, quoteIfNeeded, reportError } from './output.ts';
 import { findGitBashMangledArg } from './windows.ts';
 
-/** Functions that load each verb when it is needed, in the order of help. */
+/** Lazy loaders by command name. */
 export type CommandLoaders = Readonly<Record<string, () => Promise<Command>>>;
 
-/** The verbs of the program itself. `completion` needs the list of all verbs. */
+/** `completion` is built here because it needs the list of all commands. */
 function builtinCommands(loaders: CommandLoaders): CommandLoaders {
   return {
     repl: async () => (await import('../prompt/repl.ts')).repl,
@@ -27,32 +27,31 @@ function builtinCommands(loaders: CommandLoaders): CommandLoaders {
   };
 }
 
-/** Loads every verb, for help and the manual page. */
+/** Loads every command, for help and the man page. */
 export async function loadAllCommands(loaders: CommandLoaders): Promise<readonly Command[]> {
   const others = Object.values({ ...builtinCommands(loaders), ...loaders }).map(load => load());
   return [...(await loadClientCommands()), ...(await Promise.all(others))];
 }
 
-/** Whether a command line is for a verb that asks a node. */
 export function isClientCommand(args: readonly string[]): boolean {
-  const { verb: commandName } = splitCommandName(args);
-  return commandName !== undefined && Object.hasOwn(CLIENT_COMMANDS, resolveAlias(commandName));
+  const { name } = splitCommandName(args);
+  return name !== undefined && Object.hasOwn(CLIENT_COMMANDS, resolveAlias(name));
 }
 
 /** Runs the program with its arguments, and resolves with its exit status. */
 export async function runProgram(args: readonly string[], loaders: CommandLoaders): Promise<number> {
   if (!areUtf8(args)) {
-    printError('an argument is not UTF-8; keys and values are text');
+    printError('an argument is not valid UTF-8, which keys and values must be');
     return 2;
   }
   const mangledArg = findGitBashMangledArg(args);
   if (mangledArg !== undefined) {
     printError(
-      `Git Bash made ${quoteIfNeeded(mangledArg)} of an argument with /: run export MSYS_NO_PATHCONV=1, and try again`,
+      `Git Bash converted an argument that starts with / into ${quoteIfNeeded(mangledArg)}: run export MSYS_NO_PATHCONV=1, and try again`,
     );
     return 2;
   }
-  const { verb: name, rest } = splitCommandName(args);
+  const { name, rest } = splitCommandName(args);
   if (name === undefined) {
     if (rest.includes('--version') || rest[0] === '-v') return printAndSucceed(VERSION);
     if (rest.includes('--help') || rest[0] === '-h') return printHelp([], loaders);
@@ -66,7 +65,7 @@ export async function runProgram(args: readonly string[], loaders: CommandLoader
     if (process.stdin.isTTY && process.stdout.isTTY)
       return runCommand((await import('../prompt/repl.ts')).repl, rest);
     printError(
-      'there is no verb; raftline --help lists them, and raftline repl reads commands from standard input',
+      'missing command; raftline --help lists them, and raftline repl reads commands from standard input',
     );
     return 2;
   }
@@ -93,8 +92,8 @@ function areUtf8(args: readonly string[]): boolean {
   }
 }
 
-/** Separates the verb from the flags before it. */
-function splitCommandName(args: readonly string[]): { verb: string | undefined; rest: string[] } {
+/** Separates the command name from the options, which may precede it. */
+function splitCommandName(args: readonly string[]): { name: string | undefined; rest: string[] } {
   let index = 0;
   for (; index < args.length; index += 1) {
     const arg = args[index] ?? '';
@@ -102,7 +101,7 @@ function splitCommandName(args: readonly string[]): { verb: string | undefined; 
     const flag = CLIENT_FLAGS[arg.slice(2)];
     if (flag !== undefined && flag.type !== 'boolean') index += 1;
   }
-  return { verb: args[index], rest: [...args.slice(0, index), ...args.slice(index + 1)] };
+  return { name: args[index], rest: [...args.slice(0, index), ...args.slice(index + 1)] };
 }
 
 async function loadCommand(arg: string, loaders: CommandLoaders): Promise<Command | undefined> {
@@ -118,7 +117,7 @@ async function runCommand(command: Command, args: readonly string[]): Promise<nu
     if (wantsHelp(args)) return await printAndSucceed(commandHelp(command));
     const invocation = parseInvocation(command, args);
     errorPrefix = errorPrefixOf(command, invocation);
-    // For a node, the same flags name its own certificate.
+    // For `serve`, the same options name the server's certificate.
     if (command.flags['tls-ca'] !== undefined && command.name !== 'serve') applyTlsFlags(invocation);
     if (hasLoginUser(command, invocation) && command.contactsNode?.(invocation) !== false)
       await (await import('../access/access.ts')).applyLogin(invocation);
@@ -130,7 +129,7 @@ async function runCommand(command: Command, args: readonly string[]): Promise<nu
   }
 }
 
-/** Uses the TLS flags for every connection of this process, since it may also ask nodes that other nodes name. */
+/** Applies the TLS options process-wide, because a command may also connect to nodes that it discovers. */
 function applyTlsFlags({ flags }: Invocation): void {
   for (const name of ['ca', 'cert', 'key'])
     if (flags[`tls-${name}`] !== undefined)
@@ -139,11 +138,11 @@ function applyTlsFlags({ flags }: Invocation): void {
   useTlsEverywhere(/(?:raftline|grpc)s:\/\//i.test(String(address)));
 }
 
-/** Whether the command line or the environment names the user as whom a verb logs in. */
+/** Whether the command line or the environment names a user to log in as. */
 function hasLoginUser(command: Command, { flags }: Invocation): boolean {
   const { RAFTLINE_USER, RAFTLINE_ADDRESS } = process.env;
   const isGiven = flags.user ?? (RAFTLINE_USER || String(flags.address ?? RAFTLINE_ADDRESS).includes('@'));
-  // Verbs that do not log in may have another flag of this name, as `certs` has.
+  // Commands that do not log in, such as `certs`, may have an unrelated `--user`.
   return command.flags.user === CLIENT_FLAGS.user && Boolean(isGiven);
 }
 

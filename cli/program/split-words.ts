@@ -1,7 +1,6 @@
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { UsageError } from './command-spec.ts';
 
-/** A quoted text at the beginning of a line. */
 const QUOTED = /^(?:'[^']*'|"(?:[^"\\]|\\.)*")/;
 
 /**
@@ -50,13 +49,13 @@ function readSegment(rest: string): [text: string, length: number] {
     return [bare, bare.length];
   }
   const match = QUOTED.exec(rest);
-  if (match === null) throw new UsageError(`the quote ${quote} is not closed`);
+  if (match === null) throw new UsageError(`unterminated quote ${quote}`);
   const [text] = match;
   if (quote === "'") return [text.slice(1, -1), text.length];
   try {
     return [JSON.parse(text) as string, text.length];
   } catch {
-    throw new UsageError(`${text} is not a JSON string; in '…' everything is taken as it is`);
+    throw new UsageError(`${text} is not a valid JSON string; use '…' for a literal string`);
   }
 }
 

@@ -1,4 +1,3 @@
-/** The units of a length of time, in milliseconds. */
 export const MS_PER_UNIT: Readonly<Record<string, number>> = {
   ms: 1,
   s: 1_000,
@@ -7,14 +6,14 @@ export const MS_PER_UNIT: Readonly<Record<string, number>> = {
   d: 86_400_000,
 };
 
-/** The seconds in a length of time such as `30`, `30s` or `5m`; undefined if it is none. */
+/** Parses a duration such as `30`, `30s` or `5m` into seconds; undefined if it is invalid. */
 export function parseSeconds(text: string): number | undefined {
   const [, amount, unit = 's'] = /^\+?(\d+)([smhd])?$/.exec(text) ?? [];
   const seconds = Number(amount) * ((MS_PER_UNIT[unit] ?? 1) / 1_000);
   return Number.isSafeInteger(seconds) ? seconds : undefined;
 }
 
-/** What a person may type for a time, in words that follow "must be". */
+/** The accepted formats, to follow "must be" in an error message. */
 export const TIME_RULE =
   'a time such as "2026-12-22 18:00", 18:00, yesterday, "yesterday 18:00", or 2h for two hours ago';
 
@@ -23,8 +22,8 @@ const DATE_PATTERN = /^(\d{4})-(\d{1,2})-(\d{1,2})$/;
 const ZONE_SUFFIX_PATTERN = /^(.*:\d{2}(?:[.,]\d+)?)\s*(z|[+-]\d{2}(?::?\d{2})?)$/;
 
 /**
- * The time that a person has typed, in milliseconds since 1970; undefined if it is none. Without a zone it is local time.
- * A day without a time of day is its beginning.
+ * Parses a time into a Unix timestamp in milliseconds; undefined if it is invalid. The zone defaults to local time, and
+ * the time of day to midnight.
  */
 export function parseTime(text: string, now = new Date()): number | undefined {
   const normalised = text.trim().toLowerCase();
@@ -41,7 +40,7 @@ export function parseTime(text: string, now = new Date()): number | undefined {
   const isTimeOnly = second === undefined && TIME_OF_DAY_PATTERN.test(first);
   const day = parseDay(isTimeOnly ? 'today' : first, now);
   const timeOfDay = isTimeOnly ? first : (second ?? '0:00');
-  // The day that is today here may be another one in the zone.
+  // "Today" is ambiguous in another time zone.
   if (day === undefined || (zone !== undefined && isTimeOnly)) return undefined;
   return toTimestamp(day, timeOfDay, zone);
 }
@@ -82,7 +81,7 @@ function zoneOffsetMs(zone: string): number {
   return (zone.startsWith('-') ? -1 : 1) * (hours * 60 + minutes) * 60_000;
 }
 
-/** A time as people read it: local time, to the second. Empty if it is not known. */
+/** Formats a timestamp as local time, to the second. Empty if it is unknown. */
 export function formatLocalTime(time: string | number | undefined): string {
   if (time === undefined) return '';
   const date = new Date(time);

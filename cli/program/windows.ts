@@ -3,24 +3,23 @@ import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 
 /*
- * How Windows starts and ends the programs that verbs run. It has no signals, and `spawn` of Node.js finds and starts only
- * .com and .exe files there. `npm` and most other programs of npm are batch files.
+ * Starts and kills child processes on Windows. It has no signals, and `spawn` finds only .com and .exe files, whereas
+ * `npm` and most tools that it installs are batch files.
  */
 
-/** What `spawn` gets to start a program. */
 export interface SpawnSpec {
   readonly file: string;
   readonly args: readonly string[];
-  /** Whether Windows gets the arguments as they are, since they are quoted already. */
+  /** Set if the arguments are already quoted. */
   readonly windowsVerbatimArguments?: true;
 }
 
-/** The names of programs end with one of these. Shells try them in this order for a name without an extension. */
+/** In the order in which shells try them. */
 const EXECUTABLE_EXTENSIONS = ['.com', '.exe', '.bat', '.cmd'] as const;
 
 /**
- * How to start a program with its arguments. `path` is the variable PATH. Throws if an argument has a line break that a
- * batch file would not get.
+ * Builds the arguments of `spawn`. `path` is the value of PATH. Throws if an argument for a batch file contains a line
+ * break.
  */
 export function toSpawnSpec(
   [command = '', ...args]: readonly string[],
@@ -30,7 +29,7 @@ export function toSpawnSpec(
   const file = (platform === 'win32' && findExecutable(command, path)) || command;
   if (platform !== 'win32' || !/\.(?:bat|cmd)$/i.test(file)) return { file, args };
   if (args.some(arg => /[\r\n]/.test(arg)))
-    throw new Error('it is a batch file, and such a file takes no argument with a line break');
+    throw new Error('a batch file cannot take an argument that contains a line break');
   const line = [file, ...args].map(quoteBatchArgument).join(' ');
   return {
     file: process.env.ComSpec || 'cmd.exe',
@@ -40,7 +39,7 @@ export function toSpawnSpec(
   };
 }
 
-/** The file of a program. In the current folder it is sought last, so that no other `npm` there is run by accident. */
+/** Searches the current directory last, so that a stray `npm` in it is not run by accident. */
 function findExecutable(command: string, path: string): string | undefined {
   const isPath = /[\\/:]/.test(command);
   const directories = path.split(';').filter(directory => directory !== '');
@@ -74,7 +73,7 @@ function quoteBatchArgument(text: string): string {
   return `"${escaped}"`;
 }
 
-/** Ends a process and all that it has started. They cannot finish their work first. */
+/** Forcibly kills a process and its descendants. */
 export function killProcessTree(child: ChildProcess): void {
   const taskkill = join(process.env.SystemRoot ?? 'C:\\Windows', 'System32', 'taskkill.exe');
   const args = ['/pid', String(child.pid), '/t', '/f'];
@@ -84,12 +83,12 @@ export function killProcessTree(child: ChildProcess): void {
 }
 
 /**
- * The argument that the shell of Git for Windows has changed, if there is one. It makes `C:/Program Files/Git/app/db` of the key
- * `/app/db`, since programs of Windows know no such paths. A COMMAND after `--` may need that.
+ * Finds an argument that Git Bash has converted to a Windows path: it turns the key `/app/db` into `C:/Program
+ * Files/Git/app/db`. Arguments after `--` are exempt, because the child command may need the conversion.
  */
 export function findGitBashMangledArg(args: readonly string[], env = process.env): string | undefined {
   if (env.MSYS_NO_PATHCONV || env.MSYS2_ARG_CONV_EXCL) return undefined;
-  // EXEPATH is the folder of Git, or of its programs. SHELL is a path of Windows only here.
+  // EXEPATH is Git's directory or its bin directory. SHELL is a Windows path only under Git Bash.
   const roots = [env.EXEPATH, env.SHELL].flatMap(path => {
     const [, root] = /^([A-Z]:.+?)(?:[\\/](?:usr[\\/])?bin(?:[\\/].*)?)?$/i.exec(path ?? '') ?? [];
     return root === undefined ? [] : [`${root.replaceAll('\\', '/')}/`.toLowerCase()];
@@ -99,13 +98,13 @@ export function findGitBashMangledArg(args: readonly string[], env = process.env
   return ownArgs.find(arg => roots.some(root => arg.toLowerCase().includes(root)));
 }
 
-/** A remark for JSON without its quotes, which cmd and Windows PowerShell remove; empty for any other text. */
+/** A hint for JSON whose quotes cmd or Windows PowerShell has stripped; otherwise empty. */
 export function strippedQuotesHint(text: string, platform = process.platform): string {
   const isJson = platform === 'win32' && /^\s*'?\{\s*[\w-]+\s*:/.test(text);
   return isJson ? '; the shell has removed its quotes: write \\" for each' : '';
 }
 
-/** JSON in ASCII. Windows PowerShell replaces all other letters when it writes the output of a program to a file or a pipe. */
+/** Windows PowerShell corrupts non-ASCII characters when it redirects a program's output. */
 export function escapeNonAscii(json: string): string {
   return json.replace(/[^\0-\x7f]/g, unit => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }

@@ -14,10 +14,9 @@ import { commandHelp, promptHelp } from '../program/help.ts';
 import { errorPrefixOf, exitStatus, print, printError, reportError } from '../program/output.ts';
 import { splitWords } from '../program/split-words.ts';
 
-/** The words that the prompt knows in addition to the verbs of the client. */
 export const PROMPT_BUILTINS = ['help', 'quit', 'exit'] as const;
 
-/** Carries out the lines of a prompt, one at a time. They come from a terminal or a pipe. */
+/** Executes the lines of the prompt one at a time, from a terminal or a pipe. */
 export class Prompt {
   readonly client: Client;
   readonly #commands: readonly ClientCommand[];
@@ -27,7 +26,7 @@ export class Prompt {
   /** The exit status of the last line. */
   status = 0;
 
-  /** `timeout`: milliseconds for a line of the protocol. */
+  /** `timeout` applies to raw protocol requests, in milliseconds. */
   constructor(client: Client, commands: readonly ClientCommand[], timeout: number) {
     this.client = client;
     this.#commands = commands;
@@ -39,7 +38,7 @@ export class Prompt {
     this.#currentLineController?.abort();
   }
 
-  /** Carries out one line. Resolves with false if the line ends the prompt. */
+  /** Executes one line. Resolves with false if the line ends the prompt. */
   async run(line: string): Promise<boolean> {
     const text = line.trim();
     if (text === '' || text.startsWith('#')) return true;
@@ -92,14 +91,11 @@ export class Prompt {
     return 2;
   }
 
-  /**
-   * Sends a line of the protocol. It has a separate connection, so that its ids cannot collide with those of the
-   * client.
-   */
+  /** Sends a raw protocol request on a separate connection, so that its id cannot collide with the client's. */
   async #sendRawLine(line: string, signal: AbortSignal): Promise<number> {
     try {
       if (this.#rawConnection === undefined || this.#rawConnection.isClosed) {
-        await this.client.ping({ signal }); // finds an address that answers
+        await this.client.ping({ signal }); // finds a reachable address
         if (this.client.address.startsWith('grpc')) return this.#reportGrpcOnly();
         this.#rawConnection = new RawLineConnection(this.client.address, pushLine => void print(pushLine));
         const login = resolveLogin(undefined, undefined);
@@ -119,7 +115,7 @@ export class Prompt {
   #reportGrpcOnly(): number {
     const { address } = this.client;
     printError(
-      `${address} does not take lines: use the verbs (help lists them), or an address without grpc://`,
+      `${address} does not accept raw protocol requests: use the commands (help lists them), or an address without grpc://`,
     );
     return 2;
   }
@@ -164,7 +160,7 @@ export class RawLineConnection {
   #closeReason: string | undefined;
   #isClosed = false;
 
-  /** `pushed` is called with each line that is no reply, such as an event of a watch. */
+  /** `onPush` receives each line that is not a reply, such as a watch event. */
   constructor(address: string, onPush: (line: string) => void) {
     this.#address = address;
     const { addresses, tls } = parseTargets(address);
@@ -182,10 +178,7 @@ export class RawLineConnection {
     });
     lines.on('close', () => {
       this.#isClosed = true;
-      this.#rejectPending(
-        'LEADER_LOST',
-        `${this.#closeReason ?? 'closed the connection'} before it answered`,
-      );
+      this.#rejectPending('LEADER_LOST', `${this.#closeReason ?? 'closed the connection'} before replying`);
     });
     this.#socket.on('error', error => {
       this.#closeReason = describeSocketError(error);
@@ -202,7 +195,7 @@ export class RawLineConnection {
   async send(line: string, timeout: number, signal: AbortSignal | undefined): Promise<string> {
     const onAbort = () => this.#failAndClose('TIMEOUT', 'was interrupted');
     const timer = setTimeout(
-      () => this.#failAndClose('TIMEOUT', `did not answer within ${timeout} ms`),
+      () => this.#failAndClose('TIMEOUT', `did not respond within ${timeout} ms`),
       Math.min(timeout, MAX_TIMER_MS),
     );
     signal?.addEventListener('abort', onAbort);
@@ -229,7 +222,7 @@ export class RawLineConnection {
   }
 
   #rejectPending(code: 'TIMEOUT' | 'LEADER_LOST', reason: string): void {
-    const advice = 'if it was a change, it may or may not have happened';
+    const advice = 'if it was a write, it may or may not have been applied';
     this.#pending?.reject(localError(code, `${this.#address} ${reason}; ${advice}`, { op: 'raw' }));
     this.#pending = undefined;
   }

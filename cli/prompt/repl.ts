@@ -13,15 +13,14 @@ import { quoteWord } from '../program/split-words.ts';
 import { PROMPT_BUILTINS, Prompt } from './prompt.ts';
 import { type Completion, Terminal } from './terminal.ts';
 
-/** Milliseconds to wait for the reply to a line of the protocol. */
 const RAW_LINE_TIMEOUT_MS = 5_000;
 
 export const repl: Command = {
   name: 'repl',
-  about: 'opens a prompt on a cluster',
+  about: 'opens an interactive prompt',
   usage: 'repl',
-  details: `Takes the client's verbs, and lines of the protocol as they are. At a terminal, Tab completes verbs and keys. Over
-a pipe it carries out each line, and exits with the status of the last.
+  details: `Accepts the client commands and raw protocol requests. At a terminal, Tab completes commands and keys. With piped input, it
+executes each line and exits with the status of the last one.
 
   raftline repl --address 127.0.0.1:7001,127.0.0.1:7002
   printf 'set /a 1\\nget /a\\n' | raftline repl`,
@@ -62,7 +61,7 @@ async function runInteractive(prompt: Prompt, commands: readonly ClientCommand[]
       get prompt() {
         return `${prompt.client.address}> `;
       },
-      hint: 'quit or Ctrl-D leaves',
+      hint: 'use quit or Ctrl-D to exit',
       complete: line => complete(prompt.client, commands, line),
       onTyped: line => history.add(line),
       run: line => prompt.run(line),
@@ -78,7 +77,7 @@ async function runInteractive(prompt: Prompt, commands: readonly ClientCommand[]
 }
 
 async function printBanner({ client }: Prompt): Promise<void> {
-  await print(`raftline ${VERSION}: help lists what you can say, Tab completes it, Ctrl-D leaves.`);
+  await print(`raftline ${VERSION}: help lists the commands, Tab completes, Ctrl-D exits.`);
   try {
     const { node, stage, role } = await client.hello();
     await print(`${node ?? client.address} answers (stage ${stage}, ${role}).`);
@@ -87,11 +86,9 @@ async function printBanner({ client }: Prompt): Promise<void> {
   }
 }
 
-/** The most milliseconds that a completion may take. */
 const COMPLETION_TIMEOUT_MS = 500;
-/** The most keys that are offered. */
 const MAX_COMPLETED_KEYS = 100;
-/** Verbs whose first word is a key. */
+/** Commands whose first argument is a key. */
 const KEY_COMMANDS: ReadonlySet<string> = new Set([
   'get',
   'set',
@@ -125,7 +122,7 @@ export async function complete(
   return [[], last];
 }
 
-/** The words that begin with `start`, each with a space at the end, since the next word follows. */
+/** The words that begin with `prefix`, each with a space at the end, since the next word follows. */
 function startingWith(prefix: string, words: readonly string[]): string[] {
   return words.filter(word => word.startsWith(prefix)).map(word => `${word} `);
 }
@@ -135,7 +132,7 @@ async function completeKeys(client: Client, prefix: string): Promise<string[]> {
   try {
     const page = await client.request(
       'list',
-      { prefix: prefix, depth: 1, limit: MAX_COMPLETED_KEYS },
+      { prefix, depth: 1, limit: MAX_COMPLETED_KEYS },
       { timeout: COMPLETION_TIMEOUT_MS },
     );
     const candidates = (page.keys ?? []) as readonly string[];
@@ -146,7 +143,6 @@ async function completeKeys(client: Client, prefix: string): Promise<string[]> {
   }
 }
 
-/** The most lines in the history. */
 const MAX_HISTORY_LINES = 1_000;
 
 /**

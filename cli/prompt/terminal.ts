@@ -3,24 +3,23 @@ import { createInterface, type Interface } from 'node:readline';
 /** The completions of the last word of a line, and that word. */
 export type Completion = [candidates: string[], word: string];
 
-/** What the lines that a person types at a terminal do. */
 export interface LineHandler {
   /** The text before the next line. */
   readonly prompt: string;
-  /** Says how to leave. Without it, Ctrl-C on an empty line leaves. */
+  /** Explains how to exit. Without it, Ctrl-C on an empty line exits. */
   readonly hint?: string;
   complete(line: string): Completion | Promise<Completion>;
-  /** Called for each line at once, even if it has to wait for others. */
+  /** Called as soon as a line is entered, even if it is queued. */
   onTyped?(line: string): void;
-  /** Carries out a line. Resolves with false if the line ends the conversation. */
+  /** Executes a line. Resolves with false to exit. */
   run(line: string): Promise<boolean>;
-  /** Interrupts the line that is carried out. Returns false if it cannot be interrupted, and the conversation ends. */
+  /** Interrupts the running line. Returns false if that is impossible, which exits. */
   interrupt(): boolean;
 }
 
 /**
- * A terminal with editing, history and completion. Lines are carried out one after the other, also those that are typed
- * or pasted meanwhile. Ctrl-C interrupts them, or drops the line that is being typed.
+ * A terminal with line editing, history and completion. Lines are executed in order, including those typed or pasted in
+ * the meantime. Ctrl-C interrupts them, or discards the line being typed.
  */
 export class Terminal {
   readonly #handler: LineHandler;
@@ -49,7 +48,7 @@ export class Terminal {
     return this.#isClosed;
   }
 
-  /** Carries out lines until one of them, Ctrl-C or Ctrl-D ends the conversation. */
+  /** Executes lines until one of them, Ctrl-C or Ctrl-D exits. */
   async run(): Promise<void> {
     const closed = new Promise<false>(resolve => {
       this.#readline.on('close', () => {

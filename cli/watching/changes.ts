@@ -6,35 +6,35 @@ import { UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { formatLocalTime } from '../program/times.ts';
 
-/** The most characters of a value at a terminal. */
+/** Values are truncated to this width at a terminal. */
 const MAX_VALUE_WIDTH = 40;
 
 export const changes = clientCommand({
   name: 'changes',
-  about: 'prints what has happened to keys, when, and who did it',
+  about: 'prints the audit log: what changed, when, and by whom',
   usage: 'changes [PREFIX] [--since TIME | --from REV]',
-  details: `Prints a line for each change of a key that begins with PREFIX, oldest first: its time, the user, its revision, "set" or "remove",
-the key, the value, and the value before. In a pipe there are tabs between these. There is no user if nobody had logged in, or if a
-lease has ended by itself. If you have all rights, changes of rights and refused logins are in the list as well.
+  details: `Prints one line per change under PREFIX, oldest first: time, user, revision, "set" or "remove", key, value and previous value.
+Piped output is tab-separated. The user is empty if the client was not logged in or a lease expired. Users with all permissions
+also see permission changes and failed logins.
 
-TIME is local time, as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00". With 2h the list begins two hours ago. The nodes
-keep only the latest changes (see raftline serve --help). If earlier changes are missing, a message says so. Exits with 1 if no change
-is known.
+TIME is local time, such as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00"; 2h means two hours ago. Nodes retain only
+recent history (see raftline serve --help), and a warning is printed if earlier changes were compacted. Exits with 1 if there are
+no changes.
 
   raftline changes /app/ --since yesterday
   raftline changes --since 2h --json | jq 'select(.user == "ann")'
   raftline export /app/ --at 18:00     all keys as they were then`,
   flags: {
-    since: { type: 'time', about: 'begin at this time' },
-    from: { type: 'integer', value: 'REV', about: 'begin with this revision', min: 1 },
-    json: { type: 'boolean', about: 'a JSON object for each change' },
+    since: { type: 'time', about: 'start at this time' },
+    from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
+    json: { type: 'boolean', about: 'print a JSON object for each change' },
   },
   arity: [0, 1],
   async perform(invocation, { client, signal }) {
     const [prefix = ''] = invocation.args;
     const { since, from, json, quiet } = invocation.flags;
     if (since !== undefined && from !== undefined)
-      throw new UsageError('changes: give --since or --from, not both');
+      throw new UsageError('changes: --since and --from are mutually exclusive');
     const time = typeof since === 'number' ? new Date(since) : undefined;
     const fields = { prefix, since: time?.toISOString(), from };
     let changeCount = 0;
@@ -54,12 +54,11 @@ is known.
     if (changeCount > 0) return 0;
     return reportNoResult(
       invocation,
-      `changes ${quoteIfNeeded(prefix)} at ${client.address}: no change is known since then`,
+      `changes ${quoteIfNeeded(prefix)} at ${client.address}: no changes found`,
     );
   },
 });
 
-/** Says on standard error that the nodes have forgotten a part of what was asked for. */
 function warnIfCompacted({ before, oldest }: ChangesReply, since: Date | undefined, from: unknown): void {
   const isComplete =
     isInitialRevision(oldest.rev) ||
@@ -69,7 +68,7 @@ function warnIfCompacted({ before, oldest }: ChangesReply, since: Date | undefin
   if (isComplete) return;
   const time = oldest.time === undefined ? '' : `, of ${formatLocalTime(oldest.time)}`;
   printError(
-    `changes: what happened up to revision ${oldest.rev}${time} is forgotten (serve --history-time keeps more)`,
+    `changes: history up to revision ${oldest.rev}${time} has been compacted (serve --history-time keeps more)`,
   );
 }
 
@@ -92,13 +91,12 @@ function rowOf(change: Change): string[] {
   ];
 }
 
-/** A name or a text that may be missing. */
 function quoteOrEmpty(text: string): string {
   return text === '' ? '' : quoteIfNeeded(text);
 }
 
 function quotedValue(value: string): string {
   if (!process.stdout.isTTY) return quoteIfNeeded(value);
-  // Escapes make a text longer, so it is shortened after them, too. The quotes and the ellipsis have room.
+  // Escaping lengthens the string, so truncate again, leaving room for the quotes and the ellipsis.
   return truncateText(quoteIfNeeded(truncateText(value, MAX_VALUE_WIDTH)), MAX_VALUE_WIDTH + 3);
 }

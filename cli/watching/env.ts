@@ -7,17 +7,15 @@ import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printError, quoteIfNeeded } from '../program/output.ts';
 import { ChangeTracker } from './watch.ts';
 
-/** Variables by which every program finds commands and its user's files, and what breaks without them. */
+/** Variables that a key must not override by accident, because most programs depend on them. */
 const RESERVED_VARIABLES: ReadonlySet<string> = new Set([
   ...['PATH', 'HOME', 'SHELL'],
   ...(process.platform === 'win32' ? ['COMSPEC', 'PATHEXT', 'SYSTEMROOT', 'USERPROFILE', 'WINDIR'] : []),
 ]);
-/** Milliseconds that a command has to end before it is started again. */
+/** The grace period of the child before a restart. */
 const STOP_TIMEOUT_MS = 10_000;
-/** Milliseconds to wait for the exit status of a command that has ended. */
 const EXIT_STATUS_TIMEOUT_MS = 1_000;
 
-/** The names and values for the environment of a command. */
 type Variables = Readonly<Record<string, string>>;
 
 export const env = clientCommand({
@@ -25,17 +23,17 @@ export const env = clientCommand({
   staysConnected: true,
   about: 'runs a command with keys as its environment',
   usage: 'env PREFIX [[--watch [--splay TIME]] -- COMMAND…]',
-  details: `Each key below PREFIX becomes a variable. Its name is the rest of the key in capitals, with _ for all characters except
-letters and digits. With the prefix /app or /app/, the key /app/db/host becomes DB_HOST. With /app/web_, the key /app/web_port
-becomes PORT. COMMAND gets these variables in addition to the existing ones, and all signals that raftline gets. raftline exits
-with the status of COMMAND. Without a COMMAND it prints the variables, quoted for a shell.
+  details: `Each key under PREFIX becomes an environment variable. Its name is the rest of the key in upper case, with _ for everything
+but letters and digits: with the prefix /app or /app/, /app/db/host becomes DB_HOST, and with /app/web_, /app/web_port becomes
+PORT. COMMAND runs with these variables added to its environment. raftline forwards signals to it and exits with its status.
+Without a COMMAND, the variables are printed, quoted for a shell.
 
-If there is no such key, COMMAND is not run, and the exit status is 1. It is 2 if a key such as /app/path would replace PATH,
-HOME or SHELL by accident. A key that is named PATH, in capitals, does replace it. --json prints all such keys.
+If no key matches, COMMAND is not run and the exit status is 1. It is 2 if a key such as /app/path would accidentally override
+PATH, HOME or SHELL; a key that is spelled PATH, in upper case, does override it. --json prints such keys too.
 
-With --watch, COMMAND is restarted when one of its variables has changed: it gets SIGTERM, and SIGKILL if it has not ended after
-${STOP_TIMEOUT_MS / 1000} seconds. While no node answers, or the keys are wrong, it continues with the variables that it has. If it runs on several machines, --splay keeps them from
-restarting all at once: each waits for a random part of that TIME.
+With --watch, COMMAND is restarted when one of its variables changes: it gets SIGTERM, then SIGKILL after
+${STOP_TIMEOUT_MS / 1000} seconds. While the cluster is unreachable or the keys are invalid, it keeps running with its current variables. --splay delays
+each restart by a random part of TIME, so that several machines do not restart at once.
 
   raftline env /app/ -- ./server
   raftline env /app/ --watch -- ./server
@@ -43,7 +41,7 @@ restarting all at once: each waits for a random part of that TIME.
   raftline env /app/ > .env          writes them for programs that read such a file`,
   flags: {
     watch: { type: 'boolean', about: 'restart COMMAND when its variables change' },
-    splay: { type: 'duration', about: 'wait at random, up to this time, before a restart', min: 0 },
+    splay: { type: 'duration', about: 'the maximum random delay before a restart', min: 0 },
     json: { type: 'boolean', about: 'print the variables as one JSON object' },
   },
   arity: [1, 1],
@@ -55,11 +53,11 @@ restarting all at once: each waits for a random part of that TIME.
       if (hasCommand) return runWithRestarts(prefix, invocation, client);
       throw new UsageError('env: --watch needs a command to restart: put it after --');
     }
-    if (invocation.flags.splay !== undefined) throw new UsageError('env: --splay is for --watch');
+    if (invocation.flags.splay !== undefined) throw new UsageError('env: --splay requires --watch');
     const entries: Entry[] = [];
     for await (const entry of client.list(prefix, { values: true })) entries.push(entry);
     const isJson = invocation.flags.json === true && !hasCommand;
-    // JSON is data for a program, and replaces no variable of a shell.
+    // JSON output overrides no shell variables, so no name is reserved.
     const variables = variablesOf(entries, prefix, isJson ? new Set() : RESERVED_VARIABLES);
     if (entries.length === 0) return reportNoResult(invocation, noKeysMessage(prefix, client));
     if (!hasCommand) return printVariables(variables, invocation);
@@ -73,7 +71,7 @@ function noKeysMessage(prefix: string, { address }: Client): string {
   return `env ${quoteIfNeeded(prefix)} at ${address}: no key begins with it`;
 }
 
-/** Runs a command until it ends by itself, and restarts it when its variables have changed. */
+/** Runs a command until it exits by itself, and restarts it when its variables have changed. */
 async function runWithRestarts(prefix: string, invocation: Invocation, client: Client): Promise<number> {
   const cache = client.cached(prefix);
   await cache.ready;
@@ -102,12 +100,13 @@ async function runWithRestarts(prefix: string, invocation: Invocation, client: C
   }
 }
 
-/** The variables as the keys are now. If these cannot be used, the reason is printed, and the earlier ones stay. */
+/** The current variables. If the keys are invalid, prints the reason and returns the previous ones. */
 function latestVariables(cache: Cached, before: Variables): Variables {
-  const message = 'the command keeps the variables that it has';
+  const message = 'the command keeps its current variables';
   if (cache.failure !== undefined)
     printError(`env ${quoteIfNeeded(cache.prefix)}: ${cache.failure.message}; ${message}`);
-  else if (cache.size === 0) printError(`env ${quoteIfNeeded(cache.prefix)}: all keys are gone; ${message}`);
+  else if (cache.size === 0)
+    printError(`env ${quoteIfNeeded(cache.prefix)}: all keys were removed; ${message}`);
   else
     try {
       return variablesOf(cache.entries(), cache.prefix);
@@ -123,9 +122,8 @@ function changedNames(before: Variables, current: Variables): string[] {
 }
 
 /**
- * Ends the command, and resolves with whether this process is told to end meanwhile. Signals are also forwarded to the
- * command. SIGHUP can mean to read the settings again, which the next start does anyway. It means the end if the command
- * has no handler for it, or if the terminal was closed.
+ * Stops the child, and resolves with whether this process was asked to shut down meanwhile. SIGHUP may mean "reload",
+ * which the restart does anyway; it counts as a shutdown only if it killed the child or the terminal was closed.
  */
 async function stopChildAndCheckShutdown(child: ChildCommand): Promise<boolean> {
   let gotSignal = false;
@@ -142,7 +140,7 @@ async function stopChildAndCheckShutdown(child: ChildCommand): Promise<boolean> 
   return gotSignal || child.hasLostTerminal || status === exitCodeForSignal('SIGHUP');
 }
 
-/** The variables for keys. Throws if a key cannot be one, or two keys would have the same name. */
+/** Throws if a key cannot become a variable, or if two keys map to the same name. */
 function variablesOf(entries: readonly Entry[], prefix: string, reserved = RESERVED_VARIABLES): Variables {
   const variables = new Map<string, Entry>();
   for (const entry of entries) {
@@ -157,7 +155,6 @@ function variablesOf(entries: readonly Entry[], prefix: string, reserved = RESER
   return Object.fromEntries([...variables].map(([name, { value }]) => [name, value ?? '']));
 }
 
-/** The name of the variable for a key. It is made from the part of the key after the prefix. */
 function variableNameOf(rest: string, { key, value }: Entry, reserved: ReadonlySet<string>): string {
   const relativeKey = rest.replace(/^\/+/, '');
   const name = relativeKey
@@ -170,7 +167,7 @@ function variableNameOf(rest: string, { key, value }: Entry, reserved: ReadonlyS
     );
   if (reserved.has(name) && relativeKey !== name)
     throw new UsageError(
-      `env: ${quoteIfNeeded(key)} would replace ${name}, which every command needs: rename the key, or name it ${name} if that is meant`,
+      `env: ${quoteIfNeeded(key)} would replace ${name}, which every command needs: rename the key, or name it ${name} if that is intended`,
     );
   if (value?.includes('\0'))
     throw new UsageError(
@@ -185,7 +182,7 @@ async function printVariables(variables: Variables, { flags }: Invocation): Prom
   return 0;
 }
 
-/** Text quoted for a shell. If possible, programs that read `.env` files get the same text. They know no `'\''`. */
+/** Quotes for a shell. Avoids `'\''` where possible, because `.env` parsers do not understand it. */
 function shellQuote(text: string): string {
   if (/^[\w@%+=:,./-]*$/.test(text)) return text;
   if (text.includes("'") && !/["$`\\!]/.test(text)) return `"${text}"`;

@@ -19,7 +19,7 @@ import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded, write } from '../program/output.ts';
 import { ChangeTracker } from './watch.ts';
 
-/** Milliseconds to wait until a change has arrived on all watches that it concerns. */
+/** Lets a revision arrive on all affected watches before rendering. */
 const DEBOUNCE_MS = 50;
 
 export const render = clientCommand({
@@ -27,14 +27,12 @@ export const render = clientCommand({
   staysConnected: true,
   about: 'writes a file from a template and keys',
   usage: 'render TEMPLATE [--out FILE [--watch] [--check COMMAND] [--then COMMAND]]',
-  details: `Prints the rendered template. With --out, the text replaces FILE, and only if it is different. This is atomic, unless
-FILE can only be written and not replaced, such as a single file that is mounted into a container. --check runs a shell command
-before that, with the path of the new file in RAFTLINE_FILE. If the command fails, FILE is not changed. --then runs a shell
-command after FILE has changed. With --watch, raftline runs until Ctrl-C, and renders the template again when one of its keys
-changes.
+  details: `Prints the rendered template. With --out, replaces FILE if the content differs. The replacement is atomic unless FILE can only
+be overwritten in place, such as a single file mounted into a container. --check first runs a shell command with the path of the
+new file in RAFTLINE_FILE; if it fails, FILE is left unchanged. --then runs a shell command after FILE has changed. With --watch,
+raftline runs until Ctrl-C and renders again whenever a key that the template reads changes.
 
-Templates use the Liquid language (liquidjs.com), with the filters below. Files that a template includes must be in the same
-folder.
+Templates use the Liquid language (liquidjs.com) with the filters below. Included files must be in the template's directory.
 
   {{ "/app/port" | key }}            a value; an error if the key does not exist
   {{ "/app/port" | key: "80" }}      a value, or 80
@@ -63,7 +61,7 @@ If a key is missing, nothing is written, and the exit status is 1. With --watch,
   async perform(invocation, context) {
     const { out, watch, check, then } = invocation.flags;
     if (out === undefined && (watch || check !== undefined || then !== undefined))
-      throw new UsageError('render: --watch, --check and --then need --out: name the file');
+      throw new UsageError('render: --watch, --check and --then require --out');
     const [path = ''] = invocation.args;
     const renderer = new TemplateRenderer(path, context.client);
     return runUntilStopped(context, stopSignal =>
@@ -80,7 +78,9 @@ async function renderOnce(renderer: TemplateRenderer, invocation: Invocation): P
   }
 }
 
-/** Renders again after each change, until the signal is aborted. After an error, the next change may help. */
+/**
+ * Renders after each change until the signal is aborted. Errors are not fatal, because the next change may fix them.
+ */
 async function renderOnChanges(
   renderer: TemplateRenderer,
   invocation: Invocation,
@@ -148,7 +148,7 @@ function reportRenderError(error: unknown, { args: [path = ''] }: Invocation): n
   const location =
     line === undefined ? quoteIfNeeded(path) : `${quoteIfNeeded(file)}, line ${line}, column ${column}`;
   const hint = CONSUL_TEMPLATE_ERROR.test(text)
-    ? '; this is how consul-template writes it: here it is {{ "/app/db" | key }} (raftline render --help)'
+    ? '; this is consul-template syntax: use {{ "/app/db" | key }} (raftline render --help)'
     : text.startsWith('invalid value expression')
       ? '; write a key in plain quotes: {{ "/app/db" | key }}'
       : '';
@@ -160,15 +160,13 @@ function reportRenderError(error: unknown, { args: [path = ''] }: Invocation): n
 const CONSUL_TEMPLATE_ERROR =
   /^undefined variable: (?:key|keyOrDefault|keyExists|ls|tree|services?|range|with|end)$/;
 
-/** Refuses a value that LiquidJS would write as `[object Object]`. */
+/** Rejects a value that LiquidJS would write as `[object Object]`. */
 function assertRenderable(value: unknown): string {
   const parts: unknown[] = Array.isArray(value) ? value.flat(Number.POSITIVE_INFINITY) : [value];
-  // Words of the language, such as `nil`, are objects that stand for a value.
+  // Liquid literals such as `nil` are objects that wrap a value.
   if (!parts.map(toValue).some(part => typeof part === 'object' && String(part) === '[object Object]'))
-    return value as string; // LiquidJS makes a text of numbers and lists
-  throw new Error(
-    'this is no text, but has several values: name one, as in env.HOME or host.value, or add | json',
-  );
+    return value as string; // LiquidJS stringifies numbers and lists
+  throw new Error('cannot render an object: select a property, as in env.HOME or host.value, or add | json');
 }
 
 /** A template uses a key that does not exist, and has no default for it. */
@@ -299,10 +297,10 @@ function parseJson(text: string): unknown {
   }
 }
 
-/** All tags are constructed alike. */
+/** The built-in tags share this constructor signature. */
 type TagClass = typeof ForTag;
 
-/** A tag that refuses a filter. LiquidJS would ignore the filter, and use the text before it. */
+/** Makes a tag reject filters, which LiquidJS would silently ignore. */
 function rejectingFilters(BaseTag: TagClass): TagClass {
   return class extends BaseTag {
     constructor(...parts: ConstructorParameters<TagClass>) {

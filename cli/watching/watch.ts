@@ -16,26 +16,25 @@ import { formatLocalTime } from '../program/times.ts';
 export const watch = clientCommand({
   name: 'watch',
   staysConnected: true,
-  about: 'prints what happens to keys, or runs a command when they change',
+  about: 'streams changes to keys, or runs a command on each change',
   usage: 'watch PREFIX [--from REV] [--who] | watch PREFIX -- COMMAND… | watch --cluster',
-  details: `Prints a line for each event, with tabs: revision, "set", key, value; or revision, "remove", key. Some keys and values are printed as
-JSON strings, as with raftline list. It continues until Ctrl-C, even when a node is lost. If the cluster no longer has all events, a
-line with the revision and "reset" comes, and then all present keys, as if they were set. With --who the time and the user of the
-change come last on each line.
+  details: `Prints one tab-separated line per event: revision, "set", key and value, or revision, "remove" and key. Keys and values are
+quoted as by raftline list. Runs until Ctrl-C, and survives node failures. If events have been compacted, it prints a line with
+the revision and "reset", followed by all current keys as "set" events. --who appends the time and user of each change.
 
-With a COMMAND it runs the command at the start, and again after each change of the keys. COMMAND gets the present keys on standard
-input, one JSON object with "key", "value" and "mod" on each line, and their revision in RAFTLINE_REV. It never runs twice at the
-same time: after changes during a run, it runs once more. If it fails, a message is printed, and it runs again after the next change.
+With a COMMAND, runs it at the start and after each change. COMMAND gets the current keys on standard input, one JSON object with
+"key", "value" and "mod" per line, and their revision in RAFTLINE_REV. Runs never overlap: changes during a run trigger one more
+run. A failure is reported, and COMMAND runs again after the next change.
 
   raftline watch /app/
-  raftline watch /app/ --from 42     what happened since, from revision 42 on
+  raftline watch /app/ --from 42     replays changes from revision 42
   raftline watch /nginx/ -- ./write-config-and-reload
-  raftline watch --cluster           a line when another node leads, or the members change`,
+  raftline watch --cluster           leader and membership changes`,
   flags: {
-    from: { type: 'integer', value: 'REV', about: 'begin with this revision', min: 1 },
+    from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
     who: { type: 'boolean', about: 'also print when each change was made, and by whom' },
     cluster: { type: 'boolean', about: 'watch the leader and the members instead of keys' },
-    json: { type: 'boolean', about: 'a JSON object for each event' },
+    json: { type: 'boolean', about: 'print a JSON object for each event' },
   },
   arity: [0, 1],
   takesCommand: true,
@@ -44,13 +43,13 @@ same time: after changes during a run, it runs once more. If it fails, a message
     const [prefix] = invocation.args;
     const hasCommand = invocation.childArgv.length > 0;
     if (cluster && (prefix !== undefined || from !== undefined || who || hasCommand)) {
-      throw new UsageError('watch: --cluster stands alone, without a prefix, --from, --who or a command');
+      throw new UsageError('watch: --cluster cannot be combined with a prefix, --from, --who or a command');
     }
     if (!cluster && prefix === undefined) {
-      throw new UsageError('watch: which keys? Give a prefix, "" for all of them, or --cluster');
+      throw new UsageError('watch: missing argument PREFIX; use "" for all keys, or --cluster');
     }
     if (hasCommand && (from !== undefined || who))
-      throw new UsageError('watch: a command gets the keys as they are now: leave out --from and --who');
+      throw new UsageError('watch: --from and --who cannot be combined with a command');
     if (hasCommand) rejectAtPrompt('watch', context);
     return runUntilStopped(context, async signal => {
       try {
@@ -65,7 +64,7 @@ same time: after changes during a run, it runs once more. If it fails, a message
   },
 });
 
-/** Remembers whether caches have changed, so that no change is missed while a command runs. */
+/** Records whether caches have changed, so that no change is missed while a command runs. */
 export class ChangeTracker {
   #isDirty = false;
   #wake = () => {};
@@ -79,12 +78,12 @@ export class ChangeTracker {
     void cache.ended.then(markDirty);
   }
 
-  /** Forgets all changes until now, since the caller is about to read the caches. */
+  /** Call this just before reading the caches. */
   markSeen(): void {
     this.#isDirty = false;
   }
 
-  /** Resolves when something has changed since the last call, or since `seen`, or when the signal is aborted. */
+  /** Resolves when something has changed since the last call, or since `markSeen`, or when the signal is aborted. */
   async waitForChange(signal: AbortSignal): Promise<void> {
     if (!this.#isDirty && !signal.aborted) {
       await new Promise<void>(resolve => {
@@ -129,20 +128,20 @@ async function runOnChanges(
 
 export const history = clientCommand({
   name: 'history',
-  about: 'prints what has happened to a key',
+  about: 'prints the change history of a key',
   usage: 'history KEY [--from REV] [--who]',
-  details: `Prints a line for each change, oldest first: its revision, its time, the user who made it, "set" or "remove", and the value. There is
-no user if nobody had logged in. In a pipe the line has tabs: revision, "set" and the value, or revision and "remove". With --who
-the time and the user come last there. The nodes keep only the latest changes of the whole store (see raftline serve --help). If
-earlier changes may be missing, a message says so. Exits with 1 if no change is known.
+  details: `Prints one line per change, oldest first: revision, time, user (if logged in), "set" or "remove", and value. Piped output is
+tab-separated and has only the revision, "set" or "remove", and the value; --who appends the time and user. Nodes retain only the
+recent history of the whole store (see raftline serve --help), and a warning is printed if earlier changes may be missing. Exits
+with 1 if there are no changes.
 
   raftline history /app/db
   raftline get /app/db --rev 41      the value as it was then
-  raftline get /app/db --rev 41 --raw | raftline set /app/db -     and there it is again`,
+  raftline get /app/db --rev 41 --raw | raftline set /app/db -     restores that value`,
   flags: {
-    from: { type: 'integer', value: 'REV', about: 'begin with this revision', min: 1 },
-    who: { type: 'boolean', about: 'in a pipe, too, print when each change was made, and by whom' },
-    json: { type: 'boolean', about: 'a JSON object for each change, with what was there before' },
+    from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
+    who: { type: 'boolean', about: 'include the time and user in piped output' },
+    json: { type: 'boolean', about: 'print a JSON object for each change, with the previous value' },
   },
   arity: [1, 1],
   async perform(invocation, { client, signal }) {
@@ -153,21 +152,15 @@ earlier changes may be missing, a message says so. Exits with 1 if no change is 
     else await printChanges(keyHistory.events, who === true);
     const errorPrefix = `history ${quoteIfNeeded(key)} at ${client.address}`;
     if (keyHistory.events.length === 0)
-      return reportNoResult(
-        invocation,
-        `${errorPrefix}: no change is known since revision ${keyHistory.from}`,
-      );
+      return reportNoResult(invocation, `${errorPrefix}: no changes since revision ${keyHistory.from}`);
     const isComplete = keyHistory.from <= Number(from) || keyHistory.events[0]?.prev === null;
     if (!isComplete && !invocation.flags.quiet)
-      printError(`${errorPrefix}: what happened before revision ${keyHistory.from} is forgotten`);
+      printError(`${errorPrefix}: history before revision ${keyHistory.from} has been compacted`);
     return 0;
   },
 });
 
-/**
- * At a terminal the value comes last, since it may be long. In a pipe it stays where scripts expect it, and nothing follows
- * unless it is asked for.
- */
+/** At a terminal the value comes last, because it may be long. Piped output keeps the columns that scripts expect. */
 function printChanges(events: readonly HistoryEvent[], showsAttribution: boolean): Promise<void> {
   const rows = events.map(event => {
     const { rev, type, time, user = '' } = event;
@@ -198,7 +191,7 @@ async function watchKeys(
     if (update.type === 'reset') {
       const keys = formatCount(update.entries.length, 'key');
       printError(
-        `watch ${quoteIfNeeded(prefix)}: what happened before revision ${update.rev} is compacted; ${keys} now`,
+        `watch ${quoteIfNeeded(prefix)}: history before revision ${update.rev} has been compacted; ${keys} now`,
       );
     }
   }

@@ -89,7 +89,7 @@ describe('the command line', () => {
       expect(await run([verb, '/alias/a', '--quiet'])).to.deep.equal({ status: 1, out: '', err: '' });
     expect((await run(['help', 'put'])).out)
       .to.include('usage: raftline set')
-      .and.include('Also called put.');
+      .and.include('Aliases: put.');
   });
 
   it('set --if-changed does not write a value that the key already has', async () => {
@@ -108,7 +108,7 @@ describe('the command line', () => {
       if (prefix === '//') expect(status).to.equal(1);
       else {
         expect(status, prefix).to.equal(2);
-        expect(err).to.match(/: \d+ keys begin with ("")?\/?, which has no name in it.* add --yes/);
+        expect(err).to.match(/: \d+ keys begin with ("")?\/?, which contains no name.* add --yes/);
       }
     }
     expect((await run(['remove', '/many/', '--prefix'])).out).to.equal('12 keys removed\n');
@@ -213,7 +213,7 @@ describe('the command line', () => {
       [['get', '/folder/d'], 'there is no such key\n'],
       [
         ['get', '“/folder/db”'],
-        'there is no such key; “ is a part of its name here: write plain quotes (")\n',
+        'there is no such key; “ is treated as part of the key: use plain quotes (")\n',
       ],
     ] as const)
       expect((await run(args)).err).to.include(words);
@@ -267,7 +267,7 @@ describe('the command line', () => {
     expect((await empty.exit).status, 'an empty file is meant').to.equal(0);
     expect((await run(['get', '/in'])).out).to.equal('\n');
     expect((await run(['set', '/in'])).err)
-      .to.include('the value is missing')
+      .to.include('missing argument VALUE')
       .and.include('set KEY -');
     const large = await run(['set', '/in', '-'], { input: Buffer.alloc(1_000_001, 'x') });
     expect(large).to.include({ status: 2, out: '' });
@@ -287,7 +287,7 @@ describe('the command line', () => {
     expect((await run(['get', '/file'])).out, 'text stays text').to.equal('text\n\n');
     const given = await run(['set', '/file', 'x', '--bytes']);
     expect(given).to.include({ status: 2, out: '' });
-    expect(given.err).to.include('--bytes is for standard input');
+    expect(given.err).to.include('--bytes requires standard input');
     const large = await run(['set', '/file', '-', '--bytes'], { input: Buffer.alloc(749_971, 0xff) });
     expect(large.err).to.include('749971 bytes').and.include('at most 749970');
   });
@@ -325,7 +325,7 @@ describe('the command line', () => {
     ]);
     expect({ status, err: String(stderr) }).to.deep.equal({
       status: 2,
-      err: 'raftline: an argument is not UTF-8; keys and values are text\n',
+      err: 'raftline: an argument is not valid UTF-8, which keys and values must be\n',
     });
   });
 
@@ -371,7 +371,7 @@ describe('the command line', () => {
     const verbs = await loadAllCommands(STANDALONE_COMMANDS);
     const { out, status } = await raftline(['--help']);
     expect(status).to.equal(0);
-    expect(out, 'each verb has its place').not.to.include('\nMore\n');
+    expect(out, 'each verb has its place').not.to.include('\nOther commands\n');
     for (const verb of verbs) {
       expect(out).to.match(new RegExp(`^  ${verb.name}\\b`, 'm'));
       expect(commandHelp(verb)).to.match(new RegExp(`^usage: raftline ${verb.name}\\b`));
@@ -396,19 +396,19 @@ describe('the command line', () => {
     expect(flagOf('get', 'timeout')).to.include('(5000)');
     expect(flagOf('change-membership', 'timeout')).to.include('(60000)');
     expect(flagOf('watch', 'json')).to.include('each event');
-    expect(flagOf('lock', 'json')).to.include('only COMMAND prints');
+    expect(flagOf('lock', 'json')).to.include('has no effect');
   });
 
   it('a usage error names the wrong word and suggests the nearest valid one', async () => {
     for (const [args, words] of [
       [['gte', '/k'], 'did you mean get?'],
-      [['frobnicate'], 'the verbs are get, set'],
+      [['frobnicate'], 'the commands are get, set'],
       [['get', '--jsn', '/k'], 'did you mean --json?'],
       [['--verson'], 'did you mean --version?'],
       [[], 'raftline --help'],
-      [['set', '/k', 'v', '--if-absent', '--if-mod', '1'], 'give one of'],
+      [['set', '/k', 'v', '--if-absent', '--if-mod', '1'], 'are mutually exclusive'],
       [['get', '/k', '--address', 'nowhere'], 'nowhere:7001'],
-      [['add-learner'], 'add-learner: --node is missing'],
+      [['add-learner'], 'add-learner: missing option --node'],
       [['get', ''], 'get "" at'],
       [['get', 'x'.repeat(1_025)], 'TOO_LARGE'],
     ] as const) {
@@ -432,7 +432,7 @@ describe('the command line', () => {
     expect(status).to.equal(3);
     expect(err).to.equal(
       `raftline: get /k: no node answers: ${one} refused the connection (ECONNREFUSED), ${two} refused the ` +
-        'connection (ECONNREFUSED); start a node there (raftline serve), or name another with --address\n',
+        'connection (ECONNREFUSED); start a node there (raftline serve), or choose another with --address\n',
     );
   });
 
@@ -464,7 +464,9 @@ describe('the command line', () => {
     const timeout = String(Math.ceil(100 * slowdownFactor()));
     const { status, err } = await run(['set', '/k', 'v', '--address', silent.address, '--timeout', timeout]);
     expect(status).to.equal(3);
-    expect(err).to.include(`did not answer within ${timeout} ms`).and.include('may or may not have happened');
+    expect(err)
+      .to.include(`did not respond within ${timeout} ms`)
+      .and.include('may or may not have happened');
     await silent.close();
   });
 

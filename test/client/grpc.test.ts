@@ -119,8 +119,8 @@ describe('the client over gRPC', function () {
     const lines = `grpc://${node.address}`;
     const grpc = node.grpcAddress ?? '';
     for (const [args, words] of [
-      [['get', '/a', '--address', lines], 'leave out grpc://'],
-      [['backup', join(data, 'none'), '--address', lines], 'leave out grpc://'],
+      [['get', '/a', '--address', lines], 'omit grpc://'],
+      [['backup', join(data, 'none'), '--address', lines], 'omit grpc://'],
       [['get', '/a', '--address', grpc], 'put grpc:// before its address'],
       [['backup', join(data, 'none'), '--address', grpc], 'put grpc:// before its address'],
     ] as const) {

@@ -72,10 +72,10 @@ describe('the events of a client', function () {
       promisify(execFile)(process.execPath, args, { env: { ...process.env, DEBUG }, timeout: 60_000 });
     const { stderr } = await run('raftline*');
     for (const line of [
-      `connects to ${dead}`,
-      `leaves ${dead}: it refused the connection (ECONNREFUSED)`,
-      `connects to ${node}`,
-      `uses ${node}`,
+      `connecting to ${dead}`,
+      `disconnected from ${dead}: it refused the connection (ECONNREFUSED)`,
+      `connecting to ${node}`,
+      `connected to ${node}`,
     ])
       expect(stderr).to.contain(`raftline:client ${line}`);
     expect(stderr).not.to.match(/secret|staple/);
@@ -93,7 +93,7 @@ describe('the events of a client', function () {
     expect(crash.stderr, 'an error that nobody awaits').to.match(
       /ClientError: no node.*\n[\s\S]* at saveSettings/,
     );
-    expect((await run('express:*, raftline:client')).stderr).to.contain('connects to');
+    expect((await run('express:*, raftline:client')).stderr).to.contain('connecting to');
     for (const others of ['other', 'raftline', 'raftline*,-raftline:client'])
       expect((await run(others)).stderr, others).to.equal('');
   });

@@ -83,7 +83,7 @@ describe('a client over TLS', () => {
     const unknown = await refusal(`raftlines://${node.address}`, {
       ca: readFileSync(strangers.path('ca.crt')),
     });
-    expect(unknown.message).to.include('authority that is not trusted');
+    expect(unknown.message).to.include('from an untrusted CA');
   });
 
   it('a client without TLS or without a certificate gets a definite error at once', async () => {

@@ -217,7 +217,7 @@ describe('the file that raftline backup writes', function () {
       });
       const broken = await backUp(file);
       expect(broken).to.include({ status: 3, out: '' });
-      expect(broken.err).to.include('broke off in the middle');
+      expect(broken.err).to.include('interrupted the backup');
       expect(readdirSync(folder)).to.deep.equal(['all.ndjson']);
     }
     expect(readFileSync(file, 'utf8')).to.equal('old');
@@ -231,7 +231,7 @@ describe('the file that raftline backup writes', function () {
     expect(readFileSync(file, 'utf8')).to.equal(TEXT);
     const alone = await backUp(join(folder, 'none'), mute.address);
     expect(alone).to.include({ status: 3, out: '' });
-    expect(alone.err).to.include(`${mute.address} did not answer within`);
+    expect(alone.err).to.include(`${mute.address} did not respond within`);
   });
 
   long.it('a backup uses the next node when its connection goes silent', async () => {
@@ -272,7 +272,7 @@ describe('the file that raftline backup writes', function () {
     expect(readFileSync(file, 'utf8')).to.equal(TEXT);
     const { status, out, err } = await backUp('/dev/stdout', both);
     expect({ status, out }).to.deep.equal({ status: 3, out: TEXT });
-    expect(err).to.include('broke off in the middle');
+    expect(err).to.include('interrupted the backup');
   });
 });
 

@@ -173,7 +173,7 @@ describe('managing configuration from the command line', function () {
 
     it('keys that cannot be file names are reported, and nothing is exported', async () => {
       for (const [keys, words] of [
-        [['db', 'db/host'], '/odd/db would be a file and also a folder, because of /odd/db/host'],
+        [['db', 'db/host'], '/odd/db would be a file and also a directory, because of /odd/db/host'],
         [[''], '/odd/ cannot be a file, because of its part ""'],
         [['../up'], '../up cannot be a file, because of its part ..'],
         [['a//b'], 'a//b cannot be a file, because of its part ""'],
@@ -261,7 +261,7 @@ describe('managing configuration from the command line', function () {
       const either = write('either.json', JSON.stringify([{ key: '/list/a', value: '8080' }]));
       const refused = await run('import', either);
       expect(refused).to.include({ status: 2, out: '' });
-      expect(refused.err).to.include('say --format raftline or --format consul; nothing was written');
+      expect(refused.err).to.include('specify --format raftline or --format consul; nothing was written');
       for (const [format, value] of [
         ['raftline', '8080'],
         ['consul', 'data:application/octet-stream;base64,8080'],
@@ -476,13 +476,13 @@ describe('managing configuration from the command line', function () {
     const late = await run('get', '/past/a', '--rev', String(first));
     expect(late.status).to.equal(1);
     expect(late.err).to.match(
-      /what \/past\/a was at revision \d+ is forgotten; nodes know .* from revision \d+ on/,
+      /the value of \/past\/a at revision \d+ has been compacted; history starts at revision \d+/,
     );
     // One that has not changed since is still known.
     const { mod } = await client.get('/past/other');
     expect((await run('get', '/past/other', '--rev', String(mod))).status).to.equal(0);
     expect((await run('history', '/past/noise')).err).to.match(
-      /what happened before revision \d+ is forgotten/,
+      /history before revision \d+ has been compacted/,
     );
   });
 
@@ -517,7 +517,7 @@ describe('managing configuration from the command line', function () {
     const other = `"${process.execPath}" "${PROGRAM}" set /edit/site.conf theirs --quiet; echo mine > "$1"`;
     const late = await edit(other);
     expect(late.status).to.equal(1);
-    const [, file = ''] = /your text is in (\S+)/.exec(late.err) ?? [];
+    const [, file = ''] = /your edits are saved in (\S+)/.exec(late.err) ?? [];
     expect(readFileSync(file, 'utf8')).to.equal('mine\n');
     rmSync(dirname(file), { recursive: true });
     expect((await client.get('/edit/site.conf')).value).to.equal('theirs');
@@ -769,8 +769,8 @@ describe('managing configuration from the command line', function () {
         ['\n{{ "/render/none" | key }}', 1, /, line 2, column \d+: there is no key \/render\/none; .*/],
         ['{% if %', 2, /, line 1, column \d+: /],
         ['{{ nothing }}', 2, /wrong.liquid, line 1, column 4: undefined variable: nothing\n/],
-        ['{{ key "/a" }}', 2, /consul-template writes it: here it is {{ "\/app\/db" \| key }}/],
-        ['{{ env "HOME" }}', 2, /line 1, column 1: this is no text, .* as in env.HOME/],
+        ['{{ key "/a" }}', 2, /this is consul-template syntax: use {{ "\/app\/db" \| key }}/],
+        ['{{ env "HOME" }}', 2, /line 1, column 1: cannot render an object: .* as in env.HOME/],
         ['{{ "/several/" | keys }}', 2, /add \| json/],
         ['{{ "x" | constructor }}', 2, /undefined filter/],
         [

@@ -119,7 +119,7 @@ describe('reading settings from configuration files', () => {
 
   const refused: [format: SettingFormat, text: string, words: string][] = [
     ['yaml', 'a: 1\na: 2', 'unique at line 2'],
-    ['yaml', '1: a\n"1": b', '1 is there twice'],
+    ['yaml', '1: a\n"1": b', '1 is defined twice'],
     ['yaml', 'a: 1\n---\nb: 2', 'another document begins at line 2; save each as a file'],
     ['yaml', 'a:1\nb: 2', 'line 1, column 1; write NAME: VALUE, with a space after the colon'],
     ['yaml', 'a: 1\nb 2', 'line 2, column 1; write NAME: VALUE, with a space after the colon'],

@@ -242,8 +242,8 @@ describe('raftline serve', () => {
 
   const cluster = 'n1=127.0.0.1:7001,n2=127.0.0.1:7002';
   const wrong: [title: string, flags: string[], words: RegExp][] = [
-    ['a stage that does not exist yet', ['--stage', '99'], /no such stage yet/],
-    ['both --temporary and --data', ['--stage', '8', '--temporary', '--data', 'x'], /exclude each other/],
+    ['a stage that does not exist yet', ['--stage', '99'], /unknown stage/],
+    ['both --temporary and --data', ['--stage', '8', '--temporary', '--data', 'x'], /are mutually exclusive/],
     [
       'both --temporary and --nodes',
       ['--stage', '8', '--temporary', '--id', 'n1', '--nodes', cluster],
@@ -276,10 +276,10 @@ describe('raftline serve', () => {
       ['--id', 'n3', '--nodes', cluster],
       /--id n3 is not in --nodes: it has n1, n2/,
     ],
-    ['a list without an id', ['--nodes', cluster], /--id is missing: which of n1, n2/],
+    ['a list without an id', ['--nodes', cluster], /missing option --id: which of n1, n2/],
     ['a list with a bad address', ['--nodes', 'n1=x'], /--nodes: "x" is not an address/],
     ['several nodes at a stage of one', ['--id', 'n1', '--nodes', cluster], /runs one node, not 2/],
-    ['an unknown transport', ['--transport', 'pigeon'], /there is no such transport/],
+    ['an unknown transport', ['--transport', 'pigeon'], /unknown transport/],
     [
       'a proxy without an id',
       ['--peer-proxy', 'http://127.0.0.1:9'],

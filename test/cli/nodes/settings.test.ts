@@ -48,10 +48,10 @@ describe('the settings of serve', () => {
   });
 
   for (const [text, words] of [
-    ['tick = soon', /line 1: serve: --tick must be milliseconds from 1/],
+    ['tick = soon', /line 1: serve: --tick must be a number of milliseconds \(at least 1/],
     ['tick = 1\ntick = 2', /line 2: tick is given twice/],
     ['\nnodez = n1', /line 2: .*did you mean nodes\?/],
-    ['serve --tick 1', /line 1: write NAME = VALUE/],
+    ['serve --tick 1', /line 1: expected NAME = VALUE/],
   ] as const) {
     it(`the error for an invalid settings file names the line: ${JSON.stringify(text)}`, () => {
       writeFileSync(file, text);
@@ -107,9 +107,9 @@ describe('the settings of serve', () => {
     ['data = “./data”', /line 1: “ is no quote here/],
     [
       'nodes = n1=127.0.0.1:7001,\\\nn2=127.0.0.1:7002\n\nidd = n1',
-      /line 4: idd is no flag of serve: did you mean id\?/,
+      /line 4: unknown option idd: did you mean id\?/,
     ],
-    ['insecure = maybe', /line 1: insecure is "maybe": write true or false/],
+    ['insecure = maybe', /line 1: insecure must be true or false, not "maybe"/],
     [Buffer.from('id = n1\ndata = ./Größe', 'latin1'), /line 2, has bytes that are not UTF-8/],
   ] as const)
     it(`an ambiguous line in a settings file is refused: ${JSON.stringify(String(text))}`, () => {
@@ -162,7 +162,7 @@ describe('the settings of serve', () => {
 
   it('the error names an invalid variable, and a settings file that does not exist', () => {
     expect(() => flags([], { RAFTLINE_TICK: 'soon' })).to.throw(
-      /^RAFTLINE_TICK: serve: --tick must be milliseconds from 1/,
+      /^RAFTLINE_TICK: serve: --tick must be a number of milliseconds \(at least 1/,
     );
     expect(() => flags(['--config', file])).to.throw(/--config .*raftline.conf is not there/);
     for (const flag of Object.keys(serve.flags)) expect(envVariableFor(flag)).to.match(/^RAFTLINE_[A-Z_]+$/);
@@ -174,7 +174,7 @@ describe('the settings of serve', () => {
       const { status, err } = await runInProcess(['serve', '--config', file]);
       expect([status, err]).to.deep.equal([
         2,
-        `raftline: serve: --data ${data}: only a shell replaces ~ and variables: write the whole path\n`,
+        `raftline: serve: --data ${data}: ~ and variables are expanded only by a shell: use the full path\n`,
       ]);
     }
   });

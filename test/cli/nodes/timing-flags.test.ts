@@ -37,7 +37,7 @@ describe('the history flags of serve', () => {
 
   it('an invalid --history-time is rejected', () => {
     for (const text of ['', '0', 'h', '1.5h', '-1s', '1w'])
-      expect(() => history({ 'history-time': text }), text).to.throw('a time such as');
+      expect(() => history({ 'history-time': text }), text).to.throw('a duration such as');
   });
 });
 

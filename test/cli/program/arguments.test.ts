@@ -37,23 +37,35 @@ describe('parsing the arguments of a verb', () => {
   for (const [verb, args, words] of [
     [get, ['--jsn', '/k'], 'did you mean --json?'],
     [get, ['--adress', 'a:1', '/k'], 'did you mean --address?'],
-    [get, ['--__proto__', '/k'], 'there is no flag --__proto__'],
-    [get, ['--no-json', '/k'], 'there is no flag --no-json'],
-    [set, ['/k', '--verbose'], 'if it is meant as it is, put -- before it'],
+    [get, ['--__proto__', '/k'], 'unknown option --__proto__'],
+    [get, ['--no-json', '/k'], 'unknown option --no-json'],
+    [set, ['/k', '--verbose'], 'to pass it as an argument, put -- before it'],
     [set, ['/k', 'v', '—ttl', '5'], 'write --ttl with two plain hyphens'],
-    [set, ['/k', '“two', 'words”'], 'write plain quotes (") around'],
-    [get, [], 'get KEY'],
-    [get, ['/a', '/b'], '"/b" is too much'],
-    [get, ['-j', '/k'], '-j is no flag'],
-    [get, ['/k', '--timeout'], '--timeout needs a value (MS)'],
-    [get, ['--timeout', '--json', '/k'], '--timeout needs a value (MS)'],
-    [get, ['/k', '--timeout', '0'], 'milliseconds from 1, or a time such as 30s or 5m, not "0"'],
-    [get, ['/k', '--timeout', '1.5'], 'milliseconds from 1, or a time such as 30s or 5m, not "1.5"'],
-    [get, ['/k', '--timeout='], 'milliseconds from 1, or a time such as 30s or 5m, not ""'],
-    [get, ['/k', '--timeout', '99999999999999999999'], 'milliseconds from 1'],
+    [set, ['/k', '“two', 'words”'], 'use plain quotes (") around'],
+    [get, [], 'get: missing argument KEY. Usage: get KEY'],
+    [get, ['/a', '/b'], 'unexpected argument "/b"'],
+    [get, ['-j', '/k'], 'unknown option -j'],
+    [get, ['/k', '--timeout'], '--timeout requires a value (MS)'],
+    [get, ['--timeout', '--json', '/k'], '--timeout requires a value (MS)'],
+    [
+      get,
+      ['/k', '--timeout', '0'],
+      'a number of milliseconds (at least 1), or a duration such as 30s or 5m, not "0"',
+    ],
+    [
+      get,
+      ['/k', '--timeout', '1.5'],
+      'a number of milliseconds (at least 1), or a duration such as 30s or 5m, not "1.5"',
+    ],
+    [
+      get,
+      ['/k', '--timeout='],
+      'a number of milliseconds (at least 1), or a duration such as 30s or 5m, not ""',
+    ],
+    [get, ['/k', '--timeout', '99999999999999999999'], 'a number of milliseconds (at least 1'],
     [get, ['/k', '--timeout', '1', '--timeout', '2'], '--timeout is given 2 times'],
-    [get, ['/k', '--json=maybe'], '--json is on or off'],
-    [list, ['--depth', '0'], 'an integer from 1, not "0"'],
+    [get, ['/k', '--json=maybe'], 'option --json takes no value'],
+    [list, ['--depth', '0'], 'an integer of at least 1, not "0"'],
   ] as const) {
     it(`the error for ${verb.name} ${args.join(' ')} says how to write it correctly`, () => {
       expect(() => parseInvocation(verb, args))
@@ -99,8 +111,8 @@ describe('splitting a line of the prompt into words', () => {
   }
 
   it('an open quote or an invalid JSON string is refused', () => {
-    expect(() => splitWords('set /a "b')).to.throw(UsageError, 'not closed');
-    expect(() => splitWords("set /a 'b")).to.throw(UsageError, 'not closed');
-    expect(() => splitWords('set /a "\\x"')).to.throw(UsageError, 'not a JSON string');
+    expect(() => splitWords('set /a "b')).to.throw(UsageError, 'unterminated quote');
+    expect(() => splitWords("set /a 'b")).to.throw(UsageError, 'unterminated quote');
+    expect(() => splitWords('set /a "\\x"')).to.throw(UsageError, 'not a valid JSON string');
   });
 });

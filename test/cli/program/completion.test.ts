@@ -71,7 +71,7 @@ describe('shell completion', () => {
   it('fish completes with a description of each word', async function () {
     if (!isInstalled('fish')) this.skip();
     expect(await run('fish', "complete -C 'raftline trans'")).to.deep.equal([
-      'transfer-leader\thands leadership to another node',
+      'transfer-leader\ttransfers leadership to another node',
     ]);
     expect(await run('fish', "complete -C 'raftline get /app/d'")).to.deep.equal(['/app/db', '/app/dx/']);
     expect((await run('fish', "complete -C 'raftline get --ra'"))[0]).to.match(/^--raw\t/);

@@ -14,6 +14,6 @@ describe('comments at the prompt', () => {
       expect(splitWords(line), line).to.deep.equal(words);
     }
     expect(withoutComment('kill n1 # it')).to.equal('kill n1 ');
-    expect(() => splitWords('set /a "open # x')).to.throw('not closed');
+    expect(() => splitWords('set /a "open # x')).to.throw('unterminated quote');
   });
 });

@@ -65,7 +65,7 @@ describe('the command line on Windows', () => {
   });
 
   it('a line break cannot start another command in a batch file', () => {
-    expect(() => start('npm', 'a\ncalc')).to.throw('no argument with a line break');
+    expect(() => start('npm', 'a\ncalc')).to.throw('cannot take an argument that contains a line break');
     expect(start('node', 'a\nb').args).to.deep.equal(['a\nb']);
   });
 

@@ -102,7 +102,7 @@ describe('the prompt', () => {
         input: '{"op":"get","key":"/a"}\n',
       });
       expect({ status, out }).to.deep.equal({ status: 3, out: '' });
-      expect(err).to.include('closed the connection before it answered');
+      expect(err).to.include('closed the connection before replying');
     } finally {
       await server.close();
     }
@@ -129,7 +129,7 @@ describe('the prompt', () => {
     );
     expect(JSON.parse(out.split('\n')[2] ?? '')).to.include({ connections: 1, keys: 1 });
     expect(out).to.not.match(/^\/a$/m);
-    expect(out).to.include('help [VERB]');
+    expect(out).to.include('help [COMMAND]');
     await other.close();
   });
 
@@ -215,7 +215,7 @@ describe('the prompt', () => {
       terminal.stdin.write('\u0003');
       await shows(`${node.address}> `);
       terminal.stdin.write('\u0003');
-      await shows('quit or Ctrl-D leaves');
+      await shows('use quit or Ctrl-D to exit');
       await shows(`${node.address}> `);
       terminal.stdin.write('status --watch\r');
       await shows('REACHABLE');

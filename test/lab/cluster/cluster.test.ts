@@ -60,7 +60,7 @@ describe('a test cluster of real processes', () => {
     );
     expect(failure).to.be.instanceOf(StartFailure);
     expect((failure as StartFailure).message).to.contain('n1 ended with status 2 before it listened');
-    expect((failure as StartFailure).message).to.contain('there is no such transport');
+    expect((failure as StartFailure).message).to.contain('unknown transport');
   });
 
   long.it('the ports of a node that is down are not used by other clusters', async () => {
