@@ -10,10 +10,10 @@ import type { TlsOptions } from './options.ts';
 import { clearTimeout, setTimeout } from './timers.ts';
 import { type ClientTls, resolveTls } from './tls.ts';
 
-/** The protocol at the beginning of an address. With an `s` at the end, the client uses TLS. */
+/** A trailing `s` selects TLS. */
 const SCHEME_PATTERN = /^\s*(raftline|grpc)(s?):\/\//i;
 
-/** Between addresses. PowerShell replaces each comma by a space before the scripts that npm installs get a list. */
+/** Spaces too, because PowerShell turns commas into spaces before they reach a script that npm installed. */
 export const ADDRESS_SEPARATORS = /[\s,]+/;
 
 /** Nodes, and whether the client speaks gRPC or lines to them. */
@@ -38,7 +38,7 @@ export interface Credentials {
  * TLS. An address can name the user, as in `raftline://app@host:7001`. The options take precedence.
  */
 export function parseTargets(input: string | readonly string[], credentials: Credentials = {}): Targets {
-  // A program in JavaScript may pass a variable of the environment that is not set.
+  // A JavaScript caller may pass an unset environment variable.
   if (input === undefined || input === null)
     rejectRequest(
       'BAD_REQUEST',
@@ -57,12 +57,12 @@ export function parseTargets(input: string | readonly string[], credentials: Cre
   if (isGrpc && !schemes.every(scheme => scheme.startsWith('grpc')))
     rejectRequest(
       'BAD_REQUEST',
-      'either all addresses begin with grpc://, or none: a client speaks one of the two',
+      'either all addresses begin with grpc://, or none: a client uses one protocol',
     );
   if (isEncrypted && !schemes.every(scheme => scheme.endsWith('s')))
     rejectRequest(
       'BAD_REQUEST',
-      'either all addresses begin with raftlines://, or none: a client speaks TLS or not',
+      'either all addresses begin with raftlines://, or none: TLS and plaintext cannot be mixed',
     );
   const tls = resolveTls(certificates, isEncrypted);
   const addresses = parseAddresses(texts.map(text => text.replace(SCHEME_PATTERN, '')));
@@ -72,10 +72,10 @@ export function parseTargets(input: string | readonly string[], credentials: Cre
   return { addresses, isGrpc, dial, login, tls };
 }
 
-/** Rounds of the addresses after which the time limits for an answer no longer grow. */
+/** Timeouts double after each round of the addresses, up to this many times. */
 const MAX_TIMEOUT_DOUBLINGS = 3;
 
-/** Reads addresses from a text with commas or spaces, or from a list of such texts. Duplicates are dropped. */
+/** Parses addresses separated by commas or spaces, and drops duplicates. */
 export function parseAddresses(input: string | readonly string[]): Address[] {
   const texts = (typeof input === 'string' ? [input] : input).flatMap(text => text.split(ADDRESS_SEPARATORS));
   const addresses = new Map<string, Address>();
@@ -86,7 +86,7 @@ export function parseAddresses(input: string | readonly string[]): Address[] {
     addresses.set(formatAddress(address), address);
   }
   if (addresses.size === 0)
-    rejectRequest('BAD_REQUEST', 'no address is given; one looks like 127.0.0.1:7001');
+    rejectRequest('BAD_REQUEST', 'no address is given; expected one such as 127.0.0.1:7001');
   return [...addresses.values()];
 }
 
@@ -111,7 +111,7 @@ export interface AddressListOptions {
   readonly shuffle?: boolean;
 }
 
-/** Decides which address to dial next, and when, and remembers why the others did not answer. */
+/** Decides which address to dial next, and when, and remembers why the others failed. */
 export class AddressList {
   /** The names of the addresses, in the order in which the user wrote them. */
   readonly #configuredNames: readonly string[];
@@ -126,9 +126,9 @@ export class AddressList {
   #currentIndex = 0;
   /** The leader that a node has named, if its address is not in the list. */
   #leaderHint: Address | undefined;
-  /** Failures in a row, since a node last answered. */
+  /** Consecutive failures since the last reply. */
   #failures = 0;
-  /** Connections in a row that were left because nothing came, since a node last answered. */
+  /** Consecutive connections that were abandoned as silent since the last reply. */
   #silentConnections = 0;
   readonly #failureReasons = new Map<string, string>();
 
@@ -184,7 +184,6 @@ export class AddressList {
     return formatAddress(this.next);
   }
 
-  /** True when there is only one address. */
   get hasSingleAddress(): boolean {
     return this.#targets.length === 1;
   }
@@ -226,14 +225,13 @@ export class AddressList {
     return 2 ** Math.min(MAX_TIMEOUT_DOUBLINGS, Math.floor(attempts / this.#targets.length));
   }
 
-  /** Turns to the next address. */
   advance(): void {
     if (this.#leaderHint === undefined) this.#currentIndex = (this.#currentIndex + 1) % this.#targets.length;
     if (this.#currentIndex === 0) this.#needsLookup = this.#hasHostNames;
     this.#leaderHint = undefined;
   }
 
-  /** Turns to the leader that a node named, in any of the spellings of an address. */
+  /** Dials the leader that a node named next. */
   preferLeader(text: string): void {
     let address: Address;
     try {
@@ -254,9 +252,7 @@ export class AddressList {
     this.advance();
   }
 
-  /**
-   * Notes that a node does not answer a request. It may wait for a leader, so it is asked again when its turn comes.
-   */
+  /** Records that a node did not respond. It may be waiting for a leader, so it stays in the rotation. */
   recordSilence(name: string, reason: string): void {
     this.#failures = 0;
     this.#silentConnections += 1;
@@ -276,7 +272,7 @@ export class AddressList {
     this.#failures = 0;
   }
 
-  /** Every address and why it did not answer, on one line, in the order in which the user wrote them. */
+  /** Every address and why it failed, on one line, in the order in which the user wrote them. */
   describeFailures(): string {
     const targets = this.#configuredNames.flatMap(configuredName =>
       this.#targets.filter(target => target.configuredName === configuredName),
@@ -292,7 +288,7 @@ export class AddressList {
   }
 }
 
-/** A copy in random order (Fisher and Yates). */
+/** A shuffled copy (Fisher–Yates). */
 function shuffled<T>(items: readonly T[]): T[] {
   const result = [...items];
   for (let last = result.length - 1; last > 0; last -= 1) {
@@ -308,7 +304,6 @@ function shuffleWithinIpFamilies(addresses: readonly Address[]): Address[] {
   return families.flatMap(family => shuffled(addresses.filter(({ host }) => isIP(host) === family)));
 }
 
-/** Milliseconds that a lookup of a name may take. */
 const LOOKUP_TIMEOUT_MS = 1_000;
 
 /** Finds every address that a name has, of either family. */

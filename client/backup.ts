@@ -17,18 +17,12 @@ import type { Login } from './login.ts';
 import { clearInterval, setInterval } from './timers.ts';
 import { type ClientTls, openSocket } from './tls.ts';
 
-/** Milliseconds until a connection must be open. */
 const CONNECT_TIMEOUT_MS = 2_000;
-/**
- * Milliseconds between two checks whether the connection is alive. If nothing has come since the last one, the node gets
- * a ping.
- */
+/** The node is pinged if nothing has arrived since the last check. */
 const LIVENESS_CHECK_INTERVAL_MS = 2_000;
-/** The checks in a row without any answer after which the connection counts as dead. */
 const MAX_SILENT_CHECKS = 5;
-/** The id of these pings. */
 const PING_ID = 'alive';
-/** The most characters of a line from the node: a chunk in which every character is escaped. */
+/** Enough for a chunk in which every character is escaped. */
 const MAX_LINE_CHARS = 16_777_216;
 
 /** The last reply, when the backup is complete. */
@@ -74,7 +68,9 @@ export async function* streamBackup(
   if (isGrpc) return yield* streamBackupOverGrpc(address, timeout, login, tls);
   const name = formatAddress(address);
   const onOpen = () =>
-    socket.setTimeout(Math.min(timeout, MAX_TIMER_MS), () => socket.destroy(new Error('nothing more came')));
+    socket.setTimeout(Math.min(timeout, MAX_TIMER_MS), () =>
+      socket.destroy(new Error('backup stream timed out')),
+    );
   const socket = openSocket(address, tls, onOpen);
   const errorContext = { op: 'backup', address: name };
   let streamError: Error | undefined;
@@ -109,7 +105,7 @@ export async function* streamBackup(
         continue;
       }
       if (message.ok === true) return message as unknown as BackupReply;
-      // If the login was refused, that refusal is the reason.
+      // A failed login is the real cause.
       const { error } = message;
       const reason = error?.code === 'UNAUTHENTICATED' ? (loginError ?? error) : error;
       if (reason !== undefined) throw replyError(reason, 'backup', name, line);
@@ -121,12 +117,12 @@ export async function* streamBackup(
   const reason = streamError?.message ?? 'it closed the connection';
   if (!hasStarted)
     throw localError('NODE_UNREACHABLE', `${name} cannot be reached (${reason})`, errorContext);
-  throw localError('LEADER_LOST', `${name} broke off in the middle (${reason}); try again`, errorContext, {
+  throw localError('LEADER_LOST', `${name} interrupted the backup (${reason}); try again`, errorContext, {
     definite: true,
   });
 }
 
-/** Destroys a connection that was forgotten, or whose node hangs. It would otherwise cost the whole timeout. */
+/** Detects a dead connection or a hung node, which would otherwise use up the whole timeout. */
 function destroyWhenSilent(socket: Socket): void {
   let silentChecks = 0;
   socket.on('data', () => {
@@ -136,7 +132,7 @@ function destroyWhenSilent(socket: Socket): void {
     // Before it is open it has a time limit of its own, and while it is paused the caller is the slow one.
     if (socket.connecting || socket.isPaused()) return;
     silentChecks += 1;
-    if (silentChecks > MAX_SILENT_CHECKS) socket.destroy(new Error('nothing more came'));
+    if (silentChecks > MAX_SILENT_CHECKS) socket.destroy(new Error('backup stream timed out'));
     else if (silentChecks > 1) socket.write(`{"id":"${PING_ID}","op":"ping"}\n`);
   }, LIVENESS_CHECK_INTERVAL_MS);
   socket.once('close', () => clearInterval(checkTimer));
@@ -170,7 +166,7 @@ async function* streamBackupOverGrpc(
         `${name} cannot be reached: it ${describeGrpcFailure(error)}`,
         errorContext,
       );
-    const errorMessage = `${name} broke off in the middle: it ${describeSocketError(error)}; try again`;
+    const errorMessage = `${name} interrupted the backup: it ${describeSocketError(error)}; try again`;
     throw localError('LEADER_LOST', errorMessage, errorContext, { definite: true });
   } finally {
     calls.close();

@@ -6,7 +6,7 @@ import type { ClientError } from './errors.ts';
 /** From this stage on every cluster has an `origin`. A node without one does not know it yet. */
 export const FIRST_STAGE_WITH_ORIGIN = 8;
 
-/** The cluster that a node belongs to, from its answer to `status`. */
+/** The cluster that a node belongs to, from its reply to `status`. */
 export interface ClusterId {
   readonly cluster: unknown;
   readonly origin: unknown;
@@ -23,7 +23,7 @@ export function isSameCluster(one: ClusterId, other: ClusterId): boolean {
   return one.cluster === other.cluster && isSameOrigin;
 }
 
-/** The highest level of the cluster that makes a difference to this client. */
+/** The highest feature level that matters to this client. */
 const MAX_USED_FEATURE_LEVEL = Math.max(FEATURE_LEVEL.sessionAck, FEATURE_LEVEL.listByAge);
 
 /**
@@ -46,25 +46,23 @@ export class ClusterIdentity {
     return this.#identity;
   }
 
-  /** The level that the cluster has at least, from the last answer of a node. */
+  /** A lower bound for the cluster's feature level, from the last `status` reply. */
   get level(): number {
     return this.#featureLevel;
   }
 
-  /** Whether the level may rise, and the client can then use more: after an upgrade, and soon after the first start. */
+  /** Whether the feature level may still rise in a way that matters: after an upgrade, or soon after bootstrap. */
   get canLevelRise(): boolean {
     return this.#featureLevel > 0 && this.#featureLevel < MAX_USED_FEATURE_LEVEL;
   }
 
-  /**
-   * Aborted, with the reason, when another cluster has taken the place of this one. From then on there is a new signal.
-   */
+  /** Aborted when the cluster has been replaced. Later reads of this property return a new signal. */
   get clusterReplaced(): AbortSignal {
     return this.#clusterReplaced.signal;
   }
 
   /**
-   * Handles the answer of a node to `status`. True if the node is the first one, or belongs to the same cluster as
+   * Handles a node's reply to `status`. True if the node is the first one, or belongs to the same cluster as
    * earlier nodes. False if it belongs to another cluster. Undefined if the node does not know its cluster yet.
    */
   observeStatus({ cluster, origin, role, stage, level }: Success): boolean | undefined {

@@ -4,7 +4,7 @@ import { type ClusterId, clusterIdOf, isSameCluster } from './cluster-identity.t
 import type { Dial, DialledAddress, Link, LinkOwner, Reply } from './link.ts';
 import { clearTimeout, performance, setTimeout } from './timers.ts';
 
-/** The longest that requests wait for addresses that do not reply. */
+/** How long requests wait for addresses that do not reply. */
 export const SURVEY_TIMEOUT_MS = 500;
 
 /** The cluster that answers at an address. */

@@ -38,38 +38,31 @@ import { Session, type SessionOwner } from './session.ts';
 import { Streams, type StreamsOwner } from './streams.ts';
 import { clearInterval, performance, setImmediate, setInterval } from './timers.ts';
 
-/** Milliseconds between two checks of deadlines, dials and pauses. One timer serves all of them. */
+/** One timer checks all deadlines, dials and backoffs. */
 const SWEEP_INTERVAL_MS = 20;
-/**
- * Milliseconds after a deadline within which the answer of the node still counts, since it says more than a timeout.
- */
+/** A node's reply still counts this long after the deadline, because it is more informative than a timeout. */
 const DEADLINE_GRACE_MS = 250;
 /**
- * Reads are sent as soon as there are this many, so that the node can begin while the program goes on. Changes are sent
- * at the end of the turn of the event loop, since many changes together cost the log less.
+ * Reads are flushed once this many are queued, so that the node can start on them early. Writes are flushed at the end
+ * of the event-loop iteration, because a larger batch costs the log less.
  */
 const READ_FLUSH_BATCH_SIZE = 64;
 /**
- * Milliseconds without an answer after which a request that may be repeated is sent again, over another connection. The
- * node may hang, or a firewall may have forgotten the connection. A request with a short timeout waits for half of it,
- * but not less than the shorter time.
+ * After this long without a reply, a retryable request is resent over another connection: the node may be hung, or a
+ * firewall may have dropped the connection. A request with a short timeout waits for half of it, down to the minimum.
  */
 const SILENCE_TIMEOUT_MS = 2_000;
 const MIN_SILENCE_TIMEOUT_MS = 250;
-/**
- * Milliseconds after which an idle connection counts as doubtful. A change that could not be repeated is then sent only
- * after the node has answered a question of the client.
- */
+/** A connection that was idle this long may be dead, so it is probed before a write that cannot be retried. */
 const IDLE_PROBE_AFTER_MS = 5_000;
 
-/** Milliseconds until the client asks again for the level of its cluster, and the most after several times. */
+/** The feature level is polled with exponential backoff. */
 const LEVEL_POLL_INTERVAL_MS = 1_000;
 const MAX_LEVEL_POLL_INTERVAL_MS = 60_000;
 
 /** The pause before the client checks again whether its addresses still lead to two clusters. */
 const TWO_CLUSTERS_PAUSE_MS = 250;
 
-/** Error codes after which the client asks another node. */
 const FAILOVER_CODES: ReadonlySet<string> = new Set([
   'NOT_LEADER',
   'NO_LEADER',
@@ -81,22 +74,17 @@ const FAILOVER_CODES: ReadonlySet<string> = new Set([
 /** Errors that last until an operator acts: `init` is missing, or an address is wrong. */
 const NEEDS_OPERATOR_CODES: ReadonlySet<string> = new Set(['NOT_INITIALISED', 'NODE_UNREACHABLE']);
 
-/** The options of an exchange. */
 export interface ExchangeOptions {
   /** Opens a connection, with lines or with gRPC. */
   readonly dial: Dial;
-  /**
-   * Rejects a request before its deadline when waiting is of little use: when every address has failed once, or when
-   * only a person can correct the error.
-   */
+  /** Rejects a request before its deadline once every address has failed, or if only an operator can fix the error. */
   readonly failFast: boolean;
-  /** Numbers the changes in a session. `ttl`: seconds without use after which the cluster may forget the session. */
+  /** Enables the client session. `ttl` is its idle TTL in seconds. */
   readonly session: { readonly ttl?: number } | undefined;
   /** Looks up names; by default the system does. */
   readonly find?: Lookup;
   /** Uses the addresses in random order. */
   readonly shuffle?: boolean;
-  /** Is told what happens to the connection. */
   readonly monitor?: ConnectionMonitor;
   /** Milliseconds between two checks of a node that a stream uses; 2,000 by default. */
   readonly checkEvery?: number;
@@ -105,10 +93,9 @@ export interface ExchangeOptions {
 /**
  * Sends every request, over one connection at a time, and retries it until it has a reply or its deadline has passed.
  *
- * A retry is safe in four cases: the request was never sent; a node refused it with `definite` and `retry`; it is a
- * read; or it is a change with a session number, which is applied once however often it is sent. Any other change that
- * was sent and not answered may have happened. It is not retried, since only the caller knows whether doing it twice
- * does harm.
+ * A retry is safe in four cases: the request was never sent; a node rejected it with `definite` and `retry`; it is a
+ * read; or it is a write in a session, which the cluster deduplicates. Any other write without a reply may have been
+ * applied. It is not retried, because only the caller knows whether applying it twice is harmful.
  */
 export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   readonly #addresses: AddressList;
@@ -153,7 +140,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#session = session && new Session(this, session.ttl, this.#cluster);
   }
 
-  /** The address that gets the requests at the moment: that of the open connection, or the next to dial. */
+  /** The address of the open connection, or the next one to dial. */
   get address(): string {
     return this.#link?.name ?? this.#addresses.nextName;
   }
@@ -182,7 +169,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     return this.#streams.open(op, fields, timeout, listener);
   }
 
-  /** A change waits for its session number. Everything else can be sent. */
+  /** A write waits for its sequence number. Everything else can be sent. */
   #enqueue(call: Call): void {
     if (this.#session !== undefined && call.needsSessionStamp && call.sessionStamp === undefined)
       this.#session.enqueue(call);
@@ -199,7 +186,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     call.fail(errorForCall(call, error));
   }
 
-  /** Rejects the open requests, closes every connection, and resolves when nothing is left. */
+  /** Rejects the pending requests, closes every connection, and resolves when nothing is left. */
   close(): Promise<void> {
     this.#closing ??= new Promise(resolve => {
       this.#onAllLinksClosed = resolve;
@@ -223,7 +210,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     }
   }
 
-  /** Sends all requests of a turn of the event loop in one write, or in a few. */
+  /** Coalesces the requests of one event-loop iteration into few socket writes. */
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
@@ -241,11 +228,10 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   /**
-   * Whether a node may get the waiting requests. The client first asks each node which cluster it belongs to. A
-   * request that contains revisions, leases or a session waits for the answer, since the cluster may have been
-   * replaced. Other requests leave together with the question. An exception are changes that could not be repeated: they
-   * wait until the node has answered. The client asks again before such a change if the connection was idle, since it
-   * may be dead by now.
+   * Whether the queued requests may be sent to this node. The client first probes each node for its cluster id.
+   * Requests that refer to revisions, leases or a session wait for the reply, because the cluster may have been
+   * replaced. So do writes that cannot be retried, for which an idle connection is probed again, because it may be
+   * dead. All other requests are pipelined with the probe.
    */
   #ensureVerified(link: Link): boolean {
     if (this.#survey !== undefined) return false;
@@ -271,7 +257,9 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#outbox.sendImmediately(this.#statusProbe, link);
   }
 
-  /** A program that began together with its cluster, or before an upgrade, would otherwise never learn the new level. */
+  /**
+   * A client that started together with its cluster, or before an upgrade, would otherwise never learn the new level.
+   */
   #pollFeatureLevel(now: number): void {
     const link = this.#link;
     if (!this.#cluster.canLevelRise || now < this.#nextLevelPollAt || this.#statusProbe !== undefined) return;
@@ -361,7 +349,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     for (const { call } of this.#unchecked.splice(0)) this.#outbox.push(call);
   }
 
-  /** A node has named its cluster, or has refused to answer. */
+  /** Handles the reply to the status probe, which may be an error. */
   #handleStatusReply(link: Link, reply: Reply): void {
     this.#statusProbe = undefined;
     this.#isChecked = true;
@@ -386,14 +374,14 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
         this.#outbox.push(call);
         continue;
       }
-      call.attempts += 1; // so that it is tried in ever longer steps
+      call.attempts += 1; // for the backoff
       this.#handleErrorReply(link, call, noClusterError(call, link.name, isUninitialised));
     }
   }
 
   /**
-   * Another cluster answers now. Requests that contain revisions, leases or a session of the earlier cluster fail.
-   * The session is forgotten, streams end, and the holders of leases are told.
+   * The cluster was replaced. Fails the requests that refer to the old cluster's revisions, leases or session, drops
+   * the session, ends the streams, and notifies the holders of leases.
    */
   #handleClusterReplaced(link: Link): void {
     const reason = 'belongs to a cluster that was replaced';
@@ -466,7 +454,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#closeLinkIfIdle(link);
   }
 
-  /** A call is settled. Another node may have got it, too, and its answer no longer counts. */
+  /** A settled call may also be in flight to another node, whose reply no longer counts. */
   #removeFromInFlight(call: Call): void {
     for (const { inFlight } of this.#links) if (inFlight.get(call.id) === call) inFlight.delete(call.id);
   }
@@ -485,13 +473,13 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     if (!error.definite && !call.isSafe) call.unansweredBy = link.name;
     const isSessionRenewed = error.code === 'SESSION_EXPIRED' && this.#resetExpiredSession(call);
     const now = performance.now();
-    // After the first such answer the client retries at once, and after later ones with longer and longer pauses.
+    // Retry at once after the first redirect or session renewal, and back off after later ones.
     const retriesAtOnce = call.attempts === 1 && (isSessionRenewed || error.code === 'NOT_LEADER');
-    // A node that has got too many requests from this user says when to come back.
+    // A node that rate-limits this user says how long to wait.
     const { wait: retryAfterMs = 0 } = error.failure as { readonly wait?: number };
     const delayMs = retriesAtOnce ? 0 : Math.max(retryAfterMs, backoffMs(call.attempts));
     const mayRetry = isSessionRenewed || (error.retry && (error.definite || call.isRepeatable));
-    // The callers can go on without the answer to the client's own question.
+    // Callers can proceed without the client's own request.
     const shouldGiveUp = !mayRetry || (call.isOwn && isQuotaExceeded(error)) || this.needsOperator(error);
     if (shouldGiveUp || now + delayMs >= call.deadline) {
       call.fail(call.unansweredBy === undefined ? error : withUncertainOutcome(call, error));
@@ -511,8 +499,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   /**
-   * The session is forgotten. A change that was never sent, or always answered, was not applied, and gets a new
-   * number.
+   * The session has expired. A write with no unanswered attempt was not applied, so it can get a new sequence number.
    */
   #resetExpiredSession(call: Call): boolean {
     if (call.sessionStamp === undefined) return false;
@@ -522,7 +509,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     return true;
   }
 
-  /** Changes to another connection. Replies may still come on this one, but its streams continue elsewhere. */
+  /** Fails over. Replies may still arrive on this connection, but its streams resume elsewhere. */
   #abandonLink(link: Link, reason: string): void {
     this.#monitor.reportDisconnected(link.name, reason);
     this.#detachCurrentLink();
@@ -535,7 +522,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#isClusterVerified = false;
     this.#isChecked = false;
     this.#cancelCheck();
-    // The next connection has a question of its own.
+    // The next connection sends its own probe.
     this.#statusProbe?.succeed({ ok: true, rev: 0 }, '');
     this.#statusProbe = undefined;
     this.#session?.handleDisconnect();
@@ -575,7 +562,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       this.#monitor.reportDisconnected(link.name, reason, this.#addresses.isExhausted);
     }
     if (unanswered.length > 0)
-      this.#monitor.reportRetry('each pending request that may be repeated', `${link.name} has not answered`);
+      this.#monitor.reportRetry('all retryable requests', `${link.name} has not replied`);
     for (const call of unanswered) {
       if (!call.isSafe) call.unansweredBy = link.name;
       if (call.isRepeatable) this.#outbox.push(call);
@@ -620,7 +607,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #sweepLink(link: Link, now: number): void {
     const connectTimeoutMs = link.connectTimeoutMs * this.#addresses.connectTimeoutFactor;
     if (!link.isOpen && now - link.dialledAt > connectTimeoutMs)
-      link.destroy(`did not answer within ${connectTimeoutMs} ms`);
+      link.destroy(`did not respond within ${connectTimeoutMs} ms`);
     for (const [id, call] of link.inFlight) {
       const isOverdue = call.deadline + DEADLINE_GRACE_MS <= now;
       // The node may have answered other requests after this one was sent.
@@ -629,15 +616,15 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       const shouldResend = call.isRepeatable && silentMs > silenceTimeoutMs && now < call.deadline;
       if (!isOverdue && !shouldResend) continue;
       if (link === this.#link && (shouldResend || link.lastReceivedAt < call.sentAt)) {
-        // The node has sent nothing for so long that it may hang, or that the connection may be dead although it looks
-        // open. The next address is asked, which may be the same one. An answer on this connection still counts.
-        const reason = `did not answer within ${isOverdue ? call.timeout : silenceTimeoutMs} ms`;
-        // The node may be paused. The client's own short questions do not decide that it has failed.
+        // The node may be hung, or the connection half-open. Try the next address, which may be the same one. A reply
+        // on this connection still counts.
+        const reason = `did not respond within ${isOverdue ? call.timeout : silenceTimeoutMs} ms`;
+        // The node may only be paused, so the client's own short probes do not count as failures.
         if (isOverdue && !call.isOwn) this.#addresses.recordFailure(link.name, reason);
         else this.#addresses.recordSilence(link.name, reason);
         this.#abandonLink(link, reason);
       }
-      // A late answer would begin a watch on the earlier connection.
+      // A late reply would start a watch on the old connection.
       if (isOverdue || call.isOwn || call.op === 'watch') link.inFlight.delete(id);
       else link.inFlight.markResent(id, call);
       if (!call.isSafe) call.unansweredBy = link.name;
@@ -658,10 +645,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     return Math.ceil(baseTimeoutMs * this.#addresses.silenceTimeoutFactor);
   }
 
-  /**
-   * A change that waits for its session number also has some time after the deadline, since the node may still say
-   * why.
-   */
+  /** A write that waits for its session also gets the grace period, because the node may still report a reason. */
   #sweepAwaitingSession(call: Call, now: number): void {
     const graceMs = this.#link?.isOpen ? DEADLINE_GRACE_MS : 0;
     if (call.isSettled || call.deadline + graceMs > now) return;

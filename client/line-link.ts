@@ -16,20 +16,19 @@ import type { Login } from './login.ts';
 import { performance, setTimeout } from './timers.ts';
 import { type ClientTls, openSocket } from './tls.ts';
 
-/** The most bytes of a reply line: more than a node ever sends on one. */
+/** More than a node ever sends in one reply. */
 const MAX_REPLY_BYTES = 4_194_304;
-/** The most bytes of a push. A revision comes as one line, however many keys it removed. */
+/** A revision arrives as one line, however many keys it removed. */
 const MAX_PUSH_BYTES = 268_435_456;
-/** The connection takes no more lines while the node has not read this many bytes. */
+/** The backpressure threshold. */
 const MAX_UNSENT_BYTES = 1_048_576;
 /** The id of the login request. The ids of calls are numbers. */
 const LOGIN_REQUEST_ID = 'login';
 /**
- * Milliseconds that the node has for a login. Passwords are slow to check, above all when many clients log in. Requests that
- * were answered before would count as those of nobody.
+ * Generous, because password hashing is slow when many clients log in, and requests handled before the login completes
+ * would count as anonymous.
  */
 const LOGIN_TIMEOUT_MS = 60_000;
-/** Milliseconds until a link tries to log in again if the node was busy. */
 const LOGIN_RETRY_DELAY_MS = 200;
 
 /** A connection to one node with the line protocol over TCP. */
@@ -42,11 +41,11 @@ export class LineLink implements Link {
   readonly #owner: LinkOwner;
   readonly #socket: Socket;
   readonly #login: Login | undefined;
-  /** The password that was sent last. Its login may be pending, or may have been refused. */
+  /** The password that was sent last. Its login may be pending, or may have been rejected. */
   #sentPassword = '';
   #isLoggingIn = false;
   /**
-   * The calls that were sent before the last login. The node may have checked them with the rights of the earlier
+   * The calls that were sent before the last login. The node may have checked them with the permissions of the earlier
    * login.
    */
   #idsBeforeLogin: ReadonlySet<number> = new Set();
@@ -84,7 +83,7 @@ export class LineLink implements Link {
       this.#closeReason ??= describeSocketError(error);
     });
     socket.on('close', () => {
-      // What has no end says that this is no node, or that it closed the connection too early.
+      // An unterminated line shows that the server is not a node, or closed the connection early.
       this.#handleLine(lineBuffer.takePending());
       this.#handleClose();
     });
@@ -141,7 +140,7 @@ export class LineLink implements Link {
     }
     if (id === null && ok === false) {
       const { code, message } = (reply.error ?? {}) as { code?: unknown; message?: unknown };
-      // The node has too many connections, and will close this one. It still answers the open requests.
+      // The node has too many connections, and will close this one. It still replies to the pending requests.
       if (code === 'BUSY') {
         this.#closeReason ??= `closed the connection: ${message}`;
         return;
@@ -197,8 +196,8 @@ export class LineLink implements Link {
   }
 
   /**
-   * The error of a node, completed for the caller. If the login was refused, the error says why. If the login has ended
-   * and the password has changed since, the request `id` may be sent again.
+   * Adds login context to a node's error. If the login was rejected, returns that error instead. If the login was
+   * revoked and the password has changed since, request `id` becomes retryable.
    */
   #withLoginContext(error: unknown, id?: number): unknown {
     if ((error as Partial<Failure> | null)?.code !== 'UNAUTHENTICATED' || this.#login === undefined)
@@ -228,10 +227,7 @@ export class LineLink implements Link {
 
 const NEWLINE = 0x0a;
 
-/**
- * What a connection has received, in lines. The beginning of a line is kept as bytes until its end has come. So each byte is
- * decoded once, however long a line is.
- */
+/** Splits received bytes into lines. A partial line is kept as bytes, so each byte is decoded only once. */
 class LineBuffer {
   #pendingChunks: Buffer[] = [];
   #pendingBytes = 0;
@@ -251,7 +247,7 @@ class LineBuffer {
     return lines;
   }
 
-  /** Takes the begun line, together with its last bytes. */
+  /** Returns the pending partial line, followed by `last`. */
   takePending(last: Buffer = Buffer.alloc(0)): string {
     const bytes = this.#pendingBytes === 0 ? last : Buffer.concat([...this.#pendingChunks, last]);
     this.#pendingChunks = [];

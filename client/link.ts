@@ -20,19 +20,18 @@ export interface Link {
   readonly connectTimeoutMs: number;
   readonly isOpen: boolean;
   readonly wasOpen: boolean;
-  /** Bytes that may be written before the node has to read. */
+  /** Bytes that can be written before backpressure applies. */
   readonly writeCapacity: number;
   /** When the node last sent anything. */
   readonly lastReceivedAt: number;
   write(text: string): void;
-  /** Closes the connection. The owner gets `why`, in words that follow the address. */
+  /** Closes the connection. `reason` is a predicate that follows the address in messages. */
   destroy(reason: string): void;
 }
 
 /** Uses connections, and handles their events. */
 export interface LinkOwner {
   onOpen(link: Link): void;
-  /** The connection has room again. */
   onDrain(link: Link): void;
   onReply(link: Link, call: Call, reply: Reply, line: string): void;
   /** The last event, which comes once. */
@@ -116,8 +115,8 @@ export interface StreamListener {
   /** `size`: characters of the line. */
   onPush(push: Push, size: number): void;
   /**
-   * The last event, which comes once. The request was refused, the node has closed the stream, or the connection is
-   * lost or no longer used. With `retry`, another request may continue where this stream ended.
+   * The last event: the request was rejected, the node closed the stream, or the connection was lost or abandoned. If
+   * the error has `retry`, a new request can resume where this stream ended.
    */
   onEnd(error: ClientError): void;
 }
@@ -128,7 +127,7 @@ export interface Stream {
   close(): void;
 }
 
-/** The most ids between the oldest and the newest call in `#sequential`. */
+/** The maximum distance between the oldest and newest id in `#sequential`. */
 const MAX_ID_SPAN = 16_384;
 
 /** The calls that wait for replies on one connection, by the ids of their attempts. */
@@ -137,7 +136,7 @@ export class InFlightCalls {
   readonly #sequential = new IndexedQueue<Call>();
   /** The few other calls: the client's own requests, which have negative ids, and calls that have waited very long. */
   readonly #outOfSequence = new Map<number, Call>();
-  /** Calls that were sent to another node, too, since this one does not answer. It may only be slow, or far away. */
+  /** Calls that were also sent to another node because this one is silent. It may only be slow. */
   readonly #resent = new Map<number, Call>();
 
   get size(): number {

@@ -2,7 +2,6 @@ import { readFileSync } from 'node:fs';
 import { describeSystemError, RaftlineError, rejectRequest } from '../src/wire/errors.ts';
 import { decodeTextFile } from '../src/wire/text-file.ts';
 
-/** The user as whom a client logs in. */
 export interface Login {
   readonly user: string;
   /** The current password. If it comes from a file, it may change while the client runs. */
@@ -29,8 +28,8 @@ export function withoutUser(address: string): string {
 }
 
 /**
- * The login of a client. The user is `named`, or comes from `RAFTLINE_USER`. The password is `given`, or comes from
- * `RAFTLINE_PASSWORD` or from the file `RAFTLINE_PASSWORD_FILE`. Undefined without a user, or if `named` is empty.
+ * The user defaults to `RAFTLINE_USER`, and the password to `RAFTLINE_PASSWORD` or the first line of
+ * `RAFTLINE_PASSWORD_FILE`. Undefined if there is no user, or `explicitUser` is empty.
  */
 export function resolveLogin(
   explicitUser: string | undefined,

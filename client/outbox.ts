@@ -7,10 +7,7 @@ export function isDiscardable({ isSafe, op }: Call): boolean {
   return isSafe && op !== 'watch' && op !== 'backup';
 }
 
-/**
- * The calls that are not on a connection: those to send now, in order, and those that pause before their next
- * attempt.
- */
+/** The calls that are not in flight: those that are queued, in order, and those that are backing off. */
 export class Outbox {
   #queue: Call[] = [];
   readonly #paused = new Set<Call>();
@@ -33,7 +30,7 @@ export class Outbox {
     return this.isEmpty && this.#paused.size === 0;
   }
 
-  /** Whether all calls to send now could be repeated if their answers were lost. */
+  /** Whether all calls to send now could be retried if their replies were lost. */
   get isRepeatable(): boolean {
     return this.#queue.every(call => call.isRepeatable || call.isSettled);
   }
@@ -69,7 +66,7 @@ export class Outbox {
     return id;
   }
 
-  /** Sends calls while the connection has room. The others wait for `drained`. */
+  /** Sends calls until the connection's buffer is full. The others wait for `onDrain`. */
   sendTo(link: Link): void {
     const now = performance.now();
     const queue = this.#queue;

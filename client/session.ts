@@ -7,63 +7,59 @@ import { type ClientError, isQuotaExceeded } from './errors.ts';
 import { performance } from './timers.ts';
 
 /**
- * The number of results that the cluster remembers for a session. If more changes followed an unanswered one, the
- * cluster would forget its result, and the change could not be repeated.
+ * The number of results that the cluster retains per session. If more writes followed an unacknowledged one, its result
+ * would be evicted and it could not be retried.
  */
 const MAX_UNACKED_WRITES = 1_024;
 
 /** Replies are acknowledged in batches, which keeps most requests shorter. */
 const ACK_BATCH_SIZE = 8;
 
-/** The answers to `session` from a node whose stage has no sessions. Changes are then sent without a number. */
+/** Replies to `session` from a stage without sessions. Writes are then sent without a sequence number. */
 const NO_SESSION_SUPPORT_CODES: ReadonlySet<string> = new Set(['WRONG_STAGE', 'UNKNOWN_OP', 'BAD_REQUEST']);
 
-/** Milliseconds until the client asks again, after the cluster had no room for another session. */
+/** The delay before trying again after the session limit was reached. */
 const SESSION_LIMIT_RETRY_MS = 10_000;
 
-/** Sends the calls that have their number. */
 export interface SessionOwner {
   submit(call: Call, signal: undefined): void;
-  /** The call has its number, or needs none: it can be sent. */
+  /** The call has its sequence number, or needs none. */
   dispatch(call: Call): void;
   /** There is no session, so this call fails. */
   rejectCall(call: Call, error: ClientError): void;
-  /** Whether only a person can correct this error, so that the caller should get it at once. */
+  /** Whether only an operator can fix this error, so that retrying is pointless. */
   needsOperator(error: ClientError): boolean;
 }
 
 /**
- * The session of a client. It numbers every change. So a change without an answer can be sent again, and the cluster
- * applies it only once (thesis §6.3).
+ * A client session. It gives each write a sequence number, so that a write whose reply was lost can be retried and is
+ * applied exactly once (thesis §6.3).
  *
- * The first change opens the session, and waits for it. A client that only reads needs none. A cluster forgets a
- * session that was not used for long, and then refuses its changes without applying them. The client opens a new
- * session, and gives the change a new number. But if an earlier attempt got no answer, it may have been applied. Then
- * the change fails.
+ * The first write opens the session and waits for it; a read-only client needs none. The cluster expires idle sessions,
+ * and then rejects their writes without applying them. The client opens a new session and renumbers the write, unless
+ * an earlier attempt got no reply: that one may have been applied, so the write fails.
  *
- * If the cluster gives no session, changes are sent without a number, and are not repeated.
+ * If no session is available, writes are sent without a sequence number and are not retried.
  */
 export class Session {
   readonly #owner: SessionOwner;
-  /** Seconds without use after which the cluster may forget the session. */
+  /** The idle TTL in seconds. */
   readonly #ttl: number | undefined;
   readonly #cluster: Pick<ClusterIdentity, 'level'>;
   #id: number | undefined;
   #seq = 0;
-  /** The client has told the cluster that it has all answers up to this number. */
+  /** The client has acknowledged all replies up to this sequence number. */
   #lastAcked = 0;
-  /** Milliseconds without use after which the client opens a new session. */
   #idleTimeoutMs = 0;
   #lastUsedAt = 0;
   /**
-   * Until when changes are sent without a number: while the node has no sessions, or while the cluster has no room
-   * for another one.
+   * Until when writes are sent without a session: while the node does not support sessions, or the limit is reached.
    */
   #disabledUntil = 0;
   #openRequest: Call | undefined;
-  /** Changes that wait for a number: there is no session yet, or the window is full. */
+  /** Writes that wait for a sequence number: there is no session yet, or the window is full. */
   readonly #waiting = new IndexedQueue<Call>();
-  /** Changes by their numbers. Settled ones stay until all before them are settled. */
+  /** Writes by sequence number. Settled ones stay until all earlier ones are settled. */
   readonly #numbered = new IndexedQueue<Call>();
 
   constructor(owner: SessionOwner, ttl: number | undefined, cluster: Pick<ClusterIdentity, 'level'>) {
@@ -72,7 +68,6 @@ export class Session {
     this.#cluster = cluster;
   }
 
-  /** The changes that wait for a number. */
   get waitingCalls(): Iterable<Call> {
     return this.#waiting.values();
   }
@@ -86,13 +81,13 @@ export class Session {
     return this.#openRequest?.lastError;
   }
 
-  /** Gives a change its number, as soon as there is one, and then passes it to the owner. */
+  /** Dispatches a write as soon as it can get a sequence number. */
   enqueue(call: Call): void {
     this.#waiting.push(call);
     this.advance();
   }
 
-  /** Numbers waiting changes, after others were settled. */
+  /** Numbers waiting writes, after others were settled. */
   advance(): void {
     for (let call = this.#waiting.first; call !== undefined; call = this.#waiting.first) {
       if (!call.isSettled && !this.#isReady(call)) return;
@@ -107,7 +102,7 @@ export class Session {
     if (performance.now() < this.#disabledUntil) return true;
     while (this.#numbered.first?.isSettled) this.#numbered.shift();
     const lowestSeq = this.#numbered.first?.sessionStamp?.seq;
-    // The cluster may have forgotten a session that was not used for long. A new session avoids a refusal.
+    // An idle session may have expired. Opening a new one avoids a rejection.
     if (lowestSeq === undefined && performance.now() - this.#lastUsedAt > this.#idleTimeoutMs)
       this.#id = undefined;
     if (this.#id === undefined) {
@@ -163,12 +158,12 @@ export class Session {
       return;
     }
     const now = performance.now();
-    // Without a number, the caller has a disadvantage only if an answer is lost. Waiting could cost the whole change.
+    // Going without a session matters only if a reply is lost, whereas waiting could time out the write.
     if (isQuotaExceeded(error)) {
       this.#disabledUntil = now + SESSION_LIMIT_RETRY_MS;
       return;
     }
-    // Changes that have time left go on waiting, if that can help. The others fail with the reason.
+    // Writes with time left keep waiting, if that can help. The others fail with this error.
     const waiting = [...this.#waiting.values()];
     this.#waiting.clear();
     for (const call of waiting) {
@@ -183,7 +178,7 @@ export class Session {
     if (this.#id === session) this.#id = undefined;
   }
 
-  /** Another cluster answers, and does not know this session. */
+  /** The cluster was replaced. */
   invalidate(): void {
     this.#id = undefined;
   }

@@ -4,9 +4,8 @@ import { localError } from './errors.ts';
 import { type Link, LinkStream, type Stream, type StreamListener } from './link.ts';
 import { clearInterval, setInterval } from './timers.ts';
 
-/** Milliseconds between two checks of a node that pushes streams, by default. */
 const LEADER_CHECK_INTERVAL_MS = 2_000;
-/** A node counts as cut off after this many answers in a row without a leader. One may be due to an election. */
+/** One reply without a leader may just be an election. This many in a row mean that the node is partitioned. */
 const MAX_LEADERLESS_CHECKS = 2;
 
 /** Owns the connections. */
@@ -14,28 +13,26 @@ export interface StreamsOwner {
   submit(call: Call, signal: undefined): void;
   /** Asks the node to end a stream that is no longer needed. */
   unwatch(link: Link, watch: number): void;
-  /** The node of the current connection is cut off: changes to another node. */
+  /** Fails over, because the current node is partitioned. */
   switchNode(reason: string): void;
 }
 
 /**
- * The streams of one client, and the checks of the node that they come from.
+ * The streams of one client, and the liveness check of the node that serves them.
  *
- * A node that hangs, or is cut off from its cluster, keeps its connections open and pushes nothing. That looks like a
- * store without changes. So the client asks the node every two seconds whether it knows a leader. If it does not, or
- * does not answer, the client changes to another node.
+ * A node that hangs or is partitioned keeps its connections open and pushes nothing, which looks like an idle store. So
+ * the client periodically asks whether the node knows a leader, and fails over if it does not, or does not respond.
  */
 export class Streams {
   readonly #owner: StreamsOwner;
   readonly #checkIntervalMs: number;
-  /** Requested streams without an answer yet. */
+  /** Requested streams without a reply yet. */
   readonly #pending = new Map<Call, LinkStream>();
   /** All streams, each with its connection and its number there, once the node has accepted it. */
   readonly #attachments = new Map<LinkStream, { readonly link: Link; readonly watch: number } | undefined>();
   #checkTimer: NodeJS.Timeout | undefined;
   #leaderlessChecks = 0;
 
-  /** `between`: milliseconds from one check to the next. */
   constructor(owner: StreamsOwner, checkIntervalMs = LEADER_CHECK_INTERVAL_MS) {
     this.#owner = owner;
     this.#checkIntervalMs = checkIntervalMs;
@@ -112,7 +109,7 @@ export class Streams {
     const call = new Call(
       { op: 'hello', fields: {}, timeout: this.#checkIntervalMs, isOwn: true },
       reply => onHelloReply(reply as Success),
-      // If the node does not answer, the exchange changes to another one by itself.
+      // If the node does not respond, the exchange fails over by itself.
       () => {},
     );
     this.#owner.submit(call, undefined);

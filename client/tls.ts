@@ -28,8 +28,8 @@ type PemFiles = { -readonly [Part in keyof TlsOptions]?: NamedFile };
 let isTlsDefault = false;
 
 /**
- * Turns TLS on for addresses without a protocol, such as those that nodes report. This is not an environment variable,
- * since child processes may ask other nodes.
+ * Enables TLS for addresses without a scheme, such as those that nodes report. This is not an environment variable,
+ * because child processes may talk to other clusters.
  */
 export function useTlsEverywhere(isOn: boolean): void {
   isTlsDefault = isOn;
@@ -61,7 +61,7 @@ export function resolveTls(
     return undefined;
   const read = () => (tlsOptions === undefined ? loadFromEnv(env) : loadFromOptions(tlsOptions));
   let lastLoaded = read();
-  // Here an error is reported. At a connection, nobody could catch it.
+  // Validate now: at connection time, nobody could catch the error.
   const [field, name] =
     tlsOptions === undefined ? [ENV_VARIABLES.cert, env[ENV_VARIABLES.cert]] : [OPTION_NAMES.cert];
   withFieldInError(field, () => secureContext(lastLoaded, name || field));
@@ -152,13 +152,10 @@ function checkNodeIdentity(
   return process.getBuiltinModule('node:tls').checkServerIdentity(host, certificate);
 }
 
-/**
- * Milliseconds without traffic after which the system checks a connection. So a firewall does not forget it, and a
- * connection that is dead closes.
- */
+/** TCP keep-alive keeps firewalls from dropping an idle connection, and detects a dead one. */
 const KEEPALIVE_DELAY_MS = 30_000;
 
-/** Opens a connection, with TLS if `tls` is given. `opened` is called when the connection can be used. */
+/** Opens a connection, with TLS if `tls` is given. `onOpen` is called when the connection can be used. */
 export function openSocket(address: DialledAddress, tls: ClientTls | undefined, onOpen: () => void): Socket {
   const { host, port } = address;
   if (tls === undefined) {
@@ -167,7 +164,7 @@ export function openSocket(address: DialledAddress, tls: ClientTls | undefined, 
   }
   const options = { ...tls.optionsFor(address), host, port };
   const socket = process.getBuiltinModule('node:tls').connect(options, onOpen);
-  // Before the connection is open, Windows would take another time, or refuse it (see uv__tcp_set_socket).
+  // Before the connection is open, Windows would ignore or reject the delay (see uv__tcp_set_socket).
   socket.once('connect', () => socket.setKeepAlive(true, KEEPALIVE_DELAY_MS));
   return socket.setNoDelay(true);
 }

@@ -16,8 +16,8 @@ export interface CacheChange {
 }
 
 /**
- * All keys that begin with a prefix, kept in memory and up to date by a watch. Reads are synchronous, and work while no
- * node can be reached. The cache is a moment behind the cluster; where that matters, read with `client.get`.
+ * An in-memory copy of all keys with a prefix, kept current by a watch. Reads are synchronous, and keep working during
+ * an outage. The cache lags slightly behind the cluster; for a linearizable read, use `client.get`.
  */
 export class Cached {
   readonly prefix: string;
@@ -57,9 +57,9 @@ export class Cached {
   }
 
   /**
-   * Resolves when all entries are loaded. Rejects when a node refuses the watch, or the cache is closed before. If the
-   * client has an explicit `timeout`, it also rejects when no node answers in that time, and the cache ends. A cache
-   * whose `ready` is never used keeps trying, since nobody would handle that error.
+   * Resolves when all entries are loaded. Rejects if a node rejects the watch, or the cache is closed first. If the
+   * client has an explicit `timeout`, it also rejects when no node responds in that time, which ends the cache. A cache
+   * whose `ready` is never accessed keeps retrying, because nobody would handle that error.
    */
   get ready(): Promise<void> {
     this.#isReadyAwaited = true;
@@ -68,7 +68,7 @@ export class Cached {
 
   #fail(error: Error, { failFast }: ClientContext): void {
     this.#failure = error;
-    // Nobody may await `ready`, and the values in memory look as good as before.
+    // Warn, because nobody may be awaiting `ready`, and stale values look like current ones.
     if (!failFast) warn(`${excerpt(this.prefix)} is not kept up to date in memory: ${error.message}`);
   }
 
@@ -125,16 +125,14 @@ export class Cached {
   }
 
   /**
-   * Whether the cache gets every change within moments. False until it is loaded, while no node can be reached, and when
-   * it is closed. The entries are then those of the last time.
+   * Whether the watch is connected and caught up. False before the initial load, while no node is reachable, and after
+   * `close`; the entries may then be stale.
    */
   get isCurrent(): boolean {
     return this.#isCurrent;
   }
 
-  /**
-   * The error that ended the updates for good, such as a denied access; undefined while the cache is kept up to date.
-   */
+  /** The permanent error that ended the updates, such as DENIED, if any. */
   get failure(): Error | undefined {
     return this.#failure;
   }

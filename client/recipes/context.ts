@@ -16,33 +16,33 @@ declare global {
 
 /** The parts of a client that the recipes use. */
 export interface ClientContext {
-  /** Milliseconds that a request may take by default. */
+  /** The default request timeout in milliseconds. */
   readonly timeout: number;
-  /** Whether the caller wants an error at once when no node answers, even from what else waits for the store. */
+  /** Whether long-lived calls also fail at once when no node is reachable. */
   readonly failFast: boolean;
   request(op: string, fields: Fields, options?: CallOptions): Promise<Success>;
   open(op: string, fields: Fields, listener: StreamListener): Stream;
-  /** The same text for all spellings of one key. Only in a namespace a key has more than one. */
+  /** Normalises a key. Only in a namespace does a key have more than one spelling. */
   canonicalKey(key: string): string;
-  /** The level that the cluster has at least: every node of it knows the fields of this level. */
+  /** A lower bound for the cluster's feature level. */
   readonly clusterLevel: number;
   /**
-   * Aborted when another cluster has taken the place of this one, so that its revisions and leases are invalid. From
-   * then on there is a new signal.
+   * Aborted when the cluster has been replaced, which invalidates its revisions and leases. Later reads of this
+   * property return a new signal.
    */
   readonly clusterReplaced: AbortSignal;
-  /** Changes to another node, if there is one. */
+  /** Fails over to another node, if there is one. */
   switchNode(reason: string): void;
   /**
-   * Has `end` called when the client closes. Returns a function that cancels this. `until` returns the time, in
-   * milliseconds of `Date.now()`, at which the lease ends by itself if no node can be told.
+   * Registers `end` to be called when the client closes, and returns a function that unregisters it. `until` returns
+   * the timestamp at which the lease expires if it cannot be revoked.
    */
   endOnClose(end: () => Promise<void>, until?: () => number): () => void;
 }
 
 /**
- * Says once that something waits for the store, and why, if that takes longer than a request may take. Otherwise a
- * program that does not await the result would not learn why it goes on with its defaults.
+ * Warns once if a long-lived call has not started within the request timeout. Otherwise an application that does not
+ * await it would run on its defaults without knowing why.
  */
 export class SlowStartWarning {
   readonly #timeout: number;
@@ -55,15 +55,14 @@ export class SlowStartWarning {
     this.#subject = subject;
   }
 
-  /** An attempt has failed, and another one follows. */
   recordFailure({ message }: ClientError): void {
     if (this.#hasWarned || performance.now() - this.#startedAt < this.#timeout) return;
     this.#hasWarned = true;
-    warn(`${this.#subject} waits for the store: ${message}; it begins as soon as a node answers`);
+    warn(`${this.#subject} waits for the store: ${message}; it will start as soon as a node responds`);
   }
 }
 
-/** Repeats work that fails with a temporary error, until the signal is aborted. `isRetryable` tells which errors are temporary. */
+/** Retries `work` with backoff after retryable errors, until the signal is aborted. */
 export async function retryUntilAborted<T>(
   signal: AbortSignal | undefined,
   work: () => Promise<T>,
@@ -82,8 +81,8 @@ export async function retryUntilAborted<T>(
 }
 
 /**
- * Begins something that lasts, such as a registration. It waits for the store as long as that takes, unless the client
- * fails fast. While `failsOnTimeout()` holds, it rejects when a request has used up the timeout of the client.
+ * Starts a long-lived call, such as a registration, retrying until the cluster is reachable. It rejects instead if the
+ * client fails fast, or if a request times out while `failsOnTimeout()` is true.
  */
 export function startWithRetry<T>(
   context: ClientContext,
@@ -101,7 +100,7 @@ export function startWithRetry<T>(
   );
 }
 
-/** Calls every listener. An error of one is reported to the program like any other, but nobody else misses the news. */
+/** Calls every listener. An exception is rethrown asynchronously, so that the other listeners still run. */
 export function notifyListeners<Payload>(
   listeners: Iterable<(event: Payload) => void>,
   event: Payload,
@@ -117,12 +116,11 @@ export function notifyListeners<Payload>(
   }
 }
 
-/** Tells the people who run the program. Node.js prints it, unless the program has other plans for its warnings. */
 export function warn(message: string): void {
   process.emitWarning(message, 'RaftlineWarning');
 }
 
-/** The signal of the caller was aborted while no change was under way. */
+/** The caller's signal was aborted while no write was in flight. */
 export function interruptedError(op: string, signal: AbortSignal, message = 'interrupted'): ClientError {
   const details = { definite: true, retry: false };
   const error = localError('TIMEOUT', message, { op, cause: signal.reason }, details);
@@ -130,13 +128,12 @@ export function interruptedError(op: string, signal: AbortSignal, message = 'int
   return error;
 }
 
-/** Returns the promise. If it rejects without a handler, the program goes on. */
+/** Suppresses the unhandled rejection of a promise that the caller may ignore. */
 export function ignoreUnhandled<T>(promise: Promise<T>): Promise<T> {
   promise.catch(() => {});
   return promise;
 }
 
-/** A signal that is aborted when one of these is. */
 export function anySignal(...signals: (AbortSignal | undefined)[]): AbortSignal {
   return AbortSignal.any(signals.filter(signal => signal !== undefined));
 }

@@ -14,10 +14,9 @@ import type {
 import type { ClientContext } from './context.ts';
 import { entryOf, streamWatch, type WatchTarget } from './watch.ts';
 
-/** The most changes or keys that a node puts into one page. */
+/** The server's maximum. */
 const PAGE_SIZE = 10_000;
 
-/** Yields what has happened to the target, page by page, oldest first. */
 export async function* changePages(
   context: ClientContext,
   target: WatchTarget,
@@ -33,7 +32,6 @@ export async function* changePages(
   } while (after !== undefined);
 }
 
-/** Yields what has happened to the target, oldest first. */
 export async function* changes(
   context: ClientContext,
   target: WatchTarget,
@@ -67,7 +65,7 @@ export async function history(
   }
 }
 
-/** The same from a node of an earlier version, which knows neither the times nor the users. */
+/** The fallback for older nodes, which have no `changes` and record neither times nor users. */
 async function historyViaWatch(
   context: ClientContext,
   key: string,
@@ -106,7 +104,7 @@ export async function getAt(
 ): Promise<Entry> {
   const current = (await context.request('get', { key }, options)) as GetReply;
   if (rev > current.rev) {
-    const message = `the store is at revision ${current.rev}: name that one at most`;
+    const message = `the store is at revision ${current.rev}; a later revision cannot be read yet`;
     throw localError('FUTURE_REV', message, { op: 'get' }, { rev: current.rev });
   }
   if (current.value !== null && current.mod <= rev) return entryOf(current);
@@ -115,13 +113,13 @@ export async function getAt(
   // The entry before the next change also existed at this revision, unless the history between them is lost.
   if (next?.prev && next.prev.mod <= rev) return { key, ...next.prev };
   if (from <= rev + 1) return { key, value: null, create: 0, mod: 0, version: 0 };
-  const message = `what ${key} was at revision ${rev} is forgotten; nodes know what happened from revision ${from} on`;
+  const message = `the value of ${key} at revision ${rev} has been compacted; history starts at revision ${from}`;
   throw localError('COMPACTED', message, { op: 'get' }, { compacted: from - 1 });
 }
 
 /**
- * Yields all keys that begin with a prefix, in order, exactly as they were at a revision or a time: as they are now,
- * without what has happened since. The first change of a key since then tells what it was before.
+ * Yields the keys with a prefix, in order, as of a revision or time. It lists the current keys and undoes later
+ * changes: the first later change of a key carries its previous value.
  */
 export async function* listAt(
   context: ClientContext,
@@ -147,7 +145,7 @@ export async function* listAt(
     { prefix },
     { ...options, from: rev + 1 },
   )) {
-    // Meanwhile the node may have forgotten more, or another node may answer.
+    // The node may have compacted more in the meantime, or the client may have failed over.
     if (oldest.rev > rev) throw compactedError(when, oldest);
     for (const item of items) {
       if (item.type === 'access' || revertedKeys.has(item.key)) continue;
@@ -160,7 +158,7 @@ export async function* listAt(
   for (const key of [...entries.keys()].sort(byCodePoint)) yield entries.get(key) as Entry;
 }
 
-/** The last revision up to a time, or the revision itself. Rejects if the nodes do not know the keys as of then. */
+/** Resolves a time to the last revision at or before it. Rejects if that revision is no longer retained. */
 async function revisionAt(
   context: ClientContext,
   prefix: string,
@@ -172,7 +170,7 @@ async function revisionAt(
   const { before, oldest, rev } = reply as ChangesReply;
   if (typeof when === 'number') {
     if (when > rev) {
-      const message = `the store is at revision ${rev}: name that one at most`;
+      const message = `the store is at revision ${rev}; a later revision cannot be read yet`;
       throw localError('FUTURE_REV', message, { op: 'list' }, { rev });
     }
     if (oldest.rev > when) throw compactedError(when, oldest);

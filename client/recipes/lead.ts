@@ -5,11 +5,11 @@ import type { GetReply } from '../results.ts';
 import { anySignal, type ClientContext, retryUntilAborted } from './context.ts';
 import { elect, type Leadership, type Lock } from './lock.ts';
 
-/** What work can check while it must run on one instance only. */
+/** The context of work that must run on only one instance at a time. */
 export interface Turn {
   /**
-   * Aborted when the work must stop: the lock or the leadership is lost, so that another instance may have begun, the
-   * `signal` of the caller is aborted, or the client is closed.
+   * Aborted when the work must stop: the lock or leadership was lost (so another instance may have started), the
+   * caller's `signal` was aborted, or the client was closed.
    */
   readonly signal: AbortSignal;
   /** The fencing token: a number that is greater than that of every earlier turn. */
@@ -37,10 +37,8 @@ export async function lead<T>(
 }
 
 /**
- * Waits with `enter` for a lock or a leadership, runs `work`, and releases it. After a loss, it waits and runs `work`
- * again: what the work has returned or thrown then comes from the loss.
- *
- * After a loss it waits until the cluster works again, `signal` is aborted, or the client is closed.
+ * Acquires a lock or leadership, runs `work`, and releases it. If it is lost, the outcome of `work` is discarded and
+ * `work` runs again after reacquiring, which is retried until `signal` is aborted or the client is closed.
  */
 export async function runWhileHolding<T>(
   context: ClientContext,
@@ -56,7 +54,7 @@ export async function runWhileHolding<T>(
   });
   const stopSignal = anySignal(signal, closeController.signal);
   try {
-    // The lost lease may still count towards a limit of the user.
+    // The lost lease may still count towards the user's quota.
     const isRetryable = (error: ClientError) => error.retry || isQuotaExceeded(error);
     for (
       let handle = await acquire();

@@ -6,32 +6,31 @@ import type { LeaseReply, SetReply } from '../results.ts';
 import { clearTimeout, performance, setTimeout } from '../timers.ts';
 import { type ClientContext, ignoreUnhandled, sleep } from './context.ts';
 
-/** Renewals within the `ttl` of a lease. Two may fail before the lease is in danger. */
+/** Two renewals can fail before the lease expires. */
 const RENEWALS_PER_TTL = 3;
-/** The part of the `ttl` for which the lease counts as held. The rest is a margin for clocks of different speed. */
+/** The lease counts as held for this fraction of its TTL. The rest is a margin for clock drift. */
 const SAFE_TTL_FRACTION = 0.9;
-/** The shortest timeout of a renewal, in milliseconds. */
 const MIN_RENEW_TIMEOUT_MS = 250;
 const MAX_TIMER_DELAY_MS = 86_400_000;
-/** Milliseconds that the cluster may need to end a lease after its `ttl`. */
+/** How long after its TTL the cluster may take to expire a lease. */
 const EXPIRY_MARGIN_MS = 2_000;
 
 /**
- * A lease that is renewed automatically. Keys that were set with its `id` are removed when it ends.
+ * A lease that is kept alive automatically. Keys that were set with its `id` are removed when it expires or is revoked.
  *
- * `isHeld` and `lost` use the clock of this process, counted from the moment when the last successful renewal was sent.
- * The cluster counts from a later moment, so the lease is reported as lost here before it ends there. A process that
- * stood still notices too late: put a condition on a key of the lease on each write that must not happen after its end.
- * The lease is also lost when the cluster was replaced by another one, such as one restored from a backup.
+ * `isHeld` and `lost` use this process's clock, counted from when the last successful renewal was sent. The cluster
+ * starts counting later, so the lease is reported lost here before it expires there. A paused process notices too late,
+ * so fence each critical write with a condition on a key of the lease. The lease is also lost if the cluster is
+ * replaced, for example by a restore.
  */
 export class Lease {
   readonly id: number;
-  /** Seconds after which the lease ends unless it is renewed. */
+  /** The TTL in seconds. */
   readonly ttl: number;
   readonly #context: ClientContext;
   readonly #lostController = new AbortController();
   readonly #unregister: () => void;
-  /** Aborted when another cluster has taken the place of the one that granted the lease. */
+  /** Aborted when the cluster that granted the lease has been replaced. */
   readonly #clusterReplaced: AbortSignal;
   readonly #onClusterReplaced = () => this.#markLost(this.#clusterReplaced.reason);
   #validUntil: number;
@@ -40,9 +39,9 @@ export class Lease {
   #isRenewing = false;
   /** The lease is no longer renewed. */
   #isStopped = false;
-  /** A node has confirmed that the lease has ended. */
+  /** A node has confirmed the revocation. */
   #isRevoked = false;
-  /** When it ends by itself at the latest, if it is no longer renewed, in milliseconds of `Date.now()`. */
+  /** The timestamp by which it expires once renewals have stopped. */
   #expiresBy = 0;
   #isRetrying = false;
   #timer: NodeJS.Timeout | undefined;
@@ -78,14 +77,14 @@ export class Lease {
   }
 
   /**
-   * Ends the lease and removes its keys. Rejects when no node confirmed it in time. The client then goes on trying in
-   * the background, and `failure.until` of the error is the time (ISO 8601) at which the lease ends by itself.
+   * Revokes the lease and removes its keys. Rejects if no node confirms it in time; the client then retries in the
+   * background, and the error's `failure.until` is the time (ISO 8601) at which the lease expires.
    */
   revoke(options?: CallOptions): Promise<void> {
     return ignoreUnhandled(this.#revoke(options));
   }
 
-  /** Revokes the lease at the end of a block that has it as `await using`. Never rejects. */
+  /** Supports `await using`. Never rejects. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.revoke().catch(() => {});
   }
@@ -118,7 +117,7 @@ export class Lease {
     this.#unregister();
   }
 
-  /** Repeats the request until a node has confirmed the end, or the lease has ended by itself. */
+  /** Retries until a node confirms the revocation, or the lease has expired. */
   async #retryRevoke(): Promise<void> {
     if (this.#isRetrying) return;
     this.#isRetrying = true;
@@ -214,7 +213,7 @@ export async function setWithTtl(
   options: CallOptions,
 ): Promise<SetReply> {
   if (fields.lease !== undefined) {
-    const message = 'a key ends after a time or with a lease: give "ttl" or "lease", not both';
+    const message = '"ttl" and "lease" are mutually exclusive';
     throw localError('BAD_REQUEST', message, { op: 'set' }, { field: 'ttl' });
   }
   const { timeout = context.timeout } = options;
@@ -228,7 +227,7 @@ export async function setWithTtl(
       { ...options, timeout: remainingMs },
     )) as SetReply;
   } catch (error) {
-    // If the key may have been written, it ends with the lease.
+    // If the key may have been written, leave the lease to expire with it.
     if ((error as ClientError).definite) context.request('revoke', { lease }).catch(() => {});
     throw error;
   }
@@ -239,12 +238,12 @@ function isRetryable(error: unknown): error is ClientError {
   return error instanceof ClientError && (error.retry || !error.definite || error.name === 'AbortError');
 }
 
-/** The error for leases that could not be revoked. `until` is the time at which the last of them ends by itself. */
+/** `expiresBy` is the time at which the last unrevoked lease expires. */
 export function notRevokedError(expiresBy: number, cause?: ClientError): ClientError {
   const time = new Date(expiresBy).toISOString();
   const reason = cause === undefined ? 'no node has confirmed it in time' : cause.message;
-  const expiryNote = `it ends by itself at ${time}, or later when the cluster does not work until then`;
-  const message = `what was held is not released yet: ${reason}; ${expiryNote}`;
+  const expiryNote = `it expires at ${time}, or later if the cluster is unavailable until then`;
+  const message = `a lease is not released yet: ${reason}; ${expiryNote}`;
   const errorContext = { op: 'revoke', address: cause?.address, cause };
   return localError(cause?.code ?? 'TIMEOUT', message, errorContext, {
     definite: false,

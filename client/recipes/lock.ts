@@ -27,31 +27,29 @@ interface Held {
   /** The fencing token: a number that is greater than that of every earlier holder. */
   readonly fence: number;
   /**
-   * A condition for writes (`if: lock.guard`). The write fails with CONFLICT when this client is not the holder any
-   * more.
+   * A condition for writes (`if: lock.guard`), which then fail with CONFLICT once this client is no longer the holder.
    */
   readonly guard: Condition & { readonly key: string; readonly create: number };
   /** Aborted when it is lost, with the reason. Not aborted by `release` or `resign`. */
   readonly lost: AbortSignal;
-  /** Whether it is held now, by the clock of this process. */
+  /** Whether it is still held, according to this process's clock. */
   readonly isHeld: boolean;
   /**
-   * Gives it up at the end of a block that has it as `await using`. Never rejects, so the error of the block is not
-   * replaced: if no node confirms the release in time, the client goes on trying in the background.
+   * Supports `await using`. Never rejects, so that it cannot mask an error from the block; an unconfirmed release is
+   * retried in the background.
    */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
 /**
- * A lock that this client holds. If it is lost, `lost` is aborted before another client gets the lock, unless this
- * process stood still. A write with `guard` is refused even then.
+ * A lock that this client holds. If it is lost, `lost` is aborted before another client acquires it, unless this
+ * process was paused. A write with `guard` is rejected even then.
  */
 export interface Lock extends Held {
   readonly name: string;
   /**
-   * Releases the lock; the next client in the queue gets it at once. Rejects when no node confirmed it in time. The
-   * client then goes on trying in the background, and `failure.until` of the error is the time (ISO 8601) at which the
-   * lock ends by itself.
+   * Releases the lock to the next waiter. Rejects if no node confirms it in time; the client then retries in the
+   * background, and the error's `failure.until` is the time (ISO 8601) at which the lock expires.
    */
   release(): Promise<void>;
 }
@@ -64,7 +62,7 @@ export interface Leadership extends Held {
   resign(): Promise<void>;
 }
 
-/** Who leads an election, or holds a lock. */
+/** The leader of an election, or the holder of a lock. */
 export interface Leader {
   readonly value: string;
   readonly key: string;
@@ -78,10 +76,7 @@ export async function lock(context: ClientContext, name: string, options: LockOp
   return Object.assign(toHandle(queueEntry), { name, release: () => queueEntry.release() });
 }
 
-/**
- * Runs `work` while this client holds the lock, and resolves or rejects as `work` does. A failed release changes nothing
- * about that: the client goes on trying in the background.
- */
+/** A failed release does not affect the result; it is retried in the background. */
 export async function withLock<T>(
   context: ClientContext,
   name: string,
@@ -105,7 +100,7 @@ export async function elect(
 ): Promise<Leadership> {
   const queue = new LockQueue(context, queuePrefix(ELECTIONS_PREFIX, name));
   const subject = `the election ${excerpt(name)}`;
-  // A candidate has no limit for the wait. Options may be shared with those of a lock.
+  // A candidate waits indefinitely, so ignore `wait` in options that are shared with a lock.
   const { wait: _, ...rest }: LockOptions = options;
   const campaign = () => waitForTurn(queue, subject, value, rest);
   // A standby that has reached the cluster once outlasts later outages.
@@ -120,7 +115,7 @@ export async function elect(
   return Object.assign(toHandle(queueEntry), { name, value, resign: () => queueEntry.release() });
 }
 
-/** Waits until this client is the first in the queue. If the wait ends before, the error says who is the first. */
+/** Waits until this client is first in the queue. If the wait ends earlier, the error names the holder. */
 async function waitForTurn(
   queue: LockQueue,
   subject: string,
@@ -128,7 +123,7 @@ async function waitForTurn(
   { wait, ...options }: Omit<LockOptions, 'value'>,
 ): Promise<QueueEntry> {
   if (wait !== undefined && !(wait >= 0))
-    throw localError('BAD_REQUEST', `"wait" is a number of seconds, 0 or more`, { op: 'lock' });
+    throw localError('BAD_REQUEST', `"wait" must be a non-negative number of seconds`, { op: 'lock' });
   const waitController = new AbortController();
   const timer = wait
     ? setTimeout(() => waitController.abort(), Math.min(wait * 1_000, MAX_TIMER_MS))
@@ -194,7 +189,6 @@ function toHandle(queueEntry: QueueEntry): Held {
   };
 }
 
-/** Seconds after which a place in the queue ends when its client is gone. */
 export const DEFAULT_TTL_SECONDS = 10;
 
 /**
@@ -213,7 +207,6 @@ export class LockQueue {
     this.#directory = directory;
   }
 
-  /** Whether this client has had a place in the queue. */
   get hasEnqueued(): boolean {
     return this.#hasEnqueued;
   }
@@ -235,7 +228,7 @@ export class LockQueue {
 
   /** The key of the holder. */
   async currentHolder(options: CallOptions): Promise<Entry | undefined> {
-    return (await this.#listNeighbours({ since: 0 }, options)).places[0];
+    return (await this.#listNeighbours({ since: 0 }, options)).queued[0];
   }
 
   /** Adds a key at the end of the queue; undefined when its lease was lost meanwhile. */
@@ -245,8 +238,8 @@ export class LockQueue {
     signal: AbortSignal | undefined,
   ): Promise<QueueEntry | undefined> {
     const lease = await Lease.grant(this.#context, ttl, signal && { signal });
-    // The random key is unique, even in other clusters, so a guard that names it is valid only for this place. The
-    // module is loaded here, since an import at the top would make every command start later.
+    // The random key is unique even across clusters, so a guard that names it is valid only for this entry.
+    // `node:crypto` is loaded lazily, to keep CLI start-up fast.
     const { randomInt } = process.getBuiltinModule('node:crypto');
     const key = `${this.#directory}${randomInt(2 ** 47)}`;
     const fields = { key, value, lease: lease.id, if: { absent: true } };
@@ -262,7 +255,7 @@ export class LockQueue {
     }
   }
 
-  /** Waits until a place is the first; false when the place is lost. */
+  /** Waits until the entry is first in the queue; false if it is lost. */
   async #waitOrRelease(
     queueEntry: QueueEntry,
     signal: AbortSignal | undefined,
@@ -284,10 +277,10 @@ export class LockQueue {
   ): Promise<boolean> {
     for (;;) {
       const upToOwnEntry = { before: create + 1 };
-      const { places, rev } = await retryUntilAborted(signal, () =>
+      const { queued, rev } = await retryUntilAborted(signal, () =>
         this.#listNeighbours(upToOwnEntry, { signal }),
       );
-      const [ownEntry, predecessor] = places;
+      const [ownEntry, predecessor] = queued;
       if (ownEntry?.key !== key || ownEntry.create !== create) return false;
       if (predecessor === undefined) return true;
       if (onWait !== undefined) {
@@ -295,40 +288,40 @@ export class LockQueue {
         if (holder === undefined || holder.create >= create) continue;
         onWait(holderOf(holder));
       }
-      // Each client watches only the place before its own. So when a holder leaves, one client wakes up, and not all.
+      // Watching only the predecessor avoids a thundering herd when the holder leaves.
       await retryUntilAborted(signal, () => waitForRemoval(this.#context, predecessor, rev, signal));
     }
   }
 
   /**
-   * The latest two places before a revision, or the earliest two since then, and a revision that is not later than any of
-   * them was read. The replies are as short for a queue of thousands as for one of two.
+   * The last two entries before a revision, or the first two since it, with the revision of the earliest read. The
+   * replies stay small however long the queue is.
    */
   async #listNeighbours(
     bound: { readonly since: number } | { readonly before: number },
     options: CallOptions,
-  ): Promise<{ places: Entry[]; rev: number }> {
+  ): Promise<{ queued: Entry[]; rev: number }> {
     if (this.#context.clusterLevel < FEATURE_LEVEL.listByAge) {
       const { entries, rev } = await this.#listAll(options);
-      if ('since' in bound) return { places: entries.sort(byCreation), rev };
+      if ('since' in bound) return { queued: entries.sort(byCreation), rev };
       const earlier = entries.filter(({ create }) => create < bound.before);
-      return { places: earlier.sort(byCreation).reverse(), rev };
+      return { queued: earlier.sort(byCreation).reverse(), rev };
     }
-    const places: Entry[] = [];
+    const queued: Entry[] = [];
     let firstRev: number | undefined;
     for (let from = bound; ; ) {
       const fields = { prefix: this.#directory, depth: 1, values: true, limit: 2, ...from };
       const page = (await this.#context.request('list', fields, options)) as PageReply;
       firstRev ??= page.rev;
       const { entries = [] } = page;
-      places.push(...entries.filter(isQueueEntry));
+      queued.push(...entries.filter(isQueueEntry));
       const last = entries.at(-1);
-      if (places.length >= 2 || page.next === null || last === undefined) return { places, rev: firstRev };
+      if (queued.length >= 2 || page.next === null || last === undefined) return { queued, rev: firstRev };
       from = 'since' in from ? { since: last.create + 1 } : { before: last.create };
     }
   }
 
-  /** All keys of the queue, and a revision that is not later than any of them was read. */
+  /** All entries of the queue, with the revision of the earliest read. */
   async #listAll(options: CallOptions): Promise<{ entries: Entry[]; rev: number }> {
     const entries: Entry[] = [];
     let rev: number | undefined;
@@ -345,8 +338,8 @@ export class LockQueue {
 }
 
 /**
- * Whether a key is a place in the queue. Deeper keys belong to other locks. Keys without a lease were written by hand
- * or copied, and are ignored, since nothing would ever remove them.
+ * Deeper keys belong to other locks. Keys without a lease were set manually or copied, and are ignored because they
+ * would never expire.
  */
 function isQueueEntry({ value, lease }: Entry): boolean {
   return value !== null && lease !== undefined;
@@ -372,14 +365,14 @@ async function waitForRemoval(
   }
 }
 
-/** Revokes a lease without waiting. If that fails, the lease goes on trying, or ends by itself. */
+/** On failure, the lease keeps retrying, or expires. */
 function revokeInBackground(lease: Lease): void {
   lease.revoke().catch(() => {});
 }
 
 /**
- * A place in a queue, while the client waits and while it is the holder. It is a key with a lease. Another client may
- * remove the key or revoke the lease. A watch of the key notices that at once.
+ * A client's key in a lock queue, while it waits and while it holds the lock. The key is watched, so that it is noticed
+ * at once if another client removes it or revokes its lease.
  */
 export class QueueEntry {
   readonly key: string;
@@ -395,7 +388,7 @@ export class QueueEntry {
     this.key = key;
     this.create = create;
     this.#lease = lease;
-    // The client closes the place itself, before its lease. Otherwise the end of the lease would count as a loss.
+    // Release the entry before its lease on close. Otherwise the revocation would count as a loss.
     this.#unregister = context.endOnClose(() => this.release());
     lease.lost.addEventListener('abort', () => this.#markLost(lease.lost.reason));
     if (lease.lost.aborted) this.#markLost(lease.lost.reason);
@@ -414,7 +407,7 @@ export class QueueEntry {
       return;
     }
     revokeInBackground(this.#lease);
-    this.#markLost(new Error(`${key} was removed, or taken out of its lease`));
+    this.#markLost(new Error(`${key} was removed, or detached from its lease`));
   }
 
   #markLost(reason: unknown): void {
@@ -441,7 +434,7 @@ export class QueueEntry {
     this.#isReleased = true;
     this.#stopController.abort();
     this.#unregister();
-    // A lost place need not be released.
+    // A lost entry need not be released.
     return this.#lostController.signal.aborted ? Promise.resolve() : this.#lease.revoke();
   }
 }

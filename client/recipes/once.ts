@@ -7,20 +7,18 @@ import { type ClientContext, retryUntilAborted, startWithRetry } from './context
 import { runWhileHolding, type Turn } from './lead.ts';
 import { lock } from './lock.ts';
 
-/** Seconds for which the cluster remembers that work is done: a day. */
 const DEFAULT_KEEP_SECONDS = 86_400;
-/** How often work may begin. */
 const DEFAULT_MAX_ATTEMPTS = 3;
 
-/** The value of a record whose work is not done. Any other value, also one written by hand, says that it is. */
+/** The value of a record whose work is unfinished. Any other value, even one set by an operator, means done. */
 const ATTEMPT_PATTERN = /^attempt (\d+) /;
 
 /**
- * Does work once among all instances that call this with the same name and id. True if this instance has done it.
+ * Runs `work` once across all instances that call this with the same name and id. True if this instance ran it.
  *
- * All of them wait for one lock. Its holder looks into a record, which is a key: it does the work, unless the record says
- * that this was done. The record also counts how often the work has begun, since work that ends its process would
- * otherwise end one instance after the other.
+ * All instances queue for one lock. The holder reads a record key, and runs the work unless the record marks it done.
+ * The record also counts attempts, because work that crashes its process would otherwise take down one instance after
+ * another.
  */
 export async function once(
   context: ClientContext,
@@ -29,9 +27,9 @@ export async function once(
   work: (turn: Turn) => unknown,
   { keep = DEFAULT_KEEP_SECONDS, attempts = DEFAULT_MAX_ATTEMPTS, signal, ttl }: OnceOptions,
 ): Promise<boolean> {
-  if (name === '' || id === '') rejectOption('once needs the name of the work and an id of the run');
+  if (name === '' || id === '') rejectOption('once requires a name and an id');
   for (const [option, value] of Object.entries({ keep, attempts }))
-    if (!(Number.isSafeInteger(value) && value > 0)) rejectOption(`"${option}" is an integer, 1 or more`);
+    if (!(Number.isSafeInteger(value) && value > 0)) rejectOption(`"${option}" must be a positive integer`);
   const path = `once/${name}/${id}`;
   const processName = `${hostname()} ${process.pid}`;
   const record = new WorkRecord(context, `/${path}`, keep);
@@ -39,7 +37,7 @@ export async function once(
     startWithRetry(context, `the work ${excerpt(path)}`, signal, step);
   // Most instances that come late need no lock.
   if (isDone(await withStartRetry(() => record.read(signal)))) return false;
-  /** The work has ended here. After a loss of the lock, only the record is missing. */
+  /** Set once the work has finished here. If the lock is then lost, only the record remains to be written. */
   let hasWorked = false;
   return runWhileHolding(
     context,
@@ -83,7 +81,7 @@ function attemptsExhaustedError(
   return localError('CONFLICT', message, { op: 'once' }, { definite: true, retry: false });
 }
 
-/** The key that says how far the work is. It has a lease, so that the cluster removes it in the end. */
+/** The key that records progress. Its lease makes it expire eventually. */
 class WorkRecord {
   readonly #context: ClientContext;
   readonly #key: string;
@@ -103,14 +101,14 @@ class WorkRecord {
     return value;
   }
 
-  /** Writes the value, unless the lock is lost. From now on, the cluster keeps it for the whole time. */
+  /** Writes the value under the lock's guard, and restarts the retention period. */
   async write(value: string, { guard }: Turn): Promise<void> {
     const lease = (await this.#tryRenewLease()) ?? (await this.#grantLease());
     this.#lease = lease;
     await this.#context.request('set', { key: this.#key, value, lease, if: guard });
   }
 
-  /** The lease of the last write, if it has not ended. */
+  /** The lease of the last write, if it has not expired. */
   async #tryRenewLease(): Promise<number | undefined> {
     if (this.#lease === undefined) return undefined;
     try {

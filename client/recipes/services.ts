@@ -20,7 +20,7 @@ export interface Instance {
   readonly id: string;
   /** Where clients reach it, in any form that they understand. */
   readonly address: string;
-  /** Any further information for clients; must be JSON. */
+  /** Arbitrary metadata for clients; must be JSON-serialisable. */
   readonly meta?: unknown;
 }
 
@@ -44,7 +44,7 @@ export class Services {
     return this.#cache.ended;
   }
 
-  /** Whether the list gets every change within moments, as with `isCurrent` of a cache. */
+  /** Whether the watch is connected and caught up, like `isCurrent` of a cache. */
   get isCurrent(): boolean {
     return this.#cache.isCurrent;
   }
@@ -64,7 +64,7 @@ export class Services {
     return this.#cache.onChange(() => listener(this.list()));
   }
 
-  /** The error with which a node refused the updates for good; undefined while the list is kept up to date. */
+  /** The permanent error that ended the updates, if any. */
   get failure(): Error | undefined {
     return this.#cache.failure;
   }
@@ -101,10 +101,9 @@ export async function countInstances(
   return counts;
 }
 
-/** The key of an instance. */
 export function instanceKey(service: string, id: string): string {
   if (id !== '' && !id.includes('/')) return `${servicePrefix(service)}${id}`;
-  throw localError('BAD_REQUEST', 'the id of an instance must not be empty, nor have a /', { op: 'set' });
+  throw localError('BAD_REQUEST', 'the id of an instance must not be empty or contain a /', { op: 'set' });
 }
 
 /** Empty when the key is not an instance of this service, has another format, or has no lease that would remove it. */
@@ -125,7 +124,7 @@ function parseInstance(id: string, value: string | null | undefined): Instance |
   }
 }
 
-/** Errors after which a new attempt can succeed: the lease has ended, or belonged to another cluster. */
+/** Errors after which a new attempt can succeed: the lease has expired, or belonged to another cluster. */
 const RETRYABLE_CODES: ReadonlySet<string> = new Set(['LEASE_NOT_FOUND', 'CLUSTER_MISMATCH']);
 
 /** The known content of the key of an instance. */
@@ -136,9 +135,8 @@ interface KeyState {
 }
 
 /**
- * A service instance that this client keeps registered. If the registration is lost, because no node could be reached
- * for some time, the client registers the instance again. If another process registers the same id, that one replaces
- * this instance (`successor`), and this one comes back once the other is gone.
+ * A service instance that this client keeps registered. If its lease expires during an outage, the client registers it
+ * again. If another process registers the same id, that one replaces it (see `successor`) until it is gone.
  */
 export class Registration {
   readonly service: string;
@@ -214,12 +212,12 @@ export class Registration {
   /** The instance that another process registered under the same id, while it is registered. */
   get successor(): Instance | undefined {
     const { id } = this.instance;
-    // A key without a lease was written by hand, and does not count.
+    // A key without a lease was set manually, and does not count.
     if (this.#keyState?.lease === undefined || this.#hasOwnLease(this.#keyState)) return undefined;
     return parseInstance(id, this.#keyState.value) ?? { id, address: this.#keyState.value };
   }
 
-  /** The error with which a node refused the registration for good; undefined otherwise. */
+  /** The permanent error that ended the registration, if any. */
   get failure(): Error | undefined {
     return this.#failure;
   }
@@ -233,9 +231,7 @@ export class Registration {
     return () => this.#listeners.delete(listener);
   }
 
-  /**
-   * Removes the instance; clients see it at once. Rejects like `revoke` of a lease when no node confirmed it in time.
-   */
+  /** Deregisters the instance. Rejects like `revoke` of a lease if no node confirms it in time. */
   withdraw(): Promise<void> {
     this.#listeners.clear();
     this.#stopController.abort();
@@ -243,7 +239,7 @@ export class Registration {
     return this.#lease?.revoke() ?? Promise.resolve();
   }
 
-  /** Withdraws the instance at the end of a block that has it as `await using`. Never rejects. */
+  /** Supports `await using`. Never rejects. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.withdraw().catch(() => {});
   }
@@ -252,7 +248,6 @@ export class Registration {
     return lease !== undefined && this.#leases.has(lease);
   }
 
-  /** Another cluster answers now: forgets what the earlier one has said. */
   #resetIfClusterReplaced(): void {
     if (!this.#clusterReplaced.aborted) return;
     this.#clusterReplaced = this.#context.clusterReplaced;
@@ -284,7 +279,6 @@ export class Registration {
     return lease;
   }
 
-  /** Watches the key. */
   async #watchKey(): Promise<void> {
     const { signal } = this.#stopController;
     for (let failures = 1; !signal.aborted; failures += 1) {
@@ -351,10 +345,7 @@ export class Registration {
     this.#isReconciling = false;
   }
 
-  /**
-   * Whether to try again after an error. A permanent refusal ends the registration. A limit of the user does not, since the
-   * lost lease may still count.
-   */
+  /** A permanent error ends the registration. An exceeded quota does not, because the lost lease may still count. */
   #shouldRetry(error: unknown): boolean {
     if (this.#stopController.signal.aborted) return false;
     if (

@@ -5,8 +5,8 @@ import { type CacheChange, Cached } from './cached.ts';
 import { type ClientContext, notifyListeners, warn } from './context.ts';
 
 /**
- * A validator of the Standard Schema kind (https://standardschema.dev), such as a schema of zod, valibot or arktype. This
- * is the part of its interface that the client uses.
+ * The part of a Standard Schema validator (https://standardschema.dev) that the client uses. Schemas of zod, valibot
+ * and arktype implement it.
  */
 export interface Validator<Value> {
   readonly '~standard': {
@@ -29,29 +29,28 @@ export type SettingChange<Values> = {
   };
 }[keyof Values];
 
-/** A key whose text does not fit its setting. */
+/** A key whose value is invalid for its setting. */
 export interface SettingProblem {
   readonly name: string;
   readonly key: string;
-  /** What is wrong, and what the setting does. */
   readonly message: string;
 }
 
 export interface SettingsOptions<Values> {
-  /** Further rules, by the names of the settings. A validator gets the value after it was read, and must be synchronous. */
+  /** Additional validators by setting name. Each receives the parsed value, and must be synchronous. */
   readonly validate?: { readonly [Name in keyof Values]?: Validator<Values[Name]> };
-  /** Called when a key does not fit its setting. Default: a warning of the process. */
+  /** Called when a key has an invalid value. Default: emit a process warning. */
   readonly onInvalid?: (problem: SettingProblem) => void;
 }
 
 /**
- * Settings as properties, each with the value of its key, or with its default while there is no such key. What is not a
- * setting begins with `$`.
+ * An object with one property per setting, which holds the value of its key, or the default if the key does not exist.
+ * The other members start with `$`.
  */
 export type Settings<Values> = Readonly<Values> & {
-  /** Resolves when the settings are loaded, however long that takes. Until then they have their defaults. */
+  /** Resolves once the settings are loaded. Until then they have their defaults. */
   readonly $ready: Promise<void>;
-  /** Whether the settings get every change within moments, as with `isCurrent` of a cache. */
+  /** Whether the watch is connected and caught up, like `isCurrent` of a cache. */
   readonly $isCurrent: boolean;
   /**
    * Calls the listener with all settings that a revision has changed. The initial load counts as a change too. Returns a
@@ -62,7 +61,6 @@ export type Settings<Values> = Readonly<Values> & {
   $close(): void;
 };
 
-/** Keeps an object up to date with the keys below a prefix. The defaults say which keys it has, and what they contain. */
 export function settings<Values extends object>(
   context: ClientContext,
   prefix: string,
@@ -117,7 +115,7 @@ export function settings<Values extends object>(
   }) as Settings<Values>;
 }
 
-/** Refuses a default that says nothing about the text of its key. */
+/** Rejects a default from which no type can be inferred. */
 function checkDefault(name: string, value: unknown): void {
   const rejectDefault = (message: string) => {
     throw localError(
@@ -129,9 +127,7 @@ function checkDefault(name: string, value: unknown): void {
   };
   if (name.startsWith('$')) rejectDefault('needs a name that does not begin with $');
   if (['bigint', 'function', 'symbol'].includes(typeof value))
-    rejectDefault(
-      `has a ${typeof value} as its default: use a text, a number, a boolean, or what JSON can express`,
-    );
+    rejectDefault(`has a ${typeof value} as its default: use a string, a number, a boolean, or a JSON value`);
 }
 
 type ParseResult = { readonly value: unknown } | { readonly problem: string };
@@ -147,7 +143,7 @@ const BOOLEAN_WORDS: ReadonlyMap<string, boolean> = new Map([
   ['0', false],
 ]);
 
-/** Reads the text of a key as a value of the same kind as the default, and has it checked. */
+/** Parses a value as the type of its default, and validates it. */
 function readSetting(
   text: string,
   defaultValue: unknown,
@@ -185,7 +181,7 @@ function parseLikeDefault(text: string, defaultValue: unknown): ParseResult {
   } catch {
     return { problem: 'is not JSON' };
   }
-  // Without a validator, at least the kind is right. A default that is null says nothing about it.
+  // Check at least the JSON type. A null default accepts any.
   const kind = kindOf(defaultValue);
   return kind === 'null' || kindOf(value) === kind
     ? { value }

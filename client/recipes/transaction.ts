@@ -8,22 +8,20 @@ import { clearTimeout, performance, setTimeout } from '../timers.ts';
 import { type ClientContext, interruptedError, sleep } from './context.ts';
 import { Speculation, type SpeculativeReads } from './speculation.ts';
 
-/** The longest pause before a transaction is repeated, in milliseconds. */
 const MAX_RETRY_DELAY_MS = 1_000;
-/** Milliseconds after the deadline in which a read may still report why it failed. */
+/** Extra time after the deadline, so that a pending read can report why it failed. */
 const READ_GRACE_MS = 500;
-/** The shortest interval between two checks of the deadline, in milliseconds. */
 const MIN_DEADLINE_CHECK_INTERVAL_MS = 25;
 
 /** What `work` can do in a transaction. */
 export interface Transaction {
-  /** Reads a key; null if it does not exist. Sees the changes that this transaction has made. */
+  /** Reads a key; null if it does not exist. Sees this transaction's own writes. */
   get(key: string): Promise<string | null>;
-  /** Writes a key when the transaction is committed. `lease` is the id of a lease with which the key ends. */
+  /** Writes a key at commit. `lease` attaches it to a lease. */
   set(key: string, value: string, options?: { readonly lease?: number }): void;
   /**
-   * Adds to the number in a key when the transaction is committed, as `client.add` does. Others may add to it meanwhile: the
-   * transaction runs again only if it has read the key.
+   * Increments a key at commit, like `client.add`. Concurrent increments cause a retry only if the transaction has also
+   * read the key.
    */
   add(key: string, by?: number, options?: { readonly ttl?: number }): void;
   /** Removes a key, or every key that begins with `prefix`, when the transaction is committed. */
@@ -32,17 +30,13 @@ export interface Transaction {
 
 export interface TransactionOptions extends CallOptions {
   /**
-   * Further conditions, each with its `key`, such as the `guard` of a lock. If one does not hold, the transaction is
-   * not tried again, but rejects with CONFLICT.
+   * Additional conditions, each with its `key`, such as the `guard` of a lock. If one fails, the transaction rejects
+   * with CONFLICT instead of retrying.
    */
   readonly if?: Condition | readonly Condition[];
 }
 
-/**
- * Runs `work`, and then writes all its changes in one revision, if no key that it read has changed. Otherwise `work`
- * runs again. So it may run several times, and must have no side effects. The transaction returns what `work`
- * returns. If `work` throws, nothing is written.
- */
+/** Optimistic concurrency control: runs `work`, and commits its writes only if its read set is unchanged. */
 export async function transaction<T>(
   context: ClientContext,
   work: (transaction: Transaction) => T | Promise<T>,
@@ -56,23 +50,24 @@ export async function transaction<T>(
     timeout: Math.max(1, Math.ceil(deadline - performance.now())),
     ...(signal && { signal }),
   });
-  /** The keys that the last run has read, and how long it took, if it has collided with another transaction. */
-  let lastAttempt: { readonly keys: readonly string[]; readonly took: number } | undefined;
+  /** The read set and duration of the last attempt, if it conflicted. */
+  let lastAttempt: { readonly keys: readonly string[]; readonly durationMs: number } | undefined;
   for (let attemptNumber = 1; ; attemptNumber += 1) {
     const startedAt = performance.now();
     const speculativeReads =
-      lastAttempt && speculationOf(context).startAttempt(lastAttempt.keys, lastAttempt.took);
+      lastAttempt && speculationOf(context).startAttempt(lastAttempt.keys, lastAttempt.durationMs);
     const attempt = new Attempt(context, options, speculativeReads);
     const { clusterReplaced } = context;
-    const late = () => (attemptNumber === 1 ? timeoutError(timeout) : contentionError(attemptNumber - 1));
+    const deadlineError = () =>
+      attemptNumber === 1 ? timeoutError(timeout) : contentionError(attemptNumber - 1);
     let reply: TxnReply | undefined;
     try {
-      const result = await withDeadline(work(attempt), attempt, { deadline, signal, late });
+      const result = await withDeadline(work(attempt), attempt, { deadline, signal, deadlineError });
       if (attempt.needsNoCommit(guards)) return result;
       reply = await commitUnlessReplaced(clusterReplaced, guards, () => attempt.commit(guards));
       if (reply?.succeeded) return result;
     } catch (error) {
-      // What `work` has read was only a guess. So it runs again, and reads from the store.
+      // `work` may have failed because of speculative reads, so rerun it with real ones.
       if (
         speculativeReads?.hasSpeculated &&
         !attempt.isSent &&
@@ -82,26 +77,26 @@ export async function transaction<T>(
         lastAttempt = undefined;
         continue;
       }
-      // The last read ran out of time because other changes always came first. Only that reason helps the caller.
+      // The last read timed out because of contention, so report that instead.
       const isTimeout =
         error instanceof ClientError && error.code === 'TIMEOUT' && error.name !== 'AbortError';
       const isContended =
         attemptNumber > 1 && isTimeout && !attempt.isSent && performance.now() > deadline - 1;
-      throw isContended ? late() : error;
+      throw isContended ? deadlineError() : error;
     } finally {
       speculativeReads?.end(reply?.succeeded === true);
     }
     if (reply === undefined) continue;
     const violated = failedGuard(guards, reply);
     if (violated !== undefined) {
-      const message = `${violated.key} is not as the transaction requires; read it, and decide anew`;
+      const message = `condition failed: ${violated.key} is not in the state that the transaction requires`;
       throw localError('CONFLICT', message, { op: 'txn' }, { key: violated.key });
     }
     const now = performance.now();
     const elapsedMs = now - startedAt;
-    lastAttempt = { keys: attempt.keys, took: elapsedMs };
-    // Of the clients that collide, one succeeds in the time of a run. So a pause is counted in runs: it leaves room for as
-    // many others as this transaction seems to have, and no gaps.
+    lastAttempt = { keys: attempt.keys, durationMs: elapsedMs };
+    // One of the contending clients succeeds per attempt, so the backoff is measured in attempt durations, scaled by
+    // the apparent number of contenders.
     const delayMs = Math.random() * Math.min(elapsedMs * attemptNumber, MAX_RETRY_DELAY_MS);
     if (now + delayMs >= deadline) throw contentionError(attemptNumber);
     await sleep(delayMs, signal);
@@ -119,9 +114,8 @@ function speculationOf(context: ClientContext): Speculation {
 }
 
 /**
- * Sends the changes of an attempt. Undefined when another cluster has taken the place of the one that `work` has
- * read, so that nothing was written. Then `work` runs again, unless the caller's conditions contain revisions of the
- * earlier cluster.
+ * Commits an attempt. Undefined if the cluster was replaced since `work` read from it, so that nothing was written.
+ * `work` is then rerun, unless the caller's conditions refer to revisions of the old cluster.
  */
 async function commitUnlessReplaced(
   clusterReplaced: AbortSignal,
@@ -145,7 +139,11 @@ async function commitUnlessReplaced(
 function withDeadline<T>(
   work: T | Promise<T>,
   attempt: Attempt,
-  { deadline, signal, late }: { deadline: number; signal: AbortSignal | undefined; late: () => ClientError },
+  {
+    deadline,
+    signal,
+    deadlineError,
+  }: { deadline: number; signal: AbortSignal | undefined; deadlineError: () => ClientError },
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     let timer: NodeJS.Timeout | undefined;
@@ -155,7 +153,7 @@ function withDeadline<T>(
       settle();
     };
     const abort = () => finish(() => reject(interruptedError('txn', signal as AbortSignal)));
-    const giveUp = () => finish(() => reject(late()));
+    const giveUp = () => finish(() => reject(deadlineError()));
     const checkDeadline = () => {
       const remainingMs = deadline - performance.now();
       if (remainingMs <= 0 && !(attempt.isReading && remainingMs > -READ_GRACE_MS)) giveUp();
@@ -176,13 +174,12 @@ function withDeadline<T>(
 }
 
 function timeoutError(timeout: number): ClientError {
-  const message = `the work of the transaction was not done within ${timeout} ms; nothing was changed`;
+  const message = `the transaction did not finish within ${timeout} ms; nothing was changed`;
   return localError('TIMEOUT', message, { op: 'txn' }, { definite: true });
 }
 
-/** The transaction was repeated until its deadline, and other changes always came first. */
 function contentionError(attempts: number): ClientError {
-  const message = `what the transaction read was changed each of the ${attempts} times that it was tried; try again`;
+  const message = `the transaction conflicted with concurrent writes in all ${attempts} attempts; try again`;
   return localError('CONFLICT', message, { op: 'txn' }, { retry: true });
 }
 
@@ -192,22 +189,21 @@ interface RecordedRead {
   readonly condition: Condition;
 }
 
-/** A change of one key. */
 type KeyWrite = Extract<
   TxnOp,
   { readonly op: 'set' | 'add' } | { readonly op: 'remove'; readonly key: string }
 >;
 
-/** One run of `work`: the keys that it has read, and its changes. */
+/** One run of `work`: the keys that it has read, and its writes. */
 class Attempt implements Transaction {
   readonly #context: ClientContext;
   readonly #options: () => CallOptions;
   readonly #speculativeReads: SpeculativeReads | undefined;
   readonly #readPromises = new Map<string, Promise<RecordedRead>>();
   readonly #readSet = new Map<string, RecordedRead>();
-  /** Prefixes whose keys are removed before the other changes. */
+  /** Prefixes whose keys are removed before the other writes. */
   readonly #removedPrefixes = new Set<string>();
-  /** The changes of each key: at most one `set` or `remove`, and then at most one `add`. */
+  /** The writes of each key: at most one `set` or `remove`, and then at most one `add`. */
   readonly #writes = new Map<string, readonly KeyWrite[]>();
   #pendingReads = 0;
   #isSent = false;
@@ -228,7 +224,7 @@ class Attempt implements Transaction {
     return valueAfter(writes, this.#isOverwritten(key) ? null : await this.#readStored(key));
   }
 
-  /** Whether the value after the changes does not depend on the one in the store. */
+  /** Whether the value after the writes does not depend on the one in the store. */
   #isOverwritten(key: string): boolean {
     const [first] = this.#writes.get(key) ?? [];
     return (
@@ -261,17 +257,15 @@ class Attempt implements Transaction {
     return { value, condition: { key, mod } };
   }
 
-  /** The keys that were read. */
   get keys(): readonly string[] {
     return [...this.#readSet.keys()];
   }
 
-  /** Whether a read is open. */
   get isReading(): boolean {
     return this.#pendingReads > 0;
   }
 
-  /** Whether the changes are on their way, so that an error is about them and not about `work`. */
+  /** Whether the commit was sent, so that an error concerns it rather than `work`. */
   get isSent(): boolean {
     return this.#isSent;
   }
@@ -301,7 +295,7 @@ class Attempt implements Transaction {
     for (const key of this.#writes.keys()) if (key.startsWith(prefix)) this.#writes.delete(key);
   }
 
-  /** Whether nothing has to be sent: there are no changes, and at most one key was read, from the store. */
+  /** Whether nothing has to be sent: there are no writes, and at most one key was read, from the store. */
   needsNoCommit(guards: readonly Condition[]): boolean {
     const isConsistent = this.#readSet.size <= 1 && this.#speculativeReads?.hasSpeculated !== true;
     return this.#writes.size + this.#removedPrefixes.size === 0 && isConsistent && guards.length === 0;
@@ -338,7 +332,7 @@ class Attempt implements Transaction {
   }
 }
 
-/** The value of a key after its changes; null if it does not exist. */
+/** The value of a key after its writes; null if it does not exist. */
 function valueAfter(writes: readonly KeyWrite[] = [], before: string | null): string | null {
   let value = before;
   for (const write of writes) {
@@ -348,7 +342,6 @@ function valueAfter(writes: readonly KeyWrite[] = [], before: string | null): st
   return value;
 }
 
-/** The most operations of a `txn`. */
 const MAX_TXN_WRITES = 128;
 
 function checkCount(label: string, count: number, limit: number): void {

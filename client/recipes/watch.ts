@@ -25,15 +25,15 @@ import {
   warn,
 } from './context.ts';
 
-/** Characters of pushes that may wait for a slow reader. Beyond that, the stream is closed, and resumed later. */
+/** The backlog allowed for a slow reader. Beyond it, the stream is closed and resumed later. */
 const MAX_BUFFERED_CHARS = 4_194_304;
 
-/** A stream that lasted for this many milliseconds counts as a success, and resets the count of failures. */
+/** A stream that lasted this long resets the backoff. */
 const STABLE_STREAM_MS = 1_000;
 
 /** How a watch reports to the recipe that uses it. */
 interface WatchHooks {
-  /** Receives whether the reader has everything that the node knew when the stream started; false without a stream. */
+  /** Reports whether the reader has caught up with the revision at which the stream started; false without a stream. */
   readonly onCurrent?: (isCurrent: boolean) => void;
   /** Whether to throw, instead of retrying, when no node has accepted the watch within the timeout of the client. */
   readonly timesOut?: () => boolean;
@@ -53,8 +53,7 @@ export async function* watch(
   { onCurrent, timesOut }: WatchHooks = {},
 ): AsyncGenerator<WatchUpdate, void, void> {
   if (initial && from !== undefined) {
-    const message =
-      '"initial" begins with what is there now, and "from" with a revision: give one of the two';
+    const message = '"initial" and "from" are mutually exclusive';
     throw localError('BAD_REQUEST', message, { op: 'watch' });
   }
   let nextRev = from;
@@ -132,7 +131,7 @@ export async function* watchCluster(
   }
 }
 
-/** Tells the listener the present leader, and each new one, until the signal is aborted. */
+/** Notifies the listener of the current leader and each new one, until the signal is aborted. */
 export async function followLeader(
   context: ClientContext,
   listener: (leader: Extract<ClusterEvent, { readonly type: 'leader' }>) => void,
@@ -142,7 +141,7 @@ export async function followLeader(
     for await (const event of watchCluster(context, signal))
       if (event.type === 'leader') notifyListeners([listener], event);
   } catch (error) {
-    if (!signal.aborted) warn(`the client no longer tells who leads: ${(error as Error).message}`);
+    if (!signal.aborted) warn(`the client no longer reports leader changes: ${(error as Error).message}`);
   }
 }
 
@@ -186,7 +185,7 @@ export async function* streamWatch(
  * the client fails fast or the start times out.
  */
 class WatchRetries {
-  /** Milliseconds that a node may be behind the revisions that the watch knows. */
+  /** How long a node may lag behind the revisions that the watch has seen. */
   readonly #maxLagMs: number;
   readonly #failFast: boolean;
   readonly #timesOut: () => boolean;
@@ -196,7 +195,7 @@ class WatchRetries {
   /** When a node accepted the present stream. Undefined after it has failed. */
   #streamStartedAt: number | undefined;
   #failures = 0;
-  /** When the nodes began to answer that a revision does not exist yet. */
+  /** When nodes started to reply with FUTURE_REV. */
   #futureRevSince: number | undefined;
 
   constructor(context: ClientContext, subject: string, failsOnTimeout: () => boolean = () => false) {
@@ -228,14 +227,14 @@ class WatchRetries {
     } else if (!this.#hasStarted) this.#slowStartWarning.recordFailure(error);
     this.#failures = now - (this.#streamStartedAt ?? now) > STABLE_STREAM_MS ? 1 : this.#failures + 1;
     this.#streamStartedAt = undefined;
-    // After the first failure the watch continues at once, and after later ones with longer and longer pauses.
+    // Resume at once after the first failure, and back off after later ones.
     if (this.#failures > 1 || error.code === 'FUTURE_REV') await sleep(backoffMs(this.#failures), signal);
     return false;
   }
 
   /**
-   * A watch that has begun also waits for a new place if its user has too many: the node may still count the lost
-   * connection, or have the programs of a node that has gone.
+   * A running watch also retries on an exceeded watch quota: the node may still count the lost connection, or may have
+   * taken over the clients of a failed node.
    */
   #mayContinue(error: ClientError): boolean {
     if (this.#hasStarted) return error.retry || isQuotaExceeded(error);
@@ -285,7 +284,7 @@ class StreamBuffer implements StreamListener {
   #error: ClientError | undefined;
   #wake: (() => void) | undefined;
 
-  /** `most`: the limit in characters; a single push may be larger. `full` is called to close the stream. */
+  /** A single push may exceed `maxChars`. `onFull` must close the stream. */
   constructor(maxChars: number, onFull: () => void) {
     this.#maxChars = maxChars;
     this.#onFull = onFull;
@@ -315,7 +314,6 @@ class StreamBuffer implements StreamListener {
     this.#wake?.();
   }
 
-  /** Resolves with the reply of the node. Rejects when it refuses. */
   async waitForReply(signal: AbortSignal | undefined): Promise<Success> {
     while (this.#reply === undefined) {
       if (this.#error !== undefined) throw this.#error;
