@@ -12,15 +12,15 @@ import { joinCluster } from './join.ts';
 
 export const discover: Command = {
   name: 'discover',
-  about: 'lists the nodes that have registered with a token, and which of them run',
+  about: 'lists the nodes that have registered with a discovery token',
   usage: 'discover A[,B…]/TOKEN [--json]',
-  details: `For nodes that were started with --discovery. It prints one line for each node, in the order in which they registered: its
-id, its address, whether it is one of the first members or came later, and whether it runs (up) or not (down).
+  details: `For nodes that were started with --discovery. Prints one line per node, in registration order: its id, its address, whether it
+is an initial voter (founder) or joined later (latecomer), and whether it is up or down.
 
   raftline discover 10.0.0.1:7001/orders`,
   flags: {
     ...withoutAddress(CONNECTION_FLAGS),
-    json: { type: 'boolean', about: 'one JSON object for each node' },
+    json: { type: 'boolean', about: 'print a JSON object for each node' },
   },
   arity: [1, 1],
   async run({ args: [name = ''], flags }: Invocation): Promise<number> {
@@ -53,7 +53,7 @@ function formatNode({ id, address, isFounder, isUp }: DiscoveredNode): string {
 
 export interface DiscoveryOptions {
   readonly discoveryTarget: DiscoveryTarget;
-  /** The number of nodes that begin the cluster. */
+  /** The number of initial voters. */
   readonly size: number;
   /** This running node, with the address at which the others connect to it. */
   readonly self: NodeAddress;
@@ -68,14 +68,13 @@ export interface DiscoveryOptions {
 }
 
 /**
- * Forms a new cluster with the help of a running one, the registry. The node registers, and waits until enough nodes have
- * done so. The first of them begin the cluster, each with the same list. Later nodes join as learners. A node that has
- * data has begun already, and continues without the registry. The node stays visible in the registry until `signal` is
- * aborted; then this resolves.
+ * Forms a new cluster through a running one, the registry. The node registers and waits until `size` nodes have done
+ * so. Those bootstrap the cluster, each with the same list; later nodes join as learners. A node that already has data
+ * skips this. The node stays visible in the registry until `signal` is aborted, which resolves the promise.
  */
 export async function formCluster(options: DiscoveryOptions): Promise<void> {
   const { discoveryTarget, self, data, signal, security } = options;
-  // A registry that speaks TLS has to trust this node, and this node the registry: they need the same authority.
+  // With TLS, the registry and this node must trust each other, so they need the same CA.
   const isEncrypted = /^\s*(?:raftline|grpc)s:/i.test(discoveryTarget.addresses);
   const registry = new Registry(
     discoveryTarget,
@@ -98,8 +97,8 @@ async function bootstrapOrJoin(
 ): Promise<void> {
   const { discoveryTarget, size, self, log, signal, security, proxy } = options;
   const registered: RegisteredNode = { ...self, instance };
-  await retryUntilAnswered(() => registry.agreeOnSize(size), signal);
-  await retryUntilAnswered(() => registry.register(registered), signal);
+  await retryTransientErrors(() => registry.agreeOnSize(size), signal);
+  await retryTransientErrors(() => registry.register(registered), signal);
   const logWaiting = (registeredCount: number) =>
     log(`waits for other nodes: ${registeredCount} of ${size} have registered as ${discoveryTarget.token}`);
   const founders = await registry.waitForFounders(size, logWaiting, signal);
@@ -112,7 +111,7 @@ async function bootstrapOrJoin(
   }
 }
 
-/** Makes this node begin the cluster. Each of the first nodes does this by itself, with the same list. */
+/** Each founder bootstraps itself, with the same list. */
 async function bootstrapCluster(
   self: NodeAddress,
   founders: readonly RegisteredNode[],
@@ -120,18 +119,15 @@ async function bootstrapCluster(
 ): Promise<void> {
   const nodes = Object.fromEntries(founders.map(({ id, address }) => [id, address]));
   const instances = Object.fromEntries(founders.map(({ id, instance }) => [id, instance]));
-  await retryUntilAnswered(async () => {
+  await retryTransientErrors(async () => {
     const request = { op: 'init', nodes, instances, forward: false };
     const outcome = await queryNode(self, request, INIT_TIMEOUT_MS, { signal, security });
     if (!outcome.ok) throw new RaftlineError(outcome.error);
   }, signal);
 }
 
-/** Milliseconds that this node may take to answer `init`. */
 const INIT_TIMEOUT_MS = 5_000;
-/** Milliseconds between two reads of the registered nodes, and between two attempts to reach the registry. */
 const POLL_INTERVAL_MS = 250;
-/** Seconds after which a node that has stopped renewing its key counts as gone. */
 const LIVENESS_TTL_SECONDS = 5;
 /** The prefix of all tokens in the keys of the registry. */
 const DISCOVERY_PREFIX = '/raftline/discovery';
@@ -143,7 +139,7 @@ export interface RegisteredNode extends NodeAddress {
 
 /** What a registry shows of a registered node. */
 export interface DiscoveredNode extends NodeAddress {
-  /** Whether it is one of the nodes that begin the cluster. */
+  /** Whether it is one of the initial voters. */
   readonly isFounder: boolean;
   /** Whether it has renewed its key lately. */
   readonly isUp: boolean;
@@ -179,8 +175,7 @@ export class Registry {
   }
 
   /**
-   * Registers a node; repeating it changes nothing. Refuses a second node with this id, and this node with other
-   * data.
+   * Registers a node idempotently. Rejects a second node with this id, and this node with a different data directory.
    */
   async register({ id, address, instance }: RegisteredNode): Promise<void> {
     const key = `${this.#tokenPrefix}/nodes/${id}`;
@@ -260,7 +255,7 @@ export class Registry {
     signal: AbortSignal,
   ): Promise<RegisteredNode[]> {
     for (let previousCount = -1; ; ) {
-      const nodes = await retryUntilAnswered(() => this.listNodes(), signal);
+      const nodes = await retryTransientErrors(() => this.listNodes(), signal);
       if (nodes.length >= size) return nodes.slice(0, size);
       if (nodes.length !== previousCount) onProgress(nodes.length);
       previousCount = nodes.length;
@@ -273,8 +268,8 @@ export class Registry {
   }
 }
 
-/** Repeats an action until the registry has answered it. The action must be safe to repeat. */
-async function retryUntilAnswered<T>(action: () => Promise<T>, signal: AbortSignal): Promise<T> {
+/** Retries an idempotent action until it succeeds or fails permanently. */
+async function retryTransientErrors<T>(action: () => Promise<T>, signal: AbortSignal): Promise<T> {
   for (;;) {
     signal.throwIfAborted();
     try {

@@ -12,16 +12,14 @@ import { failure, RaftlineError } from '../../src/wire/errors.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { outcomeOfError, type Success } from '../../src/wire/reply.ts';
 
-/** Milliseconds between two attempts. */
 const RETRY_DELAY_MS = 500;
-/** Milliseconds until a node that was refused asks again. */
+/** The delay after the cluster has rejected the node. */
 const REJOIN_DELAY_MS = 5_000;
-/** Timeouts in milliseconds. Before a node becomes a voter, it has to receive all data, which takes longer. */
 const REQUEST_TIMEOUT_MS = 5_000;
 const ADD_LEARNER_TIMEOUT_MS = 5_000;
 const STATUS_TIMEOUT_MS = 1_500;
 const CATCH_UP_TIMEOUT_MS = 60_000;
-/** Milliseconds to wait for an answer after the timeout of the request itself. */
+/** Extra time for the reply to arrive after the request's own timeout. */
 const REPLY_GRACE_MS = 1_000;
 
 export interface JoinOptions {
@@ -44,9 +42,9 @@ export interface JoinOptions {
 }
 
 /**
- * Adds a running node to a cluster: first as a learner and, when it has all data, as a voter. Resolves when that is done,
- * also if it was done before. Rejects when the cluster refuses the node or has removed it, which only the operator can
- * change. While the cluster is unreachable or busy, tries again.
+ * Adds a running node to a cluster as a learner, and promotes it to a voter once it has caught up. Idempotent. Retries
+ * while the cluster is unreachable or busy. Rejects if the cluster rejects the node or has removed it, which only the
+ * operator can resolve.
  */
 export async function joinCluster(options: JoinOptions): Promise<void> {
   const { seeds, proxy, log, signal } = options;
@@ -78,7 +76,7 @@ export async function joinCluster(options: JoinOptions): Promise<void> {
   }
 }
 
-/** Joins a cluster as `joinCluster` does, and goes on trying when the cluster refuses. Resolves when `signal` is aborted, too. */
+/** Like `joinCluster`, but also retries after a rejection. Resolves when `signal` is aborted, too. */
 export async function rejoinCluster(options: JoinOptions): Promise<void> {
   let lastMessage = '';
   while (!options.signal.aborted) {
@@ -183,17 +181,14 @@ function isRetryable({ retry, code }: RaftlineError): boolean {
   return retry || code === 'CONFLICT';
 }
 
-/** A request to the cluster, and how to recognise that it was carried out. */
+/** A membership request, and how to recognise that it was applied. */
 interface JoinStep {
   /** The new state of this node, as text that follows its name. */
   readonly message: string;
   isDone(ownMember: MemberStatus | undefined): boolean;
 }
 
-/**
- * The steps with which a node joins. If the answer to a step was lost, the list of members shows whether it was carried
- * out.
- */
+/** The steps of joining. If the reply to a step was lost, the member list shows whether it was applied. */
 class JoinProcedure {
   readonly #send: SendRequest;
   readonly #options: JoinOptions;
@@ -237,7 +232,7 @@ class JoinProcedure {
     return true;
   }
 
-  /** Asks to be added at this address. The leader refuses if it knows this node with another data directory. */
+  /** Asks to be added at this address. The leader rejects this if it knows this node with another data directory. */
   async #addAsLearner(): Promise<void> {
     await this.#send('add-learner', { node: { ...this.#options.self } }, ADD_LEARNER_TIMEOUT_MS);
     this.#isRecognised = true;
@@ -250,8 +245,8 @@ class JoinProcedure {
 }
 
 /**
- * Throws a temporary error if the node that answers is a member that lost its disk and started a second cluster. That
- * cluster does not list this node, which must not be taken for a removal.
+ * Throws a retryable error if the responding node is a member that lost its disk and bootstrapped a second cluster.
+ * That cluster does not list this node, which must not be mistaken for a removal.
  */
 async function rejectWipedMember(other: StatusReply, options: JoinOptions): Promise<void> {
   const ownMember = (await statusAt(options.self.address, options)) as StatusReply | undefined;
@@ -271,7 +266,7 @@ async function assertNotRemoved(send: SendRequest, options: JoinOptions): Promis
   await rejectWipedMember(status, options);
   if (status.cluster !== cluster) return;
   const voters = status.members.filter(member => member.role === 'voter').map(member => member.id);
-  // Any node may be behind. A change that changes nothing is answered by the leader, which knows the latest members.
+  // Any node may be stale. A no-op membership change goes to the leader, which knows the latest members.
   const noOpChange = { members: voters, expect: voters };
   const reply = await send('change-membership', noOpChange, ADD_LEARNER_TIMEOUT_MS);
   if ((reply as unknown as MembersReply).members.some(member => member.id === self.id)) return;

@@ -22,7 +22,7 @@ import { exitOnOutputError, formatCount, print, printError } from '../program/ou
 
 export const recover: Command = {
   name: 'recover',
-  about: 'makes a new cluster from one node, when a majority is lost or the only disk is damaged',
+  about: 'creates a new cluster from one surviving node, after quorum loss or corruption',
   usage: 'recover --data DIR --survivor [--yes]',
   details: `Use this only when a majority of the voters will never come back. If they can come back, start them again instead: then
 nothing is lost. The node becomes the only member of a new cluster, with everything in its log.
@@ -38,20 +38,23 @@ nothing is lost. The node becomes the only member of a new cluster, with everyth
      --join). They can keep their ids. Keep the old directories until you have
      checked the data.
 
-A single node whose files are damaged has no other copy. Run this on its directory, too: it says what can still be read, and what
-is lost. With --yes the node continues with what is left. A damaged log stays beside the new one, with names that end in .damaged.
+A single node with corrupt files has no other copy. Run this on its directory too: it reports what is readable and what is lost,
+and with --yes the node continues with what is left. The corrupt log files are kept, with names that end in .damaged.
 
-A node that has stopped serving because it started a second cluster after losing its disk continues with the data of that second
-cluster after this command. Stop the nodes of the first cluster before you do that.
+If a node stopped serving because it bootstrapped a second cluster after losing its disk, this command makes it continue with the
+data of that second cluster. Stop the nodes of the first cluster before you do that.
 
-The cluster gets a new id, so it refuses old members that come back. Applications may know revisions, leases and sessions that
-are lost. So the revision goes up by 10^12, and so do the ids of new leases and sessions. Watches start again with the present
-keys. Leases have their full ttl again, and all sessions have ended.`,
+The cluster gets a new id, so it rejects old members that come back. Clients may have seen revisions, leases and sessions that
+were lost, so the revision and the ids of new leases and sessions are raised by 10^12. Watches restart from the current keys,
+leases get their full TTL again, and all sessions expire.`,
   flags: {
     data: { type: 'string', value: 'DIR', about: 'the data directory of the surviving node' },
     id: { type: 'string', value: 'ID', about: 'the id of the node, if its node.json is lost or damaged' },
     survivor: { type: 'boolean', about: 'confirms that this node will be the only member' },
-    yes: { type: 'boolean', about: 'do it; without this flag, it only prints what may be lost' },
+    yes: {
+      type: 'boolean',
+      about: 'perform the recovery; the default is a dry run that prints what may be lost',
+    },
   },
   arity: [0, 0],
   async run({ flags }: Invocation): Promise<number> {
@@ -84,7 +87,7 @@ function unrecoverableMessage(path: string, problem: string): string {
 
 async function lockAndRecover(path: string, id: unknown, isConfirmed: boolean): Promise<number> {
   const directory = new DataDirectory(REAL_FILE_SYSTEM, path);
-  // Of all that is in the directory, the log's folder is never replaced. So it belongs to the user that the node runs as.
+  // The log directory is never replaced, so its owner is the user that the node runs as.
   const owner = statSync(directory.log, { throwIfNoEntry: false });
   if (owner === undefined) {
     printError(
@@ -111,14 +114,14 @@ function tryReadIdentity(directory: DataDirectory): DirectoryIdentity | string {
   }
 }
 
-/** What `node.json` would say, from the members in the log. If there are several, only a person knows which one this is. */
+/** Reconstructs `node.json` from the membership in the log. With several members, the operator must give the id. */
 function inferIdentity({ nodes, voters }: Configuration, id: unknown): DirectoryIdentity {
   const ids = Object.keys(nodes);
   if (ids.length === 0) return { node: String(id), cluster: null };
   const node = id ?? (ids.length === 1 ? ids[0] : undefined);
   if (typeof node !== 'string' || !ids.includes(node))
     throw new UsageError(
-      `recover: node.json cannot be read: say with --id which of ${ids.join(', ')} this node is`,
+      `recover: node.json cannot be read: specify with --id which of ${ids.join(', ')} this node is`,
     );
   const founders = voters.map(voter => ({ id: voter, address: getOwn(nodes, voter) ?? '' }));
   return { node, cluster: deriveClusterId(founders) };
@@ -146,7 +149,7 @@ async function recoverDirectory(
     const message = 'there is nothing to recover; start it with --nodes, or let it join';
     const isCorrupt = problems.length > 0;
     printError(
-      `recover: ${isCorrupt ? unrecoverableMessage(directory.path, problems.join('; ')) : `${node} is no member of a cluster: ${message}`}`,
+      `recover: ${isCorrupt ? unrecoverableMessage(directory.path, problems.join('; ')) : `${node} is not a member of a cluster: ${message}`}`,
     );
     return 2;
   }
@@ -185,7 +188,6 @@ async function recoverDirectory(
   return 0;
 }
 
-/** Prints what the damage of a log costs. */
 async function printLogLoss(index: number, { last, commit }: LogLoss): Promise<void> {
   if (last <= index) {
     await print(`Its log is whole up to entry ${index}. No entry can be read after the damage.`);
@@ -229,8 +231,8 @@ async function printRecoveryPlan(
 }
 
 /**
- * Makes the directory begin with all that is left of its data, in a cluster that has only this node. Later members need not
- * be able to read the old entries.
+ * Replaces the log with a snapshot of the salvaged state, in a single-node cluster, so that future members never need
+ * the old entries.
  */
 function rewriteAsSoleMember(
   directory: DataDirectory,

@@ -32,32 +32,33 @@ import {
 import { formatLocalTime } from '../program/times.ts';
 import { AtomicFile, withFileErrors } from './atomic-file.ts';
 
-/** The default timeout of a backup, in milliseconds. */
 const DEFAULT_BACKUP_TIMEOUT_MS = 3_600_000;
-/** Milliseconds that a node has to answer a first request. After that, another node is asked. */
 const PING_TIMEOUT_MS = 5_000;
-/** The same, if there are other nodes to ask. */
+/** Shorter, for when there are other nodes to try. */
 const FAILOVER_PING_TIMEOUT_MS = 2_000;
 
 export const backup: Command = {
   name: 'backup',
-  about: 'saves the whole store, as of one moment, to a file',
+  about: 'saves a consistent snapshot of the whole store to a file',
   usage: 'backup FILE | backup --check FILE',
-  details: `The first node that answers sends the backup, and continues to work meanwhile. The backup has every change that was
-acknowledged before. The file gets its name only when it is complete and on the disk. If the name ends with .gz, the file
-is compressed. With - the backup goes to standard output; it is complete only if the exit status is 0. raftline restore
-makes a new cluster from a backup.
+  details: `The first reachable node streams the backup while it keeps serving requests. The backup contains every write that was
+acknowledged before it started. The file appears under its name only once it is complete and synced to disk, and is compressed if
+the name ends with .gz. With -, the backup goes to standard output, and is complete only if the exit status is 0. Use raftline
+restore to create a cluster from it.
 
-With --check no node is asked. The FILE is read to its end, and every record is checked. The output says what the backup has. If
-something is wrong, the message names the place, and the exit status is 2.
+--check verifies every record of FILE without contacting a node, and prints a summary. If the file is corrupt, the error gives the
+position, and the exit status is 2.
 
   raftline backup "backup-$(date +%F).ndjson.gz"
   raftline backup --check backup-2026-12-24.ndjson.gz
   raftline backup - | ssh archive 'cat > backup.ndjson'`,
   flags: {
-    check: { type: 'boolean', about: 'read a backup to its end, and say what is in it' },
+    check: { type: 'boolean', about: 'verify a backup file and print a summary' },
     ...CONNECTION_FLAGS,
-    timeout: { type: 'milliseconds', about: `milliseconds that it may take (${DEFAULT_BACKUP_TIMEOUT_MS})` },
+    timeout: {
+      type: 'milliseconds',
+      about: `timeout in milliseconds (default: ${DEFAULT_BACKUP_TIMEOUT_MS})`,
+    },
     quiet: QUIET_FLAG,
     json: { type: 'boolean', about: 'print the reply, with the hash, as JSON' },
     ...PROGRESS_FLAG,
@@ -98,7 +99,7 @@ something is wrong, the message names the place, and the exit status is 2.
   },
 };
 
-/** Tells the cluster that this backup is complete. If that fails, the backup is as good. */
+/** Records the backup in the cluster, for monitoring. A failure does not affect the backup. */
 async function recordBackup(invocation: Invocation): Promise<void> {
   const client = clientFor({ ...invocation, flags: { ...invocation.flags, timeout: PING_TIMEOUT_MS } });
   try {
@@ -113,7 +114,6 @@ async function recordBackup(invocation: Invocation): Promise<void> {
   }
 }
 
-/** Reads a backup to its end, and prints what it has. */
 async function check(file: string, { flags }: Invocation): Promise<number> {
   exitOnOutputError();
   const { state, hash, bytes } = await withFileErrors('backup', file, () =>
@@ -149,10 +149,7 @@ interface FetchResult {
   readonly bytes: number;
 }
 
-/**
- * Fetches the backup from the first node that can give one. If a node fails in the middle, begins again with the
- * next.
- */
+/** Fetches the backup from the first node that can serve it. If a node fails midway, restarts with the next. */
 async function fetchFromAny(
   { addresses, isGrpc, login, tls }: Targets,
   timeout: number,
@@ -180,7 +177,7 @@ async function fetchFromAny(
       // Only the connection may have failed. Behind a load balancer, the next one may lead to another node.
       if (hasSingleAddress && lastError === undefined && error.code === 'LEADER_LOST')
         candidates.push(address);
-      // What a node has answered says more than that another cannot be reached.
+      // Prefer a node's reply over a connection error from another node.
       const hasNodeError = lastError instanceof ClientError && lastError.code !== 'NODE_UNREACHABLE';
       if (!hasNodeError || error.code !== 'NODE_UNREACHABLE') lastError = error;
     }
@@ -238,9 +235,7 @@ async function fetchFrom(
   }
 }
 
-/** The descriptor of standard output. */
 const STDOUT_FD = 1;
-/** Where a backup goes. */
 export interface BackupOutput {
   /** Whether it is standard output. Then messages must go elsewhere. */
   readonly isStandardOutput: boolean;
@@ -253,7 +248,7 @@ export interface BackupOutput {
   discard(): void;
 }
 
-/** Opens the output. Throws a UsageError or an error of the system; no node has been asked yet. */
+/** Throws a UsageError or a system error, before any node is contacted. */
 function openOutput(path: string): BackupOutput {
   if (path === '' || path.endsWith('/') || path.endsWith(sep))
     throw new UsageError(`backup: ${quoteIfNeeded(path)} does not name a file`);

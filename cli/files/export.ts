@@ -25,19 +25,19 @@ const exportFromCluster = clientCommand({
   about: 'prints keys with their values as JSON lines, or writes each to a file',
   usage:
     'export [PREFIX] [--rev REV | --at TIME | --from BACKUP] [[--as PREFIX] [--leased] | --to DIRECTORY [--prune]]',
-  details: `The lines are for jq, and for raftline import. Keys are read page by page, so later pages may show changes made meanwhile.
-(raftline backup saves all keys as of one moment.) Keys with a lease are omitted, since a copy would never be removed. Their
-number is printed on standard error. With --as, the keys below PREFIX are named as if they were below that other prefix.
+  details: `Prints JSON lines for jq or raftline import. Keys are read in pages, so later pages may reflect concurrent writes; for a
+consistent snapshot, use raftline backup. Keys with a lease are omitted, because their copies would never expire, and their number
+is printed on standard error. --as replaces PREFIX with another prefix in the output.
 
-With --to, each key becomes a file in DIRECTORY. With the PREFIX /app/, the key /app/db becomes the file db, which has exactly
-the value. Files that already have this text, in whichever encoding, are not changed. If a key cannot become a file, for example because a folder
-has the same name, nothing is written, and the message names the key.
+With --to, each key becomes a file in DIRECTORY: with the PREFIX /app/, the key /app/db becomes the file db, which contains exactly
+its value. Files that already have that content, in any encoding, are left alone. If a key cannot become a file, for example because
+a directory has the same name, nothing is written, and the error names the key.
 
-With --rev or --at, the keys and values are exactly those of that revision or time, as far back as the nodes remember (see raftline
-serve --help). TIME is local time, as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00"; 2h is two hours ago. All keys that
-begin with PREFIX have to fit into memory.
+--rev and --at export the keys as of that revision or time, within the retained history (see raftline serve --help). TIME is local
+time, such as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00"; 2h means two hours ago. All keys under PREFIX must fit in
+memory.
 
-With --from, the keys are those of a file that raftline backup has made, and no node is asked.
+--from reads the keys from a backup file, without contacting a node.
 
   raftline export /app/ > app.ndjson
   raftline export /staging/ --as /production/ | raftline import
@@ -47,11 +47,11 @@ With --from, the keys are those of a file that raftline backup has made, and no 
   raftline export /app/ --to config/ --prune && git -C config/ commit -a -m 'as it is now'`,
   flags: {
     ...PROGRESS_FLAG,
-    as: { type: 'string', value: 'PREFIX', about: 'name the keys as if they were below this prefix' },
-    rev: { type: 'integer', value: 'REV', about: 'the keys as they were at this revision' },
-    at: { type: 'time', about: 'the keys as they were at this time' },
-    from: { type: 'string', value: 'BACKUP', about: 'the keys in this backup, or in - for standard input' },
-    to: { type: 'string', value: 'DIRECTORY', about: 'write each key to a file there' },
+    as: { type: 'string', value: 'PREFIX', about: 'replace PREFIX with this prefix' },
+    rev: { type: 'integer', value: 'REV', about: 'export the keys as of this revision' },
+    at: { type: 'time', about: 'export the keys as of this time' },
+    from: { type: 'string', value: 'BACKUP', about: 'read from this backup file (- for standard input)' },
+    to: { type: 'string', value: 'DIRECTORY', about: 'write each key to a file in this directory' },
     prune: { type: 'boolean', about: 'with --to: remove files that have no key' },
     leased: {
       type: 'boolean',
@@ -62,7 +62,8 @@ With --from, the keys are those of a file that raftline backup has made, and no 
   arity: [0, 1],
   async perform(invocation, { client, signal }) {
     const { rev, at } = invocation.flags;
-    if (rev !== undefined && at !== undefined) throw new UsageError('export: give --rev or --at, not both');
+    if (rev !== undefined && at !== undefined)
+      throw new UsageError('export: --rev and --at are mutually exclusive');
     const options = signal === undefined ? {} : { signal };
     if (rev === undefined && at === undefined)
       return exportAll(invocation, prefix => client.list(prefix, { values: true, ...options }));
@@ -71,7 +72,7 @@ With --from, the keys are those of a file that raftline backup has made, and no 
       return await exportAll(invocation, prefix => client.listAt(prefix, when, options));
     } catch (error) {
       if (!(error instanceof ClientError) || error.code !== 'COMPACTED') throw error;
-      // People have typed local time, and get it back.
+      // The user typed local time, so report local time.
       const message = error.message.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, formatLocalTime);
       printError(`export: ${message}`);
       return 1;
@@ -88,7 +89,7 @@ export const exportKeys: Command = {
 
 async function exportFromBackup(invocation: Invocation): Promise<number> {
   if (invocation.flags.rev !== undefined || invocation.flags.at !== undefined)
-    throw new UsageError('export: a backup has the keys as of one moment: leave out --rev and --at');
+    throw new UsageError('export: --from cannot be combined with --rev or --at');
   exitOnOutputError();
   const file = String(invocation.flags.from);
   const { state } = await withFileErrors('export', file, () => loadBackup(file, 'Use another backup.'));
@@ -108,11 +109,10 @@ type EntryReader = (prefix: string) => AsyncIterable<ExportedEntry>;
 
 async function exportAll(invocation: Invocation, read: EntryReader): Promise<number> {
   const { to, prune, leased, as } = invocation.flags;
-  if (prune && to === undefined) throw new UsageError('export: --prune needs --to');
+  if (prune && to === undefined) throw new UsageError('export: --prune requires --to');
   if (as !== undefined && to !== undefined)
-    throw new UsageError('export: a file is named without the PREFIX: leave out --as, and name the folder');
-  if (leased && to !== undefined)
-    throw new UsageError('export: a file cannot have a lease: leave out --leased');
+    throw new UsageError('export: --as and --to are mutually exclusive');
+  if (leased && to !== undefined) throw new UsageError('export: --leased and --to are mutually exclusive');
   const progress = new ProgressReporter(invocation.flags.progress === true);
   const leasedCount = await (to === undefined
     ? printLines(invocation, read, progress)
@@ -138,9 +138,9 @@ async function printLines(
   // On Windows, the library ends a line with CR LF, and PowerShell replaces letters that are not in ASCII.
   const windowsTransform = new Transform({
     objectMode: true,
-    transform: (line: string, _, counts) => {
+    transform: (line: string, _, done) => {
       const text = `${line.trimEnd()}\n`;
-      counts(null, process.stdout.isTTY ? text : escapeNonAscii(text));
+      done(null, process.stdout.isTTY ? text : escapeNonAscii(text));
     },
   });
   const output = process.platform === 'win32' ? lines.pipe(windowsTransform) : lines;

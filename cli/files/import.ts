@@ -25,28 +25,28 @@ type KeyWrite =
 export const importKeys: ClientCommand = clientCommand({
   name: 'import',
   hasSession: true,
-  about: 'writes keys from a file, a folder or another store',
+  about: 'writes keys from a file, a directory or another store',
   usage: 'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--prune] [--compare]',
-  details: `Reads a FILE, a DIRECTORY, or standard input. It recognises the output of raftline export, consul kv export and
-etcdctl get -w json. The input may be compressed with gzip.
+  details: `Reads a FILE, a DIRECTORY, or standard input. Recognises the output of raftline export, consul kv export and
+etcdctl get -w json. The input may be gzip-compressed.
 
-From a configuration file (.env, .json, .toml, .yaml, .properties or .ini), each setting becomes a key: in YAML, "db: {host: x}" is
-the key db/host. A value is the text in the file, so 007 and 1.10 keep their digits. A list is one value, as JSON.
+In a configuration file (.env, .json, .toml, .yaml, .properties or .ini), each setting becomes a key: in YAML, "db: {host: x}" is
+the key db/host. Values are kept as written, so 007 and 1.10 keep their digits. A list becomes one JSON value.
 
-In a DIRECTORY each file becomes a key, and its text is the value. The folder .git, names that begin with "..", and files such
+In a DIRECTORY, each file becomes a key with the file's content as its value. .git, names that start with "..", and files such
 as .DS_Store are ignored.
 
-Everything is read and checked first. If something is invalid, for example a picture or a damaged line, nothing is written,
-and the message names it. Keys that already have their value are not written again, so watches report nothing. The
-others are written ${LIMITS.operations} at a time, each batch in one revision. Keys that had a lease are skipped, since nothing would ever remove
-them. An input of zero bytes is an error, since the command before it may have failed; --allow-empty accepts it.
+The whole input is validated first. If anything is invalid, such as a binary file or a corrupt line, nothing is written and the
+error names it. Unchanged keys are skipped, so they cause no watch events. The others are written in batches of ${LIMITS.operations}, each in one
+revision. Keys that had a lease are skipped, because they would never expire. Empty input is an error, because the command feeding
+it may have failed; --allow-empty accepts it.
 
-PREFIX is put before each key. After a name comes a slash: /copy and app/db are /copy/app/db. With --prune, keys below PREFIX
-that are not in the DIRECTORY or the configuration file are removed, except those with a lease.
+PREFIX is prepended to each key, with a slash after a name: /copy and app/db give /copy/app/db. With --prune, keys under PREFIX
+that are not in the DIRECTORY or configuration file are removed, except those with a lease.
 
-With --compare nothing is written. It prints a line for each key that the import would change, and exits with 1 if there is one:
-"missing", "different", "leased" (it has the value, but would end with its lease) or "extra" (with --prune), the key, its value
-in the cluster, and its value in the source.
+--compare is a dry run. It prints a line for each key that would change, and exits with 1 if there is any. Each line has the state
+("missing", "different", "leased" if the value matches but the key has a lease, or "extra" with --prune), the key, its value in the
+cluster, and its value in the source.
 
   raftline import app.ndjson
   raftline import config.yaml --prefix /app/
@@ -55,11 +55,15 @@ in the cluster, and its value in the source.
   consul kv export app/ | raftline import --prefix /
   etcdctl get --prefix / -w json | raftline import`,
   flags: {
-    prefix: { type: 'string', value: 'PREFIX', about: 'a prefix for each key (for files of settings: /)' },
+    prefix: {
+      type: 'string',
+      value: 'PREFIX',
+      about: 'a prefix for each key (default for configuration files: /)',
+    },
     format: {
       type: 'string',
       value: 'FORMAT',
-      about: `${FORMATS.join(', ')}; needed if the name does not tell`,
+      about: `${FORMATS.join(', ')}; needed if the format cannot be detected`,
     },
     prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },
     compare: { type: 'boolean', about: 'print what would change, and write nothing' },
@@ -76,7 +80,7 @@ in the cluster, and its value in the source.
     const [from = '-'] = invocation.args;
     const { flags } = invocation;
     if (from === '-' && process.stdin.isTTY)
-      throw new UsageError('import: name a file or a folder, or give the keys on standard input');
+      throw new UsageError('import: missing argument FILE or DIRECTORY, and standard input is a terminal');
     const progress = new ProgressReporter(flags.progress === true);
     const source = await withNothingWrittenNote(
       openSource(from, flags.prefix as string | undefined, parseFormatFlag(invocation)),
@@ -127,7 +131,6 @@ function prunedPrefix({ prefix }: KeySource, { flags }: Invocation): string | un
   throw new UsageError(`${message}: limit it with --prefix, such as /app/, or add --yes`);
 }
 
-/** Adds to an error that the store is unchanged. */
 async function withNothingWrittenNote<T>(work: Promise<T>): Promise<T> {
   try {
     return await work;
@@ -138,13 +141,13 @@ async function withNothingWrittenNote<T>(work: Promise<T>): Promise<T> {
   }
 }
 
-/** What is known of a source after it was read for the first time. */
+/** The result of the validation pass. */
 interface SourceScan {
   readonly count: number;
   readonly leased: number;
   /** All keys, if they are needed to find those to remove. */
   readonly keys: ReadonlySet<string>;
-  /** The place of the last value of each key that the source has several times. */
+  /** The index of the last occurrence of each duplicate key. */
   readonly repeated: ReadonlyMap<string, number>;
 }
 
@@ -184,7 +187,7 @@ async function scanSource(
   return { count: keyCount, leased, keys, repeated };
 }
 
-/** Finds keys that are there several times. Of each key it keeps 8 bytes, since a source can have many millions. */
+/** Finds duplicate keys with only 8 bytes per key, because a source can have many millions. */
 class DuplicateDetector {
   #hashes = new Float64Array(1_024);
   #size = 0;
@@ -199,20 +202,20 @@ class DuplicateDetector {
     this.#size += 1;
   }
 
-  /** The marks that were added more than once. Seldom, two keys have the same. */
+  /** The hashes that were added more than once, which includes rare collisions. */
   duplicateHashes(): ReadonlySet<number> {
     const sorted = this.#hashes.subarray(0, this.#size).sort();
     return new Set(sorted.filter((hash, index) => index > 0 && hash === sorted[index - 1]));
   }
 }
 
-/** A number of 53 bits for a key, nearly always another for another key. */
+/** A 53-bit hash. */
 function hashKey(key: string): number {
   const { high, low } = hashOfText(key);
   return (high >>> 0) * 2 ** 21 + (low >>> 11);
 }
 
-/** The keys to write. If a key is there several times, the last value counts. */
+/** The keys to write. For a duplicate key, the last value wins. */
 async function* writesFromSource(source: KeySource, { repeated }: SourceScan): AsyncGenerator<KeyWrite> {
   let index = -1;
   for await (const { key, value, isLeased } of source.read()) {
@@ -289,7 +292,7 @@ async function effectiveWrites(
   const currentEntries = await client.getMany(batch.map(({ key }) => key));
   return batch.flatMap((op, index) => {
     const { value: now = null, lease } = currentEntries[index] ?? {};
-    // A key with a lease has to be written even if the value is the same: otherwise it would end with the lease.
+    // A key with a lease must be rewritten even if its value matches, or it would expire.
     const isEffective = op.op === 'remove' ? now !== null : now !== op.value || lease !== undefined;
     return isEffective ? [{ op, now }] : [];
   });

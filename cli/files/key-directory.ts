@@ -9,35 +9,34 @@ import { quoteIfNeeded } from '../program/output.ts';
 import { stageIfChanged } from './atomic-file.ts';
 
 /*
- * Keys as files in a folder, in both directions. With the prefix `/app/`, the key `/app/db` is the file `db`, and its value
- * is exactly the text of the file. Keys and files that cannot be converted without loss are refused by name.
+ * Maps keys to files and back. With the prefix `/app/`, the key `/app/db` is the file `db`, which contains exactly its
+ * value. Keys and files that cannot be converted losslessly are rejected by name.
  */
 
 /** The longest file name in bytes on most file systems. */
 const MAX_FILE_NAME_BYTES = 255;
-/** The most faults that an error lists. */
 const MAX_LISTED_PROBLEMS = 10;
 
-/** A file of a folder: its path within it, with `/` between names, and its text, or why it has none. */
+/** A file with its relative path (separated by `/`), and its content or the reason why it cannot be imported. */
 interface KeyFile {
   readonly path: string;
   readonly value: string | undefined;
   readonly fault?: string;
 }
 
-/** Files that systems leave in every folder: of the Finder, of the Explorer, and those of macOS on other disks. */
+/** Metadata files of the macOS Finder and Windows Explorer. */
 const OS_METADATA_FILES = /^(?:\.DS_Store|Thumbs\.db|\._.*)$/;
 
 /**
- * All files of a folder, sorted by path. Left out are `.git`, what systems leave in every folder, and names that begin
- * with `..`: there Kubernetes keeps the targets of the visible links.
+ * All files under a directory, sorted by path. Skips `.git`, OS metadata files, and names that start with `..`, where
+ * Kubernetes keeps the targets of the visible symlinks.
  */
 export function* readKeyFiles(directory: string): Generator<KeyFile> {
   for (const path of listFilePaths(directory)) {
     const file = join(directory, path);
     const stats = statSync(file, { throwIfNoEntry: false });
     const unreadable = (fault: string): KeyFile => ({ path, value: undefined, fault });
-    // A folder at this point is the target of a link, which may lead to the whole disk.
+    // A directory here is the target of a symlink, which is not followed: it could lead to the whole disk.
     if (stats === undefined)
       yield unreadable(`${quoteIfNeeded(file)} has a name that is not UTF-8, or is a broken link`);
     else if (!stats.isFile()) yield unreadable(`${quoteIfNeeded(file)} is not a file`);
@@ -62,7 +61,7 @@ function readValue(file: string): string {
   return isUtf8(bytes) ? bytes.toString() : text;
 }
 
-/** The first few faults as text, and the number of the others. */
+/** The first few problems as text, and the number of the others. */
 export function summariseProblems(problems: readonly string[]): string {
   const omittedCount = problems.length - MAX_LISTED_PROBLEMS;
   return (
@@ -95,9 +94,9 @@ interface WriteCounts {
 }
 
 /**
- * Writes these values to the files of a folder, by path. The key of each is `prefix` and its path. Each file is replaced
- * atomically, and is left alone if it has the value already. With `prune`, all other files are removed. If a key cannot
- * be a file, writes nothing and throws a UsageError.
+ * Writes values to files by relative path; the key of each is `prefix` plus its path. Each changed file is replaced
+ * atomically. With `prune`, all other files are removed. If a key cannot be a file, writes nothing and throws a
+ * UsageError.
  */
 export function writeKeyDirectory(
   directory: string,
@@ -125,7 +124,7 @@ export function writeKeyDirectory(
     const existing = lstatSync(file, { bigint: true, throwIfNoEntry: false });
     if (existing !== undefined && !existing.isFile())
       throw new UsageError(
-        `export: ${quoteIfNeeded(file)} is a folder or a link: remove it, or name another folder`,
+        `export: ${quoteIfNeeded(file)} is a directory or a link: remove it, or choose another directory`,
       );
     const collidingPath = pathsByInode.get(existing?.ino ?? 0n);
     if (collidingPath !== undefined)
@@ -166,14 +165,14 @@ function findUnmappableKeys(values: ReadonlyMap<string, string>, prefix: string)
       const ancestor = names.slice(0, depth).join('/');
       if (values.has(ancestor))
         problems.push(
-          `${quoteIfNeeded(prefix + ancestor)} would be a file and also a folder, because of ${quoteIfNeeded(prefix + path)}`,
+          `${quoteIfNeeded(prefix + ancestor)} would be a file and also a directory, because of ${quoteIfNeeded(prefix + path)}`,
         );
     }
   }
   return problems;
 }
 
-/** What no name on Windows has. `con` and others are devices, and a point or a space at the end is removed. */
+/** Windows reserves device names such as `con`, and strips a trailing dot or space. */
 const INVALID_WINDOWS_NAME =
   /[\0-\x1f<>:"\\|?*]|[. ]$|^(?:con|prn|aux|nul|com[\d¹²³]|lpt[\d¹²³])\s*(?:\.|$)/i;
 
@@ -183,7 +182,7 @@ export function isFileName(name: string, platform = process.platform): boolean {
   return isPlain && isWindowsName && !isIgnoredName(name) && Buffer.byteLength(name) <= MAX_FILE_NAME_BYTES;
 }
 
-/** Creates the folders for a file. None of them may be a link, which could lead out of the given folder. */
+/** None of the parents may be a symlink, which could lead outside `directory`. */
 function makeParentDirectories(directory: string, path: string): void {
   const names = path.split('/').slice(0, -1);
   for (const [index] of names.entries()) {
@@ -192,12 +191,12 @@ function makeParentDirectories(directory: string, path: string): void {
     if (stats === undefined) mkdirSync(ancestor);
     else if (!stats.isDirectory())
       throw new UsageError(
-        `export: ${quoteIfNeeded(ancestor)} would have to be a folder: remove it, or export with --prune`,
+        `export: ${quoteIfNeeded(ancestor)} would have to be a directory: remove it, or export with --prune`,
       );
   }
 }
 
-/** Removes a file, and then the folders that have become empty. */
+/** Removes a file, and then the directories that have become empty. */
 function removeFile(directory: string, path: string): void {
   rmSync(join(directory, path));
   const names = path.split('/').slice(0, -1);

@@ -44,12 +44,12 @@ export interface KeySource {
   close(): Promise<void>;
 }
 
-/** What programs print that export keys, by the name of the program. */
+/** Export formats, named after the tool that writes them. */
 const EXPORT_FORMATS = ['raftline', 'consul', 'etcd'] as const;
 export type Format = SettingFormat | (typeof EXPORT_FORMATS)[number];
 export const FORMATS: readonly Format[] = [...SETTING_FORMATS, ...EXPORT_FORMATS];
 
-/** How the keys are found in a text: those of `raftline` are JSON lines, or JSON objects with line breaks, or a list. */
+/** The syntax of the input. raftline's own format can be JSON lines, pretty-printed objects, or an array. */
 type InputLayout = SettingFormat | 'lines' | 'objects' | 'consul' | 'etcd';
 
 /** The beginning of a backup: a checksum and the first record. */
@@ -60,7 +60,7 @@ const SNIFF_CHARS = 4_096;
 const MAX_OBJECT_CHARS = 2 * LIMITS.line;
 /** `etcdctl -w json` prints a header and the keys. Both are searched for before the first list. */
 const ETCD_REPLY_START = /^\s*\{[^[\]]*"header"\s*:\s*\{[^[\]]*"kvs"\s*:\s*\[/;
-/** An answer of etcd that has no keys. `jq -S` puts its count first. */
+/** An etcd response without keys. `jq -S` puts its count first. */
 const ETCD_EMPTY_REPLY =
   /^\s*\{\s*(?:"count"\s*:\s*"?0"?\s*,\s*)?"header"\s*:\s*\{\s*(?:"(?:cluster_id|member_id|revision|raft_term)"\s*:\s*[\w"]+\s*,?\s*)*\}(?:\s*,\s*"(?:count|more)"\s*:\s*[\w"]+)*\s*\}\s*$/;
 /** An empty list, or the start of a list of objects. */
@@ -70,7 +70,7 @@ const WRAPPED_BASE64 = /^[^\r\n]{60,}\r?\n./;
 const ETCD_REPLY_END = /^\s*\](?:\s*,\s*"\w+"\s*:\s*[\w"]+)*\s*\}\s*$/;
 
 /**
- * Opens a file, standard input (`-`), or a folder. The format is recognised by the name of the file and by its text.
+ * Opens a file, standard input (`-`), or a directory. The format is recognised by the name of the file and by its text.
  * `prefix` is added to each key.
  */
 export async function openSource(
@@ -80,7 +80,7 @@ export async function openSource(
 ): Promise<KeySource> {
   if (from !== '-' && statSync(from).isDirectory()) {
     if (format !== undefined)
-      throw new UsageError('import: --format is for a file; each file of a folder is a value');
+      throw new UsageError('import: --format applies only to a file; each file of a directory is a value');
     return directorySource(from, directoryPrefix(prefix ?? '/'));
   }
   const name = from === '-' ? 'standard input' : from;
@@ -97,8 +97,8 @@ export async function openSource(
       : layout === 'lines'
         ? lineItems(lines())
         : objectItems(text(), layout as 'objects' | 'consul' | 'etcd');
-    for await (const { location: place, ...item } of items)
-      yield validateItem({ ...item, key: joinKey(effectivePrefix, item.key) }, place);
+    for await (const { location, ...item } of items)
+      yield validateItem({ ...item, key: joinKey(effectivePrefix, item.key) }, location);
   }
   const isZeroBytes = await isEmpty(bytes());
   return {
@@ -139,12 +139,12 @@ function directorySource(directory: string, prefix: string): KeySource {
   };
 }
 
-/** An item with its place in the source, for error messages: `line 3`, `db/host`. */
+/** An item with its location in the source, for error messages: `line 3`, `db/host`. */
 interface LocatedItem extends SourceItem {
   readonly location: string;
 }
 
-/** Throws if a node would refuse this key or value. */
+/** Throws if a node would reject this key or value. */
 function validateItem(item: SourceItem, location: string): SourceItem {
   try {
     keyField.check(item.key, 'key', 0);
@@ -169,7 +169,7 @@ async function detectLayout(
   if (BACKUP_HEADER.test(head)) {
     const file = from === '-' ? 'FILE' : quoteIfNeeded(from);
     const hint = `import its keys with raftline export --from ${file} | raftline import`;
-    throw new UsageError(`import: this is what raftline backup has saved: ${hint}`);
+    throw new UsageError(`import: this is a backup file: ${hint}`);
   }
   if (format === undefined && (ETCD_REPLY_START.test(head) || ETCD_EMPTY_REPLY.test(head))) return 'etcd';
   // A list of keys begins with an object. Other text after the bracket is a section of an INI or TOML file.
@@ -239,7 +239,7 @@ async function detectListLayout(text: AsyncIterable<string>): Promise<'objects' 
   let isAmbiguous = false;
   for await (const object of jsonObjects(text, MAX_OBJECT_CHARS)) {
     const item = tryParseJson(object.text) as Record<string, unknown> | undefined;
-    if (item === undefined) continue; // it is refused when it is read
+    if (item === undefined) continue; // it is rejected when it is read
     if ('flags' in item || 'Flags' in item || 'Key' in item) return 'consul';
     const { value = null } = item;
     if (value === '') continue;
@@ -256,7 +256,7 @@ async function detectListLayout(text: AsyncIterable<string>): Promise<'objects' 
   }
   if (!isAmbiguous) return isEncoded ? 'consul' : 'objects';
   throw new UsageError(
-    'import: the values of this list can be texts, or base64 as from Consul: say --format raftline or --format consul',
+    'import: the values of this list could be plain text, or base64 as from Consul: specify --format raftline or --format consul',
   );
 }
 
@@ -325,7 +325,7 @@ async function* objectItems(
   }
 }
 
-/** The list of keys in an answer of etcd, without the text before it. An answer without keys has no list. */
+/** The array of keys in an etcd response, without the text before it. A response without keys has no array. */
 async function* etcdKeyList(text: AsyncIterable<string>): AsyncGenerator<string> {
   let head: string | undefined = '';
   for await (const chunk of text) {
@@ -336,7 +336,7 @@ async function* etcdKeyList(text: AsyncIterable<string>): AsyncGenerator<string>
     head += chunk;
     const start = head.indexOf('[');
     if (start === -1) continue;
-    // The lines before the list are kept, so that later ones have their number.
+    // Keep the preceding newlines, so that line numbers stay correct.
     yield head.slice(0, start).replace(/[^\n]+/g, '') + head.slice(start);
     head = undefined;
   }
@@ -362,7 +362,7 @@ function parseExportedItem(text: string, line: number): LocatedItem {
 function etcdItem({ key, value = '', lease }: Readonly<Record<string, unknown>>, line: number): LocatedItem {
   const name = decodeBase64(key);
   if (!isUtf8(name)) throw lineError(line, 'has a key that is not text (UTF-8)');
-  // etcd writes numbers of 64 bits as texts in its gateway, where "0" is no lease.
+  // etcd's gateway writes 64-bit integers as strings, where "0" means no lease.
   return {
     ...base64Item(name.toString(), value, line),
     isLeased: lease !== undefined && Number(lease) !== 0,
@@ -372,7 +372,7 @@ function etcdItem({ key, value = '', lease }: Readonly<Record<string, unknown>>,
 /** An item of `consul kv export`, or of Consul's HTTP interface, whose names begin with capitals. */
 function consulItem(item: Readonly<Record<string, unknown>>, line: number): LocatedItem | undefined {
   const { Key, Value, key = Key, value = Value } = item;
-  // In Consul, a folder is a key without a value. Here a folder needs no key.
+  // Consul represents a directory as a key without a value; raftline needs no key for it.
   if (typeof key === 'string' && key.endsWith('/') && !value) return undefined;
   if (typeof key !== 'string') throw lineError(line, 'has no "key", unlike those of consul kv export');
   return base64Item(key, value ?? '', line);

@@ -2,14 +2,12 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { Client, Entry } from '../../client/client.ts';
 import type { PrefixMapping } from './prefix-mapping.ts';
 
-/** How often keys that differ are read again, since a mirror may be about to copy them. */
+/** Differing keys are reread, because a running mirror may be about to copy them. */
 const MAX_COMPARE_ROUNDS = 10;
-/** If more keys differ, the copy is not merely a moment behind. */
+/** With more differences than this, the copy is not just lagging. */
 const MAX_RECHECKED_KEYS = 1_000;
-/** Milliseconds between two looks. */
 const RECHECK_DELAY_MS = 200;
 
-/** A key of the copy that is not as it should be. */
 interface Difference {
   readonly key: string;
   readonly state: 'missing' | 'different' | 'extra';

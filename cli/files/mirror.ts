@@ -17,7 +17,6 @@ import { compareWithSource } from './mirror-compare.ts';
 import { countChangesSince, Mirror, MirrorConfigError, readPosition } from './mirroring.ts';
 import { PrefixMapping } from './prefix-mapping.ts';
 
-/** Milliseconds between two reports, if there is something to report. */
 const REPORT_INTERVAL_MS = 60_000;
 
 export const mirror = clientCommand({
@@ -25,48 +24,56 @@ export const mirror = clientCommand({
   staysConnected: true,
   about: 'copies a prefix into another cluster, and follows its changes',
   usage: 'mirror PREFIX --to ADDRESS [--as PREFIX] [--status | --compare]',
-  details: `Copies all keys that begin with PREFIX, and then each change, removals too. It continues until Ctrl-C, waits while one of the
-clusters is away, and goes on where it was. So it can be started again at any time. If the cluster no longer knows what has changed
-since, or was restored from a backup, the mirror compares the keys and writes the differences.
+  details: `Copies all keys under PREFIX, then replicates each change, including removals, until Ctrl-C. It waits out an outage of either
+cluster and resumes from its saved position, so it can be restarted at any time. If the source has compacted the missed history or
+was restored from a backup, the mirror compares all keys and writes the differences.
 
-Keys with a lease are left out, such as locks and services, since nothing would remove their copies while the mirror is away. A key
-that gets a lease leaves the copy.
+Keys with a lease, such as locks and services, are not copied, because nothing would remove their copies while the mirror is down.
+A key that gets a lease is removed from the copy.
 
-The copy is for reading: the mirror does not notice changes that others make there. It keeps its position below /mirrors/ there. If
-several mirrors make the same copy, one works and the others wait for their turn. Other keys that exist under the name of the copy
-are replaced only with --overwrite.
+Treat the copy as read-only: the mirror does not detect other writes to it. The position is stored under /mirrors/ in the target
+cluster. If several mirrors run for the same copy, one is active and the others stand by. Keys that already exist under the target
+prefix are replaced only with --overwrite.
 
---status says how far the copy is behind. --compare names each key that differs, and exits with 1 if there is one.
+--status prints the replication lag. --compare lists the keys that differ, and exits with 1 if there are any.
 
-The flags --address, --user and --tls-… are for the cluster that is copied. Those with --to are for the other one.
+--address, --user and --tls-… apply to the source cluster; the --to… options apply to the target.
 
   raftline mirror /app/ --to 10.1.0.1:7001,10.1.0.2:7001
   raftline mirror /app/ --to raftline://copier@10.1.0.1:7001 --as /copy/app/`,
   flags: {
-    to: { type: 'string', value: 'A[,B…]', about: 'nodes of the other cluster (RAFTLINE_TO_ADDRESS)' },
-    as: { type: 'string', value: 'PREFIX', about: 'the prefix of the copy; the same if not given' },
-    status: { type: 'boolean', about: 'say how far the copy is behind, and end' },
-    compare: { type: 'boolean', about: 'name the keys that differ, and end' },
-    overwrite: { type: 'boolean', about: 'replace other keys that exist under the name of the copy' },
+    to: { type: 'string', value: 'A[,B…]', about: 'nodes of the target cluster (RAFTLINE_TO_ADDRESS)' },
+    as: { type: 'string', value: 'PREFIX', about: 'the target prefix (default: PREFIX)' },
+    status: { type: 'boolean', about: 'print the replication lag and exit' },
+    compare: { type: 'boolean', about: 'list the keys that differ and exit' },
+    overwrite: { type: 'boolean', about: 'replace keys that already exist under the target prefix' },
     'to-user': {
       type: 'string',
       value: 'NAME',
-      about: 'log in there as this user (RAFTLINE_TO_USER), with RAFTLINE_TO_PASSWORD(_FILE)',
+      about: 'log in to the target as this user (RAFTLINE_TO_USER), with RAFTLINE_TO_PASSWORD(_FILE)',
     },
     'to-tls-ca': {
       type: 'string',
       value: 'FILE',
-      about: 'speak TLS there, and trust this authority (RAFTLINE_TO_TLS_CA)',
+      about: 'use TLS for the target, with this CA certificate (RAFTLINE_TO_TLS_CA)',
     },
-    'to-tls-cert': { type: 'string', value: 'FILE', about: 'certificate for there (RAFTLINE_TO_TLS_CERT)' },
-    'to-tls-key': { type: 'string', value: 'FILE', about: 'its key (RAFTLINE_TO_TLS_KEY)' },
+    'to-tls-cert': {
+      type: 'string',
+      value: 'FILE',
+      about: 'client certificate for the target (RAFTLINE_TO_TLS_CERT)',
+    },
+    'to-tls-key': {
+      type: 'string',
+      value: 'FILE',
+      about: 'private key of that certificate (RAFTLINE_TO_TLS_KEY)',
+    },
     json: { type: 'boolean', about: 'print each report as a JSON object' },
   },
   arity: [1, 1],
   async perform(invocation, context) {
     const [prefixArg = ''] = invocation.args;
     const { as, status, compare } = invocation.flags;
-    if (status && compare) throw new UsageError('mirror: give --status or --compare, not both');
+    if (status && compare) throw new UsageError('mirror: --status and --compare are mutually exclusive');
     if (prefixArg === '' && as !== undefined)
       throw new UsageError('mirror: with --as, write / for all keys that begin with a slash');
     const mapping = new PrefixMapping(keyPrefix(prefixArg), keyPrefix(String(as ?? prefixArg)));
@@ -82,7 +89,7 @@ The flags --address, --user and --tls-… are for the cluster that is copied. Th
       }
       const isTargetError = error instanceof ClientError && error.address === target.address;
       if (!isTargetError || error.address === context.client.address) throw error;
-      // The usual advice is about --address and --user, which are for the other cluster.
+      // The usual hint names --address and --user, which apply to the source.
       const advice = error.code === 'UNAUTHENTICATED' ? '; the user there is --to-user' : '';
       printError(`mirror ${quoteIfNeeded(prefixArg)}: --to ${target.address}: ${error.message}${advice}`);
       return exitStatus(error.code);
@@ -151,7 +158,7 @@ function describeComparison({ keys, leased }: { readonly keys: number; readonly 
   return `${formatCount(keys, 'key')} compared${leasedNote}`;
 }
 
-/** `behind`: see `countChangesSince`. Null if the cluster that is copied does not answer. */
+/** `lag` is the result of `countChangesSince`, or null if the source does not respond. */
 function describeLag(lag: number | null | undefined): string {
   if (lag === null) return 'and the cluster that is copied does not answer';
   if (lag === undefined) return 'too far behind to count';
@@ -204,14 +211,14 @@ async function printDifferences(
   return different.length === 0 ? 0 : 1;
 }
 
-/** The client for the cluster with the copy. It never uses the user or the certificates of the other cluster. */
+/** Never uses the credentials of the source cluster. */
 async function connectToTarget({ flags }: Invocation): Promise<Client> {
   const setting = (name: string) => {
     const value = flags[name] ?? process.env[`RAFTLINE_${name.toUpperCase().replaceAll('-', '_')}`];
     return value === undefined || value === '' ? undefined : String(value);
   };
   const address = flags.to ?? process.env.RAFTLINE_TO_ADDRESS;
-  if (!address) throw new UsageError('mirror: --to is missing: name the nodes of the other cluster');
+  if (!address) throw new UsageError('mirror: missing option --to: give the nodes of the target cluster');
   const readSettingFile = (name: string) => {
     const path = setting(name);
     try {
@@ -247,9 +254,9 @@ async function connectToTarget({ flags }: Invocation): Promise<Client> {
 }
 
 async function passwordFor(user: string): Promise<string> {
-  const { RAFTLINE_TO_PASSWORD: password, RAFTLINE_TO_PASSWORD_FILE: readSettingFile } = process.env;
+  const { RAFTLINE_TO_PASSWORD: password, RAFTLINE_TO_PASSWORD_FILE: passwordFile } = process.env;
   if (password) return password;
-  if (readSettingFile) return readPasswordFile(readSettingFile);
+  if (passwordFile) return readPasswordFile(passwordFile);
   if (process.stdin.isTTY) return promptSecret(`Password for ${quoteIfNeeded(user)} in the other cluster: `);
   throw new UsageError(
     `mirror: the password of ${quoteIfNeeded(user)} is missing: set RAFTLINE_TO_PASSWORD or RAFTLINE_TO_PASSWORD_FILE`,

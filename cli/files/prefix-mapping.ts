@@ -17,17 +17,17 @@ export class PrefixMapping {
     this.to = to;
   }
 
-  /** The prefix of the keys that the mirror needs for itself in the other cluster. */
+  /** The prefix of the mirror's own state in the target cluster. */
   get statePrefix(): string {
     return toStatePrefix(this.to);
   }
 
-  /** Whether another copy lies in this one, or around it. `own` is that of the other copy. */
+  /** Whether another copy contains this one or is contained in it. */
   overlaps(otherStatePrefix: string): boolean {
     return otherStatePrefix.startsWith(this.statePrefix) || this.statePrefix.startsWith(otherStatePrefix);
   }
 
-  /** What `own` would be for each larger copy in which this one can lie. */
+  /** The `statePrefix` of each larger copy that could contain this one. */
   get enclosingStatePrefixes(): readonly string[] {
     const { statePrefix } = this;
     const ancestors = [...statePrefix.matchAll(/\//g)].map(({ index }) => statePrefix.slice(0, index + 1));

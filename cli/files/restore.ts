@@ -7,16 +7,14 @@ import { withFileErrors } from './atomic-file.ts';
 
 export const restore: Command = {
   name: 'restore',
-  about: 'makes the data directory of a new cluster from a backup',
+  about: 'creates the data directory of a new cluster from a backup',
   usage: 'restore FILE|- --data DIR --id n1 --nodes n1=…,n2=…',
-  details: `Run this for each member of the new cluster, with the same file and the same list of nodes, and with a new directory. Then
-start the nodes as usual. The new cluster has the keys and leases of the backup, but another id, so that nodes of the old
-cluster cannot connect to it by mistake. The whole file is checked before anything is written. It may be compressed with gzip.
-With - it is read from standard input.
+  details: `Run this for each member of the new cluster, with the same file, the same list of nodes, and a new directory. Then start the
+nodes as usual. The new cluster has the keys and leases of the backup but a new id, so nodes of the old cluster cannot connect to
+it by mistake. The whole file is verified before anything is written. It may be gzip-compressed; - reads standard input.
 
-Applications may know revisions, leases and sessions from after the backup. So the revision goes up by 10^12, and so do the
-ids of new leases and sessions. Watches start again with the present keys. Leases have their full ttl again, and all sessions
-have ended.
+Clients may have seen revisions, leases and sessions from after the backup, so the revision and the ids of new leases and sessions
+are raised by 10^12. Watches restart from the current keys, leases get their full TTL again, and all sessions expire.
 
   raftline restore backup.ndjson --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001
   raftline serve --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001`,
@@ -54,9 +52,9 @@ have ended.
 function parseOptions({ flags }: Invocation) {
   const { data, nodes: nodesFlag } = flags;
   if (typeof data !== 'string' || data === '')
-    throw new UsageError('restore: --data is missing: name the directory to create');
+    throw new UsageError('restore: missing option --data: give the directory to create');
   if (nodesFlag === undefined)
-    throw new UsageError('restore: --nodes is missing: list every node of the new cluster');
+    throw new UsageError('restore: missing option --nodes: list every node of the new cluster');
   const nodes = parseNodesFlag(String(nodesFlag));
   const id = String(flags.id ?? (nodes.length === 1 ? nodes[0]?.id : ''));
   if (!isNodeId(id) || !nodes.some(node => node.id === id)) {

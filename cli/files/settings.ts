@@ -4,17 +4,17 @@ import { describeJsonFault, findInvisibleCharacter } from '../../src/wire/json-f
 import { quoteIfNeeded } from '../program/output.ts';
 
 /*
- * The settings of a configuration file, each with its name and its text. The parsers are libraries, and each is loaded
- * only for its format. They are chosen because they keep how a value was written: `007`, `1.10`, `no` and a date stay
- * as they are in the file, where most parsers would return 7, 1.1, false and another date.
+ * Flattens a configuration file into names and string values. Each parser is loaded on demand, and was chosen because
+ * it preserves how a value was written: most parsers would turn `007`, `1.10` and `no` into 7, 1.1 and false, and
+ * reformat dates.
  */
 
 export const SETTING_FORMATS = ['env', 'json', 'toml', 'yaml', 'properties', 'ini'] as const;
 export type SettingFormat = (typeof SETTING_FORMATS)[number];
 
-/** The most characters of a configuration file. Its parsers need much more memory than the text. */
+/** Limited because the parsers need much more memory than the text. */
 export const MAX_SETTINGS_CHARS = 1_048_576;
-/** The most levels of names. An alias in YAML can contain itself. */
+/** A YAML alias can contain itself. */
 const MAX_NESTING_DEPTH = 64;
 
 /** A number, `true`, `false` or `null` that stands without quotes, as it is written. */
@@ -26,7 +26,7 @@ class UnquotedScalar {
     this.text = text;
   }
 
-  /** The same object for the same text, since it may be a key of a Map. */
+  /** Interned, because a scalar may be a key of a Map. */
   static of(text: string): UnquotedScalar {
     const bare = UnquotedScalar.#interned.get(text) ?? new UnquotedScalar(text);
     UnquotedScalar.#interned.set(text, bare);
@@ -38,7 +38,7 @@ class UnquotedScalar {
 const UNQUOTED_SCALAR = /^(?:~|null|Null|NULL|true|false|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d+)?)?$/;
 const YAML_NULL = /^(?:~|null|Null|NULL)$/;
 
-/** The content of a file: texts, lists, and names with their content. */
+/** A parsed file: strings, lists and maps. */
 type ConfigNode = string | UnquotedScalar | readonly ConfigNode[] | ConfigMap;
 interface ConfigMap extends ReadonlyMap<ConfigNode, ConfigNode> {}
 
@@ -62,13 +62,13 @@ export async function parseSettings(text: string, format: SettingFormat): Promis
   for (const [path, value] of flattenSettings(await parse(text.replace(/\r\n?/g, '\n'), format), [])) {
     const name = path.map(part => part.replace(/^\/+|\/+$/g, '')).join('/');
     if (settings.has(name))
-      throw new SettingsError(`${quoteIfNeeded(name)} is there twice; remove or rename one`);
+      throw new SettingsError(`${quoteIfNeeded(name)} is defined twice; remove or rename one`);
     settings.set(name, value);
   }
   return settings;
 }
 
-/** Parses a text. The parsers do not say that a character is wrong which looks like a space, so this does. */
+/** Adds a hint to a parse error if the text has an invisible character, which the parsers do not point out. */
 async function parse(text: string, format: SettingFormat): Promise<ConfigNode> {
   try {
     return await PARSERS[format](text);
@@ -98,15 +98,15 @@ function* flattenSettings(
     for (const [key, child] of content as ConfigMap) {
       const part = key instanceof UnquotedScalar ? key.text : key;
       if (typeof part !== 'string' || part.replaceAll('/', '') === '')
-        throw new SettingsError(
-          `a name ${path.length === 0 ? '' : `in ${name} `}is empty or no text; write a name`,
-        );
+        throw new SettingsError(`a name ${path.length === 0 ? '' : `in ${name} `}is empty or not a string`);
       yield* flattenSettings(child, [...path, part]);
     }
   } else if (path.length === 0) {
     throw new SettingsError('it has no names, so its values cannot become keys; write NAME and value');
   } else if (content instanceof UnquotedScalar && YAML_NULL.test(content.text)) {
-    throw new SettingsError(`${name} is null, which is no text; write "" for an empty text, or remove it`);
+    throw new SettingsError(
+      `${name} is null, which is not a string; write "" for an empty string, or remove it`,
+    );
   } else yield [path, typeof content === 'string' ? content : jsonOf(content)];
 }
 
@@ -120,7 +120,7 @@ function jsonOf(content: ConfigNode, depth = 0): string {
     return `[${(content as readonly ConfigNode[]).map(item => jsonOf(item, depth + 1)).join(',')}]`;
   const fields = [...(content as ConfigMap)].map(([key, child]) => {
     const name = key instanceof UnquotedScalar ? key.text : key;
-    if (typeof name !== 'string') throw new SettingsError('a name in a list is no text; write a name');
+    if (typeof name !== 'string') throw new SettingsError('a name in a list is not a string');
     return `${JSON.stringify(name)}:${jsonOf(child, depth + 1)}`;
   });
   return `{${fields.join(',')}}`;
@@ -136,8 +136,8 @@ async function fromJson(text: string): Promise<ConfigNode> {
   return fromYaml(text, false);
 }
 
-/** What to do about the most common slips in YAML. The parser only names the rule. */
-const YAML_HINTS: readonly (readonly [rule: RegExp, remedy: string])[] = [
+/** Hints for common YAML mistakes; the parser only names the rule. */
+const YAML_HINTS: readonly (readonly [rule: RegExp, hint: string])[] = [
   [/^Implicit /, 'write NAME: VALUE, with a space after the colon'],
   [/^Nested mappings /, 'put a value with a colon in quotes, and indent the names of one level alike'],
   [/^Plain value cannot start /, 'put the value in quotes'],
@@ -151,7 +151,7 @@ async function fromYaml(text: string, merge: boolean): Promise<ConfigNode> {
     test: UNQUOTED_SCALAR,
     resolve: raw => UnquotedScalar.of(raw),
   };
-  // This schema knows only texts. Others make numbers, dates and booleans of them.
+  // The failsafe schema has only strings; the others would convert numbers, dates and booleans.
   const document = parseDocument(text, { schema: 'failsafe', merge, customTags: tags => [...tags, bare] });
   const [problem] = [...document.errors, ...document.warnings];
   if (problem?.code === 'MULTIPLE_DOCS') {
@@ -216,7 +216,7 @@ function tomlContent(node: AST.TOMLContentNode, text: string): ConfigNode {
   return UNQUOTED_SCALAR.test(raw) ? UnquotedScalar.of(raw) : raw;
 }
 
-/** Puts content below the names of a table. A number in the path is the place in a list of tables. */
+/** Sets a value at a TOML path. A number in the path indexes an array of tables. */
 function setAtPath(
   root: Map<string, ConfigNode>,
   path: readonly (string | number)[],
@@ -263,7 +263,7 @@ const INI_LINE = /^([^=:]*)=(.*)$/;
 /** A value between quotes. A comment may follow. */
 const INI_QUOTED = /^(["'])((?:(?!\1).)*)\1\s*(?:[#;].*)?$/;
 
-/** INI has no standard. What programs read in different ways is refused. */
+/** INI has no standard, so syntax that parsers interpret differently is rejected. */
 async function fromIni(text: string): Promise<ConfigNode> {
   const settings = new Map<string, ConfigNode>();
   let section = '';
@@ -280,7 +280,7 @@ async function fromIni(text: string): Promise<ConfigNode> {
       indent = Number.POSITIVE_INFINITY;
       continue;
     }
-    // The parts are trimmed afterwards. In the expression, that would take minutes for a line with thousands of spaces.
+    // Trim afterwards: doing it in the regular expression would backtrack for minutes on thousands of spaces.
     const [name = '', raw = ''] = (INI_LINE.exec(line.trim()) ?? []).slice(1).map(part => part.trim());
     // Python continues a value on lines that are indented more than its name.
     if (line.search(/\S/) > indent)

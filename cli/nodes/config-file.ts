@@ -24,7 +24,7 @@ const SINGLE_QUOTED = new RegExp(`^'([^']*)'${TRAILING_COMMENT}`);
 const DOUBLE_QUOTED = new RegExp(String.raw`^"((?:[^"\\]|\\.)*)"${TRAILING_COMMENT}`);
 /** A space belongs to the value if more of the value follows. */
 const UNQUOTED_VALUE = /^(?:\\.|[^\s\\]|\s+(?=[^\s#;]))*/;
-/** A path that begins with a drive of Windows, or with a server there. */
+/** A Windows drive or UNC path. */
 const WINDOWS_PATH = /^(?:[A-Za-z]:|\\\\[\w.-]+)\\(?:\S|\s+(?=[^\s#;]))*/;
 
 /**
@@ -54,7 +54,8 @@ export function readConfig(bytes: Uint8Array, path: string): ConfigLine[] {
       line = line.slice(0, -1) + (lines[index] ?? '');
     }
     const [, name, rest = ''] = SETTING_LINE.exec(line) ?? [];
-    if (name === undefined) throw new UsageError(`${location}: write NAME = VALUE with the name of a flag`);
+    if (name === undefined)
+      throw new UsageError(`${location}: expected NAME = VALUE, where NAME is an option`);
     const raw = rest.trim();
     // A comment may follow the equals sign directly after a space.
     const value = /^\s+[#;]/.test(rest) ? '' : parseValue(raw, location);
@@ -85,7 +86,7 @@ function parseValue(raw: string, location: string): string {
     throw new UsageError(
       `${location}: put the whole value between two ${first}, with nothing but a comment after it`,
     );
-  if (/[“”„‘’‚]/.test(first)) throw new UsageError(`${location}: ${first} is no quote here: write " or '`);
+  if (/[“”„‘’‚]/.test(first)) throw new UsageError(`${location}: ${first} is not a valid quote: use " or '`);
   const [path] = WINDOWS_PATH.exec(raw) ?? [];
   if (path !== undefined) return path;
   const [plain = ''] = UNQUOTED_VALUE.exec(raw) ?? [];

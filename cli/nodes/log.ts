@@ -21,17 +21,14 @@ import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
 import type { Command, Invocation } from '../program/command-spec.ts';
 import { exitOnOutputError, printError } from '../program/output.ts';
 
-/** Output is collected and printed in parts of this many characters. */
 const FLUSH_THRESHOLD_CHARS = 65_536;
-/** The number of times that a log is read before it is reported as damaged. */
 const MAX_READ_ATTEMPTS = 3;
 
-/** Leaves out password hashes, as a replacer for `JSON.stringify`: people may show the output to others. */
+/** A `JSON.stringify` replacer that redacts password hashes, because the output may be shared. */
 function withoutHash(name: string, value: unknown): unknown {
   return name === 'hash' ? '…' : value;
 }
 
-/** Standard output, in pieces. */
 class BufferedOutput {
   #buffered: string[] = [];
   #size = 0;
@@ -41,7 +38,7 @@ class BufferedOutput {
     this.#size += text.length + 1;
   }
 
-  /** Prints the collected text if it has at least `least` characters, and waits until it is written. */
+  /** Writes the buffer if it exceeds `minChars`, and waits until it is written. */
   async flush(minChars = 0): Promise<void> {
     if (this.#size <= minChars) return;
     const text = this.#buffered.join('');
@@ -60,7 +57,7 @@ class LogPrinter {
   readonly #isJson: boolean;
   /** The index of the last entry so far. */
   #lastIndex = 0;
-  /** The first damage that was found. */
+  /** The first corruption found. */
   corruption: DataDirectoryError | undefined;
 
   constructor(from: number, isJson: boolean) {
@@ -84,12 +81,11 @@ class LogPrinter {
     this.#output.writeLine(`a snapshot replaces the log up to entry ${index} of term ${term}${tail}`);
   }
 
-  /** Prints the text that is still held. */
   finish(): Promise<void> {
     return this.#output.flush();
   }
 
-  /** Prints a segment. Damaged records are left out, and so is one that is being written. */
+  /** Prints a segment, skipping corrupt records and a torn last one. */
   async printSegment(path: string, fd: number, isLast: boolean): Promise<void> {
     const reader = new RecordReader(REAL_FILE_SYSTEM, fd);
     while (reader.next()) {
@@ -223,8 +219,8 @@ async function tryReadVote({ vote }: DataDirectory): Promise<Vote | undefined> {
 }
 
 /**
- * Reads everything like a starting node, and throws if something is damaged. A running node may change files during the
- * read, so the damage has to be found several times in a row.
+ * Reads everything as a starting node would, and throws on corruption. A running node may change files during the read,
+ * so only a repeated failure counts.
  */
 function verifyStartup(directory: DataDirectory): void {
   for (let attempt = 1; ; attempt += 1) {
@@ -237,7 +233,6 @@ function verifyStartup(directory: DataDirectory): void {
   }
 }
 
-/** The damage that `read` finds, if any. */
 function catchCorruption(read: () => void): DataDirectoryError | undefined {
   try {
     read();
@@ -248,7 +243,7 @@ function catchCorruption(read: () => void): DataDirectoryError | undefined {
   }
 }
 
-/** The header of the newest snapshot that is not damaged. */
+/** The header of the newest snapshot that is intact. */
 async function newestSnapshotHeader({
   snapshots: directory,
 }: DataDirectory): Promise<SnapshotHeader | undefined> {
@@ -264,11 +259,10 @@ export const log: Command = {
   name: 'log',
   about: "prints a node's log, terms and commit points, running or stopped",
   usage: 'log --data DIR [--from N] [--json]',
-  details: `Prints one line for each record, in the order in which they were written. If an index appears again, the new entry
-replaces the earlier one and all entries after it. If a snapshot has replaced the beginning of the log, only the later entries
-are printed. --from also prints earlier entries that are still on disk. The command only reads files, so it does not disturb a
-running node. If damaged or missing data would keep the node from starting, the command also prints the entries after the
-damage. Then it prints the reason, and exits with 1.
+  details: `Prints one line per record, in write order. If an index appears again, the new entry replaces the earlier one and all entries
+after it. Entries covered by a snapshot are omitted, unless --from selects those that are still on disk. The command is read-only,
+so it is safe on a running node. If corrupt or missing data would keep the node from starting, it also prints the entries after
+the corruption, then the reason, and exits with 1.
 
 With --json it prints the JSON text of each record: [index, term, command], {"commit": index}, or {"begin": [index,
 term]} where the log restarts after a snapshot from another node.
@@ -277,7 +271,7 @@ term]} where the log restarts after a snapshot from another node.
   raftline log --data /var/lib/raftline --json | jq -c 'arrays'`,
   flags: {
     data: { type: 'string', value: 'DIR', about: 'the data directory of the node' },
-    from: { type: 'integer', value: 'N', about: 'begin at entry N' },
+    from: { type: 'integer', value: 'N', about: 'start at entry N' },
     json: { type: 'boolean', about: 'print the JSON text of each record' },
   },
   arity: [0, 0],
@@ -285,7 +279,7 @@ term]} where the log restarts after a snapshot from another node.
     exitOnOutputError();
     const { data, from, json = false } = flags;
     if (typeof data !== 'string' || data === '') {
-      printError('log: --data is missing: name the data directory of a node');
+      printError('log: missing option --data: give the data directory of a node');
       return 2;
     }
     try {

@@ -4,8 +4,8 @@ export const LOG_FORMATS = ['text', 'json'] as const;
 export type LogFormat = (typeof LOG_FORMATS)[number];
 
 /**
- * The log lines of a node. Standard output has the lines that a user or a script waits for: that the node
- * listens, and whether it belongs to a cluster. Standard error has all events.
+ * A node's log output. Stdout has the lines that users and scripts wait for: that the node listens, and its membership
+ * state. Stderr has all events.
  */
 export class NodeLog {
   readonly isJson: boolean;
@@ -25,7 +25,7 @@ export class NodeLog {
     else console.log(`raftline ${this.#node} ${text}`);
   }
 
-  /** Writes at once, since the process may be about to end. */
+  /** Writes synchronously, because the process may be about to exit. */
   write(event: NodeEvent): void {
     const { level, message } = event;
     const text = level === 'info' ? message : `${level}: ${message}`;

@@ -2,13 +2,10 @@ import type { NodeInspector } from '../../src/node/options.ts';
 import { messageViewOf } from '../../src/replica/view.ts';
 import type { NodeReport, ReportRequest } from '../../src/wire/status.ts';
 
-/** The most messages that a report lists. All others are only counted. */
+/** Further messages are only counted. */
 const MAX_REPORTED_MESSAGES = 100;
 
-/**
- * Sends reports about the node to the parent process, while the parent asks for them. The lab does so over the
- * channel that Node.js opens to a child process. Without a channel or a request, this does nothing.
- */
+/** Sends reports about the node over the IPC channel while the parent process (the lab) requests them. */
 export function serveParentObserver(internals: NodeInspector): void {
   if (process.send === undefined) return;
   let timer: NodeJS.Timeout | undefined;
@@ -19,7 +16,7 @@ export function serveParentObserver(internals: NodeInspector): void {
     internals.onSend(undefined);
     timer = message.every > 0 ? startReporting(internals, message) : undefined;
   });
-  // Without its parent the node goes on, at its real speed.
+  // If the parent exits, the node continues at its normal speed.
   process.once('disconnect', () => {
     clearInterval(timer);
     internals.setPace(1);
@@ -60,7 +57,7 @@ function startReporting(
       messages: messagesWithAge,
       counts,
     };
-    // The parent may have ended just now. The node must go on if a report is lost.
+    // The parent may have just exited, so ignore a send error.
     process.send?.(update, undefined, undefined, () => {});
     lastViewJson = text;
     messages = [];

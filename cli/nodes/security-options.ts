@@ -9,34 +9,33 @@ export const SECURITY_FLAGS: Readonly<Record<string, Flag>> = {
   'tls-cert': {
     type: 'string',
     value: 'FILE',
-    about: 'certificate of this node; with it, every connection uses TLS (raftline certs makes one)',
+    about: 'certificate of this node, which enables TLS on all connections (see raftline certs)',
   },
-  'tls-key': { type: 'string', value: 'FILE', about: 'its key' },
+  'tls-key': { type: 'string', value: 'FILE', about: 'private key of the certificate' },
   'tls-ca': {
     type: 'string',
     value: 'FILE',
-    about: 'certificate of the authority that signed the certificates of the cluster',
+    about: 'CA certificate of the cluster',
   },
   'tls-client-auth': {
     type: 'boolean',
-    about: 'every client needs a certificate from the authority; it names the user',
+    about: 'require a client certificate (mTLS), which identifies the user',
   },
   'tls-optional': {
     type: 'boolean',
-    about: 'accepts connections without TLS too, while a cluster changes to TLS node by node',
+    about: 'also accept plaintext connections, for a rolling migration to TLS',
   },
   'secret-file': {
     type: 'string',
     value: 'FILE',
-    about: 'a secret that all nodes share, to authenticate each other without TLS',
+    about: 'a shared secret with which nodes authenticate each other without TLS',
   },
   insecure: {
     type: 'boolean',
-    about: 'lets other machines connect without a certificate or secret',
+    about: 'let other machines connect without a certificate or secret',
   },
 };
 
-/** The address of a node, and whether it has peers. */
 interface ListenConfig {
   readonly id: string;
   readonly listen: Address;
@@ -45,9 +44,8 @@ interface ListenConfig {
 }
 
 /**
- * The certificates and the secret that the flags name. Throws BAD_REQUEST if they cannot be used, or if a flag would
- * have no effect. Also throws it if other machines can reach the node, and nothing proves which of them are its
- * peers.
+ * Loads the certificates and the secret. Throws BAD_REQUEST if they are unusable, if an option would have no effect, or
+ * if the node is exposed to other machines without peer authentication.
  */
 export function readSecurity({ flags }: Invocation, { id, listen, hasPeers }: ListenConfig): Security {
   const isInsecure = flags.insecure === true;
@@ -56,17 +54,17 @@ export function readSecurity({ flags }: Invocation, { id, listen, hasPeers }: Li
   if (secretFile !== undefined && !hasPeers)
     rejectRequest(
       'BAD_REQUEST',
-      '--secret-file is for nodes of a cluster, and this stage runs one node: leave it out',
+      '--secret-file has no effect at this stage, which runs a single node: remove it',
     );
   if (secretFile !== undefined && tls !== undefined && !tls.isOptional) {
-    const message = '--secret-file has no effect with TLS, where certificates prove who a node is';
+    const message = '--secret-file has no effect with TLS, where certificates authenticate the nodes';
     rejectRequest(
       'BAD_REQUEST',
-      `${message}: leave it out, or add --tls-optional while the cluster changes to TLS`,
+      `${message}: remove it, or add --tls-optional while the cluster migrates to TLS`,
     );
   }
   if (isInsecure && tls?.clientAuth)
-    rejectRequest('BAD_REQUEST', '--insecure and --tls-client-auth contradict each other: leave one out');
+    rejectRequest('BAD_REQUEST', '--insecure and --tls-client-auth are mutually exclusive');
   const authenticatesPeers = (tls !== undefined && !tls.isOptional) || secretFile !== undefined;
   if (!isLoopback(listen.host) && !authenticatesPeers && !isInsecure)
     rejectUnprotectedListener(formatAddress(listen), hasPeers);
@@ -106,7 +104,7 @@ function rejectUnprotectedListener(address: string, hasPeers: boolean): never {
   const hint = hasPeers
     ? 'make certificates with raftline certs, or give all nodes the same --secret-file'
     : 'make a certificate with raftline certs';
-  // With the secret alone, an upgraded node would refuse the others, and they could not prove anything to it.
+  // With only the secret, an upgraded node would reject the older ones, which cannot authenticate.
   const upgradeHint = hasPeers
     ? '. To upgrade a running cluster that has neither, start each node with --secret-file and --insecure first (docs/guides/upgrades.md, "Upgrading from 0.1.0")'
     : '';

@@ -37,16 +37,16 @@ import { readSecurity, SECURITY_FLAGS } from './security-options.ts';
 
 const { tick, heartbeatTicks, electionTicks } = DEFAULT_TIMING;
 
-/** The times of a cluster in milliseconds. They must be the same on every node. */
+/** These must be the same on every node. */
 const TIMING_FLAGS: Readonly<Record<string, Flag>> = {
-  tick: { type: 'milliseconds', about: `milliseconds of a tick, from stage 5 (${tick})` },
+  tick: { type: 'milliseconds', about: `tick interval in milliseconds, from stage 5 (default: ${tick})` },
   heartbeat: {
     type: 'milliseconds',
-    about: `milliseconds between two heartbeats (${heartbeatTicks * tick})`,
+    about: `heartbeat interval in milliseconds (default: ${heartbeatTicks * tick})`,
   },
   'election-timeout': {
     type: 'milliseconds',
-    about: `milliseconds without a leader before an election (${electionTicks * tick}); at least four round trips; elections begin after 1 to 2 times this`,
+    about: `election timeout in milliseconds, randomised to between 1 and 2 times this value; use at least four round trips (default: ${electionTicks * tick})`,
   },
 };
 
@@ -69,7 +69,7 @@ export function readTiming({ flags }: Invocation): Timing | undefined {
   return timing;
 }
 
-/** Refuses two flags with one address. Otherwise the node would say that another program uses it. */
+/** Without this check, the node would report that another process uses the address. */
 function assertDistinctAddresses(addresses: Readonly<Record<string, Address | undefined>>): void {
   const flags = new Map<string, string>();
   for (const [flag, address] of Object.entries(addresses)) {
@@ -90,19 +90,19 @@ const COMPACTION_FLAGS: Readonly<Record<string, Flag>> = {
   'compact-entries': {
     type: 'integer',
     value: 'N',
-    about: `compact the log after this many entries, from stage 7 (${DEFAULT_COMPACTION_LIMITS.entries})`,
+    about: `compact the log after this many entries, from stage 7 (default: ${DEFAULT_COMPACTION_LIMITS.entries})`,
     min: 1,
   },
   'compact-bytes': {
     type: 'integer',
     value: 'BYTES',
-    about: `compact the log after this many bytes or after --compact-entries, whichever comes first (16 times the size of the last snapshot, ${MIN_SNAPSHOT_INTERVAL_BYTES} to ${MAX_SNAPSHOT_INTERVAL_BYTES})`,
+    about: `compact the log after this many bytes or after --compact-entries, whichever comes first (default: 16 times the size of the last snapshot, ${MIN_SNAPSHOT_INTERVAL_BYTES} to ${MAX_SNAPSHOT_INTERVAL_BYTES})`,
     min: 1,
   },
   'catch-up-bytes': {
     type: 'integer',
     value: 'BYTES',
-    about: `most bytes of the log that a leader keeps for nodes that are catching up (${DEFAULT_COMPACTION_LIMITS.catchUp})`,
+    about: `maximum bytes of log that a leader retains for lagging followers (default: ${DEFAULT_COMPACTION_LIMITS.catchUp})`,
     min: 1,
   },
 };
@@ -125,18 +125,18 @@ const HISTORY_FLAGS: Readonly<Record<string, Flag>> = {
   'history-revisions': {
     type: 'integer',
     value: 'N',
-    about: `revisions that the history keeps for watches, from stage 4 (${revisions})`,
+    about: `revisions of history to retain for watches, from stage 4 (default: ${revisions})`,
     min: 1,
   },
   'history-time': {
     type: 'duration',
     about:
-      'keep at least the changes of this time for watches, changes and export --at, such as 90s, 30m, 12h or 7d; use the same at each node',
+      'minimum history retention for watches, changes and export --at, such as 90s, 30m, 12h or 7d; use the same on every node',
   },
   'history-size': {
     type: 'integer',
     value: 'N',
-    about: `characters of keys and values that the history may always keep (${characters})`,
+    about: `characters of keys and values that the history may always retain (default: ${characters})`,
     min: 1,
   },
 };
@@ -154,23 +154,22 @@ export function readHistory({ flags }: Invocation): HistoryBounds | undefined {
 
 const lastStage = STAGES.at(-1)?.number ?? 0;
 
-/** The flags of `raftline serve`. */
 export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
   config: {
     type: 'string',
     value: 'FILE',
-    about: 'a file with settings, one line for each flag, such as data = /var/lib/raftline',
+    about: 'a config file with one option per line, such as data = /var/lib/raftline',
   },
   id: { type: 'string', value: 'ID', about: 'the id of this node in --nodes; n1 for a single node' },
   listen: {
     type: 'string',
     value: 'ADDRESS',
-    about: 'the address to listen on (its address in --nodes, or 127.0.0.1:7001)',
+    about: 'the address to listen on (default: its address in --nodes, or 127.0.0.1:7001)',
   },
   nodes: {
     type: 'string',
     value: 'n1=…,n2=…',
-    about: 'all nodes of the cluster, including this one; use the same list at each node',
+    about: 'all nodes of the cluster, including this one; use the same list on every node',
   },
   join: {
     type: 'string',
@@ -180,13 +179,12 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
   discovery: {
     type: 'string',
     value: 'A[,B…]/TOKEN',
-    about:
-      'a running cluster through which the nodes of a new cluster find each other, and a name for the new cluster',
+    about: 'a running cluster to use for discovery, and a token that identifies the new cluster',
   },
   size: {
     type: 'integer',
     value: 'N',
-    about: 'with --discovery: the number of first members',
+    about: 'with --discovery: the number of initial voters',
     min: 1,
   },
   data: {
@@ -196,7 +194,7 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
   },
   temporary: {
     type: 'boolean',
-    about: 'begin a cluster of this node alone, and remove its data when it stops; for tests',
+    about: 'bootstrap a single-node cluster, and remove its data when it stops; for tests',
   },
   stage: {
     type: 'integer',
@@ -206,7 +204,7 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
   transport: {
     type: 'string',
     value: TRANSPORTS.join('|'),
-    about: 'the transport between nodes; use the same at each node (lines; at stage 3 grpc)',
+    about: 'the transport between nodes; use the same on every node (default: lines, or grpc at stage 3)',
   },
   'grpc-listen': {
     type: 'string',
@@ -225,12 +223,12 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
   etcd: {
     type: 'string',
     value: 'ADDRESS',
-    about: 'a separate address for the clients of etcd, such as 127.0.0.1:2379',
+    about: 'a separate address for etcd clients, such as 127.0.0.1:2379',
   },
   'log-format': {
     type: 'string',
     value: LOG_FORMATS.join('|'),
-    about: 'the format of the lines that it prints (text)',
+    about: 'the log format (default: text)',
   },
   'peer-proxy': {
     type: 'string',
@@ -240,11 +238,11 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
   'hold-level': {
     type: 'boolean',
     about:
-      'when this starts on the data of an earlier version: hold the level, as raftline hold-level does; earlier versions ignore RAFTLINE_HOLD_LEVEL, and refuse the flag',
+      'hold the feature level when starting on data from an older version, like raftline hold-level; older versions reject this option but ignore RAFTLINE_HOLD_LEVEL',
   },
   'stop-with-stdin': {
     type: 'boolean',
-    about: 'stop when standard input ends, so that the node ends with the process that started it',
+    about: 'stop when standard input ends, so that the node exits with the process that started it',
   },
 };
 
@@ -252,10 +250,7 @@ export function readLogFormat({ flags }: Invocation): LogFormat {
   const name = flags['log-format'] ?? 'text';
   const format = LOG_FORMATS.find(candidate => candidate === name);
   if (format !== undefined) return format;
-  rejectRequest(
-    'BAD_REQUEST',
-    `--log-format ${name}: there is no such format; use ${LOG_FORMATS.join(' or ')}`,
-  );
+  rejectRequest('BAD_REQUEST', `--log-format ${name}: unknown format; use ${LOG_FORMATS.join(' or ')}`);
 }
 
 export function readStage({ flags }: Invocation): Stage {
@@ -263,10 +258,7 @@ export function readStage({ flags }: Invocation): Stage {
   const stage = STAGES.find(candidate => candidate.number === number);
   if (stage !== undefined) return stage;
   const stageNumbers = STAGES.map(candidate => candidate.number).join(', ');
-  rejectRequest(
-    'BAD_REQUEST',
-    `--stage ${flags.stage}: there is no such stage yet; this raftline has ${stageNumbers}`,
-  );
+  rejectRequest('BAD_REQUEST', `--stage ${flags.stage}: unknown stage; the stages are ${stageNumbers}`);
 }
 
 export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
@@ -287,7 +279,7 @@ export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
   const listen = parseFlag('listen', parseAddress) ?? parseAddress(ownAddress);
   const peerProxy = parseFlag('peer-proxy', readProxy);
   if (flags.temporary === true && flagText('data') !== undefined)
-    rejectRequest('BAD_REQUEST', '--data and --temporary exclude each other: give only one of them');
+    rejectRequest('BAD_REQUEST', '--data and --temporary are mutually exclusive');
   const data =
     flags.temporary === true ? joinPath(tmpdir(), `raftline-temporary-${randomUUID()}`) : flagText('data');
   const timing = readTiming(invocation);
@@ -310,19 +302,19 @@ export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
   if (stage.hasPeers && nodes === undefined && stage.number < OPS.init.stage) {
     rejectRequest(
       'BAD_REQUEST',
-      `--nodes is missing: stage ${stage.number} needs every node of the cluster, the leader first`,
+      `missing option --nodes: stage ${stage.number} needs every node of the cluster, the leader first`,
     );
   }
   if (stage.number >= FIRST_STAGE_WITH_DATA && !data) {
     rejectRequest(
       'BAD_REQUEST',
-      `--data is missing: stage ${stage.number} needs a folder for this node's log`,
+      `missing option --data: stage ${stage.number} needs a directory for this node's log`,
     );
   }
   if (data && /^~(?:\/|$)|\$(?:\{|[A-Z_]{2,})/.test(data) && !existsSync(data)) {
     rejectRequest(
       'BAD_REQUEST',
-      `--data ${data}: only a shell replaces ~ and variables: write the whole path`,
+      `--data ${data}: ~ and variables are expanded only by a shell: use the full path`,
     );
   }
   const security = readSecurity(invocation, { id, listen, hasPeers: stage.hasPeers });
@@ -344,7 +336,7 @@ export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
   };
 }
 
-/** Takes a running node into a cluster. Resolves when that is done. */
+/** Makes a running node a member of a cluster. */
 export type ClusterBootstrap = (
   self: NodeAddress,
   log: (text: string) => void,
@@ -362,9 +354,9 @@ export async function readClusterBootstrap(
     ([, value]) => value !== undefined,
   );
   const names = bootstrapFlags.map(([name]) => `--${name}`);
-  if (names.length > 1)
-    rejectRequest('BAD_REQUEST', `${names.join(' and ')} exclude each other: give only one of them`);
-  if (size !== undefined && discovery === undefined) rejectRequest('BAD_REQUEST', '--size needs --discovery');
+  if (names.length > 1) rejectRequest('BAD_REQUEST', `${names.join(' and ')} are mutually exclusive`);
+  if (size !== undefined && discovery === undefined)
+    rejectRequest('BAD_REQUEST', '--size requires --discovery');
   if (temporary && stage.number < OPS.init.stage)
     rejectRequest(
       'BAD_REQUEST',
@@ -387,24 +379,23 @@ export async function readClusterBootstrap(
     return async (self, log, signal) => {
       const { joinCluster } = await import('../cluster/join.ts');
       const { DataDirectory } = await import('../../src/disk/data-directory.ts');
-      const { REAL_FILE_SYSTEM: DISK } = await import('../../src/disk/file-system.ts');
-      const cluster = new DataDirectory(DISK, data).readIdentity()?.cluster;
+      const { REAL_FILE_SYSTEM } = await import('../../src/disk/file-system.ts');
+      const cluster = new DataDirectory(REAL_FILE_SYSTEM, data).readIdentity()?.cluster;
       const seeds = String(join);
       await joinCluster({ self, seeds, cluster, wantsVote: true, log, signal, security, proxy });
     };
   }
   if (size === undefined)
-    rejectRequest('BAD_REQUEST', '--size is missing: how many nodes begin the cluster?');
-  const { formCluster, parseDiscoveryTarget: parseRendezvous } = await import('../cluster/discovery.ts');
-  const discoveryTarget = parseRendezvous(String(discovery));
+    rejectRequest('BAD_REQUEST', 'missing option --size: give the number of initial voters');
+  const { formCluster, parseDiscoveryTarget } = await import('../cluster/discovery.ts');
+  const discoveryTarget = parseDiscoveryTarget(String(discovery));
   return (self, log, signal) =>
     formCluster({ discoveryTarget, size: Number(size), self, data, log, signal, security, proxy });
 }
 
-/** Milliseconds that a node may take to begin its own cluster. */
 const INIT_TIMEOUT_MS = 5_000;
 
-/** Begins a cluster of one node. Its address is known only now if the system has chosen the port. */
+/** Runs after listening, because the address is not known earlier if the system chooses the port. */
 async function bootstrapSingleNode(self: NodeAddress, security: NodeOptions['security']): Promise<void> {
   const request = { op: 'init', nodes: { [self.id]: self.address } };
   const outcome = await queryNode(self, request, INIT_TIMEOUT_MS, { security });
@@ -415,7 +406,7 @@ function readId(id: string | undefined, nodes: readonly NodeAddress[] | undefine
   const knownIds = nodes?.map(node => node.id);
   if (id === undefined) {
     if (knownIds !== undefined && knownIds.length > 1) {
-      rejectRequest('BAD_REQUEST', `--id is missing: which of ${knownIds.join(', ')} is this node?`);
+      rejectRequest('BAD_REQUEST', `missing option --id: which of ${knownIds.join(', ')} is this node?`);
     }
     return knownIds?.[0] ?? 'n1';
   }
@@ -441,7 +432,7 @@ function readTransport(name: string, stage: Stage): TransportName {
   if (transport === undefined) {
     rejectRequest(
       'BAD_REQUEST',
-      `${JSON.stringify(name)}: there is no such transport; use ${TRANSPORTS.join(' or ')}`,
+      `${JSON.stringify(name)}: unknown transport; use ${TRANSPORTS.join(' or ')}`,
     );
   }
   if (stage.number === 3 && transport !== 'grpc') {

@@ -34,10 +34,10 @@ import {
 } from './serve-options.ts';
 import { withSettings } from './settings.ts';
 
-/** Milliseconds that a shutdown may take before the process ends anyway, also if the node is still starting. */
+/** The process exits after this time even if the shutdown has not finished. */
 const SHUTDOWN_TIMEOUT_MS = 10_000;
 const STOP_DURING_START_TIMEOUT_MS = 2_000;
-/** Milliseconds after a signal in which npm may send the same signal again. */
+/** npm may forward a signal that this process has already received. */
 const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
 
 /** `raftline serve`: runs one node in this process until it has to stop. */
@@ -46,20 +46,20 @@ export const serve: Command = {
   about: 'runs one node',
   usage:
     'serve [--id n1] [--listen 127.0.0.1:7001] [--nodes n1=…,n2=… | --join A | --discovery A/TOKEN] [--data DIR]',
-  details: `Prints a line when the node listens, and when it waits for a cluster, has lost its data, or was removed. SIGTERM or Ctrl-C
-stops the node after it has answered the open requests. A second signal ends it at once. SIGHUP is ignored, except when the
-terminal was closed. Stages before ${FIRST_STAGE_WITH_DATA} keep no data on disk. From stage ${OPS.init.stage} on, a node without --nodes
-and without data waits for raftline init, or for a cluster that adds it.
+  details: `Prints a line when the node is listening, and when it is waiting for a cluster, has lost its data, or was removed. SIGTERM or
+Ctrl-C shuts it down gracefully, after pending requests; a second signal exits at once. SIGHUP is ignored unless the terminal was
+closed. Stages before ${FIRST_STAGE_WITH_DATA} keep no data on disk. From stage ${OPS.init.stage} on, an empty node without --nodes
+waits for raftline init, or to be added to a cluster.
 
-With --join the node joins a running cluster, first as a learner, and as a voter when it has all data. With --discovery the
-nodes of a new cluster find each other through another cluster. The first --size nodes become voters, and later ones learners.
-After a restart both flags have no effect.
+With --join, the node joins a running cluster as a learner, and becomes a voter once it has caught up. With --discovery, the nodes
+of a new cluster find each other through another cluster: the first --size nodes become voters, and later ones learners. Both
+options have no effect after a restart.
 
-Other machines can reach a node only if its peers can prove who they are: by certificates (raftline certs makes them),
-or by a secret that all nodes share. --insecure turns this check off.
+A node listens on a non-loopback address only if peers are authenticated, by certificates (see raftline certs) or by a shared
+secret. --insecure disables this check.
 
-Each flag can also be an environment variable, such as RAFTLINE_ELECTION_TIMEOUT for --election-timeout, or a line in the
---config file. The command line takes precedence over variables, and variables over the file.
+Each option can also be set by an environment variable, such as RAFTLINE_ELECTION_TIMEOUT for --election-timeout, or in the
+--config file. The command line takes precedence over the environment, and the environment over the file.
 
   raftline serve --stage 0
   raftline serve --data ./data --nodes n1=127.0.0.1:7001
@@ -74,7 +74,7 @@ Each flag can also be an environment variable, such as RAFTLINE_ELECTION_TIMEOUT
   arity: [0, 0],
   run: async commandLine => {
     const invocation = withSettings(serve, commandLine);
-    // The reader of the output may close it. The node continues.
+    // Keep running if the reader closes the pipe.
     process.stdout.on('error', () => {});
     process.stderr.on('error', () => {});
     let log: NodeLog | undefined;
@@ -106,8 +106,8 @@ Each flag can also be an environment variable, such as RAFTLINE_ELECTION_TIMEOUT
 };
 
 /**
- * Removes a directory when this process ends, for whatever reason except SIGKILL. On Windows, the directory stays if the node
- * could not close its files before.
+ * Removes a directory when this process exits, unless by SIGKILL. On Windows, it remains if the node could not close
+ * its files.
  */
 function removeOnExit(directory: string | undefined): void {
   if (directory === undefined) return;
@@ -198,7 +198,7 @@ async function serveUntilStopped(
     setTimeout(exitIfStillStarting, STOP_DURING_START_TIMEOUT_MS).unref();
   });
   const { start } = await stage.load();
-  // Only after the modules are loaded: the code that is compiled into Node.js expects the flags from its start.
+  // Only after loading the modules: Node's built-in code cache expects the V8 flags that it started with.
   disablePretenuring();
   const node: RunningNode = await start(options);
   isStarting = false;
@@ -224,7 +224,7 @@ async function serveUntilStopped(
   let isFenced = false;
   let rejoining: Promise<void> | undefined;
   node.onMemberState?.(state => {
-    // `bootstrap` reports these steps itself, unless the node was removed. So does a node that begins a cluster.
+    // `bootstrap` logs these steps itself, unless the node was removed. So does a node that is started with `--nodes`.
     const isJoinStep = state === 'waiting' || state === 'member';
     const isLoggedElsewhere = (bootstrap ?? rejoining ?? options.nodes) !== undefined && isJoinStep;
     const isAlreadyLogged = isLoggedElsewhere && previousState !== 'removed';
@@ -240,10 +240,11 @@ async function serveUntilStopped(
       );
   });
   // A fenced directory can join no cluster.
-  const enter = isFenced ? undefined : bootstrap;
+  const joinOrBootstrap = isFenced ? undefined : bootstrap;
   const bootstrapping =
-    enter?.(self, text => log.announce('joining', text), shutdownController.signal) ?? Promise.resolve();
-  // If the cluster refuses the node for good, the process ends, as with a wrong flag.
+    joinOrBootstrap?.(self, text => log.announce('joining', text), shutdownController.signal) ??
+    Promise.resolve();
+  // If the cluster rejects the node permanently, exit as for an invalid option.
   const rejection = await Promise.race([stopRequested, bootstrapping.then(() => stopRequested)]).then(
     reason => logEvent('stopping', 'info', `shuts down: ${reason}`),
     (error: unknown) => error,

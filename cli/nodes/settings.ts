@@ -23,10 +23,7 @@ interface ResolvedInvocation extends Invocation {
   readonly notices: readonly string[];
 }
 
-/**
- * Flags that say how a node gets into its cluster. If one source gives any of them, those of the other sources are
- * ignored.
- */
+/** The options that select how a node joins its cluster. If one source sets any of them, the others' are ignored. */
 const BOOTSTRAP_FLAGS: readonly string[] = ['nodes', 'join', 'discovery', 'size'];
 /** RAFTLINE_TRANSPORT is not read here, since it is only a default, which stage 3 ignores. */
 const FLAGS_WITHOUT_ENV: ReadonlySet<string> = new Set(['transport']);
@@ -80,7 +77,6 @@ function usesLegacyDataPath({ value, raw }: Setting): boolean {
   return raw !== value && hasData(raw) && !hasData(value);
 }
 
-/** How people write that a flag is on or off. */
 const BOOLEAN_WORDS: ReadonlyMap<string, boolean> = new Map([
   ...['true', 'yes', 'on', '1'].map(word => [word, true] as const),
   ...['false', 'no', 'off', '0'].map(word => [word, false] as const),
@@ -90,7 +86,7 @@ function parseSetting(command: Command, flag: string, { value, name }: Setting):
   if (command.flags[flag]?.type === 'boolean') {
     const isOn = BOOLEAN_WORDS.get(value.toLowerCase());
     if (isOn !== undefined) return isOn;
-    throw new UsageError(`${name}: ${flag} is ${JSON.stringify(value)}: write true or false`);
+    throw new UsageError(`${name}: ${flag} must be true or false, not ${JSON.stringify(value)}`);
   }
   try {
     return parseInvocation(command, [`--${flag}=${value}`]).flags[flag];
@@ -123,7 +119,7 @@ function readFileSettings({ name: commandName, flags }: Command, path: string): 
     throw new UsageError(`${commandName}: --config ${describeSystemError(error, path)}`);
   }
   const settings = new Map<string, Setting>();
-  for (const { name, value, raw, location: place } of readConfig(content, path)) {
+  for (const { name, value, raw, location } of readConfig(content, path)) {
     const flag = name
       .replace(/^RAFTLINE_/i, '')
       .toLowerCase()
@@ -132,10 +128,10 @@ function readFileSettings({ name: commandName, flags }: Command, path: string): 
       const suggestion = closestMatch(flag, Object.keys(flags));
       const hint =
         suggestion === undefined ? `see raftline ${commandName} --help` : `did you mean ${suggestion}?`;
-      throw new UsageError(`${place}: ${name} is no flag of ${commandName}: ${hint}`);
+      throw new UsageError(`${location}: unknown option ${name}: ${hint}`);
     }
-    if (settings.get(flag)?.value) throw new UsageError(`${place}: ${flag} is given twice`);
-    settings.set(flag, { value, raw, name: place });
+    if (settings.get(flag)?.value) throw new UsageError(`${location}: ${flag} is given twice`);
+    settings.set(flag, { value, raw, name: location });
   }
   return settings;
 }
