@@ -263,7 +263,10 @@ describe('the etcd KV service', () => {
     >[0];
     const range = methodsOf('etcdserverpb.KV').get('Range');
     const read = (...bytes: number[]) =>
-      createKvService(full).Range(range?.decode(Buffer.from(bytes)) as never, {} as never);
+      createKvService(full).Range(
+        range?.decode(Buffer.from(bytes)) as never,
+        { reserveReply: () => undefined } as never,
+      );
     const [key, limit] = [
       [10, 1, 97, 18, 1, 98],
       [24, 1],
@@ -285,7 +288,9 @@ describe('the etcd KV service', () => {
     // The keys from `k` to `l`, at most 100, sorted by their last change.
     const bytes = Buffer.from([10, 1, 107, 18, 1, 108, 24, 100, 40, 1, 48, 3]);
     const request = methodsOf('etcdserverpb.KV').get('Range')?.decode(bytes) as never;
-    const { kvs, more } = await createKvService(node).Range(request, {} as never);
+    const { kvs, more } = await createKvService(node).Range(request, {
+      reserveReply: () => undefined,
+    } as never);
     expect([kvs?.length, more]).to.deep.equal([60, true]);
   });
 });
