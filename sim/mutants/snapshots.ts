@@ -81,7 +81,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     replace: '[]',
     caughtBy: {
       file: INSTALLED_TEST_FILE,
-      title: 'a configuration in the log behind the snapshot still counts',
+      title: 'a configuration in the log after the snapshot stays in effect',
     },
   },
   {
@@ -93,7 +93,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     replace: 'this.#configurations.filter(indexed => indexed.index > index)',
     caughtBy: {
       file: INSTALLED_TEST_FILE,
-      title: 'a configuration in a log that conflicts with the snapshot no longer counts',
+      title: 'a configuration in a log that conflicts with the snapshot is discarded',
     },
   },
   {
@@ -104,7 +104,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     caughtBy: {
       file: INSTALLED_TEST_FILE,
       title:
-        'the log on disk restarts behind the snapshot, unless the disk has the last entry of the snapshot',
+        'the log on disk restarts after the snapshot, unless the disk has the last entry of the snapshot',
     },
   },
   {
@@ -183,7 +183,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     replace: '',
     caughtBy: {
       file: 'test/src/state/image.test.js',
-      title: 'a store that another cluster continues reuses no number, and its leases start their time anew',
+      title: 'a store rebased for a new cluster reuses no id, and its leases restart their TTL',
     },
   },
 ];

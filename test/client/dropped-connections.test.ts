@@ -36,7 +36,7 @@ for (const transport of TRANSPORTS)
         return one;
       };
 
-      it('the client replaces a dropped connection, and a pending change is applied once', async () => {
+      it('the client replaces a dropped connection, and a pending write is applied once', async () => {
         const user = client();
         await user.set('/forgotten/count', '0');
         const { version } = await user.get('/forgotten/count');
@@ -56,7 +56,7 @@ for (const transport of TRANSPORTS)
         }
       });
 
-      it('a change without a session is not sent over a connection that was idle for long', async () => {
+      it('a write without a session is not sent over a connection that was idle for long', async () => {
         const user = client({ session: false });
         await user.set('/forgotten/alone', '0');
         balancer.blackholeConnections();

@@ -95,7 +95,7 @@ describe('the client during failures', () => {
     expect((await client([waits.address, works.address], { failFast: true }).get('/k')).mod).to.equal(0);
   });
 
-  it('with failFast, each request tries the addresses anew', async () => {
+  it('with failFast, each request tries the addresses again', async () => {
     const address = await freeAddress();
     const user = client(address, { failFast: true });
     for (let n = 0; n < 3; n += 1) {
@@ -105,7 +105,7 @@ describe('the client during failures', () => {
     expect((await user.ping()).pong).to.equal(true);
   });
 
-  it('a request ends at its deadline when the node never answers', async () => {
+  it('a request ends at its deadline when the node never responds', async () => {
     const silent = await server(() => {});
     const timeout = Math.ceil(100 * timeoutFactor());
     const user = client(silent.address, { timeout });
@@ -121,7 +121,7 @@ describe('the client during failures', () => {
     expect(silent.received[0]?.timeout, 'the node is told the time that is left').to.be.within(1, timeout);
   });
 
-  it('a request with a password has a minute, unless the program has chosen a timeout', async () => {
+  it('a request with a password times out after a minute, unless the application sets a timeout', async () => {
     const node = await server((request, socket) => reply(socket, request.id));
     const user = client(node.address);
     const fields = { user: 'ann', password: 'secret' };
@@ -135,7 +135,7 @@ describe('the client during failures', () => {
   });
 
   long.it(
-    'a node that answers nothing at all is noticed as soon with a password as without one',
+    'an unresponsive node is detected as quickly with a password as without one',
     async () => {
       const silent = await server(() => {}, { greets: false });
       const user = client(silent.address, { session: false });
@@ -147,7 +147,7 @@ describe('the client during failures', () => {
     },
   );
 
-  it('a timeout error names the timeout of the caller and the previous refusal', async () => {
+  it('a timeout error names the timeout of the caller and the previous rejection', async () => {
     const node = await server((request, socket, nth) => {
       const late = rejection('TIMEOUT', false, true, { timeout: request.timeout });
       reply(socket, request.id, nth < 3 ? rejection('NO_LEADER', true, true) : late);
@@ -161,7 +161,7 @@ describe('the client during failures', () => {
     );
   });
 
-  it('after a timeout, a client moves from a node that never answered to one that does', async () => {
+  it('after a timeout, a client moves from a node that never responded to one that does', async () => {
     const silent = await server(() => {}, { greets: false });
     const node = closing(await startNode(0));
     const user = client([silent.address, node.address]);
@@ -171,7 +171,7 @@ describe('the client during failures', () => {
     expect(user.address).to.equal(node.address);
   });
 
-  it('a change without a session is sent only to a node that has answered before', async () => {
+  it('a write without a session is sent only to a node that has responded before', async () => {
     const silent = await server(() => {}, { greets: false });
     const node = closing(await startNode(0));
     const user = client([silent.address, node.address], { session: false });
@@ -179,7 +179,7 @@ describe('the client during failures', () => {
     expect(silent.received.map(({ op }) => op)).to.deep.equal(['status']);
   });
 
-  it('a change that was not sent, since the node is silent, fails with an error that says so', async () => {
+  it('a write that was not sent because the node is unresponsive fails with an error that says so', async () => {
     const silent = await server(() => {}, { greets: false });
     const user = client(silent.address, { timeout: 500, session: false });
     const error = await failureOf<ClientError>(user.set('/k', 'v'));
@@ -257,7 +257,7 @@ describe('the client during failures', () => {
   });
 
   describe('retries of the client', () => {
-    it('a change that was never sent is retried after the connection is lost', async () => {
+    it('a write that was never sent is retried after the connection is lost', async () => {
       const cut = await server((_, socket) => socket.destroy());
       const live = await server((request, socket) => reply(socket, request.id, { ok: true, rev: 1, mod: 1 }));
       const user = client([cut.address, live.address]);
@@ -287,7 +287,7 @@ describe('the client during failures', () => {
       expect(node.received).to.have.length(2);
     });
 
-    it('a change that was sent is not retried when its connection is lost', async () => {
+    it('a write that was sent is not retried when its connection is lost', async () => {
       const node = await server((_, socket) => socket.destroy());
       const error = await failureOf<ClientError>(client(node.address).set('/k', 'v'));
       expect(error).to.include({ code: 'LEADER_LOST', definite: false, retry: true });
@@ -303,7 +303,7 @@ describe('the client during failures', () => {
       ['LEADER_LOST', false, true, 1],
       ['INTERNAL', false, false, 1],
     ] as const) {
-      it(`a change refused with ${code} is sent ${times === 1 ? 'once' : 'again'}`, async () => {
+      it(`a write rejected with ${code} is sent ${times === 1 ? 'once' : 'again'}`, async () => {
         const node = await server((request, socket, nth) => {
           reply(socket, request.id, nth < 3 ? rejection(code, definite, retry) : undefined);
         });
@@ -321,7 +321,7 @@ describe('the client during failures', () => {
       });
     }
 
-    it('a read is retried after a refusal with an unknown outcome, since it changes nothing', async () => {
+    it('a read is retried after a rejection with an unknown outcome, since it changes nothing', async () => {
       const node = await server((request, socket, nth) => {
         reply(socket, request.id, nth === 1 ? rejection('LEADER_LOST', false, true) : undefined);
       });
@@ -335,14 +335,14 @@ describe('the client during failures', () => {
       expect(node.received).to.have.length(1);
     });
 
-    it('an unknown operation is treated as a change, and not retried when its connection is lost', async () => {
+    it('an unknown operation is treated as a write, and not retried when its connection is lost', async () => {
       const node = await server((_, socket) => socket.destroy());
       const error = await failureOf<ClientError>(client(node.address).request('future-op'));
       expect(error).to.include({ code: 'LEADER_LOST', definite: false });
       expect(node.received).to.have.length(1);
     });
 
-    it('retries end at the deadline with the last refusal', async () => {
+    it('retries end at the deadline with the last rejection', async () => {
       const node = await server((request, socket) =>
         reply(socket, request.id, rejection('BUSY', true, true)),
       );
@@ -409,7 +409,7 @@ describe('the client during failures', () => {
     ['a reply without ok', '{"id":1}', 'without "ok"'],
     ['an error without an id', '{"id":null,"ok":false,"error":{"code":"BAD_JSON","message":"eh"}}', 'eh'],
   ] as const) {
-    it(`a client disconnects from a server that answers with ${what}`, async () => {
+    it(`a client disconnects from a server that replies with ${what}`, async () => {
       const strange = await server((_, socket) => socket.write(`${line}\n{"id":1,"ok":true}\n`));
       const user = client(strange.address, { failFast: true });
       const read = await failureOf<ClientError>(user.get('/k'));

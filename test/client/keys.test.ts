@@ -5,11 +5,11 @@ import { long } from '../shared/long.ts';
 import { collect, failureOf } from '../shared/scripted-server.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../shared/test-cluster.ts';
 
-describe('the short ways to a key', function () {
+describe('convenience methods for keys', function () {
   this.timeout(90_000).slow(20_000);
   const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
-  long.it('a key can be written for a time, and a refused write leaves no lease behind', async () => {
+  long.it('a key can be written with a TTL, and a rejected write leaves no lease behind', async () => {
     const client = real.client();
     await client.set('/short/ttl', '1', { ttl: Math.ceil(timeoutFactor()) });
     expect((await client.get('/short/ttl')).lease).to.be.a('number');
@@ -21,7 +21,7 @@ describe('the short ways to a key', function () {
     expect(await failureOf<ClientError>(both)).to.include({ code: 'BAD_REQUEST' });
   });
 
-  it('a key is created once, whoever else tries', async () => {
+  it('only one of several concurrent creates of a key succeeds', async () => {
     const users = Array.from({ length: 5 }, () => real.client());
     const made = await Promise.all(users.map((user, at) => user.create('/short/new', String(at))));
     expect(made.filter(Boolean)).to.have.length(1);
@@ -31,7 +31,7 @@ describe('the short ways to a key', function () {
     expect(await failureOf<ClientError>(withCondition)).to.include({ code: 'BAD_REQUEST' });
   });
 
-  it('many keys are read in one request, and come back in the order asked for', async () => {
+  it('many keys are read in one request, and come back in the order requested', async () => {
     const client = real.client();
     await client.set('/short/a', '1');
     const [missing, a] = await client.getMany(['/short/missing', '/short/a']);
@@ -57,7 +57,7 @@ describe('the short ways to a key', function () {
     expect([mod, value]).to.deep.equal([reply.rev, '2']);
   });
 
-  it('the error for a program without an address says what to do', () => {
+  it('the error for a client without an address says what to do', () => {
     for (const addresses of [undefined, null])
       expect(() => connect(addresses as never)).to.throw(
         /^connect needs the addresses of nodes, and got none: write/,
@@ -87,7 +87,7 @@ describe('a namespace of the client', function () {
     expect((await client.get('/other')).value).to.equal('1');
   });
 
-  it('a name that a namespace lists can be read, also if it begins with a slash', async () => {
+  it('a name that a namespace lists can be read, even if it begins with a slash', async () => {
     const client = real.client();
     const names = ['/odd//a', '/odd//b', '/odd/a', '/odd/b'];
     for (const name of names) await client.set(name, name);

@@ -27,7 +27,7 @@ describe('a host name with several addresses', function () {
   const named = (hosts: () => readonly string[], options = {}) =>
     closing(connect(`nodes.test:${port}`, { lookup: async () => hosts(), ...options }));
 
-  it('the client tries the next address if one refuses connections or does not answer', async () => {
+  it('the client tries the next address if one refuses connections or does not respond', async () => {
     const sockets = new Set<Socket>();
     const mute = createServer(socket => sockets.add(socket)).listen(port, SECOND);
     closing({

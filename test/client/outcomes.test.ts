@@ -4,12 +4,12 @@ import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../shared/test-cluster.ts';
 
-describe('the outcome of changes when leaders fail', function () {
+describe('the outcome of writes when leaders fail', function () {
   this.timeout(90_000).slow(20_000);
   const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   long.it(
-    'a change at a leader that becomes isolated fails with LEADER_LOST and an unknown outcome',
+    'a write at a leader that becomes isolated fails with LEADER_LOST and an unknown outcome',
     async () => {
       const [leader = '', ...others] = await real.idsFromLeader();
       const user = real.client([leader], { session: false, timeout: 30_000 });
@@ -21,7 +21,7 @@ describe('the outcome of changes when leaders fail', function () {
     },
   );
 
-  long.it('the outcome of a change is unknown if it was sent, and definite if it was not', async () => {
+  long.it('the outcome of a write is unknown if it was sent, and definite if it was not', async () => {
     const user = real.client();
     await user.set('/honest/a', '1');
     for (const node of real.cluster.nodes) node.pause();
@@ -34,7 +34,7 @@ describe('the outcome of changes when leaders fail', function () {
     expect(unsent).to.include({ code: 'NODE_UNREACHABLE', definite: true });
   });
 
-  it('a change whose condition fails is still refused with CONFLICT', async () => {
+  it('a write whose condition fails is still rejected with CONFLICT', async () => {
     const user = real.client();
     await user.set('/reasons/a', '1');
     const conflict = await failureOf<ClientError>(user.set('/reasons/a', '2', { if: { absent: true } }));

@@ -51,7 +51,7 @@ describe('the session of a client', () => {
   const numbers = ({ received: heard }: ScriptedServer) =>
     heard.flatMap(({ op, session, seq }) => (op === 'session' ? [] : [[session, seq]]));
 
-  it('the first change opens a session, and every change has a number in it', async () => {
+  it('the first write opens a session, and every write has a sequence number in it', async () => {
     const node = await server((request, socket) => reply(socket, request.id, { ...DONE, value: null }));
     const user = client(node.address);
     await user.get('/k');
@@ -67,7 +67,7 @@ describe('the session of a client', () => {
     for (const { op, session } of node.received) if (op === 'get') expect(session).to.equal(undefined);
   });
 
-  it('session: false sends changes without a session, and ttl sets how long a session lasts', async () => {
+  it('session: false sends writes without a session, and ttl sets how long a session lasts', async () => {
     const node = await server((request, socket) => reply(socket, request.id, DONE));
     await client(node.address, { session: false }).set('/k', 'v');
     expect(node.received.map(({ op }) => op)).to.deep.equal(['set']);
@@ -75,13 +75,13 @@ describe('the session of a client', () => {
     expect(node.received[1]).to.include({ op: 'session', ttl: 60 });
   });
 
-  it('a session and number given by the caller are sent unchanged', async () => {
+  it('a session and sequence number given by the caller are sent unchanged', async () => {
     const node = await server((request, socket) => reply(socket, request.id, DONE));
     await client(node.address).request('set', { key: '/k', value: 'v', session: 9, seq: 4 });
     expect(node.received.map(({ op, session, seq }) => [op, session, seq])).to.deep.equal([['set', 9, 4]]);
   });
 
-  it('a change whose connection is lost is repeated with the same number', async () => {
+  it('a write whose connection is lost is retried with the same sequence number', async () => {
     const node = await server((request, socket, nth) => {
       if (nth === 1) socket.destroy();
       else reply(socket, request.id, DONE);
@@ -93,7 +93,7 @@ describe('the session of a client', () => {
     ]);
   });
 
-  it('a change with an unknown outcome is repeated with the same number', async () => {
+  it('a write with an unknown outcome is retried with the same sequence number', async () => {
     const node = await server((request, socket, nth) =>
       reply(socket, request.id, nth === 1 ? rejection('LEADER_LOST', false, true) : DONE),
     );
@@ -104,7 +104,7 @@ describe('the session of a client', () => {
     ]);
   });
 
-  it('a change moves to another node if the first one has lost the leadership', async () => {
+  it('a write moves to another node if the first one has lost the leadership', async () => {
     const deposed = await server((request, socket) =>
       reply(socket, request.id, rejection('LEADER_LOST', false, true, { leader: null })),
     );
@@ -114,7 +114,7 @@ describe('the session of a client', () => {
     expect(numbers(other)).to.deep.equal([[1, 1]]);
   });
 
-  it('a change moves to another node if the first one does not answer', async () => {
+  it('a write moves to another node if the first one does not respond', async () => {
     const other = await server((request, socket) => reply(socket, request.id, DONE));
     const silent = await server(() => {});
     const fallingSilent = await server((request, socket) => {
@@ -136,7 +136,7 @@ describe('the session of a client', () => {
     }
   });
 
-  it('a change that times out after an unanswered attempt has an unknown outcome', async () => {
+  it('a write that times out after an unanswered attempt has an unknown outcome', async () => {
     const timeout = Math.ceil(300 * timeoutFactor());
     const node = await server((_, socket) => socket.destroy());
     const cut = await failureOf<ClientError>(client(node.address).set('/k', 'v', { timeout }));
@@ -158,7 +158,7 @@ describe('the session of a client', () => {
     expect(settled, 'a conflict is the result itself').to.include({ code: 'CONFLICT', definite: true });
   });
 
-  it('a change that was refused with an expired session is repeated in a new one', async () => {
+  it('a write that was rejected with an expired session is retried in a new one', async () => {
     const node = await server((request, socket) =>
       reply(socket, request.id, request.session === 1 ? rejection('SESSION_EXPIRED', true, false) : DONE),
     );
@@ -173,7 +173,7 @@ describe('the session of a client', () => {
     expect(node.received.filter(({ op }) => op === 'session')).to.have.length(2);
   });
 
-  it('a change that may have been applied in an expired session is not repeated', async () => {
+  it('a write that may have been applied in an expired session is not retried', async () => {
     const node = await server((request, socket, nth) => {
       if (nth === 1) socket.destroy();
       else if (request.session === 1) reply(socket, request.id, rejection('SESSION_EXPIRED', true, false));
@@ -224,7 +224,7 @@ describe('the session of a client', () => {
     expect(heard.slice(7)).to.deep.equal(['3 session', '3 set']);
   });
 
-  it('at most 1,024 changes are sent beyond the first unanswered one', async () => {
+  it('at most 1,024 writes are sent beyond the first unanswered one', async () => {
     let first: (() => void) | undefined;
     const node = await server((request, socket) => {
       const answer = () => reply(socket, request.id, DONE);
@@ -241,7 +241,7 @@ describe('the session of a client', () => {
     expect(numbers(node)).to.have.length(1_501);
   });
 
-  it('a client says up to which number it has all answers, in whatever order they come', async () => {
+  it('a client acknowledges the sequence number up to which it has all replies, in whatever order they arrive', async () => {
     const late: (() => void)[] = [];
     const node = await server(
       (request, socket) => {
@@ -266,7 +266,7 @@ describe('the session of a client', () => {
       expect(Number(answered ?? 0)).to.be.lessThan(Number(seq ?? 1));
   });
 
-  it('a client does not say what it has received to a cluster of an earlier level', async () => {
+  it('a client sends no acknowledgements to a cluster at an older feature level', async () => {
     const node = await server(
       (request, socket) => reply(socket, request.id, DONE),
       () => 3,
@@ -276,7 +276,7 @@ describe('the session of a client', () => {
     expect(node.received.filter(({ answered }) => answered !== undefined)).to.deep.equal([]);
   });
 
-  it('a client that began before its cluster was upgraded learns of the new level by itself', async () => {
+  it('a client that started before its cluster was upgraded learns of the new feature level by itself', async () => {
     let level = 1;
     const node = await server(
       (request, socket) => reply(socket, request.id, DONE),
@@ -292,7 +292,7 @@ describe('the session of a client', () => {
     });
   });
 
-  it('changes are sent without numbers to a node without sessions', async () => {
+  it('writes are sent without sequence numbers to a node without sessions', async () => {
     const old = closing(await startScriptedServer((request, socket) => reply(socket, request.id, DONE)));
     const user = client(old.address);
     await Promise.all([user.set('/a', '1'), user.set('/b', '2')]);
@@ -302,7 +302,7 @@ describe('the session of a client', () => {
     ]);
   });
 
-  it('changes are sent without a session while the cluster has no room for another one', async () => {
+  it('writes are sent without a session while the cluster has no capacity for another one', async () => {
     const node = closing(
       await startScriptedServer(
         (request, socket, nth) => {
@@ -326,7 +326,7 @@ describe('the session of a client', () => {
     ]);
   });
 
-  it('a change that gets no session fails with the error of the node and a definite outcome', async () => {
+  it('a write that gets no session fails with the error of the node and a definite outcome', async () => {
     const node = closing(
       await startScriptedServer(
         (request, socket) => reply(socket, request.id, rejection('NO_LEADER', true, true)),
@@ -352,7 +352,7 @@ describe('the session of a client', () => {
     });
   });
 
-  it('a change that waits for a session ends when it is aborted or the client is closed', async () => {
+  it('a write that waits for a session ends when it is aborted or the client is closed', async () => {
     const silent = closing(await startScriptedServer(() => {}, { hasSessions: true }));
     const user = client(silent.address);
     const abort = new AbortController();

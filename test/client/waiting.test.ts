@@ -17,7 +17,7 @@ describe('a client that starts before its cluster', function () {
   const warnings = collectProcessWarnings(/^RaftlineWarning: /);
 
   long.it(
-    'without a timeout, caches, watches, services, registrations, candidates and work for one instance wait for the cluster, with a warning',
+    'without a timeout, caches, watches, services, registrations, candidates and once() wait for the cluster, with a warning',
     async () => {
       await real.client().set('/early/level', 'debug');
       await Promise.all(real.cluster.nodes.map(node => node.kill()));
@@ -141,7 +141,7 @@ describe('a client that starts before its cluster', function () {
       expect(failure).to.include({ code: 'NODE_UNREACHABLE' });
   });
 
-  long.it('a cache without a reachable node keeps its entries, and is marked as not current', async () => {
+  long.it('a cache without a reachable node keeps its entries, and is marked as stale', async () => {
     const client = real.client();
     await client.set('/kept/a', '1');
     const cache = client.cached('/kept/');

@@ -70,7 +70,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
   }
 
   describe('add', () => {
-    it('add prints the new number, and refuses text that is not a number', async () => {
+    it('add prints the new number, and rejects text that is not a number', async () => {
       expect(await run(['add', '/add/a'])).to.deep.equal({ status: 0, out: '1\n', err: '' });
       expect((await run(['add', '/add/a', '-3', '--quiet'])).out).to.equal('-2\n');
       expect(JSON.parse((await run(['add', '/add/a', '10', '--json'])).out)).to.include({ value: '8' });
@@ -119,7 +119,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect((await run(['get', '/txn/saved'])).out).to.equal('ä\n');
     });
 
-    it('an invalid transaction is refused with its position and the reason', async () => {
+    it('an invalid transaction is rejected with its position and the reason', async () => {
       for (const [input, words] of [
         ['{', 'this is not JSON at character 2'],
         ['{\n"then": [1,]\n}', 'this is not JSON at line 2, character 11: nothing follows this comma'],
@@ -184,7 +184,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       await eventually('the next is there', () => leaders().at(-1) === to);
     });
 
-    it('watch reports invalid arguments, and exits with 3 if no node answers', async () => {
+    it('watch reports invalid arguments, and exits with 3 if no node responds', async () => {
       for (const [args, words] of [
         [['watch'], 'which keys?'],
         [['watch', '/a', '--cluster'], 'stands alone'],
@@ -201,7 +201,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
   });
 
   describe('lease', () => {
-    it('the verbs lease grant, renew, list and revoke manage a lease', async () => {
+    it('the commands lease grant, renew, list and revoke manage a lease', async () => {
       const granted = await run(['lease', 'grant', '60']);
       expect(granted.out).to.match(/^lease \d+, 60 s\n$/);
       const [, id = ''] = /^lease (\d+)/.exec(granted.out) ?? [];
@@ -217,7 +217,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(again.err).to.include('(LEASE_NOT_FOUND)');
     });
 
-    it('invalid lease arguments are refused with the reason', async () => {
+    it('invalid lease arguments are rejected with the reason', async () => {
       for (const [args, words] of [
         [['lease', 'grnat', '5'], 'did you mean grant?'],
         [['lease', 'grant'], 'TTL is missing'],
@@ -232,7 +232,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
   });
 
   describe('lock', () => {
-    it('lock runs a command with the fence in its environment, and exits with its status', async () => {
+    it('lock runs a command with the fencing token in its environment, and exits with its status', async () => {
       const script = 'echo "$RAFTLINE_FENCE $RAFTLINE_LOCK_KEY $1"; exit 7';
       const { status, out, err } = await run(['lock', 'cli', '--', 'sh', '-c', script, 'sh', '--flag']);
       expect({ status, err }).to.deep.equal({ status: 7, err: '' });
@@ -247,7 +247,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
     });
 
     long.it(
-      'lock waits for the previous holder, forwards signals, and releases when its command has ended',
+      'lock waits for the previous holder, forwards signals, and releases when its command has exited',
       async () => {
         const script = 'trap "echo over; exit 5" TERM; echo in; while :; do sleep 0.05; done';
         const first = begin('lock', 'signal', '--', 'sh', '-c', script);
@@ -357,7 +357,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(isMine, 'programs know the same runs').to.equal(false);
     });
 
-    long.it('Ctrl-C ends lock --once when its command has succeeded and no node can be told', async () => {
+    long.it('Ctrl-C ends lock --once when its command has succeeded and no node can be notified', async () => {
       const command = ['--', 'sh', '-c', 'echo in; read -r _'];
       const timeout = ['--timeout', String(Math.ceil(500 * timeoutFactor()))];
       const lock = begin('lock', 'untold', '--once', '1', '--ttl', '60', ...timeout, ...command);
@@ -380,7 +380,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(asks.err).not.to.include('held by another');
     });
 
-    long.it('a lost lock ends its command', async () => {
+    long.it('a lost lock terminates its command', async () => {
       const script = 'trap "" TERM; echo in; while :; do sleep 0.05; done';
       const lock = begin('lock', 'lost', '--ttl', '2', '--', 'sh', '-c', script);
       await eventually('it runs', () => lock.out.includes('in'));
@@ -478,7 +478,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(follow.out).to.deep.equal([up, 'up\tone\telsewhere', 'down\tone', up, 'down\tone']);
     });
 
-    long.it('an instance is withdrawn while its check fails, and before its command ends', async () => {
+    long.it('an instance is withdrawn while its check fails, and before its command exits', async () => {
       const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
       const healthy = join(folder, 'healthy');
       const services = async () => (await run(['services', 'checked'])).out;
@@ -504,7 +504,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       rmSync(folder, { recursive: true });
     });
 
-    it('register refuses an invalid id or invalid metadata', async () => {
+    it('register rejects an invalid id or invalid metadata', async () => {
       const meta = await run(['register', 'cli', 'one', 'a', '--meta', '{']);
       expect(meta).to.include({ status: 2 });
       expect(meta.err).to.include('--meta is not JSON');
@@ -515,7 +515,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
   });
 
   describe('the prompt', () => {
-    it('the prompt offers the verbs of the recipes, except those that need the terminal', async () => {
+    it('the prompt offers the commands of the recipes, except those that need the terminal', async () => {
       const input = [
         `txn '{"then":[{"op":"set","key":"/prompt/a","value":"1"}]}'`,
         'txn',

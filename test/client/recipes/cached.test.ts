@@ -20,7 +20,7 @@ describe('caches and watches of a real cluster', function () {
     flags: ['--history-revisions', String(HISTORY)],
   });
 
-  it('a cache has the present keys, and follows every change', async () => {
+  it('a cache has the current keys, and follows every change', async () => {
     const user = real.client();
     await user.set('/c/a', '1');
     await user.set('/c/b', '2');
@@ -102,7 +102,7 @@ describe('caches and watches of a real cluster', function () {
       ),
     );
 
-  it('a watch whose revision was compacted resets to the present keys', async () => {
+  it('a watch whose revision was compacted resets to the current keys', async () => {
     const user = real.client();
     await user.remove({ prefix: '/past/' });
     const { rev } = await user.set('/past/kept', 'yes');

@@ -89,13 +89,13 @@ describe('live settings in the client', function () {
     expect(problems).to.have.length(6);
   });
 
-  it('a default of an unsupported type and a reserved name are refused', () => {
+  it('a default of an unsupported type and a reserved name are rejected', () => {
     const client = real.client();
     for (const defaults of [{ id: 1n }, { run: () => {} }, { $ready: 1 }])
       expect(() => client.settings('/wrong/', defaults)).to.throw(/^the setting "/);
   });
 
-  it('a program cannot assign to a setting', async () => {
+  it('an application cannot assign to a setting', async () => {
     const settings = real.client().settings('/fixed/', { size: 1 }) as { size: number };
     const change = async () => {
       settings.size = 2;

@@ -43,7 +43,7 @@ describe('locks and elections in the client', function () {
 
   const waiting = async (user: Client, name: string) => (await collect(user.list(`/locks/${name}/`))).length;
 
-  it('a lock is held by one client at a time, in the order of the requests, with rising fences', async () => {
+  it('a lock is held by one client at a time, in the order of the requests, with increasing fencing tokens', async () => {
     const users = Array.from({ length: 6 }, () => real.client());
     const order: number[] = [];
     const fences: number[] = [];
@@ -126,7 +126,7 @@ describe('locks and elections in the client', function () {
     expect(await keys()).to.deep.equal([]);
   });
 
-  it('a lock that is not free within the given time fails with its name and its holder', async () => {
+  it('a lock that is not acquired within its timeout fails with its name and its holder', async () => {
     const [first, second] = [real.client(), real.client()];
     const lock = await first.lock('taken', { value: 'machine 1' });
     const asked = await failureOf<ClientError>(second.lock('taken', { wait: 0 }));
@@ -148,7 +148,7 @@ describe('locks and elections in the client', function () {
     expect(await failureOf(second.lock('taken', { wait: -1 }))).to.include({ code: 'BAD_REQUEST' });
   });
 
-  it('locks whose names begin alike are independent', async () => {
+  it('locks whose names share a prefix are independent', async () => {
     const user = real.client();
     const locks = await Promise.all(['a', 'a/b', 'a/b/c', 'ab'].map(name => user.lock(name)));
     expect(locks.every(({ isHeld }) => isHeld)).to.equal(true);
@@ -222,7 +222,7 @@ describe('locks and elections in the client', function () {
     expect(told).to.deep.equal(['second']);
   });
 
-  long.it('a paused holder loses its lock, and its late write is refused', async function () {
+  long.it('a paused holder loses its lock, and its late write is rejected', async function () {
     if (process.platform === 'win32') this.skip(); // it cannot pause a process
     const still = holder('paused', Math.ceil(2 * timeoutFactor()));
     const { fence } = await still.hears('fence');

@@ -149,7 +149,7 @@ describe('once: work that is done by one instance', function () {
     expect(await user.once('skipped', 'run', () => expect.fail('it was skipped'))).to.equal(false);
   });
 
-  it('a missing name or id and an unknown option are refused', async () => {
+  it('a missing name or id and an unknown option are rejected', async () => {
     const user = real.client();
     for (const [name, id] of [
       ['', 'run'],
@@ -171,7 +171,7 @@ describe('lead: work that is done by the leader', function () {
   this.timeout(90_000).slow(20_000);
   const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
-  it('the work begins again with a higher fence each time the leadership is lost, until it returns', async () => {
+  it('the work restarts with a higher fencing token each time the leadership is lost, until it returns', async () => {
     const user = real.client();
     const fences: number[] = [];
     const work = async ({ signal, fence, guard }: Turn) => {
@@ -188,7 +188,7 @@ describe('lead: work that is done by the leader', function () {
     expect(await user.leader('lost')).to.equal(null);
   });
 
-  it('the work begins again after a guarded write fails because the leadership is lost', async () => {
+  it('the work restarts after a guarded write fails because the leadership is lost', async () => {
     const user = real.client();
     let runs = 0;
     const work = async ({ guard }: Turn) => {
@@ -200,7 +200,7 @@ describe('lead: work that is done by the leader', function () {
     expect((await user.get('/lead-test/guarded')).value).to.equal('2');
   });
 
-  long.it('the work begins again after an outage that is longer than the timeout of a request', async () => {
+  long.it('the work restarts after an outage that is longer than the timeout of a request', async () => {
     const user = real.client(undefined, { timeout: Math.ceil(600 * timeoutFactor()) });
     let runs = 0;
     const work = async ({ signal }: Turn) => {

@@ -33,7 +33,7 @@ describe('service discovery in the client', function () {
     expect(lists.map(list => list.map(({ id }) => id))).to.deep.equal([['b'], ['a', 'b'], ['b'], []]);
   });
 
-  it('services() skips invalid entries, and register() refuses invalid names', async () => {
+  it('services() skips invalid entries, and register() rejects invalid names', async () => {
     const user = real.client();
     const services = user.services('odd');
     await services.ready;

@@ -9,7 +9,7 @@ describe('transactions in the client', function () {
   this.timeout(90_000).slow(20_000);
   const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
-  it('a transaction is applied in one revision, and reads its own changes', async () => {
+  it('a transaction is applied in one revision, and reads its own writes', async () => {
     const user = real.client();
     await user.remove({ prefix: '/t/' });
     await user.set('/t/a', '1');
@@ -51,7 +51,7 @@ describe('transactions in the client', function () {
     expect(await failureOf<ClientError>(user.add('/count/a'))).to.include({ code: 'BAD_REQUEST' });
   });
 
-  it('a transaction adds to a number without reading it, so others that add do not get in its way', async () => {
+  it('a transaction adds to a number without reading it, so concurrent adds do not conflict with it', async () => {
     const user = real.client();
     await user.remove({ prefix: '/adds/' });
     await user.set('/adds/a', '1');
@@ -130,7 +130,7 @@ describe('transactions in the client', function () {
     expect(entries.map(({ value }) => value)).to.deep.equal(['1050', '950']);
   });
 
-  it('no transaction fails for a value that another one has sent, and that never was in the store', async () => {
+  it('a transaction never fails because of another transaction’s uncommitted value', async () => {
     let txns = 0;
     let held: (() => void) | undefined;
     const server = await startScriptedServer(({ op, id }, socket) => {
@@ -157,7 +157,7 @@ describe('transactions in the client', function () {
     expect(txns).to.be.at.least(4);
   });
 
-  it('a transaction with a misspelt condition is refused', async () => {
+  it('a transaction with a misspelt condition is rejected', async () => {
     const user = real.client();
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const misspelt = { iff: { key: '/x', mod: 7 }, then: [{ op: 'set', key: '/x', value: '1' }] };
@@ -279,7 +279,7 @@ describe('transactions in the client', function () {
     expect(reads).to.be.at.least(2);
   });
 
-  it('a transaction whose own condition fails is refused, and does not run again', async () => {
+  it('a transaction whose own condition fails is rejected, and does not run again', async () => {
     const user = real.client();
     await user.set('/guard/a', '1');
     let runs = 0;
@@ -301,7 +301,7 @@ describe('transactions in the client', function () {
     expect(runs).to.equal(2);
   });
 
-  it('a transaction with too many changes is refused with the limit', async () => {
+  it('a transaction with too many writes is rejected with the limit', async () => {
     const user = real.client();
     const error = await failureOf<ClientError>(
       user.transaction(tx => {

@@ -105,7 +105,7 @@ describe('the switchboard between nodes', () => {
     expect(String(reply)).to.equal('late');
   });
 
-  it('an unknown caller or an unknown target is refused', async () => {
+  it('an unknown caller or an unknown target is rejected', async () => {
     expect((await dial('nobody')).status).to.equal(407);
     expect((await dial('a', '127.0.0.1:1')).status).to.equal(404);
   });
@@ -147,7 +147,7 @@ describe('the switchboard between nodes', () => {
     expect((await call).status).to.equal(200);
   });
 
-  it('a connection that is given up during a partition is never opened', async () => {
+  it('a connection that is abandoned during a partition is never opened', async () => {
     board.partition([['a'], ['b']]);
     const call = connectRequest('a').on('error', () => {});
     await aWhile();
@@ -158,7 +158,7 @@ describe('the switchboard between nodes', () => {
     expect(b.sockets).to.have.length(0);
   });
 
-  it('a connection waiting for a node that is removed is refused', async () => {
+  it('a connection waiting for a node that is removed is rejected', async () => {
     board.partition([['a'], ['b']]);
     const call = dial('a');
     await aWhile();
@@ -180,7 +180,7 @@ describe('the switchboard between nodes', () => {
     await eventually('a is heard', () => b.received === 'lost?');
   });
 
-  it('mending one direction leaves other cuts in place', async () => {
+  it('healing one direction leaves other cuts in place', async () => {
     const near = await tunnel();
     board.cut('a', 'b');
     board.cut('b', 'a');

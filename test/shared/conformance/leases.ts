@@ -49,7 +49,7 @@ export function leases({ connect, uniquePrefix }: Subject): void {
       expect((await client.request({ op: 'get', key })).value).to.equal('w');
     });
 
-    it('a lease expires soon after its time, not before, and its keys are removed with it', async () => {
+    it('a lease expires soon after its TTL, not before, and its keys are removed with it', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       // They are counted from when the leader took the last renewal: no earlier than it was sent.
@@ -74,7 +74,7 @@ export function leases({ connect, uniquePrefix }: Subject): void {
       });
     });
 
-    it('a request with an unknown lease is refused', async () => {
+    it('a request with an unknown lease is rejected', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const lease = 2 ** 53 - 1;
@@ -92,7 +92,7 @@ export function leases({ connect, uniquePrefix }: Subject): void {
       expect((await client.request({ op: 'get', key })).value).to.equal(null);
     });
 
-    it('a client can choose the number of a lease, of up to 63 bits', async () => {
+    it('a client can choose a lease id of up to 63 bits', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       for (const lease of ['9223372036854775807', 9_007_199_254_740_990]) {
@@ -120,7 +120,7 @@ export function leases({ connect, uniquePrefix }: Subject): void {
       }
     });
 
-    it('one request renews several leases, and tells which of them are gone', async () => {
+    it('one request renews several leases, and reports which of them no longer exist', async () => {
       const client = await connect();
       const { lease: one } = await client.request({ op: 'grant', ttl: 60 });
       const { lease: other } = await client.request({ op: 'grant', ttl: 70 });

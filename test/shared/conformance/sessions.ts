@@ -16,7 +16,7 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       });
     });
 
-    it('a repeated change in a session is applied once, and gets the first result again', async () => {
+    it('a retried write in a session is applied once, and gets the first result again', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const { session } = await client.request({ op: 'session' });
@@ -32,7 +32,7 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       expect(await client.request({ op: 'get', key })).to.include({ version: 1 });
     });
 
-    it('a repeated change that was refused gets the same refusal again', async () => {
+    it('a retry of a rejected write gets the same rejection', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const { session } = await client.request({ op: 'session' });
@@ -43,7 +43,7 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       expect(await client.request(write)).to.deep.equal(first);
     });
 
-    it('another change with a used number is refused', async () => {
+    it('a different write with a used sequence number is rejected', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const { session } = await client.request({ op: 'session' });
@@ -53,7 +53,7 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       expect((await client.request({ op: 'get', key })).value).to.equal('v');
     });
 
-    it('a session remembers its latest 1,024 results, and refuses older changes', async () => {
+    it('a session retains its latest 1,024 results, and rejects older writes', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const { session } = await client.request({ op: 'session' });
@@ -66,7 +66,7 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       expect((await client.request({ op: 'get', key })).version).to.equal(version);
     });
 
-    it('a change in an unknown session is refused', async () => {
+    it('a write in an unknown session is rejected', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const reply = await client.request({ op: 'set', key, value: 'v', session: 2 ** 53 - 1, seq: 1 });
@@ -74,7 +74,7 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       expect((await client.request({ op: 'get', key })).value).to.equal(null);
     });
 
-    it('a session that is not used expires', async () => {
+    it('an idle session expires', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const ttl = shortTtl();

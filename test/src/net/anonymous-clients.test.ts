@@ -19,7 +19,7 @@ const DEADLINE_MS = 30_000;
 const basic = (user: string, password = user): string =>
   `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
 
-describe('clients that have not logged in', function () {
+describe('unauthenticated clients', function () {
   this.timeout(60_000);
   let node: SmallNode;
 
@@ -109,7 +109,7 @@ describe('clients that have not logged in', function () {
     expect(await response.text()).to.include('too long');
   });
 
-  it('many clients can each send a large request right behind their login', async () => {
+  it('many clients can each send a large request right after their login', async () => {
     await addUser('lines');
     const write = async () => {
       const client = await node.lines();
@@ -188,7 +188,7 @@ describe('clients that have not logged in', function () {
 });
 
 describe('a client certificate', () => {
-  it('becomes a login when the node learns of its user', () => {
+  it('a client certificate authenticates a connection once the node learns of its user', () => {
     const users = new Set<string | undefined>();
     const service = {
       isAccessControlOn: true,
@@ -209,7 +209,7 @@ describe('a client certificate', () => {
 });
 
 describe('the connection limit with access control on', () => {
-  it('an idle client that has not logged in loses its slot to a new one, and a certificate is a login', async () => {
+  it('an idle unauthenticated client loses its slot to a new one, and a certificate counts as a login', async () => {
     const certificates = await TestCertificates.make();
     const cluster = new InProcessCluster();
     cluster.connect = address => certificates.connect(address, 'n1');

@@ -189,7 +189,7 @@ describe('access control on every interface', function () {
     }
   }
 
-  it('a certificate whose user does not exist is refused with the command that creates the user', async () => {
+  it('a certificate whose user does not exist is rejected with the command that creates the user', async () => {
     const [admin, app] = await askWith(['admin', 'app'], true);
     expect(admin?.ok).to.equal(true);
     expect(app?.error?.message).to.match(/names the user app, .* raftline user set app$/);
@@ -219,7 +219,7 @@ describe('access control on every interface', function () {
     await client.close();
   });
 
-  it('a follower accepts the login of a new user as soon as it has answered the change', async () => {
+  it('a follower accepts the login of a new user as soon as it has acknowledged the write', async () => {
     const client = await connect(follower);
     const login = (user: string) => ({ op: 'auth', user, password: user });
     for (const user of ['first', 'second', 'third']) {
@@ -233,7 +233,7 @@ describe('access control on every interface', function () {
     await client.close();
   });
 
-  it('status warns that strangers can pretend to be nodes while no --secret-file is set', async () => {
+  it('status warns that anyone can impersonate a node while no --secret-file is set', async () => {
     const { notice } = await root.ask({ op: 'status' });
     expect(notice).to.match(/can pretend to be a node.*--secret-file/);
   });
@@ -250,7 +250,7 @@ describe('access control on every interface', function () {
     expect(await hashFor('guest')).to.deep.equal([true, 'undefined']);
   });
 
-  it('a user without the right to set passwords cannot make the node compute password hashes', async () => {
+  it('a user without permission to set passwords cannot make the node compute password hashes', async () => {
     const staff = await LineClient.connect(cluster.address(follower));
     await staff.request({ op: 'auth', user: 'staff', password: 'staff' });
     const attempts = Array.from({ length: 100 }, (_, id) => ({
@@ -268,7 +268,7 @@ describe('access control on every interface', function () {
     await staff.close();
   });
 
-  it('a watch ends with DENIED when its user loses the right, before any later event is sent', async () => {
+  it('a watch ends with DENIED when its user loses permission, before any later event is sent', async () => {
     const watcher = await LineClient.connect(cluster.address(follower));
     await watcher.request({ op: 'auth', user: 'reader', password: 'reader' });
     await watcher.request({ op: 'watch', prefix: '/watched/' });
@@ -354,7 +354,7 @@ describe('access control on every interface', function () {
         }
       });
 
-      it('each user can execute exactly the requests that their rights allow', async () => {
+      it('each user can execute exactly the requests that their permissions allow', async () => {
         expect(await wrong(ops, 'allowed', op => as(WITH[OPS[op].right]))).to.deep.equal([]);
         const refused = ops.filter(op => WITHOUT[OPS[op].right] !== undefined);
         expect(await wrong(refused, 'DENIED', op => as(WITHOUT[OPS[op].right] ?? ''))).to.deep.equal([]);

@@ -10,7 +10,7 @@ import { long } from '../../shared/long.ts';
 /** A request waits four election timeouts for a leader, so with this timing nearly for ever. */
 const PATIENT = { tick: 100, heartbeatTicks: 1, electionTicks: 6_000 };
 
-describe('the first start of a cluster with --nodes', function () {
+describe('bootstrapping a cluster with --nodes', function () {
   this.timeout(60_000);
   let cluster: InProcessCluster;
   let nodes: NodeAddress[];
@@ -31,7 +31,7 @@ describe('the first start of a cluster with --nodes', function () {
   const isMember = (id: string) =>
     eventually(`${id} follows a leader`, async () => (await cluster.status(id)).leader !== null);
 
-  it('a new cluster begins when all listed nodes have started, and status names the missing ones', async () => {
+  it('a new cluster bootstraps when all listed nodes have started, and status names the missing ones', async () => {
     await start('n3');
     await start('n1');
     await eventually('n1 names n2', async () =>
@@ -44,7 +44,7 @@ describe('the first start of a cluster with --nodes', function () {
     expect((await cluster.status('n1')).notice).to.equal(undefined);
   });
 
-  it('requests wait until the cluster has begun, and keep their order', async () => {
+  it('requests wait until the cluster has bootstrapped, and keep their order', async () => {
     await start('n1', { timing: PATIENT });
     const client = await LineClient.connect(cluster.address('n1'));
     for (const value of ['1', '2']) client.send({ op: 'set', key: '/a', value, timeout: 60_000 });
@@ -72,7 +72,7 @@ describe('the first start of a cluster with --nodes', function () {
     await client.close();
   });
 
-  it('no request waits at a node whose cluster has begun without it', async () => {
+  it('no request waits at a node whose cluster has bootstrapped without it', async () => {
     await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
     await Promise.all(['n1', 'n2', 'n3'].map(isMember));
     const address = await freeAddress();
@@ -83,7 +83,7 @@ describe('the first start of a cluster with --nodes', function () {
     expect(error?.message).to.contain('add it with raftline add-learner --node n4=');
   });
 
-  long.it('init --force begins a cluster without a missing node, which can join later', async () => {
+  long.it('init --force bootstraps a cluster without a missing node, which can join later', async () => {
     await start('n1');
     await start('n2');
     const refused = await cluster.ask('n1', { op: 'init', nodes: list() });
@@ -99,7 +99,7 @@ describe('the first start of a cluster with --nodes', function () {
   });
 
   long.it(
-    'nodes that have lost their data one after the other do not begin a new cluster on their own',
+    'nodes that have lost their data one after the other do not bootstrap a new cluster on their own',
     async () => {
       await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
       await Promise.all(['n1', 'n2', 'n3'].map(isMember));
@@ -123,7 +123,7 @@ describe('the first start of a cluster with --nodes', function () {
     },
   );
 
-  long.it('init is refused while a node still has the data that most others have lost', async () => {
+  long.it('init is rejected while a node still has the data that most others have lost', async () => {
     await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
     await Promise.all(['n1', 'n2', 'n3'].map(isMember));
     await cluster.set('n1', '/a', '1');

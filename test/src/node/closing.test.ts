@@ -4,7 +4,7 @@ import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually, healCluster, requesterFor, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 
-describe('a node of a cluster', function () {
+describe('graceful shutdown of a cluster member', function () {
   this.timeout(60_000);
   let cluster: Cluster;
   let leader = '';
@@ -22,7 +22,7 @@ describe('a node of a cluster', function () {
   after(() => cluster.stop());
 
   for (const role of ['leader', 'follower']) {
-    it(`a ${role} that stops answers its pending requests first`, async () => {
+    it(`a ${role} that stops completes its pending requests first`, async () => {
       const id = role === 'leader' ? leader : follower;
       cluster.delay(leader, 100); // so that something is under way
       const client = await LineClient.connect(cluster.node(id).address);
@@ -56,7 +56,7 @@ describe('a node of a cluster', function () {
   });
 
   long.it(
-    'a leader that stops without a majority reports an unknown outcome for its pending changes',
+    'a leader that stops without a majority reports an unknown outcome for its pending writes',
     async () => {
       const client = await LineClient.connect(cluster.node(leader).address);
       cluster.partition([[leader]]);
@@ -70,7 +70,7 @@ describe('a node of a cluster', function () {
     },
   );
 
-  it('a follower names the leader for a request that must not be forwarded', async () => {
+  it('a follower redirects a request that must not be forwarded to the leader', async () => {
     const expected = {
       code: 'NOT_LEADER',
       definite: true,
@@ -92,7 +92,7 @@ describe('a node of a cluster', function () {
     expect(await ask(leader, { op: 'get', key: '/a', forward: false })).to.include({ ok: true });
   });
 
-  long.it('a leader stays in office while a client requests more pages than it reads', async () => {
+  long.it('a leader keeps its leadership while a client requests more pages than it reads', async () => {
     const client = await LineClient.connect(cluster.node(leader).address);
     const value = 'x'.repeat(500);
     for (let key = 0; key < 2_000; key += 1) client.send({ id: key, op: 'set', key: `/k/${key}`, value });

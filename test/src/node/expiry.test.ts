@@ -53,7 +53,7 @@ describe('leases and sessions of real nodes', function () {
     });
   }
 
-  long.it('a lease keeps its time when the leader dies, and expires afterwards', async () => {
+  long.it('a lease keeps its remaining TTL when the leader dies, and expires afterwards', async () => {
     const [survivor = ''] = others();
     const ttl = Math.round(TTL * patience());
     const { lease } = await answered(leader, { op: 'grant', ttl });
@@ -114,7 +114,7 @@ describe('leases and sessions of real nodes', function () {
     await hashesAgree();
   });
 
-  it('a change in a session is applied once, whichever nodes get it and whichever node leads', async () => {
+  it('a write in a session is applied once, whichever nodes get it and whichever node leads', async () => {
     const { session } = await answered(leader, { op: 'session' });
     const change = { op: 'set', key: '/once', value: 'v', prev: true, session, seq: 1 };
     const first = await answered(leader, change);

@@ -7,7 +7,7 @@ import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 
-describe('what init tells the founders about each other', function () {
+describe('what init tells the initial members about each other', function () {
   this.timeout(60_000);
   let cluster: InProcessCluster;
   let nodes: Record<string, string>;
@@ -32,7 +32,7 @@ describe('what init tells the founders about each other', function () {
     ...fields,
   });
 
-  it('founders that have never met know the data directories of each other, so none can vote twice', async () => {
+  it('initial members that have never met know the data directories of each other, so none can vote twice', async () => {
     // No handshake gets through this proxy, at which nothing listens. `init` itself is sent by n1.
     const peerProxy = `http://x@${await freeAddress()}`;
     await Promise.all([start('n1'), start('n2', { peerProxy }), start('n3', { peerProxy })]);

@@ -14,7 +14,7 @@ import { cheapHash } from '../../shared/passwords.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { PROGRAM, raftline } from '../../shared/program.ts';
 
-describe('the past of a cluster', function () {
+describe('point-in-time reads and the audit log', function () {
   this.timeout(60_000);
   let cluster: InProcessCluster;
   let leader: string;
@@ -68,7 +68,7 @@ describe('the past of a cluster', function () {
       }
     }));
 
-  it('keys that fill several pages come back after they were removed at once', async () => {
+  it('keys that fill several pages can be read at a past revision after a bulk removal', async () => {
     const value = 'x'.repeat(400_000);
     await Promise.all(Array.from({ length: 5 }, (_, at) => client.set(`/large/${at}`, value)));
     const before = await keysNow('/large/');
@@ -77,7 +77,7 @@ describe('the past of a cluster', function () {
     expect(await keysAt('/large/', rev)).to.deep.equal([]);
   });
 
-  it('raftline export --rev and --at print the keys as they were, and raftline changes what has happened', async () => {
+  it('raftline export --rev and --at print the keys as they were, and raftline changes lists their history', async () => {
     const address = ['--address', cluster.address(follower)];
     const { mod } = await client.set('/told/a', 'before');
     await new Promise(resolve => setTimeout(resolve, 150));
@@ -112,7 +112,7 @@ describe('the past of a cluster', function () {
     expect(values).to.deep.equal([`"${'\\u0000'.repeat(7)}…`, `${'a b '.repeat(10)}…`]);
   });
 
-  it('a state that the nodes have forgotten is refused with the oldest that is left, and the flag that keeps more', async () => {
+  it('a read of a compacted revision is rejected, and the error names the oldest retained revision and the retention flag', async () => {
     const { mod } = await client.set('/first', '1');
     for (let count = 0; count < 11; count += 1)
       await Promise.all(Array.from({ length: 50 }, () => client.set('/next', '1')));
@@ -129,7 +129,7 @@ describe('the past of a cluster', function () {
     expect(err).to.match(/up to revision \d+, of .* is forgotten .*--history-time/);
   });
 
-  it('a login that any node refuses is among the changes, without the name if no user has it', async () => {
+  it('a login rejected by any node is in the audit log, without the name if there is no such user', async () => {
     await client.request('set-user', { user: 'ann', hash: cheapHash('ann') });
     const stranger = await LineClient.connect(cluster.address(follower));
     const guess = { op: 'auth', user: 'ann', password: 'a guess' };
@@ -152,7 +152,7 @@ describe('the past of a cluster', function () {
     );
   });
 
-  it('a flood of refused logins is one short entry of the log in a second', () => {
+  it('a flood of rejected logins adds one short log entry per second', () => {
     let now = 0;
     const store = new Store();
     const reports = new FailedLoginReports({ store, clock: { now: () => now } as Clock });

@@ -11,7 +11,7 @@ import { runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
 
-describe('a user with limits beside one without', function () {
+describe('a user with quotas alongside one without', function () {
   this.timeout(60_000);
   let cluster: InProcessCluster;
   let leader: string;
@@ -60,7 +60,7 @@ describe('a user with limits beside one without', function () {
     return codes;
   }
 
-  it('watches of a user count together at a node, and their places are free again when they end', async () => {
+  it('a user’s watches share one quota at a node, which is released when they end', async () => {
     await must({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 3 } });
     const watch = { op: 'watch', key: '/never' };
     const [first, second, calm] = [await as('noisy'), await as('noisy'), await as('calm')];
@@ -80,7 +80,7 @@ describe('a user with limits beside one without', function () {
     });
   });
 
-  it('a user beyond the rate gets an error that says when to come back, and others notice nothing', async () => {
+  it('a rate-limited user gets an error that says when to retry, and other users are unaffected', async () => {
     await must({ op: 'set-role', role: 'limited', limits: { rate: 5, watches: 0 } });
     const [noisy, calm] = [await as('noisy'), await as('calm')];
     const requests = (user: string) =>
@@ -123,7 +123,7 @@ describe('a user with limits beside one without', function () {
     expect(await send(here, 8), 'at the leader').to.deep.equal({ ok: 8 });
   });
 
-  it('clients lists who is connected to each node, over lines, gRPC and HTTP', async () => {
+  it('clients lists who is connected to each node, over the line protocol, gRPC and HTTP', async () => {
     await must({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 0 } });
     const noisy = await as('noisy', leader);
     noisy.send({ op: 'watch', key: '/never' }, { op: 'watch', cluster: true });
@@ -175,7 +175,7 @@ describe('a user with limits beside one without', function () {
     }
   });
 
-  it('the client library waits when its user is beyond the rate, and reports every other limit at once', async () => {
+  it('the client library backs off when its user is rate-limited, and reports every other quota at once', async () => {
     await must({ op: 'set-role', role: 'limited', limits: { rate: 100, keys: 300 } });
     const client = connectWithLongTimeout(cluster.address(follower), { user: 'noisy', password: 'noisy' });
     clients.push(client);
@@ -202,7 +202,7 @@ describe('a user with limits beside one without', function () {
     expect(busy).to.include({ keys: 2, sessions: 1 });
   });
 
-  it('a lost leadership or registration waits for a new lease while its user has too many', async () => {
+  it('a lost leadership or registration waits for a new lease while its user is at the lease quota', async () => {
     await must({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
     await must({ op: 'set-user', user: 'lasting', hash: cheapHash('lasting'), roles: ['writer', 'limited'] });
     const client = connectWithLongTimeout(cluster.address(leader), {

@@ -95,7 +95,7 @@ describe('watches of real nodes', function () {
     );
   });
 
-  long.it('after a restart of the whole cluster, a watch can begin at an earlier revision', async () => {
+  long.it('after a restart of the whole cluster, a watch can start at an earlier revision', async () => {
     const first = await set([leader], '/a', 'one');
     const last = await set([leader], '/a', 'two');
     await Promise.all(cluster.nodes.map(node => node.kill()));
@@ -127,7 +127,7 @@ describe('watches of real nodes', function () {
     expect(event.term).to.be.greaterThan(now.term);
   });
 
-  it(`a node serves ${WATCHERS} watches of one prefix, and accepts changes meanwhile`, async () => {
+  it(`a node serves ${WATCHERS} watches of one prefix, and accepts writes meanwhile`, async () => {
     const [id = ''] = others();
     const watchers: LineClient[] = [];
     while (watchers.length < WATCHERS) {
@@ -180,7 +180,7 @@ describe('watches of real nodes', function () {
     },
   );
 
-  it('a node that stops ends its watches with the revision at which to resume', async () => {
+  it('a node that stops cancels its watches with the revision at which to resume', async () => {
     const [id = ''] = others();
     const watcher = await connect(id);
     await watcher.request({ op: 'watch', prefix: '/a' });

@@ -12,7 +12,7 @@ import { long } from '../../shared/long.ts';
 const IDS = ['n1', 'n2', 'n3'] as const;
 const SECRET = 'the secret of this cluster';
 
-describe('nodes that prove their identity', () => {
+describe('peer authentication', () => {
   let certificates: TestCertificates;
   let secretFile: string;
   const opened: Security[] = [];
@@ -104,7 +104,7 @@ describe('nodes that prove their identity', () => {
     ['only a ruler', `#${'-'.repeat(40)}\n`, ' cannot be used: it has no secret'],
     ['too few random bytes', Buffer.from([0xff, 0x01, 0x9c, 0x41]), ', line 1, is too short'],
   ] as const)
-    it(`a secret file with ${title} is refused`, () => {
+    it(`a secret file with ${title} is rejected`, () => {
       const file = certificates.path('wrong');
       writeFileSync(file, content);
       expect(() => secretIn(file)).to.throw(`${file}${words}`);
@@ -241,7 +241,7 @@ describe('nodes that prove their identity', () => {
 
         if (transport === 'grpc') return;
 
-        it('a handshake without the secret, a replayed one and one from another cluster are refused', async () => {
+        it('a handshake without the secret, a replayed one and one from another cluster are rejected', async () => {
           const { cluster: name } = await cluster.status('n1');
           const nonce = 'a nonce of the caller';
           const hello = { op: 'peer', protocol: 1, cluster: name, from: 'n2', to: 'n1', level: 99, nonce };
@@ -297,7 +297,7 @@ describe('nodes that prove their identity', () => {
       });
 
       long.it(
-        'a running cluster can change from no proof to a secret, and then to certificates, without downtime',
+        'a running cluster can move from no authentication to a secret, and then to certificates, without downtime',
         async function () {
           this.timeout(120_000);
           const cluster = await start(() => ({}), transport);

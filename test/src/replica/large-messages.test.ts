@@ -19,7 +19,7 @@ const VALUES = {
 };
 
 describe('the size of a log entry', () => {
-  it('is the byte length of its record, at the leader and at a follower', () => {
+  it('the size of an entry is the byte length of its record, at the leader and at a follower', () => {
     for (const value of ['', 'é\n😀', ...Object.values(VALUES)]) {
       const set = { op: 'set', key: '/é', value };
       const commands = [

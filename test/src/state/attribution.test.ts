@@ -14,7 +14,7 @@ import { raftline } from '../../shared/program.ts';
 
 const NOON = Date.UTC(2026, 11, 22, 12);
 
-describe('when a revision was made, and by whom', () => {
+describe('the time and author of a revision', () => {
   /** A store with the user ann, whose login is 2, after four revisions at level 4. */
   function storeWithPast(): Store {
     const store = new Store();
@@ -62,7 +62,7 @@ describe('when a revision was made, and by whom', () => {
     expect(store.history.attributionOf(3), 'shared').to.equal(store.history.attributionOf(4));
   });
 
-  it('a snapshot keeps the times and users from level 4 on, and an earlier version gets none', () => {
+  it('a snapshot keeps the times and users from feature level 4 on, and omits them for older versions', () => {
     const store = storeWithPast();
     const copy = read(serializeStore(store));
     expect(attributions(copy)).to.deep.equal(EXPECTED);
@@ -77,7 +77,7 @@ describe('when a revision was made, and by whom', () => {
     expect(JSON.stringify([...serializeStore(young)])).not.to.match(/date|user|epoch/);
   });
 
-  it('a cluster that continues from a backup has the history of the earlier one, and an earlier version does not', () => {
+  it('a cluster restored from a backup keeps the original history, except on an older version', () => {
     const NEXT = 1_000_000_000_000;
     const store = storeWithPast();
     store.rebaseForNewCluster();
@@ -88,7 +88,7 @@ describe('when a revision was made, and by whom', () => {
     expect(read(serializeStore(store, false)).history.compacted).to.equal(rev);
   });
 
-  it('however many rights were changed, each record of a snapshot fits a line between nodes', () => {
+  it('however many permissions were changed, each record of a snapshot fits in one peer message line', () => {
     const store = storeWithPast();
     const prefixes = Array.from({ length: 128 }, (_, at) => `/\u0001${at}/`.padEnd(1_000, '\u0001'));
     for (let change = 0; change < 300; change += 1)
@@ -105,7 +105,7 @@ describe('when a revision was made, and by whom', () => {
     expect(Buffer.byteLength(JSON.stringify(record))).to.be.within(100_000, LIMITS.line);
   });
 
-  it('the time and the user of a change have no effect on the hash of the state, or on a repeated change', () => {
+  it('the time and the user of a write have no effect on the hash of the state, or on a repeated write', () => {
     const [one, other] = [new Store(), new Store()];
     const set = { op: 'set', key: '/a', value: 'x', session: 1, seq: 1, at: 2_000 } as const;
     for (const store of [one, other]) apply(store, { op: 'session', at: 1_000 });
@@ -116,7 +116,7 @@ describe('when a revision was made, and by whom', () => {
   });
 });
 
-describe('the user of a change, from the client to the history', function () {
+describe('the user of a write, from the client to the history', function () {
   this.timeout(60_000);
   let certificates: TestCertificates;
   let cluster: InProcessCluster;
@@ -155,7 +155,7 @@ describe('the user of a change, from the client to the history', function () {
     await client.close();
   }
 
-  it('a change has the user of its connection, whichever node took it', async () => {
+  it('a write has the user of its connection, whichever node received it', async () => {
     await cluster.ask(leader, { op: 'set-user', user: 'ann', hash: cheapHash('ann'), all: true });
     const login = { op: 'auth', user: 'ann', password: 'ann' };
     const set = { op: 'set', key: '/a', value: 'x' };
@@ -189,7 +189,7 @@ describe('the user of a change, from the client to the history', function () {
     await client.close();
   });
 
-  it('a request that names another user is refused', async () => {
+  it('a request that names another user is rejected', async () => {
     const app = await certificates.connect(cluster.address(leader), 'app');
     for (const field of ['by', 'who', 'login', 'epoch', 'at'])
       expect((await app.request({ op: 'set', key: '/b', value: 'x', [field]: 1 })).error?.code).to.equal(

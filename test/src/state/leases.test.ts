@@ -62,7 +62,7 @@ describe('leases', () => {
     expect(store.leases.get(1)).to.include({ keys: 0 });
   });
 
-  it('a change with an unknown lease is refused', () => {
+  it('a write with an unknown lease is rejected', () => {
     const store = given();
     const outcome = apply(store, set('/a', 2));
     expect(codeOf(outcome)).to.equal('LEASE_NOT_FOUND');
@@ -73,7 +73,7 @@ describe('leases', () => {
     expect(store.rev).to.equal(0);
   });
 
-  it('the numbers of the store step over those that clients have chosen', () => {
+  it('generated lease ids skip those that clients have chosen', () => {
     const store = given();
     for (const lease of [2, 3, '9223372036854775807']) apply(store, { op: 'grant', ttl: 10, lease, at: 0 });
     const count = { op: 'add', key: '/a', by: 1, ttl: 5 } as const;
@@ -83,7 +83,7 @@ describe('leases', () => {
     expect(apply(store, { op: 'grant', ttl: 10, at: 0 })).to.include({ lease: 4 });
   });
 
-  it('a lease of 63 bits is restored exactly, and keeps a backup from earlier versions', () => {
+  it('a 63-bit lease id is restored exactly, and makes a backup unreadable for older versions', () => {
     const store = given();
     apply(store, { op: 'upgrade', level: 5, version: '0.3.0' });
     const lease = '9223372036854775807';
@@ -118,7 +118,7 @@ describe('leases', () => {
     expect(apply(store, { op: 'revoke', lease: 1 })).to.include({ rev: 0, removed: 0 });
   });
 
-  it('a lease expires only when an entry in the log says that its time has passed', () => {
+  it('a lease expires only when an entry in the log says that its TTL has elapsed', () => {
     const store = given();
     apply(store, set('/a', 1));
     apply(store, { op: 'time', at: 10 * SECOND + EXPIRY_SLACK_MS - 1 });
@@ -129,7 +129,7 @@ describe('leases', () => {
     expect(codeOf(apply(store, { op: 'renew', lease: 1, at: 11 * SECOND }))).to.equal('LEASE_NOT_FOUND');
   });
 
-  it('renewing a lease restarts its time', () => {
+  it('renewing a lease restarts its TTL', () => {
     const store = given();
     apply(store, set('/a', 1));
     expect(apply(store, { op: 'renew', lease: 1, at: 8 * SECOND })).to.deep.equal({
@@ -141,7 +141,7 @@ describe('leases', () => {
     expect(keysOf(store)).to.deep.equal([]);
   });
 
-  it('a lease whose time has passed can be renewed until an entry in the log ends it', () => {
+  it('a lease past its TTL can be renewed until a log entry expires it', () => {
     const store = given();
     apply(store, { op: 'session', at: 30 * SECOND });
     expect(codeOf(apply(store, { op: 'renew', lease: 1, at: 30 * SECOND }))).to.equal('ok');
@@ -155,7 +155,7 @@ describe('leases', () => {
     expect([store.time, store.leases.get(2)?.deadline]).to.deep.equal([5 * SECOND, 15 * SECOND]);
   });
 
-  it('leases that expire together end in one revision each, in the order of their deadlines', () => {
+  it('leases that expire together are removed in one revision each, in the order of their deadlines', () => {
     const store = given();
     apply(store, { op: 'grant', ttl: 5, at: 0 });
     apply(store, set('/ten', 1));
@@ -166,7 +166,7 @@ describe('leases', () => {
     expect(store.history.at(4)?.[0]?.key).to.equal('/ten');
   });
 
-  it('a time entry with a limit ends a portion of the leases, each with all its keys, and the next one continues', () => {
+  it('a time entry with a limit expires one batch of leases, each with all its keys, and the next entry continues', () => {
     const store = given();
     for (let lease = 2; lease <= 10; lease += 1) apply(store, { op: 'grant', ttl: 10, at: lease });
     for (let key = 0; key < 5; key += 1) apply(store, set(`/first/${key}`, 1));

@@ -41,7 +41,7 @@ function restored(store: Store): Store {
 }
 
 describe('sessions', () => {
-  it('a session lasts an hour after its last use by default, and has a unique number', () => {
+  it('a session lasts an hour after its last use by default, and has a unique id', () => {
     const store = given();
     expect(apply(store, { op: 'session', at: 5 })).to.deep.equal({
       ok: true,
@@ -51,7 +51,7 @@ describe('sessions', () => {
     });
   });
 
-  it('a change that was refused for now is not remembered, and can succeed when it is repeated', () => {
+  it('a temporary rejection is not cached, so a retry of the write can succeed', () => {
     const store = given();
     while (apply(store, { op: 'session', ttl: 1, at: 0 }).ok) {
       // until there are as many as a store has room for
@@ -66,7 +66,7 @@ describe('sessions', () => {
     expect(apply(store, another)).to.deep.equal(done);
   });
 
-  it('a repeated change is applied once, and gets the first result again', () => {
+  it('a retried write is applied once, and gets the first result again', () => {
     const store = given();
     const first = apply(store, set(1, { prev: true }));
     apply(store, { op: 'set', key: '/a', value: 'another' });
@@ -76,7 +76,7 @@ describe('sessions', () => {
     expect([store.rev, store.get('/a')?.value]).to.deep.equal([2, 'another']);
   });
 
-  it('a repeated change is recognised whatever the order of its fields', () => {
+  it('a retried write is recognised whatever the order of its fields', () => {
     const store = given();
     const first = apply(store, set(1, { if: [{ absent: true, mod: 0 }], prev: true }));
     const again = {
@@ -91,7 +91,7 @@ describe('sessions', () => {
     expect(apply(store, { ...again, op: 'set' } as Command)).to.deep.equal(first);
   });
 
-  it('a different change with a used number is refused', () => {
+  it('a different write with a used sequence number is rejected', () => {
     const store = given();
     apply(store, set(1));
     for (const other of [
@@ -108,7 +108,7 @@ describe('sessions', () => {
     expect([store.rev, store.get('/a')?.value]).to.deep.equal([1, '1']);
   });
 
-  it('a conflict is remembered, so that the repeated change is not applied either', () => {
+  it('a conflict is cached, so that the retried write is not applied either', () => {
     const store = given();
     const conflicting = set(1, { if: [{ exists: true }] });
     const first = apply(store, conflicting);
@@ -118,7 +118,7 @@ describe('sessions', () => {
     expect(store.get('/a')?.value).to.equal('there');
   });
 
-  it('sessions cover every kind of change', () => {
+  it('sessions cover every kind of write', () => {
     const store = given();
     const commands: Command[] = [
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
@@ -136,7 +136,7 @@ describe('sessions', () => {
     expect([store.rev, store.leases.lastId, store.sessions.lastId]).to.deep.equal([rev, 1, 2]);
   });
 
-  it('a session accepts numbers in any order, and remembers the latest 1,024 results', () => {
+  it('a session accepts sequence numbers in any order, and retains the latest 1,024 results', () => {
     const store = given();
     for (const seq of [5, 3, 4, 1, 2]) expect(codeOf(apply(store, set(seq)))).to.equal('ok');
     for (let seq = 6; seq <= 1_024; seq += 1) apply(store, set(seq));
@@ -152,7 +152,7 @@ describe('sessions', () => {
     expect(store.rev).to.equal(rev + 2);
   });
 
-  it('large results are forgotten, but their changes are still not applied again', () => {
+  it('large results are evicted, but their writes are still not applied again', () => {
     const store = given();
     apply(store, { op: 'set', key: '/a', value: 'x'.repeat(500_000) });
     const large = (seq: number) => set(seq, { value: 'x'.repeat(500_000), prev: true });
@@ -178,7 +178,7 @@ describe('sessions', () => {
     expect(restored(store).hash).to.equal(store.hash);
   });
 
-  it('a session forgets the results that its client has received, and still refuses their changes', () => {
+  it('a session evicts the results that its client has acknowledged, and still rejects retries of those writes', () => {
     const store = given();
     const empty = store.memory.sessions;
     for (let seq = 1; seq <= 100; seq += 1) apply(store, set(seq));
@@ -192,13 +192,13 @@ describe('sessions', () => {
     expect([store.rev, restored(store).hash]).to.deep.equal([101, store.hash]);
   });
 
-  it('a change in an unknown session is refused', () => {
+  it('a write in an unknown session is rejected', () => {
     const store = given();
     expect(codeOf(apply(store, set(1, { session: 2 })))).to.equal('SESSION_EXPIRED');
     expect(store.rev).to.equal(0);
   });
 
-  it('a session expires only when an entry in the log says that its time has passed', () => {
+  it('a session expires only when an entry in the log says that its TTL has elapsed', () => {
     const store = given();
     apply(store, set(1, { at: 50 * SECOND }));
     const end = 50 * SECOND + TTL * SECOND + EXPIRY_SLACK_MS;
@@ -213,7 +213,7 @@ describe('sessions', () => {
     expect(apply(store, { op: 'session', at: end })).to.include({ session: 2 });
   });
 
-  it('a repeated change keeps its session alive', () => {
+  it('a retried write keeps its session alive', () => {
     const store = given();
     apply(store, set(1));
     apply(store, set(1, { at: 40 * SECOND }));
@@ -269,7 +269,7 @@ describe('sessions', () => {
       for (const store of stores) expect(store.hash).to.equal(restored(store).hash);
     }));
 
-  it('a confirmed change takes no memory for its long texts, even if the state hash is never read', () => {
+  it('an acknowledged write retains no memory for its long strings, even if the state hash is never read', () => {
     setFlagsFromString('--expose-gc');
     const heap = () => {
       (runInNewContext('gc') as () => void)();

@@ -65,7 +65,7 @@ describe('the edges of ranges', () => {
     expect(apply(store, { op: 'remove', key: '/b', to: '' })).to.include({ removed: 1 });
   });
 
-  it('the present revision can be read although the history is compacted up to it', () => {
+  it('the current revision can be read although the history is compacted up to it', () => {
     const store = storeAfter(set('/a'), set('/a', 'y'), { op: 'compact', rev: 2 });
     const replies = [1, 2, 3].map(rev => read(store, { op: 'range', key: '/a', rev }));
     expect(replies.map(({ error, entries }) => error?.code ?? entries[0].value)).to.deep.equal([
@@ -75,7 +75,7 @@ describe('the edges of ranges', () => {
     ]);
   });
 
-  it('a lease ends with all its keys, however many other keys lie between them', () => {
+  it('a lease is removed with all its keys, however many other keys lie between them', () => {
     const leased = ['/', '/00010a', '/00090a', '/z'].map(key => set(key, 'x', { lease: 1 }));
     const store = fill(storeAfter({ op: 'grant', ttl: 1, at: 0 }, ...leased), 100);
     expect(store.leases.keysOf(1, 2)).to.deep.equal(['/', '/00010a']);
@@ -84,7 +84,7 @@ describe('the edges of ranges', () => {
     expect(store.size).to.equal(100);
   });
 
-  it('a failed transaction releases the leases that it granted, and no lease whose id it stepped over', () => {
+  it('a failed transaction releases the leases that it granted, and no lease whose id it skipped', () => {
     const store = storeAfter(
       { op: 'grant', lease: 1, ttl: 9, at: 0 },
       { op: 'grant', lease: 3, ttl: 9, at: 0 },

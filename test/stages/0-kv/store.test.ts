@@ -158,8 +158,8 @@ function hashOf({ map, rev }: Model): string {
   return `${digest}-${rev}`;
 }
 
-describe('trees that are built from sorted keys', () => {
-  it('such a tree has all its keys in valid nodes, and takes changes like any other', () => {
+describe('B-trees bulk-loaded from sorted keys', () => {
+  it('a bulk-loaded tree has all its keys in valid nodes, and accepts writes like any other', () => {
     for (const size of [0, 1, 31, 32, 33, 64, 1_023, 1_024, 1_025, 40_000]) {
       const builder = new TreeBuilder<number, string>((a, b) => a - b);
       for (let key = 0; key < size; key += 1) expect(builder.add(2 * key, `${key}`)).to.equal(true);
@@ -174,7 +174,7 @@ describe('trees that are built from sorted keys', () => {
     }
   });
 
-  it('a key that does not come after the one before it is refused', () => {
+  it('bulk loading rejects a key that is out of order', () => {
     const builder = new TreeBuilder<number, undefined>((a, b) => a - b);
     expect([3, 3, 2, 4].map(key => builder.add(key, undefined))).to.deep.equal([true, false, false, true]);
     expect(builder.finish().keysArray()).to.deep.equal([3, 4]);
@@ -182,7 +182,7 @@ describe('trees that are built from sorted keys', () => {
 });
 
 describe('the store', () => {
-  it('the hashes of long values are those of earlier versions', () => {
+  it('long values hash the same as in earlier releases', () => {
     const hashes = [
       'configuration '.repeat(2_000),
       `${'x'.repeat(9_000)}é${'y'.repeat(9_000)}`,
@@ -279,7 +279,7 @@ describe('the store', () => {
       expect(one.hash).to.not.equal(other.hash);
     }));
 
-  it('a removal of many keys in steps is visible only when complete, and equals one in a single step', () =>
+  it('an incremental removal of many keys is visible only when complete, and equals a removal in one step', () =>
     withSeed(random => {
       const [store, other] = [new Store(), new Store()];
       const both = (command: Command) => [store, other].map(each => apply(each, command))[0];

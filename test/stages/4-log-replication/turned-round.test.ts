@@ -29,7 +29,7 @@ describe('log replication between real nodes', function () {
     });
   }
 
-  it('a change that found no majority is later applied on every node, or on none', async () => {
+  it('a write that reached no majority is later applied on every node, or on none', async () => {
     await write('old');
     await eventually('n2 has it', async () => (await valueAt('n2', '/a')) === 'old');
     for (const id of ['n3', 'n4', 'n5']) await cluster.node(id).kill();
@@ -44,7 +44,7 @@ describe('log replication between real nodes', function () {
     await allAgree();
   });
 
-  it('a follower keeps its data across a restart, and gets the changes that it missed', async () => {
+  it('a follower keeps its data across a restart, and gets the writes that it missed', async () => {
     await write('1');
     await eventually('n5 has it', async () => (await valueAt('n5', '/a')) === '1');
     await cluster.node('n5').kill();
@@ -54,7 +54,7 @@ describe('log replication between real nodes', function () {
     await allAgree();
   });
 
-  long.it('a follower that was down for long forwards a change and gets its reply', async () => {
+  long.it('a follower can forward a write after a long outage', async () => {
     await write('1');
     await cluster.node('n5').kill();
     // Long enough for the leader to call it seldom.
@@ -93,7 +93,7 @@ describe('log replication between real nodes', function () {
     },
   );
 
-  it('still breaks: no change is possible while the fixed leader is down', async () => {
+  it('still breaks: no write is possible while the fixed leader is down', async () => {
     await write('1');
     await cluster.node('n1').kill();
     await eventually('n2 has noticed', async () => {
@@ -103,7 +103,7 @@ describe('log replication between real nodes', function () {
     expect(await ask('n2', { op: 'status' })).to.include({ role: 'follower', term: 1 });
   });
 
-  it('still breaks: an isolated follower answers reads with old data', async () => {
+  it('still breaks: an isolated follower serves stale reads', async () => {
     await write('1');
     await eventually('n5 has it', async () => (await valueAt('n5', '/a')) === '1');
     cluster.partition([['n5'], ['n1', 'n2', 'n3', 'n4']]);

@@ -21,7 +21,7 @@ describe('heartbeats between real nodes', function () {
   });
   after(() => cluster.stop());
 
-  it('an isolated leader answers NO_QUORUM instead of hanging', async () => {
+  it('an isolated leader replies with NO_QUORUM instead of hanging', async () => {
     const client = await LineClient.connect(cluster.node('n1').address);
     cluster.partition([['n1'], ['n2', 'n3']]);
     // At once: a leader that has missed its majority for a while refuses the change.
@@ -57,7 +57,7 @@ describe('heartbeats between real nodes', function () {
     expect(await ask('n3', { op: 'get', key: '/a', read: 'stale' })).to.include({ value: '1' });
   });
 
-  long.it('status at a follower shows how long its leader has been silent', async () => {
+  long.it('status at a follower shows the time since last leader contact', async () => {
     expect((await ask('n2', { op: 'status' })).silence).to.be.a('number');
     cluster.node('n1').pause();
     await eventually('n2 counts', async () => (await ask('n2', { op: 'status' })).silence >= 500);
@@ -65,7 +65,7 @@ describe('heartbeats between real nodes', function () {
     await eventually('n2 hears it again', async () => (await ask('n2', { op: 'status' })).silence < 300);
   });
 
-  it('a change without a reachable leader gets a definite NO_LEADER at once', async () => {
+  it('a write without a reachable leader gets a definite NO_LEADER at once', async () => {
     await cluster.node('n1').kill();
     const removal = () => ask('n2', { op: 'remove', key: '/none' });
     await eventually('n2 has lost the connection', async () => (await removal()).error?.definite);
@@ -78,7 +78,7 @@ describe('heartbeats between real nodes', function () {
     expect(await ask('n2', { op: 'get', key: '/unled' })).to.include({ value: null });
   });
 
-  it('still breaks: no node takes the place of a dead leader', async () => {
+  it('still breaks: a dead leader is never replaced', async () => {
     await cluster.node('n1').kill();
     await eventually('n2 hears nothing', async () => (await ask('n2', { op: 'status' })).silence > 2_000);
     expect(await ask('n2', { op: 'status' })).to.deep.include({ role: 'follower', term: 1 });

@@ -70,7 +70,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
     // What follows asks nothing of how messages travel.
     if (transport !== 'lines') return;
 
-    long.it('a cluster of five works without two nodes, and answers NO_LEADER without three', async () => {
+    long.it('a cluster of five works without two nodes, and replies with NO_LEADER without three', async () => {
       const leader = await leaderOf(cluster.ids, ask);
       const [second, third, fourth] = cluster.ids.filter(id => id !== leader);
       const rest = cluster.ids.filter(id => ![leader, second, third].includes(id));

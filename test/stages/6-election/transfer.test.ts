@@ -24,7 +24,7 @@ describe('leadership transfer between real nodes', function () {
     expect(await leaderOf(cluster.ids, ask)).to.equal(other);
   });
 
-  it('changes of one connection keep their order during a leadership transfer', async () => {
+  it('writes of one connection keep their order during a leadership transfer', async () => {
     const leader = await leaderOf(cluster.ids, ask);
     const [other = '', asked = ''] = cluster.ids.filter(id => id !== leader);
     await eventually('they know each other', async () => (await ask(asked, { op: 'get', key: '/a' })).ok);
@@ -63,7 +63,7 @@ describe('leadership transfer between real nodes', function () {
     expect(await ask(leader, { op: 'status' })).to.include({ role: 'leader' });
   });
 
-  it('a transfer to a node that is not a member is refused', async () => {
+  it('a transfer to a node that is not a member is rejected', async () => {
     const leader = await leaderOf(cluster.ids, ask);
     const { error } = await ask(leader, { op: 'transfer-leader', to: 'nobody' });
     expect(error).to.include({ code: 'UNKNOWN_NODE', definite: true });

@@ -41,7 +41,7 @@ describe('stage 8: removing a node', function () {
     });
   }
 
-  it('a removed node answers requests with NOT_LEADER', async () => {
+  it('a removed node rejects requests with NOT_LEADER', async () => {
     const leader = await cluster.leader();
     const [gone = ''] = others(leader);
     await cluster.stop(gone);
@@ -58,7 +58,7 @@ describe('stage 8: removing a node', function () {
     for (const error of errors) expect(error).to.include({ definite: true, retry: true, leader: null });
   });
 
-  it('a removed node ends its watches with the revision at which to resume', async () => {
+  it('a removed node cancels its watches with the revision at which to resume', async () => {
     const leader = await cluster.leader();
     const [gone = ''] = others(leader);
     const watcher = await LineClient.connect(cluster.address(gone));
@@ -114,7 +114,7 @@ describe('stage 8: removing a node', function () {
     await cluster.agree('n1', 'n2', 'n3');
   });
 
-  it('removing a node twice has the effect of removing it once, and an unknown node is refused', async () => {
+  it('removing a node is idempotent, and an unknown node is rejected', async () => {
     const leader = await cluster.leader();
     const [gone = ''] = others(leader);
     expect((await cluster.remove(gone, leader)).ok).to.equal(true);
@@ -152,14 +152,14 @@ describe('stage 8: changing the voters', function () {
     ['n1', 'list'],
     [[1], 'node id'],
   ] as const) {
-    it(`a change to the voters ${JSON.stringify(members)} is refused`, async () => {
+    it(`a change to the voters ${JSON.stringify(members)} is rejected`, async () => {
       const { error } = await cluster.ask('n1', { op: 'change-membership', members });
       expect(error).to.include({ code: 'BAD_REQUEST', definite: true });
       expect(error?.message).to.contain(words);
     });
   }
 
-  it('a change to the present voters succeeds at once, without a log entry', async () => {
+  it('a change to the current voters succeeds at once, without a log entry', async () => {
     // What a cluster writes as it begins, or after an election, may come between once, and not every time.
     await eventually('it leaves no entry', async () => {
       const { last } = (await cluster.status(await cluster.leader())).log;
@@ -168,7 +168,7 @@ describe('stage 8: changing the voters', function () {
     });
   });
 
-  it('a change that leaves no reachable majority is refused, unless it is forced', async () => {
+  it('a change that leaves no reachable majority is rejected, unless it is forced', async () => {
     const leader = await cluster.leader();
     const [gone = '', other = ''] = ['n1', 'n2', 'n3'].filter(id => id !== leader);
     await cluster.stop(gone);

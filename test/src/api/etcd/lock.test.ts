@@ -10,7 +10,7 @@ import { TestCluster } from '../../../shared/test-cluster.ts';
 import { type RawCall, RawClient } from './raw-client.ts';
 
 describe('the queue of a lock', () => {
-  it('a client keeps its place while no node leads', async () => {
+  it('a client keeps its queue position while there is no leader', async () => {
     const asked: string[] = [];
     const send = async ({ op }: Request) => {
       asked.push(op);
@@ -49,7 +49,7 @@ describe('the lock service of etcd', function () {
   const keysOf = async (name: string) =>
     (await real.request('n1', { op: 'list', prefix: `${name}/` })).keys as string[];
 
-  it('the holder has a key with the number of its lease, and the others follow in the order they came', async () => {
+  it('the holder’s key contains its lease id, and waiters follow in arrival order', async () => {
     const leases = [await grant(), await grant(), await grant(), await grant()];
     const { key, header } = await lock('jobs', leases[0] ?? 0);
     expect(String(key)).to.equal(`jobs/${leases[0]?.toString(16)}`);
@@ -91,7 +91,7 @@ describe('the lock service of etcd', function () {
     await unlock(key);
   });
 
-  it('a cancelled call leaves the place of a later one for the same lease alone', async () => {
+  it('a cancelled call does not remove the queue entry of a later call with the same lease', async () => {
     const { key } = await lock('moved', await grant());
     const lease = await grant();
     const early = lock('moved', lease, 'n2');
@@ -107,7 +107,7 @@ describe('the lock service of etcd', function () {
     await unlock((await late).key);
   });
 
-  it('a waiter whose lease ends gets an error at once', async () => {
+  it('a waiter whose lease expires gets an error at once', async () => {
     const { key } = await lock('ended', await grant());
     const lease = await grant();
     const waiter = lock('ended', lease, 'n2').catch(error => error);
@@ -117,7 +117,7 @@ describe('the lock service of etcd', function () {
     await unlock(key);
   });
 
-  it('an unknown lease is refused, and without one the lock has a new lease', async () => {
+  it('an unknown lease is rejected, and without one the lock has a new lease', async () => {
     const refused = await lock('none', 999).catch(error => error);
     expect([refused.code, refused.details]).to.deep.equal([2, 'etcdserver: requested lease not found']);
     const { key } = await lock('none', 0);

@@ -6,7 +6,7 @@ import { startNode } from '../../../shared/nodes.ts';
 
 const IDS = ['n1', 'n2', 'n3'];
 
-describe('the members, for clients of etcd', () => {
+describe('the etcd Cluster and Maintenance services', () => {
   const cluster = new InProcessCluster();
   const clients: Etcd3[] = [];
 
@@ -30,7 +30,7 @@ describe('the members, for clients of etcd', () => {
     await cluster.close();
   });
 
-  it('are listed with the addresses at which clients reach them', async () => {
+  it('members are listed with their client addresses', async () => {
     const port = cluster.etcdAddress('n2').split(':')[1];
     const wanted = {
       n1: [`http://${cluster.etcdAddress('n1')}`],
@@ -47,7 +47,7 @@ describe('the members, for clients of etcd', () => {
     }
   });
 
-  it('have the same ids in each reply of each node', async () => {
+  it('member ids are the same in every reply from every node', async () => {
     const [first, second] = await Promise.all(['n1', 'n2'].map(id => clientOf(id).cluster.memberList({})));
     expect(first?.members).to.deep.equal(second?.members);
     expect(first?.header.cluster_id).to.equal(second?.header.cluster_id);
@@ -55,7 +55,7 @@ describe('the members, for clients of etcd', () => {
     expect([own(first), own(second)]).to.deep.equal(['n1', 'n2']);
   });
 
-  it('change their leader on request, at the leader alone', async () => {
+  it('MoveLeader transfers leadership, and works only at the leader', async () => {
     await eventually('n1 leads', async () => {
       const leader = await cluster.leader();
       if (leader !== 'n1') await cluster.ask(leader, { op: 'transfer-leader', to: 'n1' });
@@ -71,13 +71,13 @@ describe('the members, for clients of etcd', () => {
     await eventually('n2 leads', async () => (await cluster.leader()) === 'n2');
   });
 
-  it('have no alarm while there is space, and nothing to defragment', async () => {
+  it('there is no alarm while space is left, and Defragment is a no-op', async () => {
     const { maintenance } = clientOf('n1');
     expect((await maintenance.alarm({ action: 'Get' })).alarms).to.deep.equal([]);
     await maintenance.defragment();
   });
 
-  it('tell their state while nobody leads, also before the first change', async () => {
+  it('members report their status without a leader, even before the first write', async () => {
     const pair = new InProcessCluster();
     try {
       await pair.start('a', { etcd: { host: '127.0.0.1', port: 0 } });
@@ -102,7 +102,7 @@ describe('the members, for clients of etcd', () => {
     }
   });
 
-  it('have no leader in a stage without a log, where an empty store answers, too', async () => {
+  it('a stage without a log reports no leader, and serves an empty store', async () => {
     const node = await startNode(0, { etcd: { host: '127.0.0.1', port: 0 } });
     try {
       const client = new Etcd3({ hosts: node.etcdAddress ?? '' });
@@ -115,7 +115,7 @@ describe('the members, for clients of etcd', () => {
     }
   });
 
-  it('are changed with raftline, as the errors say', async () => {
+  it('membership changes fail with an error that points to the raftline CLI', async () => {
     const { cluster: members } = clientOf('n1');
     const failure = await members.memberRemove({ ID: '1' }).catch(error => error);
     expect(failure.message).to.match(/UNIMPLEMENTED: raftline has no MemberRemove: .*raftline remove-node/);

@@ -38,7 +38,7 @@ describe('watches of etcd clients when nodes fail', function () {
   });
 
   long.it(
-    'without a leader, a stream that needs one ends, and another one begins further watches',
+    'without a leader, a require-leader stream is closed, and other streams can still create watches',
     async () => {
       const client = new Client(real.etcdAddress('n1'), credentials.createInsecure());
       const bytes = (each: Buffer) => each;

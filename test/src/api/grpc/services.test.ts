@@ -41,7 +41,7 @@ describe('the gRPC services for clients', () => {
     });
   });
 
-  it('integers are exact up to 2^53 - 1, and larger ones are refused', async () => {
+  it('integers are exact up to 2^53 - 1, and larger ones are rejected', async () => {
     const if1 = [{ mod: Number.MAX_SAFE_INTEGER }];
     const { reply } = await client.ask('Set', { key: '/numbers', value: '', if: if1 });
     expect(reply.error?.message).to.contain('9007199254740991');
@@ -49,7 +49,7 @@ describe('the gRPC services for clients', () => {
     expect(beyond.reply.error).to.include({ code: 'BAD_REQUEST' });
   });
 
-  it('a failed call ends with a fitting gRPC status, and with the error details in its trailing metadata', async () => {
+  it('a failed call ends with a matching gRPC status, and with the error details in its trailing metadata', async () => {
     const { reply, code } = await client.ask('Set', { key: '/ü', value: '', if: [{ mod: 41 }] });
     expect(code).to.equal(status.ABORTED);
     expect(reply.error).to.deep.equal({
@@ -77,14 +77,14 @@ describe('the gRPC services for clients', () => {
     ],
   ];
   for (const [title, name, fields, code, error] of refusals) {
-    it(`${title} is refused`, async () => {
+    it(`${title} is rejected`, async () => {
       const ended = await client.ask(name, fields as Record<string, unknown>);
       expect(ended.code, ended.details).to.equal(code);
       expect(ended.reply.error?.code).to.equal(error);
     });
   }
 
-  it('a request far beyond the size limit is refused before it has arrived completely', async () => {
+  it('a request far beyond the size limit is rejected before it has arrived completely', async () => {
     const { code } = await client.ask('Set', { key: '/a', value: 'x'.repeat(5_000_000) });
     expect(code).to.equal(status.RESOURCE_EXHAUSTED);
     expect((await client.ask('Ping')).code).to.equal(0);
@@ -93,7 +93,7 @@ describe('the gRPC services for clients', () => {
   /** The field `key` with these bytes. */
   const keyOf = (...bytes: number[]) => Buffer.from([0x0a, bytes.length, ...bytes]);
 
-  it('text that is not UTF-8 is refused, not replaced', async () => {
+  it('text that is not UTF-8 is rejected, not replaced', async () => {
     for (const bytes of [[0xff], [0xc3], [0xed, 0xa0, 0x80], [0x2f, 0xc0, 0xaf]]) {
       const { reply } = await client.bytes('Get', keyOf(...bytes));
       expect(reply.error).to.include({ code: 'BAD_ENCODING', field: 'key' });
@@ -103,12 +103,12 @@ describe('the gRPC services for clients', () => {
     expect(reply.error).to.include({ code: 'BAD_ENCODING', field: 'value' });
   });
 
-  it('a field that the schema lacks is refused, not skipped', async () => {
+  it('a field that the schema lacks is rejected, not skipped', async () => {
     const { reply } = await client.bytes('Get', Buffer.concat([keyOf(0x61), Buffer.from([0x98, 0x06, 1])]));
     expect(reply.error?.message).to.match(/GetRequest has no field number 99: its fields are key, read/);
   });
 
-  it('bytes that are no valid message are refused, and the server continues', async () => {
+  it('bytes that are no valid message are rejected, and the server continues', async () => {
     const wrong = [[0x0a, 5, 0x61], [0x0a], [0x0b], [0x07], [0x09, 1], [0x0a, 0xff, 0xff, 0xff, 0xff, 0x7f]];
     for (const bytes of wrong) {
       const { reply } = await client.bytes('Get', Buffer.from(bytes));
@@ -133,7 +133,7 @@ describe('the gRPC services for clients', () => {
     expect((await client.ask('Ping')).reply).to.include({ pong: true });
   });
 
-  it('the address for clients does not offer the service between nodes', async () => {
+  it('the client address does not offer the peer service', async () => {
     const stream = client.client.makeBidiStreamRequest(
       '/raftline.v1.Raft/Converse',
       (bytes: Buffer) => bytes,
@@ -310,7 +310,7 @@ describe('a call over gRPC', () => {
     first.destroy();
   });
 
-  it('a cancelled call frees its resources, and a late answer to it is dropped', async () => {
+  it('a cancelled call frees its resources, and a late reply to it is dropped', async () => {
     const { path, requestSerialize } = methodOf('Get').definition;
     const call = client.client.makeUnaryRequest(
       path,
@@ -330,7 +330,7 @@ describe('a call over gRPC', () => {
     expect((await ping).code).to.equal(0);
   });
 
-  it('a node that stops answers its pending calls first', async () => {
+  it('a node that stops completes its pending calls first', async () => {
     const get = client.ask('Get', { key: '/a' });
     await eventually('it is asked', () => service.pending.length === 1);
     const closed = service.server.close();

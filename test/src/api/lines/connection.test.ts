@@ -9,7 +9,7 @@ import { MuteService } from '../../../shared/mute-service.ts';
 
 const KIBIBYTE = 1_024;
 
-describe('a client connection whose handler answers late', () => {
+describe('a client connection whose handler replies late', () => {
   let service: MuteService;
   let address: string;
   const clients: LineClient[] = [];
@@ -42,7 +42,7 @@ describe('a client connection whose handler answers late', () => {
     await service.server.close();
   });
 
-  it('changes without an id are executed at once, and answered in the order sent', async () => {
+  it('writes without an id are executed at once, and answered in the order sent', async () => {
     const client = await start();
     client.send(set('a'), set('b'), set('c'));
     await isAsked(3);
@@ -53,7 +53,7 @@ describe('a client connection whose handler answers late', () => {
     expect((await client.readReplies(2)).map(reply => reply.rev)).to.deep.equal([1, 2]);
   });
 
-  it('a connection that is cut off frees its receive budget, whenever its requests are answered', async () => {
+  it('a connection that is dropped frees its receive budget, whenever its requests are answered', async () => {
     const client = await start();
     client.send(set('a'), set('b'));
     await isAsked(2);
@@ -85,7 +85,7 @@ describe('a client connection whose handler answers late', () => {
     expect(heard).to.deep.equal(['good', 'bad', '(closed)']);
   });
 
-  it('a read without an id waits for earlier changes, and a change waits for earlier reads', async () => {
+  it('a read without an id waits for earlier writes, and a write waits for earlier reads', async () => {
     const client = await start();
     client.send(set('a'), set('b'), get, get, set('c'), get);
     await isAsked(2);
@@ -151,7 +151,7 @@ describe('a client connection whose handler answers late', () => {
     await eventually('it is closed', () => reader?.isClosed === true);
   });
 
-  it('a second answer to the same request is ignored', async () => {
+  it('a second reply to the same request is ignored', async () => {
     const client = await start();
     client.send(set('a', { id: 1 }));
     await isAsked(1);
@@ -162,7 +162,7 @@ describe('a client connection whose handler answers late', () => {
     expect((await client.readReply()).id).to.equal(2);
   });
 
-  it('a change that times out has an unknown outcome, a read that times out a definite one', async () => {
+  it('a write that times out has an unknown outcome, a read that times out a definite one', async () => {
     const client = await start();
     client.send(set('a', { id: 'c', timeout: 100 }), { ...get, id: 'r', timeout: 100 });
     const replies = await client.readReplies(2);
@@ -196,7 +196,7 @@ describe('a client connection whose handler answers late', () => {
     expect(await client.readUntilClosed()).to.have.length(2);
   });
 
-  it('a connection has at most 1,024 pending requests, and loses none of the lines behind them', async () => {
+  it('a connection has at most 1,024 pending requests, and loses none of the lines after them', async () => {
     const client = await start();
     const count = 3_000;
     client.send(...Array.from({ length: count }, (_, n) => set(n, { id: n })));
@@ -236,7 +236,7 @@ describe('a client connection whose handler answers late', () => {
     expect((await first.readReplies(9)).every(reply => reply.ok)).to.equal(true);
   });
 
-  it('a server that shuts down answers its pending requests, and refuses later lines', async () => {
+  it('a server that shuts down completes its pending requests, and rejects later lines', async () => {
     const client = await start();
     client.send(set('a'), get);
     await isAsked(1);
