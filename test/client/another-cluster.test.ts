@@ -16,28 +16,28 @@ import { closingAfterEach } from './recipes/closing.ts';
 describe('a client whose node now belongs to another cluster', function () {
   this.timeout(30_000);
   const closing = closingAfterEach();
-  let folder: string;
+  let directory: string;
   let address: string;
   let node: RunningNode;
 
   beforeEach(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     address = await freeAddress();
     await begin('first');
   });
   afterEach(async () => {
     await node.close();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
 
   /** Starts the only node of a cluster, whose data directory has this name. */
   async function begin(name: string): Promise<void> {
     const nodes = [{ id: 'n1', address }];
     const listen = parseAddress(address);
-    node = await startNode(8, { nodes, listen, data: join(folder, name), transport: 'grpc' });
+    node = await startNode(8, { nodes, listen, data: join(directory, name), transport: 'grpc' });
   }
 
-  /** All that a watch brings, as it comes. */
+  /** Collects the updates of a watch as they arrive. */
   function heardBy(user: Client): WatchUpdate[] {
     const heard: WatchUpdate[] = [];
     void (async () => {
@@ -101,8 +101,8 @@ describe('a client whose node now belongs to another cluster', function () {
     await eventually('it has heard all', () => heard.length === 6);
     await node.close();
     const position = { index: Number(index), term: Number(term) };
-    const backup = snapshotPath(join(folder, 'first', 'snapshots'), position);
-    await restore({ backup, data: join(folder, 'restored'), id: 'n1', nodes: [{ id: 'n1', address }] });
+    const backup = snapshotPath(join(directory, 'first', 'snapshots'), position);
+    await restore({ backup, data: join(directory, 'restored'), id: 'n1', nodes: [{ id: 'n1', address }] });
     await begin('restored');
 
     await eventually('the lock is lost', () => lock.lost.aborted);

@@ -34,7 +34,7 @@ describe('the client during failures', () => {
 
   const server = async (...args: Parameters<typeof startScriptedServer>): Promise<ScriptedServer> =>
     closing(await startScriptedServer(...args));
-  /** A client that asks the first address first, unless the options say otherwise. */
+  /** A client that tries its addresses in order, unless the options say otherwise. */
   const client = (addresses: string | readonly string[], options: ClientOptions = {}): Client =>
     closing(connect(addresses, { shuffle: false, ...options }));
 
@@ -62,17 +62,17 @@ describe('the client during failures', () => {
 
   it('a request is retried until its deadline, unless failFast is set', async () => {
     const address = await freeAddress();
-    const began = performance.now();
+    const startedAt = performance.now();
     const error = await failureOf<ClientError>(client(address).get('/k', { timeout: 300 }));
     expect(error).to.include({ code: 'NODE_UNREACHABLE', definite: true });
     expect(error.message).to.include('ECONNREFUSED');
-    expect(performance.now() - began).to.be.at.least(295);
+    expect(performance.now() - startedAt).to.be.at.least(295);
   });
 
   it('with failFast, a client still waits for a node that waits for a leader', async () => {
     const waits = await server((request, socket) => {
-      const told = () => reply(socket, request.id, rejection('NO_LEADER', true, true));
-      setTimeout(told, Number(request.timeout) - 250);
+      const replyNoLeader = () => reply(socket, request.id, rejection('NO_LEADER', true, true));
+      setTimeout(replyNoLeader, Number(request.timeout) - 250);
     });
     const user = client([await freeAddress(), waits.address], { failFast: true });
     expect(await failureOf<ClientError>(user.get('/k', { timeout: 3_000 }))).to.include({
@@ -81,9 +81,9 @@ describe('the client during failures', () => {
   });
 
   it('with failFast, an error that needs an operator ends a request once no other node can help', async () => {
-    const refuse = (request: ReceivedRequest, socket: Socket) =>
+    const reject = (request: ReceivedRequest, socket: Socket) =>
       reply(socket, request.id, rejection('NOT_INITIALISED', true, true));
-    const waits = await server(refuse, { hasSessions: true });
+    const waits = await server(reject, { hasSessions: true });
     const user = client(waits.address, { failFast: true });
     const errors = await Promise.all([
       failureOf<ClientError>(user.get('/k')),
@@ -109,7 +109,7 @@ describe('the client during failures', () => {
     const silent = await server(() => {});
     const timeout = Math.ceil(100 * timeoutFactor());
     const user = client(silent.address, { timeout });
-    const began = performance.now();
+    const startedAt = performance.now();
     const [read, change] = await Promise.all([
       failureOf<ClientError>(user.get('/k')),
       failureOf<ClientError>(user.set('/k', 'v')),
@@ -117,7 +117,7 @@ describe('the client during failures', () => {
     expect(read, 'a read that times out changed nothing').to.include({ code: 'TIMEOUT', definite: true });
     expect(change).to.include({ code: 'TIMEOUT', definite: false, retry: true });
     expect(change.message).to.include(`within ${timeout} ms`).and.include('read before you repeat it');
-    expect(performance.now() - began).to.be.at.least(timeout - 5);
+    expect(performance.now() - startedAt).to.be.at.least(timeout - 5);
     expect(silent.received[0]?.timeout, 'the node is told the time that is left').to.be.within(1, timeout);
   });
 
@@ -134,18 +134,13 @@ describe('the client during failures', () => {
     expect(usual).to.be.at.most(5_000);
   });
 
-  long.it(
-    'an unresponsive node is detected as quickly with a password as without one',
-    async () => {
-      const silent = await server(() => {}, { greets: false });
-      const user = client(silent.address, { session: false });
-      const error = await failureOf<ClientError>(
-        user.request('set-user', { user: 'ann', password: 'secret' }),
-      );
-      expect(error).to.include({ code: 'TIMEOUT', definite: true });
-      expect(error.message).to.include('nothing was sent within 5000 ms');
-    },
-  );
+  long.it('an unresponsive node is detected as quickly with a password as without one', async () => {
+    const silent = await server(() => {}, { greets: false });
+    const user = client(silent.address, { session: false });
+    const error = await failureOf<ClientError>(user.request('set-user', { user: 'ann', password: 'secret' }));
+    expect(error).to.include({ code: 'TIMEOUT', definite: true });
+    expect(error.message).to.include('nothing was sent within 5000 ms');
+  });
 
   it('a timeout error names the timeout of the caller and the previous rejection', async () => {
     const node = await server((request, socket, nth) => {
@@ -403,7 +398,7 @@ describe('the client during failures', () => {
     expect((await slow).mod).to.equal(9);
   });
 
-  for (const [what, line, words] of [
+  for (const [what, line, message] of [
     ['HTTP', 'HTTP/1.1 400 Bad Request', 'does not speak this protocol'],
     ['a number', '42', 'does not speak this protocol'],
     ['a reply without ok', '{"id":1}', 'without "ok"'],
@@ -414,7 +409,7 @@ describe('the client during failures', () => {
       const user = client(strange.address, { failFast: true });
       const read = await failureOf<ClientError>(user.get('/k'));
       expect(read).to.include({ code: 'NODE_UNREACHABLE', definite: true });
-      expect(read.message).to.include(strange.address).and.include(words);
+      expect(read.message).to.include(strange.address).and.include(message);
       const change = await failureOf<ClientError>(user.set('/k', 'v'));
       expect(change.definite).to.equal(false);
     });
@@ -451,7 +446,8 @@ describe('the client during failures', () => {
     }
     await user.close();
     const sent = (await Promise.all(first)).filter(({ definite }) => !definite).length;
-    // What the two kernels and one bounded buffer took may have happened; the rest never left.
+    // Writes that fit the two kernel buffers and the client's bounded buffer may have been applied. The rest were never
+    // sent.
     expect(sent).to.be.within(1, 150);
   });
 
@@ -466,7 +462,7 @@ describe('the client during failures', () => {
       socket.on('data', (chunk: Buffer) => {
         for (const byte of chunk) {
           if (byte !== 0x0a) continue;
-          // The first line is the client's own question.
+          // The first line is the client's own greeting.
           reply(socket, lines === 0 ? -1 : lines);
           lines += 1;
         }

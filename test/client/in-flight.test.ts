@@ -3,7 +3,7 @@ import type { Call } from '../../client/call.ts';
 import { InFlightCalls } from '../../client/link.ts';
 import { withSeed } from '../../tools/shared/random.ts';
 
-/** Something to find again; nothing here asks a call for anything. */
+/** A placeholder: the table never looks inside a call. */
 function callOf(id: number): Call {
   return { id } as Call;
 }
@@ -24,7 +24,7 @@ describe('the table of pending requests', () => {
         // Other connections take ids too, now and then very many.
         if (random.chance(0.01)) next += random.below(100);
         if (random.chance(0.0002)) next += 40_000;
-        // It fills and empties by turns, and some never get a reply.
+        // The table alternately fills and empties, and some requests never get a reply.
         if (random.chance(step % 20_000 < 10_000 ? 0.55 : 0.4)) set(random.chance(0.01) ? own-- : next++);
         else {
           const [oldest = 0] = model.keys();

@@ -14,8 +14,8 @@ describe('convenience methods for keys', function () {
     await client.set('/short/ttl', '1', { ttl: Math.ceil(timeoutFactor()) });
     expect((await client.get('/short/ttl')).lease).to.be.a('number');
     await eventually('it is gone', async () => (await client.get('/short/ttl')).value === null);
-    const refused = client.set('/short/ttl', '1', { ttl: 60, if: { exists: true } });
-    expect(await failureOf<ClientError>(refused)).to.include({ code: 'CONFLICT' });
+    const rejected = client.set('/short/ttl', '1', { ttl: 60, if: { exists: true } });
+    expect(await failureOf<ClientError>(rejected)).to.include({ code: 'CONFLICT' });
     await eventually('its lease is gone', async () => (await collect(client.leases())).length === 0);
     const both = client.set('/short/ttl', '1', { ttl: 60, lease: 1 });
     expect(await failureOf<ClientError>(both)).to.include({ code: 'BAD_REQUEST' });

@@ -25,7 +25,7 @@ describe('the session of a client', () => {
   const client = (...args: Parameters<typeof connect>): Client => closing(connect(...args));
   const DONE = { ok: true, rev: 1, mod: 1 };
 
-  /** A server that gives out the sessions 1, 2, …; `act` hears everything else, and how much of it there was before. */
+  /** A server that opens the sessions 1, 2, …; `act` gets every other request, and the count of those before it. */
   async function server(
     act: (...args: [...Parameters<NonNullable<Parameters<typeof startScriptedServer>[0]>>]) => void,
     level?: () => number,
@@ -147,8 +147,11 @@ describe('the session of a client', () => {
       if (nth === 1) socket.destroy();
       else reply(socket, request.id, rejection('BUSY', true, true));
     });
-    const refused = await failureOf<ClientError>(client(busy.address).set('/k', 'v', { timeout }));
-    expect(refused, 'the refusal is of the last attempt alone').to.include({ code: 'BUSY', definite: false });
+    const rejected = await failureOf<ClientError>(client(busy.address).set('/k', 'v', { timeout }));
+    expect(rejected, 'the refusal is of the last attempt alone').to.include({
+      code: 'BUSY',
+      definite: false,
+    });
 
     const conflict = await server((request, socket, nth) => {
       if (nth === 1) socket.destroy();
@@ -252,16 +255,16 @@ describe('the session of a client', () => {
       () => 4,
     );
     const user = client(node.address);
-    const told = () => Math.max(...node.received.map(({ answered }) => Number(answered ?? 0)));
+    const lastAcknowledged = () => Math.max(...node.received.map(({ answered }) => Number(answered ?? 0)));
     for (let seq = 1; seq < 20; seq += 1) await user.set('/k', `${seq}`);
-    expect(told()).to.be.within(10, 18);
+    expect(lastAcknowledged()).to.be.within(10, 18);
     const pending = user.set('/k', 'late');
     for (let seq = 21; seq < 60; seq += 1) await user.set('/k', `${seq}`);
-    expect(told(), 'below the number without an answer').to.be.within(10, 19);
+    expect(lastAcknowledged(), 'below the number without an answer').to.be.within(10, 19);
     late[0]?.();
     await pending;
     for (let seq = 60; seq < 70; seq += 1) await user.set('/k', `${seq}`);
-    expect(told()).to.be.within(59, 68);
+    expect(lastAcknowledged()).to.be.within(59, 68);
     for (const { answered, seq } of node.received)
       expect(Number(answered ?? 0)).to.be.lessThan(Number(seq ?? 1));
   });

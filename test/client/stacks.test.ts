@@ -10,7 +10,7 @@ const withoutNode = (stack: string) => stack.split('\n').filter(line => !line.in
 describe('the stack of a client error', () => {
   const closing = closingAfterEach();
 
-  async function refusedClient(): Promise<Client> {
+  async function rejectedClient(): Promise<Client> {
     const node = closing(
       await startScriptedServer((request, socket) =>
         reply(socket, request.id, rejection('DENIED', true, false)),
@@ -20,7 +20,7 @@ describe('the stack of a client error', () => {
   }
 
   it('the stack begins with the line of the caller, followed by the functions that await it', async () => {
-    const client = await refusedClient();
+    const client = await rejectedClient();
     async function saveSettings() {
       await client.set('/a', '1');
     }
@@ -35,7 +35,7 @@ describe('the stack of a client error', () => {
   });
 
   it('the stack of a failed watch, lock or transaction names the caller', async () => {
-    const client = await refusedClient();
+    const client = await rejectedClient();
     const calls = {
       async followKeys() {
         for await (const _ of client.watch('/a/')) break;

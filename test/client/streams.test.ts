@@ -16,8 +16,8 @@ import {
   startScriptedServer,
 } from '../shared/scripted-server.ts';
 
-/** What a stream has told. */
-interface Told {
+/** What a stream has emitted. */
+interface Emitted {
   readonly stream: Stream;
   readonly replies: Success[];
   readonly pushes: Push[];
@@ -51,14 +51,14 @@ describe('streams of pushes in the client', () => {
     );
   const push = (socket: Socket, body: object) => socket.write(`${JSON.stringify(body)}\n`);
 
-  function follow(user: Exchange): Told {
-    const told = { replies: [] as Success[], pushes: [] as Push[], ends: [] as ClientError[] };
+  function follow(user: Exchange): Emitted {
+    const emitted = { replies: [] as Success[], pushes: [] as Push[], ends: [] as ClientError[] };
     const stream = user.open('watch', { prefix: '/a/' }, 5_000, {
-      onOpen: answer => told.replies.push(answer),
-      onPush: one => told.pushes.push(one),
-      onEnd: error => told.ends.push(error),
+      onOpen: answer => emitted.replies.push(answer),
+      onPush: one => emitted.pushes.push(one),
+      onEnd: error => emitted.ends.push(error),
     });
-    return { stream, ...told };
+    return { stream, ...emitted };
   }
 
   const HELLO = { ok: true, rev: 1, leader: { id: 'n1', address: '127.0.0.1:1' } };

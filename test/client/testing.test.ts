@@ -13,7 +13,7 @@ import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { collectProcessWarnings } from '../shared/warnings.ts';
 
-/** The variable that names the folder for temporary files. */
+/** The variable that names the temporary directory. */
 const TEMPORARY = process.platform === 'win32' ? 'TEMP' : 'TMPDIR';
 const MODULE = new URL('../../client/testing.js', import.meta.url).href;
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
@@ -25,11 +25,11 @@ describe('startStore: a store for application tests', function () {
   const children: ChildProcess[] = [];
   const stores: TestStore[] = [];
   const clients: Client[] = [];
-  let folder: string;
+  let directory: string;
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-traces-'));
-    process.env[TEMPORARY] = folder;
+    directory = mkdtempSync(join(tmpdir(), 'raftline-traces-'));
+    process.env[TEMPORARY] = directory;
   });
   afterEach(async () => {
     for (const [name, value] of before) {
@@ -39,7 +39,7 @@ describe('startStore: a store for application tests', function () {
     await Promise.all(clients.splice(0).map(client => client.close()));
     await Promise.all(stores.splice(0).map(store => store.close()));
     for (const child of children.splice(0)) child.kill('SIGKILL');
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   collectProcessWarnings(/^ExperimentalWarning: The MockTimers API/);
@@ -78,23 +78,23 @@ describe('startStore: a store for application tests', function () {
   it('a closed store leaves neither a file nor a process', async () => {
     const store = await start();
     await clientOf(store).set('/a', '1');
-    expect(readdirSync(folder)).to.have.length(1);
+    expect(readdirSync(directory)).to.have.length(1);
     await store.close();
-    expect(readdirSync(folder)).to.deep.equal([]);
+    expect(readdirSync(directory)).to.deep.equal([]);
     expect(await failureOf(clientOf(store).ping())).to.include({ code: 'NODE_UNREACHABLE' });
     await store.close();
   });
 
   long.it('a store ignores the RAFTLINE variables of the process that starts it', async () => {
     process.env.RAFTLINE_USER = 'nobody';
-    process.env.RAFTLINE_DATA = join(folder, 'precious');
+    process.env.RAFTLINE_DATA = join(directory, 'precious');
     process.env.NODE_OPTIONS = '--no-such-option';
     await clientOf(await start()).set('/a', '1');
-    expect(readdirSync(folder)).not.to.include('precious');
+    expect(readdirSync(directory)).not.to.include('precious');
   });
 
   it('a store that cannot start reports the reason', async () => {
-    const file = join(folder, 'file');
+    const file = join(directory, 'file');
     writeFileSync(file, '');
     process.env[TEMPORARY] = file;
     expect((await failureOf(startStore())).message).to.match(/did not start: .*file/);
@@ -114,7 +114,7 @@ describe('startStore: a store for application tests', function () {
   }
 
   async function isGone(address: string): Promise<void> {
-    await eventually('its data is removed', () => readdirSync(folder).length === 0);
+    await eventually('its data is removed', () => readdirSync(directory).length === 0);
     expect(await failureOf(clientOf({ address }).ping())).to.include({ code: 'NODE_UNREACHABLE' });
   }
 

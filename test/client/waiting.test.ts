@@ -29,8 +29,8 @@ describe('a client that starts before its cluster', function () {
       const registration = client.register('early', { id: 'one', address: '10.0.0.1:80' });
       const leadership = client.elect('early', 'me');
       const work = client.once('early', 'run', () => {});
-      const refused = await failureOf<ClientError>(client.get('/early/level'));
-      expect(refused, 'a single request still has its time').to.include({ code: 'NODE_UNREACHABLE' });
+      const rejected = await failureOf<ClientError>(client.get('/early/level'));
+      expect(rejected, 'a single request still has its time').to.include({ code: 'NODE_UNREACHABLE' });
       for (const what of [
         'the watch of "/early/"',
         'the watch of "/early/w"',
@@ -39,8 +39,8 @@ describe('a client that starts before its cluster', function () {
         'a candidate in the election "early"',
         'the work "once/early/run"',
       ]) {
-        const words = `RaftlineWarning: ${what} waits for the store: no node answers: `;
-        await eventually(`${what} says that it waits`, () => warnings.some(one => one.startsWith(words)));
+        const message = `RaftlineWarning: ${what} waits for the store: no node answers: `;
+        await eventually(`${what} says that it waits`, () => warnings.some(one => one.startsWith(message)));
       }
       expect(cache.isCurrent).to.equal(false);
 

@@ -33,15 +33,15 @@ const LANGUAGES = {
 } as const;
 
 /** A module of the program and a copy of the client, which is how people use it. */
-function buildGo(folder: string): string[] {
-  mkdirSync(join(folder, 'raftline'), { recursive: true });
-  copyFileSync(join(clients, 'raftline.go'), join(folder, 'raftline/raftline.go'));
-  copyFileSync(join(programs, 'drive.go'), join(folder, 'main.go'));
-  writeFileSync(join(folder, 'go.mod'), 'module drive\n\ngo 1.21\n');
+function buildGo(directory: string): string[] {
+  mkdirSync(join(directory, 'raftline'), { recursive: true });
+  copyFileSync(join(clients, 'raftline.go'), join(directory, 'raftline/raftline.go'));
+  copyFileSync(join(programs, 'drive.go'), join(directory, 'main.go'));
+  writeFileSync(join(directory, 'go.mod'), 'module drive\n\ngo 1.21\n');
   const env = { ...process.env, GOPROXY: 'off', GOTOOLCHAIN: 'local', GOFLAGS: '' };
-  const built = spawnSync('go', ['build', '-o', 'drive', '.'], { cwd: folder, env, encoding: 'utf8' });
+  const built = spawnSync('go', ['build', '-o', 'drive', '.'], { cwd: directory, env, encoding: 'utf8' });
   expect(built, built.stderr).to.include({ status: 0 });
-  return [join(folder, 'drive')];
+  return [join(directory, 'drive')];
 }
 
 /** Runs a program, and returns what it has printed. `onCounting` is called when it says so, and waits meanwhile. */
@@ -71,18 +71,18 @@ async function run([command = '', ...args]: string[], env: object, onCounting = 
 for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
   long.describe(`the client for ${language}`, function () {
     this.timeout(240_000).slow(60_000);
-    const folder = mkdtempSync(join(tmpdir(), 'raftline-clients-'));
+    const directory = mkdtempSync(join(tmpdir(), 'raftline-clients-'));
     let program: string[];
 
     before(function () {
       const [command = '', ...args] = tool;
       if (spawnSync(command, args).status !== 0) this.skip();
-      program = build(folder);
+      program = build(directory);
     });
-    after(() => rmSync(folder, { recursive: true, force: true }));
+    after(() => rmSync(directory, { recursive: true, force: true }));
 
     it(`the client for ${language} applies every write once, and misses no event, when the leader is killed`, async () => {
-      const cluster = await startCluster({ nodes: 3, data: join(folder, 'data') });
+      const cluster = await startCluster({ nodes: 3, data: join(directory, 'data') });
       try {
         const ask = requesterFor(() => cluster);
         const leader = await connectedLeader(cluster);
@@ -92,7 +92,7 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
         );
         const env = { ADDRESSES: cluster.addresses.join(), TOTAL: String(TOTAL) };
         const { said, errors } = await run(program, env, async () => {
-          // The next change is sent to a cluster that does not know yet that its leader is gone.
+          // The next write is sent to a cluster that does not know yet that its leader is dead.
           await cluster.node(await connectedLeader(cluster)).kill();
         });
         expect(said, errors).to.deep.equal([...BASICS, ['counting'], ['counted', String(TOTAL), true]]);
@@ -107,7 +107,7 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
       const listen = { host: '127.0.0.1', port: await freePort() };
       const nodes = [{ id: 'n1', address: `${listen.host}:${listen.port}` }];
       const security = certificates.security('n1');
-      const node = await startNode(8, { data: join(folder, 'secure'), nodes, listen, security });
+      const node = await startNode(8, { data: join(directory, 'secure'), nodes, listen, security });
       const root = await certificates.connect(node.address);
       try {
         await eventually(
@@ -126,9 +126,9 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
         expect(denied.said).to.deep.equal([]);
         expect(denied.errors).to.include('UNAUTHENTICATED');
         const foreign = { ...env, CA: others.path('ca.crt'), DB_PASSWORD: 'secret', TIMEOUT: '1' };
-        const refused = await run(program, foreign);
-        expect(refused.said).to.deep.equal([]);
-        expect(refused.errors).to.match(/certificate/i);
+        const rejected = await run(program, foreign);
+        expect(rejected.said).to.deep.equal([]);
+        expect(rejected.errors).to.match(/certificate/i);
       } finally {
         await root.close();
         await node.close();

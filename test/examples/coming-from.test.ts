@@ -33,7 +33,7 @@ function sectionOf(name: string) {
 
 describe('the page for users of other stores', function () {
   this.timeout(120_000).slow(30_000);
-  let folder: string;
+  let directory: string;
   let cluster: Cluster;
   let client: Client;
   let env: NodeJS.ProcessEnv;
@@ -43,17 +43,17 @@ describe('the page for users of other stores', function () {
     if (process.platform === 'win32') this.skip(); // the commands of the page are for a Unix shell
   });
   beforeEach(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-page-'));
-    cluster = await startCluster({ nodes: 1, data: join(folder, 'data') });
+    directory = mkdtempSync(join(tmpdir(), 'raftline-page-'));
+    cluster = await startCluster({ nodes: 1, data: join(directory, 'data') });
     await connectedLeader(cluster);
     client = connect(cluster.addresses);
-    mkdirSync(join(folder, 'bin'));
+    mkdirSync(join(directory, 'bin'));
     program('bin/raftline', `exec "${process.execPath}" "${PROGRAM}" "$@"`);
     for (const name of ['reload', 'make-report', 'server']) program(name, `echo ${name}`);
-    writeFileSync(join(folder, 'site.liquid'), '{{ "app/db" | key }}');
+    writeFileSync(join(directory, 'site.liquid'), '{{ "app/db" | key }}');
     env = {
       ...process.env,
-      PATH: `${join(folder, 'bin')}:${process.env.PATH}`,
+      PATH: `${join(directory, 'bin')}:${process.env.PATH}`,
       RAFTLINE_ADDRESS: cluster.addresses.join(),
     };
   });
@@ -64,12 +64,12 @@ describe('the page for users of other stores', function () {
     }
     await client.close();
     await cluster.stop();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
 
   function program(path: string, script: string): void {
-    writeFileSync(join(folder, path), `#!/bin/sh\n${script}\n`);
-    chmodSync(join(folder, path), 0o755);
+    writeFileSync(join(directory, path), `#!/bin/sh\n${script}\n`);
+    chmodSync(join(directory, path), 0o755);
   }
 
   const has = (...programs: string[]) =>
@@ -79,7 +79,7 @@ describe('the page for users of other stores', function () {
   async function run(line: string): Promise<string> {
     const isEndless = ENDLESS.test(line);
     // Without a shell between, the signal reaches the program itself.
-    const child = spawn('sh', ['-c', isEndless ? `exec ${line}` : line], { cwd: folder, env });
+    const child = spawn('sh', ['-c', isEndless ? `exec ${line}` : line], { cwd: directory, env });
     let out = '';
     let err = '';
     child.stdout.on('data', text => {
@@ -142,7 +142,7 @@ describe('the page for users of other stores', function () {
     const isHere = has('etcd', 'etcdctl', 'jq');
     if (isHere) {
       const [clients = '', peers = ''] = (await freeAddresses(2)).map(address => `http://${address}`);
-      const own = ['--data-dir', join(folder, 'etcd'), '--log-level', 'error'];
+      const own = ['--data-dir', join(directory, 'etcd'), '--log-level', 'error'];
       const listen = ['--listen-client-urls', clients, '--advertise-client-urls', clients];
       const peer = ['--listen-peer-urls', peers, '--initial-advertise-peer-urls', peers];
       const args = [...own, ...listen, ...peer, '--initial-cluster', `default=${peers}`];
@@ -174,7 +174,7 @@ describe('the page for users of other stores', function () {
     program('bin/consul', 'case "$2" in import) cat > kv.json;; export) cat kv.json;; *) exit 1;; esac');
     await fill();
     await run(to);
-    const [first] = JSON.parse(readFileSync(join(folder, 'kv.json'), 'utf8'));
+    const [first] = JSON.parse(readFileSync(join(directory, 'kv.json'), 'utf8'));
     expect(first).to.deep.equal({
       key: 'move/a b',
       flags: 0,

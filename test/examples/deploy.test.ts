@@ -9,13 +9,13 @@ import { envVariableFor, withSettings } from '../../cli/nodes/settings.ts';
 
 import { startNode } from '../shared/nodes.ts';
 
-const folder = fileURLToPath(new URL('../../../examples/', import.meta.url));
-const read = (file: string) => readFileSync(join(folder, file), 'utf8');
+const directory = fileURLToPath(new URL('../../../examples/', import.meta.url));
+const read = (file: string) => readFileSync(join(directory, file), 'utf8');
 
 describe('the files for deploying a node', () => {
   it('every variable in the files is a flag of serve', () => {
     const known = Object.keys(serve.flags).map(envVariableFor);
-    for (const file of readdirSync(join(folder, 'deploy'))) {
+    for (const file of readdirSync(join(directory, 'deploy'))) {
       const variables = read(`deploy/${file}`).match(/\bRAFTLINE_[A-Z_]+/g) ?? [];
       expect(
         variables.filter(name => !known.includes(name)),
@@ -25,13 +25,13 @@ describe('the files for deploying a node', () => {
   });
 
   it('the example settings file is valid', () => {
-    const config = join(folder, 'deploy', 'raftline.conf');
+    const config = join(directory, 'deploy', 'raftline.conf');
     const { flags } = withSettings(serve, { args: [], flags: { config }, childArgv: [] }, {});
     expect(flags).to.include({ id: 'n1', data: '/var/lib/raftline' });
   });
 
   it('the service listens where local commands find it, and its secret can be replaced while it runs', () => {
-    const config = join(folder, 'deploy', 'raftline.conf');
+    const config = join(directory, 'deploy', 'raftline.conf');
     const { flags } = withSettings(serve, { args: [], flags: { config }, childArgv: [] }, {});
     // A systemd credential would stay as it was when the service started.
     expect(flags).to.include({ listen: '0.0.0.0:7001', 'secret-file': '/etc/raftline/secret' });
@@ -62,9 +62,11 @@ describe('the Grafana dashboard', () => {
     await node.close();
     const known = new Set([...text.matchAll(/^# TYPE (\S+)/gm)].map(([, name]) => name));
     const expressions = [...read('grafana.json').matchAll(/"(?:expr|query)": "([^"]*)/g)].map(
-      ([, words = '']) => words,
+      ([, expression = '']) => expression,
     );
-    const asked = expressions.flatMap(words => words.match(/\b(raftline|process|nodejs)_\w+/g) ?? []);
+    const asked = expressions.flatMap(
+      expression => expression.match(/\b(raftline|process|nodejs)_\w+/g) ?? [],
+    );
     expect(asked).to.have.length.of.at.least(20);
     expect(asked.filter(name => !known.has(name.replace(/_(bucket|sum|count)$/, '')))).to.deep.equal([]);
   });

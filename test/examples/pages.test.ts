@@ -66,7 +66,7 @@ long.describe('the programs in the documentation', function () {
 
   /** What the comments behind `console.log(…);` say that a program prints. */
   const printed = (program: string) =>
-    [...program.matchAll(/console\.log\(.*\); \/\/ (.*)$/gm)].map(([, words = '']) => words);
+    [...program.matchAll(/console\.log\(.*\); \/\/ (.*)$/gm)].map(([, printed = '']) => printed);
 
   const pages: [page: string, heading?: string][] = [
     ['guides/client-library.md'],

@@ -3,13 +3,15 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { COMMAND_LEVELS } from '../../src/state/command-levels.ts';
 
-const folder = fileURLToPath(new URL('../../../test/released/', import.meta.url));
+const directory = fileURLToPath(new URL('../../../test/released/', import.meta.url));
 
-const releases = readdirSync(folder).filter(name => existsSync(`${folder}${name}/levels.json`));
+const releases = readdirSync(directory).filter(name => existsSync(`${directory}${name}/levels.json`));
 
 describe('the feature levels of log commands', () => {
   for (const release of releases) {
-    const known: Record<string, number> = JSON.parse(readFileSync(`${folder}${release}/levels.json`, 'utf8'));
+    const known: Record<string, number> = JSON.parse(
+      readFileSync(`${directory}${release}/levels.json`, 'utf8'),
+    );
     const highest = Math.max(...Object.values(known));
 
     it(`the feature level of every command of version ${release} is unchanged`, () => {

@@ -13,12 +13,12 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { freePort } from '../../tools/shared/free-ports.ts';
 import { contentOf, fill, ReleasedNode, run, withClient, withFolder } from './release.ts';
 
-const [folder, name, ...added] = process.argv.slice(2);
-if (folder === undefined || name === undefined) {
+const [directory, name, ...added] = process.argv.slice(2);
+if (directory === undefined || name === undefined) {
   console.error('record: give the clone of the release, and the name of its folder in test/released');
   process.exit(2);
 }
-const clone = resolve(folder);
+const clone = resolve(directory);
 const release = fileURLToPath(new URL(`../../../test/released/${name}/`, import.meta.url));
 const { bin } = JSON.parse(readFileSync(join(clone, 'package.json'), 'utf8'));
 const program = join(clone, bin.raftline);

@@ -14,13 +14,13 @@ export interface Output {
   readonly err: string;
 }
 
-/** The files of a temporary folder, removed at the end. */
-export async function withFolder<T>(work: (folder: string) => Promise<T>): Promise<T> {
-  const folder = mkdtempSync(join(tmpdir(), 'raftline-released-'));
+/** The files of a temporary directory, removed at the end. */
+export async function withFolder<T>(work: (directory: string) => Promise<T>): Promise<T> {
+  const dir = mkdtempSync(join(tmpdir(), 'raftline-released-'));
   try {
-    return await work(folder);
+    return await work(dir);
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   }
 }
 
@@ -80,8 +80,8 @@ export async function withNode(
 
 /** Runs a program (`.js`) or a shell script (`.sh`) in which `raftline` is `program`. */
 export async function run(file: string, program: string, address: string): Promise<Output> {
-  return withFolder(async folder => {
-    const bin = join(folder, 'bin');
+  return withFolder(async directory => {
+    const bin = join(directory, 'bin');
     mkdirSync(bin);
     writeFileSync(join(bin, 'raftline'), `#!/bin/sh\nexec '${process.execPath}' '${program}' "$@"\n`, {
       mode: 0o755,
@@ -89,7 +89,7 @@ export async function run(file: string, program: string, address: string): Promi
     const env = {
       ...process.env,
       PATH: `${bin}:${process.env.PATH}`,
-      TMPDIR: folder,
+      TMPDIR: directory,
       RAFTLINE_ADDRESS: address,
     };
     const child = spawn(file.endsWith('.sh') ? '/bin/sh' : process.execPath, [file], {
@@ -109,7 +109,7 @@ export async function run(file: string, program: string, address: string): Promi
   });
 }
 
-/** A change with a number in a session, and the reply to it. */
+/** A write with a sequence number in a session, and its reply. */
 interface Numbered {
   readonly op: string;
   readonly fields: Readonly<Record<string, unknown>>;
@@ -127,23 +127,23 @@ export interface Content {
 }
 
 /** Longer than the files of a release are kept. */
-const FOR_EVER = 31_536_000;
+const ONE_YEAR_SECONDS = 31_536_000;
 
-/** Fills a store with every kind of data that its release has. Resolves with the changes that have a number. */
+/** Fills a store with every kind of data that its release has. Resolves with the writes that have a sequence number. */
 export async function fill(client: Client): Promise<Numbered[]> {
   const values = ['', ' plain ', 'two\nlines', '"quoted" \\ \u0000 \u2028', 'ü \u{1f600}', 'x'.repeat(3_000)];
   for (const [at, value] of values.entries()) await client.set(`/kept/${at}`, value);
   await client.set('/kept/0', 'changed');
   await client.set('/kept/gone', 'soon');
   await client.remove('/kept/gone');
-  const { lease } = await client.grant(FOR_EVER);
+  const { lease } = await client.grant(ONE_YEAR_SECONDS);
   await client.set('/kept/leased', 'yes', { lease });
   const { ops } = await client.hello();
   if (ops.includes('set-user')) {
     await client.request('set-role', { role: 'web', read: ['/app/'], write: ['/app/web/'] });
     await client.request('set-user', { user: 'app', password: 'battery staple', roles: ['web'] });
   }
-  const { session } = await client.request('session', { ttl: FOR_EVER });
+  const { session } = await client.request('session', { ttl: ONE_YEAR_SECONDS });
   const numbered: Numbered[] = [];
   const change = async (op: string, fields: Readonly<Record<string, unknown>>) => {
     const own = { ...fields, session, seq: numbered.length + 1 };

@@ -13,7 +13,7 @@ import { protocolExamples } from '../shared/protocol-examples.ts';
 import { contentOf, ReleasedNode, run, withClient, withFolder, withNode } from './release.ts';
 
 const releases = fileURLToPath(new URL('../../../test/released/', import.meta.url));
-const foldersIn = (path: string) =>
+const directoriesIn = (path: string) =>
   readdirSync(path, { withFileTypes: true }).flatMap(each => (each.isDirectory() ? [each.name] : []));
 
 /**
@@ -31,15 +31,15 @@ function expectShown(found: string, shown: string): void {
   check(JSON.parse(found), JSON.parse(shown));
 }
 
-for (const release of foldersIn(releases))
+for (const release of directoriesIn(releases))
   long.describe(`data and programs of raftline ${release}`, function () {
     this.timeout(180_000).slow(30_000);
     const at = (...path: readonly string[]) => join(releases, release, ...path);
     const { numbered, ...content } = JSON.parse(readFileSync(at('content.json'), 'utf8'));
 
     it('a data directory opens with all its data, and a repeated write is not applied again', () =>
-      withFolder(async folder => {
-        const data = join(folder, 'n1');
+      withFolder(async directory => {
+        const data = join(directory, 'n1');
         cpSync(at('data'), data, { recursive: true });
         const status = await withNode(PROGRAM, data, ['--listen', '127.0.0.1:0'], ({ address }) =>
           withClient(address, async client => {
@@ -52,8 +52,8 @@ for (const release of foldersIn(releases))
       }));
 
     it('a backup is restored with every key', () =>
-      withFolder(async folder => {
-        const data = join(folder, 'n1');
+      withFolder(async directory => {
+        const data = join(directory, 'n1');
         const address = `127.0.0.1:${await freePort()}`;
         const restore = ['restore', at('backup.ndjson'), '--data', data, '--id', 'n1'];
         const restored = await raftline([...restore, '--nodes', `n1=${address}`]);
@@ -65,9 +65,9 @@ for (const release of foldersIn(releases))
       }));
 
     it('a node replies to each line as the protocol of that release shows', () =>
-      withFolder(async folder => {
+      withFolder(async directory => {
         const address = `127.0.0.1:${await freePort()}`;
-        const data = join(folder, 'n1');
+        const data = join(directory, 'n1');
         await withNode(PROGRAM, data, ['--listen', address, '--nodes', `n1=${address}`], async node => {
           const client = await LineClient.connect(node.address);
           await eventually(
@@ -83,18 +83,18 @@ for (const release of foldersIn(releases))
       }));
 
     describe('programs', () => {
-      const folder = mkdtempSync(join(tmpdir(), 'raftline-released-'));
+      const directory = mkdtempSync(join(tmpdir(), 'raftline-released-'));
       let node: ReleasedNode;
 
       before(async () => {
         const address = `127.0.0.1:${await freePort()}`;
         const flags = ['--listen', address, '--nodes', `n1=${address}`];
-        node = await ReleasedNode.start(PROGRAM, join(folder, 'n1'), ...flags);
+        node = await ReleasedNode.start(PROGRAM, join(directory, 'n1'), ...flags);
       });
 
       after(async () => {
         await node.stop();
-        rmSync(folder, { recursive: true });
+        rmSync(directory, { recursive: true });
       });
 
       for (const file of readdirSync(at('programs')).filter(each => /\.(js|sh)$/.test(each)))

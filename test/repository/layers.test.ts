@@ -9,10 +9,10 @@ const root = fileURLToPath(new URL('../../../', import.meta.url));
 
 describe('the import rules of the source directories', () => {
   it('the directories import each other in one direction only', () => {
-    const words = violations(root).map(
+    const messages = violations(root).map(
       ({ file, line, imported }) => `${file}:${line} must not import ${imported}`,
     );
-    expect(words.join('\n')).to.equal('');
+    expect(messages.join('\n')).to.equal('');
   });
 
   it('there are no import cycles between files', () => {

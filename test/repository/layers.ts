@@ -28,7 +28,7 @@ export interface Violation {
 /** Every import between files below `root` that the layers forbid; imports of types count like any other. */
 export function violations(root: string): Violation[] {
   const found: Violation[] = [];
-  for (const file of FOLDERS.flatMap(folder => sources(root, folder))) {
+  for (const file of FOLDERS.flatMap(directory => sources(root, directory))) {
     for (const { line, specifier } of importsOf(readFileSync(join(root, file), 'utf8'))) {
       const imported = targetOf(root, file, specifier);
       if (!mayImport(file, imported)) found.push({ file, line, imported });
@@ -37,20 +37,19 @@ export function violations(root: string): Violation[] {
   return found;
 }
 
-function sources(root: string, folder: string): string[] {
-  if (!existsSync(join(root, folder))) return [];
-  return readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' })
+function sources(root: string, directory: string): string[] {
+  if (!existsSync(join(root, directory))) return [];
+  return readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' })
     .filter(path => path.endsWith('.ts'))
-    .map(path => `${folder}/${path.split(sep).join('/')}`);
+    .map(path => `${directory}/${path.split(sep).join('/')}`);
 }
 
-/**
- * Files that import each other, directly or by way of others; each circle is told once, as the way round. An import of
- * a type counts: a reader has to follow it all the same.
- */
+/** Import cycles, each reported once as a path. Type imports count, since a reader has to follow them too. */
 export function circles(root: string): string[] {
   const imports = new Map<string, string[]>();
-  for (const file of FOLDERS.filter(folder => folder !== 'test').flatMap(folder => sources(root, folder))) {
+  for (const file of FOLDERS.filter(directory => directory !== 'test').flatMap(directory =>
+    sources(root, directory),
+  )) {
     const found = [...importsOf(readFileSync(join(root, file), 'utf8'))];
     imports.set(
       file,

@@ -21,9 +21,9 @@ import { long } from '../shared/long.ts';
 import { LabProgram } from '../shared/program.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
-/** What npm says when it is the network, and not the package, that is at fault. */
+/** npm's messages for a network failure, as opposed to a fault of the package. */
 const OFFLINE = /ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ECONNRESET|ENETUNREACH|ETIMEDOUT|ENOTCACHED|network/;
-/** How npm installs without asking for more than it needs. */
+/** The npm flags that avoid unnecessary registry requests. */
 const INSTALL = ['--prefer-offline', '--no-audit', '--no-fund', '--fetch-retries=0'];
 /** What the examples and the documentation use beside raftline. One installation costs as much as the next. */
 const OTHERS = [
@@ -42,13 +42,13 @@ function run(command: string, args: readonly string[], cwd: string) {
 
 describe('the files of the package', function () {
   this.timeout(60_000).slow(10_000);
-  let folder: string;
+  let directory: string;
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-files-'));
-    cpSync(join(root, 'package.json'), join(folder, 'package.json'));
+    directory = mkdtempSync(join(tmpdir(), 'raftline-files-'));
+    cpSync(join(root, 'package.json'), join(directory, 'package.json'));
   });
-  afterEach(() => rmSync(folder, { recursive: true }));
+  afterEach(() => rmSync(directory, { recursive: true }));
 
   it('the package contains no secrets or drafts that lie beside its files', function () {
     const wanted = [
@@ -65,13 +65,13 @@ describe('the files of the package', function () {
     ];
     const built = ['dist/test/a.test.js', 'dist/src/state/store.js', 'dist/.tsbuildinfo'];
     for (const file of [...wanted, ...others, ...built, 'proto/notes', 'data/node.json', 'secret']) {
-      mkdirSync(dirname(join(folder, file)), { recursive: true });
-      writeFileSync(join(folder, file), 'x');
+      mkdirSync(dirname(join(directory, file)), { recursive: true });
+      writeFileSync(join(directory, file), 'x');
     }
     const { status, stdout, stderr, error } = run(
       'npm',
       ['pack', '--dry-run', '--ignore-scripts', '--json'],
-      folder,
+      directory,
     );
     if (error !== undefined) this.skip();
     expect(status, stderr).to.equal(0);
@@ -104,7 +104,7 @@ long.describe('the package', function () {
       this.skip();
     }
     project = mkdtempSync(join(tmpdir(), 'raftline-package-'));
-    // What is in dist is what runs here, so it is packed as it is and not built again under our feet.
+    // The tests run from dist, so it is packed as it is, without a rebuild.
     const packed = run('npm', ['pack', '--ignore-scripts', '--json', '--pack-destination', project], root);
     expect(packed.status, packed.stderr).to.equal(0);
     const [tarball] = JSON.parse(packed.stdout);
@@ -391,7 +391,7 @@ long.describe('the package', function () {
 
 describe('the package with the client alone', function () {
   this.timeout(180_000).slow(20_000);
-  let folder: string;
+  let directory: string;
   let script: {
     packClient(root: string, to: string): string;
     commitClient(root: string, branch: string): string;
@@ -402,10 +402,10 @@ describe('the package with the client alone', function () {
     script = await import(new URL('../../../tools/build/client-package.mjs', import.meta.url).href);
   });
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-small-'));
-    writeFileSync(join(folder, 'package.json'), '{"private":true,"type":"module"}');
+    directory = mkdtempSync(join(tmpdir(), 'raftline-small-'));
+    writeFileSync(join(directory, 'package.json'), '{"private":true,"type":"module"}');
     writeFileSync(
-      join(folder, 'use.js'),
+      join(directory, 'use.js'),
       `import { connect } from 'raftline-client';
       const client = connect(process.argv[2], { timeout: 1_000 });
       await client.set('/app/db', 'pg').catch(({ message }) => console.log(message));
@@ -413,16 +413,16 @@ describe('the package with the client alone', function () {
       await client.close();`,
     );
   });
-  afterEach(() => rmSync(folder, { recursive: true, force: true }));
+  afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-  const use = (address: string) => run(process.execPath, ['use.js', address], folder);
+  const use = (address: string) => run(process.execPath, ['use.js', address], directory);
 
-  /** Installs the package without npm, which would ask a registry. Returns its folder. */
+  /** Installs the package without npm, which would contact a registry. Returns its directory. */
   function installAlone(): string {
-    const own = join(folder, 'node_modules', 'raftline-client');
+    const own = join(directory, 'node_modules', 'raftline-client');
     mkdirSync(own, { recursive: true });
-    const archive = script.packClient(root, folder);
-    expect(run('tar', ['-xzf', archive, '--strip-components=1', '-C', own], folder).status).to.equal(0);
+    const archive = script.packClient(root, directory);
+    expect(run('tar', ['-xzf', archive, '--strip-components=1', '-C', own], directory).status).to.equal(0);
     return own;
   }
 
@@ -467,15 +467,15 @@ describe('the package with the client alone', function () {
         ['raftline-client', 'cjs'],
         [join(root, 'dist', 'client', 'client.js'), 'cjs'],
       ] as const) {
-        const outfile = join(folder, format === 'esm' ? 'bundle.mjs' : 'bundle.cjs');
+        const outfile = join(directory, format === 'esm' ? 'bundle.mjs' : 'bundle.cjs');
         const contents = `import { connect } from '${library}';
           const client = connect(process.argv[2], { failFast: true });
           client.get('/app/db')
             .then(({ value }) => console.log(value), ({ message }) => console.log(message))
             .then(() => client.close());`;
         const options = { bundle: true, minify: true, platform: 'node', logLevel: 'error' } as const;
-        await build({ stdin: { contents, resolveDir: folder }, outfile, format, ...options });
-        const answer = (address: string) => run(process.execPath, [outfile, address], folder).stdout;
+        await build({ stdin: { contents, resolveDir: directory }, outfile, format, ...options });
+        const answer = (address: string) => run(process.execPath, [outfile, address], directory).stdout;
         expect(answer(store.address)).to.equal('null\n');
         expect(answer(`grpc://${store.address}`)).to.contain('make raftline an external package');
       }
@@ -489,11 +489,11 @@ describe('the package with the client alone', function () {
     async function () {
       const before = process.env;
       const git = (...args: string[]) => {
-        const { status, stdout, stderr } = run('git', args, folder);
+        const { status, stdout, stderr } = run('git', args, directory);
         expect(status, stderr).to.equal(0);
         return stdout.trim();
       };
-      const repository = join(folder, 'source.git');
+      const repository = join(directory, 'source.git');
       git('init', '-q', '--bare', repository);
       // The repository of this clone stays as it is.
       const who = { GIT_AUTHOR_NAME: 'test', GIT_AUTHOR_EMAIL: 'test@localhost' };
@@ -506,10 +506,10 @@ describe('the package with the client alone', function () {
       } finally {
         process.env = before;
       }
-      const installed = run('npm', ['install', ...INSTALL, `git+file://${repository}#client`], folder);
+      const installed = run('npm', ['install', ...INSTALL, `git+file://${repository}#client`], directory);
       if (installed.status !== 0 && OFFLINE.test(installed.stderr)) this.skip();
       expect(installed.status, installed.stderr).to.equal(0);
-      const packages = readdirSync(join(folder, 'node_modules')).filter(name => !name.startsWith('.'));
+      const packages = readdirSync(join(directory, 'node_modules')).filter(name => !name.startsWith('.'));
       expect(packages).to.deep.equal(['raftline-client']);
       const store = await startStore();
       try {
@@ -527,11 +527,11 @@ long.describe('an installation from a git repository', function () {
   it('npm install from a git repository builds the program', function () {
     const listed = run('git', ['ls-files', '--cached', '--others', '--exclude-standard', '-z'], root);
     if (listed.status !== 0 || spawnSync('npm', ['--version']).error !== undefined) this.skip();
-    const folder = mkdtempSync(join(tmpdir(), 'raftline-git-'));
+    const directory = mkdtempSync(join(tmpdir(), 'raftline-git-'));
     try {
       // A repository with the files as they are now, since npm installs only what is committed. The tests are left out, since
       // the compiler needs a third of its time for them.
-      const source = join(folder, 'raftline.git');
+      const source = join(directory, 'raftline.git');
       for (const file of listed.stdout.split('\0')) {
         if (file === '' || file.endsWith('.test.ts') || !existsSync(join(root, file))) continue;
         cpSync(join(root, file), join(source, file));
@@ -545,7 +545,7 @@ long.describe('an installation from a git repository', function () {
         const { status, stderr } = run('git', args, source);
         expect(status, stderr).to.equal(0);
       }
-      const project = join(folder, 'project');
+      const project = join(directory, 'project');
       mkdirSync(project);
       writeFileSync(join(project, 'package.json'), '{"private":true}');
       const args = ['install', ...INSTALL, `git+file://${source}`];
@@ -557,7 +557,7 @@ long.describe('an installation from a git repository', function () {
       expect(status, stderr).to.equal(0);
       expect(stdout).to.match(/^\d+\.\d+\.\d+\n$/);
     } finally {
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(directory, { recursive: true, force: true });
     }
   });
 });

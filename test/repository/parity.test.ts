@@ -23,11 +23,11 @@ import { eventually } from '../shared/cluster.ts';
 import { startNode } from '../shared/nodes.ts';
 
 /**
- * Operations that gRPC itself is: the end of the call of a watch, the end of the channel, and the metadata of calls. And
- * `progress` is about all watches of a connection, which here have a call each.
+ * Operations that gRPC itself provides: cancelling a watch call, closing the channel, and call metadata. `progress`
+ * covers all watches of a connection, but in gRPC each watch has its own call.
  */
 const OPS_OF_GRPC = ['unwatch', 'quit', 'auth', 'progress'];
-/** Operations of the cluster that the node asked carries out itself. */
+/** Cluster operations that the receiving node executes itself. */
 const OPS_OF_ONE_NODE = ['init', 'snapshot'];
 
 /** Operations whose examples need other nodes, roles and users that exist, or an upgrade that is under way. */
@@ -43,7 +43,7 @@ const NEED_OTHERS = [
   'transfer-leader',
 ];
 
-/** Where to mend a difference. */
+/** Where to fix a difference. */
 const IN_SCHEMA = 'the methods of the services in proto/raftline.proto';
 const FORWARDED = 'the operations of AnyRequest and AnyReply in proto/raftline.proto';
 
@@ -67,7 +67,7 @@ describe('the gRPC schema and the line protocol', () => {
     it(`${op} has the same fields in the line protocol and in ${service}.${name}`, () => {
       const { required, optional }: Op = OPS[op as keyof typeof OPS];
       const names = Object.keys({ ...required, ...optional, ...COMMON_FIELDS });
-      // What a method of its own says needs no field there, and what is of the other method has none here.
+      // A field that the choice of method implies is omitted, and so are the fields of the other method.
       const others = METHODS.filter(method => method.op === op && method.name !== name);
       const elsewhere = others.flatMap(method => Object.keys(method.impliedFields));
       const shared = others.length === 0 ? names : names.filter(field => fieldsOf(request).includes(field));

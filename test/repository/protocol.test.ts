@@ -17,7 +17,7 @@ const page = new URL('../../../PROTOCOL.md', import.meta.url);
 const text = readFileSync(page, 'utf8');
 const conversation = protocolExamples(page);
 
-/** What a line is made of in which `…` stands for anything. */
+/** The pattern for a line in which `…` stands for anything. */
 function pattern(line: string): RegExp {
   const parts = line.split('…').map(part => part.replace(/[.*+?^${}()|[\]\\]/g, '\\$&'));
   return new RegExp(`^${parts.join('.*')}$`);
@@ -51,7 +51,7 @@ describe('PROTOCOL.md', () => {
       if (line.startsWith('> ')) client.send(line.slice(2));
       else expect(await client.readLine()).to.match(pattern(line));
     }
-    // Nothing came that it does not show.
+    // No reply arrived that the page does not show.
     expect((await client.request('ping')).pong).to.equal(true);
   });
 

@@ -23,14 +23,14 @@ import { isAlive } from '../shared/program.ts';
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 const BUILDING = /building \(tsc\)/;
 
-/** A run of tools/build/raftline.mjs in a house of its own: a few sources, and the packages that are here. */
+/** A run of tools/build/raftline.mjs in a scratch project with a few sources and this clone's packages. */
 class Script {
   readonly child: ChildProcess;
   readonly exit: Promise<number | null>;
   #printed = '';
 
-  constructor(house: string, args: readonly string[], env: NodeJS.ProcessEnv = process.env) {
-    const script = join(house, 'tools', 'build', 'raftline.mjs');
+  constructor(project: string, args: readonly string[], env: NodeJS.ProcessEnv = process.env) {
+    const script = join(project, 'tools', 'build', 'raftline.mjs');
     this.child = spawn(process.execPath, [script, ...args], { env, stdio: ['ignore', 'pipe', 'pipe'] });
     for (const stream of [this.child.stdout, this.child.stderr]) {
       stream?.on('data', chunk => {
@@ -48,14 +48,14 @@ class Script {
 
 describe('a fresh clone', () => {
   it('the script runs before any package is installed', () => {
-    const house = mkdtempSync(join(tmpdir(), 'raftline-clone-'));
+    const project = mkdtempSync(join(tmpdir(), 'raftline-clone-'));
     try {
-      cpSync(join(root, 'tools/build'), join(house, 'tools/build'), { recursive: true });
-      const script = join(house, 'tools', 'build', 'raftline.mjs');
+      cpSync(join(root, 'tools/build'), join(project, 'tools/build'), { recursive: true });
+      const script = join(project, 'tools', 'build', 'raftline.mjs');
       const { status, stderr } = spawnSync(process.execPath, [script, '--help'], { encoding: 'utf8' });
       expect(status, stderr).to.equal(0);
     } finally {
-      rmSync(house, { recursive: true });
+      rmSync(project, { recursive: true });
     }
   });
 });
@@ -72,36 +72,36 @@ describe('flags that npm consumes', () => {
 
 long.describe('tools/build/raftline.mjs', function () {
   this.timeout(120_000).slow(10_000);
-  let house: string;
+  let project: string;
 
   beforeEach(() => {
-    house = mkdtempSync(join(tmpdir(), 'raftline-script-'));
+    project = mkdtempSync(join(tmpdir(), 'raftline-script-'));
     for (const file of ['package.json', 'package-lock.json', 'tsconfig.json', 'tools/build']) {
-      cpSync(join(root, file), join(house, file), { recursive: true });
+      cpSync(join(root, file), join(project, file), { recursive: true });
     }
-    symlinkSync(join(root, 'node_modules'), join(house, 'node_modules'));
+    symlinkSync(join(root, 'node_modules'), join(project, 'node_modules'));
     write('cli/program/npm.ts', readFileSync(join(root, 'cli/program/npm.ts'), 'utf8'));
     for (const entry of ['bin/raftline', 'bin/client', 'bin/commands', 'client/client', 'client/testing']) {
       write(`${entry}.ts`, 'export const built: string = process.argv[1] ?? "";\n');
     }
   });
 
-  afterEach(() => rmSync(house, { recursive: true }));
+  afterEach(() => rmSync(project, { recursive: true }));
 
   function write(path: string, text: string): void {
-    mkdirSync(join(house, path, '..'), { recursive: true });
-    writeFileSync(join(house, path), text);
+    mkdirSync(join(project, path, '..'), { recursive: true });
+    writeFileSync(join(project, path), text);
   }
 
   async function build(...flags: string[]): Promise<string> {
-    const script = new Script(house, ['build', ...flags]);
+    const script = new Script(project, ['build', ...flags]);
     expect(await script.exit, script.output).to.equal(0);
     return script.output;
   }
 
   it('build compiles what is missing, and does nothing if everything is up to date', async () => {
     expect(await build()).to.match(BUILDING);
-    const program = join(house, 'dist/raftline.cjs');
+    const program = join(project, 'dist/raftline.cjs');
     expect(statSync(program).mode & 0o111, 'who may run it').to.equal(0o111);
     expect(await build()).to.equal('');
     expect(await build('--force')).to.match(BUILDING);
@@ -111,18 +111,18 @@ long.describe('tools/build/raftline.mjs', function () {
     write('lab/a.ts', 'export const a = 1;\n');
     write('lab/b.ts', 'export const b = 1;\n');
     await build();
-    rmSync(join(house, 'dist/lab/a.js'));
+    rmSync(join(project, 'dist/lab/a.js'));
     expect(await build()).to.match(BUILDING);
-    expect(existsSync(join(house, 'dist/lab/a.js'))).to.equal(true);
-    rmSync(join(house, 'lab/b.ts'));
+    expect(existsSync(join(project, 'dist/lab/a.js'))).to.equal(true);
+    rmSync(join(project, 'lab/b.ts'));
     expect(await build()).to.match(BUILDING);
-    expect(existsSync(join(house, 'dist/lab/b.js'))).to.equal(false);
+    expect(existsSync(join(project, 'dist/lab/b.js'))).to.equal(false);
   });
 
   it('build fails with a compiler error until the source is corrected', async () => {
     write('lab/a.ts', 'export const a: string = 1;\n');
     for (const attempt of ['first', 'second']) {
-      const script = new Script(house, ['build']);
+      const script = new Script(project, ['build']);
       expect(await script.exit, attempt).not.to.equal(0);
       expect(script.output).to.contain('lab/a.ts');
     }
@@ -131,10 +131,10 @@ long.describe('tools/build/raftline.mjs', function () {
   });
 
   it('one of several simultaneous builds compiles, and the others wait', async () => {
-    const scripts = Array.from({ length: 3 }, () => new Script(house, ['build']));
+    const scripts = Array.from({ length: 3 }, () => new Script(project, ['build']));
     for (const script of scripts) expect(await script.exit, script.output).to.equal(0);
     expect(scripts.filter(script => BUILDING.test(script.output))).to.have.length(1);
-    expect(existsSync(join(house, '.raftline', 'lock'))).to.equal(false);
+    expect(existsSync(join(project, '.raftline', 'lock'))).to.equal(false);
   });
 
   it('build ignores a lock whose process has exited', async () => {
@@ -145,11 +145,11 @@ long.describe('tools/build/raftline.mjs', function () {
   });
 
   it('build installs packages if one is missing or has another version', async () => {
-    rmSync(join(house, 'node_modules'));
-    const lock = JSON.parse(readFileSync(join(house, 'package-lock.json'), 'utf8'));
+    rmSync(join(project, 'node_modules'));
+    const lock = JSON.parse(readFileSync(join(project, 'package-lock.json'), 'utf8'));
     write('node_modules/.package-lock.json', JSON.stringify({ packages: lock.packages }));
     // Without a PATH there is no npm, so nothing is fetched.
-    const script = new Script(house, ['build'], { ...process.env, PATH: house });
+    const script = new Script(project, ['build'], { ...process.env, PATH: project });
     expect(await script.exit).to.equal(1);
     expect(script.output).to.contain('installing packages').and.contain('cannot run npm');
     expect(script.output).to.contain('go online and try again');
@@ -169,7 +169,7 @@ long.describe('tools/build/raftline.mjs', function () {
           it('takes long', done => void setTimeout(done, 60_000)).timeout(0);\n`,
         );
       }
-      const script = new Script(house, ['test', 'repository']);
+      const script = new Script(project, ['test', 'repository']);
       const pids = () => [...script.output.matchAll(/pid (\d+)/g)].map(([, pid]) => Number(pid));
       await eventually('both files run', () => pids().length === 4, 60_000);
       script.child.kill(signal);
@@ -181,7 +181,7 @@ long.describe('tools/build/raftline.mjs', function () {
   it('a test run reports each file and each failure, and its exit status shows the result', async () => {
     const parts = ['reporter', 'timeouts', 'long', 'skip'].map(name => `test/shared/${name}.ts`);
     for (const file of ['.mocharc.json', 'sim/deadline.ts', ...parts])
-      cpSync(join(root, file), join(house, file));
+      cpSync(join(root, file), join(project, file));
     write(
       'test/stages/2-two/good.test.ts',
       `import { skip } from '../../shared/skip.ts';
@@ -196,7 +196,7 @@ long.describe('tools/build/raftline.mjs', function () {
       'test/stages/1-one/bad.test.ts',
       "describe('a', () => {\n  it('is not', () => {\n    throw new Error('why');\n  });\n});\n",
     );
-    const script = new Script(house, ['test']);
+    const script = new Script(project, ['test']);
     expect(await script.exit, script.output).to.equal(1);
     expect(script.output)
       .to.match(/✔ stages\/2-two\/good: 1 passed, 1 skipped \(needs a tool\)/)
@@ -205,7 +205,7 @@ long.describe('tools/build/raftline.mjs', function () {
       .and.match(/1 passing .*\n +1 pending\n +1 failing\n/)
       .and.contain('bad.test.ts:3:')
       .and.not.contain('2-two/slow');
-    const single = new Script(house, ['test', '--all', '2-two']);
+    const single = new Script(project, ['test', '--all', '2-two']);
     expect(await single.exit, single.output).to.equal(0);
     expect(single.output)
       .to.match(/2-two\/good: 1 passed/)
@@ -215,16 +215,16 @@ long.describe('tools/build/raftline.mjs', function () {
 
   it('an unknown test suite is rejected with a list of the existing ones', async () => {
     write('test/stages/2-two/a.test.ts', 'describe("nothing", () => {});\n');
-    const script = new Script(house, ['test', '3']);
+    const script = new Script(project, ['test', '3']);
     expect(await script.exit).to.equal(2);
     expect(script.output).to.contain('no tests match 3').and.contain('2-two');
-    const file = new Script(house, ['test', '2/b']);
+    const file = new Script(project, ['test', '2/b']);
     expect(await file.exit).to.equal(2);
     expect(file.output).to.contain('no tests match 2/b');
   });
 
   it('an unknown command prints the usage', async () => {
-    const script = new Script(house, ['strat']);
+    const script = new Script(project, ['strat']);
     expect(await script.exit).to.equal(2);
     expect(script.output).to.contain('usage:');
   });

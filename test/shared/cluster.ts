@@ -59,7 +59,7 @@ export function requesterFor(cluster: () => Cluster): (id: string, request: obje
   return (id, request) => LineClient.request(cluster().node(id).address, request);
 }
 
-/** Waits until a condition holds. `quiet`: the most milliseconds on an idle machine. */
+/** Waits until a condition holds. `quiet` is the timeout in milliseconds on an idle machine. */
 export async function eventually(
   what: string | (() => string),
   condition: () => unknown | Promise<unknown>,
@@ -71,15 +71,15 @@ export async function eventually(
       const description = typeof what === 'string' ? what : what();
       throw new Error(`timed out after ${deadline.elapsedText}, waiting until ${description}`);
     }
-    // Each look costs processor time, often in several processes, and takes it from what is waited for.
+    // Each poll costs CPU time, often in several processes, and so delays the awaited event.
     await new Promise(resolve => setTimeout(resolve, pollIntervalMs));
     pollIntervalMs = Math.min(100, pollIntervalMs * 1.5);
   }
 }
 
 /**
- * Sends a request to a node until the answer is final. A leader may have just changed, and then a client would try again, too.
- * If the answer to a change was lost, the change may happen twice.
+ * Retries a request until the reply is final, as a client would after a leader change. A write whose reply was lost may
+ * be applied twice.
  */
 export async function retryUntilFinal(
   ask: (id: string, request: object) => Promise<Reply>,

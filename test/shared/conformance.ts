@@ -16,7 +16,7 @@ import { strings } from './conformance/text.ts';
 import { transactions } from './conformance/transactions.ts';
 import { watches } from './conformance/watches.ts';
 
-/** A node to test against PROTOCOL.md. `start` resolves when the node accepts changes. */
+/** A node to test against PROTOCOL.md. `start` resolves when the node accepts writes. */
 export interface ConformanceTarget {
   readonly name: string;
   readonly stage: number;

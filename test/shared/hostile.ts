@@ -6,7 +6,7 @@ import { MID_LINE_IDLE_TIMEOUT_MS, type Target } from './hostile/target.ts';
 import { wrongTypeTests } from './hostile/wrong-types.ts';
 import type { ForkedNode, TestOptions } from './nodes.ts';
 
-/** A node for hostile input, in its own process. `start` resolves when the node accepts changes. */
+/** A node for hostile input, in its own process. `start` resolves when the node accepts writes. */
 export interface HostileInputTarget {
   readonly name: string;
   readonly start: (options: TestOptions) => Promise<ForkedNode>;

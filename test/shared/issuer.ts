@@ -20,8 +20,8 @@ interface IssuedCertificate {
 }
 
 /**
- * Creates a certificate that `raftline certs` would not: of an intermediate authority, with another time, or with keys
- * that exist already. Without an issuer it signs itself. `from` and `to` are days from now.
+ * Creates a certificate that `raftline certs` would not: for an intermediate CA, with another validity period, or with
+ * existing keys. Without an issuer it is self-signed. `from` and `to` are days from now.
  */
 export async function issueCertificate(
   name: string,

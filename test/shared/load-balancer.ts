@@ -3,8 +3,8 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { parseAddress } from '../../src/wire/address.ts';
 
 /**
- * A load balancer for TCP: one address in front of several nodes, which get the connections in turn. `forget` loses
- * every connection of the moment as a firewall does: both ends stay open, and nothing passes any more.
+ * A round-robin TCP load balancer. `forget` drops all current connections as a firewall does: both ends stay open, and
+ * no more bytes pass.
  */
 export class LoadBalancer {
   readonly #server: Server;

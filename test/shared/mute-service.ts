@@ -26,7 +26,7 @@ export class MuteService implements Service {
     else this.pending.push({ request, responder });
   }
 
-  /** Answers the request of this number, with the number as its revision. */
+  /** Replies to the request with this index, and uses the index as the revision. */
   reply(number: number): void {
     this.pending[number]?.responder.reply({ ok: true, rev: number });
   }

@@ -23,7 +23,7 @@ export function naiveReplication(stage: number): void {
       await waitUntilConnected();
     });
 
-    /** A leader that has only just begun knows its followers once it has greeted them. */
+    /** A new leader knows its followers only after its handshakes with them. */
     async function waitUntilConnected(): Promise<void> {
       await eventually('the leader reaches every follower', async () => {
         const { members } = await ask('n1', { op: 'status' });
@@ -49,7 +49,7 @@ export function naiveReplication(stage: number): void {
     it('a node accepts writes at once after a long outage', async () => {
       for (const id of ['n1', 'n4']) {
         await cluster.node(id).kill();
-        // Long enough for the others to call it seldom.
+        // Long enough for the reconnect backoff of the other nodes to grow.
         await new Promise(resolve => setTimeout(resolve, 2_000));
         await cluster.node(id).restart();
         const reply = await ask(id, { op: 'set', key: `/back/${id}`, value: '1', timeout: 30_000 });
@@ -125,7 +125,7 @@ export function naiveReplication(stage: number): void {
         Promise.all(['n1', 'n5'].map(async id => (await ask(id, { op: 'status' })).rev));
       const [leaderRev = 0, followerRev = 0] = await revs();
       cluster.partition([['n5'], ['n1', 'n2', 'n3', 'n4']]);
-      cluster.reset('n1', 'n5'); // or what was held back would arrive after all
+      cluster.reset('n1', 'n5'); // otherwise the buffered messages would still arrive
       await ask('n1', { op: 'set', key: '/missed', value: 'missed' });
       cluster.heal();
       await waitUntilConnected();

@@ -16,7 +16,7 @@ function openFiles(count: number): number {
   try {
     while (files.length < count) files.push(openSync('/dev/null', 'r'));
   } catch {
-    // The number of those that were opened says it.
+    // The caller sees the failure in the count of opened files.
   }
   for (const file of files) closeSync(file);
   return files.length;

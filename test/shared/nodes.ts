@@ -22,7 +22,7 @@ export async function startNode(stage: number, options: TestOptions = {}): Promi
 export interface Usage {
   readonly rss: number;
   readonly heap: number;
-  /** Milliseconds of processor time since it began. */
+  /** Milliseconds of CPU time since the process started. */
   readonly cpu: number;
 }
 
@@ -47,7 +47,7 @@ export class ForkedNode {
     return (await this.#query('usage')) as Usage;
   }
 
-  /** Opens so many files at once in the process, and resolves with how many it could. */
+  /** Opens this many files at once in the process, and resolves with the number that succeeded. */
   async openFiles(count: number): Promise<number> {
     return (await this.#query(count)) as number;
   }
@@ -58,7 +58,7 @@ export class ForkedNode {
     return reply;
   }
 
-  /** Kills the process as a power cut would, and waits until it is gone. */
+  /** Kills the process abruptly, and waits until it has exited. */
   async kill(): Promise<void> {
     if (!this.isAlive) return;
     const terminated = once(this.#child, 'exit');
@@ -67,7 +67,7 @@ export class ForkedNode {
   }
 }
 
-/** Runs `raftline serve` itself at a stage that needs no data directory; `end` kills it as a power cut would. */
+/** Runs `raftline serve` at a stage that needs no data directory. `end` kills it abruptly. */
 export async function serveNode(stage: number): Promise<{ readonly address: string; end(): Promise<void> }> {
   const args = ['serve', '--stage', String(stage), '--listen', '127.0.0.1:0', '--stop-with-stdin'];
   const child = spawn(process.execPath, [PROGRAM, ...args], { stdio: ['pipe', 'pipe', 'inherit'] });
@@ -89,8 +89,8 @@ export async function serveNode(stage: number): Promise<{ readonly address: stri
 }
 
 /**
- * Starts a stage's server in a process of its own, which ends at the latest when this one does. `descriptors` is
- * how many the process may have open.
+ * Starts a stage's server in its own process, which exits with this one at the latest. `descriptors` limits its open
+ * files.
  */
 export async function forkNode(
   stage: number,

@@ -1,6 +1,6 @@
 import { type Client, type ClientOptions, connect } from '../../client/client.ts';
 
-/** A client that waits longer for an answer than that of an application, since a machine with many tests is busy. */
+/** A client with a longer timeout than the default, since tests keep the machine busy. */
 export function connectWithLongTimeout(
   addresses: string | readonly string[],
   options: ClientOptions = {},

@@ -17,12 +17,12 @@ export interface RunResult {
 }
 
 export interface RunOptions {
-  /** The text for standard input, which then ends. */
+  /** The whole of standard input. */
   readonly input?: string | Buffer;
   readonly env?: Readonly<Record<string, string>>;
 }
 
-/** Starts a process of `raftline`. The caller must end it, or wait for its end. */
+/** Starts a `raftline` process. The caller must kill it, or wait for it to exit. */
 export function startProgram(
   args: readonly string[],
   env: RunOptions['env'] = {},
@@ -34,7 +34,7 @@ export function startProgram(
   });
 }
 
-/** Runs `raftline` to its end. */
+/** Runs `raftline` until it exits. */
 export async function raftline(args: readonly string[], { input, env }: RunOptions = {}): Promise<RunResult> {
   const child = startProgram(args, env);
   let out = '';
@@ -45,7 +45,7 @@ export async function raftline(args: readonly string[], { input, env }: RunOptio
   child.stderr.setEncoding('utf8').on('data', text => {
     err += text;
   });
-  // A program that needs no input may have ended before it read any.
+  // A program that needs no input may exit before it reads any.
   child.stdin.on('error', () => {});
   child.stdin.end(input ?? '');
   const [status] = await once(child, 'close');
@@ -91,7 +91,7 @@ export async function runInProcess(args: readonly string[], env: RunOptions['env
   }
 }
 
-/** Runs in this process that have not ended, and its environment before them: later tests must not find theirs. */
+/** Unfinished runs in this process, and the environment before them, which later tests must get back. */
 let activeRuns = 0;
 let savedEnv: NodeJS.ProcessEnv = {};
 
@@ -100,7 +100,7 @@ function restoreEnvironment(): void {
   Object.assign(process.env, savedEnv);
 }
 
-/** Whether a process exists; one that has ended and waits for its parent to take note of it does not count. */
+/** Whether a process is running. A zombie does not count. */
 export function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);
@@ -114,7 +114,7 @@ export function isAlive(pid: number): boolean {
   }
 }
 
-/** The program in a process of its own, with all that it prints. */
+/** The program in its own process, with its captured output. */
 export class Program {
   readonly child: ChildProcess;
   readonly exit: Promise<{ status: number | null; signal: NodeJS.Signals | null }>;
@@ -150,7 +150,7 @@ export class Program {
     return this.child.pid ?? 0;
   }
 
-  /** The match of the pattern in what has been printed since the last call; what comes after it is for the next. */
+  /** Waits for the pattern in the output since the last call. Output after the match is left for the next call. */
   async waitForOutput(pattern: RegExp): Promise<RegExpExecArray> {
     let match: RegExpExecArray | null = null;
     const hasMatch = () => {
@@ -170,14 +170,14 @@ export class Program {
     return this.waitForOutput(pattern);
   }
 
-  /** Ends it for certain. */
+  /** Kills the process. */
   async end(): Promise<void> {
     if (this.child.exitCode === null && this.child.signalCode === null) this.child.kill('SIGKILL');
     await this.exit;
   }
 }
 
-/** A lab that has started, and where its nodes are. */
+/** A running lab, and the addresses of its nodes. */
 export class LabProgram extends Program {
   readonly nodes: { id: string; address: string; pid: number }[] = [];
 
@@ -190,7 +190,7 @@ export class LabProgram extends Program {
     return lab;
   }
 
-  /** Resolves when none of its nodes is left. Removes their data, which a lab that was killed leaves behind. */
+  /** Resolves when all its nodes have exited, and removes the data that a killed lab leaves behind. */
   async waitForNodesToExit(): Promise<void> {
     await eventually('the nodes are gone', () => this.nodes.every(node => !isAlive(node.pid)));
     const [, directory] = /^data: (\S+) \(removed at the end\)$/m.exec(this.output) ?? [];

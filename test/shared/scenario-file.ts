@@ -4,12 +4,15 @@ import { expect } from 'chai';
 import type { MakeCore } from '../../sim/core/core-cluster.ts';
 import { Scenario } from '../../sim/core/scenario.ts';
 
-/** Between the commands and the trace that they must leave. */
+/** Separates the commands from their expected trace. */
 const SEPARATOR = '\n---\n';
 
-/** A test of every scenario in a folder. With UPDATE_SCENARIOS=1 the traces are written instead of compared. */
+/**
+ * Declares a test for every scenario in a directory. With UPDATE_SCENARIOS=1 the traces are written instead of
+ * compared.
+ */
 export function testScenarioFiles(testFile: string, makeCore: MakeCore): void {
-  // Scenarios are read from the sources: what is compiled lies in dist, as deep as its source.
+  // Scenarios are read from the source tree, whose layout dist mirrors.
   const directory = new URL('scenarios/', testFile.replace('/dist/test/', '/test/'));
   const files = readdirSync(directory).filter(file => file.endsWith('.txt'));
   if (files.length === 0) throw new Error(`there are no scenarios in ${fileURLToPath(directory)}`);

@@ -6,7 +6,7 @@ import { RUNS_LONG_TESTS } from './long.ts';
 /** The faults of a schedule. Each stage is tested only with faults that it can handle. */
 export interface Faults {
   readonly crashes: boolean;
-  /** Messages lost without a link that breaks; without them, a link keeps the order of what it carries. */
+  /** Whether messages can be lost while their link stays up. Otherwise a link delivers them in order. */
   readonly losses: boolean;
   readonly reads: boolean;
   readonly transfers: boolean;
@@ -18,7 +18,7 @@ export interface Faults {
 const SCHEDULE_COUNT = Number(process.env.SCHEDULES ?? (RUNS_LONG_TESTS ? 40 : 10));
 const STEPS_PER_SCHEDULE = 600;
 
-/** Runs schedules one after the other; a failure names the seed that repeats it. */
+/** Runs schedules one after the other. A failure names the seed that reproduces it. */
 export function runSchedules(faults: Faults, options: CoreClusterOptions): void {
   for (let seed = 1; seed <= SCHEDULE_COUNT; seed += 1) {
     const schedule = new Schedule(seed, faults, options);
@@ -31,7 +31,7 @@ export function runSchedules(faults: Faults, options: CoreClusterOptions): void 
   }
 }
 
-/** Where in [0, 1) the dice of each kind of step end; what lies above the last disturbs links. */
+/** The cumulative probability of each kind of step. The remainder up to 1 disturbs links. */
 interface StepThresholds {
   readonly deliver: number;
   readonly round: number;
@@ -56,8 +56,8 @@ function randomThresholds(random: Random): StepThresholds {
 }
 
 /**
- * Runs random steps on a cluster, while the cluster checks its invariants. Then it ends all faults. The same seed gives the
- * same history.
+ * Runs random steps on a cluster that checks its invariants, then heals all faults. The same seed gives the same
+ * history.
  */
 class Schedule {
   readonly cluster: CoreCluster;
@@ -83,7 +83,7 @@ class Schedule {
     for (let step = 0; step < steps; step += 1) this.#step();
   }
 
-  /** Ends all faults and lets time pass, until a leader's new command is applied everywhere. */
+  /** Heals all faults and advances time until a new command of the leader is applied everywhere. */
   settle(): void {
     const { cluster } = this;
     cluster.installsLate = false;

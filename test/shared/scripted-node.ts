@@ -20,11 +20,13 @@ export function initialState(
   };
 }
 
-/** One Raft core without a cluster. The test plays its peers, message by message. Its disk syncs at the end of each turn. */
+/**
+ * One Raft core without a cluster. The test plays its peers, message by message. Its disk syncs after each Ready cycle.
+ */
 export class ScriptedNode<Core extends LogCore> {
   readonly raft: Core;
   readonly state: State;
-  /** All reads that the node has granted. */
+  /** All reads that the node has confirmed. */
   readonly reads: ReadGrant[] = [];
 
   constructor(raft: Core) {
@@ -32,12 +34,12 @@ export class ScriptedNode<Core extends LogCore> {
     this.state = raft.state;
   }
 
-  /** Steps the core without ending its turn. */
+  /** Steps the core without running a Ready cycle. */
   receive(from: string, message: Incoming): void {
     this.raft.step(from, { term: this.state.term, ...message });
   }
 
-  /** Ends a turn, and returns its messages: all of them, or those for one peer. */
+  /** Runs a Ready cycle, and returns its messages: all of them, or those for one peer. */
   turn(peer?: string): Message[] {
     const { mark, messages, answers, reads } = this.raft.ready();
     this.reads.push(...reads);
@@ -46,12 +48,12 @@ export class ScriptedNode<Core extends LogCore> {
     return [...messages, ...answers].filter(({ to }) => to === (peer ?? to)).map(({ message }) => message);
   }
 
-  /** Ends a turn, and returns its messages of one type. */
+  /** Runs a Ready cycle, and returns its messages of one type. */
   sent<Type extends Message['type']>(type: Type, peer?: string): Outgoing<Type>[] {
     return this.turn(peer).filter((message): message is Outgoing<Type> => message.type === type);
   }
 
-  /** Lets ticks pass, with a turn after each. The `responsive` peers are heard from before each tick. */
+  /** Ticks, with a Ready cycle after each tick. The `responsive` peers are heard from before each tick. */
   tick(count: number, responsive: readonly string[] = []): void {
     for (let done = 0; done < count; done += 1) {
       for (const peer of responsive) this.receive(peer, { type: 'heartbeat-answer', round: 0 });
@@ -60,7 +62,7 @@ export class ScriptedNode<Core extends LogCore> {
     }
   }
 
-  /** Appends commands without ending the turn. */
+  /** Appends commands without running a Ready cycle. */
   propose(count = 1, size = 64): void {
     this.raft.propose(Array.from({ length: count }, () => ({ command: 'x', size })));
   }
@@ -89,7 +91,7 @@ export class ScriptedNode<Core extends LogCore> {
     return this;
   }
 
-  /** Grants the votes. The first turn of the new leader is left to the test. */
+  /** Grants the votes. The new leader's first Ready cycle is left to the test. */
   elect(): this {
     this.campaign();
     for (const peer of this.state.peers) this.receive(peer, { type: 'vote', pre: false, granted: true });

@@ -10,7 +10,7 @@ export interface ReceivedRequest {
   readonly [field: string]: unknown;
 }
 
-/** A server whose replies come from the test. It remembers all requests. */
+/** A server whose replies come from the test. It records all requests. */
 export interface ScriptedServer {
   readonly address: string;
   readonly received: ReceivedRequest[];
@@ -31,9 +31,9 @@ export function rejection(code: string, definite: boolean, retry: boolean, detai
 }
 
 /**
- * Listens on a free port and calls `act` for each request; `act` that is null leaves every byte unread. It answers by
- * itself, and does not count, with what a client begins a connection, unless it is to keep quiet (`greets`: false).
- * Unless it `hasSessions`, it says that it has none, as the first stages do, and counts no such request either.
+ * Listens on a free port and calls `act` for each request; if `act` is null, nothing is read. The server replies to a
+ * client's greeting itself, unless `greets` is false. Without `hasSessions` it also rejects session requests itself, as
+ * the first stages do. Neither kind of request is recorded.
  */
 export async function startScriptedServer(
   handler: ((request: ReceivedRequest, socket: Socket, nth: number) => void) | null,

@@ -1,7 +1,7 @@
 /** Skips the current test, or from a `before` hook all tests of its suite. The reporter shows the reason. */
 export function skip(context: Mocha.Context, reason: string): never {
   const current = context.runnable();
-  // Of a test that runs in a worker process, the reporter receives little more than the title.
+  // The reporter receives little more than the title of a test that runs in a worker process.
   const addReason = (test: Mocha.Runnable) => {
     test.title += ` [skipped: ${reason}]`;
   };

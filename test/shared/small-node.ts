@@ -29,7 +29,7 @@ export class SmallNode {
   readonly #ports: readonly number[];
   readonly #connections: { destroy(): void }[] = [];
 
-  /** Starts a cluster, and resolves when every node takes all requests. */
+  /** Starts a cluster, and resolves when every node accepts all requests. */
   static async startCluster(size: number): Promise<SmallNode[]> {
     const free = await freePorts(size * PORT_NAMES.length);
     const ports = Array.from({ length: size }, (_, n) => free.slice(n * PORT_NAMES.length));

@@ -1,4 +1,4 @@
-// A program that writes all the time, so that a test sees whether it is always served. Argument: the addresses.
+// An application that writes continuously, so that a test can detect any interruption. Argument: the addresses.
 import { connect } from '../../client/client.ts';
 
 const client = connect(process.argv[2] ?? '', { session: false });

@@ -10,8 +10,8 @@ const NODES = [
 ];
 
 /**
- * What comes of hostile words on the lines between the nodes of a stage that replicates naively. Where its nodes speak
- * gRPC, nobody who greets by lines comes further than that.
+ * Hostile input on the peer connections of a stage with naive replication. If its nodes use gRPC, a peer that uses the
+ * line protocol gets no further than the handshake.
  */
 export function unknownPeerTests(stage: number, { takesLines }: { takesLines: boolean }): void {
   describe('invalid messages from unknown peers', () => {

@@ -5,7 +5,7 @@ import { long } from '../shared/long.ts';
 
 const SIMULATE = new URL('../../sim/simulate.js', import.meta.url).href;
 
-/** Milliseconds under storms. */
+/** Milliseconds of fault injection. */
 const duration = 1_000;
 
 function traceOf(seed: number): string {

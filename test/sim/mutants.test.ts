@@ -9,8 +9,8 @@ long.describe('mutants', () => {
 
   before(async function () {
     this.timeout(300_000);
-    await testMutants(MUTANTS, { skipsBaseline: true }, ({ mutant: plant, finding }) => {
-      if (finding !== undefined) caught.set(plant.name, finding.property);
+    await testMutants(MUTANTS, { skipsBaseline: true }, ({ mutant, finding }) => {
+      if (finding !== undefined) caught.set(mutant.name, finding.property);
     });
   });
 
@@ -24,13 +24,13 @@ long.describe('mutants', () => {
 
 describe('the patches of mutants', () => {
   it('every mutant can be applied to the current code', () => {
-    for (const plant of MUTANTS) expect(patchedFile(plant)).to.be.a('string');
+    for (const mutant of MUTANTS) expect(patchedFile(mutant)).to.be.a('string');
   });
 
   it('a patch that matches no location or several is an error', () => {
-    const plant = { file: 'a.js', find: 'x', replace: 'y' };
-    expect(applyPatch('a x b', plant)).to.equal('a y b');
-    expect(() => applyPatch('a b', plant)).to.throw('0 places');
-    expect(() => applyPatch('x x', plant)).to.throw('2 places');
+    const mutant = { file: 'a.js', find: 'x', replace: 'y' };
+    expect(applyPatch('a x b', mutant)).to.equal('a y b');
+    expect(() => applyPatch('a b', mutant)).to.throw('0 places');
+    expect(() => applyPatch('x x', mutant)).to.throw('2 places');
   });
 });

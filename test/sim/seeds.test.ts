@@ -4,9 +4,9 @@ import { describeFinding, Summary } from '../../sim/summary.ts';
 import type { TaskResult } from '../../sim/worker.ts';
 import { RUNS_LONG_TESTS } from '../shared/long.ts';
 
-/** How many worlds are simulated, and the seconds of storms in each. They are the same worlds on every machine. */
+/** How many worlds are simulated, and the seconds of fault injection in each. They are the same on every machine. */
 const SEEDS = RUNS_LONG_TESTS ? 60 : 1;
-const STORMS = RUNS_LONG_TESTS ? 60 : 5;
+const FAULT_SECONDS = RUNS_LONG_TESTS ? 60 : 5;
 
 describe('random simulations', () => {
   it('simulated clusters keep every invariant through random faults, and recover', async function () {
@@ -17,7 +17,7 @@ describe('random simulations', () => {
       return summary.findings.length > 0 ? 'stop' : 'go on';
     };
     const seeds = Array.from({ length: SEEDS }, (_, at) => at + 1);
-    await runSeeds(seeds, onResult, { duration: STORMS * 1_000 });
+    await runSeeds(seeds, onResult, { duration: FAULT_SECONDS * 1_000 });
     expect(summary.findings.map(describeFinding).join('\n')).to.equal('');
   });
 });

@@ -36,7 +36,7 @@ function contentOf({ disk }: Machine, path: string): string | undefined {
   }
 }
 
-/** What a loss of power leaves of a file, with many different dice. */
+/** What a power loss leaves of a file, over many seeds. */
 function remains(path: string, prepare: (machine: Machine) => void): Set<string | undefined> {
   const left = new Set<string | undefined>();
   for (let seed = 0; seed < 2_000; seed += 1) {

@@ -73,10 +73,10 @@ await Promise.all([writing, endOf(killed.process)]);
 
 // The others drop all entries that the killed node had. So it gets a snapshot.
 const alive = members.filter(member => member !== killed);
-const most = 3 * KEYS;
+const max = 3 * KEYS;
 await eventually('the log begins after all that the killed node had', async () => {
   await write();
-  return (await Promise.all(alive.map(statusOf))).every(({ log }) => (log?.first ?? 0) > most);
+  return (await Promise.all(alive.map(statusOf))).every(({ log }) => (log?.first ?? 0) > max);
 });
 killed.process = start(killed.id, killed.data);
 const [other] = alive;

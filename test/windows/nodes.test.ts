@@ -27,8 +27,8 @@ const LIBRARIES = '/usr/lib/x86_64-linux-gnu/wine/x86_64-windows';
 /** Node.js for Windows: this one, or a `node.exe` in PATH that Wine runs. */
 function nodeForWindows(): readonly string[] | undefined {
   if (process.platform === 'win32') return [process.execPath];
-  const folders = process.env.PATH?.split(delimiter) ?? [];
-  const program = folders.map(folder => join(folder, 'node.exe')).find(existsSync);
+  const directories = process.env.PATH?.split(delimiter) ?? [];
+  const program = directories.map(directory => join(directory, 'node.exe')).find(existsSync);
   const hasWine = existsSync(LIBRARIES) && spawnSync('wine', ['--version']).status === 0;
   return program !== undefined && hasWine ? ['wine', program] : undefined;
 }
@@ -37,8 +37,8 @@ function nodeForWindows(): readonly string[] | undefined {
  * The environment of Wine with its own drive C:. Wine would fill that with 700 MB, and take longer than the tests. Node.js
  * needs only the libraries, and a PATH. Its check of the version of Windows looks at the registry, which stays empty.
  */
-function wineIn(folder: string): NodeJS.ProcessEnv {
-  const prefix = join(folder, 'wine');
+function wineIn(directory: string): NodeJS.ProcessEnv {
+  const prefix = join(directory, 'wine');
   mkdirSync(join(prefix, 'drive_c', 'windows'), { recursive: true });
   symlinkSync(LIBRARIES, join(prefix, 'drive_c', 'windows', 'system32'));
   writeFileSync(join(prefix, '.update-timestamp'), 'disable');
@@ -53,11 +53,11 @@ function wineIn(folder: string): NodeJS.ProcessEnv {
 }
 
 describe('nodes on Windows', () => {
-  let folder: string;
+  let directory: string;
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-windows-'));
+    directory = mkdtempSync(join(tmpdir(), 'raftline-windows-'));
   });
-  afterEach(() => rmSync(folder, { recursive: true, force: true }));
+  afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
   long.it(
     'a cluster on Windows loses no write when its leader is killed, and all nodes end with equal states',
@@ -67,11 +67,11 @@ describe('nodes on Windows', () => {
         skip(this, 'needs wine, and node.exe for Windows in PATH');
       }
       const [program = '', ...args] = node;
-      const data = join(folder, 'data');
+      const data = join(directory, 'data');
       mkdirSync(data);
-      const env = program === 'wine' ? wineIn(folder) : process.env;
+      const env = program === 'wine' ? wineIn(directory) : process.env;
       // Wine cannot use the pipes of other systems.
-      const output = join(folder, 'output');
+      const output = join(directory, 'output');
       const fd = openSync(output, 'w');
       const child = spawn(program, [...args, CLUSTER, data, ...(await freeAddresses(3))], {
         env,

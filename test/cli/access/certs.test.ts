@@ -52,36 +52,38 @@ describe('raftline certs', () => {
     const [ca, n1, admin] = ['ca', 'n1', 'admin'].map(name => read(name).serialNumber);
     expect([ca === before[0], n1 === before[1], admin === before[2]]).to.deep.equal([true, false, false]);
     expect(read('n2').checkHost('db.example')).to.equal('db.example');
-    const refusal = (options: object) =>
+    const rejectionOf = (options: object) =>
       makeCertificates(directory, { days: 1, ...options }).then(
         () => 'none',
         error => error.message,
       );
-    expect(await refusal({ users: ['n1'] })).to.include('n1 is the name of a node');
-    expect(await refusal({ nodes: [{ id: 'admin', address: 'x:1' }] })).to.include('is the name of a user');
+    expect(await rejectionOf({ users: ['n1'] })).to.include('n1 is the name of a node');
+    expect(await rejectionOf({ nodes: [{ id: 'admin', address: 'x:1' }] })).to.include(
+      'is the name of a user',
+    );
     writeFileSync(join(directory, 'app.crt'), 'damaged');
-    expect(await refusal({})).to.match(/app\.crt is not a certificate: remove it, and create it again/);
+    expect(await rejectionOf({})).to.match(/app\.crt is not a certificate: remove it, and create it again/);
     unlinkSync(join(directory, 'app.crt'));
     unlinkSync(join(directory, 'ca.key'));
-    expect(await refusal({ users: ['app'] })).to.match(/ca\.key is missing/);
+    expect(await rejectionOf({ users: ['app'] })).to.match(/ca\.key is missing/);
   });
 
   describe('replacing the CA', () => {
-    let folder: string;
-    const files = (name: string) => readFileSync(join(folder, name));
-    const make = (options = {}) => makeCertificates(folder, { days: 30, ...options });
+    let dir: string;
+    const files = (name: string) => readFileSync(join(dir, name));
+    const make = (options = {}) => makeCertificates(dir, { days: 30, ...options });
 
     beforeEach(async () => {
-      folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+      dir = mkdtempSync(join(tmpdir(), 'raftline-test-'));
       await make({ nodes });
     });
-    afterEach(() => rmSync(folder, { recursive: true }));
+    afterEach(() => rmSync(dir, { recursive: true }));
 
     it('new certificates are signed by the CA whose key is present, wherever it is in ca.crt', async () => {
       const own = files('ca.crt');
       const earlier = readFileSync(join(directory, 'ca.crt'));
       for (const both of [`${earlier}${own}`, `${own}${earlier}`]) {
-        writeFileSync(join(folder, 'ca.crt'), both);
+        writeFileSync(join(dir, 'ca.crt'), both);
         await make();
         const certificate = new X509Certificate(files('n1.crt'));
         expect(certificate.verify(new X509Certificate(own).publicKey)).to.equal(true);
@@ -89,7 +91,7 @@ describe('raftline certs', () => {
     });
 
     it('a copy of the previous CA is left unchanged', async () => {
-      writeFileSync(join(folder, 'old-ca.crt'), readFileSync(join(directory, 'ca.crt')));
+      writeFileSync(join(dir, 'old-ca.crt'), readFileSync(join(directory, 'ca.crt')));
       expect(await make()).to.have.members(['n1', 'n2', 'admin']);
       expect(files('old-ca.crt')).to.deep.equal(readFileSync(join(directory, 'ca.crt')));
       expect(await make({ users: ['old-ca'] }).catch(error => error.message)).to.include(
@@ -99,12 +101,12 @@ describe('raftline certs', () => {
 
     it('a key of another CA or with a password is rejected', async () => {
       const key = createPrivateKey(files('ca.key'));
-      writeFileSync(join(folder, 'ca.key'), files('n1.key'));
+      writeFileSync(join(dir, 'ca.key'), files('n1.key'));
       expect(await make().catch(error => error.message)).to.match(
         /ca\.key does not belong to ca\.crt: restore/,
       );
       writeFileSync(
-        join(folder, 'ca.key'),
+        join(dir, 'ca.key'),
         key.export({ type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: 'x' }),
       );
       expect(await make().catch(error => error.message)).to.match(
@@ -114,7 +116,7 @@ describe('raftline certs', () => {
 
     it('a key without its certificate is never replaced', async () => {
       const key = files('ca.key');
-      unlinkSync(join(folder, 'ca.crt'));
+      unlinkSync(join(dir, 'ca.crt'));
       expect(await make({ nodes }).catch(error => error.message)).to.include('has ca.key, but no ca.crt');
       expect(files('ca.key')).to.deep.equal(key);
     });
@@ -127,21 +129,21 @@ describe('raftline certs', () => {
   });
 
   it('--user names the owner of a new certificate, and certs asks for no password', async () => {
-    const folder = join(directory, '..', 'user');
+    const dir = join(directory, '..', 'user');
     const variables = { RAFTLINE_USER: 'me', RAFTLINE_PASSWORD: '', RAFTLINE_PASSWORD_FILE: '' };
     for (const args of [
       ['--nodes', 'n1=127.0.0.1:7001'],
       ['--user', 'app'],
     ]) {
-      const made = new Program(['certs', folder, ...args], 'ignore', variables);
+      const made = new Program(['certs', dir, ...args], 'ignore', variables);
       expect((await made.exit).status, made.errors).to.equal(0);
     }
-    expect(readdirSync(folder)).to.include('app.crt');
+    expect(readdirSync(dir)).to.include('app.crt');
   });
 
   long.it('the printed commands begin with npx if certs was started with it', async () => {
-    const folder = join(directory, '..', 'clone');
-    const made = new Program(['certs', folder, '--nodes', 'n1=127.0.0.1:7001'], 'ignore', {
+    const dir = join(directory, '..', 'clone');
+    const made = new Program(['certs', dir, '--nodes', 'n1=127.0.0.1:7001'], 'ignore', {
       npm_command: 'exec',
     });
     expect((await made.exit).status).to.equal(0);
@@ -149,19 +151,19 @@ describe('raftline certs', () => {
   });
 
   long.it('the printed commands work when they are pasted into a shell', async () => {
-    const folder = join(directory, '..', 'pasted');
+    const dir = join(directory, '..', 'pasted');
     // An npx that runs these tests would make the commands begin with npx.
-    const made = new Program(['certs', folder, '--nodes', `n1=${await freeAddress()}`], 'ignore', {
+    const made = new Program(['certs', dir, '--nodes', `n1=${await freeAddress()}`], 'ignore', {
       npm_command: '',
     });
     expect((await made.exit).status).to.equal(0);
     const [start = '', ask = ''] = made.output.split('\n').filter(line => line.startsWith('  raftline '));
-    const wordsOf = (line: string) => line.trim().split(' ').slice(1);
-    const node = new Program([...wordsOf(start).map(word => word.replace('./n1', join(folder, 'data')))]);
+    const argsOf = (line: string) => line.trim().split(' ').slice(1);
+    const node = new Program([...argsOf(start).map(word => word.replace('./n1', join(dir, 'data')))]);
     try {
       await eventually('it listens', () => node.output.includes('listens on'));
       await eventually('it leads', async () => {
-        const asked = new Program(wordsOf(ask));
+        const asked = new Program(argsOf(ask));
         return (await asked.exit).status === 0;
       });
     } finally {

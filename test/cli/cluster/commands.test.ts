@@ -25,14 +25,14 @@ describe('managing a cluster from the command line', function () {
   it('the commands init, members and transfer-leader manage a cluster', async () => {
     const list = `a=${address(0)},b=http://${address(1)}`;
     const init = () => run(['init', '--address', address(1), '--nodes', list]);
-    let began = await init();
+    let result = await init();
     // On a busy machine, a node may answer too late. Then the same command can be repeated.
     await eventually('the nodes answer in time', async () => {
-      if (began.err.includes('NODE_UNREACHABLE')) began = await init();
-      return !began.err.includes('NODE_UNREACHABLE');
+      if (result.err.includes('NODE_UNREACHABLE')) result = await init();
+      return !result.err.includes('NODE_UNREACHABLE');
     });
-    expect(began).to.include({ status: 0, out: `a\t${address(0)}\tvoter\nb\t${address(1)}\tvoter\n` });
-    expect(await run(['members', '--address', address(0)])).to.include({ status: 0, out: began.out });
+    expect(result).to.include({ status: 0, out: `a\t${address(0)}\tvoter\nb\t${address(1)}\tvoter\n` });
+    expect(await run(['members', '--address', address(0)])).to.include({ status: 0, out: result.out });
     for (const to of ['a', 'b', 'a']) {
       await eventually(`${to} leads`, async () => {
         const { status, out } = await run(['transfer-leader', to, '--address', address(1)]);
@@ -45,14 +45,14 @@ describe('managing a cluster from the command line', function () {
   });
 
   it('init rejects an invalid list of nodes, and says why', async () => {
-    for (const [list, words] of [
+    for (const [list, message] of [
       ['a', 'is not id=host:port'],
       [`a=${address(0)},a=${address(1)}`, 'a is listed twice'],
       [`a=${address(0)},b=127.0.0.1:0`, 'b has port 0'],
     ] as const) {
       const { status, err } = await run(['init', '--address', address(0), '--nodes', list]);
       expect(status, err).to.equal(2);
-      expect(err).to.contain(words);
+      expect(err).to.contain(message);
     }
     const other = await run(['init', '--address', address(0), '--nodes', 'a=127.0.0.1:1']);
     expect(other).to.include({ status: 2 });

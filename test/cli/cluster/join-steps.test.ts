@@ -30,23 +30,23 @@ describe('joining a cluster with --join', () => {
       const code = role === 'learner' ? 'LEADER_LOST' : 'CONFLICT';
       reply(socket, request.id, rejection(code, role === 'voter', role === 'learner'));
     });
-    const said: string[] = [];
+    const reported: string[] = [];
     const join = () =>
       joinCluster({
         self,
         seeds: cluster.address,
         wantsVote: true,
-        log: text => said.push(text),
+        log: text => reported.push(text),
         signal: AbortSignal.timeout(10_000),
       });
     await join();
-    expect(said.filter(text => !text.startsWith('cannot join yet'))).to.deep.equal([
+    expect(reported.filter(text => !text.startsWith('cannot join yet'))).to.deep.equal([
       'is a learner now, and catches up',
       'is a voter now',
     ]);
-    // Started again, it has long been one.
-    said.length = 0;
+    // After a restart it is already a member.
+    reported.length = 0;
     await join();
-    expect(said).to.deep.equal([]);
+    expect(reported).to.deep.equal([]);
   });
 });

@@ -118,9 +118,9 @@ describe('the output of raftline status', () => {
     const one = statusOf('n1', { origin: 'o1' });
     const notice = 'n3 has lost its data';
     const statuses = seen({ n1: one, n2: refused('n2'), n3: statusOf('n3', { notice, leader: null }) });
-    const said = collectFindings({ ...one, role: 'candidate', leader: null }, statuses);
-    expect(said).to.include(`${notice}.`);
-    expect(said.join('\n')).to.match(
+    const findings = collectFindings({ ...one, role: 'candidate', leader: null }, statuses);
+    expect(findings).to.include(`${notice}.`);
+    expect(findings.join('\n')).to.match(
       /Only 1 of 3 voters answers, and 2 are needed.* raftline recover --help\./,
     );
   });
@@ -153,7 +153,7 @@ describe('the output of raftline status', () => {
     notice: lost,
     members: n1.members.map(member => ({ ...member, active: member.id !== 'n3' })),
   });
-  for (const [title, statuses, said] of [
+  for (const [title, statuses, findings] of [
     [
       'a member has lost its data, and is not listened to',
       { n1: deafTo3, n2, n3: wiped },
@@ -241,7 +241,7 @@ describe('the output of raftline status', () => {
   ] as const) {
     it(`status reports that ${title}`, () => {
       const [asked = n1] = Object.values(statuses).filter(one => typeof one === 'object');
-      expect(collectFindings(asked, seen(statuses))).to.deep.equal(said);
+      expect(collectFindings(asked, seen(statuses))).to.deep.equal(findings);
     });
   }
 
@@ -292,8 +292,8 @@ describe('the output of raftline status', () => {
     const [first, second] = [statusOf('n1', { origin: 'o1' }), statusOf('n2', { origin: 'o2' })];
     const statuses = seen({ n1: first, n2: second, n3: statusOf('n3', { origin: 'o1' }) });
     expect(isClusterAvailable(first, statuses)).to.equal(false);
-    const said = collectFindings(first, statuses).join('\n');
-    expect(said)
+    const findings = collectFindings(first, statuses).join('\n');
+    expect(findings)
       .to.match(/n1 has revision 12 and 1,234 keys of cluster c1, origin o1/)
       .and.match(/n2 has revision 12 and 1,234 keys of cluster c1, origin o2/)
       .and.match(/raftline recover --help/);
@@ -307,9 +307,11 @@ describe('the output of raftline status', () => {
         notice: `${id} has lost its data, and so its votes: run raftline remove-node ${id}`,
       });
     const statuses = seen({ n1: alone, n2: wipedAt('n2'), n3: wipedAt('n3') });
-    const said = collectFindings(alone, statuses).join('\n');
-    expect(said).to.match(/^n2, n3 have lost their data\. n1 still has it.*recover --data DIR --survivor/);
-    expect(said).not.to.include('remove-node');
+    const findings = collectFindings(alone, statuses).join('\n');
+    expect(findings).to.match(
+      /^n2, n3 have lost their data\. n1 still has it.*recover --data DIR --survivor/,
+    );
+    expect(findings).not.to.include('remove-node');
     expect(isClusterAvailable(alone, statuses)).to.equal(false);
   });
 
@@ -340,7 +342,7 @@ describe('the output of raftline status', () => {
     expect(out).to.include(`n3 does not answer: ${dead} refused the connection (ECONNREFUSED).`);
     expect(one.received, 'the node that was asked is not asked twice').to.have.length(1);
     await two.close();
-    // A minority is all that is left, and that is what the exit status says.
+    // Only a minority is left, and the exit status reports that.
     expect((await raftline(['status', '--address', one.address])).status).to.equal(1);
     expect((await raftline(['status', '--json', '--address', one.address])).status).to.equal(0);
     await one.close();

@@ -19,7 +19,7 @@ import { collect } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
-/** A program that runs on, with what it has printed so far. */
+/** A long-running program, with its output so far. */
 interface Running {
   readonly child: ChildProcessWithoutNullStreams;
   readonly out: string[];
@@ -37,7 +37,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
   });
 
   const env = () => ({ RAFTLINE_ADDRESS: real.cluster.addresses.join(',') });
-  /** In a process of its own where it has something to read, or a command that prints. */
+  /** In its own process if it needs standard input, or runs a command that prints. */
   const run = (args: readonly string[], options: RunOptions = {}): Promise<RunResult> =>
     options.input === undefined && !args.includes('--')
       ? runInProcess(args, env())
@@ -120,7 +120,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
     });
 
     it('an invalid transaction is rejected with its position and the reason', async () => {
-      for (const [input, words] of [
+      for (const [input, message] of [
         ['{', 'this is not JSON at character 2'],
         ['{\n"then": [1,]\n}', 'this is not JSON at line 2, character 11: nothing follows this comma'],
         [Buffer.from('{"é":1}', 'latin1'), 'standard input, line 1, has bytes that are not UTF-8'],
@@ -131,7 +131,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       ] as const) {
         const { status, err } = await run(['txn'], { input });
         expect(status, String(input)).to.equal(2);
-        expect(err).to.include(words);
+        expect(err).to.include(message);
       }
     });
   });
@@ -185,14 +185,14 @@ describe('the command line of transactions, watches, leases, locks, elections an
     });
 
     it('watch reports invalid arguments, and exits with 3 if no node responds', async () => {
-      for (const [args, words] of [
+      for (const [args, message] of [
         [['watch'], 'which keys?'],
         [['watch', '/a', '--cluster'], 'stands alone'],
         [['watch', '/a', '--from', '0'], 'from 1'],
       ] as const) {
         const { status, err } = await run(args);
         expect(status).to.equal(2);
-        expect(err).to.include(words);
+        expect(err).to.include(message);
       }
       const { status, err } = await run(['watch', '/a', '--address', await freeAddress()]);
       expect(status).to.equal(3);
@@ -218,7 +218,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
     });
 
     it('invalid lease arguments are rejected with the reason', async () => {
-      for (const [args, words] of [
+      for (const [args, message] of [
         [['lease', 'grnat', '5'], 'did you mean grant?'],
         [['lease', 'grant'], 'TTL is missing'],
         [['lease', 'renew', 'x'], 'ID must be a positive integer'],
@@ -226,7 +226,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       ] as const) {
         const { status, err } = await run(args);
         expect(status, args.join(' ')).to.equal(2);
-        expect(err).to.include(words);
+        expect(err).to.include(message);
       }
     });
   });
@@ -253,9 +253,9 @@ describe('the command line of transactions, watches, leases, locks, elections an
         const first = begin('lock', 'signal', '--', 'sh', '-c', script);
         await eventually('it runs', () => first.out.includes('in'));
         const wait = String(Math.ceil(timeoutFactor()));
-        const refused = await run(['lock', 'signal', '--wait', wait, '--', 'echo', 'never']);
-        expect(refused).to.include({ status: 75, out: '' });
-        expect(refused.err).to.include(`held by another, ${hostname()} ${first.child.pid}`);
+        const rejected = await run(['lock', 'signal', '--wait', wait, '--', 'echo', 'never']);
+        expect(rejected).to.include({ status: 75, out: '' });
+        expect(rejected.err).to.include(`held by another, ${hostname()} ${first.child.pid}`);
         const second = begin('lock', 'signal', '--', 'echo', 'mine');
         const user = real.client();
         await eventually('it waits', async () => (await collect(user.list('/locks/signal/'))).length === 2);
@@ -328,9 +328,9 @@ describe('the command line of transactions, watches, leases, locks, elections an
       const args = ['lock', 'once', '--wait', '0', '--json', '--', 'echo', 'mine'];
       expect(await run(args)).to.deep.equal({ status: 0, out: 'mine\n', err: '' });
       const held = await real.client().lock('once');
-      const refused = await run(args);
-      expect(refused).to.include({ status: 75, out: '' });
-      expect(refused.err).to.include('held by another');
+      const rejected = await run(args);
+      expect(rejected).to.include({ status: 75, out: '' });
+      expect(rejected.err).to.include('held by another');
       const chosen = await run([...args.slice(0, 4), '--conflict-exit-code', '9', '--', 'echo', 'mine']);
       expect(chosen).to.include({ status: 9, out: '' });
       await held.release();
@@ -357,17 +357,20 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(isMine, 'programs know the same runs').to.equal(false);
     });
 
-    long.it('Ctrl-C ends lock --once when its command has succeeded and no node can be notified', async () => {
-      const command = ['--', 'sh', '-c', 'echo in; read -r _'];
-      const timeout = ['--timeout', String(Math.ceil(500 * timeoutFactor()))];
-      const lock = begin('lock', 'untold', '--once', '1', '--ttl', '60', ...timeout, ...command);
-      await eventually('it runs', () => lock.out.includes('in'));
-      for (const node of real.cluster.nodes) node.pause();
-      lock.child.stdin.end('\n');
-      await eventually('it waits for a node', () => lock.err.join().includes('waits until a node answers'));
-      lock.child.kill('SIGINT');
-      expect(await lock.ended).to.deep.equal({ status: 130, signal: null });
-    });
+    long.it(
+      'Ctrl-C ends lock --once when its command has succeeded and no node can be notified',
+      async () => {
+        const command = ['--', 'sh', '-c', 'echo in; read -r _'];
+        const timeout = ['--timeout', String(Math.ceil(500 * timeoutFactor()))];
+        const lock = begin('lock', 'untold', '--once', '1', '--ttl', '60', ...timeout, ...command);
+        await eventually('it runs', () => lock.out.includes('in'));
+        for (const node of real.cluster.nodes) node.pause();
+        lock.child.stdin.end('\n');
+        await eventually('it waits for a node', () => lock.err.join().includes('waits until a node answers'));
+        lock.child.kill('SIGINT');
+        expect(await lock.ended).to.deep.equal({ status: 130, signal: null });
+      },
+    );
 
     long.it('an unreachable cluster is not reported as a lock that is held', async () => {
       const [, ...others] = await real.idsFromLeader();
@@ -479,8 +482,8 @@ describe('the command line of transactions, watches, leases, locks, elections an
     });
 
     long.it('an instance is withdrawn while its check fails, and before its command exits', async () => {
-      const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-      const healthy = join(folder, 'healthy');
+      const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+      const healthy = join(directory, 'healthy');
       const services = async () => (await run(['services', 'checked'])).out;
       const script = 'trap "echo told; read -r line; exit 4" TERM; echo in; while :; do sleep 0.05; done';
       const check = ['--check', `test -e ${healthy}`, '--every', '50ms'];
@@ -501,7 +504,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(await services(), 'nobody is sent there any more').to.equal('');
       one.child.stdin.end('\n');
       expect(await one.ended).to.deep.equal({ status: 4, signal: null });
-      rmSync(folder, { recursive: true });
+      rmSync(directory, { recursive: true });
     });
 
     it('register rejects an invalid id or invalid metadata', async () => {

@@ -59,9 +59,9 @@ describe('raftline move', function () {
   it('a key that exists at the destination is replaced only with --overwrite', async () => {
     for (const key of ['/a/x', '/a/y', '/b/x', '/b/z']) await client.set(key, key);
     const before = await entries();
-    const refused = await move('/a/', '/b/');
-    expect(refused).to.include({ status: 1, out: '' });
-    expect(refused.err).to.include('1 key would be replaced, such as /b/x; nothing was renamed');
+    const rejected = await move('/a/', '/b/');
+    expect(rejected).to.include({ status: 1, out: '' });
+    expect(rejected.err).to.include('1 key would be replaced, such as /b/x; nothing was renamed');
     expect(await entries()).to.deep.equal(before);
     expect(await move('/a/', '/b/', '--overwrite', '--json')).to.include({ status: 0 });
     expect(await entries()).to.deep.equal({ '/b/x': '/a/x', '/b/y': '/a/y', '/b/z': '/b/z' });
@@ -74,7 +74,7 @@ describe('raftline move', function () {
       await Promise.all(names.map(name => client.set(`/a/${name}`, '0')));
       let added = 0;
       let isOver = false;
-      /** Counts in the old keys all the time, as a program does that does not know the new names yet. */
+      /** Keeps incrementing the old keys, like an application that does not know the new names yet. */
       const counting = (async () => {
         for (; !isOver; added += 1) await client.add(`/a/${(added * 7) % 50}`, 1);
       })();
@@ -86,7 +86,7 @@ describe('raftline move', function () {
       await counting;
       const sum = async () => Object.values(await entries()).reduce((all, value) => all + Number(value), 0);
       expect(await sum()).to.equal(added);
-      // What was written under old names again is not thrown away for the sake of the new ones, nor the other way round.
+      // Neither the keys that were rewritten under the old names nor those under the new names are discarded.
       const again = await move('/a/', '/b/');
       if (again.status !== 0) expect(again.err).to.include('would be replaced');
       expect(await sum()).to.equal(added);

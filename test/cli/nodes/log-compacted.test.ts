@@ -9,7 +9,7 @@ import { compact, flip, keyedEntries, snapshotsIn, writeSnapshot } from '../../s
 const scratch = new Scratch();
 afterEach(() => scratch.clean());
 
-/** A log up to 60, which a snapshot of 50 stands for save for two entries. */
+/** A log up to entry 60, compacted by a snapshot at 50 with a tail of two entries. */
 async function compacted(): Promise<string> {
   const path = scratch.directory();
   const bench = await scratch.open(path);
@@ -21,8 +21,8 @@ async function compacted(): Promise<string> {
   return path;
 }
 
-/** A log of 5 entries that began anew behind a snapshot of 70, which came from another node. */
-async function begunAnew(): Promise<string> {
+/** A log of 5 entries that restarted after a snapshot at 70 from another node. */
+async function restartedLog(): Promise<string> {
   const path = scratch.directory();
   const bench = await scratch.open(path);
   bench.write({ vote: { term: 2, votedFor: null }, entries: keyedEntries(1, 5) });
@@ -51,7 +51,7 @@ describe('raftline log after a compaction', () => {
   });
 
   long.it('the output shows where the log restarts after an installed snapshot', async () => {
-    const path = await begunAnew();
+    const path = await restartedLog();
     const whole = await raftline(['log', '--data', path, '--from', '1']);
     expect(whole.out).to.include('the log restarts after a snapshot of entry 70 of term 2\n      71  term 2');
     expect(whole.out).not.to.include('replaced');
@@ -72,7 +72,7 @@ describe('raftline log after a compaction', () => {
   long.it(
     'a corrupt snapshot that the log needs is reported with the error that serve would give',
     async () => {
-      const path = await begunAnew();
+      const path = await restartedLog();
       const [name = ''] = snapshotsIn(path);
       const file = `${path}/snapshots/${name}`;
       flip(file, statSync(file).size - 20);

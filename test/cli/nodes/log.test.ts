@@ -9,7 +9,7 @@ import { contents, entries, entry, Scratch, segments } from '../../src/disk/jour
 const scratch = new Scratch();
 afterEach(() => scratch.clean());
 
-/** A process that runs the verb with the flags of its argument, and says how much memory it took. */
+/** A process that runs the command with the flags in its argument, and prints its memory use. */
 const PROGRAM = `
   const { log } = await import(${JSON.stringify(new URL('../../../cli/nodes/log.js', import.meta.url))});
   const flags = JSON.parse(process.argv[1]);
@@ -29,7 +29,7 @@ interface Printed {
 }
 
 /** Runs the verb; with `most`, stops reading after so many bytes of its output. */
-async function run(flags: Record<string, unknown>, most = Number.POSITIVE_INFINITY): Promise<Printed> {
+async function run(flags: Record<string, unknown>, max = Number.POSITIVE_INFINITY): Promise<Printed> {
   // With a small heap, the memory that is taken does not depend on when V8 collects its garbage.
   const heap = '--max-old-space-size=64';
   const child = spawn(process.execPath, [heap, '--input-type=module', '-e', PROGRAM, JSON.stringify(flags)]);
@@ -38,7 +38,7 @@ async function run(flags: Record<string, unknown>, most = Number.POSITIVE_INFINI
   let size = 0;
   child.stdout.on('data', (chunk: Buffer) => {
     size += chunk.length;
-    if (size > most) child.stdout.destroy();
+    if (size > max) child.stdout.destroy();
     else out.push(chunk);
   });
   child.stderr.on('data', (chunk: Buffer) => {
@@ -63,7 +63,7 @@ async function running(): Promise<string> {
   return path;
 }
 
-/** Takes the line that holds a text out of the only segment. */
+/** Removes the line that contains a string from the only segment. */
 function withoutLine(path: string, text: string): void {
   const [segment = ''] = segments(path);
   const lines = readFileSync(segment, 'utf8').split('\n');
@@ -127,21 +127,21 @@ describe('raftline log', () => {
     writeFileSync(first, bytes);
     const { status, out, err } = await run({ data: path });
     expect(status).to.equal(1);
-    const place = bytes.lastIndexOf('\n', at) + 1;
+    const offset = bytes.lastIndexOf('\n', at) + 1;
     const lines = out.trimEnd().split('\n').slice(2);
     expect(lines.map(line => line.trim().split(/ {2}|: /)[0])).to.deep.equal([
       '2',
-      `damaged at byte ${place} of 0000000000000001.ndjson`,
+      `damaged at byte ${offset} of 0000000000000001.ndjson`,
       '4',
       'committed up to 2',
       'replaced from 3 on',
       '3',
       '4',
     ]);
-    expect(err).to.include(`${first} is damaged at byte ${place}`);
+    expect(err).to.include(`${first} is damaged at byte ${offset}`);
   });
 
-  for (const [what, spoil, words] of [
+  for (const [what, spoil, expected] of [
     [
       'an entry is missing in the middle',
       (path: string) => withoutLine(path, '"/3"'),
@@ -165,7 +165,7 @@ describe('raftline log', () => {
       spoil(path);
       const before = contents(path);
       const { message } = await failureOf(scratch.open(path));
-      expect(message).to.include(words);
+      expect(message).to.include(expected);
       const { status, out, err } = await run({ data: path });
       expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
       expect(out).to.match(/^node n1, no cluster: /);

@@ -45,9 +45,9 @@ describe('raftline as PID 1 of a container', () => {
     const node = await startNode(0);
     await LineClient.request(node.address, { op: 'set', key: '/a', value: '1' });
     try {
-      const verb = [process.execPath, PROGRAM, 'env', '/', '--address', node.address, '--'];
+      const argv = [process.execPath, PROGRAM, 'env', '/', '--address', node.address, '--'];
       const errorsOf = async (script: string) => {
-        const container = spawn('unshare', [...AS_FIRST, ...verb, 'sh', '-c', script], {
+        const container = spawn('unshare', [...AS_FIRST, ...argv, 'sh', '-c', script], {
           stdio: ['ignore', 'ignore', 'pipe'],
         });
         return (await container.stderr.setEncoding('utf8').toArray()).join('');

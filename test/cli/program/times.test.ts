@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { formatLocalTime, parseSeconds, parseTime } from '../../../cli/program/times.ts';
 
-/** Noon and a bit, local time. */
+/** Shortly after noon, local time. */
 const NOW = new Date(2026, 11, 22, 12, 30, 15);
 const HOUR = 3_600_000;
 

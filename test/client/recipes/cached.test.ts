@@ -133,7 +133,7 @@ describe('caches and watches of a real cluster', function () {
         child.stdout.pipe(split2()).on('data', (line: string) => heard.push(JSON.parse(line)));
         await eventually('it reads', () => heard.length === 1);
         const written = [rev];
-        const standStill = async (meanwhile?: () => Promise<unknown>) => {
+        const pauseReader = async (meanwhile?: () => Promise<unknown>) => {
           child.kill('SIGSTOP');
           while ((await node.status()).watches > 0) {
             written.push((await user.set('/slow/large', 'x'.repeat(500_000))).rev);
@@ -141,11 +141,11 @@ describe('caches and watches of a real cluster', function () {
           await meanwhile?.();
           child.kill('SIGCONT');
         };
-        await standStill();
+        await pauseReader();
         await eventually('it has caught up', () => heard.at(-1)?.rev === written.at(-1));
         expect(heard.map(update => update.rev)).to.deep.equal(written);
 
-        await standStill(() => compactThePast(user));
+        await pauseReader(() => compactThePast(user));
         await eventually('it has begun anew', () => heard.at(-1)?.type === 'reset');
         expect(heard.at(-1)?.keys).to.deep.equal(['/slow/begin', '/slow/large']);
         const before = heard.slice(0, -1).map(update => update.rev);

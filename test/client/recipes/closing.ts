@@ -1,4 +1,4 @@
-/** What is to be closed after each test, the last first. */
+/** Closes resources after each test, in reverse order. */
 export function closingAfterEach(): <T extends { close(): Promise<void> | void }>(what: T) => T {
   const open: { close(): Promise<void> | void }[] = [];
   afterEach(async () => {

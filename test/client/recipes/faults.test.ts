@@ -10,13 +10,13 @@ const FAULTS = {
   'stands still': (cluster: Cluster, leader: string) => cluster.node(leader).pause(),
 } as const;
 
-/** Over gRPC, where less is its own, what happens to connections is enough. */
+/** Over gRPC, the faults that affect connections are enough. */
 const STRIKES: Readonly<Record<TransportName, readonly (keyof typeof FAULTS)[]>> = {
   lines: ['is killed', 'is cut off', 'stands still'],
   grpc: ['is killed', 'is cut off'],
 };
 
-/** Milliseconds that a request may take here: what comes of it matters, and not when on a machine with much to do. */
+/** The request timeout in milliseconds. It is generous, since only outcomes matter here. */
 const TIMEOUT = 30_000;
 
 for (const transport of TRANSPORTS)
@@ -28,7 +28,7 @@ for (const transport of TRANSPORTS)
       describe(`when the leader ${fault}`, () => {
         const expected = new Map<string, () => Promise<void>>();
 
-        // All are at work at once, so that one fault does for all of them.
+        // All recipes run at once, so that one fault tests them all.
         before(async () => {
           const [leader = '', ...others] = await real.idsFromLeader();
           await real.client().remove({ prefix: '/trial/' });
@@ -42,11 +42,11 @@ for (const transport of TRANSPORTS)
             struck: strike.signal,
             outlasted: async () => outlasted,
           };
-          const begun = Object.entries(TRIALS).map(async ([title, trial]) => {
-            expected.set(title, await trial(setting));
+          const started = Object.entries(TRIALS).map(async ([title, testCase]) => {
+            expected.set(title, await testCase(setting));
           });
-          await Promise.all(begun);
-          // On a machine with much to do another may lead by now.
+          await Promise.all(started);
+          // On a busy machine another node may lead by now.
           [victim = leader] = await real.idsFromLeader();
           await FAULTS[fault](real.cluster, victim);
           outlasted = new Promise(resolve => setTimeout(resolve, (TTL + 0.5) * 1_000));

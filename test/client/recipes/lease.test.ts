@@ -34,11 +34,11 @@ describe('leases in the client', function () {
 
   long.it('a lease that is not renewed expires, but not before its time', async () => {
     const [owner, user] = [real.client(), real.client()];
-    const began = performance.now();
+    const startedAt = performance.now();
     const { lease } = await owner.grant(2);
     await owner.set('/l/left', '1', { lease });
     await eventually('the key is gone', async () => (await user.get('/l/left')).value === null);
-    expect(performance.now() - began).to.be.above(2_000);
+    expect(performance.now() - startedAt).to.be.above(2_000);
   });
 
   long.it('a lease is renewed at another node if its own node answers the renewal with errors', async () => {

@@ -8,7 +8,7 @@ interface Banner {
   readonly text: string;
 }
 
-/** A validator as the standard describes it. That of real libraries is tried with the package. */
+/** A Standard Schema validator. The package tests use those of real libraries. */
 function validator<Value>(check: (value: Value) => string | undefined): Validator<Value> {
   const validate = (value: unknown) => {
     const message = check(value as Value);
@@ -71,7 +71,7 @@ describe('live settings in the client', function () {
     );
     await client.set('/checked/size', '30');
     await eventually('a good value is used', () => settings.size === 30);
-    for (const [name, text, words] of [
+    for (const [name, text, expected] of [
       ['size', 'many', 'is not a number'],
       ['size', '', 'is not a number'],
       ['hosts', 'b, c', 'is not JSON'],
@@ -80,7 +80,7 @@ describe('live settings in the client', function () {
       ['port', '70000', 'is not valid (too large)'],
     ]) {
       await client.set(`/checked/${name}`, text as string);
-      const message = `"/checked/${name}" ${words}: the setting keeps its last value`;
+      const message = `"/checked/${name}" ${expected}: the setting keeps its last value`;
       await eventually(message, () => problems.at(-1)?.message === message);
     }
     expect({ ...settings }).to.deep.equal({ size: 30, hosts: ['a'], isOpen: true, port: 80 });

@@ -26,7 +26,7 @@ describe('locks and elections in the client', function () {
     for (const child of children.splice(0)) child.kill('SIGKILL');
   });
 
-  /** A process that wants the lock, and what it has said so far. */
+  /** A process that competes for the lock, and its output so far. */
   function holder(name: string, ttl: number) {
     const child = spawn(process.execPath, [HOLDER, real.cluster.addresses.join(','), name, String(ttl)], {
       stdio: ['pipe', 'pipe', 'inherit'],
@@ -176,11 +176,11 @@ describe('locks and elections in the client', function () {
       const user = real.client(undefined, { timeout: Math.ceil(500 * timeoutFactor()) });
       const lock = await user.lock('unheard', { ttl: 60 });
       for (const node of real.cluster.nodes) node.pause();
-      const began = Date.now();
+      const startedAt = Date.now();
       const error = await failureOf<ClientError>(lock.release());
       expect(error).to.include({ definite: false, retry: true });
       expect(error.message).to.include('not released yet').and.include(String(error.failure.until));
-      expect(Date.parse(String(error.failure.until))).to.be.within(began + 60_000, Date.now() + 62_000);
+      expect(Date.parse(String(error.failure.until))).to.be.within(startedAt + 60_000, Date.now() + 62_000);
       const closing = connect(real.cluster.addresses);
       for (const node of real.cluster.nodes) node.resume();
       await eventually('it is released', async () => (await waiting(closing, 'unheard')) === 0);
@@ -213,13 +213,13 @@ describe('locks and elections in the client', function () {
 
   it('onWait is called only for a client that has to wait', async () => {
     const [one, two] = [real.client(), real.client()];
-    const told: string[] = [];
-    const first = await one.lock('told', { onWait: () => told.push('first') });
-    const second = two.lock('told', { onWait: () => told.push('second') });
-    await eventually('the second is told', () => told.includes('second'));
+    const events: string[] = [];
+    const first = await one.lock('told', { onWait: () => events.push('first') });
+    const second = two.lock('told', { onWait: () => events.push('second') });
+    await eventually('the second is told', () => events.includes('second'));
     await first.release();
     await (await second).release();
-    expect(told).to.deep.equal(['second']);
+    expect(events).to.deep.equal(['second']);
   });
 
   long.it('a paused holder loses its lock, and its late write is rejected', async function () {
@@ -235,7 +235,7 @@ describe('locks and elections in the client', function () {
     expect(next.fence).to.be.above(Number(fence));
     await user.set('/guarded', 'of the next', { if: next.guard });
 
-    // It has much to say as soon as it can: what it was told to write comes before it knows that time has passed.
+    // Once resumed, it handles the queued write before it notices that time has passed.
     still.child.stdin?.write('late\n');
     still.child.kill('SIGCONT');
     expect(await still.hears('refused')).to.include({ refused: 'late', code: 'CONFLICT' });
@@ -276,13 +276,13 @@ describe('locks and elections in the client', function () {
       const first = await one.lock('again', { ttl: 60 });
       const second = two.lock('again', { ttl: 60 });
       await eventually('it waits', async () => (await queue()).length === 2);
-      const [place] = (await queue()).filter(({ key }) => key !== first.key);
+      const [ticket] = (await queue()).filter(({ key }) => key !== first.key);
       const third = three.lock('again', { ttl: 60 });
       await eventually('it waits', async () => (await queue()).length === 3);
-      await end(one, place as Entry);
+      await end(one, ticket as Entry);
       await eventually('it waits again', async () => {
         const keys = (await queue()).map(({ key }) => key);
-        return keys.length === 3 && !keys.includes(place?.key ?? '');
+        return keys.length === 3 && !keys.includes(ticket?.key ?? '');
       });
       await first.release();
       expect((await third).fence, 'who came before it came back').to.be.above(first.fence);
@@ -331,13 +331,13 @@ describe('locks and elections in the client', function () {
     // Clients from before version 0.3.0 read the whole queue. They wait in the same one.
     const earlier = new LockQueue({ ...context, clusterLevel: 3 }, '/locks/herd/');
     const held: QueueEntry[] = [];
-    /** The places of clients that read no more than their neighbours. */
+    /** The queue positions of clients that read only their neighbours. */
     const modest = new Set<QueueEntry>();
     const entering = Array.from({ length: 20 }, async (_, n) => {
       const isEarlier = n % 3 === 0;
-      const place = await (isEarlier ? earlier : queue).acquire(String(n), { ttl: 60 });
-      if (!isEarlier) modest.add(place);
-      held.push(place);
+      const ticket = await (isEarlier ? earlier : queue).acquire(String(n), { ttl: 60 });
+      if (!isEarlier) modest.add(ticket);
+      held.push(ticket);
     });
     const user = real.client();
     const keys = async () => {

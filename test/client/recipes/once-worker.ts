@@ -1,23 +1,23 @@
-// A process that does work once, and ends the work when it gets a line, so that a test can kill it or make it stand still.
-// Arguments: the addresses, the name and the id of the work, the time of the lock in seconds.
+// A process that runs work once, and finishes the work when it gets a line, so that a test can kill or pause it.
+// Arguments: the addresses, the name and id of the work, the lock's TTL in seconds.
 import { once } from 'node:events';
 import { connect } from '../../../client/client.ts';
 
 const [addresses = '', name = '', id = '', ttl = ''] = process.argv.slice(2);
-const say = (what: object) => process.stdout.write(`${JSON.stringify(what)}\n`);
+const print = (what: object) => process.stdout.write(`${JSON.stringify(what)}\n`);
 
 const client = connect(addresses);
 const done = await client.once(
   name,
   id,
   async ({ signal, guard, fence }) => {
-    signal.addEventListener('abort', () => say({ aborted: true }));
-    say({ began: fence });
+    signal.addEventListener('abort', () => print({ aborted: true }));
+    print({ began: fence });
     await once(process.stdin, 'data');
     await client.set(`/done/${name}`, String(fence), { if: guard });
   },
   { ttl: Number(ttl) },
 );
-say({ done });
+print({ done });
 await client.close();
 process.stdin.destroy();

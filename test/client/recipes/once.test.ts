@@ -23,7 +23,7 @@ describe('once: work that is done by one instance', function () {
     for (const child of children.splice(0)) child.kill('SIGKILL');
   });
 
-  /** Another process that does the work, and what it has said so far. */
+  /** Another process that does the work, and its output so far. */
   function worker(name: string, ttl = 2) {
     const args = [WORKER, real.cluster.addresses.join(','), name, 'run', String(ttl)];
     const child = spawn(process.execPath, args, { stdio: ['pipe', 'pipe', 'inherit'] });
@@ -67,11 +67,11 @@ describe('once: work that is done by one instance', function () {
   long.it('the lock is renewed while the work takes longer than its ttl', async () => {
     const user = real.client();
     const ttl = Math.ceil(timeoutFactor());
-    const began = performance.now();
+    const startedAt = performance.now();
     const work = ({ signal }: Turn) =>
       eventually('twice the ttl has passed', () => {
         expect(signal.aborted).to.equal(false);
-        return performance.now() - began > 2_000 * ttl;
+        return performance.now() - startedAt > 2_000 * ttl;
       });
     const both = [user, real.client()].map(each => each.once('long', 'run', work, { ttl }));
     expect((await Promise.all(both)).filter(Boolean)).to.have.length(1);
@@ -233,8 +233,8 @@ describe('lead: work that is done by the leader', function () {
     });
     await eventually('the first leads', async () => (await two.leader('closed'))?.value === 'one');
     const waits = two.lead('closed', 'two', () => expect.fail('it leads'));
-    const places = () => collect(real.client().list('/elections/closed/'));
-    await eventually('the second waits', async () => (await places()).length === 2);
+    const queueEntries = () => collect(real.client().list('/elections/closed/'));
+    await eventually('the second waits', async () => (await queueEntries()).length === 2);
     await two.close();
     await one.close();
     expect(await Promise.all([leads, waits])).to.deep.equal([undefined, undefined]);

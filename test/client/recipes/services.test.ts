@@ -40,7 +40,7 @@ describe('service discovery in the client', function () {
     await user.set('/services/odd/text', 'not JSON');
     await user.set('/services/odd/none', '{"meta":1}');
     await user.set('/services/odd/deeper/x', '{"address":"a"}');
-    await user.set('/services/odd/byhand', '{"address":"a"}'); // without a lease it would never go
+    await user.set('/services/odd/byhand', '{"address":"a"}'); // without a lease it would never expire
     await user.register('odd', { id: 'good', address: 'a' });
     await eventually('it is there', () => services.list().length === 1);
     expect(services.list()).to.deep.equal([{ id: 'good', address: 'a' }]);
@@ -93,23 +93,23 @@ describe('service discovery in the client', function () {
     const services = two.services('over');
     await services.ready;
     const first = await one.register('over', { id: 'me', address: 'old' });
-    const told: (string | undefined)[] = [];
-    first.onChange(() => told.push(first.isThere ? 'there' : first.successor?.address));
+    const events: (string | undefined)[] = [];
+    first.onChange(() => events.push(first.isThere ? 'there' : first.successor?.address));
     const second = await two.register('over', { id: 'me', address: 'new' });
-    await eventually('the first is told', () => told.length === 1);
+    await eventually('the first is told', () => events.length === 1);
     expect(first.isThere).to.equal(false);
     await eventually('the new one is there', () => services.list()[0]?.address === 'new');
     const third = await three.register('over', { id: 'me', address: 'newest' });
-    await eventually('both are told', () => told.length === 2 && second.successor?.address === 'newest');
+    await eventually('both are told', () => events.length === 2 && second.successor?.address === 'newest');
     await second.withdraw();
     expect((await two.get('/services/over/me')).value).to.equal('{"address":"newest"}');
     await third.withdraw();
     await eventually('the first is there again', () => first.isThere);
-    expect(told).to.deep.equal(['new', 'newest', 'there']);
+    expect(events).to.deep.equal(['new', 'newest', 'there']);
     await eventually('others find it', () => services.list()[0]?.address === 'old');
     await one.remove('/services/over/me');
     await eventually('it is there again', async () => (await one.get(first.key)).value !== null);
-    expect(told).to.have.length(3);
+    expect(events).to.have.length(3);
     await first.withdraw();
     await eventually('it is gone', () => services.list().length === 0);
   });

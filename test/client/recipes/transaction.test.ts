@@ -13,7 +13,7 @@ describe('transactions in the client', function () {
     const user = real.client();
     await user.remove({ prefix: '/t/' });
     await user.set('/t/a', '1');
-    const came = await user.transaction(async tx => {
+    const result = await user.transaction(async tx => {
       expect(await tx.get('/t/a')).to.equal('1');
       expect(await tx.get('/t/none')).to.equal(null);
       tx.set('/t/a', '2');
@@ -24,7 +24,7 @@ describe('transactions in the client', function () {
       tx.set('/t/c', 'too');
       return 'done';
     });
-    expect(came).to.equal('done');
+    expect(result).to.equal('done');
     const entries = await collect(user.list('/t/', { values: true }));
     expect(entries.map(({ key, value }) => [key, value])).to.deep.equal([
       ['/t/a', '2'],
@@ -288,7 +288,7 @@ describe('transactions in the client', function () {
       tx.set('/guard/b', '1');
     };
     await user.transaction(work, { if: { key: '/guard/a', value: '1' } });
-    const refused = await failureOf<ClientError>(
+    const rejected = await failureOf<ClientError>(
       user.transaction(work, {
         if: [
           { key: '/guard/a', exists: true },
@@ -296,8 +296,8 @@ describe('transactions in the client', function () {
         ],
       }),
     );
-    expect(refused).to.include({ code: 'CONFLICT', definite: true, retry: false });
-    expect(refused.failure.key).to.equal('/guard/a');
+    expect(rejected).to.include({ code: 'CONFLICT', definite: true, retry: false });
+    expect(rejected.failure.key).to.equal('/guard/a');
     expect(runs).to.equal(2);
   });
 

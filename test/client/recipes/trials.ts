@@ -11,30 +11,30 @@ import type {
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { collect } from '../../shared/scripted-server.ts';
 
-/** Seconds that what is kept alive here lasts by itself: longer than it takes to elect another leader. */
+/** The TTL of leases in seconds: longer than an election takes. */
 export const TTL = Math.ceil(5 * timeoutFactor());
 
-/** Where a recipe is tried. */
+/** The environment in which a recipe is tested. */
 export interface Setting {
   /** Who led when the fault struck. */
   victim(): string | undefined;
-  /** A client that asks the leader, and others only when it must. */
+  /** A client that prefers the leader. */
   near(): Client;
-  /** A client that asks a follower. */
+  /** A client that prefers a follower. */
   far(): Client;
-  /** Raised when the fault has struck. */
+  /** Signals that the fault has been injected. */
   readonly struck: AbortSignal;
   /** Resolves when more than `TTL` has passed since. */
   outlasted(): Promise<void>;
 }
 
-/** A recipe at work: begins, and resolves with what has to be so through the fault and behind it. */
+/** Starts a recipe, and resolves with the check that must hold during and after the fault. */
 export type Trial = (setting: Setting) => Promise<() => Promise<void>>;
 
-/** Does something again and again, until it was done so many times behind the strike. */
+/** Repeats an action until it has completed a given number of times after the fault. */
 function again(struck: AbortSignal, times: number, work: (nth: number) => Promise<unknown>) {
   let begin = () => {};
-  const begun = new Promise<void>(resolve => {
+  const started = new Promise<void>(resolve => {
     begin = resolve;
   });
   const done = (async () => {
@@ -44,12 +44,12 @@ function again(struck: AbortSignal, times: number, work: (nth: number) => Promis
       if (struck.aborted) left -= 1;
     }
   })();
-  // Whoever waits for it hears of its failure; until then somebody has to.
+  // Prevents an unhandled rejection. The caller that awaits it still sees the failure.
   done.catch(() => {});
-  return { begun: Promise.race([begun, done]), done };
+  return { begun: Promise.race([started, done]), done };
 }
 
-/** What an iterator has brought so far, and how it failed if it did. */
+/** The items of an iterator so far, and its error if it failed. */
 function follow<T>(items: AsyncIterable<T>): { readonly heard: T[]; failure?: unknown } {
   const followed: { readonly heard: T[]; failure?: unknown } = { heard: [] };
   (async () => {
@@ -133,7 +133,7 @@ async function hearsEachRevisionOnce({ near, far, struck }: Setting): Promise<()
   };
 }
 
-async function becomesWhatTheStoreIs({ near, far, struck }: Setting): Promise<() => Promise<void>> {
+async function cacheConverges({ near, far, struck }: Setting): Promise<() => Promise<void>> {
   const writer = near();
   const prefix = '/trial/cached/';
   await writer.set(`${prefix}0`, 'begin');
@@ -251,21 +251,21 @@ async function staysRegistered({ near, far, outlasted }: Setting): Promise<() =>
   };
 }
 
-async function tellsWhoLeads({ victim, far }: Setting): Promise<() => Promise<void>> {
+async function reportsLeader({ victim, far }: Setting): Promise<() => Promise<void>> {
   const { heard } = follow<ClusterEvent>(far().watchCluster());
   const leaders = () => heard.flatMap(event => (event.type === 'leader' && event.id ? [event.id] : []));
   await eventually('it is told of one', () => leaders().length > 0);
   return () => eventually('it is told of another', () => ![undefined, victim()].includes(leaders().at(-1)));
 }
 
-/** The recipes, each by what has to be so of it. */
+/** The recipes, each with the guarantee that it must keep. */
 export const TRIALS: Readonly<Record<string, Trial>> = {
   'an election has one leader at a time': hasOneLeader,
   'a watch gets each revision once and in order': hearsEachRevisionOnce,
-  'a cache ends with the same keys as the store': becomesWhatTheStoreIs,
+  'a cache ends with the same keys as the store': cacheConverges,
   'each transaction is applied exactly once': losesNothingAndMakesNothing,
   'each change is applied once, even if its reply was lost': happensOnce,
-  'a watch of the cluster reports the new leader': tellsWhoLeads,
+  'a watch of the cluster reports the new leader': reportsLeader,
   'a lease is renewed far beyond its time, and its key remains': keepsItsLease,
   'a lock is kept, and then passes to the next client': keepsItsLock,
   'a registered instance never disappears from the list': staysRegistered,

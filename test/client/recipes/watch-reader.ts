@@ -1,5 +1,5 @@
-// A process that watches a prefix and says what it hears, so that a test can make it stand still.
-// Arguments: the addresses, the prefix, the first revision.
+// A process that watches a prefix and prints its events, so that a test can pause it. Arguments: the addresses, the
+// prefix, the first revision.
 import { connect } from '../../../client/client.ts';
 
 const [addresses = '', prefix = '', from = ''] = process.argv.slice(2);

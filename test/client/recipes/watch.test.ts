@@ -257,10 +257,10 @@ describe('watches in the client', () => {
   });
 
   it('a watch throws errors that only the caller can correct', async () => {
-    const refusing = await server((request, socket) =>
+    const rejecting = await server((request, socket) =>
       reply(socket, request.id, rejection('WRONG_STAGE', true, false)),
     );
-    const error = await failureOf<ClientError>(take(client(refusing.address).watch('/a/'), 1));
+    const error = await failureOf<ClientError>(take(client(rejecting.address).watch('/a/'), 1));
     expect(error).to.include({ code: 'WRONG_STAGE' });
     const future = await server((request, socket) =>
       reply(socket, request.id, rejection('FUTURE_REV', true, false)),
@@ -314,7 +314,7 @@ describe('watches in the client', () => {
   it('a watch with a slow reader buffers little, delays no other request, and loses nothing', async () => {
     const COUNT = 200;
     const value = 'x'.repeat(100_000);
-    let most = 0;
+    let max = 0;
     const node = await server((request, socket) => {
       if (request.op === 'watch') {
         opened(socket, request, 0);
@@ -324,7 +324,7 @@ describe('watches in the client', () => {
           const events = [{ type: 'set', key: '/a/k', value, mod: rev, version: rev }];
           socket.write(`${JSON.stringify({ watch: 1, rev, events })}\n`);
         }
-        most = Math.max(most, rev - first);
+        max = Math.max(max, rev - first);
       } else if (request.op === 'get') reply(socket, request.id);
     });
     const user = client(node.address);
@@ -335,6 +335,6 @@ describe('watches in the client', () => {
     expect(revs(others)).to.deep.equal(Array.from({ length: COUNT - 1 }, (_, n) => n + 2));
     const watches = node.received.filter(({ op }) => op === 'watch');
     expect(watches.length, 'it was given up and taken up again').to.be.within(2, 20);
-    expect(most).to.equal(COUNT);
+    expect(max).to.equal(COUNT);
   });
 });

@@ -9,19 +9,20 @@ const root = fileURLToPath(new URL('../../../../', import.meta.url));
 
 describe('a clone on Windows', () => {
   it('files keep their line ends when git converts line ends in text files', function () {
-    const folder = mkdtempSync(join(tmpdir(), 'raftline-line-ends-'));
-    const git = (...args: string[]) => spawnSync('git', ['-C', folder, '-c', 'core.autocrlf=true', ...args]);
+    const directory = mkdtempSync(join(tmpdir(), 'raftline-line-ends-'));
+    const git = (...args: string[]) =>
+      spawnSync('git', ['-C', directory, '-c', 'core.autocrlf=true', ...args]);
     try {
       if (git('init').status !== 0) this.skip();
-      cpSync(join(root, '.gitattributes'), join(folder, '.gitattributes'));
-      const file = join(folder, 'chapter.ts');
+      cpSync(join(root, '.gitattributes'), join(directory, '.gitattributes'));
+      const file = join(directory, 'chapter.ts');
       writeFileSync(file, 'one\ntwo\n');
       git('add', '.');
       rmSync(file);
       git('checkout', '--', '.');
       expect(readFileSync(file, 'utf8')).to.equal('one\ntwo\n');
     } finally {
-      rmSync(folder, { recursive: true });
+      rmSync(directory, { recursive: true });
     }
   });
 

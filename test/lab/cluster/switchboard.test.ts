@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import { Switchboard } from '../../../lab/cluster/switchboard.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 
-/** A node as far as the network knows: it listens, and keeps what it is sent. */
+/** A stand-in for a node: it listens, and records what it receives. */
 class Peer {
   readonly id: string;
   readonly #server: Server;
@@ -67,7 +67,7 @@ describe('the switchboard between nodes', () => {
     return request({ method: 'CONNECT', host: hostname, port, path, headers, agent: false }).end();
   }
 
-  /** Resolves with the status of the answer and the socket. */
+  /** Resolves with the status of the response, and the socket. */
   async function dial(from: string, path?: string): Promise<{ status: number | undefined; socket: Socket }> {
     const [response, socket] = await once(connectRequest(from, path), 'connect');
     dialled.push(socket);
@@ -92,7 +92,7 @@ describe('the switchboard between nodes', () => {
   }
 
   /** Long enough for bytes to arrive if anything let them through. */
-  const aWhile = () => new Promise(resolve => setTimeout(resolve, 150));
+  const settle = () => new Promise(resolve => setTimeout(resolve, 150));
 
   it('a connection carries bytes in both directions, and closes each of them separately', async () => {
     const { socket, far } = await tunnel();
@@ -120,10 +120,10 @@ describe('the switchboard between nodes', () => {
     board.partition([['a'], ['b']]);
     near.socket.write('1');
     near.far.write('x');
-    await aWhile();
+    await settle();
     near.socket.write('2');
     near.far.end('y');
-    await aWhile();
+    await settle();
     expect([b.received, near.received, near.hasEnded]).to.deep.equal(['', '', false]);
     expect(near.socket.destroyed, 'the tunnel looks alive').to.equal(false);
     board.heal();
@@ -140,7 +140,7 @@ describe('the switchboard between nodes', () => {
       isAnswered = true;
       return answer;
     });
-    await aWhile();
+    await settle();
     expect(isAnswered).to.equal(false);
     expect(b.sockets).to.have.length(0);
     board.heal();
@@ -150,18 +150,18 @@ describe('the switchboard between nodes', () => {
   it('a connection that is abandoned during a partition is never opened', async () => {
     board.partition([['a'], ['b']]);
     const call = connectRequest('a').on('error', () => {});
-    await aWhile();
+    await settle();
     call.destroy();
-    await aWhile();
+    await settle();
     board.heal();
-    await aWhile();
+    await settle();
     expect(b.sockets).to.have.length(0);
   });
 
   it('a connection waiting for a node that is removed is rejected', async () => {
     board.partition([['a'], ['b']]);
     const call = dial('a');
-    await aWhile();
+    await settle();
     board.unregister('b');
     board.heal();
     expect((await call).status).to.equal(404);
@@ -173,7 +173,7 @@ describe('the switchboard between nodes', () => {
     near.socket.write('lost?');
     near.far.write('heard');
     await eventually('b is heard', () => near.received === 'heard');
-    await aWhile();
+    await settle();
     expect(b.received).to.equal('');
     expect(board.cuts).to.deep.equal([['a', 'b']]);
     board.heal();
@@ -188,7 +188,7 @@ describe('the switchboard between nodes', () => {
     near.far.write('never');
     board.mend('a', 'b');
     await eventually('a is heard', () => b.received === 'late');
-    await aWhile();
+    await settle();
     expect(near.received).to.equal('');
     expect(board.cuts).to.deep.equal([['b', 'a']]);
   });
@@ -197,20 +197,20 @@ describe('the switchboard between nodes', () => {
     const near = await tunnel();
     const delay = 200 * timeoutFactor();
     board.delayLink('a', 'b', delay);
-    const began = performance.now();
+    const startedAt = performance.now();
     near.socket.write('slow');
     near.far.write('fast');
     await eventually('b is heard', () => near.received === 'fast');
     expect(b.received).to.equal('');
     await eventually('a is heard', () => b.received === 'slow');
-    expect(performance.now() - began).to.be.at.least(delay - 1);
+    expect(performance.now() - startedAt).to.be.at.least(delay - 1);
   });
 
   it('the closing of a connection is not visible across a cut', async () => {
     const near = await tunnel();
     board.cut('b', 'a');
     near.far.resetAndDestroy();
-    await aWhile();
+    await settle();
     expect(near.socket.destroyed).to.equal(false);
     board.heal();
     await eventually('the tunnel breaks', () => near.socket.destroyed || near.hasEnded);
@@ -219,14 +219,14 @@ describe('the switchboard between nodes', () => {
   it('a delay applies to every byte, and keeps their order', async () => {
     const near = await tunnel();
     board.delay('b', 200);
-    const began = performance.now();
+    const startedAt = performance.now();
     let firstAt = 0;
     near.far.once('data', () => {
       firstAt = performance.now();
     });
     for (let number = 0; number < 50; number += 1) near.socket.write(`${number},`);
     await eventually('all arrive', () => b.received.endsWith('49,'));
-    expect(firstAt - began).to.be.at.least(199);
+    expect(firstAt - startedAt).to.be.at.least(199);
     expect(b.received).to.equal(Array.from({ length: 50 }, (_, number) => `${number},`).join(''));
   });
 
@@ -257,7 +257,7 @@ describe('the switchboard between nodes', () => {
     let before = -1;
     await eventually('the sender is held up', async () => {
       before = taken;
-      await aWhile();
+      await settle();
       return taken === before;
     });
     expect(taken).to.be.lessThan(64);

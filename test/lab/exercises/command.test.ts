@@ -8,8 +8,8 @@ import { PROJECT_ROOT } from '../../../lab/exercises/exercise.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 
-const FOLDER = `.raftline/exercises-${process.pid}`;
-const FILE = join(PROJECT_ROOT, FOLDER, '2-majority', 'naive-replication.ts');
+const DIRECTORY = `.raftline/exercises-${process.pid}`;
+const FILE = join(PROJECT_ROOT, DIRECTORY, '2-majority', 'naive-replication.ts');
 const ORIGINALS = ['stages/2-naive-replication/naive-replication.ts'].flatMap(file => [
   file,
   `dist/${file.replace('.ts', '.js')}`,
@@ -24,7 +24,7 @@ class Learn {
   output = '';
 
   constructor(...args: readonly string[]) {
-    const env = { ...process.env, RAFTLINE_EXERCISES: FOLDER, NO_COLOR: '1' };
+    const env = { ...process.env, RAFTLINE_EXERCISES: DIRECTORY, NO_COLOR: '1' };
     this.child = spawn(process.execPath, [join(PROJECT_ROOT, 'dist/lab/exercises/main.js'), ...args], {
       env,
     });
@@ -36,7 +36,7 @@ class Learn {
   }
 }
 
-const says = (run: Learn, text: string) =>
+const prints = (run: Learn, text: string) =>
   eventually(
     () => `"${text}" is printed after ${run.output}`,
     () => run.output.includes(text),
@@ -64,7 +64,7 @@ long.describe('npm run learn', function () {
     for (const { child } of runs) child.kill();
     await Promise.all(runs.map(({ exit }) => exit));
     runs = [];
-    rmSync(join(PROJECT_ROOT, FOLDER), { recursive: true, force: true });
+    rmSync(join(PROJECT_ROOT, DIRECTORY), { recursive: true, force: true });
   });
 
   it('the list has every exercise, and names the next one', async () => {
@@ -77,10 +77,10 @@ long.describe('npm run learn', function () {
   it('an exercise is judged each time its file is saved, until every test passes', async () => {
     const before = ORIGINALS.map(file => readFileSync(join(PROJECT_ROOT, file), 'utf8'));
     const run = learn('2/majority');
-    await says(run, 'Judging your file');
-    await says(run, '3 of 6 tests fail.');
+    await prints(run, 'Judging your file');
+    await prints(run, '3 of 6 tests fail.');
     edit(WRONG, 'proposal.written.size >= majority');
-    await says(run, '4 of 6 tests fail.');
+    await prints(run, '4 of 6 tests fail.');
     edit('proposal.written.size >= majority', RIGHT);
     expect(await run.exit).to.equal(0);
     expect(run.output).to.include('Done: all 6 tests pass.').and.include('What production does');
@@ -111,13 +111,13 @@ long.describe('npm run learn', function () {
 
   it('hints are revealed one at a time', async () => {
     const [first = '', second = ''] = EXERCISES.find(({ name }) => name === '2/majority')?.hints ?? [];
-    const words = (text: string) => text.slice(0, 30);
+    const excerpt = (text: string) => text.slice(0, 30);
     const one = learn('2/majority', '--hint');
     await one.exit;
-    expect(one.output).to.include(words(first)).and.not.include(words(second));
+    expect(one.output).to.include(excerpt(first)).and.not.include(excerpt(second));
     const two = learn('2/majority', '--hint');
     await two.exit;
-    expect(two.output).to.include(words(first)).and.include(words(second));
+    expect(two.output).to.include(excerpt(first)).and.include(excerpt(second));
   });
 
   it('a file is kept when its exercise starts again', async () => {
@@ -134,6 +134,6 @@ long.describe('npm run learn', function () {
       expect(await run.exit).to.equal(2);
       expect(run.output).to.include('raftline: there is no');
     }
-    expect(existsSync(join(PROJECT_ROOT, FOLDER))).to.equal(false);
+    expect(existsSync(join(PROJECT_ROOT, DIRECTORY))).to.equal(false);
   });
 });

@@ -96,13 +96,13 @@ describe('the exercises', () => {
   it('every exercise matches a location in the source, and its tests exist', () => {
     for (const exercise of EXERCISES) {
       expect(brokenSourceOf(exercise), exercise.name).to.not.equal(sourceOf(exercise));
-      for (const trial of testsOf(exercise)) {
-        if ('scenario' in trial) {
-          expect(SCENARIOS.map(({ name }) => name)).to.include(trial.scenario);
+      for (const selection of testsOf(exercise)) {
+        if ('scenario' in selection) {
+          expect(SCENARIOS.map(({ name }) => name)).to.include(selection.scenario);
           continue;
         }
-        const text = readFileSync(join(PROJECT_ROOT, 'test', `${trial.file}.test.ts`), 'utf8');
-        for (const title of trial.titles ?? []) expect(text, exercise.name).to.include(title);
+        const text = readFileSync(join(PROJECT_ROOT, 'test', `${selection.file}.test.ts`), 'utf8');
+        for (const title of selection.titles ?? []) expect(text, exercise.name).to.include(title);
       }
     }
   });
@@ -128,7 +128,7 @@ describe('the exercises', () => {
   it('the page of each stage leads to its exercises', () => {
     const stages = readdirSync(join(PROJECT_ROOT, 'stages'));
     for (const { name } of EXERCISES) {
-      const stage = stages.find(folder => folder.startsWith(`${name[0]}-`)) ?? '';
+      const stage = stages.find(directory => directory.startsWith(`${name[0]}-`)) ?? '';
       const page = readFileSync(join(PROJECT_ROOT, 'stages', stage, 'README.md'), 'utf8');
       expect(page).to.match(new RegExp(`npm run learn ${name}\\b`));
     }
@@ -136,15 +136,15 @@ describe('the exercises', () => {
 
   it('every file that a learner gets compiles', function () {
     this.timeout(120_000);
-    const folder = `.raftline/learn/types-${process.pid}`;
-    const root = join(PROJECT_ROOT, folder);
+    const directory = `.raftline/learn/types-${process.pid}`;
+    const root = join(PROJECT_ROOT, directory);
     try {
       const files = EXERCISES.map(exercise => {
         const name = `${exercise.name.replace('/', '-')}-${basename(fileOf(exercise))}`;
         mkdirSync(root, { recursive: true });
         writeFileSync(
           join(root, name),
-          rebaseImports(brokenSourceOf(exercise), directoryOf(exercise), folder),
+          rebaseImports(brokenSourceOf(exercise), directoryOf(exercise), directory),
         );
         return name;
       });
@@ -184,9 +184,9 @@ describe('the exercises', () => {
     const attempt = { text, directory: directoryOf(exercise), path: fileOf(exercise) };
     const { leaders, events: happenings } = await withAttempt(exercise, attempt, async tree => {
       const { Replay } = await import(pathToFileURL(join(tree, 'sim', 'replay.js')).href);
-      const film = new Replay(scenarioOf(exercise));
-      film.goTo(film.end);
-      return film.scene as Scene;
+      const replay = new Replay(scenarioOf(exercise));
+      replay.goTo(replay.end);
+      return replay.scene as Scene;
     });
     expect(leaders.map(({ id }) => id)).to.deep.equal(['n1']);
     expect(happenings.at(-1)).to.include({ news: 'alarm' });
@@ -207,8 +207,10 @@ describe('the exercises', () => {
     for (const file of new Set(rest.map(fileOf))) {
       it(`the production code of ${file} passes its exercises`, async () => {
         const exercises = rest.filter(exercise => fileOf(exercise) === file);
-        const trials = new Map(exercises.flatMap(testsOf).map(trial => [JSON.stringify(trial), trial]));
-        const all = { ...(exercises[0] as Exercise), trials: [...trials.values()] };
+        const selections = new Map(
+          exercises.flatMap(testsOf).map(selection => [JSON.stringify(selection), selection]),
+        );
+        const all = { ...(exercises[0] as Exercise), trials: [...selections.values()] };
         const verdict = await judged(all, sourceOf(all));
         expect(verdict.error).to.equal(undefined);
         expect(verdict.failures).to.deep.equal([]);

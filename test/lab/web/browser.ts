@@ -3,7 +3,7 @@ import { type Browser, chromium, type Page } from 'playwright-core';
 import { slowdownFactor } from '../../../sim/deadline.ts';
 
 /** Where systems keep a browser of the kind that the tests can drive. */
-const PLACES = [
+const BROWSER_PATHS = [
   process.env.CHROMIUM ?? '',
   '/usr/bin/chromium',
   '/usr/bin/chromium-browser',
@@ -12,7 +12,7 @@ const PLACES = [
 ];
 
 /** The browser that is installed here, if one is. */
-export const CHROMIUM = PLACES.find(place => place !== '' && existsSync(place));
+export const CHROMIUM = BROWSER_PATHS.find(place => place !== '' && existsSync(place));
 
 export const NO_BROWSER = 'needs a browser: install chromium, or name one in CHROMIUM';
 

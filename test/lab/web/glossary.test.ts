@@ -18,7 +18,7 @@ describe('explaining the terms of Raft in a text', () => {
     for (const text of ['Term 2', 'No word of it.', 'A vote', ''])
       expect(
         splitAtGlossaryTerms(text)
-          .map(piece => piece.text)
+          .map(chunk => chunk.text)
           .join(''),
       ).to.equal(text);
   });

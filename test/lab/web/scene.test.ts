@@ -24,12 +24,12 @@ describe('the simulated cluster in the browser', () => {
     const stateOf = () =>
       [...sandbox.scene.nodes.values()].map(({ id, process, view }) => ({ id, process, view }));
     const before = stateOf();
-    const told = sandbox.scene.events.map(({ text }) => text);
+    const messages = sandbox.scene.events.map(({ text }) => text);
     sandbox.goTo(1_700);
     expect(sandbox.scene.leaders).to.deep.equal([leader]);
     sandbox.goTo(6_000);
     expect(stateOf()).to.deep.equal(before);
-    expect(sandbox.scene.events.map(({ text }) => text)).to.deep.equal(told);
+    expect(sandbox.scene.events.map(({ text }) => text)).to.deep.equal(messages);
     sandbox.goTo(1_700);
     void sandbox.execute('set /b 2');
     await Promise.resolve();
@@ -85,14 +85,14 @@ describe('the simulated cluster in the browser', () => {
     await sandbox.execute(`kill ${leader?.id}`);
     sandbox.goTo(sandbox.scene.now + 12_000);
     expect(await ask(`@${other} get /app/lock`)).to.include({ value: null });
-    const told = sandbox.scene.events.filter(({ news }) => news === 'told').map(({ text }) => text);
+    const messages = sandbox.scene.events.filter(({ news }) => news === 'told').map(({ text }) => text);
     expect(
-      told.some(text => text.includes('"type":"set","key":"/app/lock"')),
-      told.join(),
+      messages.some(text => text.includes('"type":"set","key":"/app/lock"')),
+      messages.join(),
     ).to.equal(true);
     expect(
-      told.some(text => text.includes('"type":"remove","key":"/app/lock"')),
-      told.join(),
+      messages.some(text => text.includes('"type":"remove","key":"/app/lock"')),
+      messages.join(),
     ).to.equal(true);
   });
 
@@ -118,10 +118,10 @@ describe('the simulated cluster in the browser', () => {
 });
 
 describe('the line of code that the page shows for each event', () => {
-  for (const [news, [file, words]] of Object.entries(DEFAULT_RULE_LOCATIONS)) {
+  for (const [news, [file, snippet]] of Object.entries(DEFAULT_RULE_LOCATIONS)) {
     it(`the line for ${news} exists exactly once`, () => {
       expect(existsSync(`${root}${file}`), file).to.equal(true);
-      expect(readFileSync(`${root}${file}`, 'utf8').split(words)).to.have.length(2);
+      expect(readFileSync(`${root}${file}`, 'utf8').split(snippet)).to.have.length(2);
     });
   }
 });

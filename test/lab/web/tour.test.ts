@@ -7,7 +7,7 @@ import { clusterFor, TourProgress } from '../../../lab/web/walk.ts';
 import { long } from '../../shared/long.ts';
 
 /** Milliseconds of simulated time that anything may take to be seen. */
-const PATIENCE = 40_000;
+const TIMEOUT_MS = 40_000;
 const FRAME = 20;
 /** Each seed is another cluster, with other leaders and other elections. */
 const SEEDS = 3;
@@ -15,11 +15,13 @@ const MORE_SEEDS = 20;
 
 /** Lets simulated time pass until the walk has seen what it waits for. */
 async function see(walk: TourProgress, sandbox: Sandbox, seed: number): Promise<void> {
-  const end = sandbox.scene.now + PATIENCE;
+  const end = sandbox.scene.now + TIMEOUT_MS;
   while (!walk.checkOutcome()) {
     if (sandbox.scene.now >= end) {
-      const news = sandbox.scene.events.map(({ text }) => text).slice(-12);
-      throw new Error(`stage ${sandbox.stage}, seed ${seed}, step ${walk.stepIndex + 1}: ${news.join('; ')}`);
+      const recentEvents = sandbox.scene.events.map(({ text }) => text).slice(-12);
+      throw new Error(
+        `stage ${sandbox.stage}, seed ${seed}, step ${walk.stepIndex + 1}: ${recentEvents.join('; ')}`,
+      );
     }
     sandbox.goTo(sandbox.scene.now + FRAME);
     await Promise.resolve(); // the commands that were given begin here

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { expectRejection, type Subject, setAll } from './subject.ts';
 
-/** `if`, in each of its kinds. */
+/** Every kind of `if` condition. */
 export function conditions({ connect, uniquePrefix }: Subject): void {
   describe('conditions', () => {
     /** A key that has been set twice: created at `create`, now at `mod`, at version 2, with the value `here`. */
@@ -30,7 +30,7 @@ export function conditions({ connect, uniquePrefix }: Subject): void {
         { key: absent, create: 0 },
         { key: absent, version: 0 },
       ]) {
-        // It takes the condition and changes nothing, so that each has the same key before it.
+        // This request evaluates the condition and changes nothing, so every case sees the same key.
         const reply = await client.request({
           op: 'remove',
           key: `${key}/none`,
@@ -126,7 +126,7 @@ export function conditions({ connect, uniquePrefix }: Subject): void {
   });
 }
 
-/** The condition about this key, unless it names one. */
+/** The condition applies to this key, unless it names another. */
 function withDefaultKey(condition: object | readonly object[], key: string): object {
   if (Array.isArray(condition)) return condition.map(item => withDefaultKey(item, key));
   return { key, ...condition };

@@ -52,7 +52,7 @@ export function leases({ connect, uniquePrefix }: Subject): void {
     it('a lease expires soon after its TTL, not before, and its keys are removed with it', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
-      // They are counted from when the leader took the last renewal: no earlier than it was sent.
+      // The TTL counts from when the leader received the last renewal, which is no earlier than it was sent.
       const ttl = shortTtl();
       const { lease } = await client.request({ op: 'grant', ttl });
       await client.request({ op: 'set', key, value: 'v', lease });

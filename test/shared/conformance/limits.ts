@@ -5,17 +5,17 @@ const MAX_LINE_BYTES = 1_048_576;
 const MAX_KEY_BYTES = 1_024;
 const MAX_VALUE_BYTES = 1_000_000;
 
-/** A line of exactly so many bytes that asks for a pong: JSON allows any number of spaces. */
+/** A ping of exactly this many bytes, padded with JSON white space. */
 function ping(bytes: number): string {
   return '{"op":"ping"}'.padEnd(bytes);
 }
 
-/** `[[…]]`, so many levels deep. */
+/** Nested arrays, `[[…]]`, of this depth. */
 function nested(levels: number): string {
   return '['.repeat(levels) + ']'.repeat(levels);
 }
 
-/** Each limit: what is exactly at it passes, and one more does not. */
+/** Each limit accepts its exact value, and rejects one more. */
 export function limits({ connect, uniquePrefix }: Subject): void {
   describe('limits', () => {
     it('a line of 1 MiB is accepted, and a longer one closes the connection with LINE_TOO_LONG', async () => {
@@ -100,7 +100,7 @@ export function limits({ connect, uniquePrefix }: Subject): void {
 
     it('a request has at most 16 levels of nesting', async () => {
       const client = await connect();
-      // A request is the first level itself. The field is of the wrong type at either depth, and says so at 16.
+      // The request itself is the first level. The field has the wrong type at either depth, which is the error at 16.
       const at16 = await client.request(`{"op":"get","id":1,"key":${nested(15)}}`);
       expect(expectRejection(at16, 'BAD_REQUEST').message).to.contain('"key" must be');
       const at17 = await client.request(`{"op":"get","id":1,"key":${nested(16)}}`);

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { expectRejection, type Subject } from './subject.ts';
 
-/** Framing, ids, order, and what a line gets that is no request. */
+/** Framing, ids, ordering, and the replies to lines that are not requests. */
 export function lines({ connect, uniquePrefix }: Subject): void {
   describe('lines', () => {
     it('a reply has the id of its request, if there was one', async () => {
@@ -65,7 +65,7 @@ export function lines({ connect, uniquePrefix }: Subject): void {
     it('a request without an id never sees an earlier revision than the requests before it', async () => {
       const client = await connect();
       const { ops } = await client.request({ op: 'hello' });
-      if (!ops.includes('hash')) return; // until there is a log, each node counts by itself
+      if (!ops.includes('hash')) return; // without a log, each node has its own revisions
       const key = `${uniquePrefix()}k`;
       const others = [
         { op: 'ping' },
@@ -83,7 +83,7 @@ export function lines({ connect, uniquePrefix }: Subject): void {
       let rev = 0;
       for (const request of requests) {
         let reply = await client.readReply(15_000);
-        while (!('ok' in reply)) reply = await client.readReply(15_000); // a push of a watch
+        while (!('ok' in reply)) reply = await client.readReply(15_000); // a watch notification
         expect(reply.ok, JSON.stringify(reply)).to.equal(true);
         expect(reply.rev, request.op).to.be.at.least(rev);
         rev = reply.rev ?? 0;

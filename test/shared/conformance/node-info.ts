@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { eventually } from '../cluster.ts';
 import { expectRejection, type Subject } from './subject.ts';
 
-/** The stage from which each operation is promised. */
+/** The first stage that supports each operation. */
 const FIRST_STAGE_BY_OP: Readonly<Record<string, number>> = {
   ...{ help: 0, hello: 0, ping: 0, status: 0, quit: 0, get: 0, set: 0, remove: 0, list: 0 },
   ...{
@@ -110,7 +110,7 @@ export function nodeInfo({ connect, address }: Subject): void {
 
     it('status counts keys', async () => {
       const client = await connect();
-      await client.request({ op: 'get', key: '/counted' }); // so that the node asked has all there is, whoever leads
+      await client.request({ op: 'get', key: '/counted' }); // so that the queried node is up to date, whichever node leads
       const before = await client.request('status');
       await client.request({ op: 'set', key: '/counted', value: '' });
       await client.request({ op: 'get', key: '/counted' });
@@ -122,7 +122,7 @@ export function nodeInfo({ connect, address }: Subject): void {
 
     it('status counts connections', async () => {
       const client = await connect();
-      // A connection of an earlier test may still be closing: what counts is that one more is one more, when none does.
+      // A connection of an earlier test may still be closing, so retry until the count rises by exactly one.
       await eventually('one more is counted as one more', async () => {
         const before = await client.request('status');
         const other = await connect();

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { expectRejection, type Subject, setAll, txn } from './subject.ts';
 
-/** `range`, and what transactions, `set` and `remove` can do with ranges and present keys. */
+/** `range`, and the use of ranges and existing keys in transactions, `set` and `remove`. */
 export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
   describe('ranges', () => {
     it('range reads the keys between two bounds, and counts them', async () => {

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { expectRejection, type Subject, shortTtl } from './subject.ts';
 
-/** `session`, and changes that carry `session` and `seq`. */
+/** `session`, and writes that carry `session` and `seq`. */
 export function sessions({ connect, uniquePrefix }: Subject): void {
   describe('sessions', () => {
     it('a session lasts an hour after its last use by default', async () => {
@@ -81,7 +81,7 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       const { session } = await client.request({ op: 'session', ttl });
       const write = { op: 'set', key, value: 'v', session, seq: 1 };
       expect((await client.request(write)).ok).to.equal(true);
-      // A lease of the same time that is granted later ends no earlier, and can be looked at without being used.
+      // A lease with the same TTL that is granted later expires no earlier, and can be polled without renewing it.
       const { lease } = await client.request({ op: 'grant', ttl });
       for (let remaining = [lease]; remaining.length > 0; await sleep(20)) {
         const { leases } = await client.request({ op: 'leases', from: lease });

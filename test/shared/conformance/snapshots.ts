@@ -9,7 +9,7 @@ export function snapshots({ connect, uniquePrefix }: Subject): void {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`]);
-      await client.request({ op: 'get', key: `${keyPrefix}a` }); // so that the node asked has it, too
+      await client.request({ op: 'get', key: `${keyPrefix}a` }); // so that the queried node has applied it, too
       const { applied } = await client.request('status');
       const { ok, index, term } = await client.request({ op: 'snapshot', timeout: 20_000 });
       expect(ok).to.equal(true);

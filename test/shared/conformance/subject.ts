@@ -6,7 +6,7 @@ import { timeoutFactor } from '../cluster.ts';
 export interface Exceptions {
   /** Fields that replies to `get` and `list` carry beyond the contract's. */
   readonly reads?: Readonly<Record<string, unknown>>;
-  /** False where the stage cannot confirm a read, and refuses `"read":"linearizable"`. */
+  /** False if the stage cannot confirm a read, and rejects `"read":"linearizable"`. */
   readonly linearizable?: false;
 }
 
@@ -16,11 +16,11 @@ export interface Subject {
   readonly address: () => string;
   /** A connection that is closed when the test is over. */
   readonly connect: (options?: { readonly halfOpen?: boolean }) => Promise<LineClient>;
-  /** The beginning of keys that no other test uses, ending in `/`. */
+  /** A key prefix that no other test uses, ending in `/`. */
   readonly uniquePrefix: () => string;
 }
 
-/** Expects a refusal of this code, with the promises that the code makes, and returns its error. */
+/** Expects a rejection with this code and the code's properties, and returns the error. */
 export function expectRejection(reply: Reply, code: string): NonNullable<Reply['error']> {
   expect(reply.ok, JSON.stringify(reply).slice(0, 300)).to.equal(false);
   if (reply.error === undefined) throw new Error(`no error in ${JSON.stringify(reply)}`);
@@ -45,7 +45,7 @@ export function txn(ops: unknown, extraFields: object = {}): object {
   return { op: 'txn', then: ops, ...extraFields };
 }
 
-/** Seconds that pass soon, but not before a few requests are answered, however slow the machine is now. */
+/** A TTL in seconds that is short, but outlasts a few requests at the machine's current load. */
 export function shortTtl(): number {
   return Math.round(timeoutFactor());
 }

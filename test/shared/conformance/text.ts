@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { expectRejection, type Subject } from './subject.ts';
 
-/** Texts that some layer of some system has changed, cut or lost. */
+/** Strings that systems commonly alter, truncate or lose. */
 const TRICKY_STRINGS: readonly string[][] = [
   ['a NUL', 'a\u0000b'],
   ['a newline', 'a\nb'],
@@ -23,7 +23,7 @@ const TRICKY_STRINGS: readonly string[][] = [
   ['a surrogate’s neighbours', '\ud7ff\ue000'],
 ];
 
-/** Keys and values come back code point for code point, or are refused; never repaired. */
+/** Keys and values come back code point for code point, or are rejected. They are never repaired. */
 export function strings({ connect, uniquePrefix }: Subject): void {
   describe('Unicode', () => {
     for (const [name = '', tricky = ''] of TRICKY_STRINGS) {

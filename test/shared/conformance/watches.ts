@@ -6,7 +6,7 @@ import { expectRejection, type Subject, setAll, txn } from './subject.ts';
 /** `watch` and `unwatch`. */
 export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
   describe('watches', () => {
-    /** What a watch is told of keys up to a revision, without the reports that there was nothing. */
+    /** The events of a watch up to a revision, without progress notifications. */
     async function readPushesUntil(client: LineClient, rev: number): Promise<Reply[]> {
       const pushes: Reply[] = [];
       while ((pushes.at(-1)?.rev ?? 0) < rev) {
@@ -63,7 +63,7 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       const [client, writer] = [await connect(), await connect()];
       const key = `${uniquePrefix()}a`;
       const create = await setAll(writer, [key], 'one');
-      await client.request({ op: 'get', key }); // so that the node asked has it
+      await client.request({ op: 'get', key }); // so that the queried node has applied it
       await client.request({ op: 'watch', key, prev: true });
       await setAll(writer, [`${key}/below`]);
       await setAll(writer, [key], 'two');
@@ -88,7 +88,7 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       const last = first + 100;
       for (const from of [first, first + 50, last]) {
         const watcher = await connect();
-        await watcher.request({ op: 'get', key: keyPrefix }); // so that the node asked has it
+        await watcher.request({ op: 'get', key: keyPrefix }); // so that the queried node has applied it
         await watcher.request({ op: 'watch', prefix: keyPrefix, from });
         const revs = (await readPushesUntil(watcher, last)).map(({ rev }) => rev);
         expect(revs).to.deep.equal(Array.from({ length: last + 1 - from }, (_, n) => from + n));

@@ -8,7 +8,7 @@ import { MEBIBYTE, REJECTION_CODES, type Target } from './target.ts';
 const LINE_COUNT = RUNS_LONG_TESTS ? 20_000 : 5_000;
 const BATCH_SIZE = 50;
 
-/** Valid lines with random damage. */
+/** Valid lines with random mutations. */
 export function mutatedLineTests({ node, connect }: Target): void {
   it(`a node replies to ${LINE_COUNT} mutated lines, and serves another client meanwhile`, () =>
     withSeed(async random => {
@@ -27,7 +27,7 @@ export function mutatedLineTests({ node, connect }: Target): void {
         }
         if (sent % 1_000 === 0) expect((await bystander.request('ping', 2_000)).ok).to.equal(true);
       }
-      // The damage must be neither so light that all lines are valid, nor so heavy that none is.
+      // The mutations must be neither so light that all lines are valid, nor so heavy that none is.
       for (const outcome of ['ok', 'BAD_JSON', 'BAD_REQUEST', 'UNKNOWN_OP', 'BAD_ENCODING']) {
         expect(outcomeCounts.get(outcome), outcome).to.be.greaterThan(10);
       }

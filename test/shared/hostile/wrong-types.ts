@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { COMMON_FIELDS, OPS, type Op } from '../../../src/wire/ops.ts';
 import { REJECTION_CODES, type Target } from './target.ts';
 
-/** One value of every kind that JSON can write, as text: not all of them survive a JavaScript value. */
+/** One value of every JSON kind, as source text, since some would not survive as JavaScript values. */
 const SAMPLES = [
   ...['null', 'true', 'false', '0', '-0', '1', '-1', '1.5', '1e999', '-1e999', '9007199254740992', '1e-7'],
   ...[
@@ -30,7 +30,7 @@ const isInteger = (sample: string) => /^-?[01]$/.test(sample);
 const isList = (sample: string) => sample.startsWith('[');
 const isObject = (sample: string) => sample.startsWith('{');
 
-/** Which samples each field of a request could rightly hold. These are not sent: some of them would be obeyed. */
+/** The samples that are valid for each field. They are not sent, since some of them would be executed. */
 const IS_VALID_BY_FIELD: Readonly<Record<string, (sample: string) => boolean>> = {
   ...{ key: isNonEmptyString, value: isString, prefix: isString, after: isString, to: isString },
   ...{
@@ -112,7 +112,7 @@ export function wrongTypeTests({ connect }: Pick<Target, 'connect'>): void {
           expect(reply.ok, line).to.equal(false);
           expect(reply.error?.code, line).to.be.oneOf(REJECTION_CODES);
           expect(reply.error, line).to.include({ definite: true, retry: false });
-          // A string is the right type for an op, and an op of a later stage is refused before its fields are read.
+          // A string is the right type for an op, and an op of a later stage is rejected before its fields are read.
           if (reply.error?.code === 'UNKNOWN_OP' || spec.stage > before.stage) continue;
           expect(reply.error?.message, line).to.contain(`"${field}`);
         }

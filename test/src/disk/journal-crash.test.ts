@@ -13,7 +13,7 @@ const scratch = new Scratch();
 afterEach(() => scratch.clean());
 
 /** Numbers from a seed (mulberry32), each from 0 to n. */
-function dice(seed: number): (n: number) => number {
+function seededRandom(seed: number): (n: number) => number {
   let state = seed;
   return n => {
     state = (state + 0x6d2b79f5) | 0;
@@ -30,7 +30,7 @@ class Model {
   readonly votes: Vote[] = [{ term: 0, votedFor: null }];
   log: Entry[] = [];
   commit = 0;
-  /** What each mark promises: a place in `logs` and one in `votes`. */
+  /** What each mark guarantees: an index into `logs` and one into `votes`. */
   readonly marks: { readonly log: number; readonly vote: number }[] = [{ log: 0, vote: 0 }];
 
   get term(): number {
@@ -63,7 +63,7 @@ class Model {
   }
 }
 
-/** Writes one batch that a core might write: now and then a new term, new entries, a new suffix, a commit point. */
+/** Writes a batch that a core might write: at random a new term, new entries, a replaced suffix, a commit index. */
 function writeSomething(bench: Bench, model: Model, roll: (n: number) => number): void {
   let vote: Vote | undefined;
   if (model.term === 0 || roll(9) === 0) {
@@ -81,31 +81,31 @@ function writeSomething(bench: Bench, model: Model, roll: (n: number) => number)
   bench.write({ ...(vote ? { vote } : {}), entries: batch, commit: model.commit });
 }
 
-/** Checks that what was recovered is a state no older than the last that was promised. */
-function check(recovered: Bench['opened']['recovered'], model: Model, mark: number, words: string): void {
+/** Checks that the recovered state is no older than the last one reported durable. */
+function check(recovered: Bench['opened']['recovered'], model: Model, mark: number, context: string): void {
   const promised = model.marks[mark];
   const found = texts(recovered.entries).join('\n');
   const log = model.logs.findLastIndex(state => state.join('\n') === found);
-  expect(log, `${words}: a log that never was`).to.be.at.least(0);
-  expect(log, `${words}: promised entries are gone`).to.be.at.least(promised?.log ?? 0);
+  expect(log, `${context}: a log that never was`).to.be.at.least(0);
+  expect(log, `${context}: promised entries are gone`).to.be.at.least(promised?.log ?? 0);
   const vote = model.votes.findLastIndex(
     ({ term, votedFor }) => term === recovered.vote.term && votedFor === recovered.vote.votedFor,
   );
-  expect(vote, `${words}: a promised vote is gone`).to.be.at.least(promised?.vote ?? 0);
-  expect(recovered.vote.term, `${words}: entries before their vote`).to.be.at.least(
+  expect(vote, `${context}: a promised vote is gone`).to.be.at.least(promised?.vote ?? 0);
+  expect(recovered.vote.term, `${context}: entries before their vote`).to.be.at.least(
     recovered.entries.at(-1)?.term ?? 0,
   );
-  expect(recovered.commit, words).to.be.at.most(Math.min(model.commit, recovered.entries.length));
+  expect(recovered.commit, context).to.be.at.most(Math.min(model.commit, recovered.entries.length));
 }
 
 describe('the journal: power loss', () => {
   it('a power loss at any moment loses nothing that was reported durable', async () => {
     let torn = 0;
     for (let seed = 1; seed <= (RUNS_LONG_TESTS ? 25 : 8); seed += 1) {
-      const roll = dice(seed);
+      const roll = seededRandom(seed);
       let path = scratch.directory();
       let model = new Model();
-      for (let life = 1; life <= 5; life += 1) {
+      for (let run = 1; run <= 5; run += 1) {
         const disk = new FaultyDisk();
         const bench = await scratch.open(path, { files: disk, segmentBytes: 700, voteFileBytes: 150 });
         torn += bench.warnings.length;
@@ -124,12 +124,12 @@ describe('the journal: power loss', () => {
           await turn();
         }
         await bench.close();
-        const words = `seed ${seed}, life ${life}`;
-        expect(bench.fatal, words).to.deep.equal([]);
+        const context = `seed ${seed}, life ${run}`;
+        expect(bench.fatal, context).to.deep.equal([]);
         path = next;
         const again = await scratch.open(path, { segmentBytes: 700, voteFileBytes: 150 });
         const { recovered } = again.opened;
-        check(recovered, model, promised, words);
+        check(recovered, model, promised, context);
         torn += again.warnings.length;
         await again.close();
         model = Model.after(recovered);
@@ -190,18 +190,18 @@ describe('the journal: real processes and system calls', () => {
   it('a process whose disk fails prints an error and exits with status 1', async () => {
     const path = scratch.directory();
     const child = spawn(process.execPath, [writer, path, '3', 'EIO'], { stdio: ['ignore', 'pipe', 'pipe'] });
-    let said = '';
+    let output = '';
     let reported = '';
     child.stderr.on('data', (chunk: Buffer) => {
-      said += chunk.toString();
+      output += chunk.toString();
     });
     child.stdout.on('data', (chunk: Buffer) => {
       reported += chunk.toString();
     });
     const status = await new Promise(resolve => child.once('close', resolve));
     expect(status).to.equal(1);
-    expect(said).to.match(/^raftline: .*EIO.*this node stops.*\n$/);
-    expect(said).to.include(path);
+    expect(output).to.match(/^raftline: .*EIO.*this node stops.*\n$/);
+    expect(output).to.include(path);
     expect(reported, 'nothing but the vote').to.match(/^(durable 0\n)?$/);
   });
 });

@@ -11,7 +11,7 @@ afterEach(() => scratch.clean());
 
 const vote = { term: 1, votedFor: 'n1' };
 
-/** A stopped node with a small log: three segments of three entries, and commit points. */
+/** A stopped node with a small log: three segments of three entries, and commit indexes. */
 async function stopped(): Promise<string> {
   const path = scratch.directory();
   const bench = await scratch.open(path, { segmentBytes: 100 });
@@ -34,8 +34,8 @@ function problemOf(path: string): DataDirectoryError | undefined {
   }
 }
 
-/** Opening must fail with this problem at this place, and must change nothing. */
-function refuses(path: string, file: string, offset?: number): DataDirectoryError {
+/** Opening must fail with this problem at this position, and must change nothing. */
+function expectCorrupt(path: string, file: string, offset?: number): DataDirectoryError {
   const before = contents(path);
   const problem = problemOf(path);
   if (problem === undefined) throw new Error(`${basename(file)} is damaged at ${offset}, and is accepted`);
@@ -48,12 +48,12 @@ function refuses(path: string, file: string, offset?: number): DataDirectoryErro
   return problem;
 }
 
-/** Where the line of a file that holds this byte begins. */
+/** The offset of the line that contains this byte. */
 function lineAt(bytes: Buffer, at: number): number {
   return at === 0 ? 0 : bytes.lastIndexOf('\n', at - 1) + 1;
 }
 
-/** Of the bytes of a file, every one is tried with --all. */
+/** With --all, every byte of a file is tried. */
 const STEP = RUNS_LONG_TESTS ? 1 : 7;
 
 describe('the journal: corrupt files', () => {
@@ -101,7 +101,7 @@ describe('the journal: corrupt files', () => {
         const broken = Buffer.from(whole);
         broken[at] = (whole[at] ?? 0) ^ (1 << (at % 8));
         writeFileSync(file, broken);
-        refuses(path, file, lineAt(whole, at));
+        expectCorrupt(path, file, lineAt(whole, at));
       }
       writeFileSync(file, whole);
     }
@@ -114,7 +114,7 @@ describe('the journal: corrupt files', () => {
     const whole = readFileSync(last);
     whole.fill(0, 20, 40);
     writeFileSync(last, whole);
-    refuses(path, last, 0);
+    expectCorrupt(path, last, 0);
   });
 
   it('an incomplete record at the end of a segment that is not the last is reported as corruption', async () => {
@@ -122,7 +122,7 @@ describe('the journal: corrupt files', () => {
     const [first = ''] = segments(path);
     const whole = readFileSync(first);
     truncateSync(first, whole.length - 5);
-    refuses(path, first, lineAt(whole, whole.length - 5));
+    expectCorrupt(path, first, lineAt(whole, whole.length - 5));
   });
 
   for (const which of [0, 1]) {
@@ -130,7 +130,7 @@ describe('the journal: corrupt files', () => {
       const path = await stopped();
       const gone = segments(path)[which] ?? '';
       rmSync(gone);
-      const message = refuses(path, which === 0 ? gone : (segments(path)[1] ?? '')).message;
+      const message = expectCorrupt(path, which === 0 ? gone : (segments(path)[1] ?? '')).message;
       expect(message).to.include('missing');
     });
   }
@@ -138,7 +138,7 @@ describe('the journal: corrupt files', () => {
   it('a missing log is reported as corruption', async () => {
     const path = await stopped();
     rmSync(join(path, 'log'), { recursive: true });
-    refuses(path, join(path, 'log', '0000000000000001.ndjson'), 0);
+    expectCorrupt(path, join(path, 'log', '0000000000000001.ndjson'), 0);
   });
 
   it('a segment with the name of another one is reported as corruption', async () => {
@@ -146,7 +146,7 @@ describe('the journal: corrupt files', () => {
     const [, second = '', third = ''] = segments(path);
     rmSync(second);
     renameSync(third, second);
-    refuses(path, second, 0);
+    expectCorrupt(path, second, 0);
   });
 
   for (const [what, record] of [
@@ -166,7 +166,7 @@ describe('the journal: corrupt files', () => {
       appendFileSync(last, `${encodeRecord(record)}\n`);
       const isVote = what.includes('vote');
       const vote = join(path, 'vote.ndjson');
-      refuses(path, isVote ? vote : last, isVote ? readFileSync(vote).length : size);
+      expectCorrupt(path, isVote ? vote : last, isVote ? readFileSync(vote).length : size);
     });
   }
 
@@ -175,7 +175,7 @@ describe('the journal: corrupt files', () => {
     const last = segments(path).at(-1) ?? '';
     const size = readFileSync(last).length;
     appendFileSync(last, '00000000 \n');
-    refuses(path, last, size);
+    expectCorrupt(path, last, size);
   });
 
   it('a torn last vote is dropped, and any other corruption of the vote file is reported', async () => {
@@ -195,16 +195,16 @@ describe('the journal: corrupt files', () => {
       [2, 'n2'],
     ]) {
       writeFileSync(file, `${whole}${encodeRecord(record)}\n`);
-      refuses(path, file, whole.length);
+      expectCorrupt(path, file, whole.length);
     }
     rmSync(file);
-    refuses(path, file, 0);
+    expectCorrupt(path, file, 0);
   });
 
   it('a data directory without its node.json is reported as corrupt, not started as a new node', async () => {
     const path = await stopped();
     rmSync(join(path, 'node.json'));
-    refuses(path, join(path, 'node.json'), 0);
+    expectCorrupt(path, join(path, 'node.json'), 0);
   });
 
   it('corruption that is found when an old entry is read from the disk is reported with its position', async () => {

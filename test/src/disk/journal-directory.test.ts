@@ -19,8 +19,8 @@ afterEach(() => scratch.clean());
 
 const writer = fileURLToPath(new URL('./journal-writer.js', import.meta.url));
 
-/** Opening must fail, with nothing changed; gives what it says. */
-async function refusal(path: string, options: BenchOptions = {}): Promise<DataDirectoryError> {
+/** Opening must fail and change nothing. Returns the error message. */
+async function rejectionOf(path: string, options: BenchOptions = {}): Promise<DataDirectoryError> {
   const before = contents(path);
   const error = await scratch.open(path, options).then(
     () => undefined,
@@ -35,7 +35,7 @@ describe('the data directory: its owner and its creation', () => {
   it('a node rejects the data directory of another node', async () => {
     const path = scratch.directory();
     await (await scratch.open(path)).close();
-    const error = await refusal(path, { node: 'n2' });
+    const error = await rejectionOf(path, { node: 'n2' });
     expect(error.problem).to.equal('foreign');
     expect(error.message).to.include(path).and.to.include('n1').and.to.include('n2');
   });
@@ -50,7 +50,7 @@ describe('the data directory: its owner and its creation', () => {
     expect(again.opened.cluster).to.equal('c1');
     expect(() => again.opened.directory.joinCluster('c2')).to.throw(DataDirectoryError, 'c1');
     await again.close();
-    const error = await refusal(path, { cluster: 'c2' });
+    const error = await rejectionOf(path, { cluster: 'c2' });
     expect(error.problem).to.equal('foreign');
     expect(error.message).to.include('c1').and.to.include('c2');
     expect(error.message).to.include('start n1 without --nodes').and.not.to.include('empty');
@@ -68,7 +68,7 @@ describe('the data directory: its owner and its creation', () => {
     const path = scratch.directory();
     await (await scratch.open(path)).close();
     chmodSync(join(path, 'snapshots'), 0o500);
-    const error = await refusal(path);
+    const error = await rejectionOf(path);
     expect(error.problem).to.equal('unusable');
     expect(error.message).to.match(
       /permission denied.*snapshots.*give it, and everything in it, to the user/,
@@ -83,7 +83,7 @@ describe('the data directory: its owner and its creation', () => {
       file,
       `${encodeRecord({ format: MAX_FEATURE_LEVEL + 1, node: 'n1', cluster: null, shards: 4 })}\n`,
     );
-    const error = await refusal(path);
+    const error = await rejectionOf(path);
     expect(error.problem).to.equal('future');
     expect(error.message)
       .to.include(file)
@@ -100,7 +100,7 @@ describe('the data directory: its owner and its creation', () => {
     });
     await bench.durable(mark);
     await bench.close();
-    const error = await refusal(path);
+    const error = await rejectionOf(path);
     expect(error.problem).to.equal('future');
     expect(error.message).to.match(
       /entry 2 holds the command "rename".*use the version of raftline that wrote it/,
@@ -215,7 +215,7 @@ describe('the data directory: its lock', () => {
     const link = join(dirname(path), 'link');
     symlinkSync(path, link);
     for (const name of [path, link]) {
-      const error = await refusal(name);
+      const error = await rejectionOf(name);
       expect(error.problem).to.equal('in use');
       expect(error.message).to.include(name);
     }
@@ -226,7 +226,7 @@ describe('the data directory: its lock', () => {
   it('a lock that cannot be opened is reported as an unusable directory', async () => {
     const path = scratch.directory();
     mkdirSync(join(path, 'lock'), { recursive: true });
-    const error = await refusal(path);
+    const error = await rejectionOf(path);
     expect(error.problem).to.equal('unusable');
     expect(error.message).to.include(`${path} cannot be opened`);
   });
@@ -235,7 +235,7 @@ describe('the data directory: its lock', () => {
     const path = join(scratch.directory(), 'x'.repeat(120), 'y'.repeat(120));
     mkdirSync(path, { recursive: true });
     await scratch.open(path);
-    expect((await refusal(path)).problem).to.equal('in use');
+    expect((await rejectionOf(path)).problem).to.equal('in use');
   });
 
   it('a second process exits with an error, and the lock is free at once after kill -9', async () => {
@@ -244,13 +244,13 @@ describe('the data directory: its lock', () => {
     try {
       await new Promise(resolve => first.stdout.once('data', resolve));
       const second = spawn(process.execPath, [writer, path], { stdio: ['ignore', 'ignore', 'pipe'] });
-      let said = '';
+      let output = '';
       second.stderr.on('data', (chunk: Buffer) => {
-        said += chunk.toString();
+        output += chunk.toString();
       });
       const status = await new Promise(resolve => second.once('close', resolve));
       expect(status).to.equal(1);
-      expect(said).to.include(`${path} is in use by another process`);
+      expect(output).to.include(`${path} is in use by another process`);
     } finally {
       const ended = new Promise(resolve => first.once('close', resolve));
       first.kill('SIGKILL');
@@ -260,7 +260,7 @@ describe('the data directory: its lock', () => {
   });
 
   long.it('only one of several containers that share a volume can open the directory', async function () {
-    // Without a network and process ids in common, as containers are.
+    // Separate network and PID namespaces, as in containers.
     const apart = ['--map-root-user', '--net', '--pid', '--fork', '--kill-child'];
     if (spawnSync('unshare', [...apart, 'true']).status !== 0) {
       skip(this, 'this system does not let us make namespaces');
@@ -271,12 +271,12 @@ describe('the data directory: its lock', () => {
         const args = [...apart, process.execPath, writer, path];
         const child = spawn('unshare', args, { stdio: ['ignore', 'pipe', 'pipe'] });
         const holds = once(child.stdout, 'data').then(() => true);
-        const isRefused = once(child.stderr, 'data').then(([said]) => {
-          expect(String(said)).to.include('in use by another process');
+        const isRejected = once(child.stderr, 'data').then(([output]) => {
+          expect(String(output)).to.include('in use by another process');
           return false;
         });
-        // With its pipes everything that it has started has ended.
-        return { child, isHolder: Promise.race([holds, isRefused]), ended: once(child, 'close') };
+        // Once its pipes are closed, all its child processes have exited.
+        return { child, isHolder: Promise.race([holds, isRejected]), ended: once(child, 'close') };
       });
       try {
         const holders = await Promise.all(started.map(({ isHolder }) => isHolder));
@@ -295,18 +295,18 @@ describe('the journal: real processes', () => {
     let known = 0;
     for (let round = 0; round < 4; round += 1) {
       const child = spawn(process.execPath, [writer, path], { stdio: ['ignore', 'pipe', 'inherit'] });
-      let said = '';
+      let output = '';
       const ended = new Promise(resolve => child.once('close', resolve));
       await new Promise<void>(resolve => {
         child.stdout.on('data', (chunk: Buffer) => {
-          said += chunk.toString();
-          if (said.length > 700 + 300 * round) resolve();
+          output += chunk.toString();
+          if (output.length > 700 + 300 * round) resolve();
         });
         child.once('close', () => resolve());
       });
       child.kill('SIGKILL');
       await ended;
-      const last = said.trimEnd().split('\n').at(-1) ?? '';
+      const last = output.trimEnd().split('\n').at(-1) ?? '';
       known = Math.max(known, Number(/^durable (\d+)$/.exec(last)?.[1] ?? known));
       expect(known).to.be.greaterThan(0);
       const bench = await scratch.open(path, { segmentBytes: 2_000 });

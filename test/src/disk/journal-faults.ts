@@ -15,11 +15,11 @@ export function systemError(code: string, call: string): NodeJS.ErrnoException {
 }
 
 /**
- * A disk on top of the real one that can be delayed, cut and failed, and that knows what a loss of power would
- * leave: of every file what was there when a finished sync began, and any part of what was written since.
+ * A fault-injecting wrapper of the real disk. It tracks what a power loss would leave of each file: everything written
+ * before the last completed sync started, and any part of what was written since.
  */
 export class FaultyDisk implements FileSystem {
-  /** What was asked for, as `CALL FILE`. */
+  /** The calls so far, as `CALL FILE`. */
   readonly calls: string[] = [];
   /** Keeps syncs waiting for `finish`. */
   isHolding = false;
@@ -27,7 +27,7 @@ export class FaultyDisk implements FileSystem {
   room = Number.POSITIVE_INFINITY;
   /** The next call of a kind, as in `calls`, fails with this code. */
   readonly failures = new Map<string, string>();
-  /** Calls after which every other one fails. */
+  /** The number of calls after which all further ones fail. */
   callsLeft = Number.POSITIVE_INFINITY;
   /** Descriptors beyond which `open` fails. */
   mostOpen = Number.POSITIVE_INFINITY;
@@ -123,7 +123,7 @@ export class FaultyDisk implements FileSystem {
     REAL_FILE_SYSTEM.makeDirectory(path);
   }
 
-  /** Finishes a sync that waits: the first, or another. */
+  /** Finishes a pending sync, by default the first. */
   finish(at = 0): void {
     const [sync] = this.#syncing.splice(at, 1);
     if (sync === undefined) return;
@@ -131,7 +131,7 @@ export class FaultyDisk implements FileSystem {
     sync.done(null);
   }
 
-  /** Copies a data directory to another path, as a loss of power could leave it: `choose` picks from 0 to n. */
+  /** Copies a data directory as a power loss could leave it. `choose` picks a number from 0 to n. */
   crash(from: string, to: string, choose: (n: number) => number): void {
     cpSync(from, to, { recursive: true, filter: path => !path.endsWith('.before') });
     for (const [path, before] of this.#unsynced) {
@@ -149,7 +149,7 @@ export class FaultyDisk implements FileSystem {
     }
   }
 
-  /** Closes what a node left open whose end nobody waits for. Its syncs never end: the node would close files again. */
+  /** Closes the files of an abandoned node. Its syncs never complete, since the node would close the files again. */
   abandon(): void {
     this.#syncing.length = 0;
     for (const fd of this.#paths.keys()) REAL_FILE_SYSTEM.close(fd);

@@ -13,7 +13,7 @@ import { encodeEntryLine } from '../../../src/disk/record.ts';
 import type { Batch, StorageListener } from '../../../src/ports/storage.ts';
 import type { Entry, Position, Vote } from '../../../src/raft/log.ts';
 
-/** Directories that a test uses up, and journals that it leaves open. */
+/** The temporary directories of a test, and the journals that it leaves open. */
 export class Scratch {
   readonly #paths: string[] = [];
   readonly #open: Bench[] = [];
@@ -52,7 +52,7 @@ export interface BenchOptions extends JournalOptions {
   readonly cluster?: string;
 }
 
-/** What a test writes; what it leaves out is not in the batch. */
+/** The contents of a batch. Omitted fields are not written. */
 export interface Written {
   readonly vote?: Vote;
   readonly begins?: Position;
@@ -60,7 +60,7 @@ export interface Written {
   readonly commit?: number;
 }
 
-/** A journal with what it reported, and what it complained of. Its disk refuses what Windows refuses. */
+/** A journal with the marks and errors that it reported. Its disk enforces the file rules of Windows. */
 export class Bench implements StorageListener {
   readonly reported: number[] = [];
   readonly fatal: Error[] = [];
@@ -70,7 +70,7 @@ export class Bench implements StorageListener {
   #isClosed = false;
   #waiting: { readonly mark: number; readonly resolve: () => void }[] = [];
 
-  /** Opens a directory that is never closed, as by a node whose power goes. */
+  /** Opens a directory that is never closed, like a node that loses power. */
   static doomed(path: string, options: BenchOptions): Bench {
     const bench = new Bench();
     bench.#opened = openLocked(
@@ -136,7 +136,7 @@ export class Bench implements StorageListener {
   }
 }
 
-/** An entry that says in its command what it is. */
+/** An entry whose command identifies it. */
 export function entry(index: number, term = 1, text = ''): Entry {
   const made: Entry = {
     index,
@@ -152,7 +152,7 @@ export function entries(from: number, to: number, term = 1, text = ''): Entry[] 
   return Array.from({ length: to - from + 1 }, (_, at) => entry(from + at, term, text));
 }
 
-/** What entries come to, for comparing. */
+/** A summary of entries, for comparisons. */
 export function texts(list: readonly Entry[]): string[] {
   return list.map(({ index, term, command }) => JSON.stringify([index, term, command]));
 }
@@ -176,7 +176,7 @@ export function contents(path: string): Record<string, string> {
   );
 }
 
-/** Resolves when everything that is due now has happened. */
+/** Resolves when all callbacks that are due have run. */
 export function turn(): Promise<void> {
   return new Promise(resolve => setImmediate(() => setImmediate(resolve)));
 }

@@ -216,7 +216,7 @@ describe('the journal: the on-disk log', () => {
     expect(() => bench.storage.read(17, 20, 100)).to.throw(RangeError);
     expect(texts(bench.storage.read(18, 30, 1e9))).to.deep.equal(texts(entries(18, 30)));
     await bench.close();
-    await expectDamage(path, 'is missing');
+    await expectCorruption(path, 'is missing');
   });
 
   it('a log can restart after a snapshot, and a node needs that snapshot to start again', async () => {
@@ -229,8 +229,8 @@ describe('the journal: the on-disk log', () => {
     expect(texts(bench.storage.read(41, 60, 1e9))).to.deep.equal(texts(entries(41, 60)));
     expect(() => bench.write({ begins: { index: 40, term: 1 } })).to.throw('back to 40');
     await bench.close();
-    // Without the snapshot that stands for what was before, there is no going on.
-    await expectDamage(path, 'begins after entry 40');
+    // The node cannot start without the snapshot that replaces the earlier entries.
+    await expectCorruption(path, 'begins after entry 40');
   });
 
   it('a write that contradicts the log is rejected with an exception', async () => {
@@ -243,11 +243,11 @@ describe('the journal: the on-disk log', () => {
   });
 });
 
-async function expectDamage(path: string, words: string): Promise<void> {
+async function expectCorruption(path: string, message: string): Promise<void> {
   const error = await scratch.open(path).then(
     () => undefined,
     (thrown: unknown) => thrown,
   );
   expect(error).to.be.instanceOf(DataDirectoryError);
-  expect((error as DataDirectoryError).message).to.include(words);
+  expect((error as DataDirectoryError).message).to.include(message);
 }

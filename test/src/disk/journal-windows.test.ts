@@ -10,13 +10,13 @@ import { compact, keyedEntries, snapshotsIn, stateOf } from './snapshot-kit.ts';
 const scratch = new Scratch();
 afterEach(() => scratch.clean());
 
-/** A disk on which a virus scanner opens every file that was closed. Windows then refuses two calls for this file. */
+/** A disk on which a virus scanner opens every closed file. Windows then fails two calls for that file. */
 function scannedDisk(): FileSystem {
-  const refusals = new Map<string, number>();
+  const rejections = new Map<string, number>();
   const paths = new Map<number, string>();
   const check = (call: string, path: string) => {
-    const left = refusals.get(path) ?? 0;
-    refusals.set(path, left - 1);
+    const left = rejections.get(path) ?? 0;
+    rejections.set(path, left - 1);
     if (left > 0) throw systemError(left % 2 === 0 ? 'EBUSY' : 'EPERM', call);
   };
   const calls = withSharingRetries({
@@ -38,7 +38,7 @@ function scannedDisk(): FileSystem {
   });
   const close = (fd: number) => {
     REAL_FILE_SYSTEM.close(fd);
-    refusals.set(paths.get(fd) ?? '', 2);
+    rejections.set(paths.get(fd) ?? '', 2);
   };
   return { ...REAL_FILE_SYSTEM, ...calls, close };
 }
@@ -54,7 +54,7 @@ describe('the journal on Windows', () => {
   it('a node works while a virus scanner opens every file for a moment', async () => {
     const path = scratch.directory();
     const options = { files: scannedDisk(), segmentBytes: 700, voteFileBytes: 150 };
-    for (let life = 0; life < 3; life += 1) {
+    for (let run = 0; run < 3; run += 1) {
       const bench = await scratch.open(path, options);
       const last = bench.storage.extent.last;
       for (const end of [last + 20, last + 40]) {

@@ -5,13 +5,13 @@ import type { StorageListener } from '../../../src/ports/storage.ts';
 import { FaultyDisk } from './journal-faults.ts';
 import { entries } from './journal-kit.ts';
 
-// A process for tests to kill and to trace: writes batches without end, or as many as it is told, and says what is
-// durable as soon as it knows. Its entries go on from what it finds. Told of a failure, its disk has it at the
-// first sync of the log.
-const [path = '', most = 'Infinity', failure] = process.argv.slice(2);
+// A process for tests to kill and trace. It writes batches, endlessly or up to a given count, after the entries that it
+// finds, and prints what is durable as soon as it knows. If it is given a failure, the first sync of the log fails with
+// it.
+const [path = '', max = 'Infinity', failure] = process.argv.slice(2);
 
-/** Batches that wait for their sync at a time: on a slow disk the log would grow by thousands between two. */
-const MOST_WAITING = 16;
+/** The limit on batches that await their sync. On a slow disk, thousands would pile up between two syncs. */
+const MAX_PENDING_BATCHES = 16;
 
 /** The last index of each mark. */
 const lasts: number[] = [0];
@@ -39,13 +39,13 @@ const term = recovered.vote.term + 1;
 let last = recovered.entries.length;
 lasts.push(last);
 storage.write({ mark: 1, vote: { term, votedFor: 'n1' }, entries: [], commit: undefined });
-for (let mark = 2; mark < Number(most) + 2; mark += 1) {
+for (let mark = 2; mark < Number(max) + 2; mark += 1) {
   const count = 1 + (mark % 3);
   storage.write({ mark, vote: undefined, entries: entries(last + 1, last + count, term), commit: last });
   last += count;
   lasts.push(last);
   await new Promise(resolve => setImmediate(resolve));
-  while (mark - durable > MOST_WAITING) {
+  while (mark - durable > MAX_PENDING_BATCHES) {
     await new Promise<void>(resolve => {
       whenDurable = resolve;
     });

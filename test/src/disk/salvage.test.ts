@@ -19,7 +19,7 @@ async function stopped(): Promise<string> {
   return path;
 }
 
-/** What is left of a directory. Reading it must change nothing. */
+/** What can be salvaged from a directory. Reading it must change nothing. */
 function leftOf(path: string) {
   const before = contents(path);
   const { replay, loss, term, end } = salvage(REAL_FILE_SYSTEM, new DataDirectory(REAL_FILE_SYSTEM, path));

@@ -11,21 +11,21 @@ import { compact, keyedEntries, stateAt, stateOf, termOfEntry, writeSnapshot } f
 const scratch = new Scratch();
 afterEach(() => scratch.clean());
 
-/** The power is gone before what was awaited came about. */
+/** The power failed before the awaited event. */
 const GONE = Symbol('gone');
 
-/** What a node has said to others, and so must have after a crash. */
+/** What a node has acknowledged, and so must still have after a crash. */
 interface Promised {
   index: number;
 }
 
-/** A node's life on a disk that loses its power after so many calls. */
-class Life {
+/** One run of a node on a disk that loses power after a given number of calls. */
+class Incarnation {
   readonly promised: Promised = { index: 0 };
   readonly #bench: Bench;
   readonly #lines: ReadonlyMap<string, { readonly lines: readonly string[]; readonly hash: string }>;
 
-  constructor(bench: Bench, lines: Life['linesOf']) {
+  constructor(bench: Bench, lines: Incarnation['linesOf']) {
     this.#bench = bench;
     this.#lines = lines;
   }
@@ -34,7 +34,7 @@ class Life {
     return this.#lines;
   }
 
-  /** Waits for something, or for the end. */
+  /** Waits for an event, or for the power loss. */
   async #unlessGone<T>(awaited: Promise<T>): Promise<T> {
     let result: { readonly value: T } | undefined;
     let thrown: unknown;
@@ -91,27 +91,27 @@ class Life {
   }
 }
 
-/** A life with all that can happen to snapshots: made, outgrown, and received, fitting and not. */
-async function live(life: Life): Promise<void> {
-  await life.vote(1);
-  await life.fill(1, 20, 1);
-  await life.compact({ index: 20, term: 1 });
-  await life.fill(21, 40, 1);
-  await life.compact({ index: 40, term: 1 });
-  await life.fill(41, 55, 1);
-  await life.compact({ index: 55, term: 1 });
+/** A run in which snapshots are taken, superseded and received, both matching the log and not. */
+async function live(incarnation: Incarnation): Promise<void> {
+  await incarnation.vote(1);
+  await incarnation.fill(1, 20, 1);
+  await incarnation.compact({ index: 20, term: 1 });
+  await incarnation.fill(21, 40, 1);
+  await incarnation.compact({ index: 40, term: 1 });
+  await incarnation.fill(41, 55, 1);
+  await incarnation.compact({ index: 55, term: 1 });
   // What follows was never committed, and the snapshot of a later leader ends in the middle of it.
-  await life.fill(56, 90, 1, false);
-  await life.vote(2);
-  await life.receive({ index: 70, term: 2 }, false);
-  await life.fill(71, 85, 2);
-  await life.compact({ index: 85, term: 2 });
-  // One that ends far behind the log, and one that ends within it.
-  await life.receive({ index: 120, term: 2 }, false);
-  await life.fill(121, 140, 2, false);
-  await life.receive({ index: 130, term: 2 }, true);
-  await life.fill(141, 150, 2);
-  await life.compact({ index: 150, term: 2 });
+  await incarnation.fill(56, 90, 1, false);
+  await incarnation.vote(2);
+  await incarnation.receive({ index: 70, term: 2 }, false);
+  await incarnation.fill(71, 85, 2);
+  await incarnation.compact({ index: 85, term: 2 });
+  // One that ends far beyond the log, and one that ends within it.
+  await incarnation.receive({ index: 120, term: 2 }, false);
+  await incarnation.fill(121, 140, 2, false);
+  await incarnation.receive({ index: 130, term: 2 }, true);
+  await incarnation.fill(141, 150, 2);
+  await incarnation.compact({ index: 150, term: 2 });
 }
 
 describe('snapshots: power loss between any two disk operations', () => {
@@ -133,10 +133,10 @@ describe('snapshots: power loss between any two disk operations', () => {
     const disk = new FaultyDisk();
     const bench = Bench.doomed(path, { files: disk, segmentBytes: 700 });
     disk.callsLeft = calls;
-    const life = new Life(bench, lines);
+    const incarnation = new Incarnation(bench, lines);
     let isOver = true;
     try {
-      await live(life);
+      await live(incarnation);
     } catch (error) {
       if (error !== GONE && !/the power is gone/.test(String(error))) throw error;
       isOver = false;
@@ -144,9 +144,13 @@ describe('snapshots: power loss between any two disk operations', () => {
     for (const [at, random] of [new Random(calls), undefined, new Random(calls + 1)].entries()) {
       const next = scratch.directory();
       disk.crash(path, next, n => (random === undefined ? n * (at - 1) : random.below(n + 1)));
-      // Nothing is to be synced for good any more, and there are hundreds of these.
+      // Real syncs are unnecessary here, and there are hundreds of these copies.
       const reader = new FaultyDisk();
-      check(Bench.doomed(next, { files: reader, segmentBytes: 700 }), life.promised, `after ${calls} calls`);
+      check(
+        Bench.doomed(next, { files: reader, segmentBytes: 700 }),
+        incarnation.promised,
+        `after ${calls} calls`,
+      );
       reader.abandon();
       rmSync(dirname(next), { recursive: true });
     }
@@ -155,16 +159,16 @@ describe('snapshots: power loss between any two disk operations', () => {
     return isOver;
   }
 
-  function check(bench: Bench, promised: Promised, words: string): void {
+  function check(bench: Bench, promised: Promised, context: string): void {
     const { recovered } = bench.opened;
     const last = Math.max(recovered.entries.at(-1)?.index ?? 0, recovered.snapshot?.index ?? 0);
-    expect(last, `${words}: promised entries are gone`).to.be.at.least(promised.index);
-    expect(recovered.base.index, words).to.be.at.most(recovered.snapshot?.index ?? 0);
-    expect(stateOf(bench).hash, `${words}: another state`).to.equal(
+    expect(last, `${context}: promised entries are gone`).to.be.at.least(promised.index);
+    expect(recovered.base.index, context).to.be.at.most(recovered.snapshot?.index ?? 0);
+    expect(stateOf(bench).hash, `${context}: another state`).to.equal(
       stateAt(recovered.commit, termOfEntry).hash,
     );
     for (const { index, term } of recovered.entries) {
-      if (index <= recovered.commit) expect(term, `${words}: ${index}`).to.equal(termOfEntry(index));
+      if (index <= recovered.commit) expect(term, `${context}: ${index}`).to.equal(termOfEntry(index));
     }
   }
 

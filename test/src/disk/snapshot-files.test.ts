@@ -26,7 +26,7 @@ afterEach(() => scratch.clean());
 
 const vote = { term: 1, votedFor: 'n1' };
 
-/** Writes entries one by one, the way small segments come about, and their commit. */
+/** Writes and commits entries one by one, which produces small segments. */
 async function fill(bench: Bench, from: number, to: number): Promise<void> {
   for (const entry of keyedEntries(from, to)) bench.write({ entries: [entry] });
   await bench.durable(bench.write({ commit: to }));
@@ -101,7 +101,7 @@ describe('snapshot files', () => {
       const path = await twoSnapshots();
       const broken = join(path, 'snapshots', '60-1.ndjson');
       flip(broken, offset);
-      const damaged = readFileSync(broken);
+      const corrupt = readFileSync(broken);
       const bench = await scratch.open(path, { segmentBytes: 400 });
       expect(bench.opened.recovered.snapshot, `byte ${offset}`).to.deep.equal({ index: 30, term: 1 });
       expect(stateOf(bench).hash).to.equal(stateAt(70).hash);
@@ -109,7 +109,7 @@ describe('snapshot files', () => {
       expect(bench.warnings[0])
         .to.include(broken)
         .and.to.match(/damaged at byte \d+/);
-      expect(readFileSync(`${broken}.damaged`), 'it is kept, out of the way').to.deep.equal(damaged);
+      expect(readFileSync(`${broken}.damaged`), 'it is kept, out of the way').to.deep.equal(corrupt);
       await fill(bench, 71, 80);
       await compact(bench, { index: 80, term: 1 });
       await bench.close();
@@ -120,16 +120,16 @@ describe('snapshot files', () => {
   }).timeout(60_000);
 
   it('a snapshot that is truncated, empty or misnamed is not loaded', async () => {
-    const damages: ((path: string) => void)[] = [
+    const corruptions: ((path: string) => void)[] = [
       path => writeFileSync(path, ''),
       path => writeFileSync(path, readFileSync(path).subarray(0, -1)),
       path => writeFileSync(path, readFileSync(path, 'utf8').split('\n').slice(0, -2).join('\n')),
       path => writeFileSync(path, readFileSync(path, 'utf8').replace(/^.*"\/3".*\n/m, '')),
       path => writeFileSync(path, readFileSync(path.replace('60-1', '30-1'))),
     ];
-    for (const damage of damages) {
+    for (const corrupt of corruptions) {
       const path = await twoSnapshots();
-      damage(join(path, 'snapshots', '60-1.ndjson'));
+      corrupt(join(path, 'snapshots', '60-1.ndjson'));
       const bench = await scratch.open(path);
       expect(bench.opened.recovered.snapshot).to.deep.equal({ index: 30, term: 1 });
       expect(stateOf(bench).hash).to.equal(stateAt(70).hash);
@@ -217,14 +217,14 @@ describe('snapshot files', () => {
     const bench = await scratch.open(path);
     bench.write({ vote });
     await fill(bench, 1, 30);
-    let isTold = false;
+    let isReported = false;
     void writeSnapshot(bench, { index: 30, term: 1 }).then(written => {
-      isTold = written === undefined;
+      isReported = written === undefined;
     });
     await bench.close();
     expect(snapshotsIn(path)).to.deep.equal([]);
     await turn();
-    expect(isTold).to.equal(true);
+    expect(isReported).to.equal(true);
     const again = await scratch.open(path);
     await compact(again, { index: 30, term: 1 });
     expect(snapshotsIn(path)).to.deep.equal(['30-1.ndjson']);
@@ -257,7 +257,7 @@ describe('a snapshot that is written while requests are served', () => {
     const pauses: number[] = [];
     const clock: Clock = {
       ...systemClock,
-      // Each look at the clock takes a millisecond, so every slice is as short as it can be.
+      // Each clock reading takes a millisecond, so every slice is as short as it can be.
       now: () => {
         now += 1;
         return now;
@@ -338,7 +338,7 @@ describe('snapshots received from the leader', () => {
       commit: 10,
     });
     state.ready();
-    // The leader of term 2 replaces what was never committed; before the turn ends, a snapshot of its is on the disk.
+    // The leader of term 2 replaces uncommitted entries, and its snapshot reaches the disk within the same Ready cycle.
     state.truncate(16);
     state.append(keyedEntries(16, 40, 2));
     const snapshot = { index: 30, term: 2 };
@@ -390,14 +390,14 @@ describe('snapshots received from the leader', () => {
     const bench = await scratch.open(path);
     const { lines, hash } = await linesOf(90);
     const { snapshots } = bench.storage;
-    const spoilt: (readonly string[])[] = [
+    const corrupted: (readonly string[])[] = [
       lines.map((line, at) => (at === 9 ? line.replace('in 1', 'in 2') : line)),
       lines.filter((_, at) => at !== 9),
       lines.slice(1),
       [...lines, lines[9] ?? ''],
       [...lines.slice(0, 9), lines[10] ?? '', lines[9] ?? '', ...lines.slice(11)],
     ];
-    for (const bad of spoilt) {
+    for (const bad of corrupted) {
       const incoming = snapshots.receive({ index: 90, term: 1 }, hash);
       expect(() => incoming?.append(bad)).to.throw();
     }

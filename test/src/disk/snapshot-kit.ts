@@ -11,12 +11,12 @@ import type { Bench } from './journal-kit.ts';
 
 export const MEMBERS = configurationWithVoters(['n1', 'n2', 'n3']);
 
-/** In tests that have two: the leader of term 2 came with entry 56. */
+/** In tests with two terms, term 2 starts at entry 56. */
 export function termOfEntry(index: number): number {
   return index <= 55 ? 1 : 2;
 }
 
-/** The state that the first so many entries make, each of which sets one of twenty keys. */
+/** The state after the first entries up to an index, each of which sets one of twenty keys. */
 export function stateAt(index: number, term: (index: number) => number = () => 1): Store {
   const store = new Store();
   for (let at = 1; at <= index; at += 1) applyTo(store, keyed(at, term(at)));
@@ -37,7 +37,7 @@ function applyTo(store: Store, { command }: Entry): void {
   apply(store, command as WriteRequest);
 }
 
-/** Writes a snapshot of the state at an index, keeping a tail of so many entries; undefined when it was not written. */
+/** Writes a snapshot of the state at an index, and keeps a tail of entries. Returns undefined if it was not written. */
 export function writeSnapshot(
   { storage }: Bench,
   { index, term }: Position,
@@ -51,7 +51,7 @@ export function writeSnapshot(
   );
 }
 
-/** What a node does when it has written a snapshot: the log begins behind it, save for a tail. */
+/** Compacts the log as a node does after a snapshot, and keeps a tail. */
 export async function compact(
   bench: Bench,
   position: Position,
@@ -66,7 +66,7 @@ export async function compact(
   storage.snapshots.prune([]);
 }
 
-/** The state that a node has once it has applied all that it found to be committed. */
+/** The state of a node after it has applied all recovered committed entries. */
 export function stateOf({ opened }: Bench): Store {
   const { state, recovered } = opened;
   const store = new Store(state);

@@ -176,7 +176,7 @@ describe('unauthenticated clients', function () {
       };
       for (const [port, attempt] of Object.entries(attempts)) {
         await fillQueue();
-        // An attempt may get a place that has just become free. It then waits behind the guesses.
+        // An attempt may get a slot that has just become free. It then queues behind the guesses.
         const isAccepted = await Promise.race([attempt().catch(() => false), fillQueue().then(() => false)]);
         expect(isAccepted, `the right password among guesses, over ${port}`).to.equal(false);
       }

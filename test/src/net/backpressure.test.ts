@@ -32,7 +32,7 @@ async function fill(node: SmallNode): Promise<void> {
     );
 }
 
-/** Resolves when so many bytes have come, or the connection has closed, with their number. */
+/** Resolves with the number of bytes received, once enough have arrived or the connection has closed. */
 function receive(socket: Socket, bytes: number): Promise<number> {
   return new Promise(resolve => {
     socket.on('data', () => socket.bytesRead >= bytes && resolve(socket.bytesRead));

@@ -7,7 +7,7 @@ import { MemoryBudget } from '../../../src/net/client-limits.ts';
 import { LineBuffer, LineInput, WholeLineStream } from '../../../src/net/line-input.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
-/** What comes out for packets that come in, put together, and the fault it ends with, if any. */
+/** The combined output for these packets, and the framing error that ends it, if any. */
 function through(packets: readonly Buffer[], limit: number, budget?: MemoryBudget) {
   const chunks: Buffer[] = [];
   const lines = new LineBuffer(chunk => chunks.push(chunk), limit, budget);
@@ -16,25 +16,25 @@ function through(packets: readonly Buffer[], limit: number, budget?: MemoryBudge
   return { chunks, text: Buffer.concat(chunks).toString('latin1'), fault: lines.fault };
 }
 
-const SOUND = Buffer.from('ab\n\n\u{1f600}é\r\n{"a":"€"}\nlast');
+const VALID_INPUT = Buffer.from('ab\n\n\u{1f600}é\r\n{"a":"€"}\nlast');
 const BAD = Buffer.concat([Buffer.from('ok\né\n'), Buffer.from([0x61, 0xc3, 0x0a]), Buffer.from('never\n')]);
 const LONG = Buffer.from('1234567890\n12345678901\nnever\n');
 
 describe('splitting received bytes into lines', () => {
   it('lines are the same wherever packets are split, and no chunk ends inside a character', () => {
-    for (let a = 0; a <= SOUND.length; a += 1) {
-      for (let b = a; b <= SOUND.length; b += 1) {
-        const packets = [SOUND.subarray(0, a), SOUND.subarray(a, b), SOUND.subarray(b)];
+    for (let a = 0; a <= VALID_INPUT.length; a += 1) {
+      for (let b = a; b <= VALID_INPUT.length; b += 1) {
+        const packets = [VALID_INPUT.subarray(0, a), VALID_INPUT.subarray(a, b), VALID_INPUT.subarray(b)];
         const { chunks, text, fault } = through(packets, 100);
-        expect([text, fault]).to.deep.equal([SOUND.toString('latin1'), undefined]);
+        expect([text, fault]).to.deep.equal([VALID_INPUT.toString('latin1'), undefined]);
         for (const chunk of chunks.slice(0, -1)) expect(chunk.at(-1)).to.equal(0x0a);
       }
     }
     const bytewise = through(
-      [...SOUND].map(byte => Buffer.from([byte])),
+      [...VALID_INPUT].map(byte => Buffer.from([byte])),
       100,
     );
-    expect(bytewise.text).to.equal(SOUND.toString('latin1'));
+    expect(bytewise.text).to.equal(VALID_INPUT.toString('latin1'));
   });
 
   it('input ends after the last valid line before a framing error, wherever packets are split', () => {
@@ -78,8 +78,8 @@ describe('splitting received bytes into lines', () => {
     const first = new LineBuffer(() => {}, 100_000, budget);
     first.receive(long);
     first.receive(long.subarray(0, 10_000));
-    const refused = through([long, long.subarray(0, 10_000)], 100_000, budget);
-    expect(refused).to.include({ fault: 'BUSY', text: '' });
+    const rejected = through([long, long.subarray(0, 10_000)], 100_000, budget);
+    expect(rejected).to.include({ fault: 'BUSY', text: '' });
     const short = through([long.subarray(0, 10_000), Buffer.from('\n')], 100_000, budget);
     expect(short.fault).to.equal(undefined);
     first.takePartial();
@@ -101,7 +101,7 @@ describe('splitting received bytes into lines', () => {
   });
 });
 
-/** A connection's input, what it has handed on, and what its socket was told. */
+/** A connection's input, the lines that it has delivered, and the calls on its socket. */
 class Watched {
   readonly seen: string[] = [];
   /** Called with every line, before the next. */
@@ -183,7 +183,7 @@ describe('the input of a connection', () => {
     }
     input.receive(Buffer.from('never\n'));
     input.end();
-    // Paused again before it went on, its socket has stayed paused.
+    // It was paused again before it resumed, so its socket has stayed paused.
     const paused = '(socket paused)';
     const wanted = ['one', paused, 'two', paused, '(end: LINE_TOO_LONG)', '(socket resumed)'];
     expect(seen).to.deep.equal(wanted);
@@ -198,7 +198,7 @@ describe('the input of a connection', () => {
         2_000_000,
         new MemoryBudget(10_000_000),
       );
-      for (let piece = 0; piece < 16; piece += 1) input.receive(Buffer.alloc(65_536, ' '));
+      for (let chunk = 0; chunk < 16; chunk += 1) input.receive(Buffer.alloc(65_536, ' '));
       input.receive(Buffer.from('\nstop\nwaits €\n'));
       return input;
     });

@@ -20,7 +20,7 @@ function accessFor(...names: readonly string[]): Access {
 describe('logins', () => {
   const access = accessFor('app', 'other');
   const login = access.user('app')?.login;
-  /** What the node has told whoever looks after it. */
+  /** The events that the node has logged. */
   const events: NodeEvent[] = [];
   let forget: () => void;
 

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { FlushThreshold, ReplyBacklog, ReplyWriter } from '../../../src/net/output.ts';
 
 /** The replies of a client that takes everything, and the sizes of the writes in which they came. */
-function outputOf(pieces: FlushThreshold) {
+function outputOf(threshold: FlushThreshold) {
   const writes: number[] = [];
   const socket = new Duplex({
     read: () => {},
@@ -14,7 +14,7 @@ function outputOf(pieces: FlushThreshold) {
     },
   });
   const taker = { disconnectSlowClient: () => {} };
-  return { output: new ReplyWriter(socket as Socket, taker, new ReplyBacklog(1_000_000), pieces), writes };
+  return { output: new ReplyWriter(socket as Socket, taker, new ReplyBacklog(1_000_000), threshold), writes };
 }
 
 describe('the replies of one event-loop iteration', () => {
@@ -29,8 +29,8 @@ describe('the replies of one event-loop iteration', () => {
   });
 
   it('many replies are sent in several writes: a small one early, then larger ones', () => {
-    const pieces = new FlushThreshold();
-    const [first, second] = [outputOf(pieces), outputOf(pieces)];
+    const threshold = new FlushThreshold();
+    const [first, second] = [outputOf(threshold), outputOf(threshold)];
     for (let count = 0; count < 30; count += 1) first.output.add(LINE);
     for (let count = 0; count < 15; count += 1) second.output.add(LINE);
     expect(first.writes).to.deep.equal([9_000, 17_000]);

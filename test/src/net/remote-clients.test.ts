@@ -7,7 +7,7 @@ import type { Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 
-/** What a server answers a client that is known by so much, where the service itself answers everything. */
+/** The server's reply to a client with this identity, if the service itself accepts everything. */
 function answered(
   identity: Identity,
   options: { isAccessControlOn?: boolean; isInsecure?: boolean; security?: Security },
@@ -67,8 +67,8 @@ describe('a remote client', () => {
     execute: (_, responder) => responder.reply({ ok: true, rev: 0 }),
   };
 
-  /** What a server with this service answers to a request from another machine. */
-  async function answerOf(service: Service, op = 'get'): Promise<string> {
+  /** The reply of a server with this service to a remote request. */
+  async function replyOf(service: Service, op = 'get'): Promise<string> {
     const server = new LineServer(service, { security: new Security('n1') });
     const outcome = await new Promise<Outcome>(answer => {
       server.serve({ op, key: '/a' } as Request, { deadline: 0, identity: away, reply: answer });
@@ -79,15 +79,15 @@ describe('a remote client', () => {
   it('a node without a cluster rejects remote clients as uninitialised, since it knows no users', async () => {
     const notMemberFailure = failure('NOT_INITIALISED', 'n1 has lost its data');
     for (const op of ['get', 'set', 'auth', 'status'])
-      expect(await answerOf({ ...node, notMemberFailure: notMemberFailure }, op), op).to.equal(
+      expect(await replyOf({ ...node, notMemberFailure: notMemberFailure }, op), op).to.equal(
         'NOT_INITIALISED',
       );
   });
 
   it('a remote client is rejected only once the node knows that access control is off', async () => {
-    expect(await answerOf({ ...node, catchUp: async () => undefined })).to.equal('UNAUTHENTICATED');
+    expect(await replyOf({ ...node, catchUp: async () => undefined })).to.equal('UNAUTHENTICATED');
     const lag = failure('BUSY', 'too far behind');
-    expect(await answerOf({ ...node, catchUp: async () => lag })).to.equal('BUSY');
+    expect(await replyOf({ ...node, catchUp: async () => lag })).to.equal('BUSY');
     const late: { isAccessControlOn: boolean } & Service = {
       ...node,
       isAccessControlOn: false,
@@ -96,7 +96,7 @@ describe('a remote client', () => {
         return undefined;
       },
     };
-    expect(await answerOf(late)).to.equal('ok');
+    expect(await replyOf(late)).to.equal('ok');
   });
 
   it('a remote client waits for a node that is about to join its cluster, like a local one', async () => {
@@ -110,6 +110,6 @@ describe('a remote client', () => {
         return undefined;
       },
     };
-    expect(await answerOf(joining)).to.equal('ok');
+    expect(await replyOf(joining)).to.equal('ok');
   });
 });

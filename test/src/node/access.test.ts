@@ -10,7 +10,7 @@ import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
 
-/** Whose right each is, and nobody else's but root's. */
+/** One role for each permission. */
 const ROLES = {
   reader: { read: [''] },
   writer: { write: [''] },
@@ -55,13 +55,13 @@ interface AnyRequest {
   readonly [field: string]: unknown;
 }
 
-/** How requests reach a node: each connection asks one thing after the other. */
-interface Asker {
+/** The transports to test. Each connection sends one request at a time. */
+interface Requester {
   ask(request: AnyRequest): Promise<Reply>;
   close(): void;
 }
 
-async function overLines(connected: Promise<LineClient>, user?: string, password = user): Promise<Asker> {
+async function overLines(connected: Promise<LineClient>, user?: string, password = user): Promise<Requester> {
   const client = await connected;
   if (user !== undefined) await client.request({ op: 'auth', user, password });
   return {
@@ -76,7 +76,7 @@ async function overLines(connected: Promise<LineClient>, user?: string, password
   };
 }
 
-async function overGrpc(address: string, user?: string, password = user): Promise<Asker> {
+async function overGrpc(address: string, user?: string, password = user): Promise<Requester> {
   const client = new GrpcClient(address);
   const metadata = new Metadata();
   if (user !== undefined)
@@ -104,8 +104,8 @@ async function overGrpc(address: string, user?: string, password = user): Promis
   };
 }
 
-/** Of a watch, HTTP tells only that there was news. */
-async function overHttp(address: string, user?: string, password = user): Promise<Asker> {
+/** Over HTTP, a watch reports only that something has changed. */
+async function overHttp(address: string, user?: string, password = user): Promise<Requester> {
   const authorization = `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
   return {
     ask: async ({ op, key = '', prefix = '' }) => {
@@ -129,7 +129,7 @@ describe('access control on every interface', function () {
   let cluster: InProcessCluster;
   let leader: string;
   let follower: string;
-  let root: Asker;
+  let root: Requester;
 
   before(async () => {
     certificates = await TestCertificates.make();
@@ -145,7 +145,8 @@ describe('access control on every interface', function () {
     const setUp = await overLines(connect(leader));
     const must = async (request: AnyRequest) =>
       expect((await setUp.ask(request)).ok, JSON.stringify(request)).to.equal(true);
-    for (const [role, rights] of Object.entries(ROLES)) await must({ op: 'set-role', role, ...rights });
+    for (const [role, permissions] of Object.entries(ROLES))
+      await must({ op: 'set-role', role, ...permissions });
     for (const user of [...Object.keys(ROLES), 'guest', 'leaver']) {
       const role = user === 'leaver' ? 'root' : user;
       const fields = { user, hash: cheapHash(user), roles: user === 'guest' ? [] : [role] };
@@ -293,7 +294,7 @@ describe('access control on every interface', function () {
     await watcher.close();
   });
 
-  const ways: readonly [name: string, open: (user?: string, password?: string) => Promise<Asker>][] = [
+  const ways: readonly [name: string, open: (user?: string, password?: string) => Promise<Requester>][] = [
     ['the leader', (...login) => overLines(connect(leader), ...login)],
     ['a follower', (...login) => overLines(connect(follower), ...login)],
     ['TLS', (...login) => overLines(certificates.connect(cluster.address(follower)), ...login)],
@@ -309,27 +310,27 @@ describe('access control on every interface', function () {
     );
     const guarded = ops.filter(op => OPS[op].right !== 'none');
 
-    /** Has every operation asked for, and returns what each answer was that is not as expected. */
+    /** Sends every operation, and returns the replies that are not as expected. */
     const wrong = async (
       of: readonly OpName[],
       expected: string,
-      askerOf: (op: OpName) => Promise<Asker> | Asker,
+      askerOf: (op: OpName) => Promise<Requester> | Requester,
     ): Promise<string[]> => {
-      const look = async (op: OpName): Promise<string[]> => {
+      const check = async (op: OpName): Promise<string[]> => {
         const { error } = await (await askerOf(op)).ask(requestOf(op));
         const isDenial = error?.code === 'UNAUTHENTICATED' || error?.code === 'DENIED';
-        const said = isDenial ? error.code : 'allowed';
-        return said === expected ? [] : [`${op}: ${said} ${JSON.stringify(error)}`];
+        const outcome = isDenial ? error.code : 'allowed';
+        return outcome === expected ? [] : [`${op}: ${outcome} ${JSON.stringify(error)}`];
       };
-      if (way === 'gRPC') return (await Promise.all(of.map(look))).flat();
+      if (way === 'gRPC') return (await Promise.all(of.map(check))).flat();
       const found: string[] = [];
-      for (const op of of) found.push(...(await look(op)));
+      for (const op of of) found.push(...(await check(op)));
       return found;
     };
 
     describe(way, () => {
-      const askers = new Map<string, Promise<Asker>>();
-      const as = (user: string): Promise<Asker> => {
+      const askers = new Map<string, Promise<Requester>>();
+      const as = (user: string): Promise<Requester> => {
         const asker = askers.get(user) ?? open(user);
         askers.set(user, asker);
         return asker;
@@ -356,8 +357,8 @@ describe('access control on every interface', function () {
 
       it('each user can execute exactly the requests that their permissions allow', async () => {
         expect(await wrong(ops, 'allowed', op => as(WITH[OPS[op].right]))).to.deep.equal([]);
-        const refused = ops.filter(op => WITHOUT[OPS[op].right] !== undefined);
-        expect(await wrong(refused, 'DENIED', op => as(WITHOUT[OPS[op].right] ?? ''))).to.deep.equal([]);
+        const rejected = ops.filter(op => WITHOUT[OPS[op].right] !== undefined);
+        expect(await wrong(rejected, 'DENIED', op => as(WITHOUT[OPS[op].right] ?? ''))).to.deep.equal([]);
       });
 
       it('a removed user can do nothing more on an open connection', async () => {

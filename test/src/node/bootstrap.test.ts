@@ -7,8 +7,8 @@ import { eventually } from '../../shared/cluster.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 
-/** A request waits four election timeouts for a leader, so with this timing nearly for ever. */
-const PATIENT = { tick: 100, heartbeatTicks: 1, electionTicks: 6_000 };
+/** A request waits four election timeouts for a leader, which is practically forever with this timing. */
+const SLOW_ELECTIONS = { tick: 100, heartbeatTicks: 1, electionTicks: 6_000 };
 
 describe('bootstrapping a cluster with --nodes', function () {
   this.timeout(60_000);
@@ -45,7 +45,7 @@ describe('bootstrapping a cluster with --nodes', function () {
   });
 
   it('requests wait until the cluster has bootstrapped, and keep their order', async () => {
-    await start('n1', { timing: PATIENT });
+    await start('n1', { timing: SLOW_ELECTIONS });
     const client = await LineClient.connect(cluster.address('n1'));
     for (const value of ['1', '2']) client.send({ op: 'set', key: '/a', value, timeout: 60_000 });
     client.send({ id: 1, op: 'status' });
@@ -59,7 +59,7 @@ describe('bootstrapping a cluster with --nodes', function () {
   });
 
   it('requests that wait for the cluster are answered when their node shuts down', async () => {
-    await start('n1', { timing: PATIENT });
+    await start('n1', { timing: SLOW_ELECTIONS });
     const client = await LineClient.connect(cluster.address('n1'));
     client.send({ op: 'get', key: '/a', timeout: 60_000 });
     client.send({ id: 1, op: 'ping' });
@@ -77,7 +77,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     await Promise.all(['n1', 'n2', 'n3'].map(isMember));
     const address = await freeAddress();
     const more = [...nodes, { id: 'n4', address }];
-    await cluster.start('n4', { nodes: more, listen: parseAddress(address), timing: PATIENT });
+    await cluster.start('n4', { nodes: more, listen: parseAddress(address), timing: SLOW_ELECTIONS });
     const { error } = await cluster.ask('n4', { op: 'get', key: '/a', timeout: 60_000 });
     expect(error).to.include({ code: 'NOT_INITIALISED', definite: true, retry: true });
     expect(error?.message).to.contain('add it with raftline add-learner --node n4=');
@@ -86,10 +86,10 @@ describe('bootstrapping a cluster with --nodes', function () {
   long.it('init --force bootstraps a cluster without a missing node, which can join later', async () => {
     await start('n1');
     await start('n2');
-    const refused = await cluster.ask('n1', { op: 'init', nodes: list() });
-    expect(refused.error).to.include({ code: 'NODE_UNREACHABLE', definite: true });
-    const begun = await cluster.ask('n1', { op: 'init', nodes: list(), force: true });
-    expect(begun.ok, JSON.stringify(begun)).to.equal(true);
+    const rejected = await cluster.ask('n1', { op: 'init', nodes: list() });
+    expect(rejected.error).to.include({ code: 'NODE_UNREACHABLE', definite: true });
+    const bootstrapped = await cluster.ask('n1', { op: 'init', nodes: list(), force: true });
+    expect(bootstrapped.ok, JSON.stringify(bootstrapped)).to.equal(true);
     await Promise.all(['n1', 'n2'].map(isMember));
     expect(await cluster.set('n1', '/a', '1')).to.include({ ok: true });
     await start('n3');
@@ -114,8 +114,8 @@ describe('bootstrapping a cluster with --nodes', function () {
       await eventually('n3 says why it waits', async () =>
         /since n1, n2 lost that of an earlier one/.test((await cluster.status('n3')).notice),
       );
-      const refused = await cluster.ask('n3', { op: 'init', nodes: list() });
-      expect(refused.error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
+      const rejected = await cluster.ask('n3', { op: 'init', nodes: list() });
+      expect(rejected.error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
       for (const id of ['n1', 'n2', 'n3'])
         expect(await cluster.status(id)).to.include({ role: 'uninitialised' });
       expect((await cluster.ask('n3', { op: 'init', nodes: list(), force: true })).ok).to.equal(true);

@@ -24,7 +24,7 @@ describe('graceful shutdown of a cluster member', function () {
   for (const role of ['leader', 'follower']) {
     it(`a ${role} that stops completes its pending requests first`, async () => {
       const id = role === 'leader' ? leader : follower;
-      cluster.delay(leader, 100); // so that something is under way
+      cluster.delay(leader, 100); // so that a request is in flight
       const client = await LineClient.connect(cluster.node(id).address);
       const lines = [1, 2, 3, 4].map(number => ({ op: 'set', key: `/a/${number}`, value: '1' }));
       client.send({ op: 'ping' }, ...lines);
@@ -60,7 +60,7 @@ describe('graceful shutdown of a cluster member', function () {
     async () => {
       const client = await LineClient.connect(cluster.node(leader).address);
       cluster.partition([[leader]]);
-      // At once: a leader that has missed its majority for a while refuses the change.
+      // Immediately, since a leader that has been without a quorum for a while rejects the write.
       client.send({ op: 'ping' }, { op: 'set', key: '/a', value: '1' });
       await client.readLine();
       const stopped = cluster.node(leader).stop();

@@ -21,7 +21,7 @@ function hole(data: string, from: number, to: number): string {
 }
 
 /** The error with which a node refuses to start. */
-const refusalOf = (node: NodeProcess) =>
+const rejectionOf = (node: NodeProcess) =>
   node.start().then(
     () => 'none',
     (error: Error) => error.message,
@@ -37,33 +37,33 @@ async function fill(cluster: Cluster): Promise<void> {
 /** A cluster of one node has no other copy of its data. */
 describe('a single node with a corrupt disk', function () {
   this.timeout(60_000);
-  let folder: string;
+  let directory: string;
   let data: string;
   let cluster: Cluster;
   const ask = requesterFor(() => cluster);
   const recover = (...flags: string[]) => runInProcess(['recover', '--data', data, '--survivor', ...flags]);
 
   beforeEach(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    data = join(folder, 'n1');
-    cluster = await startCluster({ nodes: 1, data: folder });
+    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    data = join(directory, 'n1');
+    cluster = await startCluster({ nodes: 1, data: directory });
     await leaderOf(cluster.ids, ask);
     await fill(cluster);
     await cluster.node('n1').kill();
   });
   afterEach(async () => {
     await cluster.stop();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   const start = () => cluster.node('n1').start();
-  const refusal = () => refusalOf(cluster.node('n1'));
+  const rejection = () => rejectionOf(cluster.node('n1'));
 
   it('raftline recover --yes keeps all entries before the corrupt part of the log', async () => {
-    const place = hole(data, 12, 15);
+    const position = hole(data, 12, 15);
     const before = contents(data);
-    expect(await refusal())
-      .to.include(place)
+    expect(await rejection())
+      .to.include(position)
       .and.to.include('raftline recover shows what is left here');
     const log = await runInProcess(['log', '--data', data]);
     expect(log.status).to.equal(1);
@@ -71,7 +71,7 @@ describe('a single node with a corrupt disk', function () {
     const { status, out } = await recover();
     expect(status).to.equal(0);
     expect(out)
-      .to.include(place)
+      .to.include(position)
       .and.to.match(/whole up to entry \d+\. The entries after that, up to \d+, are lost/);
     expect(out, 'the log has commit indexes after the hole').to.include('clients were told are done');
     expect(out).to.include('Nothing was changed');
@@ -94,7 +94,7 @@ describe('a single node with a corrupt disk', function () {
 
   long.it('raftline recover replaces a lost or corrupt vote file of a single node', async () => {
     rmSync(join(data, 'vote.ndjson'));
-    expect(await refusal()).to.include('and with it the vote of this node');
+    expect(await rejection()).to.include('and with it the vote of this node');
     expect((await recover()).out)
       .to.include('vote.ndjson is damaged')
       .and.not.to.include('lost');
@@ -106,7 +106,7 @@ describe('a single node with a corrupt disk', function () {
 
   long.it('raftline recover rebuilds node.json of a single node from its log', async () => {
     writeFileSync(join(data, 'node.json'), 'not a record\n');
-    expect(await refusal()).to.include('node.json is damaged at byte 0');
+    expect(await rejection()).to.include('node.json is damaged at byte 0');
     expect((await recover()).out)
       .to.include('node.json is damaged at byte 0')
       .and.to.include('n1 at 127.0.0.1');
@@ -146,20 +146,20 @@ describe('a member with a corrupt disk in a cluster that has a leader', function
   this.timeout(60_000);
 
   long.it('a member with corrupt data can rejoin under its id with an empty data directory', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    const cluster = await startCluster({ nodes: 3, data: folder });
+    const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    const cluster = await startCluster({ nodes: 3, data: directory });
     const ask = requesterFor(() => cluster);
     let again: NodeProcess | undefined;
     try {
       await leaderOf(cluster.ids, ask);
       await fill(cluster);
-      const damaged = cluster.node('n2');
+      const corrupt = cluster.node('n2');
       await eventually('n2 has it all', async () => (await ask('n2', { op: 'status' })).keys === 20);
-      await damaged.kill();
-      const data = join(folder, 'n2');
+      await corrupt.kill();
+      const data = join(directory, 'n2');
       hole(data, 12, 15);
-      const refusal = await refusalOf(damaged);
-      expect(refusal)
+      const rejection = await rejectionOf(corrupt);
+      expect(rejection)
         .to.include('If raftline status shows a leader at the other nodes')
         .and.to.include('remove-node');
       const { status, out } = await runInProcess(['recover', '--data', data, '--survivor']);
@@ -170,8 +170,8 @@ describe('a member with a corrupt disk in a cluster that has a leader', function
       const { address } = cluster.node('n1');
       const removed = await runInProcess(['remove-node', 'n2', '--address', address]);
       expect(removed, removed.err).to.include({ status: 0 });
-      const flags = ['--data', join(folder, 'n2 anew'), '--join', address];
-      again = new NodeProcess({ id: 'n2', address: damaged.address }, { flags });
+      const flags = ['--data', join(directory, 'n2 anew'), '--join', address];
+      again = new NodeProcess({ id: 'n2', address: corrupt.address }, { flags });
       await again.start();
       await eventually('it votes, and has everything', async () => {
         const { members = [], keys } = await ask('n2', { op: 'status' });
@@ -181,7 +181,7 @@ describe('a member with a corrupt disk in a cluster that has a leader', function
     } finally {
       await again?.stop();
       await cluster.stop();
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(directory, { recursive: true, force: true });
     }
   });
 });

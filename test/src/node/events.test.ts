@@ -5,7 +5,7 @@ import { EMPTY_LOG } from '../../../src/wire/status.ts';
 
 const members = ['n1', 'n2', 'n3'].map(id => ({ id, address: `${id}:7001`, role: 'voter' as const }));
 
-const CALM: NodeStatus = {
+const HEALTHY: NodeStatus = {
   ...EMPTY_LOG,
   ...{ rev: 0, node: 'n1', address: 'n1:7001', cluster: 'c', instance: 'i', origin: 'o', level: 1 },
   hold: undefined,
@@ -16,15 +16,15 @@ const CALM: NodeStatus = {
 
 const leader = (id: string) => ({ id, address: `${id}:7001` });
 
-/** What is told of a node that is looked at in these states, one second after the other. */
-function told(...looks: Partial<NodeStatus>[]): string[] {
+/** The events that are reported for a node that is polled in these states, one second apart. */
+function eventsFor(...statuses: Partial<NodeStatus>[]): string[] {
   const events = new EventDetector();
-  if (looks.every(look => look.term === undefined)) {
-    looks = looks.map(look => ({ ...look, term: 1, leader: leader('n2') }));
-    events.detect({ ...CALM, ...looks[0] }, 0);
+  if (statuses.every(look => look.term === undefined)) {
+    statuses = statuses.map(look => ({ ...look, term: 1, leader: leader('n2') }));
+    events.detect({ ...HEALTHY, ...statuses[0] }, 0);
   }
-  return looks.flatMap((look, second) =>
-    events.detect({ ...CALM, ...look }, second * 1_000).map(({ message }) => message),
+  return statuses.flatMap((look, second) =>
+    events.detect({ ...HEALTHY, ...look }, second * 1_000).map(({ message }) => message),
   );
 }
 
@@ -32,7 +32,7 @@ describe('the events of a node', () => {
   it('a new leader is reported once for each term', () => {
     const [one, two] = [leader('n1'), leader('n2')];
     expect(
-      told(
+      eventsFor(
         { term: 1, leader: two },
         { term: 1, leader: two },
         { term: 1 }, // it is silent for a moment
@@ -51,7 +51,7 @@ describe('the events of a node', () => {
 
   it('a missing leader is reported once, after five seconds, and so is the return of a leader', () => {
     const silence = Array.from({ length: 9 }, () => ({ term: 1 }));
-    const lines = told({ term: 1, leader: leader('n2') }, ...silence, { term: 1, leader: leader('n2') });
+    const lines = eventsFor({ term: 1, leader: leader('n2') }, ...silence, { term: 1, leader: leader('n2') });
     expect(lines).to.have.length(3);
     expect(lines[1]).to.include('n1 has known no leader for 5 s');
     expect(lines[2]).to.equal(lines[0]);
@@ -60,42 +60,40 @@ describe('the events of a node', () => {
   it('members that join, become voters or leave are reported', () => {
     const learner = { id: 'n4', address: 'n4:7001', role: 'learner' as const };
     const voter = { ...learner, role: 'voter' as const };
-    expect(told({}, { members: [...members, learner] }, { members: [...members, voter] }, {})).to.deep.equal([
-      'n4 is a member now, a learner',
-      'n4 is now a voter',
-      'n4 is no longer a member',
-    ]);
+    expect(
+      eventsFor({}, { members: [...members, learner] }, { members: [...members, voter] }, {}),
+    ).to.deep.equal(['n4 is a member now, a learner', 'n4 is now a voter', 'n4 is no longer a member']);
   });
 
   it('a problem is reported when it appears, when it is resolved, and when it recurs', () => {
     const notice = 'the disk is full';
     const gone = Array.from({ length: 11 }, () => ({}));
-    const lines = told({}, { notice }, { notice }, ...gone, { notice }, { notice });
+    const lines = eventsFor({}, { notice }, { notice }, ...gone, { notice }, { notice });
     expect(lines).to.deep.equal([notice, `solved: ${notice}`, notice]);
   });
 
   it('a flapping problem is not reported as resolved', () => {
     const notice = 'the memory is full';
     const flickers = Array.from({ length: 120 }, (_, second) => (second % 3 === 0 ? { notice } : {}));
-    expect(told({}, ...flickers)).to.deep.equal([notice]);
+    expect(eventsFor({}, ...flickers)).to.deep.equal([notice]);
   });
 
   it('simultaneous problems are reported separately', () => {
     const [disk, memory] = ['the disk is full', 'the memory is full'];
     const both = { notice: `${disk}; ${memory}` };
     const one = Array.from({ length: 12 }, () => ({ notice: disk }));
-    expect(told({}, { notice: disk }, both, ...one)).to.deep.equal([disk, memory, `solved: ${memory}`]);
+    expect(eventsFor({}, { notice: disk }, both, ...one)).to.deep.equal([disk, memory, `solved: ${memory}`]);
   });
 
   it('a member that responds but does not participate is not reported as unreachable', () => {
     const away = members.map(member => ({ ...member, active: member.id !== 'n3' }));
-    const status = { ...CALM, term: 1, role: 'leader' as const, leader: leader('n1'), members: away };
+    const status = { ...HEALTHY, term: 1, role: 'leader' as const, leader: leader('n1'), members: away };
     const connections = { isUp: () => false, isRejected: (id: string) => id === 'n3' };
     const events = new EventDetector();
-    const said = [0, 6_000]
+    const logged = [0, 6_000]
       .flatMap(now => events.detect(status, now, connections))
       .map(({ message }) => message);
-    expect(said.at(-1)).to.equal('n3 at n3:7001 answers, but does not take part: raftline status says why');
+    expect(logged.at(-1)).to.equal('n3 at n3:7001 answers, but does not take part: raftline status says why');
   });
 
   it('a member that does not respond is reported, but a quick restart is not', () => {
@@ -103,29 +101,29 @@ describe('the events of a node', () => {
       ...{ term: 1, role: 'leader' as const, leader: leader('n1') },
       members: members.map(member => ({ ...member, active: member.id !== 'n3' || active })),
     });
-    const looks = (count: number, active: boolean) => Array.from({ length: count }, () => withN3(active));
+    const statuses = (count: number, active: boolean) => Array.from({ length: count }, () => withN3(active));
     const dead =
       'n3 at n3:7001 does not answer n1, which leads: start it again, or run raftline remove-node n3 if it is lost';
     const leads = 'n1 leads (term 1)';
-    expect(told(...looks(2, true), ...looks(4, false), ...looks(20, true))).to.deep.equal([leads]);
-    expect(told(...looks(2, true), ...looks(60, false), ...looks(12, true))).to.deep.equal([
+    expect(eventsFor(...statuses(2, true), ...statuses(4, false), ...statuses(20, true))).to.deep.equal([
+      leads,
+    ]);
+    expect(eventsFor(...statuses(2, true), ...statuses(60, false), ...statuses(12, true))).to.deep.equal([
       leads,
       dead,
       `solved: ${dead}`,
     ]);
     const follows = Array.from({ length: 20 }, () => ({ term: 2, leader: leader('n2') }));
-    expect(told(...looks(10, false), ...follows), 'only a leader knows that it is solved').to.deep.equal([
-      leads,
-      dead,
-      'n1 is no longer the leader (term 1)',
-      'n1 follows n2 (term 2)',
-    ]);
+    expect(
+      eventsFor(...statuses(10, false), ...follows),
+      'only a leader knows that it is solved',
+    ).to.deep.equal([leads, dead, 'n1 is no longer the leader (term 1)', 'n1 follows n2 (term 2)']);
   });
 
   it('a report of a missing leader names the members without a connection, and those that respond but do not participate', () => {
     const events = new EventDetector();
     const lines = Array.from({ length: 7 }, (_, second) =>
-      events.detect({ ...CALM, term: 1 }, second * 1_000, {
+      events.detect({ ...HEALTHY, term: 1 }, second * 1_000, {
         isUp: () => false,
         isRejected: id => id === 'n2',
       }),
@@ -136,8 +134,8 @@ describe('the events of a node', () => {
   });
 
   it('snapshots are reported at most once a minute', () => {
-    const looks = Array.from({ length: 62 }, (_, index) => ({ snapshot: { index, term: 1, bytes: 9 } }));
-    expect(told(...looks)).to.deep.equal([
+    const statuses = Array.from({ length: 62 }, (_, index) => ({ snapshot: { index, term: 1, bytes: 9 } }));
+    expect(eventsFor(...statuses)).to.deep.equal([
       'n1 has a snapshot of everything up to entry 1 (9 bytes)',
       'n1 has a snapshot of everything up to entry 61 (9 bytes)',
     ]);

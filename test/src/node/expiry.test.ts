@@ -19,8 +19,8 @@ describe('leases and sessions of real nodes', function () {
   let cluster: Cluster;
   let leader: string;
   const ask = requesterFor(() => cluster);
-  /** The factor for the times of leases: elections take as long as the machine was slow when the cluster was started. */
-  const patience = () => Math.max(atStart, timeoutFactor());
+  /** The factor for lease TTLs: election timeouts were scaled by the load when the cluster started. */
+  const ttlFactor = () => Math.max(atStart, timeoutFactor());
   let atStart = 1;
   const others = () => cluster.ids.filter(id => id !== leader);
 
@@ -55,7 +55,7 @@ describe('leases and sessions of real nodes', function () {
 
   long.it('a lease keeps its remaining TTL when the leader dies, and expires afterwards', async () => {
     const [survivor = ''] = others();
-    const ttl = Math.round(TTL * patience());
+    const ttl = Math.round(TTL * ttlFactor());
     const { lease } = await answered(leader, { op: 'grant', ttl });
     await answered(leader, { op: 'set', key: '/leased', value: '', lease });
     const sent = performance.now();
@@ -77,12 +77,12 @@ describe('leases and sessions of real nodes', function () {
     async () => {
       const [survivor = ''] = others();
       // Long enough for an election on a machine that is busy.
-      const ttl = Math.ceil(2 * TTL * patience());
+      const ttl = Math.ceil(2 * TTL * ttlFactor());
       const { lease } = await answered(survivor, { op: 'grant', ttl });
       await answered(survivor, { op: 'set', key: '/leased', value: '', lease });
       cluster.node(leader).pause();
       const end = performance.now() + ttl * 1_000 + 2_000;
-      // What is passed on to a leader that sleeps is not answered: it has to be asked again before the time is up.
+      // A request that is forwarded to a paused leader gets no reply, so it must be retried before the lease expires.
       const renewal = { op: 'renew', lease, timeout: 500 };
       for (; performance.now() < end; await pause(100))
         expect(await answered(survivor, renewal)).to.include({ ok: true });
@@ -99,7 +99,7 @@ describe('leases and sessions of real nodes', function () {
   );
 
   long.it('a lease expires only when a majority is available', async () => {
-    const ttl = Math.round(patience());
+    const ttl = Math.round(ttlFactor());
     const { lease } = await answered(leader, { op: 'grant', ttl });
     expect(await answered(leader, { op: 'set', key: '/leased', value: '', lease })).to.include({ ok: true });
     for (const id of others()) cluster.node(id).pause();

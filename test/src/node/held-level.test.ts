@@ -25,8 +25,11 @@ const NEW =
 const IDS = ['n1', 'n2', 'n3'];
 
 describe('propagating a feature level hold', () => {
-  /** The nodes that n1 tells. `known`: the levels of those that are connected to it. `up`: those that it is connected to. */
-  function toldBy(known: Readonly<Record<string, number>>, up: readonly string[]): string[] {
+  /**
+   * The nodes that n1 notifies. `known`: the feature levels of those connected to it. `up`: those that it is connected
+   * to.
+   */
+  function notifiedNodes(known: Readonly<Record<string, number>>, up: readonly string[]): string[] {
     const nodes = { n1: 'a:1', n2: 'a:2', n3: 'a:3' };
     const hold = { level: 3, since: 1 };
     const level = new ClusterFeatureLevel({
@@ -36,20 +39,20 @@ describe('propagating a feature level hold', () => {
       holds: { latest: () => hold, hold: () => true },
       transport: { isUp: (id: string) => up.includes(id) },
     } as unknown as ConstructorParameters<typeof ClusterFeatureLevel>[0]);
-    const told: string[] = [];
-    const forwarding = { forward: (_: object, __: object, { id }: { id: string }) => told.push(id) };
+    const notified: string[] = [];
+    const forwarding = { forward: (_: object, __: object, { id }: { id: string }) => notified.push(id) };
     const responder = { deadline: 0, reply: () => {} };
     level.holdEverywhere({}, responder, { forwarding, reads: {} } as never);
-    return told;
+    return notified;
   }
 
   it('a node that connected before the hold is notified, even though its version is not known yet', () => {
-    expect(toldBy({ n2: 4 }, ['n2', 'n3'])).to.deep.equal(['n2', 'n3']);
+    expect(notifiedNodes({ n2: 4 }, ['n2', 'n3'])).to.deep.equal(['n2', 'n3']);
   });
 
   it('unreachable nodes and nodes of an older version are not contacted', () => {
-    expect(toldBy({ n2: 4 }, ['n2'])).to.deep.equal(['n2']);
-    expect(toldBy({ n2: 4, n3: 3 }, ['n2', 'n3'])).to.deep.equal(['n2']);
+    expect(notifiedNodes({ n2: 4 }, ['n2'])).to.deep.equal(['n2']);
+    expect(notifiedNodes({ n2: 4, n3: 3 }, ['n2', 'n3'])).to.deep.equal(['n2']);
   });
 });
 
@@ -149,8 +152,8 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
   async function upgrade(isHeldFromStart = false): Promise<void> {
     await restart('n1', isHeldFromStart ? holding() : later);
     if (!isHeldFromStart) {
-      const words = `the level of the cluster is held at ${level}: raftline hold-level off releases it\n`;
-      expect(await hold('on', 'n1')).to.deep.equal({ status: 0, out: words, err: '' });
+      const message = `the level of the cluster is held at ${level}: raftline hold-level off releases it\n`;
+      expect(await hold('on', 'n1')).to.deep.equal({ status: 0, out: message, err: '' });
     }
     for (const id of ['n2', 'n3']) await restart(id, later);
     await eventually('the leader knows that all members know a higher level', async () => {
@@ -179,8 +182,8 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     expect(shown.out).to.match(
       new RegExp(`The level is held at ${level} since .* Refused until then: .*${NEW.op}`),
     );
-    const words = `the level of the cluster is ${level + 1}, and nobody holds it\n`;
-    expect(await hold('off', 'n1')).to.deep.equal({ status: 0, out: words, err: '' });
+    const message = `the level of the cluster is ${level + 1}, and nobody holds it\n`;
+    expect(await hold('off', 'n1')).to.deep.equal({ status: 0, out: message, err: '' });
     await done('n3', NEW);
     expect((await ask('n2', { op: 'status' })).hold).to.equal(undefined);
     const { error } = await ask('n1', { op: 'hold-level', on: true });

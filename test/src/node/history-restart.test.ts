@@ -62,8 +62,8 @@ describe('the history of real nodes', function () {
 
   for (const release of ['0.2.0', '0.3.0']) {
     long.it(`a snapshot and a restart keep the history in a data directory from ${release}`, () =>
-      withFolder(async folder => {
-        const data = join(folder, 'n1');
+      withFolder(async directory => {
+        const data = join(directory, 'n1');
         cpSync(join(RELEASES, release, 'data'), data, { recursive: true });
         const flags = ['--listen', '127.0.0.1:0'];
         const oldest = async (address: string) =>
@@ -83,9 +83,9 @@ describe('the history of real nodes', function () {
   }
 
   long.it('an installed snapshot and a restored backup have the whole history', () =>
-    withFolder(async folder => {
-      const cluster = await startCluster({ nodes: 3, data: join(folder, 'cluster') });
-      const backup = join(folder, 'backup.ndjson');
+    withFolder(async directory => {
+      const cluster = await startCluster({ nodes: 3, data: join(directory, 'cluster') });
+      const backup = join(directory, 'backup.ndjson');
       try {
         const leader = await connectedLeader(cluster);
         const follower = cluster.node(cluster.ids.find(id => id !== leader) ?? '');
@@ -104,7 +104,7 @@ describe('the history of real nodes', function () {
       } finally {
         await cluster.stop();
       }
-      const data = join(folder, 'restored');
+      const data = join(directory, 'restored');
       const address = `127.0.0.1:${await freePort()}`;
       const restored = await raftline([
         'restore',

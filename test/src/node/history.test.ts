@@ -136,7 +136,7 @@ describe('point-in-time reads and the audit log', function () {
     stranger.send(guess, guess, guess, { op: 'auth', user: 'my-password', password: 'ann' });
     expect((await stranger.readReplies(4)).map(({ ok }) => ok)).to.deep.equal([false, false, false, false]);
     await stranger.close();
-    const refused = async () => {
+    const rejected = async () => {
       const logins: unknown[] = [];
       for await (const change of client.changes('/', { since: new Date(Date.now() - 600_000) }))
         if (change.type === 'access' && change.op === 'auth') logins.push([change.name, change.count]);
@@ -146,7 +146,7 @@ describe('point-in-time reads and the audit log', function () {
     await eventually(
       () => `all of them are listed: ${logins}`,
       async () => {
-        logins = await refused();
+        logins = await rejected();
         return logins === '[["ann",3],[null,1]]' || logins === '[[null,1],["ann",3]]';
       },
     );

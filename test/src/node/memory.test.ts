@@ -28,8 +28,8 @@ describe('the memory of a node', () => {
 });
 
 describe('the memory limit for the data of a node', () => {
-  /** The room in mebibytes that a process with these flags finds. */
-  function roomWith(...flags: string[]): number {
+  /** The memory limit in MiB that a process with these flags detects. */
+  function heapLimitWith(...flags: string[]): number {
     const heap = new URL('../../../src/net/heap.js', import.meta.url);
     const script = `import(${JSON.stringify(heap)}).then(({ heapCapacity }) => console.log(heapCapacity() / 2 ** 20))`;
     const { status, stdout, stderr } = spawnSync(process.execPath, [...flags, '-e', script], {
@@ -40,16 +40,16 @@ describe('the memory limit for the data of a node', () => {
   }
 
   it('the limit equals --max-old-space-size, whatever the size of the young generation', () => {
-    expect(roomWith('--max-old-space-size=80')).to.equal(80);
-    expect(roomWith('--max-old-space-size=300', '--max-semi-space-size=32')).to.equal(300);
+    expect(heapLimitWith('--max-old-space-size=80')).to.equal(80);
+    expect(heapLimitWith('--max-old-space-size=300', '--max-semi-space-size=32')).to.equal(300);
   });
 
   it('the limit is not overestimated if the process cannot start a thread to measure it', () => {
     const permission = process.allowedNodeEnvironmentFlags.has('--permission')
       ? '--permission'
       : '--experimental-permission';
-    const room = roomWith(permission, '--allow-fs-read=*', '--no-warnings', '--max-old-space-size=80');
-    expect(room).to.be.within(10, 80);
+    const limit = heapLimitWith(permission, '--allow-fs-read=*', '--no-warnings', '--max-old-space-size=80');
+    expect(limit).to.be.within(10, 80);
   });
 });
 
@@ -173,7 +173,7 @@ describe('a node with little memory', function () {
         let status = await ask({ op: 'status' });
         expect(status.keys).to.equal(count);
         expect(await ask({ op: 'remove', prefix: '/k/' })).to.include({ ok: true });
-        // How much is free again the node finds out at its next look.
+        // The node notices the freed memory at its next check.
         do reply = await ask({ op: 'set', key: '/new', value: VALUE });
         while (reply.error?.code === 'NO_SPACE');
         expect(reply).to.include({ ok: true });

@@ -53,7 +53,7 @@ describe('a user with quotas alongside one without', function () {
     return client;
   }
 
-  /** How often each code came; `ok` for successes. */
+  /** The count of each error code, and of `ok` for successes. */
   function codesIn(replies: readonly Reply[]): Record<string, number> {
     const codes: Record<string, number> = {};
     for (const { error } of replies) codes[error?.code ?? 'ok'] = (codes[error?.code ?? 'ok'] ?? 0) + 1;
@@ -66,8 +66,8 @@ describe('a user with quotas alongside one without', function () {
     const [first, second, calm] = [await as('noisy'), await as('noisy'), await as('calm')];
     first.send(...Array.from({ length: 3 }, () => watch));
     expect(codesIn(await first.readReplies(3))).to.deep.equal({ ok: 3 });
-    const refused = await second.request(watch);
-    expect(refused.error).to.include({ code: 'LIMIT_REACHED', resource: 'watches', limit: 3, retry: false });
+    const rejected = await second.request(watch);
+    expect(rejected.error).to.include({ code: 'LIMIT_REACHED', resource: 'watches', limit: 3, retry: false });
     calm.send(...Array.from({ length: 9 }, () => watch));
     expect(codesIn(await calm.readReplies(9))).to.deep.equal({ ok: 9 });
     expect(await first.request({ op: 'unwatch', watch: 1 })).to.include({ ok: true });
@@ -87,10 +87,10 @@ describe('a user with quotas alongside one without', function () {
       Array.from({ length: 200 }, (_, id) => ({ op: 'set', key: `/${user}/${id}`, value: 'x' }));
     noisy.send(...requests('noisy'));
     calm.send(...requests('calm'));
-    const [refused, served] = await Promise.all([noisy.readReplies(200), calm.readReplies(200)]);
+    const [rejected, served] = await Promise.all([noisy.readReplies(200), calm.readReplies(200)]);
     expect(codesIn(served)).to.deep.equal({ ok: 200 });
-    expect(codesIn(refused)).to.have.all.keys('ok', 'LIMIT_REACHED');
-    const errors = refused.flatMap(({ error }) => error ?? []);
+    expect(codesIn(rejected)).to.have.all.keys('ok', 'LIMIT_REACHED');
+    const errors = rejected.flatMap(({ error }) => error ?? []);
     expect(errors[0]).to.include({
       resource: 'rate',
       role: 'limited',
@@ -101,10 +101,10 @@ describe('a user with quotas alongside one without', function () {
     const waits = errors.map(({ wait }) => Number(wait));
     expect(Math.min(...waits)).to.be.above(0);
     expect(Math.max(...waits)).to.be.within(201, 1_000);
-    const begun = performance.now();
+    const startedAt = performance.now();
     noisy.send(...requests('noisy').slice(0, 20));
     expect(codesIn(await noisy.readReplies(20))).to.include.keys('LIMIT_REACHED');
-    expect(performance.now() - begun, 'a refusal comes after a pause').to.be.above(90);
+    expect(performance.now() - startedAt, 'a refusal comes after a pause').to.be.above(90);
     expect(await noisy.request('status'), 'questions about the node do not count').to.include({ ok: true });
   });
 
@@ -239,9 +239,9 @@ describe('a user with quotas alongside one without', function () {
     for (const { lease } of held) await must({ op: 'revoke', lease });
     await eventually('both are refused a new lease', async () => {
       const metrics = await (await fetch(`http://${cluster.httpAddress(leader)}/metrics`)).text();
-      const [, refused = 0] =
+      const [, rejected = 0] =
         /^raftline_requests_total\{op="grant",code="LIMIT_REACHED"\} (\d+)/m.exec(metrics) ?? [];
-      return Number(refused) >= 2;
+      return Number(rejected) >= 2;
     });
     for (const { lease } of others) await must({ op: 'revoke', lease });
     await eventually('both are back', () => registration.isThere && turns === 2);

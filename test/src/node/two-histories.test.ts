@@ -15,18 +15,18 @@ import { runInProcess } from '../../shared/program.ts';
  */
 describe('two histories after an old copy of a data directory was restored', function () {
   this.timeout(120_000);
-  let folder: string;
+  let directory: string;
   let cluster: Cluster;
   const ask = requesterFor(() => cluster);
-  const dataOf = (id: string) => join(folder, id);
+  const dataOf = (id: string) => join(directory, id);
 
   beforeEach(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await startCluster({ nodes: 3, data: folder });
+    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    cluster = await startCluster({ nodes: 3, data: directory });
   });
   afterEach(async () => {
     await cluster.stop();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   const start = (...ids: string[]) => Promise.all(ids.map(id => cluster.node(id).start()));
@@ -37,14 +37,14 @@ describe('two histories after an old copy of a data directory was restored', fun
     await start(...ids);
     const leader = await leaderOf(ids, ask);
     expect(await ask(leader, { op: 'set', key: '/which', value })).to.include({ ok: true });
-    let place = '';
+    let position = '';
     await eventually('both have it', async () => {
       const [one, other] = (await Promise.all(ids.map(id => ask(id, { op: 'status' })))) as [Reply, Reply];
-      place = `${one.term} ${one.applied}`;
-      return one.hash === other.hash && place === `${other.term} ${other.applied}`;
+      position = `${one.term} ${one.applied}`;
+      return one.hash === other.hash && position === `${other.term} ${other.applied}`;
     });
     await stop(...ids);
-    return place;
+    return position;
   }
 
   /**
@@ -69,8 +69,8 @@ describe('two histories after an old copy of a data directory was restored', fun
 
   /** Makes n1 answer A, and n2 and n3 answer B, from logs that look equal. */
   async function divide(): Promise<void> {
-    // Now and then an election needs two terms, or a node is stopped with an entry that the others do not have. Then the
-    // logs differ in a way that Raft notices by itself.
+    // Occasionally an election needs two terms, or a node is stopped with an entry that the others lack. Then the logs
+    // differ in a way that Raft detects by itself.
     for (;;) {
       await copyAll();
       const first = await write(['n1', 'n3'], 'A');
@@ -86,7 +86,7 @@ describe('two histories after an old copy of a data directory was restored', fun
     await start(...cluster.ids);
     const node = cluster.node('n1');
     await eventually('n1 stops for good', async () => {
-      // When a node is slow to answer, no state has a majority. Then a node stops, and asks for a start of every node.
+      // If a node is slow to respond, no state has a majority. Then a node stops, and asks for all nodes to be started.
       const isTied = ({ stderr }: NodeProcess) => stderr.some(line => line.includes('Start every node'));
       const ended = cluster.nodes.filter(({ state }) => state === 'ended');
       await Promise.all(ended.filter(isTied).map(one => one.start()));
@@ -102,8 +102,8 @@ describe('two histories after an old copy of a data directory was restored', fun
     );
     for (const id of ['n2', 'n3']) expect((await ask(id, { op: 'get', key: '/which' })).value).to.equal('B');
 
-    const refusal = await node.start().catch((error: Error) => error.message);
-    expect(refusal)
+    const rejection = await node.start().catch((error: Error) => error.message);
+    expect(rejection)
       .to.include('n1 has diverged from the majority of voters at entry')
       .and.to.include('keep this directory'.slice(1));
     const { status, out, err } = await runInProcess(['log', '--data', dataOf('n1')]);

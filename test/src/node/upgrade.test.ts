@@ -82,7 +82,7 @@ long.describe(
       );
     }
 
-    /** A program on another machine, and what it has written or was refused. */
+    /** An application on another machine, with its successful and failed writes. */
     function program(env: Record<string, string> = {}) {
       const child = start(ELSEWHERE, [WRITER, IDS.map(addressOf).join(',')], env);
       let output = '';

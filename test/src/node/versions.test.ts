@@ -88,11 +88,11 @@ describe('stage 8: a mixed-version cluster', function () {
   long.it(
     'a member or a new node whose version is too old for the feature level of the cluster is rejected',
     async () => {
-      const [node, newcomer] = [cluster.node('n3'), cluster.node('n4')];
+      const [node, newNode] = [cluster.node('n3'), cluster.node('n4')];
       const { program: outgrown } = node;
       for (const id of MEMBERS) await upgrade(id);
       for (const id of MEMBERS) await hasLevel(id, MAX_FEATURE_LEVEL + 1);
-      const add = { op: 'add-learner', node: { id: newcomer.id, address: newcomer.address } };
+      const add = { op: 'add-learner', node: { id: newNode.id, address: newNode.address } };
       const { error } = await retryUntilFinal(ask, 'n1', add);
       expect(error?.code).to.equal('CLUSTER_MISMATCH');
       expect(error?.message).to.match(
@@ -105,9 +105,9 @@ describe('stage 8: a mixed-version cluster', function () {
       expect(failure).to.match(/use the version of raftline that wrote .* Nothing was changed/);
       expect(contents(join(data, 'n3'))).to.deep.equal(before);
       await upgrade('n3');
-      await newcomer.stop();
-      newcomer.program = program;
-      await newcomer.start();
+      await newNode.stop();
+      newNode.program = program;
+      await newNode.start();
       const added = await retryUntilFinal(ask, 'n1', add);
       expect(added.ok, `the newcomer with the new version: ${JSON.stringify(added)}`).to.equal(true);
     },

@@ -5,7 +5,7 @@ import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '.
 import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 
 const WATCHERS = RUNS_LONG_TESTS ? 300 : 100;
-const PATIENCE = 20_000;
+const TIMEOUT_MS = 20_000;
 
 describe('watches of real nodes', function () {
   this.timeout(120_000);
@@ -22,7 +22,7 @@ describe('watches of real nodes', function () {
 
   const others = () => cluster.ids.filter(id => id !== leader);
 
-  /** Sets a key at any node, again and again until it is acknowledged; returns its revision. */
+  /** Sets a key at any node, retrying until it is acknowledged, and returns its revision. */
   async function set(ids: readonly string[], key: string, value: string): Promise<number> {
     let rev = 0;
     await eventually(`${key} is set`, async () => {
@@ -36,11 +36,11 @@ describe('watches of real nodes', function () {
     return rev;
   }
 
-  /** Every event that a client is pushed up to a revision. */
+  /** Every event that a client receives up to a revision. */
   async function eventsUpTo(client: LineClient, rev: number): Promise<Reply[]> {
     const pushes: Reply[] = [];
     while ((pushes.at(-1)?.rev ?? 0) < rev) {
-      const push = await client.readReply(PATIENCE);
+      const push = await client.readReply(TIMEOUT_MS);
       if (push.events !== undefined) pushes.push(push);
     }
     return pushes;
@@ -86,7 +86,7 @@ describe('watches of real nodes', function () {
     await cluster.node(leader).kill();
     const resumed = await connect(rest[0] ?? '');
     const from = (seen.at(-1)?.rev ?? 0) + 1;
-    expect(await resumed.request({ op: 'watch', prefix: '/a', from }, PATIENCE)).to.include({ ok: true });
+    expect(await resumed.request({ op: 'watch', prefix: '/a', from }, TIMEOUT_MS)).to.include({ ok: true });
     seen.push(...(await eventsUpTo(resumed, await writing)));
     const revs = seen.map(({ rev }) => rev ?? 0);
     expect(revs).to.deep.equal(Array.from({ length: revs.length }, (_, n) => first + n));
@@ -103,7 +103,7 @@ describe('watches of real nodes', function () {
     leader = await leaderOf(cluster.ids, ask);
     for (const id of cluster.ids) {
       const watcher = await connect(id);
-      expect(await watcher.request({ op: 'watch', key: '/a', from: first }, PATIENCE)).to.include({
+      expect(await watcher.request({ op: 'watch', key: '/a', from: first }, TIMEOUT_MS)).to.include({
         ok: true,
       });
       const values = (await eventsUpTo(watcher, last)).map(({ events }) => events[0].value);
@@ -121,7 +121,7 @@ describe('watches of real nodes', function () {
     await cluster.node(leader).kill();
     let event = now;
     while (event.id === leader || event.id === null)
-      [event] = (await watcher.readReply(PATIENCE)).events ?? [event];
+      [event] = (await watcher.readReply(TIMEOUT_MS)).events ?? [event];
     expect(event).to.include({ type: 'leader' });
     expect(event.id).to.be.oneOf(others());
     expect(event.term).to.be.greaterThan(now.term);
@@ -134,7 +134,7 @@ describe('watches of real nodes', function () {
       watchers.push(...(await Promise.all(Array.from({ length: 100 }, () => connect(id)))));
     }
     for (const watcher of watchers) watcher.send({ op: 'watch', prefix: '/a/' });
-    for (const watcher of watchers) expect((await watcher.readReply(PATIENCE)).ok).to.equal(true);
+    for (const watcher of watchers) expect((await watcher.readReply(TIMEOUT_MS)).ok).to.equal(true);
     expect((await ask(id, { op: 'status' })).watches).to.equal(WATCHERS);
     let last = 0;
     for (let n = 0; n < 20; n += 1) last = await set([id], `/a/${n}`, 'x'.repeat(100));
@@ -161,10 +161,10 @@ describe('watches of real nodes', function () {
         'the stalled watch is closed',
         async () => (await ask(id, { op: 'status' })).watches === 1,
       );
-      // What has reached this end of the connection is no longer the node's: the rest goes on, and the watch does not.
+      // Data that has reached the client's socket is still delivered, and then the watch ends.
       deaf.socket.resume();
       const seen: Reply[] = [];
-      while (seen.at(-1)?.closed === undefined) seen.push(await deaf.readReply(PATIENCE));
+      while (seen.at(-1)?.closed === undefined) seen.push(await deaf.readReply(TIMEOUT_MS));
       const { code, resume } = seen.pop()?.closed ?? {};
       expect(code).to.equal('SLOW_CONSUMER');
       expect(seen.map(({ rev }) => rev)).to.deep.equal(
@@ -187,7 +187,7 @@ describe('watches of real nodes', function () {
     const rev = await set([id], '/a', '');
     await eventsUpTo(watcher, rev);
     await cluster.node(id).stop();
-    const lines = (await watcher.readUntilClosed(PATIENCE)).map(line => JSON.parse(line));
+    const lines = (await watcher.readUntilClosed(TIMEOUT_MS)).map(line => JSON.parse(line));
     expect(lines.at(-1)?.closed).to.include({ code: 'SHUTTING_DOWN', resume: rev + 1 });
   });
 

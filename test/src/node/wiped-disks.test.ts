@@ -72,7 +72,7 @@ class Deployment {
       const rendezvous = { addresses: this.registry?.address ?? '', token: 'test' };
       entering = formCluster({ ...common, discoveryTarget: rendezvous, size: IDS.length, data });
     }
-    // `serve` exits when it is rejected. Here the node stays, which leaves it more room to do harm.
+    // `serve` exits when it is rejected. Here the node keeps running, which is the harder case.
     const entered = entering?.catch(() => {});
     this.#running.set(id, async () => {
       stop.abort();

@@ -47,7 +47,7 @@ describe('peer authentication', () => {
     return cluster;
   }
 
-  /** What a node answers to these lines, one after the other; the last before it closes. */
+  /** The node's replies to these lines, sent one after the other, up to the last before it closes. */
   async function answers(client: LineClient, hello: object): Promise<Reply> {
     client.send(hello);
     const reply = await client.readReply();
@@ -89,7 +89,7 @@ describe('peer authentication', () => {
     }
   });
 
-  for (const [title, content, words] of [
+  for (const [title, content, message] of [
     [
       'only comments',
       '# of this cluster since March\n',
@@ -107,7 +107,7 @@ describe('peer authentication', () => {
     it(`a secret file with ${title} is rejected`, () => {
       const file = certificates.path('wrong');
       writeFileSync(file, content);
-      expect(() => secretIn(file)).to.throw(`${file}${words}`);
+      expect(() => secretIn(file)).to.throw(`${file}${message}`);
     });
 
   it('a node survives any input in place of a handshake', async () => {
@@ -133,7 +133,7 @@ describe('peer authentication', () => {
           member: 0,
           instance: 'x',
         };
-        const say = async (field: string, content: string) => {
+        const send = async (field: string, content: string) => {
           const others = Object.entries({ ...good, address: other }).filter(([each]) => each !== field);
           const client = await cluster.connect(address);
           const hello = JSON.stringify(Object.fromEntries(others)).slice(1, -1);
@@ -143,7 +143,7 @@ describe('peer authentication', () => {
         };
         const fields = [...Object.keys(good), 'asks', 'address', 'nonce', 'statement', 'origin'];
         await Promise.all(
-          fields.flatMap(field => ['{"toString":1,"valueOf":1}', deep].map(content => say(field, content))),
+          fields.flatMap(field => ['{"toString":1,"valueOf":1}', deep].map(content => send(field, content))),
         );
         expect(await cluster.ask('n1', { op: 'ping' })).to.include({ ok: true });
       } finally {
@@ -165,8 +165,8 @@ describe('peer authentication', () => {
         const { id = '', address = '' } = nodes[at] ?? {};
         await cluster.start(id, { nodes, listen: parseAddress(address), security: made.security(id) });
       }
-      const words = `n2 at ${nodes[1]?.address} is not trusted: its certificate is not from the authority in --tls-ca`;
-      await eventually('n1 says so', async () => (await cluster.status('n1')).notice === words);
+      const message = `n2 at ${nodes[1]?.address} is not trusted: its certificate is not from the authority in --tls-ca`;
+      await eventually('n1 says so', async () => (await cluster.status('n1')).notice === message);
     } finally {
       await cluster.close();
       strangers.remove();
@@ -187,9 +187,9 @@ describe('peer authentication', () => {
         const security = new Security(id, { secretFile: file });
         await cluster.start(id, { nodes, listen: parseAddress(address), security });
       }
-      const words = 'n1 and n2 have different secrets: start both with the same --secret-file';
+      const message = 'n1 and n2 have different secrets: start both with the same --secret-file';
       for (const id of ['n1', 'n2'])
-        await eventually(`${id} says so`, async () => (await cluster.status(id)).notice?.includes(words));
+        await eventually(`${id} says so`, async () => (await cluster.status(id)).notice?.includes(message));
     } finally {
       await cluster.close();
     }
@@ -246,7 +246,7 @@ describe('peer authentication', () => {
           const nonce = 'a nonce of the caller';
           const hello = { op: 'peer', protocol: 1, cluster: name, from: 'n2', to: 'n1', level: 99, nonce };
           const secret = secretIn(secretFile);
-          const refusals: [string, (challenge: string) => object][] = [
+          const rejections: [string, (challenge: string) => object][] = [
             ['nothing is proved', () => ({ ...hello, nonce: undefined })],
             ['nothing is signed', () => ({ op: 'peer', statement: JSON.stringify(hello), mac: '' })],
             ['another challenge', () => ({ op: 'peer', ...secret?.sign({ ...hello, challenge: 'old' }) })],
@@ -264,7 +264,7 @@ describe('peer authentication', () => {
               challenge => ({ op: 'peer', ...secret?.sign({ op: 'welcome', challenge }) }),
             ],
           ];
-          for (const [what, proof] of refusals) {
+          for (const [what, proof] of rejections) {
             const client = await LineClient.connect(cluster.address('n1'));
             const { challenge } = await client.request(hello);
             expect(challenge).to.be.a('string');
@@ -277,7 +277,7 @@ describe('peer authentication', () => {
           expect(welcome).to.include({ ok: true, node: 'n1' });
           expect(secret?.verify(welcome)).to.include({ op: 'welcome', nonce });
           await client.close();
-          // A node that asks another one, which passes the signature on to n1 to get its rights there.
+          // A node connects to an impostor, which relays the signature to n1 to authenticate as that node.
           for (const [to, code] of [
             ['n9', 'UNAUTHENTICATED'],
             ['n1', undefined],

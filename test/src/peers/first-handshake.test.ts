@@ -23,7 +23,10 @@ describe('stage 8: the first handshake between two nodes', () => {
     node = new RaftNode(
       {
         id: 'n1',
-        stage: { number: 8, makeCore: (beginning, timing, random) => new Raft(beginning, timing, random) },
+        stage: {
+          number: 8,
+          makeCore: (initialState, timing, random) => new Raft(initialState, timing, random),
+        },
         journal: bench.opened,
         dial: () => ({ isUp: false, send: () => false, redial: () => {}, reset: () => {}, close: () => {} }),
         codec: raftCodec,
@@ -40,7 +43,7 @@ describe('stage 8: the first handshake between two nodes', () => {
     await scratch.clean();
   });
 
-  /** n1 begins a cluster with n2. */
+  /** n1 bootstraps a cluster with n2. */
   const begin = () =>
     node.startCluster([
       { id: 'n1', address: '127.0.0.1:7001' },
@@ -64,17 +67,17 @@ describe('stage 8: the first handshake between two nodes', () => {
     disk.mostOpen = Number.POSITIVE_INFINITY;
   };
 
-  for (const [words, code] of [
+  for (const [description, code] of [
     ['the disk is full', 'NO_SPACE'],
     ['no file descriptor is free', 'BUSY'],
   ] as const) {
-    it(`a handshake is rejected temporarily when ${words}, and accepted once the id of the other node is on disk`, () => {
+    it(`a handshake is rejected temporarily when ${description}, and accepted once the id of the other node is on disk`, () => {
       begin();
       const cluster = node.status.cluster ?? '';
-      cause[words]();
+      cause[description]();
       for (let tries = 0; tries < 2; tries += 1) {
-        const refused = greet(cluster);
-        expect(refused.ok ? undefined : refused.error).to.include({ code, retry: true, definite: true });
+        const rejected = greet(cluster);
+        expect(rejected.ok ? undefined : rejected.error).to.include({ code, retry: true, definite: true });
       }
       expect(isWritten()).to.equal(false);
       relieve();
@@ -82,11 +85,11 @@ describe('stage 8: the first handshake between two nodes', () => {
       expect(isWritten()).to.equal(true);
     });
 
-    it(`a node that is added to a cluster when ${words} becomes a member at the next handshake`, () => {
+    it(`a node that is added to a cluster when ${description} becomes a member at the next handshake`, () => {
       const { instance } = node.status;
-      cause[words]();
-      const refused = greet('c', { expects: instance, address: '127.0.0.1:7002' });
-      expect(refused.ok ? undefined : refused.error).to.include({ code, retry: true });
+      cause[description]();
+      const rejected = greet('c', { expects: instance, address: '127.0.0.1:7002' });
+      expect(rejected.ok ? undefined : rejected.error).to.include({ code, retry: true });
       expect(node.replica).to.equal(undefined);
       relieve();
       expect(greet('c', { expects: instance, address: '127.0.0.1:7002' })).to.include({ ok: true });

@@ -77,7 +77,7 @@ describe('requests that this node forwarded to the leader', () => {
     return answers;
   }
 
-  /** Lets time pass, with a look every 100 ms at who leads. */
+  /** Advances time, and checks the leader every 100 ms. */
   function pass(milliseconds: number, leader: string | null): void {
     for (const end = now + milliseconds; now < end; now += 100) forwarding.sweep(leader);
   }
@@ -135,9 +135,9 @@ describe('requests that this node forwarded to the leader', () => {
     forwarding.onLinkDown('n3', false);
     expect(waited).to.deep.equal([]);
     forwarding.onLinkDown('n2', false);
-    const sentOff = ask({ op: 'set', key: '/a', value: '2' });
+    const forwarded = ask({ op: 'set', key: '/a', value: '2' });
     forwarding.onLinkDown('n2', true);
     expect(waited[0]).to.have.property('error').that.includes({ code: 'NO_LEADER', definite: true });
-    expect(sentOff[0]).to.have.property('error').that.includes({ code: 'LEADER_LOST', definite: false });
+    expect(forwarded[0]).to.have.property('error').that.includes({ code: 'LEADER_LOST', definite: false });
   });
 });

@@ -30,13 +30,13 @@ function here(facts: Partial<MembershipView> = {}) {
 const hello = { op: 'peer', protocol: 1, cluster: 'c', from: 'n2', to: 'n1' } as const;
 
 describe('stage 8: handshakes between nodes', () => {
-  for (const [words, change] of [
+  for (const [description, change] of [
     ['another protocol', { protocol: 2 }],
     ['another cluster', { cluster: 'd' }],
     ['another node', { to: 'n9' }],
     ['another data directory', { expects: 'lost' }],
   ] as const) {
-    it(`a handshake for ${words} is rejected permanently`, () => {
+    it(`a handshake for ${description} is rejected permanently`, () => {
       expect(targetMismatch({ ...hello, ...change }, here())).to.include({
         code: 'CLUSTER_MISMATCH',
         retry: false,
@@ -51,10 +51,10 @@ describe('stage 8: handshakes between nodes', () => {
 
   it('a handshake from another cluster with the same list of nodes is rejected permanently', () => {
     expect(targetMismatch({ ...hello, origin: 'first' }, here())).to.equal(undefined);
-    const refusal = targetMismatch({ ...hello, origin: 'second' }, here());
-    expect(refusal).to.include({ code: 'CLUSTER_MISMATCH', retry: false });
-    expect(refusal?.message).to.contain('n2').and.to.contain('keep its data directory');
-    // Who has yet to hear where its cluster comes from may be of this one.
+    const rejection = targetMismatch({ ...hello, origin: 'second' }, here());
+    expect(rejection).to.include({ code: 'CLUSTER_MISMATCH', retry: false });
+    expect(rejection?.message).to.contain('n2').and.to.contain('keep its data directory');
+    // A node that has not learned its cluster's origin yet may belong to this cluster.
     expect(targetMismatch(hello, here())).to.equal(undefined);
     expect(targetMismatch({ ...hello, origin: 'second' }, here({ origin: undefined }))).to.equal(undefined);
   });

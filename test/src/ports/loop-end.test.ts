@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { expect } from 'chai';
 import { decideSoon, sendSoon } from '../../../src/ports/clock.ts';
 
-/** Resolves when the event loop has come round. */
+/** Resolves in the next event-loop iteration. */
 const nextTurn = () => new Promise(resolve => setImmediate(resolve));
 
 describe('the end of an event-loop iteration', () => {

@@ -63,17 +63,17 @@ describe('a backup whose client does not read', () => {
   });
 });
 
-/** A backup, from real nodes at work. */
+/** Backups of real nodes under load. */
 describe('backups of a real cluster', function () {
   this.timeout(60_000);
   let cluster: Cluster;
-  let folder: string;
+  let directory: string;
   let leader: string;
   const ask = requesterFor(() => cluster);
 
   before(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await startCluster({ stage: 7, nodes: 3, data: join(folder, 'data') });
+    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    cluster = await startCluster({ stage: 7, nodes: 3, data: join(directory, 'data') });
     leader = await leaderOf(cluster.ids, ask);
     const client = connectWithLongTimeout(cluster.addresses);
     const value = `${'x'.repeat(900)}ü\u{1f600}"\\\n`;
@@ -84,7 +84,7 @@ describe('backups of a real cluster', function () {
   });
   after(async () => {
     await cluster.stop();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   it('a backup shows the store as of one revision, from any node, while others write', async () => {
@@ -94,7 +94,7 @@ describe('backups of a real cluster', function () {
       for (let at = 0; !isDone; at += 1) await client.set('/both/a', `${at}`);
     })();
     for (const id of cluster.ids) {
-      const file = join(folder, `${id}.ndjson`);
+      const file = join(directory, `${id}.ndjson`);
       const rev = (await client.set('/acknowledged', id)).mod;
       const ran = await raftline(['backup', file, '--address', cluster.node(id).address]);
       expect(ran, ran.err).to.include({ status: 0, err: '' });
@@ -111,7 +111,7 @@ describe('backups of a real cluster', function () {
     isDone = true;
     await writing;
     await client.close();
-    expect(readdirSync(folder).filter(name => name.endsWith('.tmp'))).to.deep.equal([]);
+    expect(readdirSync(directory).filter(name => name.endsWith('.tmp'))).to.deep.equal([]);
   });
 
   it('a backup is sent as chunks, followed by a reply with the hash of the store', async () => {
@@ -150,15 +150,15 @@ describe('backups of a real cluster', function () {
   long.it(
     'a backup goes to the next address if a node is down, and leaves no file if none responds',
     async () => {
-      const file = join(folder, 'second.ndjson');
+      const file = join(directory, 'second.ndjson');
       const ran = await raftline(['backup', file, '--address', `127.0.0.1:1,${cluster.node('n2').address}`]);
       expect(ran.status, ran.err).to.equal(0);
       expect(readFileSync(file, 'utf8').split('\n').length).to.be.greaterThan(3_000);
-      const none = join(folder, 'none.ndjson');
+      const none = join(directory, 'none.ndjson');
       const failed = await raftline(['backup', none, '--address', '127.0.0.1:1']);
       expect(failed.status).to.equal(3);
       expect(failed.err).to.include('127.0.0.1:1');
-      expect(readdirSync(folder).filter(name => name.startsWith('none'))).to.deep.equal([]);
+      expect(readdirSync(directory).filter(name => name.startsWith('none'))).to.deep.equal([]);
     },
   );
 
@@ -171,7 +171,7 @@ describe('backups of a real cluster', function () {
       const addresses = `127.0.0.1:1,${node.address},127.0.0.1:1`;
       const { status, err } = await raftline([
         'backup',
-        join(folder, 'alone.ndjson'),
+        join(directory, 'alone.ndjson'),
         '--address',
         addresses,
       ]);

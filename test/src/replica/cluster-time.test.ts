@@ -6,7 +6,7 @@ import { Store } from '../../../src/state/store.ts';
 
 const NOON = Date.UTC(2026, 11, 22, 12);
 
-/** A node whose clock is moved by hand; it has applied whatever there is. */
+/** A node with a manual clock that has applied its whole log. */
 class Watched {
   clock = 0;
   readonly state = { role: 'follower', term: 1, leadsFrom: 1, applied: 1, hasQuorum: true };
@@ -50,21 +50,21 @@ describe('cluster time', () => {
     const store = new Store(undefined, { revisions: 10, characters: 1_000, time: 60_000 });
     const leader = new Watched(store);
     leader.lead();
-    const told = () => {
-      const said: number[] = [];
+    const timeEntries = () => {
+      const times: number[] = [];
       for (const end = leader.clock + 5_000; leader.clock < end; leader.clock += 100) {
         const at = leader.time.dueTime();
         if (at === undefined) continue;
-        said.push(at);
+        times.push(at);
         store.advanceTime(at);
       }
-      return said.length;
+      return times.length;
     };
-    expect(told()).to.equal(0);
+    expect(timeEntries()).to.equal(0);
     store.put('/a', '1');
     store.commit();
-    expect(told()).to.equal(1);
-    expect(told()).to.equal(0);
+    expect(timeEntries()).to.equal(1);
+    expect(timeEntries()).to.equal(0);
   });
 
   it('a write with a later timestamp expires no lease, so that renewals queued after it still succeed', () => {

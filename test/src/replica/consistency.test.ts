@@ -21,8 +21,8 @@ interface Member {
 }
 
 /**
- * Members that have applied the same entries, and the answers that their states give. The first leads, and carries its notes on
- * heartbeats. A member without an answer is down, or runs an earlier version.
+ * Members that have applied the same entries, and their state hashes. The first leads, and sends its notes with
+ * heartbeats. A member without a hash is down, or runs an older version.
  */
 class Members {
   readonly all: readonly Member[];

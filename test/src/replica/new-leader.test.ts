@@ -8,7 +8,7 @@ import type { Store } from '../../../src/state/store.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
 
-/** A cluster of one node, whose turns and disk the test drives. */
+/** A cluster of one node, whose Ready cycles and disk the test drives. */
 class OneNode {
   readonly replica: Replica;
   readonly #turns: (() => void)[] = [];
@@ -23,7 +23,10 @@ class OneNode {
     };
     this.replica = new Replica({
       id: 'n1',
-      stage: { number: 8, makeCore: (beginning, timing, random) => new Raft(beginning, timing, random) },
+      stage: {
+        number: 8,
+        makeCore: (initialState, timing, random) => new Raft(initialState, timing, random),
+      },
       recovered: {
         vote: { term: 1, votedFor: null },
         base: { index: 0, term: 0 },
@@ -129,7 +132,7 @@ describe('stage 8: replies to membership changes', () => {
     expect(node.replica.core.state.role).to.equal('leader');
     const first = node.add('n2');
     node.turn();
-    node.store(); // committed, and applied in the next turn
+    node.store(); // committed, and applied in the next Ready cycle
     const second = node.add('n3');
     node.pass();
     expect([...first, ...second].map(({ ok }) => ok)).to.deep.equal([true, true]);

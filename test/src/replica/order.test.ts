@@ -15,7 +15,7 @@ describe('stage 4: requests that a node answers from its own store', () => {
     const never = () => ({ stop: () => {} });
     const { requests } = new Replica({
       id: 'n2',
-      stage: { number: 4, makeCore: beginning => withDefaultChapters(new Raft(beginning, 'n1')) },
+      stage: { number: 4, makeCore: initialState => withDefaultChapters(new Raft(initialState, 'n1')) },
       recovered: {
         vote: { term: 1, votedFor: 'n1' },
         base: { index: 0, term: 0 },

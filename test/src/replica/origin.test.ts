@@ -9,7 +9,7 @@ describe('the origin of a cluster', () => {
   const configuration = configurationOf({ nodes, voters: ['n1'] });
   const marked = configurationOf({ nodes, voters: ['n1'], origin: 'first' });
 
-  /** What a leader makes of the configurations in its log, one after the other. */
+  /** What a leader does for each of the configurations in its log. */
   function given(...configurations: readonly Configuration[]): Configuration | undefined {
     const entries = configurations.map((command, at) => ({ index: at + 1, term: 1, command, size: 64 }));
     const vote = { term: 1, votedFor: 'n1' };

@@ -16,10 +16,10 @@ import { withSeed } from '../../../tools/shared/random.ts';
 // biome-ignore lint/suspicious/noExplicitAny: a test says what it expects of each field
 type Line = Readonly<Record<string, any>>;
 
-/** A clock that is moved by hand, and a list of what is to run soon. */
-class Hands {
+/** A manual clock, and a queue of scheduled callbacks. */
+class ManualClock {
   time = 0;
-  /** Milliseconds that each look at the clock takes. */
+  /** Milliseconds that each clock reading takes. */
   cost = 0;
   readonly due: (() => void)[] = [];
   readonly clock: Clock = {
@@ -33,7 +33,7 @@ class Hands {
     every: () => ({ stop: () => {} }),
   };
 
-  /** Runs what is due, and what comes of it; returns in how many turns. */
+  /** Runs all due callbacks and those that they schedule, and returns the number of iterations. */
   run(): number {
     let turns = 0;
     for (let next = this.due.shift(); next !== undefined; next = this.due.shift()) {
@@ -44,7 +44,7 @@ class Hands {
   }
 }
 
-/** A client that takes so many lines before it has to be read again. */
+/** A client that accepts a limited number of lines before it applies backpressure. */
 class Reader implements Client {
   readonly lines: Line[] = [];
   readonly isClosed = false;
@@ -55,8 +55,8 @@ class Reader implements Client {
     this.room = room;
   }
 
-  push(news: Notification, watch?: number): void {
-    this.lines.push(JSON.parse(`{"watch":${watch},${news.text}}`) as Line);
+  push(notifications: Notification, watch?: number): void {
+    this.lines.push(JSON.parse(`{"watch":${watch},${notifications.text}}`) as Line);
     this.room -= 1;
   }
 
@@ -91,7 +91,7 @@ class Reader implements Client {
 }
 
 class Scene {
-  readonly hands = new Hands();
+  readonly hands = new ManualClock();
   readonly clock = this.hands.clock;
   readonly store: Store;
   readonly watches: Watches;
@@ -184,12 +184,12 @@ describe('watches', () => {
             const mine = keys.filter(name => (key === undefined ? name.startsWith(prefix) : name === key));
             if (mine.length > 0) expected.push({ rev, keys: mine });
           }
-          const news = reader.lines.filter(({ progress }) => progress !== true);
-          const told = news.map(({ rev, events }) => ({
+          const notifications = reader.lines.filter(({ progress }) => progress !== true);
+          const received = notifications.map(({ rev, events }) => ({
             rev,
             keys: events.map((event: Line) => event.key),
           }));
-          expect(told).to.deep.equal(expected);
+          expect(received).to.deep.equal(expected);
         }
       }
     }));
@@ -269,24 +269,24 @@ describe('watches', () => {
     const scene = new Scene();
     for (let n = 0; n < 5_000; n += 1) apply(scene.store, { op: 'set', key: `/big/${n}`, value: 'x' });
     scene.do({ op: 'remove', prefix: '/big/' });
-    const told = new Set<Notification>();
+    const received = new Set<Notification>();
     const come = () => {
       const reader = new Reader();
-      reader.push = news => void told.add(news);
+      reader.push = notifications => void received.add(notifications);
       scene.ask(reader, { ...all, from: 5_001 });
     };
     for (let n = 0; n < 50; n += 1) come();
     scene.hands.run();
     come();
     scene.hands.run();
-    expect(told.size).to.equal(1);
-    const [text] = told;
+    expect(received.size).to.equal(1);
+    const [text] = received;
     scene.hands.time += 60_000;
     scene.watches.sweep();
-    told.clear();
+    received.clear();
     come();
     scene.hands.run();
-    expect([...told], 'it is not kept for ever').to.not.include(text);
+    expect([...received], 'it is not kept for ever').to.not.include(text);
   });
 
   it('a watch whose revision exceeds the line limit ends with COMPACTED, and other watches continue', () => {
@@ -352,20 +352,20 @@ describe('watches', () => {
   it('a watch that starts at an earlier revision gets a progress message when it has caught up', () => {
     const scene = new Scene();
     for (const key of ['/a', '/b', '/a', '/c']) scene.set(key);
-    const told = (key: string, from: number) => {
+    const received = (key: string, from: number) => {
       const reader = new Reader();
       scene.ask(reader, { op: 'watch', key, from });
       scene.hands.run();
       return reader.lines.map(({ rev, progress = false }) => [rev, progress]);
     };
-    expect(told('/a', 1)).to.deep.equal([
+    expect(received('/a', 1)).to.deep.equal([
       [1, false],
       [3, false],
       [4, true],
     ]);
-    expect(told('/none', 2)).to.deep.equal([[4, true]]);
-    expect(told('/c', 1)).to.deep.equal([[4, false]]);
-    expect(told('/a', 5)).to.deep.equal([]);
+    expect(received('/none', 2)).to.deep.equal([[4, true]]);
+    expect(received('/c', 1)).to.deep.equal([[4, false]]);
+    expect(received('/a', 5)).to.deep.equal([]);
   });
 
   it('a watch that starts far in the past does not count as slow', () => {
@@ -397,8 +397,8 @@ describe('watches', () => {
     scene.hands.run();
     expect(reader.revs).to.deep.equal([1]);
     expect(reader.closed).to.include({ code: 'SLOW_CONSUMER', resume: 2 });
-    const refused = scene.ask(reader, { ...all, from: 2 });
-    expect(refused).to.have.property('error').that.includes({ code: 'COMPACTED', compacted: 40 });
+    const rejected = scene.ask(reader, { ...all, from: 2 });
+    expect(rejected).to.have.property('error').that.includes({ code: 'COMPACTED', compacted: 40 });
     expect(scene.ask(reader, { ...all, from: 41 }).ok).to.equal(true);
   });
 
@@ -482,9 +482,9 @@ describe('watches', () => {
     expect(() => scene.ask(reader, all)).to.throw('no answer');
     expect(scene.ask(reader, { ...all, from: 1 }).ok).to.equal(true);
     scene.isConfirmed = true;
-    const refused = scene.ask(reader, { ...all, from: 5 });
+    const rejected = scene.ask(reader, { ...all, from: 5 });
     const future = { code: 'FUTURE_REV', definite: true, rev: 0 };
-    expect(refused)
+    expect(rejected)
       .to.have.property('error')
       .that.includes({ ...future, retry: false });
     scene.hasHeartbeats = false;
@@ -573,8 +573,8 @@ describe('watches', () => {
     const scene = new Scene();
     const reader = new Reader();
     for (let count = 0; count < 10_000; count += 1) scene.ask(reader, { op: 'watch', key: `/${count}` });
-    const refused = scene.ask(reader, all);
-    expect(refused).to.have.property('error').that.includes({ code: 'BUSY', retry: true });
+    const rejected = scene.ask(reader, all);
+    expect(rejected).to.have.property('error').that.includes({ code: 'BUSY', retry: true });
     scene.ask(reader, { op: 'unwatch', watch: 7 });
     expect(scene.ask(reader, all)).to.include({ ok: true, watch: 10_001 });
   });
@@ -669,9 +669,9 @@ describe('watches of a saturated node', () => {
   }
 
   /**
-   * Applies writes as a replica does: up to 30 in a turn, each taking 0.5 ms, and clients read only between turns.
-   * `writers`: how many entries are committed and not applied. Returns how long the node paused, and the most that the
-   * history held.
+   * Applies writes as a replica does: up to 30 per Ready cycle, each taking 0.5 ms, and clients read only between
+   * cycles. `writers` is the number of committed, unapplied entries. Returns how long the node paused, and the peak
+   * size of the history.
    */
   function saturate(scene: Scene, readers: readonly TimedReader[], lastRev: number, writers = 30) {
     const { hands, store, watches } = scene;

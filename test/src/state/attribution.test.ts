@@ -122,7 +122,7 @@ describe('the user of a write, from the client to the history', function () {
   let cluster: InProcessCluster;
   let leader: string;
   let follower: string;
-  const begun = Date.now();
+  const startedAt = Date.now();
 
   before(async () => {
     certificates = await TestCertificates.make();
@@ -178,7 +178,7 @@ describe('the user of a write, from the client to the history', function () {
       ['n4.node.raftline', 'remove'],
     ]);
     for (const { time = '' } of events)
-      expect(Date.parse(time)).to.be.within(begun - 1_000, Date.now() + 1_000);
+      expect(Date.parse(time)).to.be.within(startedAt - 1_000, Date.now() + 1_000);
     const updates = client.watch('/a', { from: events[0]?.rev ?? 0, who: true });
     expect((await updates.next()).value).to.deep.include({
       type: 'events',
@@ -217,6 +217,6 @@ describe('the user of a write, from the client to the history', function () {
       'app',
     ]);
     const shown = Date.parse(`${set[3]?.replace(' ', 'T')}+14:00`);
-    expect(shown).to.be.within(begun - 2_000, Date.now() + 1_000);
+    expect(shown).to.be.within(startedAt - 2_000, Date.now() + 1_000);
   });
 });

@@ -12,7 +12,7 @@ const SECOND = 1_000;
 type Item = Readonly<Record<string, any>>;
 type Query = Readonly<Record<string, unknown>>;
 
-/** A store whose time of day is known; each change is made a second after the one before. */
+/** A store with a known wall-clock time. Each write is made a second after the previous one. */
 class Dated {
   readonly store: Store;
   #seconds = 0;
@@ -140,8 +140,11 @@ describe('the list of changes', () => {
   it('rejected logins of one user within a minute are merged into one record, and many users cannot evict permission changes', () => {
     const dated = new Dated();
     dated.do({ op: 'set-role', role: 'web' });
-    const refused = (user: string, count: number) => ({ op: 'refused', logins: [[user, count, '10.0.0.7']] });
-    dated.do(refused('ann', 2), refused('bob', 1), refused('ann', 3));
+    const rejectedLogins = (user: string, count: number) => ({
+      op: 'refused',
+      logins: [[user, count, '10.0.0.7']],
+    });
+    dated.do(rejectedLogins('ann', 2), rejectedLogins('bob', 1), rejectedLogins('ann', 3));
     expect(dated.list().slice(1)).to.deep.equal([
       {
         rev: 1,
@@ -162,7 +165,7 @@ describe('the list of changes', () => {
         count: 1,
       },
     ]);
-    for (let count = 0; count < 3_000; count += 1) dated.do(refused(`user-${count}`, 1));
+    for (let count = 0; count < 3_000; count += 1) dated.do(rejectedLogins(`user-${count}`, 1));
     const items = dated.list();
     expect(items).to.have.length(1_001);
     expect(items[0]).to.include({ op: 'set-role' });

@@ -172,9 +172,9 @@ describe('leases', () => {
     for (let key = 0; key < 5; key += 1) apply(store, set(`/first/${key}`, 1));
     apply(store, set('/second', 2));
     apply(store, { op: 'session', ttl: 1, at: SECOND });
-    const portion = { op: 'time', at: 60 * SECOND, most: 4 } as const;
+    const batch = { op: 'time', at: 60 * SECOND, most: 4 } as const;
     const left = [1, 2, 3].map(() => {
-      apply(store, portion);
+      apply(store, batch);
       return [store.leases.size, store.size, store.sessions.size];
     });
     expect(left).to.deep.equal([
@@ -183,7 +183,7 @@ describe('leases', () => {
       [2, 0, 1],
     ]);
     expect(codeOf(apply(store, { op: 'renew', lease: 9, at: 60 * SECOND })), 'until its turn').to.equal('ok');
-    apply(store, portion);
+    apply(store, batch);
     expect([store.leases.size, store.sessions.size, store.rev]).to.deep.equal([1, 0, 8]);
   });
 

@@ -66,7 +66,7 @@ describe('feature levels: which version supports which command', () => {
     send(first);
     apply(store, { op: 'upgrade', level: FEATURE_LEVEL.fastHash, version: '' });
     send({ op: 'set', key: '/b', value: long });
-    send({ op: 'remove', key: '/a', if: [{ value: 'x' }] }); // refused
+    send({ op: 'remove', key: '/a', if: [{ value: 'x' }] }); // rejected
     const copy = restored(store);
     expect([copy.hash, copy.fastHashAfterRev]).to.deep.equal([store.hash, 1]);
     for (const one of [store, copy]) {
@@ -95,21 +95,21 @@ describe('feature levels: which version supports which command', () => {
   it('a permission change is rejected if its sender has not seen the latest one, even after a snapshot', () => {
     const store = new Store();
     apply(store, { op: 'set-role', role: 'web', read: ['/a/'] });
-    // Snapshots of this level do not tell who changed which rights.
+    // Snapshots at this feature level do not record who changed which permissions.
     const copy = restored(store);
     for (const one of [store, copy]) apply(one, { op: 'upgrade', level: 6, version: '' });
-    const said = (one: Store, seen: number) => {
+    const outcomeOf = (one: Store, seen: number) => {
       const outcome = apply(one, { op: 'set-role', role: 'web', read: ['/b/'], seen });
       return outcome.ok ? outcome.rev : [outcome.error.code, outcome.error.rev];
     };
     for (const one of [store, copy]) {
-      expect([said(one, 0), said(one, 1)]).to.deep.equal([['CONFLICT', 1], 2]);
+      expect([outcomeOf(one, 0), outcomeOf(one, 1)]).to.deep.equal([['CONFLICT', 1], 2]);
       apply(one, { op: 'set', key: '/a', value: '1' });
-      expect([said(one, 1), said(restored(one), 1)]).to.deep.equal([
+      expect([outcomeOf(one, 1), outcomeOf(restored(one), 1)]).to.deep.equal([
         ['CONFLICT', 2],
         ['CONFLICT', 2],
       ]);
-      expect([said(one, 2), said(one, 3)]).to.deep.equal([4, ['CONFLICT', 4]]);
+      expect([outcomeOf(one, 2), outcomeOf(one, 3)]).to.deep.equal([4, ['CONFLICT', 4]]);
     }
     expect(copy.hash).to.equal(store.hash);
   });
@@ -119,7 +119,7 @@ describe('feature levels: which version supports which command', () => {
       'configuration '.repeat(2_000),
       `${'x'.repeat(8_191)}😀${'y'.repeat(9_000)}`,
       '設定'.repeat(6_000),
-      // Versions of Node encode such texts in different ways.
+      // Versions of Node.js encode such strings in different ways.
       'é'.repeat(9_000),
       '\ud800'.repeat(9_000),
     ];
@@ -132,11 +132,11 @@ describe('feature levels: which version supports which command', () => {
     ]);
     for (const text of texts) {
       const hashes = new Set([JSON.stringify(hashOfText(text, true))]);
-      const places = [0, 1, 7, 8, 8_190, 8_191, 8_193, text.length - 9, text.length - 2, text.length - 1];
-      for (const at of places)
+      const positions = [0, 1, 7, 8, 8_190, 8_191, 8_193, text.length - 9, text.length - 2, text.length - 1];
+      for (const at of positions)
         hashes.add(JSON.stringify(hashOfText(`${text.slice(0, at)}~${text.slice(at + 1)}`, true)));
       hashes.add(JSON.stringify(hashOfText(`${text}\0`, true)));
-      expect(hashes.size).to.equal(places.length + 2);
+      expect(hashes.size).to.equal(positions.length + 2);
     }
   });
 
@@ -156,7 +156,7 @@ describe('feature levels: which version supports which command', () => {
     send({ op: 'revoke', lease: 9 });
     read(get, get);
     expect(store.hash, 'as version 0.1.0 had it').to.equal('8eeb90b78224bcc1-1');
-    // More than a session may remember: of the oldest results only that the changes were applied.
+    // More than a session may retain. For the oldest results it records only that the writes were applied.
     for (let count = 0; count < 15; count += 1) read(get);
     expect(store.hash, 'as version 0.1.0 had it').to.equal('615ee0d3e7dff1c6-1');
   });
@@ -204,7 +204,7 @@ describe('feature levels: which version supports which command', () => {
   });
 });
 
-/** Sends changes under a session, which remembers what became of them. */
+/** Sends writes in a session, which caches their results. */
 function senderTo(store: Store): (change: Command) => void {
   apply(store, { op: 'session', at: 1_000 });
   let seq = 0;

@@ -6,12 +6,12 @@ import { storeAfter } from './stores.ts';
 /** The id of ann, and her login with a password. */
 const [ANN_ID, ANN_LOGIN] = [3, 4];
 
-/** The access control of a cluster in which ann has an empty role, and one with these rights. */
-function accessWith(rights: object): Access {
+/** The access control of a cluster in which ann has an empty role, and one with these permissions. */
+function accessWith(permissions: object): Access {
   return storeAfter(
     { op: 'set-user', user: 'root', hash: 'h', all: true },
     { op: 'set-role', role: 'empty' },
-    { op: 'set-role', role: 'r', ...rights },
+    { op: 'set-role', role: 'r', ...permissions },
     { op: 'set-user', user: 'ann', hash: 'h', roles: ['empty', 'r'] },
     { op: 'access', on: true },
   ).access;
@@ -28,15 +28,16 @@ describe('permissions for requests that do not enter the log', () => {
     'one lease': { op: 'leases', lease: 1 },
     'all leases': { op: 'leases' },
   };
-  const allowed = (rights: object, login?: number) =>
+  const allowed = (permissions: object, login?: number) =>
     Object.keys(requests).filter(
-      name => accessWith(rights).checkPermission(login, requests[name] as Request) === undefined,
+      name => accessWith(permissions).checkPermission(login, requests[name] as Request) === undefined,
     );
 
   it('each permission of a role allows its own requests, and no others', () => {
     const basic = allowed({}, ANN_LOGIN);
     expect(basic).to.deep.equal(['hello', 'status', 'cluster watch', 'one lease']);
-    const added = (rights: object) => allowed(rights, ANN_LOGIN).filter(name => !basic.includes(name));
+    const added = (permissions: object) =>
+      allowed(permissions, ANN_LOGIN).filter(name => !basic.includes(name));
     expect([{ read: ['/a'] }, { cluster: true }, { backup: true }].map(added)).to.deep.equal([
       ['key watch'],
       ['administration'],

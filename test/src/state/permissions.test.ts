@@ -17,8 +17,8 @@ import type { Outcome } from '../../../src/wire/reply.ts';
 /** Any password: only nodes look at it. */
 const HASH = `$scrypt$ln=10,r=8,p=1$${'a'.repeat(22)}$${'b'.repeat(43)}`;
 
-/** What came of a request: `ok`, or the code and the right that is missing, as `DENIED write /a`. */
-function said(outcome: Outcome): string {
+/** The outcome of a request: `ok`, or the code and the missing permission, as in `DENIED write /a`. */
+function summarize(outcome: Outcome): string {
   if (outcome.ok) return 'ok';
   const { code, right = '', key, prefix } = outcome.error;
   return [code, right, key ?? prefix ?? ''].join(' ').trim();
@@ -45,7 +45,7 @@ class Guarded {
 
   must(command: Command): Outcome {
     const outcome = apply(this.store, command);
-    expect(said(outcome), JSON.stringify(command)).to.equal('ok');
+    expect(summarize(outcome), JSON.stringify(command)).to.equal('ok');
     return outcome;
   }
 
@@ -55,11 +55,11 @@ class Guarded {
 
   asApp(command: object): string {
     const login = { [loginField((command as Command).op)]: this.app };
-    return said(apply(this.store, { ...(command as Command), ...login }));
+    return summarize(apply(this.store, { ...(command as Command), ...login }));
   }
 
   read(request: ReadRequest, by = this.app): string {
-    return said(readStore(this.store, request, by));
+    return summarize(readStore(this.store, request, by));
   }
 }
 
@@ -106,7 +106,7 @@ describe('users, roles and permissions', () => {
       const { hash } = guarded.store;
       expect(guarded.asApp(request)).to.equal(expected);
       if (expected !== 'ok') expect(guarded.store.hash, 'nothing is changed').to.equal(hash);
-      expect(said(apply(guarded.store, request)), 'nobody').to.equal('UNAUTHENTICATED');
+      expect(summarize(apply(guarded.store, request)), 'nobody').to.equal('UNAUTHENTICATED');
     });
   }
 
@@ -120,7 +120,7 @@ describe('users, roles and permissions', () => {
     expect(guarded.read({ op: 'leases' })).to.equal('DENIED read');
     expect(guarded.read({ op: 'users' })).to.equal('DENIED all');
     expect(guarded.read({ op: 'users' }, guarded.root)).to.equal('ok');
-    expect(said(readStore(guarded.store, { op: 'get', key: '/app/db' }))).to.equal('UNAUTHENTICATED');
+    expect(summarize(readStore(guarded.store, { op: 'get', key: '/app/db' }))).to.equal('UNAUTHENTICATED');
   });
 
   it('a login ends when its user is removed or gets a new password, and a role when it is removed', () => {
@@ -160,11 +160,11 @@ describe('users, roles and permissions', () => {
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       { op: 'txn', then: [keep] },
     ]) {
-      expect(said(apply(store, { ...change, by: other } as Command))).to.equal('LEASE_NOT_FOUND');
+      expect(summarize(apply(store, { ...change, by: other } as Command))).to.equal('LEASE_NOT_FOUND');
     }
     expect(guarded.asApp({ op: 'renew', lease: 1 }), 'of nobody').to.equal('LEASE_NOT_FOUND');
     const write = { ...keep, session: 1, seq: 1 };
-    expect(said(apply(store, { ...write, by: other }))).to.equal('SESSION_EXPIRED');
+    expect(summarize(apply(store, { ...write, by: other }))).to.equal('SESSION_EXPIRED');
     expect(guarded.asApp(write)).to.equal('ok');
     guarded.asRoot({ op: 'set-role', role: 'web' });
     expect(guarded.asApp(write), 'an answer that was lost is given again').to.equal('ok');
@@ -181,8 +181,8 @@ describe('users, roles and permissions', () => {
     expect(seen(2, app)).to.deep.include({ leases: [{ lease: 2, ttl: 5, left: 5, keys: 0 }] });
     expect(seen(1, app)).to.deep.include({ leases: [] });
     expect(seen(2, root)).to.have.property('leases').with.length(1);
-    expect(said(seen(2))).to.equal('UNAUTHENTICATED');
-    expect(said(apply(store, { op: 'grant', ttl: 5, lease: 1, by: app }))).to.equal('LEASE_EXISTS');
+    expect(summarize(seen(2))).to.equal('UNAUTHENTICATED');
+    expect(summarize(apply(store, { op: 'grant', ttl: 5, lease: 1, by: app }))).to.equal('LEASE_EXISTS');
   });
 
   it('the lease of a new counter belongs to the user who created it', () => {
@@ -199,7 +199,7 @@ describe('users, roles and permissions', () => {
   it('the last user who can change users and roles cannot be removed', () => {
     const guarded = new Guarded();
     const locksOut = (command: object) =>
-      said(apply(guarded.store, { ...command, by: guarded.root } as Command));
+      summarize(apply(guarded.store, { ...command, by: guarded.root } as Command));
     expect(locksOut({ op: 'remove-user', user: 'root' })).to.equal('BAD_REQUEST');
     expect(locksOut({ op: 'set-user', user: 'root', roles: ['web'] })).to.equal('BAD_REQUEST');
     guarded.asRoot({ op: 'set-role', role: 'admin', all: true });
@@ -207,9 +207,11 @@ describe('users, roles and permissions', () => {
     expect(locksOut({ op: 'remove-role', role: 'admin' })).to.equal('BAD_REQUEST');
     expect(locksOut({ op: 'set-role', role: 'admin', cluster: true })).to.equal('BAD_REQUEST');
     const fresh = new Store();
-    expect(said(apply(fresh, { op: 'access', on: true }))).to.equal('BAD_REQUEST');
+    expect(summarize(apply(fresh, { op: 'access', on: true }))).to.equal('BAD_REQUEST');
     apply(fresh, { op: 'set-user', user: 'root', all: true });
-    expect(said(apply(fresh, { op: 'access', on: true })), 'nobody knows a password').to.equal('BAD_REQUEST');
+    expect(summarize(apply(fresh, { op: 'access', on: true })), 'nobody knows a password').to.equal(
+      'BAD_REQUEST',
+    );
   });
 
   it('users and roles are part of snapshots and of the state hash', () => {
@@ -288,8 +290,8 @@ describe('users, roles and permissions', () => {
       { clock, leaderTimeout: 2_000 } as unknown as ReplicaContext,
       { reads: { confirm: () => {} } } as unknown as RequestHandlers,
     );
-    const refusal = router.catchUpWithLeader();
+    const rejection = router.catchUpWithLeader();
     for (const run of timers) run();
-    expect(await refusal).to.include({ code: 'BUSY', retry: true });
+    expect(await rejection).to.include({ code: 'BUSY', retry: true });
   });
 });

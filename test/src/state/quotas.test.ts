@@ -15,7 +15,9 @@ import { OPS, type Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
-/** A store with access control, a user with all rights, and two users who may write all keys: `noisy` has limits. */
+/**
+ * A store with access control, a user with all permissions, and two users who may write all keys. `noisy` has quotas.
+ */
 class Shared {
   store = new Store();
 
@@ -38,7 +40,7 @@ class Shared {
     return apply(this.store, { ...(command as Command), [loginField(op)]: login } as Command);
   }
 
-  /** What came of a command: `ok`, or the code and the resource whose limit is reached. */
+  /** The outcome of a command: `ok`, or the code and the resource whose quota is reached. */
   said(user: string, command: object): string {
     const outcome = this.as(user, command);
     if (outcome.ok) return 'ok';
@@ -61,9 +63,9 @@ describe('the quotas of a role', () => {
     const shared = new Shared({ keys: 2 });
     expect([1, 2].map(key => shared.set('noisy', `/noisy/${key}`))).to.deep.equal(['ok', 'ok']);
     const { hash } = shared.store;
-    const refused = shared.as('noisy', { op: 'set', key: '/noisy/3', value: 'x' });
-    if (refused.ok) throw new Error('it was accepted');
-    const { message, ...error } = refused.error;
+    const rejected = shared.as('noisy', { op: 'set', key: '/noisy/3', value: 'x' });
+    if (rejected.ok) throw new Error('it was accepted');
+    const { message, ...error } = rejected.error;
     expect(error).to.deep.equal({
       ...{ code: 'LIMIT_REACHED', definite: true, retry: false },
       ...{ user: 'noisy', role: 'limited', resource: 'keys', limit: 2 },
@@ -179,10 +181,10 @@ describe('the quotas of a role', () => {
     const set = (fields: object) => shared.as('root', { op: 'set-role', role: 'limited', ...fields });
     set({ read: ['/app/'] });
     set({ limits: { keys: 5, rate: 7 } });
-    const rights = { role: 'limited', read: ['/app/'], write: [], cluster: false, all: false };
-    expect(role()).to.deep.equal({ ...rights, limits: { keys: 5, leases: 3, rate: 7 } });
+    const permissions = { role: 'limited', read: ['/app/'], write: [], cluster: false, all: false };
+    expect(role()).to.deep.equal({ ...permissions, limits: { keys: 5, leases: 3, rate: 7 } });
     set({ limits: { keys: 0, leases: 0, rate: 0 } });
-    expect(role()).to.deep.equal(rights);
+    expect(role()).to.deep.equal(permissions);
   });
 
   it('the largest quota of a user’s roles applies, and a role without one has no effect', () => {
@@ -190,8 +192,8 @@ describe('the quotas of a role', () => {
     shared.as('root', { op: 'set-role', role: 'generous', limits: { keys: 2 } });
     shared.as('root', { op: 'set-user', user: 'root', roles: ['limited', 'generous'], all: true });
     for (const key of ['/a', '/b']) expect(shared.set('root', key), key).to.equal('ok');
-    const refused = shared.as('root', { op: 'set', key: '/c', value: 'x' });
-    expect(refused).to.have.property('error').that.includes({ role: 'generous', limit: 2 });
+    const rejected = shared.as('root', { op: 'set', key: '/c', value: 'x' });
+    expect(rejected).to.have.property('error').that.includes({ role: 'generous', limit: 2 });
     shared.as('root', { op: 'set-user', user: 'root', all: true });
     expect(shared.set('root', '/c'), 'all rights, and no role').to.equal('ok');
   });
@@ -272,7 +274,7 @@ describe('the quotas of a role', () => {
 describe('the per-user rate limit of a node', () => {
   const request = { op: 'get', key: '/a' } as const;
 
-  /** The waits that requests at these times are told; 0 for those that are accepted. */
+  /** The retry delays of requests at these times, or 0 for those that are accepted. */
   function waits(rate: number, times: readonly number[]): unknown[] {
     const { store } = new Shared({ rate });
     const rates = new RateLimiter();
@@ -298,13 +300,13 @@ describe('the per-user rate limit of a node', () => {
   it('node information requests, lease renewals and users without a limit are never rate-limited', () => {
     const { store } = new Shared({ rate: 1 });
     const rates = new RateLimiter();
-    const refusals = (user: string, op: 'status' | 'renew' | 'get') =>
+    const rejections = (user: string, op: 'status' | 'renew' | 'get') =>
       [1, 2, 3].filter(now =>
         rates.checkRate(store.access, store.access.user(user)?.login, { ...request, op } as Request, now),
       ).length;
-    expect([refusals('noisy', 'status'), refusals('noisy', 'renew')]).to.deep.equal([0, 0]);
-    expect([refusals('calm', 'get'), refusals('root', 'get')]).to.deep.equal([0, 0]);
-    expect(refusals('noisy', 'get')).to.equal(2);
+    expect([rejections('noisy', 'status'), rejections('noisy', 'renew')]).to.deep.equal([0, 0]);
+    expect([rejections('calm', 'get'), rejections('root', 'get')]).to.deep.equal([0, 0]);
+    expect(rejections('noisy', 'get')).to.equal(2);
   });
 });
 

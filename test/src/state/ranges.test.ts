@@ -26,7 +26,7 @@ function compare(a: string, b: string): number {
   return Buffer.compare(Buffer.from(a), Buffer.from(b));
 }
 
-/** All keys that something names, in order. */
+/** All keys that a selector matches, in order. */
 function within(
   keys: Keys,
   { key, to, prefix }: { key?: string; to?: string; prefix?: string },
@@ -55,7 +55,7 @@ function holds(keys: Keys, condition: Condition): boolean {
   });
 }
 
-/** A transaction written down the slow way. All conditions are tried against the keys before it. */
+/** A naive model of a transaction. All conditions are evaluated against the state before it. */
 class Model {
   keys = new Map<string, Entry>();
   rev = 0;

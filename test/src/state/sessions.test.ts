@@ -54,11 +54,13 @@ describe('sessions', () => {
   it('a temporary rejection is not cached, so a retry of the write can succeed', () => {
     const store = given();
     while (apply(store, { op: 'session', ttl: 1, at: 0 }).ok) {
-      // until there are as many as a store has room for
+      // until the store reaches its session limit
     }
     const another: Command = { op: 'session', session: 1, seq: 1, at: 0 };
-    const refused = apply(store, another);
-    expect(refused).to.have.property('error').that.includes({ code: 'BUSY', definite: true, limit: 100_000 });
+    const rejected = apply(store, another);
+    expect(rejected)
+      .to.have.property('error')
+      .that.includes({ code: 'BUSY', definite: true, limit: 100_000 });
     expect(codeOf(apply(store, another))).to.equal('BUSY');
     apply(store, { op: 'time', at: 30 * SECOND });
     const done = apply(store, another);
@@ -146,7 +148,7 @@ describe('sessions', () => {
     const forgotten = apply(store, set(1));
     expect(codeOf(forgotten)).to.equal('SESSION_EXPIRED');
     expect(apply(store, set(2))).to.include({ mod: 5 });
-    // Between those that it remembers there is room for one that comes late: it cannot have happened.
+    // A late write in a gap between the retained sequence numbers cannot have been applied yet.
     expect(codeOf(apply(store, set(1_500)))).to.equal('ok');
     expect(codeOf(apply(store, set(2)))).to.equal('SESSION_EXPIRED');
     expect(store.rev).to.equal(rev + 2);
@@ -166,11 +168,11 @@ describe('sessions', () => {
       });
       expect(one.rev).to.equal(40);
     }
-    // One that is smaller in number and comes late is no less a first.
+    // A late write with a lower sequence number is still a first attempt.
     expect(codeOf(apply(store, large(1)))).to.equal('ok');
     expect(store.rev).to.equal(41);
     expect(store.sessions.get(1)?.floor).to.equal(0);
-    // Of any sizes, and in whatever order they came, a copy finds the same.
+    // A copy retains the same results, whatever their sizes and order of arrival.
     for (const seq of [60, 50, 70, 45, 65]) {
       apply(store, { op: 'set', key: '/a', value: 'y'.repeat(seq * 7_001) });
       apply(store, large(seq));
@@ -260,7 +262,7 @@ describe('sessions', () => {
       for (let step = 0; step < 2_000; step += 1) {
         const store = random.pick(stores);
         if (random.chance(0.9)) seq += 1;
-        // At first each result replaces the oldest. Later the client says which it has received.
+        // At first each result evicts the oldest. Later the client acknowledges those that it has received.
         const answered = step < 1_000 ? {} : { answered: seq - 1 - random.below(50) };
         apply(store, set(seq, { ...answered, at: step }));
         if (random.chance(0.01)) expect(store.hash).to.equal(restored(store).hash);

@@ -148,7 +148,7 @@ describe('transactions', () => {
     }));
 });
 
-/** What somebody who watches makes of a store's last revisions, from what the store was before them. */
+/** The state that a watcher reconstructs from a store's last revisions and its state before them. */
 function replayed(before: Store, after: Store): unknown[] {
   const seen = new Store(before);
   const map = new Map(seen.entries(''));

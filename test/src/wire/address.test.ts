@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { formatAddress, isNodeId, parseAddress, parseNodes } from '../../../src/wire/address.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 
-function refusal(act: () => unknown): string {
+function rejectionOf(act: () => unknown): string {
   try {
     act();
   } catch (error) {
@@ -37,9 +37,9 @@ describe('addresses', () => {
   });
 
   it('an invalid address is rejected with the reason', () => {
-    expect(refusal(() => parseAddress('localhost'))).to.contain('localhost:7001');
-    expect(refusal(() => parseAddress('::1'))).to.contain('[::1]:7001');
-    expect(refusal(() => parseAddress('a:65536'))).to.contain('65536');
+    expect(rejectionOf(() => parseAddress('localhost'))).to.contain('localhost:7001');
+    expect(rejectionOf(() => parseAddress('::1'))).to.contain('[::1]:7001');
+    expect(rejectionOf(() => parseAddress('a:65536'))).to.contain('65536');
     for (const text of [
       '',
       ':7001',
@@ -54,11 +54,11 @@ describe('addresses', () => {
       'a:1/x',
     ]) {
       expect(
-        refusal(() => parseAddress(text)),
+        rejectionOf(() => parseAddress(text)),
         text,
       ).to.contain('is not an address');
     }
-    expect(refusal(() => parseAddress('x'.repeat(10_000))).length).to.be.lessThan(300);
+    expect(rejectionOf(() => parseAddress('x'.repeat(10_000))).length).to.be.lessThan(300);
   });
 });
 
@@ -89,7 +89,7 @@ describe('lists of nodes', () => {
   });
 
   it('an invalid list of nodes is rejected with the reason', () => {
-    for (const [text, words] of [
+    for (const [text, message] of [
       ['n1', 'id=host:port'],
       ['', 'id=host:port'],
       ['n1=a:1,', 'id=host:port'],
@@ -102,9 +102,9 @@ describe('lists of nodes', () => {
       ['n1=a:1,n2=tcp://a:1', 'a:1 is listed twice'],
     ] as const) {
       expect(
-        refusal(() => parseNodes(text)),
+        rejectionOf(() => parseNodes(text)),
         text,
-      ).to.contain(words);
+      ).to.contain(message);
     }
   });
 });

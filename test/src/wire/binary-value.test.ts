@@ -12,12 +12,12 @@ const HEAD = 'data:application/octet-stream;base64,';
 describe('binary values', () => {
   it('any bytes survive a round trip through a value, and text is stored as it is', () =>
     withSeed(random => {
-      const pieces = [HEAD, 'AA==', 'AAA=', '/w==', 'é', ' '].map(text => Buffer.from(text));
+      const chunks = [HEAD, 'AA==', 'AAA=', '/w==', 'é', ' '].map(text => Buffer.from(text));
       for (let time = 0; time < 2_000; time += 1) {
         const parts = Array.from({ length: random.below(4) }, () =>
           random.below(4) === 0
             ? Buffer.of(random.below(256))
-            : (pieces[random.below(pieces.length)] as Buffer),
+            : (chunks[random.below(chunks.length)] as Buffer),
         );
         const bytes = Buffer.concat(parts);
         const value = encodeBinaryValue(bytes);

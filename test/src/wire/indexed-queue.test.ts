@@ -9,7 +9,7 @@ describe('the indexed queue', () => {
       const model = new Map<number, string>();
       let next = 1;
       for (let step = 0; step < 20_000; step += 1) {
-        // Mostly one after the other; now and then the numbers go back behind what is there, or jump ahead.
+        // Mostly consecutive ids, which occasionally go back before the existing ones, or jump ahead.
         if (random.chance(0.001)) next = Math.max(1, next - random.below(50));
         if (random.chance(0.001)) next += random.below(50);
         if (random.chance(0.5)) {

@@ -24,7 +24,7 @@ const ALPHABET = [
 
 const text = (random: Random) => random.text(ALPHABET, 4);
 
-/** How many random texts are compared. */
+/** How many random strings are compared. */
 const TIMES = RUNS_LONG_TESTS ? 20_000 : 4_000;
 
 describe('the order of keys', () => {

@@ -43,7 +43,7 @@ describe('reading PEM files', () => {
       expect(parsePrivateKey(file(save(root.key))).equals(createPrivateKey(root.key))).to.equal(true);
     });
 
-  const refused: [title: string, content: () => string | Uint8Array, why: string][] = [
+  const rejected: [title: string, content: () => string | Uint8Array, why: string][] = [
     ['that is empty', () => '', 'it is empty'],
     ['with other text', () => 'ca.crt', 'it has no line such as -----BEGIN CERTIFICATE-----'],
     ['with a key in the place of a certificate', () => root.key, 'it has a private key, and no certificate'],
@@ -75,7 +75,7 @@ describe('reading PEM files', () => {
       'it is a PKCS#7 file; convert it',
     ],
   ];
-  for (const [title, content, why] of refused)
+  for (const [title, content, why] of rejected)
     it(`a PEM file ${title} is rejected with the reason`, () => {
       expect(() => parseCertificates(file(content()))).to.throw(`ca.crt cannot be used: ${why}`);
     });

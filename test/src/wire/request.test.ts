@@ -69,10 +69,10 @@ describe('reading request lines', () => {
   });
 
   it('an unknown field is rejected first, with a list of the valid ones', () => {
-    const refused = read('{"op":"get","zzzzzz":1}');
-    if (!('failure' in refused)) throw new Error('it was accepted');
-    expect(refused.failure).to.include({ code: 'BAD_REQUEST', field: 'zzzzzz' });
-    expect(refused.failure.message).to.contain('op, id, key, read, timeout, forward');
+    const rejected = read('{"op":"get","zzzzzz":1}');
+    if (!('failure' in rejected)) throw new Error('it was accepted');
+    expect(rejected.failure).to.include({ code: 'BAD_REQUEST', field: 'zzzzzz' });
+    expect(rejected.failure.message).to.contain('op, id, key, read, timeout, forward');
   });
 
   it('an operation in a transaction has a name and fields of its own', () => {
@@ -110,9 +110,9 @@ describe('reading request lines', () => {
       `{"op":"init","nodes":{"n1":"${lone}:1"}}`,
       `{"op":"add-learner","node":{"id":"n1","${lone}":"a:1"}}`,
     ]) {
-      const refused = read(request, 8);
-      if (!('failure' in refused)) throw new Error(`${request} was accepted`);
-      for (const detail of Object.values(refused.failure)) {
+      const rejected = read(request, 8);
+      if (!('failure' in rejected)) throw new Error(`${request} was accepted`);
+      for (const detail of Object.values(rejected.failure)) {
         if (typeof detail === 'string') expect(detail.isWellFormed(), `${request}: ${detail}`).to.equal(true);
       }
     }
@@ -133,9 +133,9 @@ describe('reading request lines', () => {
       `{"op":"get","${long}":1}`,
       `{"op":"get","key":{"${long}":1}}`,
     ]) {
-      const refused = read(line);
-      if (!('failure' in refused)) throw new Error('it was accepted');
-      expect(JSON.stringify(refused.failure).length).to.be.lessThan(600);
+      const rejected = read(line);
+      if (!('failure' in rejected)) throw new Error('it was accepted');
+      expect(JSON.stringify(rejected.failure).length).to.be.lessThan(600);
     }
   });
 

@@ -29,7 +29,7 @@ describe('decoding text files', () => {
     expect(decodeTextFile(Buffer.from('\ufeff\ufeffa\0b'), 'a.conf')).to.equal('\ufeffa\0b');
   });
 
-  const refused: [title: string, bytes: Uint8Array, message: string][] = [
+  const rejected: [title: string, bytes: Uint8Array, message: string][] = [
     [
       'a file in Latin-1 is refused with its line',
       Buffer.from('a\nname = Grö\nc', 'latin1'),
@@ -48,19 +48,19 @@ describe('decoding text files', () => {
     ['a file in UTF-16 with a lone surrogate is refused', utf16('a\ud800b'), 'a.conf is damaged UTF-16'],
     ['a file in UTF-32 is refused', Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), 'a.conf is UTF-32'],
   ];
-  for (const [title, bytes, message] of refused)
+  for (const [title, bytes, message] of rejected)
     it(title, () => {
       expect(() => decodeTextFile(bytes, 'a.conf')).to.throw(message);
     });
 });
 
 describe('decoding text that arrives in chunks', () => {
-  async function* inPieces(bytes: Uint8Array, length: number): AsyncGenerator<Uint8Array> {
+  async function* inChunks(bytes: Uint8Array, length: number): AsyncGenerator<Uint8Array> {
     for (let at = 0; at < bytes.length; at += length) yield bytes.subarray(at, at + length);
   }
-  async function allOf(pieces: AsyncIterable<string>): Promise<string[]> {
+  async function allOf(chunks: AsyncIterable<string>): Promise<string[]> {
     const all: string[] = [];
-    for await (const piece of pieces) all.push(piece);
+    for await (const chunk of chunks) all.push(chunk);
     return all;
   }
 
@@ -75,29 +75,29 @@ describe('decoding text that arrives in chunks', () => {
       Buffer.from('\ufeff'),
     ])
       for (let length = 1; length < 9; length += 1) {
-        const pieces = await allOf(decodeText(inPieces(bytes, length), 'a.conf'));
-        expect(pieces.join(''), `${length}`).to.equal(decodeTextFile(bytes, 'a.conf'));
-        for (const piece of pieces) expect(piece.isWellFormed()).to.equal(true);
+        const chunks = await allOf(decodeText(inChunks(bytes, length), 'a.conf'));
+        expect(chunks.join(''), `${length}`).to.equal(decodeTextFile(bytes, 'a.conf'));
+        for (const chunk of chunks) expect(chunk.isWellFormed()).to.equal(true);
       }
   });
 
   it('an invalid character is rejected with its line, in whichever chunk it is', async () => {
-    for (const [bytes, words] of [
+    for (const [bytes, message] of [
       [Buffer.from('a\nb\nGrö\nc', 'latin1'), 'a.conf, line 3, has bytes that are not UTF-8'],
       [Buffer.from('a\nö').subarray(0, 3), 'a.conf, line 2, has bytes that are not UTF-8'],
       [utf16('a\ud800b'), 'a.conf is damaged UTF-16'],
       [Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), 'a.conf is UTF-32'],
     ] as const)
       for (let length = 1; length < 9; length += 1) {
-        const failure = await allOf(decodeText(inPieces(bytes, length), 'a.conf')).catch(error => error);
-        expect(failure.message, `${length}`).to.include(words);
+        const failure = await allOf(decodeText(inChunks(bytes, length), 'a.conf')).catch(error => error);
+        expect(failure.message, `${length}`).to.include(message);
       }
   });
 
   it('lines may end with LF or CR LF, and each is available before the input ends', async () => {
     const text = '\ufeffone\r\ntwo\n\nlast';
     for (let length = 1; length < 9; length += 1)
-      expect(await allOf(textLines(inPieces(Buffer.from(text), length), 'it'))).to.deep.equal([
+      expect(await allOf(textLines(inChunks(Buffer.from(text), length), 'it'))).to.deep.equal([
         'one',
         'two',
         '',

@@ -18,7 +18,7 @@ interface Entry {
 
 type KeyRead = RequestOf<'get'> | RequestOf<'list'>;
 
-/** The contract of §1 written down the slow way: a Map, and every list made anew by sorting all keys. */
+/** A naive reference model of the store: a Map, with all keys sorted again for every list. */
 class Model {
   rev = 0;
   readonly map: Map<string, Entry>;
@@ -145,12 +145,12 @@ function read(random: Random): KeyRead {
   };
 }
 
-/** An outcome without the words of its error. */
-function told(outcome: ReturnType<typeof apply>): object {
+/** An outcome without its error message. */
+function withoutMessage(outcome: ReturnType<typeof apply>): object {
   return outcome.ok ? outcome : { conflict: outcome.error.key, mod: outcome.error.mod };
 }
 
-/** The hash of a store with these entries, made anew from each of them. */
+/** The hash of a store with these entries, computed from scratch. */
 function hashOf({ map, rev }: Model): string {
   const digest = new Digest();
   for (const [name, entry] of map) digest.toggle(hashOfEntry(name, entry));
@@ -213,7 +213,9 @@ describe('the store', () => {
         const model = new Model();
         for (let step = 0; step < 150; step += 1) {
           const write = change(random, model.rev);
-          expect(told(apply(store, write)), JSON.stringify(write)).to.deep.equal(model.apply(write));
+          expect(withoutMessage(apply(store, write)), JSON.stringify(write)).to.deep.equal(
+            model.apply(write),
+          );
           const query = read(random);
           expect(readStore(store, query), JSON.stringify(query)).to.deep.equal(model.answer(query));
           expect([store.rev, store.size]).to.deep.equal([model.rev, model.map.size]);
@@ -230,7 +232,7 @@ describe('the store', () => {
           if (random.chance(0.05))
             pairs.push({ store: new Store(store), model: new Model(new Map(model.map), model.rev) });
           const write = change(random, model.rev);
-          expect(told(apply(store, write))).to.deep.equal(model.apply(write));
+          expect(withoutMessage(apply(store, write))).to.deep.equal(model.apply(write));
         }
         for (const { store, model } of pairs) {
           expect(store.hash).to.equal(hashOf(model));
@@ -287,13 +289,13 @@ describe('the store', () => {
       const set = { op: 'set', key: '/k/1', value: 'new' } as const;
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       const txn = { op: 'txn', then: [remove, set] } as const;
-      const refused = { op: 'set', key: '/k/2', value: '', lease: 99 } as const;
+      const rejected = { op: 'set', key: '/k/2', value: '', lease: 99 } as const;
       both({ op: 'session', ttl: 3_600, at: 1_000 });
       both({ op: 'grant', ttl: 10, at: 1_000 });
       both({ op: 'grant', ttl: 10, at: 1_000 });
       const commands: readonly Command[] = [
         // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-        { ...txn, then: [remove, set, refused] },
+        { ...txn, then: [remove, set, rejected] },
         { ...txn, session: 1, seq: 1, at: 2_000 },
         remove,
         { op: 'revoke', lease: 1 },
@@ -318,7 +320,7 @@ describe('the store', () => {
         }
         expect(steps).to.be.greaterThan(5);
         expect(store.hash).to.equal(other.hash);
-        // As texts: to compare so many objects one by one takes seconds.
+        // Compared as strings, since a deep comparison of so many objects takes seconds.
         const [content, expected] = [store, other].map(each =>
           JSON.stringify([[...each.entries('')], [...each.leases.entries(0)], each.history.at(each.rev)]),
         );

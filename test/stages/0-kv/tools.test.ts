@@ -8,13 +8,13 @@ import { startNode } from '../../shared/nodes.ts';
 
 const isInstalled = (tool: string) => spawnSync('sh', ['-c', `command -v ${tool}`]).status === 0;
 
-/** Runs a tool on input, and resolves with what it printed once it has ended. */
+/** Runs a tool with this input, and resolves with its output when it exits. */
 async function run(tool: string, args: readonly string[], input: string): Promise<string> {
   const child = spawn(tool, args, {
     stdio: ['pipe', 'pipe', 'ignore'],
     timeout: Math.ceil(10_000 * slowdownFactor()),
   });
-  child.stdin.on('error', () => {}); // it may end before it has read everything
+  child.stdin.on('error', () => {}); // it may exit before it has read everything
   child.stdin.write(input);
   if (tool === 'nc') child.stdin.end();
   let output = '';

@@ -6,7 +6,7 @@ import {
   NaiveReplication,
 } from '../../../stages/2-naive-replication/naive-replication.ts';
 
-/** A leader of some nodes, without connections. */
+/** A leader of a cluster of this size, without connections. */
 class Leader {
   readonly store = new Store();
   readonly answers: Outcome[] = [];

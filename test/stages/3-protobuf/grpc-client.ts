@@ -18,14 +18,14 @@ import {
 } from '../../../src/wire/grpc.ts';
 import type { Reply } from '../../../tools/shared/line-client.ts';
 
-/** How a call ended: the reply as a line would have it, and the status. */
+/** The outcome of a call: its reply in the form of the line protocol, and its status. */
 export interface Ended {
   readonly reply: Reply;
   readonly code: number;
   readonly details: string;
 }
 
-/** A client of the schema with nothing between a test and the calls. */
+/** A plain gRPC client of the schema, without the client library's validation or retries. */
 export class GrpcClient {
   readonly client: Client;
 
@@ -38,7 +38,7 @@ export class GrpcClient {
     });
   }
 
-  /** Asks one thing, and waits for how it ends. */
+  /** Makes a unary call, and waits for its outcome. */
   ask(
     name: string,
     fields: Fields = {},
@@ -50,7 +50,7 @@ export class GrpcClient {
     return this.bytes(name, bytes, options, metadata);
   }
 
-  /** As `ask`, with the bytes of a request as they are. */
+  /** Like `ask`, with a request that is already encoded. */
   bytes(name: string, bytes: Buffer, options: CallOptions = {}, metadata = new Metadata()): Promise<Ended> {
     const { definition, reply: shape } = methodOf(name);
     return new Promise(resolve => {
@@ -84,7 +84,7 @@ export class GrpcClient {
   }
 }
 
-/** A decoded message whose integers of 64 bits are numbers, at any depth. */
+/** A decoded message with its 64-bit integers converted to numbers, at any depth. */
 export function plain(content: unknown): unknown {
   const known = decodeInt64(content);
   if (Array.isArray(known)) return known.map(plain);
@@ -92,7 +92,6 @@ export function plain(content: unknown): unknown {
   return Object.fromEntries(Object.entries(known).map(([name, each]) => [name, plain(each)]));
 }
 
-/** The method of this name. */
 export function methodOf(name: string): Method {
   const method = METHODS.find(each => each.name === name);
   if (method === undefined) throw new Error(`there is no method ${name}`);

@@ -12,10 +12,10 @@ import { MESSAGE_FIELDS, type NodeMessage, raftCodec } from '../../../src/peers/
 import { lengthDelimitedFields, messageTypeOf } from '../../../src/wire/grpc.ts';
 import { checkRequest } from '../../../src/wire/request.ts';
 
-/** What is between nodes beside the messages of the core: the greeting, what is forwarded, and stage 2's own. */
+/** The peer messages besides those of the Raft core: the handshake, forwarding, and those of stage 2. */
 const OTHERS = ['greeting', 'welcome', 'forward', 'forwarded', 'replicate', 'replicated'];
 
-/** The message as the other end of a stream gets it. */
+/** The message after encoding and decoding. */
 function sent(message: NodeMessage): NodeMessage {
   const bytes = CONVERSE_METHOD.requestSerialize({ messages: [encodeFrame(raftCodec.encode(message))] });
   const { messages } = CONVERSE_METHOD.requestDeserialize(bytes) as PeerMessages;
@@ -144,7 +144,11 @@ describe('peer messages in protobuf', () => {
       mod: 0,
       leader: null,
     };
-    const refused = { type: 'forwarded', number: 2, outcome: { ok: false, error } } as unknown as NodeMessage;
-    expect(sent(refused)).to.deep.equal(refused);
+    const rejected = {
+      type: 'forwarded',
+      number: 2,
+      outcome: { ok: false, error },
+    } as unknown as NodeMessage;
+    expect(sent(rejected)).to.deep.equal(rejected);
   });
 });

@@ -28,7 +28,7 @@ const text = (length: number) => 'x'.repeat(length);
 const txn = (then: object[], more: object = {}) => ['txn', { then, ...more }] as const;
 const set = (key: string, value: string, more: object = {}) => ['set', { key, value, ...more }] as const;
 
-/** Requests of every kind and what is wrong with them, as they might be recorded from one client. */
+/** Valid and invalid requests of every kind, as one client might send them. */
 const SESSION: readonly (readonly [op: string, fields: object])[] = [
   ['ping', {}],
   ['hello', {}],
@@ -124,7 +124,7 @@ const SESSION: readonly (readonly [op: string, fields: object])[] = [
   ['get', { key: '/a', forward: false }],
 ];
 
-/** Fields that two runs differ in, whatever the transport. */
+/** Fields that differ between any two runs, whatever the transport. */
 const VOLATILE = [
   'uptime',
   'log',
@@ -176,13 +176,13 @@ describe('the same requests over gRPC and the line protocol', function () {
 
   async function all(client: Client): Promise<unknown[]> {
     const answered: unknown[] = [];
-    for (const [op, fields] of SESSION) answered.push(await answerTo(client, op, fields));
+    for (const [op, fields] of SESSION) answered.push(await replyTo(client, op, fields));
     const { id, ...status } = await client.status();
     answered.push(steady(status));
     return answered;
   }
 
-  /** The session as calls of a generic client, which checks nothing: of requests that it can say, at a node of its own. */
+  /** Replays the session with a generic client at a separate node, as far as the schema can express its requests. */
   async function asCalls(stage: number): Promise<void> {
     const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const nodes = [{ id: 'n1', address: `127.0.0.1:${port}` }];
@@ -203,7 +203,7 @@ describe('the same requests over gRPC and the line protocol', function () {
 
   async function calledFor(client: GrpcClient, op: string, fields: Fields): Promise<unknown> {
     const method = METHODS.find(each => each.op === op);
-    if (method === undefined || !canSay(method, fields)) return undefined;
+    if (method === undefined || !canExpress(method, fields)) return undefined;
     const { reply } = await client.ask(method.name, fields);
     const { error } = reply;
     if (error !== undefined) return steady({ error });
@@ -211,8 +211,8 @@ describe('the same requests over gRPC and the line protocol', function () {
     return steady(op === 'list' ? rest : reply);
   }
 
-  /** Whether a message holds all that the line says, and no more. */
-  function canSay({ request, definition }: Method, fields: Fields): boolean {
+  /** Whether a message carries exactly the fields of the line. */
+  function canExpress({ request, definition }: Method, fields: Fields): boolean {
     try {
       const message = definition.requestDeserialize(definition.requestSerialize(toMessage(request, fields)));
       expect(fromMessage(request, message as Message)).to.deep.equal(fields);
@@ -222,7 +222,7 @@ describe('the same requests over gRPC and the line protocol', function () {
     }
   }
 
-  async function answerTo(client: Client, op: string, fields: object): Promise<unknown> {
+  async function replyTo(client: Client, op: string, fields: object): Promise<unknown> {
     try {
       const { id, ...reply } = JSON.parse(await client.requestLine(op, { ...fields }, { timeout: 3_000 }));
       return steady(reply);
@@ -232,7 +232,7 @@ describe('the same requests over gRPC and the line protocol', function () {
     }
   }
 
-  /** What a watch tells of all that was done, and one that begins too late. */
+  /** The events of a watch of the whole session, and the outcome of a watch that starts too late. */
   async function watch(client: Client): Promise<unknown[]> {
     const seen: unknown[] = [];
     const { rev } = await client.get('/a');
@@ -254,17 +254,17 @@ describe('the same requests over gRPC and the line protocol', function () {
   });
 
   for (const [at, [op, fields]] of SESSION.entries()) {
-    const words = JSON.stringify(fields);
-    it(`both transports give the same reply to ${op} ${words.length > 60 ? `${words.slice(0, 60)}…` : words}`, () => {
+    const json = JSON.stringify(fields);
+    it(`both transports give the same reply to ${op} ${json.length > 60 ? `${json.slice(0, 60)}…` : json}`, () => {
       expect(answers.get('grpc')?.[at]).to.deep.equal(answers.get('lines')?.[at]);
     });
   }
 
   it('generic gRPC calls without client-side validation get the same replies as the line protocol', () => {
     const calls = answers.get('calls') ?? [];
-    const said = calls.flatMap((answer, at) => (answer === undefined ? [] : [{ at, answer }]));
-    expect(said).to.have.length.greaterThan(55);
-    for (const { at, answer } of said) {
+    const expressible = calls.flatMap((answer, at) => (answer === undefined ? [] : [{ at, answer }]));
+    expect(expressible).to.have.length.greaterThan(55);
+    for (const { at, answer } of expressible) {
       expect(answer, JSON.stringify(SESSION[at]).slice(0, 200)).to.deep.equal(answers.get('lines')?.[at]);
     }
   });

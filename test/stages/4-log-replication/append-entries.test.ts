@@ -83,7 +83,7 @@ describe('stage 4: where a leader resumes replication', () => {
 });
 
 describe('stage 4: flow control (thesis §10.2.2)', () => {
-  /** Proposes entries in separate turns, and returns the number of appends that n2 gets without acknowledging any. */
+  /** Proposes entries in separate Ready cycles, and counts the AppendEntries that n2 gets without acknowledging any. */
   function appendsInFlight(entries: number, size: number): number {
     const node = leader(0);
     node.acknowledge('n2');
@@ -105,7 +105,7 @@ describe('stage 4: flow control (thesis §10.2.2)', () => {
 });
 
 describe('stage 4: entries that the leader has only on its disk', () => {
-  /** A leader of 5,000 entries, of which those up to `evicted` have left its memory. */
+  /** A leader with 5,000 entries, of which those up to `evicted` are only on disk. */
   function leaderWithout(evicted: number): ScriptedNode<Raft> {
     const node = leader(5_000);
     node.acknowledge('n3');

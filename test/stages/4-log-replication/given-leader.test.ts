@@ -9,9 +9,9 @@ import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { startNode } from '../../shared/nodes.ts';
 
-/** The leader of stages 4 and 5 is given: what else a data directory may hold, they refuse in words. */
+/** Stages 4 and 5 have a fixed leader. They reject any other data directory with a clear error. */
 describe('the fixed leader of stages 4 and 5', () => {
-  let folder: string;
+  let directory: string;
   let data: string;
   let A: NodeAddress;
   let B: NodeAddress;
@@ -20,17 +20,17 @@ describe('the fixed leader of stages 4 and 5', () => {
     const [a, b] = await freePorts(2);
     A = { id: 'a', address: `127.0.0.1:${a}` };
     B = { id: 'b', address: `127.0.0.1:${b}` };
-    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    data = join(folder, 'a');
+    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    data = join(directory, 'a');
   });
-  afterEach(() => rmSync(folder, { recursive: true }));
+  afterEach(() => rmSync(directory, { recursive: true }));
 
   /** Runs node a for a moment. */
   async function run(stage: number, nodes = [A, B]): Promise<void> {
     await (await startNode(stage, { id: 'a', nodes, data })).close();
   }
 
-  async function refusal(stage: number, nodes = [A, B]): Promise<string> {
+  async function startupError(stage: number, nodes = [A, B]): Promise<string> {
     return run(stage, nodes).then(
       () => 'none',
       (error: Error) => error.message,
@@ -43,18 +43,18 @@ describe('the fixed leader of stages 4 and 5', () => {
       const set = await requestOnce(node.address, '{"op":"set","key":"/a","value":"once it leads"}', 10_000);
       await node.close();
       expect(set).to.contain('"ok":true');
-      const words = /has held elections \(it is in term \d+\), but stage \d has none: run stage 6/;
-      expect(await refusal(stage, [A])).to.match(words);
+      const message = /has held elections \(it is in term \d+\), but stage \d has none: run stage 6/;
+      expect(await startupError(stage, [A])).to.match(message);
       await run(6, [A]);
     });
 
     it(`stage ${stage} refuses to start on a log written under another fixed leader`, async () => {
-      // A new cluster begins only when all its nodes have answered.
+      // A new cluster bootstraps only when all its nodes have responded.
       const b = startNode(stage, {
         id: 'b',
         nodes: [A, B],
         listen: parseAddress(B.address),
-        data: join(folder, 'b'),
+        data: join(directory, 'b'),
       });
       const a = await startNode(stage, { id: 'a', nodes: [A, B], listen: parseAddress(A.address), data });
       await eventually(
@@ -62,8 +62,8 @@ describe('the fixed leader of stages 4 and 5', () => {
         async () => (await LineClient.request(a.address, { op: 'hello' })).role === 'leader',
       );
       await Promise.all([a.close(), (await b).close()]);
-      const words = `${data} has a as its only leader, not b: give --nodes with a first, or run stage 6 or later on it`;
-      expect(await refusal(stage, [B, A])).to.equal(words);
+      const message = `${data} has a as its only leader, not b: give --nodes with a first, or run stage 6 or later on it`;
+      expect(await startupError(stage, [B, A])).to.equal(message);
       await run(stage);
     });
   }

@@ -11,7 +11,7 @@ import { Replication } from '../../../stages/4-log-replication/replication.ts';
 const NODES = ['n1', 'n2', 'n3'];
 const BASE = { index: 0, term: 0 };
 
-/** One node with its log, and nothing of Raft but replication. */
+/** One node with its log, and only the replication part of Raft. */
 class Server {
   readonly state: State;
   readonly replication: Replication;
@@ -32,7 +32,7 @@ class Server {
     return entriesOf(this.state).map(({ term }) => term);
   }
 
-  /** Receives entries of these terms after the place named; returns the answer. */
+  /** Delivers entries of these terms after the given position, and returns the reply. */
   receive(prevIndex: number, prevTerm: number, terms: readonly number[], commit = 0): Message | undefined {
     const entries = terms.map((term, at) => {
       const index = prevIndex + 1 + at;
@@ -49,7 +49,7 @@ class Server {
     return answers[0]?.message;
   }
 
-  /** What a turn sends to a node. */
+  /** The messages that a Ready cycle sends to a node. */
   sent(to: string): readonly AppendEntries[] {
     this.replication.broadcast();
     return this.state
@@ -225,8 +225,8 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
   it('after a rejection, a leader decrements nextIndex and retries (Figure 2, leaders)', () => {
     const server = new Server([1, 1, 2, 2, 3], { term: 3 }).lead();
     server.sent('n2');
-    const refusal = { type: 'append-refused', term: 3, prevIndex: 5, hint: 2, hintTerm: 1 } as const;
-    server.replication.step('n2', refusal);
+    const rejection = { type: 'append-refused', term: 3, prevIndex: 5, hint: 2, hintTerm: 1 } as const;
+    server.replication.step('n2', rejection);
     const [append] = server.sent('n2');
     expect(append).to.include({ prevIndex: 2, prevTerm: 1 });
     expect(append?.entries.map(({ index }) => index)).to.deep.equal([3, 4, 5]);
@@ -236,8 +236,8 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     const server = new Server([1, 1, 1]).lead();
     server.sent('n2');
     server.acknowledge('n2', 3);
-    const refusal = { type: 'append-refused', term: 1, prevIndex: 2, hint: 0, hintTerm: 0 } as const;
-    server.replication.step('n2', refusal);
+    const rejection = { type: 'append-refused', term: 1, prevIndex: 2, hint: 0, hintTerm: 0 } as const;
+    server.replication.step('n2', rejection);
     expect(server.state.progress.get('n2')).to.include({ next: 4, match: 3, mode: 'stream' });
   });
 
@@ -319,7 +319,7 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
 
 describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
   const make = (disks = {}) =>
-    new CoreCluster({ nodes: NODES, disks, make: beginning => new Raft(beginning, 'n1') });
+    new CoreCluster({ nodes: NODES, disks, make: initialState => new Raft(initialState, 'n1') });
 
   it('every node applies committed entries in the order of the log (Figure 2, all servers)', () => {
     const cluster = make();

@@ -5,7 +5,7 @@ import { Raft } from '../../../stages/4-log-replication/raft.ts';
 
 const NODES = ['n1', 'n2', 'n3'];
 
-/** A log of so many entries of the only term there is, of which so many are known to be committed. */
+/** A log whose entries all have the fixed leader's term, and its commit index. */
 function diskOf(count: number, commit = 0): DurableState {
   return diskWith(
     Array.from({ length: count }, () => 1),
@@ -17,7 +17,7 @@ function clusterOf(
   disks: Readonly<Record<string, DurableState>> = {},
   nodes: readonly string[] = NODES,
 ): CoreCluster {
-  return new CoreCluster({ nodes, disks, make: beginning => new Raft(beginning, 'n1') });
+  return new CoreCluster({ nodes, disks, make: initialState => new Raft(initialState, 'n1') });
 }
 
 describe('stage 4: replication beyond the paper', () => {
@@ -30,21 +30,21 @@ describe('stage 4: replication beyond the paper', () => {
     const cluster = clusterOf();
     cluster.propose('n1', 'a');
     cluster.deliverAll();
-    const beginning = {
+    const initialState = {
       id: 'n2',
       configuration: configurationWithVoters(NODES),
       base: { index: 0, term: 0 },
     };
-    expect(() => new Raft({ ...beginning, ...cluster.durable('n2') }, 'n2')).to.throw('broken invariant');
+    expect(() => new Raft({ ...initialState, ...cluster.durable('n2') }, 'n2')).to.throw('broken invariant');
   });
 
   it('a node refuses to start on a log with terms of a later stage', () => {
-    const beginning = {
+    const initialState = {
       id: 'n2',
       configuration: configurationWithVoters(NODES),
       base: { index: 0, term: 0 },
     };
-    expect(() => new Raft({ ...beginning, ...diskWith([1, 4]) }, 'n1')).to.throw('broken invariant');
+    expect(() => new Raft({ ...initialState, ...diskWith([1, 4]) }, 'n1')).to.throw('broken invariant');
   });
 
   it('a reconnected link does not restart the search for the matching entry', () => {

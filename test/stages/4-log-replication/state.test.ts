@@ -4,7 +4,7 @@ import { configurationWithVoters, diskWith } from '../../../sim/core/model-disk.
 import { type InitialState, State } from '../../../src/raft/state.ts';
 import { Raft } from '../../../stages/4-log-replication/raft.ts';
 
-function beginning(changes: Partial<InitialState> = {}): InitialState {
+function initialState(changes: Partial<InitialState> = {}): InitialState {
   return {
     id: 'n2',
     configuration: configurationWithVoters(['n1', 'n2', 'n3']),
@@ -18,11 +18,11 @@ function beginning(changes: Partial<InitialState> = {}): InitialState {
 
 describe('stage 4: the invariants of a node', () => {
   it('a term never decreases', () => {
-    expect(() => new State(beginning()).setTermAndVote(2, null)).to.throw('broken invariant');
+    expect(() => new State(initialState()).setTermAndVote(2, null)).to.throw('broken invariant');
   });
 
   it('a node votes once in a term', () => {
-    const state = new State(beginning());
+    const state = new State(initialState());
     state.setTermAndVote(3, 'n1');
     expect(() => state.setTermAndVote(3, 'n3')).to.throw('broken invariant');
     expect(() => state.setTermAndVote(3, null)).to.throw('broken invariant');
@@ -31,58 +31,61 @@ describe('stage 4: the invariants of a node', () => {
   });
 
   it('a committed entry is never truncated', () => {
-    expect(() => new State(beginning()).truncate(2)).to.throw('broken invariant');
+    expect(() => new State(initialState()).truncate(2)).to.throw('broken invariant');
   });
 
   it('a leader never removes an entry from its own log', () => {
-    const state = new State(beginning());
+    const state = new State(initialState());
     state.role = 'leader';
     expect(() => state.truncate(3)).to.throw('broken invariant');
   });
 
   it('only a leader appends new commands', () => {
-    const follower = new Raft(beginning({ vote: { term: 1, votedFor: 'n1' }, entries: [], commit: 0 }), 'n1');
+    const follower = new Raft(
+      initialState({ vote: { term: 1, votedFor: 'n1' }, entries: [], commit: 0 }),
+      'n1',
+    );
     expect(() => follower.propose([{ command: 'x', size: 64 }])).to.throw('broken invariant');
     expect(entriesOf(follower.state)).to.deep.equal([]);
   });
 
   it('the commit index never exceeds the log', () => {
-    expect(() => new State(beginning()).commitTo(4)).to.throw('broken invariant');
-    expect(() => new State(beginning({ commit: 4 }))).to.throw('broken invariant');
+    expect(() => new State(initialState()).commitTo(4)).to.throw('broken invariant');
+    expect(() => new State(initialState({ commit: 4 }))).to.throw('broken invariant');
   });
 
   it('a commit index below the current one is ignored', () => {
-    const state = new State(beginning());
+    const state = new State(initialState());
     state.commitTo(1);
     expect(state.commitIndex).to.equal(2);
   });
 
   it('the host gets each snapshot chunk once', () => {
-    const state = new State(beginning());
-    const piece = { lastIndex: 9, lastTerm: 3, offset: 0, piece: [], bytes: 0, hash: '' };
-    state.receiveChunk({ type: 'install', term: 3, ...piece });
+    const state = new State(initialState());
+    const chunk = { lastIndex: 9, lastTerm: 3, offset: 0, piece: [], bytes: 0, hash: '' };
+    state.receiveChunk({ type: 'install', term: 3, ...chunk });
     expect(state.ready().pieces).to.have.length(1);
     expect(state.ready().pieces).to.have.length(0);
   });
 
   it('a node may have any id, even __proto__', () => {
     const configuration = configurationWithVoters(['n2', '__proto__', 'constructor']);
-    const { peers } = new State(beginning({ configuration }));
+    const { peers } = new State(initialState({ configuration }));
     expect(peers).to.deep.equal(['__proto__', 'constructor']);
   });
 
   it('no log entry has a term above the current term', () => {
-    expect(() => new State(beginning({ vote: { term: 2, votedFor: null } }))).to.throw('broken invariant');
+    expect(() => new State(initialState({ vote: { term: 2, votedFor: null } }))).to.throw('broken invariant');
   });
 
   it('entries have consecutive indexes and terms that never decrease', () => {
-    const state = new State(beginning());
+    const state = new State(initialState());
     expect(() => state.append([{ index: 5, term: 3, command: 'x', size: 64 }])).to.throw('broken invariant');
     expect(() => state.append([{ index: 4, term: 2, command: 'x', size: 64 }])).to.throw('broken invariant');
   });
 
   it('committed entries are handed out once and in order, each batch only after the previous one is applied', () => {
-    const state = new State(beginning());
+    const state = new State(initialState());
     expect(state.ready().committed.map(({ index }) => index)).to.deep.equal([1, 2]);
     state.commitTo(3);
     expect(state.ready().committed).to.deep.equal([]);
@@ -93,7 +96,7 @@ describe('stage 4: the invariants of a node', () => {
   });
 
   it('a replaced entry counts as durable only when its replacement is', () => {
-    const state = new State(beginning({ vote: { term: 4, votedFor: null } }));
+    const state = new State(initialState({ vote: { term: 4, votedFor: null } }));
     state.append([{ index: 4, term: 3, command: 'old', size: 64 }]);
     const { mark: old } = state.ready();
     state.truncate(4);
@@ -107,7 +110,7 @@ describe('stage 4: the invariants of a node', () => {
   });
 
   it('an entry that was replaced within the same Ready cycle is never written', () => {
-    const state = new State(beginning({ vote: { term: 4, votedFor: null } }));
+    const state = new State(initialState({ vote: { term: 4, votedFor: null } }));
     state.append([{ index: 4, term: 3, command: 'old', size: 64 }]);
     state.truncate(3);
     state.append([{ index: 3, term: 4, command: 'new', size: 64 }]);
@@ -115,7 +118,7 @@ describe('stage 4: the invariants of a node', () => {
   });
 
   it('the latest configuration in the log takes effect at once, and is reverted if its entry is truncated (§6)', () => {
-    const state = new State(beginning({ configuration: configurationWithVoters(['n1', 'n2']) }));
+    const state = new State(initialState({ configuration: configurationWithVoters(['n1', 'n2']) }));
     const configure = (index: number, ids: readonly string[]) => ({
       index,
       term: 3,

@@ -3,7 +3,7 @@ import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { eventually, healCluster, requesterFor, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 
-/** The faults of stage 2, in the same words, with the outcome turned round; and what still breaks. */
+/** The failure scenarios of stage 2, now with correct outcomes, and what still breaks. */
 describe('log replication between real nodes', function () {
   this.timeout(60_000);
   let cluster: Cluster;
@@ -57,7 +57,7 @@ describe('log replication between real nodes', function () {
   long.it('a follower can forward a write after a long outage', async () => {
     await write('1');
     await cluster.node('n5').kill();
-    // Long enough for the leader to call it seldom.
+    // Long enough for the leader's reconnect backoff to grow.
     await new Promise(resolve => setTimeout(resolve, 2_000));
     await cluster.node('n5').restart();
     expect(await ask('n5', { op: 'set', key: '/a', value: '2', timeout: 30_000 })).to.include({ ok: true });

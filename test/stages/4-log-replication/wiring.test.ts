@@ -7,8 +7,8 @@ import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
 
 // Each stage repeats the wiring of the one before, so each is held to the same rules.
 for (const { number, make } of RAFT_STAGES) {
-  const start = (leader: string, beginning: InitialState = initialState()): ScriptedNode<Core> =>
-    new ScriptedNode(make(leader)(beginning, DEFAULT_TIMING, () => 0));
+  const start = (leader: string, initial: InitialState = initialState()): ScriptedNode<Core> =>
+    new ScriptedNode(make(leader)(initial, DEFAULT_TIMING, () => 0));
   const append = { type: 'append', prevIndex: 0, prevTerm: 0, commit: 0 } as const;
   const entries = [{ index: 1, term: 1, command: 'x', size: 64 }];
 

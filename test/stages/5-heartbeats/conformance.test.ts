@@ -1,7 +1,7 @@
 import { clusterConformance } from '../../shared/cluster-conformance.ts';
 import { long } from '../../shared/long.ts';
 
-// What a follower is asked, the leader answers: the leader itself is asked at stages 4 and 8.
+// A follower forwards its requests to the leader. Stages 4 and 8 test the leader directly.
 
 // Stages 4 and 8 keep the same contract in npm test. Stages 6 and 7 add nothing to it, and have tests of their own.
 long.describe('the line protocol:', () => clusterConformance({ stage: 5, roles: ['a follower'] }));

@@ -6,11 +6,11 @@ import { Raft } from '../../../stages/5-heartbeats/raft.ts';
 
 const NODES = ['n1', 'n2', 'n3'];
 
-/** Three nodes; n1 leads, and all of them know. */
+/** Three nodes that all know n1 as their leader. */
 function ledCluster(nodes: readonly string[] = NODES): CoreCluster {
   const cluster = new CoreCluster({
     nodes,
-    make: (beginning, timing) => new Raft(beginning, timing, 'n1'),
+    make: (initialState, timing) => new Raft(initialState, timing, 'n1'),
   });
   cluster.deliverAll();
   return cluster;
@@ -24,7 +24,7 @@ describe('stage 5: heartbeats', () => {
   it('a new leader sends heartbeats at once (Figure 2, leaders)', () => {
     const cluster = new CoreCluster({
       nodes: NODES,
-      make: (beginning, timing) => new Raft(beginning, timing, 'n1'),
+      make: (initialState, timing) => new Raft(initialState, timing, 'n1'),
     });
     expect(typesOn(cluster, 'n1', 'n2')).to.include('heartbeat');
     expect(typesOn(cluster, 'n1', 'n3')).to.include('heartbeat');
@@ -243,7 +243,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     const cluster = new CoreCluster({
       nodes: NODES,
       disks: { n1: disk, n2: disk, n3: disk },
-      make: (beginning, timing) => new Raft(beginning, timing, 'n1'),
+      make: (initialState, timing) => new Raft(initialState, timing, 'n1'),
     });
     cluster.read('n1', 1);
     cluster.drop('n1', 'n2');
@@ -261,7 +261,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     const cluster = new CoreCluster({
       nodes: NODES,
       disks: { n1: disk, n2: disk, n3: disk },
-      make: (beginning, timing) => new Raft(beginning, timing, 'n1'),
+      make: (initialState, timing) => new Raft(initialState, timing, 'n1'),
     });
     cluster.drop('n1', 'n2');
     cluster.drop('n1', 'n3');

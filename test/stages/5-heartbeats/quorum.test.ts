@@ -24,9 +24,9 @@ describe('heartbeats between real nodes', function () {
   it('an isolated leader replies with NO_QUORUM instead of hanging', async () => {
     const client = await LineClient.connect(cluster.node('n1').address);
     cluster.partition([['n1'], ['n2', 'n3']]);
-    // At once: a leader that has missed its majority for a while refuses the change.
-    const underWay = client.request({ op: 'set', key: '/a', value: '2', timeout: 10_000 }, 20_000);
-    expect((await underWay).error).to.include({ code: 'NO_QUORUM', definite: false });
+    // Immediately, since a leader that has been without a quorum for a while rejects the write.
+    const inFlight = client.request({ op: 'set', key: '/a', value: '2', timeout: 10_000 }, 20_000);
+    expect((await inFlight).error).to.include({ code: 'NO_QUORUM', definite: false });
     await client.close();
     expect((await ask('n1', { op: 'set', key: '/a', value: '3' })).error).to.include({
       code: 'NO_QUORUM',

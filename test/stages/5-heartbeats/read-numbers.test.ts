@@ -10,8 +10,8 @@ import { Raft } from '../../../stages/5-heartbeats/raft.ts';
 
 const CONFIGURATION = initialConfiguration(['n1', 'n2', 'n3'].map(id => ({ id, address: `${id}:1` })));
 
-/** Starts n2 with these dice; returns the numbers under which it asks n1 for the index of its first reads. */
-function numbersOfFirstReads(dice: number): readonly number[] {
+/** Starts n2 with this random source, and returns the ids of its first ReadIndex requests to n1. */
+function numbersOfFirstReads(randomValue: number): readonly number[] {
   const sent: NodeMessage[] = [];
   const turns: (() => void)[] = [];
   const entry = { index: 1, term: 1, command: CONFIGURATION, size: 64 };
@@ -20,7 +20,7 @@ function numbersOfFirstReads(dice: number): readonly number[] {
     id: 'n2',
     stage: {
       number: 5,
-      makeCore: (beginning, timing) => withDefaultChapters(new Raft(beginning, timing, 'n1')),
+      makeCore: (initialState, timing) => withDefaultChapters(new Raft(initialState, timing, 'n1')),
     },
     recovered: {
       vote: { term: 1, votedFor: 'n1' },
@@ -36,7 +36,7 @@ function numbersOfFirstReads(dice: number): readonly number[] {
     } as unknown as Storage<Store>,
     transport: { send: (_to, message) => sent.push(message) > 0, isUp: () => true },
     clock: { date: () => 0, now: () => 0, soon: run => void turns.push(run), after: never, every: never },
-    random: () => dice,
+    random: () => randomValue,
   });
   for (let read = 0; read < 3; read += 1) {
     const responder = { deadline: 1_000, reply: () => {} };

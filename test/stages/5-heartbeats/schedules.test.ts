@@ -5,7 +5,7 @@ describe('stage 5: random faults', () => {
   const faults = { crashes: true, losses: true, reads: true, transfers: false };
   for (const nodes of [['n1'], ['n1', 'n2'], ['n1', 'n2', 'n3'], ['n1', 'n2', 'n3', 'n4', 'n5']]) {
     it(`a cluster of ${nodes.length} keeps every invariant, and recovers`, () => {
-      runSchedules(faults, { nodes, make: (beginning, timing) => new Raft(beginning, timing, 'n1') });
+      runSchedules(faults, { nodes, make: (initialState, timing) => new Raft(initialState, timing, 'n1') });
     });
   }
 });

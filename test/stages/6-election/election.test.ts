@@ -8,8 +8,8 @@ const { electionTicks } = DEFAULT_TIMING;
 const REQUEST = { type: 'request-vote', pre: false, transfer: false, lastIndex: 9, lastTerm: 9 } as const;
 const HEARTBEAT = { type: 'heartbeat', commit: 0, round: 1 } as const;
 
-function start(beginning: InitialState = initialState(), random = () => 0): ScriptedNode<Raft> {
-  return new ScriptedNode(new Raft(beginning, DEFAULT_TIMING, random));
+function start(initial: InitialState = initialState(), random = () => 0): ScriptedNode<Raft> {
+  return new ScriptedNode(new Raft(initial, DEFAULT_TIMING, random));
 }
 
 describe('stage 6: votes and terms', () => {

@@ -6,7 +6,7 @@ import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '.
 import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
-/** How often a leader is killed, and at which stage, by how the nodes speak to each other. */
+/** For each peer transport, how often the leader is killed and at which stage. */
 const RUNS = {
   lines: { stage: 6, kills: RUNS_LONG_TESTS ? 4 : 2 },
   ...(RUNS_LONG_TESTS && { grpc: { stage: STAGES.at(-1)?.number ?? 6, kills: 2 } }),
@@ -41,7 +41,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
           await client.set(`/written/${number}`, `${number}`, { timeout: 5_000 });
           acknowledged.push(number);
         } catch {
-          // Not acknowledged: it may be there or not.
+          // Not acknowledged, so it may or may not have been applied.
         }
       };
       const writing = (async () => {
@@ -67,37 +67,40 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
       await hashesAgree();
     });
 
-    // What follows asks nothing of how messages travel.
+    // The remaining tests do not depend on the transport.
     if (transport !== 'lines') return;
 
-    long.it('a cluster of five works without two nodes, and replies with NO_LEADER without three', async () => {
-      const leader = await leaderOf(cluster.ids, ask);
-      const [second, third, fourth] = cluster.ids.filter(id => id !== leader);
-      const rest = cluster.ids.filter(id => ![leader, second, third].includes(id));
-      const [last = ''] = rest.filter(id => id !== fourth);
-      await ask(leader, { op: 'set', key: '/a', value: '1' });
-      for (const id of [leader, second ?? '']) await cluster.node(id).kill();
-      const remaining = cluster.ids.filter(id => id !== leader && id !== second);
-      await leaderOf(remaining, ask);
-      expect(await ask(last, { op: 'set', key: '/a', value: '2' })).to.include({ ok: true });
-      await cluster.node(third ?? '').kill();
-      await eventually('no leader is known any more', async () => {
-        const { error } = await ask(last, { op: 'get', key: '/a' });
-        return error?.code === 'NO_LEADER';
-      });
-      // However short its time, a change is told that there is no leader, and not that nobody knows what became of it.
-      for (const timeout of [700, 30]) {
-        const { error } = await ask(last, { op: 'set', key: '/a', value: '3', timeout });
-        expect(error).to.include({ code: 'NO_LEADER', definite: true, retry: true });
-      }
-      expect(await ask(last, { op: 'get', key: '/a', read: 'stale' })).to.include({ value: '2' });
-      await cluster.node(leader).restart();
-      await leaderOf(
-        cluster.ids.filter(id => id !== second && id !== third),
-        ask,
-      );
-      expect(await ask(leader, { op: 'get', key: '/a' })).to.include({ value: '2' });
-    });
+    long.it(
+      'a cluster of five works without two nodes, and replies with NO_LEADER without three',
+      async () => {
+        const leader = await leaderOf(cluster.ids, ask);
+        const [second, third, fourth] = cluster.ids.filter(id => id !== leader);
+        const rest = cluster.ids.filter(id => ![leader, second, third].includes(id));
+        const [last = ''] = rest.filter(id => id !== fourth);
+        await ask(leader, { op: 'set', key: '/a', value: '1' });
+        for (const id of [leader, second ?? '']) await cluster.node(id).kill();
+        const remaining = cluster.ids.filter(id => id !== leader && id !== second);
+        await leaderOf(remaining, ask);
+        expect(await ask(last, { op: 'set', key: '/a', value: '2' })).to.include({ ok: true });
+        await cluster.node(third ?? '').kill();
+        await eventually('no leader is known any more', async () => {
+          const { error } = await ask(last, { op: 'get', key: '/a' });
+          return error?.code === 'NO_LEADER';
+        });
+        // However short its timeout, a write gets a definite NO_LEADER rather than an unknown outcome.
+        for (const timeout of [700, 30]) {
+          const { error } = await ask(last, { op: 'set', key: '/a', value: '3', timeout });
+          expect(error).to.include({ code: 'NO_LEADER', definite: true, retry: true });
+        }
+        expect(await ask(last, { op: 'get', key: '/a', read: 'stale' })).to.include({ value: '2' });
+        await cluster.node(leader).restart();
+        await leaderOf(
+          cluster.ids.filter(id => id !== second && id !== third),
+          ask,
+        );
+        expect(await ask(leader, { op: 'get', key: '/a' })).to.include({ value: '2' });
+      },
+    );
 
     long.it('no acknowledged write is lost when all nodes are killed at once', async () => {
       const leader = await leaderOf(cluster.ids, ask);

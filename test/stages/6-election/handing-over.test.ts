@@ -8,7 +8,7 @@ const NODES = ['n1', 'n2', 'n3'];
 function ledCluster(): CoreCluster {
   const cluster = new CoreCluster({
     nodes: NODES,
-    make: (beginning, timing, random) => new Raft(beginning, timing, random),
+    make: (initialState, timing, random) => new Raft(initialState, timing, random),
   });
   cluster.timeOut('n1');
   cluster.deliverAll();

@@ -18,7 +18,7 @@ function clusterOf(
   return new CoreCluster({
     nodes,
     disks,
-    make: (beginning, timing, random) => new Raft(beginning, timing, random),
+    make: (initialState, timing, random) => new Raft(initialState, timing, random),
   });
 }
 
@@ -35,7 +35,7 @@ function request(term: number, [lastIndex, lastTerm]: readonly [number, number],
   return { type: 'request-vote', term, pre, transfer: false, lastIndex, lastTerm };
 }
 
-/** Hands n2 a request and returns what it answers. */
+/** Delivers a request to n2, and returns its replies. */
 function ask(cluster: CoreCluster, from: string, message: Message): RequestVoteResponse | undefined {
   const before = cluster.queue('n2', from).length;
   cluster.step(from, 'n2', message);
@@ -48,13 +48,13 @@ function ask(cluster: CoreCluster, from: string, message: Message): RequestVoteR
 /** The only voter of a cluster, which has just become a candidate. */
 function onlyVoter(): Raft {
   const disk = diskWith([1, 1]);
-  const beginning = {
+  const initialState = {
     id: 'n1',
     configuration: configurationWithVoters(['n1']),
     base: { index: 0, term: 0 },
     ...disk,
   };
-  const raft = new Raft(beginning, DEFAULT_TIMING, () => 0);
+  const raft = new Raft(initialState, DEFAULT_TIMING, () => 0);
   raft.tick();
   return raft;
 }
@@ -161,7 +161,7 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
     expect(cluster.queue('n2', 'n1')).to.deep.equal([{ type: 'vote', term: 1, pre: false, granted: true }]);
   });
 
-  for (const [words, last, granted] of [
+  for (const [description, last, granted] of [
     ['a log that ends in an earlier term is refused, however long', [9, 2], false],
     ['a log that ends in the same term and is shorter is refused', [2, 3], false],
     ['a log that is equal gets the vote', [3, 3], true],
@@ -169,7 +169,7 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
     ['a log that ends in a later term gets the vote, however short', [1, 4], true],
   ] as const) {
     for (const pre of [false, true]) {
-      it(`${words}${pre ? ', also in a pre-vote' : ''} (§5.4.1)`, () => {
+      it(`${description}${pre ? ', also in a pre-vote' : ''} (§5.4.1)`, () => {
         const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
         expect(ask(cluster, 'n1', request(5, last, pre))?.granted).to.equal(granted);
       });
@@ -340,7 +340,7 @@ describe('stage 6: elections (§5.2)', () => {
   it('nodes that lose their leader at the same moment soon elect another, because their timeouts are random (§5.2)', () => {
     for (let seed = 1; seed <= 20; seed += 1) {
       const random = new Random(seed);
-      const make: MakeCore = (beginning, timing) => new Raft(beginning, timing, () => random.next());
+      const make: MakeCore = (initialState, timing) => new Raft(initialState, timing, () => random.next());
       const cluster = new CoreCluster({ nodes: ['n1', 'n2', 'n3', 'n4'], make });
       for (let ticks = 0; cluster.leaders.length === 0; ticks += 1) {
         expect(ticks, `ticks without a leader, with seed ${seed}`).to.be.below(
@@ -353,8 +353,8 @@ describe('stage 6: elections (§5.2)', () => {
   });
 
   it('the election timeout is random, between one and two times its minimum (§5.2)', () => {
-    const timeouts = [0, 0.25, 0.5, 0.75, 0.999_999].map(dice => {
-      const make: MakeCore = (beginning, timing) => new Raft(beginning, timing, () => dice);
+    const timeouts = [0, 0.25, 0.5, 0.75, 0.999_999].map(randomValue => {
+      const make: MakeCore = (initialState, timing) => new Raft(initialState, timing, () => randomValue);
       const cluster = new CoreCluster({ nodes: ['n1', 'n2'], make });
       let ticks = 0;
       for (; cluster.core('n1').state.role === 'follower'; ticks += 1) cluster.tick('n1');

@@ -7,7 +7,7 @@ describe('stage 6: random faults', () => {
     it(`a cluster of ${nodes.length} keeps every invariant, and recovers`, () => {
       runSchedules(faults, {
         nodes,
-        make: (beginning, timing, random) => new Raft(beginning, timing, random),
+        make: (initialState, timing, random) => new Raft(initialState, timing, random),
       });
     });
   }

@@ -21,7 +21,7 @@ describe('stage 7: the snapshot of a leader', () => {
   });
 
   it('a follower gets a newer snapshot at once if the log was compacted beyond the first one', () => {
-    const make: MakeCore = (beginning, timing, random) => new Raft(beginning, timing, random);
+    const make: MakeCore = (initialState, timing, random) => new Raft(initialState, timing, random);
     const cluster = new CoreCluster({ nodes: ['n1', 'n2', 'n3'], make });
     cluster.timeOut('n1');
     cluster.deliverAll();
@@ -38,7 +38,7 @@ describe('stage 7: the snapshot of a leader', () => {
     cluster.deliver('n1', 'n2');
     cluster.deliver('n2', 'n1');
     cluster.compact('n1');
-    // As for a node that is so far behind that the log must not be held for it.
+    // As for a follower that is too far behind for the log to be retained for it.
     const { state, snapshots } = cluster.core('n1');
     snapshots?.compactLog(state.snapshot.index, { least: state.snapshot.index, isHeldFor: () => false });
     cluster.deliverAll();

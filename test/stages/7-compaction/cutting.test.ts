@@ -2,11 +2,11 @@ import { expect } from 'chai';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { Raft } from '../../../stages/7-compaction/raft.ts';
 
-/** A cluster that n1 leads. n3 has got nothing since the election. */
+/** A cluster that n1 leads. n3 has received nothing since the election. */
 function clusterThatWaitsForN3(): CoreCluster {
   const cluster = new CoreCluster({
     nodes: ['n1', 'n2', 'n3'],
-    make: (beginning, timing, random) => new Raft(beginning, timing, random),
+    make: (initialState, timing, random) => new Raft(initialState, timing, random),
   });
   cluster.holdsLogs = true;
   cluster.timeOut('n1');

@@ -28,13 +28,13 @@ function takeSnapshot(node: Node, entries: number): void {
   node.raft.snapshots.compact({ index, term });
 }
 
-/** Makes a snapshot at entry 8, and cuts the log there although n3 is getting an older one. */
+/** Takes a snapshot at entry 8, and compacts the log there although n3 is receiving an older one. */
 function outrunN3(node: Node): void {
   takeSnapshot(node, 3);
   node.raft.snapshots.compactLog(8, { ...HOLD_NOTHING, least: 8 });
 }
 
-/** The chunks that leave for n3 in this turn. */
+/** The chunks that this Ready cycle sends to n3. */
 function chunks(node: Node): string[] {
   return node.sent('install', 'n3').map(({ lastIndex, offset }) => `${lastIndex} from ${offset}`);
 }

@@ -8,13 +8,13 @@ import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '.
 import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
-/** What stage 6 says still breaks, turned round: by real nodes on a real disk. */
+/** What still breaks at stage 6, fixed: real nodes on a real disk. */
 describe('compaction by real nodes', function () {
   this.timeout(120_000);
   let cluster: Cluster;
   let client: Client;
   let data: string;
-  let said: string[];
+  let output: string[];
   let settings = '';
   const ask = requesterFor(() => cluster);
 
@@ -24,8 +24,8 @@ describe('compaction by real nodes', function () {
     if (settings !== wanted) {
       await stop();
       data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-      said = [];
-      cluster = await startCluster({ stage, nodes: 3, data, flags, onLine: (_, line) => said.push(line) });
+      output = [];
+      cluster = await startCluster({ stage, nodes: 3, data, flags, onLine: (_, line) => output.push(line) });
       settings = wanted;
     }
     await healCluster(cluster);
@@ -150,7 +150,7 @@ describe('compaction by real nodes', function () {
       bytes[700] = (bytes[700] ?? 0) ^ 1;
       writeFileSync(path, bytes);
       await cluster.node(id).restart();
-      expect(said.join('\n'))
+      expect(output.join('\n'))
         .to.include(path)
         .and.to.match(/damaged at byte \d+.*not needed/);
       await allAgree();

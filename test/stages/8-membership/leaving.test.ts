@@ -23,7 +23,7 @@ describe('stage 8: removing a node', function () {
       const reply = await cluster.remove(gone, leader);
       expect(reply.ok, JSON.stringify(reply)).to.equal(true);
       expect(reply.members.map(({ id }: { id: string }) => id)).to.have.members(stay);
-      // A leader still leads for a moment, until another node has taken over.
+      // A removed leader keeps leading until another node has taken over.
       await eventually('it knows, and does not lead', async () => {
         const { removed, role: now } = await cluster.status(gone);
         return removed === true && now === 'learner';
@@ -47,7 +47,7 @@ describe('stage 8: removing a node', function () {
     await cluster.stop(gone);
     await cluster.remove(gone, leader);
     await cluster.start(gone);
-    // As long as the leader still speaks to it, it passes on what it is asked. That may begin again after a first refusal.
+    // While the leader still contacts it, it forwards requests. That may resume after a first rejection.
     let errors: Reply['error'][] = [];
     await eventually('it is left alone', async () => {
       const change = await cluster.set(gone, '/a', '1');
@@ -76,7 +76,7 @@ describe('stage 8: removing a node', function () {
     const [gone = ''] = others(leader);
     await cluster.remove(gone, leader);
     await eventually('it knows', async () => (await cluster.status(gone)).removed === true);
-    // It does so still when nothing in its log tells of it any more.
+    // This holds even when its log no longer mentions the removal.
     const limits = { entries: 1_000_000, bytes: 1_000_000_000, tail: 0 };
     await cluster.stop(gone);
     await cluster.start(gone, { limits });
@@ -100,7 +100,7 @@ describe('stage 8: removing a node', function () {
     cluster.wipe(gone);
     const nodes = ['n1', 'n2', 'n3'].map(id => ({ id, address: cluster.address(id) }));
     await cluster.start(gone, { nodes });
-    // A member it is already, and not this one, although it believes so itself.
+    // The id belongs to a member, but not to this node, although the node believes so.
     const { error } = await cluster.add(gone, leader);
     expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
     expect(error?.message).to.contain('remove-node');
@@ -146,7 +146,7 @@ describe('stage 8: changing the voters', function () {
     expect(error?.message).to.contain('add-learner');
   });
 
-  for (const [members, words] of [
+  for (const [members, message] of [
     [[], 'not empty'],
     [['n1', 'n1'], 'twice'],
     ['n1', 'list'],
@@ -155,12 +155,12 @@ describe('stage 8: changing the voters', function () {
     it(`a change to the voters ${JSON.stringify(members)} is rejected`, async () => {
       const { error } = await cluster.ask('n1', { op: 'change-membership', members });
       expect(error).to.include({ code: 'BAD_REQUEST', definite: true });
-      expect(error?.message).to.contain(words);
+      expect(error?.message).to.contain(message);
     });
   }
 
   it('a change to the current voters succeeds at once, without a log entry', async () => {
-    // What a cluster writes as it begins, or after an election, may come between once, and not every time.
+    // Entries from the bootstrap or an election may intervene once, but not every time.
     await eventually('it leaves no entry', async () => {
       const { last } = (await cluster.status(await cluster.leader())).log;
       expect((await cluster.vote(['n3', 'n2', 'n1'])).ok).to.equal(true);
@@ -185,7 +185,7 @@ describe('stage 8: changing the voters', function () {
       const second = await cluster.ask(leader, { op: 'remove-node', node: gone });
       return second.error?.code === 'CHANGE_IN_PROGRESS';
     });
-    // Without the node that is away it cannot be finished; whoever leads when it is back does that.
+    // The change cannot complete while the node is down. Whichever node leads when it returns completes it.
     await cluster.start(gone);
     await forced;
     await eventually('it is done', async () => {
@@ -210,9 +210,9 @@ describe('stage 8: changing the voters', function () {
     expect(late.error).to.include({ code: 'TIMEOUT', definite: true });
     expect(late.error?.message).to.contain('n4');
     expect((await cluster.status(leader)).log.last).to.equal(last);
-    const patient = cluster.vote(['n1', 'n2', 'n3', 'n4'], leader);
+    const pending = cluster.vote(['n1', 'n2', 'n3', 'n4'], leader);
     await cluster.start('n4');
-    expect((await patient).ok).to.equal(true);
+    expect((await pending).ok).to.equal(true);
   });
 
   it('a learner cannot become the leader', async () => {

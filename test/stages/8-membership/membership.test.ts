@@ -25,7 +25,7 @@ function startWith(configurations: readonly Configuration[], commit: number): No
   return start({ entries, commit });
 }
 
-/** Commits the whole log with n2 and n3, and leaves the next turn to the test. */
+/** Commits the whole log with n2 and n3, and leaves the next Ready cycle to the test. */
 function commitAll(node: Node): void {
   node.turn();
   node.acknowledge('n2', 'n3');

@@ -12,7 +12,7 @@ function clusterOf(members: readonly string[] = THREE): CoreCluster {
   return new CoreCluster({
     nodes: NODES,
     members,
-    make: (beginning, timing, random) => new Raft(beginning, timing, random),
+    make: (initialState, timing, random) => new Raft(initialState, timing, random),
   });
 }
 
@@ -190,7 +190,7 @@ describe('stage 8: new voters catch up first (thesis §4.2.1)', () => {
     expect(cluster.core('n1').membership?.laggingVoters).to.deep.equal(['n4']);
     cluster.heal();
     cluster.deliverAll();
-    // The round that is over now took too long; the next one will show.
+    // The catch-up round that just ended took too long, so the next one decides.
     expect(votersAt(cluster, 'n1')).to.deep.equal(THREE);
     cluster.propose('n1', 'c');
     cluster.deliverAll();
@@ -266,7 +266,8 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
     cluster.changeMembership('n1', ['n2'], ['n2']);
     cluster.deliverRound();
     cluster.deliverRound();
-    // The joint step is committed, and only n1 has the final one: n2 would not be elected by n1, whose log is longer.
+    // The joint configuration is committed, and only n1 has the final one. n1 has the longer log, so it would not vote
+    // for n2.
     expect(votersAt(cluster, 'n1')).to.deep.equal(['n2']);
     cluster.crash('n1');
     cluster.drop('n1', 'n2');

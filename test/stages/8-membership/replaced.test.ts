@@ -5,9 +5,9 @@ import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/c
 import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
-/** Entries after which the nodes of this test compact, and what may be left of a log then: as many again, and a tail. */
+/** The compaction threshold in entries. The log may keep as many again, plus a tail. */
 const COMPACT = 500;
-const MOST_ENTRIES = 3 * COMPACT + 1_000;
+const MAX_LOG_ENTRIES = 3 * COMPACT + 1_000;
 
 long.describe('five nodes under constant writes', function () {
   this.timeout(240_000);
@@ -32,7 +32,7 @@ long.describe('five nodes under constant writes', function () {
             await client.set(key, String(number), { timeout: 5_000 });
             acknowledged.set(key, String(number));
           } catch {
-            acknowledged.delete(key); // the old value may stand, or the new one
+            acknowledged.delete(key); // either the old or the new value is valid
           }
           await pause(5);
         }
@@ -40,11 +40,12 @@ long.describe('five nodes under constant writes', function () {
     );
     for (const [round, id] of founders.entries()) {
       const joined = await cluster.add();
-      // A client knows those that it was given, and leaders that it was told of: of the founders none will be left.
+      // A client knows only its initial addresses and the leaders it was redirected to, and no initial member will be
+      // left.
       const before = client;
       client = connectWithLongTimeout(cluster.addresses);
       await before.close();
-      // Every other time the node that goes is dead already, and each time the leader dies beside it.
+      // Every other time the removed node is already dead, and each time the leader is killed as well.
       if (round % 2 === 0) await cluster.node(id).kill();
       await cluster.remove(id);
       const leader = await leaderOf(cluster.ids, ask);
@@ -54,13 +55,13 @@ long.describe('five nodes under constant writes', function () {
       await cluster.node(leader).restart();
       await eventually(`${joined.id} and the others have caught up`, async () => {
         const statuses = await Promise.all(cluster.ids.map(other => ask(other, { op: 'status' })));
-        const most = Math.max(...statuses.map(({ commit }) => commit));
-        return statuses.every(({ applied }) => most - applied < 200);
+        const maxCommit = Math.max(...statuses.map(({ commit }) => commit));
+        return statuses.every(({ applied }) => maxCommit - applied < 200);
       });
     }
-    // However slow the machine: for as long as there is more from time to time.
+    // Keep waiting as long as there is progress, however slow the machine is.
     const lastEntry = async () => (await ask(cluster.ids[0] ?? '', { op: 'status' })).log.last as number;
-    for (let last = await lastEntry(); last <= MOST_ENTRIES; ) {
+    for (let last = await lastEntry(); last <= MAX_LOG_ENTRIES; ) {
       const before = last;
       await eventually(`more than ${before} entries were written`, async () => {
         last = await lastEntry();
@@ -86,7 +87,7 @@ long.describe('five nodes under constant writes', function () {
     });
     for (const id of cluster.ids) {
       const { log, snapshot } = await ask(id, { op: 'status' });
-      expect(log.last - log.first, `entries at ${id}`).to.be.lessThan(MOST_ENTRIES);
+      expect(log.last - log.first, `entries at ${id}`).to.be.lessThan(MAX_LOG_ENTRIES);
       expect(snapshot.index).to.be.greaterThan(0);
     }
   });

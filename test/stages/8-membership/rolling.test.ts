@@ -19,7 +19,7 @@ for (const transport of RUNS_LONG_TESTS ? TRANSPORTS : ['lines'])
 
     it('a leader transfers its leadership before it stops, so that no client gets an error', async () => {
       await leaderOf(cluster.ids, ask);
-      // Without a session nothing is repeated whose outcome is unknown: each answer has to be plain.
+      // Without a session, a write with an unknown outcome is not retried, so every reply must be definite.
       const client = connectWithLongTimeout(cluster.addresses, { session: false });
       let isOver = false;
       let written = 0;

@@ -18,9 +18,9 @@ describe('stage 8: random faults and membership changes', () => {
       runSchedules(faults, {
         nodes: SIX,
         members,
-        // So long that each of six nodes has a patience of its own, and none meets the other's candidacy for ever.
+        // Long enough for six nodes to draw different timeouts, so that split votes do not repeat forever.
         timing: { ...DEFAULT_TIMING, heartbeatTicks: 1, electionTicks: 6 },
-        make: (beginning, timing, random) => new Raft(beginning, timing, random),
+        make: (initialState, timing, random) => new Raft(initialState, timing, random),
       });
     });
   }

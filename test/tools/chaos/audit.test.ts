@@ -22,7 +22,7 @@ const appended = send({ type: 'appended', term: 1, match: 1 });
 const vote = send({ type: 'vote', term: 2, pre: false, granted: true });
 const reply = send({ id: 'm1', ok: true, rev: 1, mod: 1 });
 
-function isSound(...steps: Step[]): boolean {
+function passesAudit(...steps: Step[]): boolean {
   const verdicts = new Verdicts();
   const audit = new Audit('n1', verdicts);
   for (const [at, step] of steps.entries()) audit.handleEvent({ ...step, at } as TraceEvent);
@@ -32,27 +32,27 @@ function isSound(...steps: Step[]): boolean {
 
 describe('the durability audit', () => {
   it('the audit accepts a reply after the fsync that it depends on', () => {
-    expect(isSound(entry(1, 'm1'), sync(1), synced(1), appended, reply)).to.equal(true);
-    expect(isSound(ballot(2), sync(1, VOTE), synced(1), vote)).to.equal(true);
+    expect(passesAudit(entry(1, 'm1'), sync(1), synced(1), appended, reply)).to.equal(true);
+    expect(passesAudit(ballot(2), sync(1, VOTE), synced(1), vote)).to.equal(true);
   });
 
   it('the audit finds a reply before its fsync has ended', () => {
-    expect(isSound(entry(1, 'm1'), sync(1), appended, synced(1))).to.equal(false);
-    expect(isSound(entry(1, 'm1'), sync(1), reply, synced(1))).to.equal(false);
-    expect(isSound(ballot(2), sync(1, VOTE), vote, synced(1))).to.equal(false);
+    expect(passesAudit(entry(1, 'm1'), sync(1), appended, synced(1))).to.equal(false);
+    expect(passesAudit(entry(1, 'm1'), sync(1), reply, synced(1))).to.equal(false);
+    expect(passesAudit(ballot(2), sync(1, VOTE), vote, synced(1))).to.equal(false);
   });
 
   it('the audit finds a reply after an fsync that started before the write', () => {
-    expect(isSound(entry(1, 'm0'), sync(1), entry(2, 'm1'), synced(1), reply)).to.equal(false);
+    expect(passesAudit(entry(1, 'm0'), sync(1), entry(2, 'm1'), synced(1), reply)).to.equal(false);
   });
 
   it('the audit finds a reply after an fsync that failed or was of another file', () => {
-    expect(isSound(entry(1, 'm1'), sync(1, VOTE), synced(1), appended)).to.equal(false);
-    expect(isSound(entry(1, 'm1'), sync(1), appended)).to.equal(false);
+    expect(passesAudit(entry(1, 'm1'), sync(1, VOTE), synced(1), appended)).to.equal(false);
+    expect(passesAudit(entry(1, 'm1'), sync(1), appended)).to.equal(false);
   });
 
   it('the audit finds a vote that was never written', () => {
-    expect(isSound(vote)).to.equal(false);
+    expect(passesAudit(vote)).to.equal(false);
   });
 
   it('the audit finds an acknowledgement before the write is durable on a majority', () => {

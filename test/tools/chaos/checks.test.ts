@@ -20,7 +20,7 @@ function failing(check: (history: History, verdicts: Verdicts) => unknown): stri
 }
 
 describe('the checks of a chaos run', () => {
-  const sight = (
+  const observation = (
     kind: RevisionObservation['kind'],
     invoked: number,
     returned: number,
@@ -28,9 +28,9 @@ describe('the checks of a chaos run', () => {
   ): RevisionObservation => {
     return { kind, invoked, returned, rev, what: `${kind} ${rev}` };
   };
-  const ofSights = (...sights: RevisionObservation[]) =>
+  const ofSights = (...observations: RevisionObservation[]) =>
     failing((history, verdicts) => {
-      history.observations.push(...sights);
+      history.observations.push(...observations);
       checkRevisions(history, verdicts);
     });
 
@@ -48,20 +48,24 @@ describe('the checks of a chaos run', () => {
   });
 
   it('the checks accept any order of overlapping writes, and a read of the latest revision', () => {
-    const sights = [sight('change', 1, 5, 2), sight('change', 2, 4, 1), sight('read', 6, 7, 2)];
-    expect(ofSights(...sights)).to.deep.equal([]);
+    const observations = [
+      observation('change', 1, 5, 2),
+      observation('change', 2, 4, 1),
+      observation('read', 6, 7, 2),
+    ];
+    expect(ofSights(...observations)).to.deep.equal([]);
   });
 
   it('the checks find a write with a lower revision than a client saw before', () => {
-    expect(ofSights(sight('change', 1, 2, 9), sight('change', 3, 4, 8))).to.have.length(1);
+    expect(ofSights(observation('change', 1, 2, 9), observation('change', 3, 4, 8))).to.have.length(1);
   });
 
   it('the checks find a read with a lower revision than a client saw before', () => {
-    expect(ofSights(sight('change', 1, 2, 9), sight('read', 3, 4, 8))).to.have.length(1);
+    expect(ofSights(observation('change', 1, 2, 9), observation('read', 3, 4, 8))).to.have.length(1);
   });
 
   it('the checks find two writes with the same revision', () => {
-    expect(ofSights(sight('change', 1, 4, 9), sight('change', 2, 3, 9))).to.have.length(1);
+    expect(ofSights(observation('change', 1, 4, 9), observation('change', 2, 3, 9))).to.have.length(1);
   });
 
   const inserted: Insertion = { key: '/k', value: 'v', outcome: 'done', mod: 3, invoked: 1, returned: 2 };
@@ -90,15 +94,15 @@ describe('the checks of a chaos run', () => {
     expect(await ofInsertions({}, [found, { ...found, key: '/other' }])).to.have.length(1);
   });
 
-  function ofWatch(told: [rev: number, key: string, value: string][]): string[] {
+  function ofWatch(events: [rev: number, key: string, value: string][]): string[] {
     return failing((history, verdicts) => {
       history.insertions.push(inserted, { ...inserted, key: '/refused', outcome: 'failed', mod: 0 });
-      checkWatchEvents(history, verdicts, watched('w', told));
+      checkWatchEvents(history, verdicts, watched('w', events));
     });
   }
-  const watched = (name: string, told: [rev: number, key: string, value: string][]): WatchRecord => ({
+  const watched = (name: string, events: [rev: number, key: string, value: string][]): WatchRecord => ({
     name,
-    events: new Map(told.map(([rev, key, value]) => [rev, new Map([[key, { type: 'set', value }]])])),
+    events: new Map(events.map(([rev, key, value]) => [rev, new Map([[key, { type: 'set', value }]])])),
     range: [1, 9],
   });
 

@@ -81,19 +81,19 @@ describe('the fault schedule of a chaos run', () => {
 
 describe('the keys that clients of a chaos run share', () => {
   it('a key never has more pending and unknown operations than the linearizability check can search', () => {
-    const dice = new Random(1);
+    const rng = new Random(1);
     const keys = new ContendedKeys(2);
     const open = new Map<string, number>();
-    const underWay: { key: string; done: (isKnown: boolean) => void }[] = [];
+    const inFlight: { key: string; done: (isKnown: boolean) => void }[] = [];
     for (let step = 0; step < 20_000; step += 1) {
-      const place = dice.chance(0.6) ? keys.acquire(dice) : undefined;
-      if (place !== undefined) {
-        underWay.push(place);
-        open.set(place.key, (open.get(place.key) ?? 0) + 1);
-        expect(open.get(place.key)).to.be.at.most(MAX_OPEN_OPERATIONS);
-      } else if (underWay.length > 0) {
-        const [{ key, done } = { key: '', done: () => {} }] = underWay.splice(dice.below(underWay.length), 1);
-        const isKnown = dice.chance(0.9);
+      const slot = rng.chance(0.6) ? keys.acquire(rng) : undefined;
+      if (slot !== undefined) {
+        inFlight.push(slot);
+        open.set(slot.key, (open.get(slot.key) ?? 0) + 1);
+        expect(open.get(slot.key)).to.be.at.most(MAX_OPEN_OPERATIONS);
+      } else if (inFlight.length > 0) {
+        const [{ key, done } = { key: '', done: () => {} }] = inFlight.splice(rng.below(inFlight.length), 1);
+        const isKnown = rng.chance(0.9);
         if (isKnown) open.set(key, (open.get(key) ?? 0) - 1);
         done(isKnown);
       }

@@ -15,17 +15,17 @@ import { expect } from 'chai';
 import { UnsyncedTracker } from '../../../tools/chaos/unsynced.ts';
 
 describe('simulating a power loss', () => {
-  let folder: string;
+  let directory: string;
   let path: string;
   let unsynced: UnsyncedTracker;
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-power-'));
-    path = join(folder, 'file');
+    directory = mkdtempSync(join(tmpdir(), 'raftline-power-'));
+    path = join(directory, 'file');
     unsynced = new UnsyncedTracker();
   });
 
-  afterEach(() => rmSync(folder, { recursive: true }));
+  afterEach(() => rmSync(directory, { recursive: true }));
 
   function write(text: string, position: number, to = path): void {
     const isNew = !existsSync(to);
@@ -53,7 +53,7 @@ describe('simulating a power loss', () => {
   it('a power loss destroys any part of the unsynced writes, and nothing before them', () => {
     const found = outcomes(() => {
       write('abc', 0);
-      unsynced.onSync(folder, 0);
+      unsynced.onSync(directory, 0);
       const reach = unsynced.writtenEnd(path);
       write('de', 3);
       unsynced.onSync(path, reach);
@@ -64,7 +64,7 @@ describe('simulating a power loss', () => {
   it('a power loss may destroy all unsynced writes', () => {
     const prepare = () => {
       write('abc', 0);
-      unsynced.onSync(folder, 0);
+      unsynced.onSync(directory, 0);
       unsynced.onSync(path, unsynced.writtenEnd(path));
       write('de', 3);
     };
@@ -84,7 +84,7 @@ describe('simulating a power loss', () => {
     const found = outcomes(() => {
       write('old', 0);
       unsynced.onSync(path, unsynced.writtenEnd(path));
-      unsynced.onSync(folder, 0);
+      unsynced.onSync(directory, 0);
       const fresh = `${path}.tmp`;
       write('new', 0, fresh);
       unsynced.onSync(fresh, unsynced.writtenEnd(fresh));

@@ -17,7 +17,7 @@ export class EtcdNode {
   readonly #clients: Etcd3[] = [];
   readonly lines: LineClient;
 
-  /** Starts the node, and resolves when it takes every change: its level rises a moment after it leads. */
+  /** Starts the node, and resolves when it accepts every write. Its feature level rises just after its election. */
   static async start(options: Partial<NodeOptions> = {}): Promise<EtcdNode> {
     const data = mkdtempSync(join(tmpdir(), 'raftline-etcd-'));
     const port = await freePort();

@@ -2,9 +2,9 @@ import { fileURLToPath } from 'node:url';
 import { Client, credentials, type MethodDefinition, type ServiceDefinition } from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 
-const folder = fileURLToPath(new URL('../../../../../proto/etcd', import.meta.url));
-const options = { includeDirs: [folder], longs: Number, enums: Number, defaults: true };
-/** The service `KV`, as a library reads its file. */
+const directory = fileURLToPath(new URL('../../../../../proto/etcd', import.meta.url));
+const options = { includeDirs: [directory], longs: Number, enums: Number, defaults: true };
+/** The `KV` service, as loaded from its proto file. */
 export const kv = loadSync('rpc.proto', options)['etcdserverpb.KV'] as ServiceDefinition;
 
 type Method = MethodDefinition<unknown, unknown>;
@@ -18,7 +18,7 @@ export class KeyClient {
     this.#client = new Client(address, credentials.createInsecure());
   }
 
-  /** Resolves with the reply, or with the code and the text of the error. The header becomes its revision. */
+  /** Resolves with the reply, or with the code and message of the error. The header is replaced by its revision. */
   call(method: KeyMethod, request: object): Promise<object> {
     const { path, requestSerialize, responseDeserialize } = kv[method as keyof ServiceDefinition] as Method;
     return new Promise(resolve => {
@@ -40,7 +40,7 @@ export class KeyClient {
   }
 }
 
-/** Turns all texts of a request into bytes. */
+/** Converts all strings of a request to bytes. */
 function toBytes(value: unknown): unknown {
   if (typeof value === 'string') return Buffer.from(value, 'latin1');
   if (Array.isArray(value)) return value.map(toBytes);

@@ -1,8 +1,8 @@
 import type { Random } from '../../../../tools/shared/random.ts';
 
 /**
- * What etcd says about keys, as plainly as possible: lists that are searched from end to end. Keys and values are byte
- * strings (`latin1`), whose order is that of `<`.
+ * A naive model of etcd's KV semantics, with linear searches. Keys and values are byte strings (`latin1`), so `<`
+ * orders them.
  */
 export interface KeyValue {
   readonly key: string;
@@ -63,7 +63,7 @@ export interface TxnRequest {
 const NUMBERS = ['version', 'createRevision', 'modRevision'] as const;
 const ABSENT: KeyValue = { key: '', value: '', createRevision: 0, modRevision: 0, version: 0 };
 
-/** The keys of one etcd, and what it answers. An error has etcd's text. */
+/** The keys of one etcd, and its replies. Errors have etcd's messages. */
 export class KeyModel {
   /** The keys at each revision from the first on, in order. */
   readonly #states: (readonly KeyValue[])[] = [[]];
@@ -161,7 +161,7 @@ interface Response {
   readonly responseTxn?: { readonly succeeded: boolean; readonly responses: readonly Response[] };
 }
 
-/** An operation that is carried out: an inner transaction is decided. */
+/** An operation to execute, with the branches of nested transactions already chosen. */
 type Chosen = Omit<RequestOp, 'requestTxn'> | Decision;
 interface Decision {
   readonly succeeded: boolean;
@@ -183,7 +183,7 @@ function rangeOf(keys: readonly KeyValue[], request: RangeRequest): RangeRespons
   const { limit = 0, sortOrder = 0, sortTarget = 0, keysOnly = false, countOnly = false } = request;
   const all = keys.filter(({ key }) => isWithin(key, request));
   if (countOnly) return { kvs: [], count: all.length, more: false };
-  const is = (number: number, least = 0, most = 0) => number >= least && (most === 0 || number <= most);
+  const is = (number: number, least = 0, max = 0) => number >= least && (max === 0 || number <= max);
   const found = all.filter(
     ({ createRevision, modRevision }) =>
       is(modRevision, request.minModRevision, request.maxModRevision) &&
@@ -197,7 +197,7 @@ function rangeOf(keys: readonly KeyValue[], request: RangeRequest): RangeRespons
   return { kvs: keysOnly ? kvs.map(each => ({ ...each, value: '' })) : kvs, count: all.length, more };
 }
 
-/** Chooses the operations of a transaction and of the inner ones, all by the keys from before. */
+/** Chooses the branches of a transaction and of its nested ones, all against the state before it. */
 function decide(keys: readonly KeyValue[], { compare, success, failure }: TxnRequest): Decision {
   const succeeded = compare.every(each => holds(keys, each));
   const chosen = succeeded ? success : failure;
@@ -216,7 +216,7 @@ function holds(keys: readonly KeyValue[], compare: Compare): boolean {
   });
 }
 
-/** What etcd checks by the keys from before, too. */
+/** The checks that etcd also makes against the state before the transaction. */
 function check(keys: readonly KeyValue[], ops: readonly Chosen[]): void {
   for (const op of ops) {
     if ('ops' in op) check(keys, op.ops);
@@ -229,7 +229,9 @@ function check(keys: readonly KeyValue[], ops: readonly Chosen[]): void {
   }
 }
 
-/** A put or a deletion, and where it stands: at each level its place in the list, and then the branch of the inner transaction. */
+/**
+ * A put or a delete, and its path: at each level its index in the list, and then the branch of the nested transaction.
+ */
 interface Write {
   readonly op: RequestOp;
   readonly path: readonly number[];
@@ -244,7 +246,7 @@ function writesOf(ops: readonly RequestOp[], above: readonly number[]): readonly
   });
 }
 
-/** Refuses two writes of one key. */
+/** Rejects two writes to one key. */
 function checkWrites(writes: readonly Write[]): void {
   for (const {
     op: { requestPut },
@@ -253,7 +255,7 @@ function checkWrites(writes: readonly Write[]): void {
     if (requestPut === undefined) continue;
     for (const { op: other, path: way } of writes) {
       const fork = path.findIndex((step, at) => step !== way[at]);
-      // A fork at an odd place is between the branches of an inner transaction: only one is carried out.
+      // Paths that fork at an odd index are in different branches of a nested transaction, so only one is executed.
       if (fork === -1 || fork % 2 === 1) continue;
       const isDirect = path.length === fork + 1 || way.length === fork + 1;
       const isLater = (way[fork] ?? 0) > (path[fork] ?? 0);
@@ -268,13 +270,13 @@ function checkWrites(writes: readonly Write[]): void {
 
 /** The bytes of п, and its first byte with the next one: the end of its prefix. */
 const KEYS = ['a', 'a\0', 'ab', 'b', '\xd0\xbf', '\xd0\xbf/1', '\xf0\x9f\x98\x80'];
-const ENDS = ['\0', 'a\0', 'b', 'c', '\xd0\xc0', '\xff', '\x80', '\xf0\x9f'];
+const RANGE_ENDS = ['\0', 'a\0', 'b', 'c', '\xd0\xc0', '\xff', '\x80', '\xf0\x9f'];
 const VALUES = ['', '1', '2', '10'];
 
 /** A random request, or an operation of a transaction. `revision`: of the store, roughly. */
 export function randomOp(random: Random, revision: number, depth = 0): RequestOp {
   const key = random.pick(KEYS);
-  const range = random.chance(0.6) ? { key, rangeEnd: random.pick(ENDS) } : { key };
+  const range = random.chance(0.6) ? { key, rangeEnd: random.pick(RANGE_ENDS) } : { key };
   const near = () => Math.max(0, revision - random.below(8));
   const kind = random.next();
   if (kind < 0.4) {
@@ -285,7 +287,7 @@ export function randomOp(random: Random, revision: number, depth = 0): RequestOp
     return { requestPut: { key, value, lease, ignoreValue, ignoreLease, prevKv: random.chance(0.3) } };
   }
   if (kind < 0.5) {
-    // An etcd ends if a transaction deletes all keys behind another, and then keeps the lease of one of them.
+    // etcd crashes if a transaction deletes all keys from some key on, and then keeps the lease of one of them.
     const bounded = depth > 0 && range.rangeEnd === '\0' ? { key } : range;
     return { requestDeleteRange: { ...bounded, prevKv: random.chance(0.5) } };
   }
@@ -296,7 +298,7 @@ export function randomOp(random: Random, revision: number, depth = 0): RequestOp
         ...range,
         limit: random.below(4),
         sortOrder,
-        // Without an order, etcd sorts by other numbers than the key only what is within the limit.
+        // Without a sort order, etcd applies the limit before it sorts by anything but the key.
         sortTarget: sortOrder === 0 ? 0 : random.below(5),
         keysOnly: random.chance(0.2),
         countOnly: random.chance(0.1),

@@ -22,7 +22,7 @@ describe('the etcd Lease service', () => {
   const detailsOf = (call: Promise<unknown>) =>
     call.then(
       () => 'no error',
-      // The package `etcd3` has all in the message.
+      // The package `etcd3` reports the details only in the message.
       ({ code, details, message }) => (code === undefined ? message : `${code} ${details}`),
     );
 

@@ -14,15 +14,15 @@ describe('the queue of a lock', () => {
     const asked: string[] = [];
     const send = async ({ op }: Request) => {
       asked.push(op);
-      // Another client is before this one until there is a leader again.
+      // Another client is ahead in the queue until there is a leader again.
       if (op === 'txn') return { rev: 7, results: [{ create: 0 }, {}, { entries: [{ key: 'jobs/1' }] }] };
       if (asked.length < 4) throw errorFromFailure(failure('NO_LEADER', 'no leader is known here'));
       if (asked.length < 6) throw errorFromFailure(failure('TIMEOUT', 'the leader has not answered'));
       return { rev: 8, create: 7, entries: [] };
     };
     const call = { onCancelled: () => () => {} } as unknown as Call;
-    const place = await new WaitQueue({ send } as unknown as EtcdNode, 'jobs', 'lost').enter(2, '', call);
-    expect(place).to.deep.equal({ key: 'jobs/2', lease: 2, create: 7, rev: 8 });
+    const entry = await new WaitQueue({ send } as unknown as EtcdNode, 'jobs', 'lost').enter(2, '', call);
+    expect(entry).to.deep.equal({ key: 'jobs/2', lease: 2, create: 7, rev: 8 });
     expect(asked).to.deep.equal(['txn', ...Array(3).fill(['get', 'range']).flat()]);
   });
 });
@@ -118,8 +118,8 @@ describe('the lock service of etcd', function () {
   });
 
   it('an unknown lease is rejected, and without one the lock has a new lease', async () => {
-    const refused = await lock('none', 999).catch(error => error);
-    expect([refused.code, refused.details]).to.deep.equal([2, 'etcdserver: requested lease not found']);
+    const rejected = await lock('none', 999).catch(error => error);
+    expect([rejected.code, rejected.details]).to.deep.equal([2, 'etcdserver: requested lease not found']);
     const { key } = await lock('none', 0);
     expect((await real.request('n1', { op: 'get', key: String(key) })).lease).to.be.a('number');
     await unlock(key);

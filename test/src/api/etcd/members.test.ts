@@ -63,10 +63,10 @@ describe('the etcd Cluster and Maintenance services', () => {
     });
     const { members } = await clientOf('n1').cluster.memberList({});
     const targetID = members.find(({ name }) => name === 'n2')?.ID ?? '';
-    const refusal = await clientOf('n2')
+    const rejection = await clientOf('n2')
       .maintenance.moveLeader({ targetID })
       .catch(error => error);
-    expect(refusal.message).to.include('etcdserver: not leader');
+    expect(rejection.message).to.include('etcdserver: not leader');
     await clientOf('n1').maintenance.moveLeader({ targetID });
     await eventually('n2 leads', async () => (await cluster.leader()) === 'n2');
   });
@@ -90,7 +90,7 @@ describe('the etcd Cluster and Maintenance services', () => {
       // The node answers a read when it has waited for a leader long enough.
       const answers = [pair.ask('a', { op: 'get', key: '/a' }), client.maintenance.status()];
       expect(await Promise.race<object>(answers)).to.include({ leader: '0' });
-      // Revision 0 would mean "now" to a client that continues from there.
+      // Revision 0 would mean "now" to a client that resumes from there.
       const read = await client
         .get('/a')
         .serializable(true)

@@ -28,9 +28,9 @@ describe('etcd byte ranges as string ranges', () => {
       for (let time = 0; time < 5_000; time += 1) {
         const rest = Array.from({ length: random.below(4) }, () => random.pick(units));
         const bytes = Buffer.concat([Buffer.from(random.text(alphabet, 2)), Buffer.from(rest)]);
-        const least = ceilingString(bytes);
-        for (const text of [random.text(alphabet, 3), random.text(alphabet, 4), least ?? '\u{10ffff}']) {
-          const isBehind = least !== undefined && byCodePoint(text, least) >= 0;
+        const ceiling = ceilingString(bytes);
+        for (const text of [random.text(alphabet, 3), random.text(alphabet, 4), ceiling ?? '\u{10ffff}']) {
+          const isBehind = ceiling !== undefined && byCodePoint(text, ceiling) >= 0;
           expect(isBehind, `${bytes.toString('hex')} ${text}`).to.equal(
             Buffer.from(text).compare(bytes) >= 0,
           );
@@ -39,7 +39,7 @@ describe('etcd byte ranges as string ranges', () => {
     }));
 
   it('the end of a prefix may lie within a character', () => {
-    // etcd's clients add one to the last byte: п is D0 BF, and D0 C0 is no text.
+    // etcd's clients add one to the last byte: п is D0 BF, and D0 C0 is not valid UTF-8.
     expect(rangeBetween(Buffer.from('п'), Buffer.from([0xd0, 0xc0]))).to.deep.equal({ key: 'п', to: 'р' });
     expect(rangeBetween(Buffer.from('a/'), Buffer.from('a0'))).to.deep.equal({ key: 'a/', to: 'a0' });
   });

@@ -44,7 +44,7 @@ export class RawClient {
     this.#client = new Service(address, credentials.createInsecure());
   }
 
-  /** Resolves with the reply. Texts stand for bytes, too. */
+  /** Resolves with the reply. Bytes fields are given as strings. */
   call(method: string, request: Message): RawCall {
     let cancel = () => {};
     const reply = new Promise<Message>((resolve, reject) => {

@@ -7,7 +7,10 @@ import { expect } from 'chai';
 import { runScript } from '../../../../tools/compat/scripts.ts';
 import { EtcdNode } from './etcd-node.ts';
 
-/** What etcd answers to the script. After a change of the script, npm run compat -- apisix --save test/src/api/etcd writes it anew. */
+/**
+ * etcd's recorded replies to the script. After changing the script, record them with: npm run compat -- apisix --save
+ * test/src/api/etcd
+ */
 const RECORDED = fileURLToPath(new URL('../../../../../test/src/api/etcd/apisix.txt', import.meta.url));
 
 describe('requests recorded against etcd', () => {

@@ -16,9 +16,9 @@ describe('watches of etcd clients when nodes fail', function () {
     const etcd = new Etcd3({ hosts: IDS.map(id => real.etcdAddress(id)) });
     const writer = connectWithLongTimeout(real.cluster.addresses);
     try {
-      const told: string[] = [];
+      const events: string[] = [];
       const watcher = await etcd.watch().prefix('/w/').create();
-      watcher.on('put', ({ key, mod_revision }) => told.push(`${mod_revision} ${key}`));
+      watcher.on('put', ({ key, mod_revision }) => events.push(`${mod_revision} ${key}`));
       for (const id of IDS) {
         for (let count = 0; count < 20; count += 1) await writer.set(`/w/${count}`, id);
         await real.cluster.node(id).kill();
@@ -28,9 +28,9 @@ describe('watches of etcd clients when nodes fail', function () {
       }
       const { changes } = await real.request('n1', { op: 'changes', prefix: '/w/' });
       const made = changes.map(({ rev, key }: { rev: number; key: string }) => `${rev} ${key}`);
-      await eventually('the last change arrives', () => told.includes(made.at(-1)));
-      expect(told).to.deep.equal(made);
-      await watcher.cancel(); // or it would try again for ever
+      await eventually('the last change arrives', () => events.includes(made.at(-1)));
+      expect(events).to.deep.equal(made);
+      await watcher.cancel(); // otherwise it would retry forever
     } finally {
       etcd.close();
       await writer.close();
@@ -49,7 +49,7 @@ describe('watches of etcd clients when nodes fail', function () {
       const [strict, lenient] = [open(needsLeader), open(new Metadata())];
       const ending = new Promise(resolve => strict.on('error', resolve));
       lenient.on('error', () => {});
-      /** Creates a watch of the key "a", and resolves with the answer. */
+      /** Creates a watch of the key "a", and resolves with the reply. */
       const watch = (stream: typeof strict) => {
         const answer = new Promise<Buffer>(resolve => stream.once('data', resolve));
         stream.write(Buffer.of(0x0a, 3, 0x0a, 1, 0x61));
@@ -62,13 +62,13 @@ describe('watches of etcd clients when nodes fail', function () {
       expect((await watch(lenient)).includes(created)).to.equal(true);
       lenient.cancel();
 
-      // Further calls that need a leader are refused at once, while others wait for an election.
-      const refused: string[] = [];
+      // Further calls that require a leader are rejected at once, while others wait for an election.
+      const rejected: string[] = [];
       const read = (name: string, metadata: Metadata) =>
         new Promise<void>(resolve => {
           const done = (error: unknown) => {
             expect(error).to.include({ code: 14, details: 'etcdserver: no leader' });
-            refused.push(name);
+            rejected.push(name);
             resolve();
           };
           client.makeUnaryRequest(
@@ -81,7 +81,7 @@ describe('watches of etcd clients when nodes fail', function () {
           );
         });
       await Promise.all([read('lenient', new Metadata()), read('strict', needsLeader)]);
-      expect(refused).to.deep.equal(['strict', 'lenient']);
+      expect(rejected).to.deep.equal(['strict', 'lenient']);
       client.close();
     },
   );

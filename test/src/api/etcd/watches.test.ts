@@ -9,8 +9,8 @@ import { EtcdNode } from './etcd-node.ts';
 // biome-ignore lint/suspicious/noExplicitAny: the schema makes these types
 type Any = any;
 
-const folder = fileURLToPath(new URL('../../../../../proto/etcd', import.meta.url));
-const definition = loadSync('rpc.proto', { includeDirs: [folder], longs: Number, enums: String });
+const directory = fileURLToPath(new URL('../../../../../proto/etcd', import.meta.url));
+const definition = loadSync('rpc.proto', { includeDirs: [directory], longs: Number, enums: String });
 const { Watch } = loadPackageDefinition(definition).etcdserverpb as Any;
 
 /** The call of a client, message by message. */
@@ -90,7 +90,7 @@ describe('watches of etcd clients', () => {
   };
   const set = async (key: string, value = ''): Promise<number> =>
     Number((await node.ask({ op: 'set', key, value })).rev);
-  /** Writes so many values behind each other, and resolves with the first revision. */
+  /** Writes this many values one after the other, and resolves with the first revision. */
   const setMany = async (count: number, prefix: string, value = ''): Promise<number> => {
     const keys = Array.from({ length: count }, (_, at) => `${prefix}${at}`);
     node.lines.send(...keys.map(key => ({ op: 'set', key, value })));
@@ -172,12 +172,12 @@ describe('watches of etcd clients', () => {
     stream.create(...ranges.map(([range], at) => ({ ...range, watchId: at + 1 })));
     for (const _ of ranges) expect(await stream.next()).to.include({ created: true });
     for (const key of keys) await set(key);
-    const told = ranges.map((): string[] => []);
+    const received = ranges.map((): string[] => []);
     for (let left = ranges.flatMap(([, wanted]) => wanted).length; left > 0; left -= 1) {
       const { watchId, events } = await stream.next();
-      told[watchId - 1]?.push(...events.map(({ kv }: Any) => kv.key));
+      received[watchId - 1]?.push(...events.map(({ kv }: Any) => kv.key));
     }
-    expect(told).to.deep.equal(ranges.map(([, wanted]) => wanted));
+    expect(received).to.deep.equal(ranges.map(([, wanted]) => wanted));
   });
 
   it('a watch can start at any revision, including a future one, and applies its filters', async () => {
@@ -191,20 +191,20 @@ describe('watches of etcd clients', () => {
       { ...range, watchId: 2, startRevision: first + 2 },
       { ...range, watchId: 3, startRevision: first + 4, filters: ['NOPUT'] },
     );
-    const told: Record<number, number[]> = { 1: [], 2: [], 3: [] };
+    const received: Record<number, number[]> = { 1: [], 2: [], 3: [] };
     const take = async (count: number) => {
       for (let left = count; left > 0; left -= 1) {
         const { watchId, events = [] } = await stream.next();
-        told[watchId]?.push(...events.map(({ kv }: Any) => kv.modRevision - first));
+        received[watchId]?.push(...events.map(({ kv }: Any) => kv.modRevision - first));
       }
     };
     await take(6); // three of them say that a watch is created
-    expect(told).to.deep.equal({ 1: [0, 1], 2: [2], 3: [] });
+    expect(received).to.deep.equal({ 1: [0, 1], 2: [2], 3: [] });
     await remove('/from/b');
     await set('/from/c');
     await remove('/from/c');
     await take(5);
-    expect(told).to.deep.equal({ 1: [0, 1, 4], 2: [2, 3, 4, 5], 3: [5] });
+    expect(received).to.deep.equal({ 1: [0, 1, 4], 2: [2, 3, 4, 5], 3: [5] });
   });
 
   it('an invalid watch is rejected without affecting the other watches of its stream', async () => {
@@ -337,8 +337,8 @@ describe('watches of etcd clients', () => {
     for (const _ of [1, 2]) expect(await stream.next()).to.include({ created: true });
     const { rev } = await node.ask({ op: 'remove', prefix: '/whole/' });
     const messages = [await stream.next(), await stream.next(), await stream.next()];
-    const told = messages.map(({ events, ...message }) => ({ ...message, events: events.length }));
-    expect(told).to.deep.equal([
+    const received = messages.map(({ events, ...message }) => ({ ...message, events: events.length }));
+    expect(received).to.deep.equal([
       { rev, events: 6 },
       { rev, watchId: 1, fragment: true, events: 4 },
       { rev, watchId: 1, events: 2 },
@@ -357,16 +357,16 @@ describe('watches of etcd clients', () => {
       'the stalled watch is closed',
       async () => (await node.ask({ op: 'status' })).watches === 0,
     );
-    const told: number[] = [];
+    const events: number[] = [];
     const error = await (async () => {
-      for (;;) told.push((await slow.next()).rev);
+      for (;;) events.push((await slow.next()).rev);
     })().catch(failure => failure);
     expect(error).to.include({ code: 14 });
     const again = open();
-    again.create({ ...range, startRevision: (told.at(-1) ?? first) + 1 });
+    again.create({ ...range, startRevision: (events.at(-1) ?? first) + 1 });
     await again.next();
-    while (told.at(-1) !== first + count - 1) told.push((await again.next()).rev);
-    expect(told).to.deep.equal(Array.from({ length: count }, (_, at) => first + at));
+    while (events.at(-1) !== first + count - 1) events.push((await again.next()).rev);
+    expect(events).to.deep.equal(Array.from({ length: count }, (_, at) => first + at));
   });
 
   it('a watch needs permission for its keys, and is cancelled when that is revoked', async () => {
@@ -403,14 +403,14 @@ describe('watches of etcd clients', () => {
 
   it('the Node.js etcd client can watch a prefix', async () => {
     const watcher = await node.client().watch().prefix('/library/').create();
-    const told = new Promise(resolve => {
+    const received = new Promise(resolve => {
       const events: string[] = [];
       watcher.on('put', ({ key, value }) => events.push(`${key}=${value}`));
       watcher.on('delete', ({ key }) => resolve([...events, `${key}`]));
     });
     await set('/library/a', 'b');
     await remove('/library/a');
-    expect(await told).to.deep.equal(['/library/a=b', '/library/a']);
+    expect(await received).to.deep.equal(['/library/a=b', '/library/a']);
     await watcher.cancel();
   });
 });

@@ -7,7 +7,7 @@ import { eventually } from '../../../shared/cluster.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { GrpcClient } from '../../../stages/3-protobuf/grpc-client.ts';
 
-/** Whether this machine has the IPv6 loopback, and nobody listens on this port of it. */
+/** Whether this machine has an IPv6 loopback on which this port is free. */
 function isFree(port: number): Promise<boolean> {
   return new Promise(resolve => {
     const server = createServer();

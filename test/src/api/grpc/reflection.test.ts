@@ -17,7 +17,7 @@ import { startNode } from '../../../shared/nodes.ts';
 
 const { FileDescriptorProto, FileDescriptorSet } = descriptor;
 
-/** The standard proto of reflection, which is all that a generic client brings. */
+/** The standard reflection proto, which is all that a generic client has. */
 const home = dirname(createRequire(import.meta.url).resolve('@grpc/reflection/package.json'));
 const options = { keepCase: true, longs: Number, enums: String };
 const standard = loadSync(join(home, 'build/proto/grpc/reflection/v1/reflection.proto'), options);
@@ -25,7 +25,7 @@ const reflection = (standard['grpc.reflection.v1.ServerReflection'] as ServiceDe
   .ServerReflectionInfo;
 if (reflection === undefined) throw new Error('reflection has no method');
 
-type Answer = Readonly<Record<string, never>> & {
+type ReflectionReply = Readonly<Record<string, never>> & {
   readonly list_services_response?: { readonly service: readonly { readonly name: string }[] };
   readonly file_descriptor_response?: { readonly file_descriptor_proto: readonly Buffer[] };
   readonly error_response?: { readonly error_message: string };
@@ -58,8 +58,8 @@ describe('gRPC server reflection', () => {
 
   const insecure = () => credentials.createInsecure();
 
-  /** Asks the node about itself. */
-  function reflect(question: object): Promise<Answer> {
+  /** Sends a reflection request. */
+  function reflect(question: object): Promise<ReflectionReply> {
     const { path, requestSerialize, responseDeserialize } = reflection as NonNullable<typeof reflection>;
     const stream = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize);
     return new Promise((resolve, reject) => {
@@ -78,7 +78,7 @@ describe('gRPC server reflection', () => {
     return files.map(bytes => FileDescriptorProto.decode(bytes) as IFileDescriptorProto);
   }
 
-  /** What the node says of a symbol, as a definition to call it by. */
+  /** The node's description of a symbol, as a definition that can be called. */
   async function learn(symbol: string): Promise<PackageDefinition> {
     const set = FileDescriptorSet.encode({ file: await filesOf(symbol) }).finish();
     return loadFileDescriptorSetFromBuffer(Buffer.from(set), options);
@@ -106,8 +106,8 @@ describe('gRPC server reflection', () => {
       });
     expect(await call('Set', { key: '/app/db', value: 'pg' })).to.deep.include({ rev: 1, mod: 1 });
     expect(await call('Get', { key: '/app/db' })).to.deep.include({ value: 'pg', version: 1 });
-    const refused = call('Set', { key: '/app/db', value: 'x', if: [{ mod: 7 }] });
-    const error = (await refused.then(
+    const rejected = call('Set', { key: '/app/db', value: 'x', if: [{ mod: 7 }] });
+    const error = (await rejected.then(
       () => undefined,
       (reason: unknown) => reason,
     )) as ServiceError | undefined;

@@ -62,7 +62,7 @@ describe('the gRPC services for clients', () => {
     });
   });
 
-  const refusals: [title: string, name: string, fields: object, code: number, error: string][] = [
+  const rejections: [title: string, name: string, fields: object, code: number, error: string][] = [
     ['a missing field', 'Get', {}, status.INVALID_ARGUMENT, 'BAD_REQUEST'],
     ['an empty key', 'Get', { key: '' }, status.INVALID_ARGUMENT, 'BAD_REQUEST'],
     ['an empty condition', 'Set', { key: '/a', value: '', if: [{}] }, status.INVALID_ARGUMENT, 'BAD_REQUEST'],
@@ -76,7 +76,7 @@ describe('the gRPC services for clients', () => {
       'LINE_TOO_LONG',
     ],
   ];
-  for (const [title, name, fields, code, error] of refusals) {
+  for (const [title, name, fields, code, error] of rejections) {
     it(`${title} is rejected`, async () => {
       const ended = await client.ask(name, fields as Record<string, unknown>);
       expect(ended.code, ended.details).to.equal(code);
@@ -199,12 +199,12 @@ describe('the gRPC health service', () => {
     const stream = client.makeServerStreamRequest(path, requestSerialize, responseDeserialize, {
       service: 'raftline.v1.Kv',
     });
-    const said: string[] = [];
-    stream.on('data', ({ status: word }) => said.push(word));
+    const output: string[] = [];
+    stream.on('data', ({ status: word }) => output.push(word));
     stream.on('error', () => {});
-    await eventually('it serves', () => said.at(-1) === 'SERVING');
+    await eventually('it serves', () => output.at(-1) === 'SERVING');
     await node.close();
-    await eventually('it says that it stops', () => said.at(-1) === 'NOT_SERVING');
+    await eventually('it says that it stops', () => output.at(-1) === 'NOT_SERVING');
     node = { ...node, close: async () => {} };
   });
 });
@@ -265,11 +265,11 @@ describe('a call over gRPC', () => {
 
   it('a call ends at its gRPC deadline, and the handler gets that deadline', async () => {
     const timeout = 300 * timeoutFactor();
-    const began = performance.now();
+    const startedAt = performance.now();
     const { code } = await client.ask('Set', { key: '/a', value: '1' }, { deadline: Date.now() + timeout });
     expect(code).to.equal(status.DEADLINE_EXCEEDED);
-    const left = (service.pending[0]?.responder.deadline ?? 0) - began;
-    expect(left).to.be.within(0, performance.now() - began + timeout);
+    const left = (service.pending[0]?.responder.deadline ?? 0) - startedAt;
+    expect(left).to.be.within(0, performance.now() - startedAt + timeout);
   });
 
   it('a call ends after its timeout field, with the error of the line protocol', async () => {

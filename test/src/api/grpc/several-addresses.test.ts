@@ -25,13 +25,13 @@ describe('a link over gRPC to a host name with several addresses', function () {
 
   it('a gRPC link returns to the right address after a wrong one has refused the connection', async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    // It waits for a cluster, and refuses every handshake for now.
+    // It waits for a cluster, and rejects every handshake temporarily.
     node = await startNode(8, { id: 'n2', data: join(data, 'n2'), transport: 'grpc' });
     const { port } = parseAddress(node.address);
     const found = ['127.0.0.9', '127.0.0.1'].map(address => ({ address, family: 4 }));
     const find = (_name: string, _options: object, done: (error: null, all: typeof found) => void) =>
       done(null, found);
-    let refusals = 0;
+    let rejections = 0;
     const dial = dialGrpc(undefined, NO_SECURITY, new AddressRotation(find as unknown as typeof lookup));
     link = dial(
       { id: 'n2', address: `localhost:${port}` },
@@ -41,10 +41,10 @@ describe('a link over gRPC to a host name with several addresses', function () {
         onDown: () => {},
         onReply: () => {},
         onRejected: () => {
-          refusals += 1;
+          rejections += 1;
         },
       },
     );
-    await eventually('the node was reached again and again', () => refusals >= 3);
+    await eventually('the node was reached again and again', () => rejections >= 3);
   });
 });

@@ -112,7 +112,7 @@ describe('watches over gRPC', function () {
     const quick = collect(client.stream('Watch', { prefix: '/slow/' }));
     await eventually('both have begun', async () => (await watches()) === 2);
     let last = 0;
-    // A reader that pauses still takes a few messages, the connection holds some, and the node owes it some.
+    // A paused reader still takes a few messages, and both the connection and the node buffer some more.
     for (let count = 0; count < 80; count += 1) last = await set(`/slow/${count}`, value);
     await eventually('the other one is told all', () => quick.messages.at(-1)?.rev === last);
     await eventually('the slow one is closed', async () => (await watches()) === 1);
@@ -121,8 +121,8 @@ describe('watches over gRPC', function () {
     const error = await slow.ended;
     expect(codeOf(error)).to.equal('SLOW_CONSUMER');
     const failure = failureFromTrailers(error.details, name => error.metadata.get(name)[0]?.toString());
-    const told = slow.messages.filter(({ events }) => events !== undefined);
-    expect(failure?.resume).to.equal(Number(told.at(-1)?.rev) + 1);
+    const received = slow.messages.filter(({ events }) => events !== undefined);
+    expect(failure?.resume).to.equal(Number(received.at(-1)?.rev) + 1);
   });
 
   it('WatchCluster sends the leader and the members', async () => {

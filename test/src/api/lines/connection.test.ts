@@ -213,7 +213,7 @@ describe('a client connection whose handler replies late', () => {
   });
 
   it('requests beyond the memory limit of the server get BUSY until pending ones complete', async () => {
-    // Lines so short that what is half-sent of them, however they arrive, counts for nothing.
+    // Lines so short that their partial contents never count towards the budget.
     await start({ maxReceivedBytes: 30 * KIBIBYTE });
     const value = 'x'.repeat(3 * KIBIBYTE);
     const some = (count: number) =>
@@ -246,8 +246,8 @@ describe('a client connection whose handler replies late', () => {
     const [done, waiting, ...more] = (await client.readUntilClosed()).map(line => JSON.parse(line));
     expect(done).to.deep.equal({ ok: true, rev: 0 });
     expect(more).to.deep.equal([]);
-    for (const refused of [late, waiting])
-      expect(refused.error).to.include({ code: 'SHUTTING_DOWN', definite: true, retry: true });
+    for (const rejected of [late, waiting])
+      expect(rejected.error).to.include({ code: 'SHUTTING_DOWN', definite: true, retry: true });
     await closed;
     expect(asked()).to.deep.equal(['a']);
   });
