@@ -2,8 +2,7 @@
 import { createRequire } from 'node:module';
 
 /**
- * The package is CommonJS, and exports its class as `default`. It is loaded with `require`, because `import` would first
- * search its 74 kB for the names of its exports. That takes about 15 ms of a start.
+ * sorted-btree is CommonJS. `import` would first scan its 74 kB for export names, which adds about 15 ms to startup.
  */
 export const {
   default: BTree,
@@ -11,10 +10,10 @@ export const {
   BNodeInternal: Branch,
 } = createRequire(import.meta.url)('sorted-btree') as typeof import('sorted-btree') & NodeTypes;
 
-/** Keys in order with their values. A clone is O(1), because clones share what neither has changed. */
+/** A sorted map with copy-on-write nodes, so cloning it is O(1). */
 export type Tree<Key, Value> = InstanceType<typeof BTree<Key, Value>>;
 
-/** The nodes of a tree, which the package exports without their types. */
+/** The package exports its node classes without types. Only `TreeBuilder` uses them. */
 interface NodeTypes {
   readonly BNode: new (keys: readonly unknown[], values: readonly unknown[]) => TreeNode;
   readonly BNodeInternal: new (children: readonly TreeNode[], size: number) => TreeNode;

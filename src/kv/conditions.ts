@@ -4,10 +4,9 @@ import { type Rejection, rejection } from '../wire/rejection.ts';
 import { byCodePoint } from '../wire/text.ts';
 import type { Entry, KeyReader } from './keyspace.ts';
 
-/** One of the tests that a condition can have. */
 type ConditionTest = Exclude<keyof Condition, 'key' | 'to' | 'is'>;
 
-/** The CONFLICT of the first condition that does not hold, or undefined when all hold. `own` is the op's own key. */
+/** Returns a CONFLICT for the first condition that fails. A condition without `key` applies to `defaultKey`. */
 export function checkConditions(
   store: KeyReader,
   conditions: readonly Condition[] | undefined,

@@ -1,28 +1,28 @@
 import { byCodePoint, prefixEnd } from '../wire/text.ts';
 
-/** The keys from `from` up to, but without, `to`. Without `to` they go on to the last key of the store. */
+/** The half-open interval [from, to). Without `to` it has no upper bound. */
 export interface KeyRange {
   readonly from: string;
   readonly to: string | undefined;
 }
 
-/** What a request names its keys with: one `key`, a range from `key` to `to`, or all keys with a `prefix`. */
+/** How a request selects keys: one `key`, a range from `key` to `to`, or a `prefix`. */
 export interface KeyTarget {
   readonly key?: string | undefined;
-  /** The empty text is the end of all keys. */
+  /** The empty string means no upper bound. */
   readonly to?: string | undefined;
   readonly prefix?: string | undefined;
 }
 
-/** The keys that a request names. By default these are all keys. */
+/** An empty target selects all keys. */
 export function rangeOf({ key, to, prefix = '' }: KeyTarget): KeyRange {
   if (key === undefined) return { from: prefix, to: prefixEnd(prefix) };
-  // No other key lies between a key and the same with U+0000.
+  // Appending U+0000 gives the next possible key.
   if (to === undefined) return { from: key, to: `${key}\0` };
   return { from: key, to: to === '' ? undefined : to };
 }
 
-/** Whether every key that a range can have begins with a prefix. */
+/** Whether every possible key of a range starts with the prefix. */
 export function isWithinPrefix({ from, to }: KeyRange, prefix: string): boolean {
   if (!from.startsWith(prefix)) return false;
   const end = prefixEnd(prefix);

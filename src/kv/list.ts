@@ -24,8 +24,8 @@ export function listByKey(store: KeyReader, query: RequestOf<'list'>, maxBytes =
 }
 
 /**
- * The keys that were created before a revision, the newest first, or those created since then, the oldest first. So a client
- * finds its neighbours in a queue without reading the whole queue.
+ * Lists the keys created before a revision, newest first, or since a revision, oldest first. A lock or election client
+ * thus finds its neighbour in the queue without reading the whole queue.
  */
 function listByAge(store: KeyReader, query: RequestOf<'list'>): Outcome {
   const { since = 0, before = Number.POSITIVE_INFINITY } = query;
@@ -34,7 +34,7 @@ function listByAge(store: KeyReader, query: RequestOf<'list'>): Outcome {
   for (const [name, entry] of listNames(store, query)) {
     count += 1;
     if (count > MAX_KEYS_LISTED_BY_AGE) {
-      const message = `there are more than ${MAX_KEYS_LISTED_BY_AGE} keys with this prefix; list by age with a longer one`;
+      const message = `cannot list more than ${MAX_KEYS_LISTED_BY_AGE} keys by age; use a longer prefix`;
       return failed(failure('TOO_LARGE', message, { field: 'prefix', limit: MAX_KEYS_LISTED_BY_AGE }));
     }
     if (entry !== undefined && entry.create >= since && entry.create < before) matches.push([name, entry]);
@@ -57,7 +57,7 @@ function pageOf(
   for (const [name, entry] of candidates) {
     const item = values ? { key: name, ...(entry ?? ABSENT_ENTRY) } : name;
     bytesLeft -= jsonStringBytes(name) + 1 + (values ? ENTRY_OVERHEAD_BYTES + valueBytesOf(entry) : 0);
-    // A page has at least one item. Otherwise the next page would begin at the same key.
+    // A page has at least one item, or paging would never advance.
     if (items.length === limit || (bytesLeft < 0 && items.length > 0)) {
       next = lastName;
       break;
@@ -74,7 +74,6 @@ function pageOf(
  */
 const longValueBytes = new WeakMap<Entry, number>();
 
-/** The bytes of a value as JSON. */
 function valueBytesOf(entry: Entry | undefined): number {
   if (entry === undefined || entry.value.length < LONG_STRING_LENGTH)
     return jsonStringBytes(entry?.value ?? '');
@@ -84,8 +83,8 @@ function valueBytesOf(entry: Entry | undefined): number {
 }
 
 /**
- * The names that `list` shows, in order. These are the keys at most `depth` levels below the prefix. For deeper keys it shows
- * their directory once, with the entry of the key that has exactly this name, if there is one.
+ * Yields the keys up to `depth` levels below the prefix, in order. Deeper keys are collapsed into one directory name,
+ * which has an entry only if a key has exactly that name.
  */
 function* listNames(store: KeyReader, query: RequestOf<'list'>): Generator<[string, Entry | undefined]> {
   const { prefix = '', depth, after = '' } = query;
@@ -96,7 +95,7 @@ function* listNames(store: KeyReader, query: RequestOf<'list'>): Generator<[stri
       if (!key.startsWith(prefix)) return;
       const directory: string | undefined = depth === undefined ? undefined : directoryOf(key, prefix, depth);
       const name: string = directory ?? key;
-      // The first name after `after`. The empty string comes before every key.
+      // `after` is exclusive. Its default, the empty string, precedes every key.
       if (byCodePoint(name, after) > 0) yield [name, directory === undefined ? entry : store.get(directory)];
       if (directory !== undefined) {
         skipTo = prefixEnd(directory);
@@ -110,7 +109,7 @@ function* listNames(store: KeyReader, query: RequestOf<'list'>): Generator<[stri
 /** The directory, with a `/` at the end, for a key more than `depth` levels below the prefix. */
 function directoryOf(key: string, prefix: string, depth: number): string | undefined {
   let index = prefix.length;
-  // Below `/app` the first level of `/app/db` is `db`: the slash between belongs to neither.
+  // Below `/app`, the first level of `/app/db` is `db`, so skip the separator.
   if (key[index] === '/' && !prefix.endsWith('/')) index += 1;
   for (let level = 0; level < depth; level += 1) {
     index = key.indexOf('/', index) + 1;

@@ -2,43 +2,40 @@ import { truncateText } from '../wire/text.ts';
 import type { AccessRequest } from './access.ts';
 import type { Attribution } from './history.ts';
 
-/** A change of rights, or logins that were refused. */
+/** A permission change, or a group of failed logins. */
 export interface AuditRecord extends Attribution {
-  /** The revision of the change; for refused logins the last one before them. */
+  /** The revision of the change, or the last revision before the failed logins. */
   readonly rev: number;
-  /** What was asked for, such as `set-user`; `auth` for refused logins. */
+  /** The operation, such as `set-user`; `auth` for failed logins. */
   readonly op: AccessRequest['op'] | 'auth';
-  /** The user or the role. Missing for logins with the name of no user, since people also type passwords there. */
+  /** The user or role. Omitted for a failed login with an unknown name, which may be a mistyped password. */
   readonly name: string | undefined;
-  /** The rights that were given, in words. */
+  /** A description of the permissions that were granted. */
   readonly about?: string | undefined;
-  /** How many logins were refused. */
+  /** The number of failed logins. */
   readonly count?: number;
-  /** The address from which the last refused login came. */
+  /** The source address of the last failed login. */
   readonly address?: string;
 }
 
-/** Refused logins, as a node reports them to its leader, and the leader writes them into the log. */
+/** Failed logins, as a node reports them to the leader and the leader appends them to the log. */
 export type FailedLogins = readonly (readonly [user: string, count: number, address: string])[];
 
-/** The most changes of rights that are kept, and the most notes of refused logins. Neither can push out the other. */
+/** Applies to permission changes and failed logins separately, so that neither can evict the other. */
 const MAX_RECORDS = 1_000;
-/**
- * The most bytes of either list. All notes are one record of a snapshot, which other nodes must be able to receive as one
- * line.
- */
+/** Both lists are part of one snapshot record, which must fit on one line. */
 const MAX_LIST_BYTES = 480_000;
-/** Roughly the most bytes of a note without `about`, and of a character in `about`, as JSON. */
+/** Upper bounds for the JSON of a record without `about`, and of one character of `about`. */
 const RECORD_OVERHEAD_BYTES = 256;
 const MAX_BYTES_PER_CHARACTER = 6;
-/** The most characters of a list of roles or prefixes. */
+/** Longer lists of roles or prefixes are truncated. */
 const MAX_LISTED_CHARACTERS = 500;
-/** Refused logins of one user within this many milliseconds are one note. */
+/** Failed logins of one user within this window are merged into one record. */
 const MERGE_WINDOW_MS = 60_000;
 
 /**
- * Who changed which rights, and whose logins were refused. Like the history, it is no part of the replicated state. Only
- * the revision of the latest change of rights is (see `Store.rightsRev`). An `AccessLog` never changes.
+ * An immutable audit log of permission changes and failed logins. Like the history, it is not replicated state, except
+ * for the revision of the last permission change (see `Store.permissionsRev`).
  */
 export class AccessLog {
   readonly rights: readonly AuditRecord[];
@@ -49,19 +46,18 @@ export class AccessLog {
     this.logins = logins;
   }
 
-  /** All notes, in the order of their revisions. */
+  /** All records, in revision order. */
   get records(): readonly AuditRecord[] {
     return [...this.rights, ...this.logins].sort((a, b) => a.rev - b.rev || (a.date ?? 0) - (b.date ?? 0));
   }
 
-  /** The log in a new cluster, whose revisions are higher by `step` (see `Store.succeed`). */
+  /** See `Store.rebaseForNewCluster`. */
   rebase(offset: number): AccessLog {
     const shiftRevisions = (records: readonly AuditRecord[]) =>
       records.map(record => ({ ...record, rev: record.rev + offset }));
     return new AccessLog(shiftRevisions(this.rights), shiftRevisions(this.logins));
   }
 
-  /** The log after a change of rights. */
   withAccessChange(request: AccessRequest, rev: number, { date, user }: Attribution): AccessLog {
     const name = 'user' in request ? request.user : 'role' in request ? request.role : undefined;
     const record: AuditRecord = {
@@ -75,7 +71,6 @@ export class AccessLog {
     return new AccessLog(trimToLimits([...this.rights, record]), this.logins);
   }
 
-  /** The log after some logins were refused. */
   withFailedLogins(failedLogins: FailedLogins, rev: number, date: number | undefined): AccessLog {
     const logins = [...this.logins];
     for (const [user, count, address] of failedLogins) {
@@ -91,7 +86,7 @@ export class AccessLog {
   }
 }
 
-/** The latest notes that may be kept. */
+/** Keeps the newest records that fit within the limits. */
 function trimToLimits(records: readonly AuditRecord[]): readonly AuditRecord[] {
   let first = records.length;
   for (let bytesLeft = MAX_LIST_BYTES; first > 0 && records.length - first < MAX_RECORDS; first -= 1) {
@@ -105,7 +100,7 @@ function formatList(names: readonly string[]): string {
   return truncateText(names.join(','), MAX_LISTED_CHARACTERS);
 }
 
-/** What a change of rights has given, as `raftline user set` and `raftline role set` have it. Never a password. */
+/** Describes a change in the terms of `raftline user set` and `raftline role set`. Never includes a password. */
 function describeChange(request: AccessRequest): string | undefined {
   const parts: string[] = [];
   switch (request.op) {

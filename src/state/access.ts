@@ -9,40 +9,40 @@ import { failureOf } from '../wire/rejection-messages.ts';
 import { truncateText } from '../wire/text.ts';
 import { Digest, fingerprintOf, hashOfNumbers } from './digest.ts';
 
-/** Who sends the requests of a connection: a login, the user of a certificate, or another node. */
+/** The client behind a connection: a login, a user named by a certificate, or another node. */
 interface Identity {
   readonly login?: number | undefined;
   readonly user?: string | undefined;
   readonly node?: string | undefined;
 }
 
-/** What a role allows. Each text is a prefix of keys; the empty prefix stands for all keys. */
+/** `read` and `write` list key prefixes. The empty prefix matches all keys. */
 export interface AccessPermissions {
   readonly read: readonly string[];
   /** Prefixes that may be written, and also read. */
   readonly write: readonly string[];
   /** Whether nodes and members may be managed. */
   readonly cluster: boolean;
-  /** Set if backups may be made. Roles without this right have no such field, so that their hash is that of earlier versions. */
+  /** Omitted rather than false, so that other roles keep the hash that older versions compute. */
   readonly backup?: true;
   /** Whether everything is allowed, including the management of users and roles. */
   readonly all: boolean;
 }
 
-/** A role: its rights, and what each of its users may hold and do at most. */
+/** A role's permissions, and the quotas for each of its users. */
 export interface AccessRole extends AccessPermissions {
   readonly limits?: RoleLimits;
 }
 
-/** The limits of a user, each with the role that sets it. */
+/** A user's quotas, each with the role that sets it. */
 export type UserLimits = {
   readonly [Name in keyof RoleLimits]: { readonly most: number; readonly role: string };
 };
 
 export interface User {
-  /** Assigned when the user is created, and never used again: a removed user who is created again gets a new id. */
+  /** Never reused: a user who is removed and created again gets a new id. */
   readonly id: number;
-  /** Changes with each new password, which ends all logins with the earlier one. 0: there is no password. */
+  /** Changes with the password, which invalidates all earlier logins. 0 if there is no password. */
   readonly login: number;
   /** The hash of the password; empty while there is none. */
   readonly hash: string;
@@ -52,21 +52,21 @@ export interface User {
 }
 
 /**
- * The login of the owner of a node's data directory, who can read all data there anyway. It has all rights, so that
- * access can be restored when the last password is lost.
+ * The login of whoever owns a node's data directory, and can therefore read all data anyway. It has all permissions, so
+ * that access can be recovered when the last password is lost.
  */
 export const OWNER_LOGIN = 0;
 
-/** The right that each operation needs. This is looked up for each request, and a map is faster than the large `OPS`. */
+/** Consulted for every request, where a `Map` is faster than the large `OPS` object. */
 const PERMISSION_BY_OP: ReadonlyMap<string, Permission> = new Map(
   Object.entries(OPS).map(([op, { right: permission }]) => [op, permission]),
 );
 
-/** A user, as the requests of a login need it. */
+/** A user with the permissions and quotas of all roles merged. */
 interface Account {
   readonly login: number;
   readonly id: number;
-  readonly rights: AccessPermissions;
+  readonly permissions: AccessPermissions;
   /** Undefined if no role sets a limit. */
   readonly limits: UserLimits | undefined;
 }
@@ -74,11 +74,11 @@ interface Account {
 const ALL_PERMISSIONS: AccessPermissions = { read: [], write: [], cluster: true, all: true };
 const EMPTY_ROLE: AccessRole = { read: [], write: [], cluster: false, all: false };
 
-/** The most users and roles, since each takes memory on every node. */
+/** Users and roles take memory on every node. */
 const MAX_USERS = 10_000;
 const MAX_ROLES = 1_000;
 
-/** The changes of users, roles and access control itself. */
+/** The writes to users, roles and the access control switch. */
 export type AccessRequest =
   | RequestOf<'set-user'>
   | RequestOf<'remove-user'>
@@ -87,12 +87,13 @@ export type AccessRequest =
   | RequestOf<'access'>;
 
 /**
- * Users, roles, and whether access control is on. An `Access` never changes: a log entry that changes rights creates
- * a new one. So a right ends at the same entry on every node, and a change is noticed by comparing the objects.
+ * Users, roles, and whether access control is enabled. An `Access` is immutable: a log entry that changes permissions
+ * creates a new one, so a permission is revoked at the same index on every node, and comparing objects detects a
+ * change.
  *
- * Each request has a *login*: the number of the password with which its connection logged in, or the id of the user
- * whom a certificate names. Both come from one counter, and no number is used twice. So a new password, or the
- * removal of the user, ends all earlier logins on every node.
+ * Each request carries a *login*: the id of the password with which its connection authenticated, or the id of the user
+ * named by its certificate. Both come from one counter and are never reused, so changing a password or removing a user
+ * invalidates earlier logins on every node.
  */
 export class Access {
   readonly #users: Tree<string, User>;
@@ -102,12 +103,12 @@ export class Access {
   readonly #digest: Digest;
   /** A cache by login. */
   readonly #accounts = new Map<number, Account>();
-  /** The account of the last login. Each change asks several times for the same one. */
+  /** A one-entry cache, since each write looks up its login several times. */
   #lastAccount: Account | undefined;
   #isOn: boolean;
   #lastId: number;
 
-  /** Without `from` there are no users and roles. With it, this is a copy, made in O(1). */
+  /** Creates an empty table, or a copy of `source` in O(1). */
   constructor(source?: Access) {
     this.#users = source === undefined ? new BTree<string, User>() : source.#users.clone();
     this.#roles = source === undefined ? new BTree<string, AccessRole>() : source.#roles.clone();
@@ -122,19 +123,19 @@ export class Access {
     return this.#isOn;
   }
 
-  /** The last number that was given to a user or a login. */
+  /** The last id assigned to a user or a login. */
   get lastId(): number {
     return this.#lastId;
   }
 
   get digest(): Digest {
     const combined = new Digest(this.#digest);
-    // Before the first user or role, the hash must be the one that earlier versions compute.
+    // Until the first user is created, the hash must match that of older versions.
     if (this.#lastId > 0) combined.toggle(hashOfNumbers(this.#lastId, Number(this.#isOn)));
     return combined;
   }
 
-  /** The lowest level (see `command-levels.ts`) at which users and roles like these can exist. */
+  /** The lowest feature level that can represent these users and roles. */
   get minFeatureLevel(): number {
     const { level, optional } = OPS['set-role'];
     for (const [, { backup, limits }] of this.roles()) {
@@ -152,17 +153,16 @@ export class Access {
     return this.#users.get(name);
   }
 
-  /** Users in the order of their names, beginning with the name `from` or the next one. */
+  /** Iterates in name order, starting at `from`. */
   users(from = ''): Iterable<readonly [name: string, User]> {
     return this.#users.entries(from);
   }
 
-  /** Roles in the order of their names, beginning with the name `from` or the next one. */
   roles(from = ''): Iterable<readonly [name: string, AccessRole]> {
     return this.#roles.entries(from);
   }
 
-  /** The name of the user that a login belongs to; undefined when it has ended. */
+  /** The user name for a login; undefined if the login is no longer valid. */
   nameOf(login: number | undefined): string | undefined {
     return login === undefined ? undefined : this.#logins.get(login);
   }
@@ -172,15 +172,15 @@ export class Access {
     return login === undefined ? undefined : this.#accountOf(login)?.id;
   }
 
-  /** What the user of a login may hold and do at most; undefined without limits, or while access control is off. */
+  /** The quotas for a login; undefined if there are none, or access control is disabled. */
   limitsOf(login: number | undefined): UserLimits | undefined {
     return this.#isOn && login !== undefined ? this.#accountOf(login)?.limits : undefined;
   }
 
-  /** The rights from all roles of the user of a login; undefined when the login has ended. */
+  /** The merged permissions for a login; undefined if the login is no longer valid. */
   permissionsOf(login: number | undefined): AccessPermissions | undefined {
     if (login === undefined) return undefined;
-    return login === OWNER_LOGIN ? ALL_PERMISSIONS : this.#accountOf(login)?.rights;
+    return login === OWNER_LOGIN ? ALL_PERMISSIONS : this.#accountOf(login)?.permissions;
   }
 
   #accountOf(login: number): Account | undefined {
@@ -194,21 +194,20 @@ export class Access {
     if (user === undefined) return undefined;
     const roles = user.roles.map(role => [role, this.#roles.get(role) ?? EMPTY_ROLE] as const);
     const permissions = user.all ? ALL_PERMISSIONS : mergePermissions(roles.map(([, role]) => role));
-    const account = { login, id: user.id, rights: permissions, limits: mergeLimits(roles) };
+    const account = { login, id: user.id, permissions, limits: mergeLimits(roles) };
     this.#accounts.set(login, account);
     return account;
   }
 
   /**
-   * The login for the requests of a connection: what it has logged in with, or the user that its certificate names.
-   * Another node of the cluster has all rights, since it holds all data.
+   * A password login takes precedence over a certificate. Another node has all permissions, since it holds all data.
    */
   loginOf({ login, user, node }: Identity): number | undefined {
     if (node !== undefined) return OWNER_LOGIN;
     return login ?? (user === undefined ? undefined : this.#users.get(user)?.id);
   }
 
-  /** The failure that names the first missing right, if the login may not send this request. */
+  /** Returns an error that names the first missing permission, if any. */
   checkPermission(login: number | undefined, request: Request | WriteRequest): Failure | undefined {
     if (!this.#isOn) return undefined;
     const permission = PERMISSION_BY_OP.get(request.op);
@@ -220,7 +219,7 @@ export class Access {
     return missing && permissionDenied(this.nameOf(login) ?? '', request.op, missing);
   }
 
-  /** What `whoami` answers. */
+  /** The reply to `whoami`. */
   describe(login: number | undefined): object {
     const user = this.nameOf(login) ?? null;
     const roles = user === null ? [] : (this.#users.get(user)?.roles ?? []);
@@ -235,7 +234,7 @@ export class Access {
     return this.permissionsOf(login)?.all === true || (owner !== undefined && this.idOf(login) === owner);
   }
 
-  /** The new `Access` after a change that a login requests, or the reason why the change is refused. */
+  /** Returns a new `Access` with the request applied, or a rejection. */
   withChange(request: AccessRequest, login: number | undefined): Access | Rejection {
     const next = new Access(this);
     return next.#apply(request) ?? (next.#isOn ? next.#checkLockout(login) : undefined) ?? next;
@@ -298,7 +297,7 @@ export class Access {
     return this.#lastId;
   }
 
-  /** The failure if nobody could manage users after this change. The login can come from a certificate, too. */
+  /** Rejects a change after which nobody could manage users. An administrator may be logged in by certificate. */
   #checkLockout(login: number | undefined): Rejection | undefined {
     if (login !== undefined && login !== OWNER_LOGIN && this.permissionsOf(login)?.all === true)
       return undefined;
@@ -333,7 +332,6 @@ export class Access {
     this.#roles.set(name, role);
   }
 
-  /** Restores the last number, and whether access control is on, from a snapshot. */
   restoreLastId(lastId: number, isOn: boolean): void {
     this.#lastId = lastId;
     this.#isOn = isOn;
@@ -341,8 +339,8 @@ export class Access {
 }
 
 /**
- * A role after a `set-role`. The rights are replaced together, and each limit by itself. A request that only has limits
- * leaves the rights as they are. gRPC does not distinguish an empty list from an absent one, so neither counts.
+ * Applies a `set-role`. Permissions are replaced together and quotas individually, and a request with only quotas keeps
+ * the permissions. An empty list counts as absent, since gRPC cannot tell them apart.
  */
 function changedRole(existing: AccessRole | undefined, request: RequestOf<'set-role'>): AccessRole {
   const { read = [], write = [], cluster, backup, all, limits: limitChanges } = request;
@@ -362,7 +360,7 @@ function changedRole(existing: AccessRole | undefined, request: RequestOf<'set-r
   return limits.length === 0 ? permissions : { ...permissions, limits: Object.fromEntries(limits) };
 }
 
-/** The limits of a user with these roles: of each limit the largest. A role that does not set it has no say. */
+/** Takes the largest of each quota, among the roles that set it. */
 function mergeLimits(roles: readonly (readonly [name: string, AccessRole])[]): UserLimits | undefined {
   const limits: Record<string, { readonly most: number; readonly role: string }> = {};
   for (const [role, { limits: roleLimits = {} }] of roles) {
@@ -382,7 +380,7 @@ function mergePermissions(roles: readonly AccessPermissions[]): AccessPermission
   };
 }
 
-/** A missing right, and the keys that it is missing for. */
+/** A missing permission, and the keys for which it is needed. */
 interface MissingPermission extends KeyTarget {
   readonly right: 'read' | 'write' | 'cluster' | 'backup' | 'all';
 }
@@ -410,9 +408,9 @@ function findMissingPermission(
     case 'parts':
       return missingForTransaction(permissions, request as RequestOf<'txn'>);
     default:
-      // Every user may know the leader and the members.
+      // Any user may watch the leader and the members.
       if (request.op === 'watch' && request.cluster === true) return undefined;
-      // Every user may see the own leases, and `leases` shows no others.
+      // Users may look up their own leases; `leases` hides those of others.
       if (request.op === 'leases' && request.lease !== undefined) return undefined;
       return missingForOperation(permissions, permission, request as KeyOperation);
   }
@@ -426,7 +424,7 @@ function missingForTransaction(
     const conditionTarget = { key, to };
     if (!covers(permissions, 'read', conditionTarget)) return { right: 'read', ...conditionTarget };
   }
-  // The rights for `else` are needed as well: they must not depend on whether the conditions hold.
+  // Both branches are checked, so that authorisation does not depend on the conditions.
   for (const ops of [branches.then, branches.else ?? []]) {
     for (const op of ops) {
       const missing =
@@ -439,7 +437,7 @@ function missingForTransaction(
   return undefined;
 }
 
-/** A right has to cover the whole prefix or range. Otherwise a list would show a part of the keys, and look complete. */
+/** A permission must cover the whole prefix or range. Otherwise a partial list would look complete. */
 function missingForOperation(
   permissions: AccessPermissions,
   permission: 'read' | 'write',
@@ -468,7 +466,6 @@ function covers(
   return write.some(isCovered) || (permission === 'read' && read.some(isCovered));
 }
 
-/** The rejection for a user who has reached a limit. `access` names the user. */
 export function quotaExceeded(
   access: Access,
   login: number | undefined,
@@ -479,7 +476,7 @@ export function quotaExceeded(
   return rejection('LIMIT_REACHED', 'quotaExceeded', facts, facts);
 }
 
-/** The error for a limit that each node enforces by itself. */
+/** The error for a quota that each node enforces locally. */
 export function limitReached(
   access: Access,
   login: number | undefined,
@@ -502,10 +499,10 @@ function permissionDenied(user: string, op: string, missing: MissingPermission):
   return failure('DENIED', message, { user, ...missing });
 }
 
-/** `hadLogin`: the connection had logged in, but its login has ended. */
+/** `hadLogin` is true if the connection's login has been invalidated. */
 function notLoggedIn(hadLogin: boolean): Failure {
   const reason = hadLogin
-    ? 'the login of this connection has ended: its user was removed or has a new password'
+    ? 'the login of this connection is no longer valid, because the user was removed or the password changed'
     : 'this connection has not logged in';
   const hint =
     'send {"op":"auth","user":"…","password":"…"} first, or give the client a user (--user, RAFTLINE_USER)';
@@ -516,7 +513,7 @@ function unknownAccount(kind: 'user' | 'role', name: string): Rejection {
   return rejection('BAD_REQUEST', 'unknownAccount', { kind, name }, { field: kind });
 }
 
-/** The rejection when the whole cluster has the maximum number of something. */
+/** The rejection for a cluster-wide limit. */
 export function clusterFull(resource: RejectionFacts['clusterFull']['resource'], limit: number): Rejection {
   return rejection('BUSY', 'clusterFull', { resource, limit }, { limit });
 }

@@ -7,15 +7,15 @@ import type { AuditRecord } from './access-log.ts';
 import type { Attribution, History, KeyEvent } from './history.ts';
 import type { Store } from './store.ts';
 
-/** Events that are looked at for one page. A page may be empty, and yet not be the last. */
+/** Bounds the work for one page, so a page may be empty without being the last. */
 const MAX_SCANNED_EVENTS = 32_768;
-/** The notes of a revision are numbered from here, behind its events. */
+/** A revision's audit records are numbered from here, after its events. */
 const AUDIT_ITEM_OFFSET = 1_000_000_000;
 
-/** A place in the list: a revision, and the number of one of its items. */
+/** A revision, and an index into its items. */
 type Cursor = readonly [rev: number, item: number];
 
-/** When a revision was made, and by whom, as replies and notifications have it. What is not known is missing. */
+/** The time and user of a revision as they appear in replies and watch events. Unknown fields are omitted. */
 export function fieldsOfAttribution({ date, user }: Attribution): { time?: string; user?: string } {
   return {
     ...(date !== undefined && { time: formatIsoTime(date) }),
@@ -23,7 +23,7 @@ export function fieldsOfAttribution({ date, user }: Attribution): { time?: strin
   };
 }
 
-/** An event as a watcher gets it. */
+/** An event as it is sent to a watcher. */
 export function fieldsOfEvent({ key, entry, prev }: KeyEvent, withPrev: boolean): object {
   const prevField = withPrev ? { prev: prev ?? null } : {};
   if (entry === undefined) return { type: 'remove', key, ...prevField };
@@ -39,8 +39,8 @@ function fieldsOfAuditRecord({ rev, date, user, ...record }: AuditRecord): objec
 }
 
 /**
- * A page of the changes of some keys, oldest first, with what each key was before. A user with all rights also gets the
- * changes of rights, and refused logins. `room`: the most bytes of the page, unless a single change takes more.
+ * A page of the history of some keys, oldest first, with the previous values. An administrator also gets permission
+ * changes and failed logins. The page exceeds `maxBytes` only if a single item does.
  */
 export function listChanges(
   store: Store,
@@ -81,20 +81,19 @@ function describeRevision(history: History, rev: number): object {
   return { rev, ...fieldsOfAttribution({ ...history.attributionOf(rev), user: undefined }) };
 }
 
-/** The place where a page begins, from the `next` of the page before. */
+/** Parses the `next` of the previous page. */
 function parseCursor(after = ''): Cursor {
   const [rev = 0, item = 0] = after.split('.').map(Number);
   return [rev, item];
 }
 
-/** Whether a login may see who has which rights. */
 function canReadAuditLog({ access }: Store, login: number | undefined): boolean {
   return access.checkPermission(login, { op: 'users' }) === undefined;
 }
 
-type CursorItem = readonly [place: Cursor, item: object | undefined];
+type CursorItem = readonly [cursor: Cursor, item: object | undefined];
 
-/** The notes about rights and logins since a revision and a date. */
+/** The audit records from a revision and a time on. */
 function auditRecordsFrom({ accessLog }: Store, from: number, sinceMs: number): CursorItem[] {
   const auditRecords: CursorItem[] = [];
   let lastRev = 0;
@@ -109,8 +108,8 @@ function auditRecordsFrom({ accessLog }: Store, from: number, sinceMs: number): 
 }
 
 /**
- * The changes from a revision on, each with its place, beginning at `begin`. The notes come behind the events of their
- * revisions. They are kept for longer than the history. The last item is undefined if there may be more.
+ * Yields the items from a cursor on. Audit records follow the events of their revision, and outlive the history. An
+ * undefined item means that the scan limit was reached.
  */
 function* itemsFrom(
   { history }: Store,

@@ -7,27 +7,27 @@ import { OPS, type Op, type RequestOf, SESSION_FIELDS, type WriteRequest } from 
 import { truncateText } from '../wire/text.ts';
 import type { FailedLogins } from './access-log.ts';
 
-/** Advances the cluster time, in milliseconds, and ends expired leases and sessions. */
+/** Advances the cluster time, in milliseconds, and expires leases and sessions. */
 export interface TimeCommand {
   readonly op: 'time';
   readonly at: number;
   readonly epoch?: number;
-  /** The most leases and keys that this entry removes, except that it ends each lease with all its keys. Then others follow. */
+  /** The maximum number of leases and keys that this entry expires. A lease is never split between entries. */
   readonly most?: number;
 }
 
-/** Raises the level of the cluster, once every member knows it. */
+/** Raises the cluster's feature level, once every member supports it. */
 export interface UpgradeCommand {
   readonly op: 'upgrade';
   readonly level: number;
-  /** The version of the leader's program. A node that does not know the level tells its operator to install this version. */
+  /** The leader's version, which a node that lacks the level tells its operator to install. */
   readonly version: string;
 }
 
-/** An `add` of a client. In all other changes of the log, `by` is the login of the user. */
+/** In an `add`, `by` is the increment. In every other write in the log, it is the user's login. */
 type AddRequest = RequestOf<'add'>;
 
-/** Tells of logins that were refused, so that all nodes have them among the changes. */
+/** Replicates failed logins, so that every node has them in its audit log. */
 export interface FailedLoginsCommand {
   readonly op: 'refused';
   readonly logins: FailedLogins;
@@ -35,20 +35,17 @@ export interface FailedLoginsCommand {
   readonly epoch?: number;
 }
 
-/** What a leader adds to changes, so that the history can say when each was made, and by whom. */
+/** What the leader adds to a write, so that the history has its time and user. */
 interface CommandMetadata {
-  /** The cluster time when the leader appended the change. A change without it was appended less than a moment later. */
+  /** The cluster time at which the leader appended the write. Omitted if the previous timestamp is recent enough. */
   readonly at?: number;
-  /** The time of day when cluster time was 0, in milliseconds since 1970. It holds until an entry has another. */
+  /** The wall-clock time at which cluster time was 0, in Unix milliseconds. It holds until another entry sets it. */
   readonly epoch?: number;
   /** The name in the certificate of the client, if no user has this name. */
   readonly who?: string;
 }
 
-/**
- * A command for the state machine, in an entry of the log. If the user had logged in, the change has the login (see
- * `loginField`).
- */
+/** The payload of a log entry for the state machine. A write by an authenticated user carries the login. */
 export type Command =
   | (Exclude<WriteRequest, AddRequest> & CommandMetadata & { readonly by?: number })
   | (AddRequest & CommandMetadata & { readonly login?: number })
@@ -56,14 +53,14 @@ export type Command =
   | FailedLoginsCommand
   | UpgradeCommand;
 
-/** The field with the login of the user who asked for a change. The `by` of an `add` is the number to add. */
+/** The field of a write that holds the user's login. */
 export function loginField(op: string): 'by' | 'login' {
   return op === 'add' ? 'login' : 'by';
 }
 
 const { upgrades, logins, auditLog, batchedExpiry } = FEATURE_LEVEL;
 
-/** The level of each field of a command, that of the command itself under `op`. */
+/** The feature level of each field of a command. `op` has that of the command itself. */
 type LevelsOf<Content extends { readonly op: string }> = {
   readonly [Op in Content['op']]: {
     readonly [Field in keyof Extract<Content, { readonly op: Op }>]-?: number;
@@ -71,12 +68,11 @@ type LevelsOf<Content extends { readonly op: string }> = {
 };
 
 /**
- * The commands that the log may contain, each with its lowest level of the cluster. The level is a number that the nodes agree
- * on: the highest that every member knows. So a leader never appends a command that an older member does not know.
+ * The minimum feature level of each internal command and field; client writes have theirs in `OPS`. The cluster's level
+ * is the highest that every member supports, so a leader never appends a command that an older member cannot apply.
  *
- * These are the commands that the nodes write themselves. The changes of clients have their levels in `OPS`. Whoever
- * adds a command or a field states its level, or the program does not compile: one more than `MAX_FEATURE_LEVEL` was in the last
- * release. A new meaning of an old field needs a field of its own that says so.
+ * A new command or field does not compile without a level, which must be one more than the last release's
+ * `MAX_FEATURE_LEVEL`. Giving an old field a new meaning requires a new field.
  */
 const INTERNAL_COMMAND_LEVELS: LevelsOf<TimeCommand | UpgradeCommand | FailedLoginsCommand | Configuration> =
   {
@@ -86,7 +82,7 @@ const INTERNAL_COMMAND_LEVELS: LevelsOf<TimeCommand | UpgradeCommand | FailedLog
     configure: { op: 1, nodes: 1, voters: 1, old: 1, instances: 1, origin: 1 },
   };
 
-/** The level of a command or field that this version of the program does not know. */
+/** The level of a command or field that this version does not know. */
 const UNKNOWN_LEVEL = Number.POSITIVE_INFINITY;
 
 type FieldLevels = ReadonlyMap<unknown, number>;
@@ -127,14 +123,14 @@ function levelsOfFields(fields: LoggedFields): Map<unknown, number> {
   return new Map(Object.entries(fields).map(([name, { level }]) => [name, level]));
 }
 
-/** Whether an entry of the log is for the state machine: the others are for Raft itself. */
+/** Whether a log entry is for the state machine rather than for Raft itself. */
 export function isCommand(command: unknown): command is Command {
   if (typeof command !== 'object' || command === null || !('op' in command)) return false;
   const { op } = command;
   return writeLevels.has(op) || op === 'time' || op === 'refused' || op === 'upgrade';
 }
 
-/** The highest level that this version of the program knows. */
+/** The highest feature level that this version supports. */
 export const MAX_FEATURE_LEVEL = Math.max(
   ...Object.values(FEATURE_LEVEL),
   ...[conditionLevels, ...keyOpLevels.values(), ...commandLevels.values()].flatMap(fieldLevels => [
@@ -155,13 +151,12 @@ function qualifiedLevels(op: string, fieldLevels: FieldLevels): [name: string, l
 }
 
 /**
- * An operator holds the level of the cluster, so that every member can go back to the version before. All members
- * remember this. It ends when the level rises.
+ * An operator has pinned the cluster's feature level, so that every member can be downgraded. All members persist the
+ * hold until the level rises.
  */
 export interface LevelHold {
-  /** The level that the cluster keeps. */
   readonly level: number;
-  /** When the hold began, in milliseconds since 1970. */
+  /** When the hold started, in Unix milliseconds. */
   readonly since: number;
 }
 
@@ -172,8 +167,8 @@ export function parseLevelHold(content: unknown): LevelHold | undefined {
 }
 
 /**
- * What a cluster of this level refuses to people, and this version knows: operations, and fields such as `add ttl`. The
- * fields of sessions are left out, since client libraries send them by themselves, and only at the right level.
+ * The operations and fields, such as `add ttl`, that this version supports but a cluster at `level` rejects. Session
+ * fields are omitted, since client libraries send them automatically and only at the right level.
  */
 export function featuresAboveLevel(level: number): string[] {
   const writeFeatures = Object.entries<Op>(OPS).flatMap(([op, spec]) => {
@@ -199,12 +194,11 @@ export function describeUnknownCommand(command: unknown): string {
   return `a command ${name} with a field that this version of raftline does not know`;
 }
 
-/** A file was written by a later version of the program. This version cannot read it, and must not change it. */
+/** A file was written by a newer version. This version cannot read it, and must not modify it. */
 export class FutureFormatError extends Error {}
 
 /**
- * The cluster has decided something that this version of the program does not know. A node must not go on without it:
- * its state would be another than that of the other nodes.
+ * The cluster has committed an entry that this version cannot apply. The node must stop, or its state would diverge.
  */
 export class OutdatedVersionError extends Error {
   constructor(id: string, reason: string) {
@@ -215,9 +209,9 @@ export class OutdatedVersionError extends Error {
   }
 }
 
-/** The lowest level for a command in the log; infinite if this version does not know the whole command. */
+/** The minimum feature level for a command; infinite if this version does not know all of it. */
 export function requiredFeatureLevel(command: unknown): number {
-  if (command === null) return 1; // the no-op with which a leader begins
+  if (command === null) return 1; // a new leader's no-op
   const level = lookUpLevel(commandLevels, command);
   const { op, level: targetLevel } = command as Partial<UpgradeCommand>;
   return op === 'upgrade' ? Math.max(level, Number(targetLevel)) : level;
@@ -229,7 +223,7 @@ function lookUpLevel(levelsByOp: ReadonlyMap<unknown, FieldLevels>, content: unk
   return fieldLevels === undefined ? UNKNOWN_LEVEL : levelOfFields(fieldLevels, content);
 }
 
-/** The functions that find the level of the content, or of each item of a list, for fields with fields of their own. */
+/** For fields whose content can need a higher level than the field itself: the level of one item. */
 const NESTED_FIELD_LEVELS: ReadonlyMap<string, (item: unknown) => number> = new Map([
   ['if', levelOfCondition],
   ['limits', levelOfLimits],
@@ -254,7 +248,7 @@ function levelOfKeyOp(content: unknown): number {
   return lookUpLevel(keyOpLevels, content);
 }
 
-/** Earlier versions know the field, but no lease whose number is text. */
+/** Older versions know the field, but not string lease ids. */
 function levelOfLease(content: unknown): number {
   return typeof content === 'string' ? FEATURE_LEVEL.stringLeaseIds : 1;
 }

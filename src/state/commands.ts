@@ -26,41 +26,38 @@ import { processesValues, rangesIn, transact } from './transaction.ts';
 import { runToCompletion } from './work.ts';
 
 /**
- * Fields that are ignored when a repeated change is compared with the first one. They do not say what the change does. The
- * hash of a password differs each time, because its salt is random. So does the login (see `loginField`).
+ * Fields that may differ between a write and its retry. A password hash has a random salt, and the login (see
+ * `loginField`) can change.
  */
 const NON_PAYLOAD_FIELDS = ['session', 'seq', 'answered', 'at', 'epoch', 'who', 'hash'];
 const NON_PAYLOAD_BY_LOGIN_FIELD = {
   by: new Set([...NON_PAYLOAD_FIELDS, 'by']),
   login: new Set([...NON_PAYLOAD_FIELDS, 'login']),
 } as const;
-/** The default `ttl` of a session: the seconds that it lasts after its last use. */
 const DEFAULT_SESSION_TTL_SECONDS = 3_600;
-/** The most sessions at a time. It is fixed for the same reason as the most leases (see `lease-changes.ts`). */
+/** Not configurable, for the same reason as `MAX_LEASES` in `lease-writes.ts`. */
 const MAX_SESSIONS = 100_000;
-/** Leases that one step ends. */
 const LEASES_PER_STEP = 256;
 /**
- * A command that removes this many keys, leases or sessions runs in steps, so that other requests need not wait for
- * it.
+ * A command that touches this many keys, leases or sessions runs in steps, so that it does not block other requests.
  */
 const LONG_COMMAND_ITEMS = 2_048;
 
-/** Whether the leader adds the time to a change in the log. The lease or session of the change lasts from that time on. */
+/** Whether the leader must timestamp a write, because it starts or extends a lease or a session. */
 export function needsTime(write: WriteRequest): boolean {
   if (write.session !== undefined || OPS[write.op].needsTime) return true;
   return write.op === 'txn' ? operationsOf(write).some(mayGrantLease) : mayGrantLease(write);
 }
 
-/** Whether an operation on keys grants a lease, if its key is absent. */
+/** An `add` with a `ttl` grants a lease if its key is absent. */
 function mayGrantLease(op: { readonly op: string; readonly ttl?: number }): boolean {
   return op.op === 'add' && op.ttl !== undefined;
 }
 
 /**
- * Carries out one command. The outcome and the store afterwards are functions of the store before and the command
- * alone, so replicas that apply the same commands in the same order stay equal. The exception is the message of an
- * error: `render` adds it on the way out, and the state never contains it.
+ * Applies one command. The outcome and the new state depend only on the old state and the command, so replicas that
+ * apply the same log stay equal. Error messages are the exception: `renderOutcome` adds them on the way out, and from
+ * `FEATURE_LEVEL.errorCodes` on the state never contains them.
  */
 export function apply(store: Store, command: Command): Outcome {
   if (command.op === 'upgrade') {
@@ -79,8 +76,8 @@ export function apply(store: Store, command: Command): Outcome {
 }
 
 /**
- * Carries out a command that takes long, step by step, on a copy of the store. The store changes when all steps are
- * done, so reads go on meanwhile and never see a part of the change. Undefined for a command that is short: use `apply`.
+ * Applies a long command in steps, on a copy that replaces the store at the end. Reads continue meanwhile, and never
+ * see a partial write. Returns undefined for a short command, which the caller passes to `apply`.
  */
 export function startLongCommand(store: Store, command: Command): Work<Outcome> | undefined {
   return mayBeLong(command) && isLong(store, command) ? applyOnCopy(store, command) : undefined;
@@ -103,7 +100,6 @@ function* applyInSteps(store: Store, command: LongCommand): Work<Outcome> {
     : retainResult(store, sessionWrite, yield* applyLongWrite(store, command));
 }
 
-/** Notes the time and the user of a command, before it is carried out. */
 function recordTimeAndUser(store: Store, command: Exclude<Command, UpgradeCommand>): void {
   const { at } = command;
   if (at !== undefined) {
@@ -156,7 +152,7 @@ function removalsIn(txn: TxnBranches): KeyRange[] {
   return operationsOf(txn).flatMap(op => (op.op === 'remove' && isRangeRemoval(op) ? [rangeOf(op)] : []));
 }
 
-/** The login of the user who asked for a change, if there was one. */
+/** `by` is the login of the requesting user, if any. */
 interface WithLogin {
   readonly by?: number;
 }
@@ -165,10 +161,10 @@ function loginOf(command: WriteCommand): number | undefined {
   return command.op === 'add' ? command.login : command.by;
 }
 
-/** A change as the log has it. */
+/** A write as it appears in the log. */
 type WriteCommand = Extract<Command, WriteRequest>;
 
-/** A change under a session that is to be carried out now. */
+/** A write in a session that has not been applied before. */
 interface SessionWrite {
   readonly session: Session;
   readonly seq: number;
@@ -176,11 +172,10 @@ interface SessionWrite {
 }
 
 /**
- * A change of a session is applied once (thesis §6.3). The session remembers the outcome, and a change that is sent
- * again gets the same answer. If the outcome is no longer remembered, the change is refused, since it may have been
- * applied. Undefined for a change without a session.
+ * Authorises and deduplicates a write (thesis §6.3). A retry gets the retained outcome. If that has been dropped, the
+ * write is rejected, since it may have been applied. Returns undefined for a permitted write without a session.
  *
- * Here the rights are checked as well: as they are at this entry of the log, whatever node took the request.
+ * Permissions are checked as of this log entry, whichever node received the request.
  */
 function admitWrite(store: Store, command: WriteCommand): SessionWrite | Outcome | undefined {
   const { session: id, seq, answered = 0 } = command;
@@ -190,7 +185,7 @@ function admitWrite(store: Store, command: WriteCommand): SessionWrite | Outcome
     return denial && failed(denial);
   const existing = sessions.get(id);
   if (existing === undefined || !access.mayUse(loginOf(command), existing.user)) {
-    const message = `session ${id} has expired or never existed, and the change was not applied; open another with op session`;
+    const message = `session ${id} has expired or never existed, so the write was not applied; open a new session`;
     return failed(failure('SESSION_EXPIRED', message));
   }
   const session = sessions.dropResultsThrough(existing, answered);
@@ -203,13 +198,17 @@ function admitWrite(store: Store, command: WriteCommand): SessionWrite | Outcome
   }
   if (seq <= session.floor) {
     sessions.touch(session, store.time);
-    const message = `session ${id} no longer remembers the result of ${seq}, and the change was not applied (again)`;
-    return failed(failure('SESSION_EXPIRED', `${message}; read before you repeat it under a new seq`));
+    const message = `session ${id} no longer retains the result of seq ${seq}, so this attempt was not applied`;
+    return failed(
+      failure(
+        'SESSION_EXPIRED',
+        `${message}; an earlier one may have been, so read before retrying with a new seq`,
+      ),
+    );
   }
   return denial === undefined ? { session, seq, command } : failed(denial);
 }
 
-/** The error if the user has no right to a change. */
 function authorizeWrite(store: Store, command: WriteCommand): Failure | undefined {
   const login = loginOf(command);
   const denial = store.access.checkPermission(login, command);
@@ -239,8 +238,8 @@ function retainResult(store: Store, { session, seq, command }: SessionWrite, app
 }
 
 /**
- * The result to remember. Mostly the client confirms it soon, and its fingerprint is never needed. So that is computed later,
- * unless the change would take much memory until then. The store has just hashed a long value, and `hashOfText` still knows it.
+ * Clients usually acknowledge a result before its fingerprint is needed, so that is computed lazily. A large write is
+ * fingerprinted at once, which frees its memory and reuses the hash that the store has just computed for its value.
  */
 function resultOf(
   { usesFastHash }: Store,
@@ -251,19 +250,18 @@ function resultOf(
   return { fingerprint: isSmall(command) ? fingerprint : fingerprint(), outcome };
 }
 
-/** Whether a change takes little memory. Only the changes of keys are frequent, so all others count as large. */
+/** Only key writes are frequent enough to measure; all others count as large. */
 function isSmall(command: WriteCommand): boolean {
   if (command.op !== 'set' && command.op !== 'add' && command.op !== 'remove') return false;
   if (command.op === 'set' && command.value.length >= LONG_STRING_LENGTH) return false;
   return command.if === undefined || command.if.every(({ value = '' }) => value.length < LONG_STRING_LENGTH);
 }
 
-/** The fingerprint of what a change does. */
 function payloadHashOf(command: WriteCommand, useFastHash: boolean): Hash {
   return fingerprintOf(command, NON_PAYLOAD_BY_LOGIN_FIELD[loginField(command.op)], useFastHash);
 }
 
-/** Whether a change is the one of a remembered result. The level of the cluster may have risen since that one. */
+/** Tries both hash algorithms, since the feature level may have risen between a write and its retry. */
 function isSameWrite(
   { usesFastHash }: Store,
   command: WriteCommand,
@@ -276,7 +274,7 @@ function isSameWrite(
 }
 
 function seqReused(session: number, seq: number): Outcome {
-  const message = `${seq} of session ${session} was used for another change; give each change its own seq`;
+  const message = `seq ${seq} of session ${session} was already used for a different write; give each write its own seq`;
   return failed(failure('BAD_REQUEST', message, { field: 'seq' }));
 }
 
@@ -351,7 +349,7 @@ function applyAccessChange(store: Store, command: AccessRequest & WithLogin): Ap
   const next = store.access.withChange(command, command.by);
   if (!(next instanceof Access)) return next;
   store.access = next;
-  // The change has its own revision. The new rights are valid from that revision on.
+  // A permission change gets its own revision, from which on it applies.
   const rev = store.commit();
   store.accessLog = store.accessLog.withAccessChange(command, rev, store.attribution);
   if (command.op !== 'set-user') return { ok: true, rev };
@@ -386,9 +384,9 @@ function openSession(
 }
 
 /**
- * Ends leases and sessions whose time is up. Only a `time` command does so, and so they end at the same index on
- * every node. Leases beyond `most`, and all sessions then, wait for the next such command: changes of clients can come
- * between the two.
+ * Expires leases and sessions. Only a `time` command does this, so they expire at the same index on every node. After
+ * `maxExpiries`, the remaining leases and all sessions wait for the next `time` command, which lets client writes
+ * through.
  */
 function* expireLeasesAndSessions(store: Store, maxExpiries = Number.POSITIVE_INFINITY): Work<Outcome> {
   for (let expiriesLeft = maxExpiries; ; ) {

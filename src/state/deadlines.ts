@@ -1,7 +1,6 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import { compareLeases, type LeaseId } from '../wire/fields.ts';
 
-/** A deadline, and the number of the lease or session that it belongs to. */
 type DeadlineEntry<Id extends LeaseId> = readonly [deadline: number, id: Id];
 
 function compareDeadlines(a: DeadlineEntry<LeaseId>, b: DeadlineEntry<LeaseId>): number {
@@ -9,8 +8,8 @@ function compareDeadlines(a: DeadlineEntry<LeaseId>, b: DeadlineEntry<LeaseId>):
 }
 
 /**
- * Milliseconds that a lease or a session lasts after its deadline. The clocks of two leaders may run at slightly different
- * speeds, and a lease must never end before the time that its holder was promised.
+ * A grace period after each deadline. The clocks of successive leaders may drift, and a lease must never expire before
+ * the time that its holder was promised.
  */
 export const EXPIRY_SLACK_MS = 250;
 
@@ -19,11 +18,11 @@ export function isDue(deadline: number, now: number): boolean {
   return deadline + EXPIRY_SLACK_MS <= now;
 }
 
-/** The numbers of leases or sessions in the order of their deadlines, in milliseconds of cluster time. */
+/** Lease or session ids, ordered by their deadlines in milliseconds of cluster time. */
 export class Deadlines<Id extends LeaseId = number> {
   readonly #tree: Tree<DeadlineEntry<Id>, undefined>;
 
-  /** Without `from`, this is empty. With it, this is a copy, made in O(1). */
+  /** Creates an empty index, or a copy of `source` in O(1). */
   constructor(source?: Deadlines<Id>) {
     this.#tree =
       source === undefined
@@ -31,7 +30,7 @@ export class Deadlines<Id extends LeaseId = number> {
         : source.#tree.clone();
   }
 
-  /** The time when the first one is due, if there is any. */
+  /** When the earliest deadline is due. */
   get next(): number | undefined {
     const first = this.#tree.minKey();
     return first === undefined ? undefined : first[0] + EXPIRY_SLACK_MS;
@@ -45,7 +44,7 @@ export class Deadlines<Id extends LeaseId = number> {
     this.#tree.delete([deadline, id]);
   }
 
-  /** The numbers whose deadline has passed, earliest first, at most `most` of them. */
+  /** Up to `limit` entries that are due, earliest first. */
   due(now: number, limit: number): DeadlineEntry<Id>[] {
     const due: DeadlineEntry<Id>[] = [];
     for (const entry of this.#tree.keys()) {

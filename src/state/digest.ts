@@ -1,9 +1,6 @@
 import type { Entry } from '../kv/keyspace.ts';
 
-/**
- * The hash of a key with its entry. `owner`: the id of the user who wrote it last, or 0. `useFastHash`: whether a long value has
- * the hash of `FEATURE_LEVEL.fastHash`.
- */
+/** Hashes a key with its entry. `owner` is the id of the user who last wrote it, or 0. */
 export function hashOf(
   key: string,
   { value, create, mod, version, lease = 0 }: Entry,
@@ -22,7 +19,7 @@ export function hashOf(
     high = mixBits(high ^ leaseHash.high);
     low = mixBits(low ^ leaseHash.low);
   }
-  // Without an owner, the hash must be the one that earlier versions compute.
+  // Without an owner, the hash must match that of older versions.
   if (owner > 0) {
     high = mixBits(high ^ owner);
     low = mixBits(low ^ owner);
@@ -33,16 +30,15 @@ export function hashOf(
   return { high: mixBits(valueHigh), low: mixBits(valueLow) };
 }
 
-/** A hash in two halves of 32 bits. */
+/** A 64-bit hash in two halves. */
 export interface Hash {
   readonly high: number;
   readonly low: number;
 }
 
 /**
- * A checksum of a set, such as the keys with their entries: the exclusive or of a 64-bit hash of each item. So a change
- * updates it at once, whatever the size of the set. It finds replicas that differ by a fault. It is not a defence against
- * someone who looks for collisions.
+ * A checksum of a set: the XOR of a 64-bit hash of each item, so adding or removing an item takes constant time. It
+ * detects replicas that have diverged by accident, and does not resist deliberate collisions.
  */
 export class Digest {
   #high = 0;
@@ -71,7 +67,7 @@ export class Digest {
   }
 }
 
-/** The hash of a few numbers, none of them below 0. */
+/** Hashes non-negative integers. */
 export function hashOfNumbers(...numbers: readonly number[]): Hash {
   let high = 0x9e3779b9 ^ numbers.length;
   let low = 0x85ebca6b;
@@ -82,21 +78,20 @@ export function hashOfNumbers(...numbers: readonly number[]): Hash {
   return { high, low };
 }
 
-/** The hash of a text. `useFastHash`: whether a long text has the hash of `FEATURE_LEVEL.fastHash`. */
+/** `useFastHash` selects the algorithm that long strings have from `FEATURE_LEVEL.fastHash` on. */
 export function hashOfText(text: string, useFastHash = false): Hash {
   if (useFastHash && isFastHashLength(text)) return fastHashOf(text);
   const { high, low } = extendHash(0x9e3779b9 ^ text.length, 0x85ebca6b, text);
   return { high: mixBits(high), low: mixBits(low) };
 }
 
-/** Texts of at least this many characters are long. */
 const FAST_HASH_MIN_LENGTH = 1_024;
 
 export function isFastHashLength(text: string): boolean {
   return text.length >= FAST_HASH_MIN_LENGTH;
 }
 
-/** Continues a hash with a text. Both halves take one pass, since reading the text takes most of the time. */
+/** Computes both halves in one pass, since reading the string dominates the cost. */
 function extendHash(high: number, low: number, text: string): Hash {
   for (let index = 0; index < text.length; index += 1) {
     const unit = text.charCodeAt(index);
@@ -106,26 +101,22 @@ function extendHash(high: number, low: number, text: string): Hash {
   return { high, low };
 }
 
-/** Characters of a long text that are encoded at a time. */
 const ENCODE_CHUNK_LENGTH = 8_192;
 const encoder = new TextEncoder();
-/** Room for the UTF-8 of a piece, and for the zeros after it. */
+/** Holds one chunk as UTF-8, plus zero padding. */
 const scratch = new Uint8Array(ENCODE_CHUNK_LENGTH * 3 + 8);
 const scratchView = new DataView(scratch.buffer);
 
-/** The last long text, and its hash. The fingerprint of a change needs it again after the store has hashed the value. */
+/** A one-entry cache: a write's fingerprint hashes the value that the store has just hashed. */
 let lastFastHash: { readonly text: string; readonly hash: Hash } = { text: '', hash: { high: 0, low: 0 } };
 
-/**
- * The hash of the UTF-8 bytes of a long text, eight at a time. The processor computes the four lanes side by side, since none
- * waits for another.
- */
+/** Hashes UTF-8 eight bytes at a time, in four independent lanes that the CPU can run in parallel. */
 function fastHashOf(text: string): Hash {
   if (lastFastHash.text === text) return lastFastHash.hash;
   let [a, b, c, d] = [0x9e3779b9 ^ text.length, 0x85ebca6b, 0xc2b2ae35, 0x27d4eb2f];
   for (let start = 0, end = 0; start < text.length; start = end) {
     end = start + ENCODE_CHUNK_LENGTH;
-    if (isHighSurrogate(text.charCodeAt(end - 1))) end -= 1; // so that both halves of a character are in one piece
+    if (isHighSurrogate(text.charCodeAt(end - 1))) end -= 1; // do not split a surrogate pair
     const { written } = encoder.encodeInto(text.slice(start, end), scratch);
     scratch.fill(0, written, written + 8);
     for (let index = 0; index < written; index += 8) {
@@ -147,7 +138,7 @@ function isHighSurrogate(unit: number): boolean {
   return unit >= 0xd800 && unit < 0xdc00;
 }
 
-/** The hash of two hashes, in their order. */
+/** The result depends on the order of the arguments. */
 export function combineHashes(first: Hash, second: Hash): Hash {
   return {
     high: mixBits(Math.imul(first.high, 31) ^ second.high),
@@ -155,18 +146,14 @@ export function combineHashes(first: Hash, second: Hash): Hash {
   };
 }
 
-/** The last step of MurmurHash3: every bit of the input affects every bit of the result. */
+/** The finaliser of MurmurHash3: every input bit affects every output bit. */
 function mixBits(bits: number): number {
   let h = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b);
   h = Math.imul(h ^ (h >>> 13), 0xc2b2ae35);
   return h ^ (h >>> 16);
 }
 
-/**
- * A hash of a JSON value that does not depend on the order of the fields. It distinguishes a repeated request from another
- * request with the same number. The fields in `except` are ignored. `useFastHash`: whether long texts have the hash of
- * `FEATURE_LEVEL.fastHash`.
- */
+/** Hashes a JSON value regardless of field order. It tells a retry from a different request that reuses its `seq`. */
 export function fingerprintOf(
   value: unknown,
   ignoredFields?: ReadonlySet<string>,

@@ -6,13 +6,13 @@ import { byCodePoint } from '../wire/text.ts';
 import type { Store, Work } from './store.ts';
 import type { WorkMeter } from './work.ts';
 
-/** The keys of a range as they were at an earlier revision: those of now, without what has happened since. */
+/** A range at a past revision: the current keys, with the later events from the history undone. */
 export class HistoricalKeys {
   readonly #store: Store;
   readonly #range: KeyRange;
   /** The keys that have changed since, each with its entry at that revision. */
   readonly #changed = new BTree<string, Entry | undefined>(undefined, byCodePoint);
-  /** How many more keys the range had then. */
+  /** The number of keys at that revision, minus the current number. */
   #countDelta = 0;
 
   private constructor(store: Store, range: KeyRange) {
@@ -26,14 +26,14 @@ export class HistoricalKeys {
       for (const { key, entry, prev } of this.#store.history.at(revision) ?? []) {
         if (meter.endsStep(1, key.length)) yield;
         if (byCodePoint(key, from) < 0 || (to !== undefined && byCodePoint(key, to) >= 0)) continue;
-        // The first change of a key tells what the key was before.
+        // A key's first later event has its entry at that revision.
         this.#changed.setIfNotPresent(key, prev);
         this.#countDelta += Number(prev !== undefined) - Number(entry !== undefined);
       }
     }
   }
 
-  /** The keys at a revision, or why this node does not know them. */
+  /** Fails if the revision is in the future, or has been compacted. */
   static *atRevision(
     store: Store,
     range: KeyRange,
@@ -42,11 +42,11 @@ export class HistoricalKeys {
   ): Work<HistoricalKeys | Failure> {
     const { compacted } = store.history;
     if (rev > store.rev) {
-      const message = `the store is at revision ${store.rev}; ask for this one at most`;
+      const message = `revision ${rev} is a future revision: the current revision is ${store.rev}`;
       return failure('FUTURE_REV', message, { rev: store.rev });
     }
     if (rev < compacted) {
-      const message = `the keys of revision ${rev} are forgotten: the oldest revision that is left is ${compacted}`;
+      const message = `revision ${rev} has been compacted: the oldest available revision is ${compacted}`;
       return failure('COMPACTED', `${message}; start the nodes with a longer --history-time`, { compacted });
     }
     const keys = new HistoricalKeys(store, range);
@@ -54,7 +54,7 @@ export class HistoricalKeys {
     return keys;
   }
 
-  /** Keys and entries in order, or with the last one first. */
+  /** Merges the current keys with the changed ones. */
   *entries(isReversed: boolean): Generator<readonly [string, Entry]> {
     const changed = isReversed ? this.#changed.entriesReversed() : this.#changed.entries();
     let past = changed.next();

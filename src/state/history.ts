@@ -3,9 +3,9 @@ import type { Entry } from '../kv/keyspace.ts';
 /** The change of one key in a revision. */
 export interface KeyEvent {
   readonly key: string;
-  /** The key afterwards; undefined when it was removed. */
+  /** The new entry; undefined if the key was deleted. */
   readonly entry: Entry | undefined;
-  /** The key before; undefined when it was absent. Even a removal can have this, if the key was also set in that revision. */
+  /** The previous entry; undefined if the key was absent, even for a deletion if the same revision created the key. */
   readonly prev: Entry | undefined;
 }
 
@@ -14,20 +14,19 @@ export type Revision = readonly KeyEvent[];
 
 /** When a revision was made, and by whom. Consecutive revisions with the same time and user share one object. */
 export interface Attribution {
-  /** Milliseconds since 1970 in UTC, as the leader's clock had it. Undefined if an earlier version has made the revision. */
+  /** The leader's clock, in Unix milliseconds. Undefined below `FEATURE_LEVEL.auditLog`. */
   readonly date: number | undefined;
-  /** The name of the user, or the name in the certificate; undefined if nobody had logged in. */
+  /** The user name, or the name in the client certificate; undefined for an anonymous client. */
   readonly user: string | undefined;
 }
 
-/** For revisions of which neither is known. */
 export const UNATTRIBUTED: Attribution = { date: undefined, user: undefined };
 
-/** The limits of the history: the number of revisions, and their characters. */
+/** How much history to retain. */
 export interface HistoryBounds {
   readonly revisions: number;
   readonly characters: number;
-  /** Milliseconds of cluster time: younger revisions stay although there are more than `revisions`. */
+  /** Revisions younger than this, in milliseconds of cluster time, are retained beyond the `revisions` limit. */
   readonly time?: number;
 }
 
@@ -41,60 +40,60 @@ export const DEFAULT_HISTORY = {
 } as const satisfies HistoryBounds;
 export const NO_HISTORY: HistoryBounds = { revisions: 0, characters: 0 };
 
-/** Revisions in one piece. A full piece is shared by all copies, and removed as a whole. */
+/** A full chunk is shared between copies, and freed as a whole. */
 const REVISIONS_PER_CHUNK = 32;
-/** A revision with more characters than this is removed alone, before the rest of its piece. */
+/** A larger revision is freed as soon as it is compacted, without waiting for the rest of its chunk. */
 const LARGE_REVISION_CHARACTERS = 65_536;
-/** Roughly the memory of an event without its key and its values, in characters. */
+/** The estimated memory overhead of an event, in characters. */
 export const EVENT_CHARACTERS = 64;
 
-/** Consecutive revisions, and the characters of each. It is compact, since there are many and they stay for long. */
+/** Consecutive revisions, in parallel arrays to save memory. */
 interface HistoryChunk {
   /** A revision with one event is stored as that event. Most revisions have only one. */
   readonly revisions: (Revision | KeyEvent)[];
   /** For each revision, the value of `#addedCharacters` after it. */
   readonly offsets: number[];
   readonly attributions: Attribution[];
-  /** The time of the last of them. */
+  /** The cluster time of the last revision. */
   time: number;
 }
 
 /**
- * The latest revisions with their events, so that a watch can start in the past. The history is not a part of the replicated
- * state: no reply depends on it, and nodes may keep different amounts. But an image includes it, so that watches can resume
- * after a restart of the node.
+ * The recent revisions with their events, so that a watch can start in the past. The history is not replicated state:
+ * no write depends on it, and nodes may retain different amounts. Snapshots include it, so that watches can resume
+ * after a restart.
  */
 export class History {
   #bounds: HistoryBounds;
-  /** Revisions in order, in pieces; the first piece may begin with some that are compacted. */
+  /** The first chunk may start with revisions that are already compacted. */
   #chunks: HistoryChunk[] = [];
-  /** The revision of the first item of the first piece. */
+  /** The revision at the start of the first chunk. */
   #firstRev = 1;
   #lastRev = 0;
   #compactedRev = 0;
   #inheritedRev = 0;
-  /** The characters of all revisions that were ever added, and of those that were removed. */
+  /** Running totals, whose difference is the current size. */
   #addedCharacters = 0;
   #removedCharacters = 0;
-  /** See `settle`. */
+  /** See `setWatchProgress`. */
   #dispatchedRev = Number.POSITIVE_INFINITY;
   #deliveredRev = Number.POSITIVE_INFINITY;
   /** The largest revision that watches still need. */
   #largestRev = 0;
   #largestCharacters = 0;
-  /** Revisions up to this one are to be removed, even if the limits allow them. */
+  /** Revisions up to this one are compacted even if they are within the bounds. */
   #compactTargetRev = 0;
   /** The time of the last revision. */
   #time = 0;
   #attribution = UNATTRIBUTED;
-  /** That of the last revision that was removed. */
+  /** The attribution of the last compacted revision. */
   #compactedAttribution = UNATTRIBUTED;
 
-  /** Without `from`, this is empty. With it, this is a copy, and the cost does not depend on its size. */
+  /** Creates an empty history, or a copy of `source` that shares its full chunks. */
   constructor(bounds: HistoryBounds, source?: History) {
     this.#bounds = bounds;
     if (source === undefined) return;
-    // Only the last piece can still change, so only that one is copied.
+    // Only the last chunk can still change.
     this.#chunks = source.#chunks.map((chunk, index) =>
       index === source.#chunks.length - 1 ? copyChunk(chunk) : chunk,
     );
@@ -118,7 +117,7 @@ export class History {
     return this.#bounds;
   }
 
-  /** Roughly the characters that the history takes. */
+  /** The estimated size of the retained revisions. */
   get characters(): number {
     return this.#addedCharacters - this.#removedCharacters;
   }
@@ -138,7 +137,6 @@ export class History {
     return this.#chunkOf(rev).offsets[(rev - this.#firstRev) % REVISIONS_PER_CHUNK] ?? this.#addedCharacters;
   }
 
-  /** Sets new limits. */
   setBounds(bounds: HistoryBounds): void {
     this.#bounds = bounds;
     if (bounds.revisions === 0) this.resetTo(this.#lastRev);
@@ -146,9 +144,9 @@ export class History {
   }
 
   /**
-   * Records how far the watches are: those that are up to date have every revision through `dispatched`, and those
-   * that are catching up have every revision through `delivered`. Later revisions are retained up to twice the limits,
-   * plus one revision of any size.
+   * Records the progress of the watches: synced ones have every revision through `dispatchedRev`, and those that are
+   * catching up have every revision through `deliveredRev`. Later revisions are retained up to twice the bounds, plus
+   * one revision of any size.
    */
   setWatchProgress(dispatchedRev: number, deliveredRev = dispatchedRev): void {
     this.#dispatchedRev = dispatchedRev;
@@ -156,26 +154,26 @@ export class History {
     this.#compact();
   }
 
-  /** Removes all revisions up to this one, each as soon as it has been dispatched to the watches. */
+  /** Compacts through `rev`, each revision as soon as it has been dispatched to the watches. */
   compactThrough(rev: number): void {
     this.#compactTargetRev = Math.max(rev, this.#compactTargetRev);
     this.#compact();
   }
 
-  /** The last revision that was removed; 0 if none was. */
+  /** The last compacted revision; 0 if there is none. */
   get compacted(): number {
     return this.#compactedRev;
   }
 
   /**
-   * The last revision that an earlier cluster has made. No watch can begin before it, since clients may know revisions of
-   * that cluster that are not here. People can still look at them.
+   * The last revision inherited from a predecessor cluster. Older ones can be listed but not watched, since a client may
+   * have seen revisions of that cluster that were lost.
    */
   get inherited(): number {
     return this.#inheritedRev;
   }
 
-  /** A new cluster continues this history. `step` is added to all revisions, as `Store.succeed` does it. */
+  /** See `Store.rebaseForNewCluster`. */
   rebase(offset: number): void {
     this.#firstRev += offset;
     this.#lastRev += offset;
@@ -183,34 +181,29 @@ export class History {
     this.#inheritedRev = this.#lastRev;
   }
 
-  /** Restores the last inherited revision from an image. */
   restoreInherited(rev: number): void {
     this.#inheritedRev = rev;
   }
 
-  /** The latest revision. */
   get lastRev(): number {
     return this.#lastRev;
   }
 
-  /** The events of a revision; undefined if it was removed or does not exist yet. */
+  /** The events of a revision; undefined if it was compacted or does not exist yet. */
   at(rev: number): Revision | undefined {
     if (rev <= this.#compactedRev || rev > this.#lastRev) return undefined;
     const revision = this.#chunkOf(rev).revisions[(rev - this.#firstRev) % REVISIONS_PER_CHUNK];
     return revision === undefined || isRevision(revision) ? revision : [revision];
   }
 
-  /** When a revision of the history was made, and by whom. This is also known of the last one that was removed. */
+  /** The time and user of a retained revision, or of the last compacted one. */
   attributionOf(rev: number): Attribution {
     if (rev === this.#compactedRev) return this.#compactedAttribution;
     if (rev < this.#compactedRev || rev > this.#lastRev) return UNATTRIBUTED;
     return this.#chunkOf(rev).attributions[(rev - this.#firstRev) % REVISIONS_PER_CHUNK] ?? UNATTRIBUTED;
   }
 
-  /**
-   * The first revision since a date: the one behind the last that is known to be older. If the history begins later, this
-   * is its first one.
-   */
+  /** The revision after the last one known to be older than `date`, or else the oldest retained revision. */
   firstSince(date: number): number {
     const isOlder = (attribution: Attribution | undefined) => (attribution?.date ?? date) < date;
     const index = this.#chunks.findLastIndex(({ attributions }) => isOlder(attributions.at(-1))) + 1;
@@ -229,9 +222,7 @@ export class History {
     return chunk;
   }
 
-  /**
-   * Adds the next revision. `time` is the cluster time of the change, and `characters` the sum of `charactersOf` for its events.
-   */
+  /** Appends a revision. `time` is its cluster time, and `characters` the sum of `charactersOf` over its events. */
   add(
     revision: Revision,
     time = 0,
@@ -278,7 +269,7 @@ export class History {
     return prev === undefined || prev.mod > this.#compactedRev ? 0 : prev.value.length;
   }
 
-  /** Removes everything, and continues after a revision, which was made at this date. */
+  /** Discards the history, and continues after `rev`, which was written at `date`. */
   resetTo(rev: number, date = rev === this.#lastRev ? this.#attribution.date : undefined): void {
     this.#compactedAttribution = { date, user: undefined };
     this.#chunks = [];
@@ -323,7 +314,7 @@ export class History {
     }
   }
 
-  /** Removes the events of a revision. Copies that share its piece still have them. */
+  /** Frees the events of one revision, without affecting copies that share its chunk. */
   #clearRevision(rev: number): void {
     const index = rev - this.#firstRev;
     const chunk = copyChunk(this.#chunkOf(rev));

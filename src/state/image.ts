@@ -9,29 +9,23 @@ import { Store } from './store.ts';
 import { equalOr, StringPool } from './string-pool.ts';
 
 /**
- * The whole state as JSON values, one for each line of a snapshot or a backup. No value is larger than the request
- * that brought it. They are made one by one, so that the writer can handle other requests between two. The store must
- * not change meanwhile: pass a copy (a `Store` copies itself in O(1)).
+ * Serialises the state as an *image*: one JSON record per line of a snapshot or backup. No record is larger than the
+ * request that created it. The caller may pause between records, so it must pass a copy of the store, which is O(1).
  *
- * 1. The head, `{rev, keys, hash, time, leases, sessions}`. `leases` and `sessions` are the last numbers in use. If the level
- *    is above 1, the head also has a `level`. After the first complete backup it has the time of the last one, `lastBackupAt`. From
- *    level 6 on, `fastHashAfterRev` is the revision after which long values have another hash (see `FEATURE_LEVEL.fastHash`).
- * 2. Each lease, `{lease: [id, ttl, deadline]}`, and each session, `{session: [id, ttl, used, floor]}`. If they have an owner,
- *    the id of that user follows at the end of the list. If there are users or roles: `{access: [last, on]}` with the last
- *    number of a user or login, then each role, `{role: {name, …}}`, and each user, `{user: {name, …}}`.
- * 3. Each result that a session remembers, `{result: [session, seq, high, low, outcome]}`. `high` and `low` are the two halves
- *    of the fingerprint of the change. From level 7 on, the outcome of a failed write is a `Rejection`.
- * 4. Each key, `[key, value, create, mod, version]`, and its lease if it has one. If a user owns the key, the list ends with
- *    the lease, or 0, and the id of that user.
- * 5. The whole history: `{history: rev}` with the revision before it, then for each
- *    revision `{revision: rev}` and its events, `{set: [key, …]}` or `{removed: key}`, each followed by `{prev: […]}` if
- *    the key was there before. From level 4 on, `history` also has the `epoch` (see `Dated`), the `date` of that
- *    revision, the last revision of an earlier cluster (`inherited`), and who has changed which rights (see `AccessLog`). A revision then has its `date`
- *    and its `user` if one of them differs from the revision before. Earlier versions ignore these fields.
- *    From level 7 on, no value is written twice: `{set: key}` refers to the present entry of the key, and `{prev: true}`
- *    to the entry of the key's last event in the image.
- *
- * `includeAuditLog`: whether to include them. A backup has them at any level.
+ * 1. The header, `{rev, keys, hash, time, leases, sessions}`, where the last two are the last assigned ids. Optional:
+ *    `level` if above 1, `backedUp` (`Store.lastBackupAt`), and from level 6 on `quickAfter` (`Store.fastHashAfterRev`).
+ * 2. Each lease, `{lease: [id, ttl, deadline, user?]}`, and each session, `{session: [id, ttl, used, floor, user?]}`.
+ *    If there are users or roles: `{access: [lastId, isOn]}`, each `{role: {name, …}}` and each `{user: {name, …}}`.
+ * 3. Each retained result, `{result: [session, seq, high, low, outcome]}`, where `high` and `low` are the write's
+ *    fingerprint. From level 7 on, the outcome of a failed write is a `Rejection`.
+ * 4. Each key, `[key, value, create, mod, version, lease?, owner?]`. With an owner and no lease, `lease` is 0.
+ * 5. The history: `{history: rev}` with the last compacted revision, then each `{revision: rev}` with its events,
+ *    `{set: [key, …]}` or `{removed: key}`, each followed by `{prev: […]}` if the key existed.
+ *    With `includeAuditLog` (from level 4 on, and in every backup), `history` also has `epoch`, its `date`, the last
+ *    revision of a predecessor cluster (`inherited`) and the `AccessLog`, and a revision has `date` and `user` where they
+ *    change. Older versions ignore these fields.
+ *    From level 7 on, no value is written twice: `{set: key}` refers to the key's current entry, and `{prev: true}` to
+ *    the entry of its last event in the image.
  */
 export function* serializeStore(
   store: Store,
@@ -58,7 +52,7 @@ export function* serializeStore(
   }
   for (const [key, entry, owner] of store.ownedEntries())
     yield owner === 0 ? [key, ...entryToTuple(entry)] : [key, ...entryToTuple({ lease: 0, ...entry }), owner];
-  // In an earlier version, watches can begin wherever the history does.
+  // Older versions would let a watch start anywhere in the history, so they do not get the inherited part.
   const historyBaseRev = includeAuditLog ? history.compacted : Math.max(history.compacted, history.inherited);
   const { date } = history.attributionOf(historyBaseRev);
   const inherited = history.inherited > 0 ? history.inherited : undefined;
@@ -86,7 +80,6 @@ function entryToTuple({ value, create, mod, version, lease }: Entry): unknown[] 
   return lease === undefined ? [value, create, mod, version] : [value, create, mod, version, lease];
 }
 
-/** The level of a state, from the first value of its image. */
 export function featureLevelOfImage(firstRecord: unknown): number {
   return (firstRecord as Partial<ImageHeader> | undefined)?.level ?? 1;
 }
@@ -103,7 +96,7 @@ interface ImageHeader {
   readonly quickAfter?: number;
 }
 
-/** What the record before the history has from level 4 on. */
+/** The extra fields of the `history` record, from level 4 on. */
 interface HistoryHeader {
   readonly epoch?: number;
   readonly date?: number;
@@ -111,7 +104,7 @@ interface HistoryHeader {
   readonly access?: Pick<AccessLog, 'rights' | 'logins'>;
 }
 
-/** Builds a state from its image. Throws where the values are no image; what is wrong with one value shows at once. */
+/** Rebuilds a store from the records of `serializeStore`. Throws at the first malformed record. */
 export class ImageReader {
   readonly #store: Store;
   /**
@@ -120,16 +113,16 @@ export class ImageReader {
    */
   #uncountedAllowance: number;
   #header: ImageHeader | undefined;
-  /** The events of the revision that is being read, and when it was made. */
+  /** The revision that is being read. */
   #revision: KeyEvent[] | undefined;
   #attribution = UNATTRIBUTED;
-  /** The names of users, so that each is in memory only once. */
+  /** Interns user names. */
   readonly #internedNames = new Map<string | undefined, string>();
   /** The strings of retained results, which keys and the history then share. */
   readonly #strings = new StringPool();
   /** The last state of each key in the history. */
   readonly #latestEntries = new Map<string, Entry>();
-  /** The state of the key of the last event, before that event. */
+  /** The entry that the last event replaced. */
   #previousEntry: Entry | undefined;
 
   /**
@@ -150,7 +143,7 @@ export class ImageReader {
     else this.#readTaggedRecord(record);
   }
 
-  /** A key with its owner. Only the records of the present keys have owners, and not those of the history. */
+  /** Only current keys have an owner; those in the history do not. */
   #readKey(record: unknown[]): void {
     const isOwned = record.length === 7;
     const entry = this.#entryOf(record, isOwned ? (record[5] === 0 ? 5 : 6) : record.length);
@@ -226,11 +219,11 @@ export class ImageReader {
   }
 
   #readResult(content: unknown): void {
-    if (!Array.isArray(content) || content.length !== 5) throw new Error('this record is not a result');
+    if (!Array.isArray(content) || content.length !== 5) throw new Error('malformed session result record');
     const [session, seq] = parseCounts(content.slice(0, 2), 2);
     const [high, low, outcome] = content.slice(2) as [unknown, unknown, unknown];
     if (!Number.isInteger(high) || !Number.isInteger(low) || !isOutcome(outcome)) {
-      throw new Error('this record is not a result');
+      throw new Error('malformed session result record');
     }
     this.#strings.shareAll(outcome);
     const fingerprint = { high: high as number, low: low as number };
@@ -244,7 +237,7 @@ export class ImageReader {
       if (typeof entry.lease === 'string') this.#store.leases.markStringIds();
       this.#previousEntry = this.#latestEntries.get(key);
       this.#latestEntries.set(key, entry);
-      this.#revision?.push({ key, entry: entry, prev: undefined });
+      this.#revision?.push({ key, entry, prev: undefined });
     } else if (name === 'removed' && typeof content === 'string') {
       this.#previousEntry = this.#latestEntries.get(content);
       this.#latestEntries.delete(content);
@@ -260,7 +253,7 @@ export class ImageReader {
       const prev = this.#entryOf([lastEvent.key, ...content]);
       if (typeof prev.lease === 'string') this.#store.leases.markStringIds();
       this.#revision?.splice(-1, 1, { ...lastEvent, prev: reuseIfEqual(this.#previousEntry, prev) });
-    } else throw new Error('this record does not belong to a snapshot');
+    } else throw new Error('unknown record type');
   }
 
   /** The key and the entry of a `set` record. */
@@ -268,7 +261,7 @@ export class ImageReader {
     if (typeof content === 'string') {
       const current = this.#store.get(content);
       if (current === undefined)
-        throw new Error('this record refers to a key that the snapshot does not have');
+        throw new Error('history record refers to a key that is not in the snapshot');
       return [content, current];
     }
     const record = Array.isArray(content) ? (content as unknown[]) : [];
@@ -289,7 +282,7 @@ export class ImageReader {
     const { date } = this.#attribution;
     const { epoch, history } = this.#store;
     const { time = 0 } = this.#header ?? {};
-    // The cluster time of a revision is not in the image. If its date is missing as well, it gets the time of the image.
+    // A revision's cluster time is not stored. Without a date to derive it from, it gets the time of the snapshot.
     const clusterTime = date === undefined || epoch === undefined ? time : Math.min(time, date - epoch);
     let characters = 0;
     for (const event of this.#revision) {
@@ -301,9 +294,9 @@ export class ImageReader {
     this.#revision = undefined;
   }
 
-  /** The state, after the last record. */
+  /** Verifies the restored state against the header, and returns it. */
   finish(): Store {
-    if (this.#header === undefined) throw new Error('there is no record');
+    if (this.#header === undefined) throw new Error('the snapshot has no records');
     const { rev, keys, hash, time, leases, sessions, level } = this.#header;
     this.#store.finishRestore();
     this.#endRevision();
@@ -319,7 +312,7 @@ export class ImageReader {
   }
 }
 
-/** Returns the known entry if it is equal, so that a start takes no more memory than the run before it. */
+/** Shares equal entries, so that the restored store takes no more memory than the original. */
 function reuseIfEqual(existing: Entry | undefined, entry: Entry): Entry {
   return existing?.mod === entry.mod && existing.value === entry.value ? existing : entry;
 }
@@ -338,7 +331,7 @@ function parseHeader(record: unknown): ImageHeader {
   } = (record ?? {}) as Record<string, unknown>;
   const counts = { rev, keys, time, leases, sessions, level };
   if (typeof hash !== 'string' || !Object.values(counts).every(isNonNegativeInteger)) {
-    throw new Error('this record does not have the revision and the totals');
+    throw new Error('malformed header record');
   }
   return {
     ...(counts as Omit<ImageHeader, 'hash'>),
@@ -348,10 +341,7 @@ function parseHeader(record: unknown): ImageHeader {
   };
 }
 
-/**
- * The entry in a list that begins with the key, the value and the revisions. With a lease, the list has 6 items. `length`:
- * how many of its items count.
- */
+/** Parses the first `length` items of `[key, value, create, mod, version, lease?]`. */
 function parseEntry(record: readonly unknown[], length: number): Entry {
   const { 0: key, 1: value, 2: create, 3: mod, 4: version } = record;
   const isKey = typeof key === 'string' && typeof value === 'string' && (length === 5 || length === 6);
@@ -361,19 +351,19 @@ function parseEntry(record: readonly unknown[], length: number): Entry {
     !isNonNegativeInteger(mod) ||
     !isNonNegativeInteger(version)
   ) {
-    throw new Error('this record is not a key with its value and its revisions');
+    throw new Error('malformed key record');
   }
   return newEntry(value, create, mod, version, length === 5 ? undefined : parseLease(record[5]));
 }
 
-/** Checks a list of counts, whose length is fixed or between two limits. */
+/** Parses a list of `length` to `maxLength` non-negative integers. */
 function parseCounts<Length extends 2 | 3 | 4>(
   content: unknown,
   length: Length,
   maxLength: number = length,
 ): CountTuples[Length] {
   const hasValidLength = Array.isArray(content) && content.length >= length && content.length <= maxLength;
-  if (!hasValidLength) throw new Error('this record is incomplete');
+  if (!hasValidLength) throw new Error('record has the wrong number of fields');
   return content.map(parseCount) as unknown as CountTuples[Length];
 }
 
@@ -383,13 +373,13 @@ interface CountTuples {
   4: [number, number, number, number, number?];
 }
 
-/** The number of a lease, which is text if it is large. */
+/** Lease ids beyond 2^53-1 are strings. */
 function parseLease(value: unknown): LeaseId {
   return typeof value === 'string' && /^\d{16,19}$/.test(value) ? value : parseCount(value);
 }
 
 function parseCount(value: unknown): number {
-  if (!isNonNegativeInteger(value)) throw new Error('a number is missing in this record');
+  if (!isNonNegativeInteger(value)) throw new Error('record has a field that is not a non-negative integer');
   return value;
 }
 

@@ -12,17 +12,16 @@ import type { Store, Work } from './store.ts';
 
 type OpOf<Name extends SingleOp['op']> = Extract<SingleOp, { readonly op: Name }>;
 
-/** Keys that one step removes. */
 const KEYS_PER_STEP = 256;
 
-/** Whether a `remove` concerns any number of keys. */
+/** Whether a `remove` can delete more than one key. */
 export function isRangeRemoval({ key, to }: Omit<OpOf<'remove'>, 'op'>): boolean {
   return key === undefined || to !== undefined;
 }
 
 /*
- * Each of these functions carries out one operation on keys. It is a part of a change: the caller commits the change or
- * rolls it back. An operation that fails has changed nothing. `login` belongs to the user who asked for the change.
+ * Each function below applies one operation as part of a write, which the caller commits or rolls back. An operation
+ * that fails has changed nothing. `login` identifies the requesting user.
  */
 
 export function set(store: Store, op: OpOf<'set'>, login: number | undefined): ApplyResult {
@@ -40,8 +39,8 @@ export function set(store: Store, op: OpOf<'set'>, login: number | undefined): A
 }
 
 /**
- * Adds to the number in a key. The key keeps its lease, so a count begins again when the time is over that its first
- * `add` has set, however often others add to it.
+ * Increments a counter. The key keeps its lease, so the counter resets when the TTL of the first `add` expires, however
+ * often it is incremented meanwhile.
  */
 export function add(store: Store, op: OpOf<'add'>, login: number | undefined): ApplyResult {
   const { key, by, ttl, prev } = op;
@@ -60,13 +59,12 @@ export function add(store: Store, op: OpOf<'add'>, login: number | undefined): A
   return prev ? { ...outcome, prev: previous ?? null } : outcome;
 }
 
-/** The integer that a value spells as `add` itself does: without spaces, a plus sign or leading zeros. */
+/** Accepts only the form that `add` writes: no spaces, plus sign or leading zeros. */
 function parseCanonicalInteger(value: string): number | undefined {
   const parsed = Number(value);
   return Number.isSafeInteger(parsed) && String(parsed) === value ? parsed : undefined;
 }
 
-/** Removes one key. */
 export function remove(store: Store, op: OpOf<'remove'>): ApplyResult {
   const { key = '', prev } = op;
   const conflictRejection = checkConditions(store, op.if, key);
@@ -75,10 +73,7 @@ export function remove(store: Store, op: OpOf<'remove'>): ApplyResult {
   return removeReply(store, store.delete(key) ? 1 : 0, previous && [{ key, ...previous }]);
 }
 
-/**
- * Removes all keys of a range, or with a prefix. If the reply has to have them and they take more than `room` bytes, the
- * operation fails.
- */
+/** Removes a range or a prefix. Fails if the request asks for the previous entries and they exceed `maxBytes`. */
 export function* removeAll(store: Store, op: OpOf<'remove'>, maxBytes = MAX_PAGE_BYTES): Work<ApplyResult> {
   const conflictRejection = checkConditions(store, op.if, undefined);
   if (conflictRejection) return conflictRejection;
@@ -95,9 +90,8 @@ export function* removeAll(store: Store, op: OpOf<'remove'>, maxBytes = MAX_PAGE
 }
 
 /**
- * Called before a change of keys. The result tells after the change, and before its commit, whether the user now holds
- * more than a role allows. A change that does not make it more is always allowed, even if the limit was lowered since.
- * Undefined for a user without limits.
+ * Call this before a write, and the returned function before its commit. A write that does not increase the usage is
+ * allowed even if the quota has been lowered below it. Returns undefined for a user without quotas.
  */
 export function prepareQuotaCheck(
   store: Store,

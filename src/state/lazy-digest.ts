@@ -1,6 +1,6 @@
 import { Digest, type Hash } from './digest.ts';
 
-/** An item of a `LazyDigest`. The fields are for the digest alone. */
+/** Only the digest may modify `isCounted` and `isRemoved`. */
 export interface LazyDigestItem {
   /** Computed when it is first read. */
   readonly hash: Hash;
@@ -8,24 +8,24 @@ export interface LazyDigestItem {
   isRemoved: boolean;
 }
 
-/** Items that wait at most. Until their hashes are computed, they may keep other objects in memory. */
+/** Pending items keep other objects alive until they are hashed. */
 const MAX_PENDING_ITEMS = 1_024;
 
 /**
- * A digest of items that change often. It is read about once a second, or never on a node without others. Most items are gone
- * again by then, or have changed, and their hashes are never computed.
+ * A digest that defers hashing until it is read, which happens about once a second, or never on a single node. By then
+ * most items have been removed or modified, so their hashes are never computed.
  */
 export class LazyDigest {
   readonly #digest: Digest;
-  /** Items that are not counted yet. One can be here several times, or be gone. */
+  /** Items that are not hashed yet. May contain duplicates and removed items. */
   #pending: LazyDigestItem[] = [];
 
-  /** With `from`, this is a copy. All items are counted then, so the copies can share them. */
+  /** Copying flushes `source`, so that both copies can share its items. */
   constructor(source?: LazyDigest) {
     this.#digest = new Digest(source?.value);
   }
 
-  /** `isLarge`: the item takes much memory. So it is counted at once, since a waiting item stays in memory after its removal. */
+  /** A large item is hashed at once, since a pending item stays in memory even after its removal. */
   add(item: LazyDigestItem, isLarge = false): void {
     item.isCounted = isLarge;
     item.isRemoved = false;
@@ -33,9 +33,9 @@ export class LazyDigest {
     else if (this.#pending.push(item) === MAX_PENDING_ITEMS) this.#flush();
   }
 
-  /** Removes an item. Before an item changes, it is removed, and then added again. */
+  /** To modify an item, remove it first and add it again afterwards. */
   remove(item: LazyDigestItem): void {
-    // A counted item may be shared with a copy, and stays as it is.
+    // A counted item may be shared with a copy, so it must not be modified.
     if (item.isCounted) this.#digest.toggle(item.hash);
     else item.isRemoved = true;
   }

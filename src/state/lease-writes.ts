@@ -6,24 +6,23 @@ import { clusterFull, quotaExceeded } from './access.ts';
 import type { Store, Work } from './store.ts';
 
 /**
- * The most leases at a time, since each takes memory on every node. No flag sets this limit: nodes with different limits
- * would answer the same entry of the log differently, and their states would differ from then on.
+ * Each lease takes memory on every node. The limit is not configurable, because nodes with different limits would apply
+ * the same log entry differently and diverge.
  */
 const MAX_LEASES = 1_000_000;
-/** Keys that one step removes. */
 const KEYS_PER_STEP = 256;
 
-/** The login of the user who asked for a change, if there was one. */
+/** `by` is the login of the requesting user, if any. */
 interface WithLogin {
   readonly by?: number;
 }
 
-/** The error for a change with the lease of another user. */
+/** Returns an error if a write uses another user's lease. */
 export function checkLeaseOwner(store: Store, write: object, login: number | undefined): Failure | undefined {
   if (!('lease' in write) || ('op' in write && write.op === 'grant')) return undefined;
   const lease = store.leases.get(write.lease as LeaseId);
   if (lease === undefined || store.access.mayUse(login, lease.user)) return undefined;
-  const message = `lease ${lease.id} belongs to another user; ask for one of your own with op grant`;
+  const message = `lease ${lease.id} belongs to another user; grant a lease of your own`;
   return failure('LEASE_NOT_FOUND', message, { lease: lease.id });
 }
 
@@ -37,7 +36,7 @@ export function grant(
   return typeof id === 'object' ? id : { ok: true, rev: store.rev, lease: id, ttl };
 }
 
-/** The number of a new lease, or why there is none. A `chosen` number must be free. */
+/** Grants a lease and returns its id. The caller must check that `requestedId` is free. */
 export function newLease(
   store: Store,
   ttl: number,
@@ -51,7 +50,7 @@ export function newLease(
   return store.leases.grant(ttl, store.time, user, requestedId).id;
 }
 
-/** Renews one lease, or several. Of several, those that do not exist are no error: their ttl is 0. */
+/** Renews one lease or a batch. In a batch, a missing lease is not an error, and gets a TTL of 0. */
 export function renew(store: Store, { lease: id, leases, by }: RequestOf<'renew'> & WithLogin): ApplyResult {
   const { rev, time, access } = store;
   if (id === undefined) {
@@ -73,7 +72,7 @@ export function* revoke(store: Store, { lease: id }: RequestOf<'revoke'>): Work<
   return { ok: true, rev: store.rev, lease: id, ttl: lease.ttl, removed: lease.keys };
 }
 
-/** Ends a lease, and with it all its keys, in one revision. */
+/** Deletes a lease and all its keys in one revision. */
 export function* deleteLease(store: Store, id: LeaseId): Work<void> {
   while (store.deleteFirstOfLease(id, KEYS_PER_STEP) === KEYS_PER_STEP) yield;
   if (store.hasChanged) store.commit();

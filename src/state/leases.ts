@@ -5,12 +5,12 @@ import { Deadlines } from './deadlines.ts';
 import { combineHashes, Digest, type Hash, hashOfNumbers, hashOfText } from './digest.ts';
 import type { QuotaUsage } from './quota-usage.ts';
 
-/** A lease: its keys are removed when it has not been renewed for its `ttl`. */
+/** A lease expires, and its keys are deleted, when it has not been renewed for its `ttl`. */
 export interface Lease {
   readonly id: LeaseId;
   /** Seconds. */
   readonly ttl: number;
-  /** The end of the lease, in milliseconds of cluster time. */
+  /** In milliseconds of cluster time. */
   readonly deadline: number;
   /** The number of its keys. */
   readonly keys: number;
@@ -20,10 +20,7 @@ export interface Lease {
 
 type Attachment = readonly [lease: LeaseId, key: string];
 
-/**
- * All leases with their keys. This class has no clock: the time comes from entries of the log. So a lease ends at the same
- * entry on every node.
- */
+/** All leases and their keys. Time comes from log entries, so a lease expires at the same index on every node. */
 export class Leases {
   readonly #leases: Tree<LeaseId, Lease>;
   readonly #attachments: Tree<Attachment, undefined>;
@@ -31,14 +28,11 @@ export class Leases {
   readonly #digest: Digest;
   readonly #quotaUsage: QuotaUsage;
   #lastId: number;
-  /** Numbers that clients had chosen, and that the store's own numbers have stepped over. */
+  /** Client-chosen ids that `#nextId` has skipped, and that a rollback must therefore not delete. */
   readonly #skippedIds = new Set<LeaseId>();
   #hasStringIds: boolean;
 
-  /**
-   * Without `from`, this is empty. With it, this is a copy, made in O(1). `order` is the order of the keys, and `holdings`
-   * counts the leases of each user.
-   */
+  /** Creates an empty table, or a copy of `source` in O(1). */
   constructor(order: KeyOrder, quotaUsage: QuotaUsage, source?: Leases) {
     this.#quotaUsage = quotaUsage;
     const compare = (a: Attachment, b: Attachment) => compareLeases(a[0], b[0]) || order.compare(a[1], b[1]);
@@ -58,7 +52,7 @@ export class Leases {
     return this.#leases.size;
   }
 
-  /** The number of the last new lease whose number no client has chosen. The store uses no number twice. */
+  /** The last generated id. Generated ids are never reused. */
   get lastId(): number {
     return this.#lastId;
   }
@@ -68,7 +62,7 @@ export class Leases {
     return this.#deadlines.next;
   }
 
-  /** Whether any lease has had a number that is text. Earlier versions cannot read it, also in the history. */
+  /** Whether any lease has ever had a string id. Older versions cannot read one, even in the history. */
   get hasStringIds(): boolean {
     return this.#hasStringIds;
   }
@@ -85,12 +79,12 @@ export class Leases {
     return this.#leases.get(id);
   }
 
-  /** Leases in the order of their numbers, from the first that is not before `from`. */
+  /** Iterates in id order, starting at `from`. */
   *entries(from: LeaseId): Generator<Lease> {
     for (const [, lease] of this.#leases.entries(from)) yield lease;
   }
 
-  /** Makes a lease, with the number `chosen` or the next one. A chosen number must be free. */
+  /** The caller must check that `requestedId` is free. */
   grant(ttl: number, now: number, user?: number, requestedId?: LeaseId): Lease {
     if (user !== undefined) this.#quotaUsage.add(user, 'leases', 1);
     return this.#put({ id: requestedId ?? this.#nextId(), ttl, deadline: now + ttl * 1_000, keys: 0, user });
@@ -110,7 +104,7 @@ export class Leases {
     return this.#put({ ...lease, deadline: now + lease.ttl * 1_000 });
   }
 
-  /** Removes a lease. The store must remove its keys first. */
+  /** The lease's keys must be deleted first. */
   delete(id: LeaseId): void {
     const lease = this.#leases.get(id);
     if (lease === undefined) return;
@@ -121,18 +115,17 @@ export class Leases {
     if (lease.user !== undefined) this.#quotaUsage.add(lease.user, 'leases', -1);
   }
 
-  /** Takes back the leases after `last`, which a change has granted that is undone. Their keys must be removed first. */
+  /** Deletes the leases that a rolled-back write granted after `lastId`. Their keys must be deleted first. */
   rollBackTo(lastId: number): void {
     for (let id = this.#lastId; id > lastId; id -= 1) if (!this.#skippedIds.delete(id)) this.delete(id);
     this.#lastId = lastId;
   }
 
-  /** The expired leases, earliest first, at most `most` of them. */
+  /** Up to `limit` expired leases, earliest first. */
   due(now: number, limit: number): LeaseId[] {
     return this.#deadlines.due(now, limit).map(([, id]) => id);
   }
 
-  /** The first keys of a lease, at most `most` of them. */
   keysOf(id: LeaseId, limit: number): string[] {
     const keys: string[] = [];
     for (const [[lease, key]] of this.#attachments.entries([id, ''])) {
@@ -142,7 +135,7 @@ export class Leases {
     return keys;
   }
 
-  /** Detaches the first keys of a lease, at most `most` of them, and returns them. */
+  /** Detaches up to `limit` keys from a lease, and returns them. */
   detachFirstKeys(id: LeaseId, limit: number): string[] {
     const keys = this.keysOf(id, limit);
     const lastKey = keys.at(-1);
@@ -164,19 +157,18 @@ export class Leases {
 
   #adjustKeyCount(id: LeaseId, delta: number): void {
     const lease = this.#leases.get(id);
-    if (lease === undefined) throw new Error(`broken invariant: a key of lease ${id}, which is not there`);
+    if (lease === undefined) throw new Error(`broken invariant: a key refers to missing lease ${id}`);
     // The hash of a lease does not include the number of its keys, because the hash of each key includes its lease.
     this.#leases.set(id, { ...lease, keys: lease.keys + delta });
   }
 
-  /** Restores a lease from an image. Its keys are restored later. */
+  /** Restores a lease from a snapshot, before its keys. */
   restore(id: LeaseId, ttl: number, deadline: number, user?: number): void {
-    if (this.#leases.has(id)) throw new Error(`lease ${id} is there already`);
+    if (this.#leases.has(id)) throw new Error(`duplicate lease ${id}`);
     if (user !== undefined) this.#quotaUsage.add(user, 'leases', 1);
     this.#put({ id, ttl, deadline, keys: 0, user });
   }
 
-  /** Restores the last number from an image. */
   restoreLastId(lastId: number): void {
     this.#lastId = lastId;
   }

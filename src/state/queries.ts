@@ -12,13 +12,9 @@ import { range } from './ranges.ts';
 import type { Store, Work } from './store.ts';
 import { runToCompletion } from './work.ts';
 
-/** The most bytes of a lease in a page of `leases`. */
 const MAX_LEASE_JSON_BYTES = 128;
 
-/**
- * Answers a read from the current state of the store. The login must have the right to the keys. `room`: the most bytes of
- * a page.
- */
+/** Authorises a read, and serves it from the current state. `maxBytes` limits the size of a page. */
 export function readStore(
   store: Store,
   query: ReadRequest,
@@ -57,13 +53,10 @@ export function* readRangeInSteps(
   return denial === undefined ? yield* range(store, query, maxBytes) : failed(denial);
 }
 
-/**
- * Answers a read before stage 5. The node can only answer from its own store, which may be out of date. So the reply has
- * `"local": true`.
- */
+/** Serves a read before stage 5. The node's own store may be stale, so the reply has `"local": true`. */
 export function readLocally(store: Store, query: ReadRequest): Outcome {
   if (query.read === 'linearizable') {
-    const message = 'linearizable reads begin with stage 5; this node can only read its own store';
+    const message = 'linearizable reads require stage 5 or later; this node serves only local reads';
     return failed(failure('WRONG_STAGE', message, { stage: 5 }));
   }
   const outcome = readStore(store, query);
@@ -87,10 +80,7 @@ function fieldsOfLease({ time }: Store, { id, ttl, deadline, keys }: Lease): obj
   return { lease: id, ttl, left: Math.max(0, Math.ceil((deadline - time) / 1_000)), keys };
 }
 
-/**
- * One lease, and the names of its keys, as many as fit. Without the right to read all keys, a user sees only the own
- * leases. Others do not exist for this user.
- */
+/** One lease, with as many of its key names as fit. A user who cannot read all keys sees only their own leases. */
 function leaseWithKeys(store: Store, id: LeaseId, login: number | undefined, maxBytes: number): Outcome {
   const { rev, access } = store;
   const lease = store.leases.get(id);
@@ -118,7 +108,7 @@ function listAccounts(
   let lastName = '';
   for (const [name, account] of op === 'users' ? access.users(after) : access.roles(after)) {
     if (name === after) continue;
-    // The hash of a password is never shown.
+    // Password hashes are never returned.
     const item =
       'hash' in account
         ? {

@@ -1,12 +1,9 @@
-/** What one user holds in the store. */
 export interface UserUsage {
-  /** The keys that the user was the last to write. */
+  /** The keys that this user wrote last. */
   readonly keys: number;
-  /** The bytes of UTF-8 in these keys and their values. */
+  /** The size of those keys and their values in UTF-8. */
   readonly bytes: number;
-  /** The leases that the user has opened. */
   readonly leases: number;
-  /** The sessions that the user has opened. */
   readonly sessions: number;
 }
 
@@ -15,15 +12,15 @@ type MutableUsage = { -readonly [Name in keyof UserUsage]: number };
 const NO_USAGE: UserUsage = { keys: 0, bytes: 0, leases: 0, sessions: 0 };
 
 /**
- * What each user holds. This is not a part of the replicated state: it follows from the owners of the keys, leases
- * and sessions, and is counted along with them. So a limit that is set later finds everything counted, on every node alike.
+ * Each user's quota usage. It is derived from the owners of keys, leases and sessions, so it is not hashed or stored.
+ * It is tracked even without a quota, so that a quota set later sees the same usage on every node.
  */
 export class QuotaUsage {
   #usageByUser: Map<number, MutableUsage>;
-  /** Whether a copy uses the same counts. They are copied before the next change. */
+  /** Whether a copy shares the map, which must then be cloned before it is modified. */
   #isShared: boolean;
 
-  /** Without `from`, nobody holds anything. With it, this is a copy, made in O(1). */
+  /** Creates an empty table, or a copy of `source` in O(1). */
   constructor(source?: QuotaUsage) {
     this.#isShared = source !== undefined;
     this.#usageByUser = source === undefined ? new Map() : source.#share();
@@ -40,12 +37,12 @@ export class QuotaUsage {
     return false;
   }
 
-  /** What a user holds, by the id of the user. The counts change later: copy what you want to keep. */
+  /** Returns the live counters: copy them to keep the current values. */
   forUser(user: number | undefined): UserUsage {
     return (user === undefined ? undefined : this.#usageByUser.get(user)) ?? NO_USAGE;
   }
 
-  /** Counts the keys of a user and their bytes. Numbers below 0 take away. */
+  /** The deltas may be negative. */
   addKeys(user: number, keys: number, bytes: number): void {
     const usage = this.#copyOnWrite(user);
     usage.keys += keys;
@@ -53,14 +50,12 @@ export class QuotaUsage {
     this.#deleteIfEmpty(user, usage);
   }
 
-  /** Counts a lease or a session of a user, or takes it away with -1. */
   add(user: number, resource: 'leases' | 'sessions', sign: 1 | -1): void {
     const usage = this.#copyOnWrite(user);
     usage[resource] += sign;
     this.#deleteIfEmpty(user, usage);
   }
 
-  /** The counts of a user, for a change. */
   #copyOnWrite(user: number): MutableUsage {
     if (this.#isShared) {
       this.#usageByUser = new Map([...this.#usageByUser].map(([id, usage]) => [id, { ...usage }]));

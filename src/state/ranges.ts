@@ -14,9 +14,9 @@ import { WorkMeter } from './work.ts';
 type RangeQuery = Extract<SingleOp, { op: 'range' }>;
 type RangeParams = Omit<RangeQuery, 'op'>;
 
-/** The most keys that `range` sorts. Their own order needs no sorting. */
+/** Does not apply to key order, which needs no sorting. */
 const MAX_SORTED_KEYS = 65_536;
-/** No entry of a reply is shorter. */
+/** A lower bound for the JSON of one entry. */
 const MIN_ENTRY_BYTES = 48;
 /** Placing a key in a sorted selection takes about as long as visiting this many keys. */
 const SORTING_COST = 4;
@@ -25,28 +25,23 @@ const KEYS_COUNTED_PER_VISIT = 16;
 
 type KeyEntryPair = readonly [key: string, entry: Entry];
 
-/** A key as replies have it. */
+/** A key as it appears in a reply. */
 export type RangeEntry = { readonly key: string } & Omit<Entry, 'value'> & { readonly value: string | null };
 
-/** The first keys of a range, as many as fit. */
 interface Page {
   readonly entries: readonly RangeEntry[];
-  /** Whether there are more. */
   readonly more: boolean;
-  /** Whether there was no room for the others. */
+  /** Whether the byte limit, rather than `limit`, ended the page. */
   readonly isTruncatedBySize: boolean;
 }
 
-/** What a `range` reads: the keys of now, or those of an earlier revision. */
+/** The keys that a `range` reads: the current ones, or those of a past revision. */
 interface KeySource {
   readonly count: number;
   entries(isReversed: boolean): Iterable<KeyEntryPair>;
 }
 
-/**
- * Answers a `range`: its keys in the order that it asks for, and the number of all keys in the range. What has no room is
- * left out, and `more` says so.
- */
+/** Serves a `range`: the keys that fit in `maxBytes`, in the requested order, and the count of the whole range. */
 export function* range(store: Store, query: RequestOf<'range'>, maxBytes: number): Work<Outcome> {
   const { rev } = query;
   const keyRange = rangeOf(query);
@@ -60,7 +55,7 @@ export function* range(store: Store, query: RequestOf<'range'>, maxBytes: number
   return renderOutcome('code' in page ? page : resultOf(store, keys, query, page));
 }
 
-/** The same in a transaction. What has no room is an error there: nobody could ask for the rest in the same revision. */
+/** In a transaction, a truncated range is an error, since the rest could not be read at the same revision. */
 export function* rangeInTransaction(
   store: Store,
   query: RangeQuery,
@@ -96,11 +91,11 @@ function* pageOfRange(
 ): Work<Page | Rejection> {
   const { only, limit = Number.POSITIVE_INFINITY, by = 'key', desc = false } = query;
   if (only === 'count') return { entries: [], more: false, isTruncatedBySize: false };
-  const options = { limit, room: maxBytes, isBare: only === 'keys' };
+  const options = { limit, maxBytes, isKeysOnly: only === 'keys' };
   if (!isScan(query)) return pageOf(keys.entries(desc), options);
   const exceeded = meter.chargeKeys(keys.count);
   if (exceeded !== undefined) return exceeded;
-  // One key more than the page can hold shows that there are more. A page can always hold one.
+  // One extra key shows whether there are more. A page always holds at least one.
   const neededCount = Math.min(limit, Math.floor(maxBytes / MIN_ENTRY_BYTES) + 1) + 1;
   if (by === 'key')
     return pageOf(yield* firstMatches(keys.entries(desc), query, neededCount, meter), options);
@@ -126,21 +121,21 @@ function resultOf(
   return { ok: true, rev, entries, count: isComplete ? entries.length : keys.count, more };
 }
 
-/** All keys of a range as entries; undefined if they take more than `room` bytes. */
+/** All entries of a range; undefined if they exceed `maxBytes`. */
 export function entriesWithin(
   store: Store,
   keyRange: KeyRange,
   maxBytes: number,
 ): readonly RangeEntry[] | undefined {
-  const { entries, isTruncatedBySize } = pageOf(store.entriesInRange(keyRange), { room: maxBytes });
+  const { entries, isTruncatedBySize } = pageOf(store.entriesInRange(keyRange), { maxBytes });
   return isTruncatedBySize ? undefined : entries;
 }
 
 function pageOf(
   pairs: Iterable<KeyEntryPair>,
-  options: { readonly limit?: number | undefined; readonly room: number; readonly isBare?: boolean },
+  options: { readonly limit?: number | undefined; readonly maxBytes: number; readonly isKeysOnly?: boolean },
 ): Page {
-  const { limit = Number.POSITIVE_INFINITY, room: maxBytes, isBare: isKeysOnly = false } = options;
+  const { limit = Number.POSITIVE_INFINITY, maxBytes, isKeysOnly = false } = options;
   const entries: RangeEntry[] = [];
   let bytesLeft = maxBytes;
   let isExact = false;
@@ -149,14 +144,14 @@ function pageOf(
     const item = toRangeEntry(key, entry, isKeysOnly);
     bytesLeft -= isExact ? jsonBytesOf(item) + 1 : maxJsonBytesOf(item);
     if (bytesLeft < 0 && !isExact) {
-      // Most replies have room for the upper limit, too. Otherwise the bytes are counted.
+      // The cheap upper bound is enough for most replies. From here on, count exactly.
       isExact = true;
       bytesLeft = entries.reduce(
         (remaining, included) => remaining - jsonBytesOf(included) - 1,
         maxBytes - jsonBytesOf(item) - 1,
       );
     }
-    // A single key always has room. Otherwise nobody could read it.
+    // The first key is always included, or it could never be read.
     if (bytesLeft < 0 && entries.length > 0) return { entries, more: true, isTruncatedBySize: true };
     entries.push(item);
   }
@@ -202,8 +197,8 @@ function* firstMatches(
 }
 
 /**
- * The first `count` keys in the order of a field. Keys that are equal in it stay in their own order. Unlike `sort`, inserting
- * into a tree can pause between two keys, and most keys take one comparison if `count` is small.
+ * A stable top-k selection. Unlike `sort`, inserting into a tree can yield between two keys, and most keys take one
+ * comparison if `count` is small.
  */
 function* firstSorted(
   keys: readonly KeyEntryPair[],

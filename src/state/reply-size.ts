@@ -10,7 +10,7 @@ import type { Store } from './store.ts';
 const ENTRY_BYTES = 64;
 /** Values below this length are too small to need an exact estimate. */
 const SMALL_VALUE_LENGTH = 4_096;
-/** The most keys that are measured for one request. The others are assumed to be like them. */
+/** The remaining keys of a request are extrapolated from the sample. */
 const MAX_SAMPLED_KEYS = 1_024;
 /** The assumed size of a page of leases, users, roles or clients. */
 const LISTING_BYTES = 65_536;
@@ -89,8 +89,8 @@ function rangeBytes(store: Store, range: KeyRange, selection: Selection): number
   let count = 0;
   for (const [key, { value }] of store.entriesInRange(range, desc)) {
     if (count === samples) {
-      // Counting takes linear time. It pays only where a bound could be too high by many pages. Every counted key adds
-      // to the estimate, so a caller that stops at `maxBytes` does not count a large range twice.
+      // Counting takes linear time, so it pays off only where the upper bound could be too high by many pages. Every
+      // counted key adds to the estimate, so a caller that stops at `maxBytes` does not count a large range twice.
       const shouldCount = maxBytes > MAX_PAGE_BYTES && limit >= store.size;
       const total = shouldCount ? store.count(range) : Math.min(limit, store.size);
       return Math.ceil((bytes / count) * total);

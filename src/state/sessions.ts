@@ -9,19 +9,19 @@ import { LazyDigest, type LazyDigestItem } from './lazy-digest.ts';
 import { retainedForm } from './legacy-messages.ts';
 import type { QuotaUsage } from './quota-usage.ts';
 
-/** The outcome of a change, and the fingerprint that identifies the change. */
+/** The outcome of a write, and a fingerprint of its request. */
 export interface WriteResult {
-  /** A function computes it when it is first needed. */
+  /** A function if it is computed lazily. */
   readonly fingerprint: Hash | (() => Hash);
   /** An error has a message only if it was retained below `FEATURE_LEVEL.errorCodes`. */
   readonly outcome: Outcome | Rejection;
 }
 
-/** A result that a session remembers. */
+/** A result that a session retains, to reply to a retry. */
 export class RetainedResult implements WriteResult, LazyDigestItem {
   readonly seq: number;
   readonly outcome: WriteResult['outcome'];
-  /** Characters of the outcome. */
+  /** The length of the serialised outcome. */
   readonly characters: number;
   isCounted = false;
   isRemoved = false;
@@ -56,7 +56,7 @@ export class RetainedResult implements WriteResult, LazyDigestItem {
   }
 }
 
-/** The outcome as `JSON.stringify` has it, in half the time. */
+/** Equivalent to `JSON.stringify`. */
 function serializeOutcome(outcome: WriteResult['outcome']): string {
   return encodeReply(undefined, outcome as Outcome);
 }
@@ -65,21 +65,21 @@ function serializeOutcome(outcome: WriteResult['outcome']): string {
 type SessionFields = Pick<Session, 'id' | 'ttl' | 'used' | 'floor'> & Partial<Pick<Session, 'user'>>;
 
 /**
- * A session of a client (thesis §6.3). It remembers the results of its changes, so that a repeated change is applied only once.
- * Copies of `Sessions` share a session until one of them changes it.
+ * A client session (thesis §6.3). It retains the results of its writes, so that a retried write is applied exactly
+ * once. Copies of `Sessions` share a session until one of them modifies it.
  */
 export class Session implements LazyDigestItem {
   readonly owner: object;
   readonly id: number;
-  /** Seconds that the session lasts after its last use. */
+  /** The idle timeout, in seconds. */
   readonly ttl: number;
   /** The id of the user who owns the session, if there was a login. */
   readonly user: number | undefined;
-  /** The results by `seq`, the lowest first. Most are added and removed in this order. */
+  /** Sorted by `seq`. */
   readonly #results: RetainedResult[];
   /** The time of the last use, in milliseconds of cluster time. */
   #lastUsedAt: number;
-  /** No result up to this `seq` is left. Changes up to it are refused, since they may have been applied. */
+  /** Results up to this `seq` have been dropped. Such writes are rejected, since they may have been applied. */
   #floor: number;
   #characters = 0;
   #evictableCharacters = 0;
@@ -97,7 +97,6 @@ export class Session implements LazyDigestItem {
     this.#results = results;
   }
 
-  /** A copy that can be changed. */
   copyFor(owner: object): Session {
     const copy = new Session(owner, this, this.#results.slice());
     copy.#characters = this.#characters;
@@ -115,17 +114,16 @@ export class Session implements LazyDigestItem {
     return this.#floor;
   }
 
-  /** The characters of all remembered outcomes. */
+  /** The total length of the retained outcomes. */
   get characters(): number {
     return this.#characters;
   }
 
-  /** The characters of the outcomes that can be evicted. */
   get evictableCharacters(): number {
     return this.#evictableCharacters;
   }
 
-  /** Roughly the bytes of memory that the session takes. */
+  /** Estimated memory use. */
   get bytes(): number {
     return SESSION_BYTES + this.#results.length * RESULT_BYTES + this.#characters;
   }
@@ -152,7 +150,7 @@ export class Session implements LazyDigestItem {
     this.#hash = undefined;
   }
 
-  /** Remembers a result. It replaces an earlier one with the same `seq`. */
+  /** Replaces any earlier result with the same `seq`. */
   retainResult(seq: number, result: WriteResult): RetainedResult {
     const retained = new RetainedResult(this.id, seq, result);
     const position = this.#positionOf(seq);
@@ -166,7 +164,7 @@ export class Session implements LazyDigestItem {
     return retained;
   }
 
-  /** Removes the result with the lowest `seq`. From then on, changes up to that `seq` are refused. `use` must follow. */
+  /** Drops the result with the lowest `seq`, and raises the floor. `touch` must follow, to invalidate the hash. */
   dropOldestResult(): RetainedResult {
     const oldest = this.#results.shift();
     if (oldest === undefined) throw new Error(`broken invariant: session ${this.id} has no result`);
@@ -175,7 +173,6 @@ export class Session implements LazyDigestItem {
     return oldest;
   }
 
-  /** Removes the results up to a `seq`, and returns them. */
   dropResultsThrough(seq: number): RetainedResult[] {
     const position = this.#positionOf(seq);
     const dropped = this.#results.splice(0, this.#results[position]?.seq === seq ? position + 1 : position);
@@ -205,42 +202,40 @@ export class Session implements LazyDigestItem {
   }
 }
 
-/** The most results that a session remembers. */
 const MAX_RESULTS_PER_SESSION = 1_024;
-/** The most characters of all results. Without this limit, large results could fill the memory of every node. */
+/** Without this limit, large results could exhaust the memory of every node. */
 const MAX_CHARACTERS_PER_SESSION = 8_388_608;
 /**
  * The characters of evictable results in all sessions together. Results share their strings with the store, so the memory
  * limit does not bound them, but a snapshot spells out each one.
  */
 export const MAX_EVICTABLE_CHARACTERS = 2 ** 29;
-/** Results with at most this many characters are not shortened. */
+/** Results up to this size are never evicted. */
 const MAX_SMALL_RESULT_CHARACTERS = 512;
-/** Roughly the bytes of memory that a session takes, and each of its results, without the characters of the outcomes. */
+/** Estimated memory overhead per session and per result. */
 const SESSION_BYTES = 400;
 const RESULT_BYTES = 220;
-/** The number of sessions that one step ends. */
 const EXPIRIES_PER_STEP = 16;
 
 /**
- * All sessions with the results of their changes. Like the keys, they depend only on the log. So every node applies a repeated
- * change once, and ends a session at the same entry.
+ * All client sessions. Like the keys, they depend only on the log, so every node deduplicates the same writes and
+ * expires a session at the same index.
  */
 export class Sessions {
   readonly #sessions: Tree<number, Session>;
-  /** The time to check each session: its deadline or earlier. A use does not update it, since uses are frequent. */
+  /** When to check each session: at its deadline or earlier. `touch` is too frequent to update this index. */
   readonly #deadlines: Deadlines;
   readonly #digest: LazyDigest;
   readonly #quotaUsage: QuotaUsage;
   #lastId: number;
   #bytes: number;
-  /** The characters of all evictable results, and the sessions that have some, by the time of their last use. */
+  /** The total size of evictable results, and the sessions that have any, in LRU order. */
   #evictableCharacters: number;
   readonly #evictionOrder: Deadlines;
-  /** Identifies the sessions that no copy shares. Only they may be changed in place. */
+  /** A token that marks the sessions which no copy shares. Only those may be modified in place. */
   #owner: object = {};
 
-  /** Without `from`, this is empty. With it, this is a copy, made in O(1). `holdings` counts the sessions of each user. */
+  /** Creates an empty table, or a copy of `source` in O(1). */
   constructor(quotaUsage: QuotaUsage, source?: Sessions) {
     this.#quotaUsage = quotaUsage;
     this.#sessions = source === undefined ? new BTree<number, Session>() : source.#sessions.clone();
@@ -257,12 +252,12 @@ export class Sessions {
     return this.#sessions.size;
   }
 
-  /** Roughly the bytes of memory that all sessions take. */
+  /** Estimated memory use. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** The number of the last new session. No number is used twice. */
+  /** Session ids are never reused. */
   get lastId(): number {
     return this.#lastId;
   }
@@ -280,7 +275,6 @@ export class Sessions {
     return this.#sessions.get(id);
   }
 
-  /** All sessions, in the order of their numbers. */
   *entries(): Generator<Session> {
     for (const [, session] of this.#sessions.entries()) yield session;
   }
@@ -299,7 +293,7 @@ export class Sessions {
     return session;
   }
 
-  /** Records a use of a session, which extends its life. */
+  /** Resets the session's idle timeout. */
   touch(session: Session, now: number): void {
     const writable = this.#copyOnWrite(session);
     this.#removeFromTotals(writable);
@@ -307,7 +301,7 @@ export class Sessions {
     this.#addToTotals(writable);
   }
 
-  /** Adds a session to the digest and the totals. While it changes, it is excluded from them. */
+  /** A session is removed from the digest and the totals before it is modified, and added again afterwards. */
   #addToTotals(session: Session): void {
     this.#digest.add(session);
     this.#bytes += session.bytes;
@@ -322,7 +316,6 @@ export class Sessions {
     if (session.evictableCharacters > 0) this.#evictionOrder.delete(session.used, session.id);
   }
 
-  /** Returns a session for changes. If a copy shares it, this is a new object. */
   #copyOnWrite(session: Session): Session {
     if (session.owner === this.#owner) return session;
     const writable = session.copyFor(this.#owner);
@@ -355,8 +348,7 @@ export class Sessions {
   }
 
   /**
-   * Forgets the results of all changes up to a `seq`, since the client has them (thesis §6.3). Returns the session, which can
-   * be a new object.
+   * Drops the results that the client has acknowledged (thesis §6.3). Returns the session, which may be a new object.
    */
   dropResultsThrough(session: Session, seq: number): Session {
     if (seq <= session.floor) return session;
@@ -391,15 +383,15 @@ export class Sessions {
     return this.#deadlines.due(now, minCount).length === minCount;
   }
 
-  /** Ends the expired sessions. */
   *expire(now: number): Generator<void, void, void> {
     for (;;) {
       const due = this.#deadlines.due(now, EXPIRIES_PER_STEP);
       for (const [checkAt, id] of due) {
         this.#deadlines.delete(checkAt, id);
         const session = this.#sessions.get(id);
-        if (session === undefined) throw new Error(`broken invariant: there is no session ${id} to end`);
-        // Only the last use decides. The time of the next check can differ on a node that was restored from an image.
+        if (session === undefined)
+          throw new Error(`broken invariant: a deadline refers to missing session ${id}`);
+        // Only the last use decides, since `checkAt` can differ on a node that was restored from a snapshot.
         if (isDue(deadlineOf(session), now)) this.#delete(session);
         else this.#deadlines.add(deadlineOf(session), id);
       }
@@ -415,13 +407,12 @@ export class Sessions {
     if (session.user !== undefined) this.#quotaUsage.add(session.user, 'sessions', -1);
   }
 
-  /** Restores a session from an image. Its results are restored later. */
+  /** Restores a session from a snapshot, before its results. */
   restore(fields: SessionFields): void {
-    if (this.#sessions.has(fields.id)) throw new Error(`session ${fields.id} is there already`);
+    if (this.#sessions.has(fields.id)) throw new Error(`duplicate session ${fields.id}`);
     this.#insert(fields);
   }
 
-  /** Restores a result of a session from an image. */
   restoreResult(id: number, seq: number, result: WriteResult): void {
     const session = this.#sessions.get(id);
     if (session === undefined) throw new Error(`there is no session ${id} for this result`);
@@ -431,7 +422,6 @@ export class Sessions {
     this.#addToTotals(session);
   }
 
-  /** Restores the last number from an image. */
   restoreLastId(lastId: number): void {
     this.#lastId = lastId;
   }

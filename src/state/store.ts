@@ -21,79 +21,73 @@ import { QuotaUsage } from './quota-usage.ts';
 import { Sessions } from './sessions.ts';
 import { TreeBuilder } from './tree-builder.ts';
 
-/** Work that may take long, in steps of about a millisecond. Other requests can be handled between two steps. */
+/** A long operation that yields about once a millisecond, so that the node can handle other requests meanwhile. */
 export type Work<Result> = Generator<void, Result, void>;
 
-/** An entry with its hash, which is needed when the entry is replaced or removed. */
+/** The hash is cached, because it must be XORed out of the digest when the entry is replaced or deleted. */
 interface HashedEntry extends Hash {
   readonly entry: Entry;
-  /** The id of the user who wrote it; 0 without a login, or if an earlier version wrote it. */
+  /** The id of the user who last wrote the key; 0 without a login, or below `FEATURE_LEVEL.keyOwners`. */
   readonly owner: number;
 }
 
-/** When the keys of a lease are removed: the most other keys to step over before a new search is faster. */
+/** When deleting a lease's keys, a new tree descent is faster than skipping more unrelated keys than this. */
 const MAX_SKIPPED_KEYS = 32;
-/** Steps of a change that are handled before other requests get a turn. */
 const EVENTS_PER_STEP = 1_024;
-/** Roughly the bytes of memory that a key takes, without its name and its value. */
+/** Estimated memory overhead per key and per lease. */
 const KEY_BYTES = 160;
-/** Roughly the bytes of memory that a lease takes, without its keys. */
 const LEASE_BYTES = 200;
-/** Milliseconds to which the time of day of a revision is known. */
 export const TIMESTAMP_RESOLUTION_MS = 100;
-/** Tells `editRange` what to do with a key. */
+/** Directives for `editRange`. */
 const DELETE = { delete: true };
 const STOP = { break: true };
 
 /**
- * The state of the state machine: the keys in code point order, the leases, the sessions of clients, the revision of the
- * last change, and the cluster time, which only an entry of the log can advance. A copy is O(1): the trees share what
- * neither copy has changed.
+ * The replicated state: the key-value core plus leases, client sessions, users, and the cluster time, which only a log
+ * entry can advance. Cloning is O(1), because the trees are copy-on-write.
  *
- * A change is a number of `put` and `delete` calls, and then one `commit`, which gives it the next revision, or one
- * `rollback`, which undoes it.
+ * A write is any number of `put` and `delete` calls, followed by `commit`, which assigns the next revision, or by
+ * `rollback`.
  */
 export class Store {
   #keys: Keyspace<HashedEntry>;
   #maxValueLength = 0;
-  /** The keys of an image that is being read. */
+  /** Collects the keys while a snapshot is loaded. */
   #restoreBuilder: TreeBuilder<string, HashedEntry> | undefined;
   #digest: Digest;
-  /** What each user holds. */
   quotaUsage: QuotaUsage;
   leases: Leases;
   sessions: Sessions;
-  /** Users, roles and their rights. Each change creates a new object. */
+  /** Users, roles and permissions. Immutable: each change replaces the object. */
   access: Access;
   history: History;
-  /** Who has changed which rights, and whose logins were refused. Each change creates a new object. */
+  /** The audit log of permission changes and failed logins. Immutable, like `access`. */
   accessLog: AccessLog;
   #time: number;
   #epoch: number | undefined;
-  /** The time of day of the last complete backup, in milliseconds since 1970; undefined before the first. */
+  /** When the last backup completed, in Unix milliseconds. */
   lastBackupAt: number | undefined;
-  /** When the current change was made, and by whom. */
+  /** The time and the user of the current write. */
   #attribution = UNATTRIBUTED;
-  /** What `#attribution` was made of. Most changes have the same as the one before. */
+  /** The inputs from which `#attribution` was computed. Consecutive writes usually share them. */
   #attributionTime = -1;
   #attributionLogin: number | undefined;
   #attributionAccess: Access | undefined;
   #featureLevel: number;
-  /** Long values that were written after this revision have the hash of `FEATURE_LEVEL.fastHash`. */
   #fastHashAfterRev: number;
-  /** Whether a key has such a hash, or had one. */
+  /** Whether any key has ever been hashed with the fast hash. */
   #hasFastHashedKeys: boolean;
-  /** The characters of all keys and values. */
+  /** The total length of all keys and values. */
   #characters: number;
-  /** The `put` and `delete` steps since the last `commit`. */
+  /** The `put` and `delete` calls since the last `commit`. */
   #pendingEvents: KeyEvent[] = [];
-  /** Of these steps: how many set a key, and their characters in the history. So `commit` need not count them again. */
+  /** Running totals for the pending events, so that `commit` need not iterate over them. */
   #pendingSetCount = 0;
   #pendingCharacters = 0;
-  /** What each of these steps replaced. A rollback puts it back without hashing it again. */
+  /** The entry that each pending event replaced, so that a rollback need not rehash it. */
   #replaced: (HashedEntry | undefined)[] = [];
 
-  /** Without `from`, this is empty. With it, this is an independent copy, made in O(1). */
+  /** Creates an empty store, or an independent copy of `source` in O(1). */
   constructor(
     source?: Store,
     history: HistoryBounds = source === undefined ? DEFAULT_HISTORY : source.history.bounds,
@@ -120,12 +114,12 @@ export class Store {
     this.#characters = source === undefined ? 0 : source.#characters;
   }
 
-  /** The revision of the last change; 0 before the first. */
+  /** The revision of the last write; 0 before the first. */
   get rev(): number {
     return this.#keys.rev;
   }
 
-  /** Roughly the bytes of memory that each kind of data takes. */
+  /** Estimated memory use in bytes. */
   get memory(): { readonly [Kind in 'keys' | 'history' | 'leases' | 'sessions']: number } {
     return {
       keys: this.#characters + this.#keys.tree.size * KEY_BYTES,
@@ -135,7 +129,6 @@ export class Store {
     };
   }
 
-  /** Roughly the bytes of memory that the whole store takes. */
   get bytes(): number {
     const { keys, history, leases, sessions } = this.memory;
     return keys + history + leases + sessions;
@@ -151,7 +144,7 @@ export class Store {
     return this.#time;
   }
 
-  /** The time of day when cluster time was 0, in milliseconds since 1970; undefined until the log has it. */
+  /** The wall-clock time at which cluster time was 0, in Unix milliseconds; undefined until a log entry sets it. */
   get epoch(): number | undefined {
     return this.#epoch;
   }
@@ -166,8 +159,8 @@ export class Store {
   }
 
   /**
-   * Notes who makes the current change: the user of a login, or else the name `who`. The time of day is no more precise
-   * than in the log (see `ClusterTime`), so many revisions have the same, and share one object.
+   * Attributes the current write to the user of a login, or else to the name in a client certificate. Timestamps are
+   * rounded as in the log (see `ClusterTime`), so many revisions share one attribution object.
    */
   setAttribution(login: number | undefined, certificateName: string | undefined): void {
     const { access } = this;
@@ -186,50 +179,48 @@ export class Store {
     this.#attributionAccess = access;
   }
 
-  /** Notes that a backup is complete. */
   recordBackup(): void {
     this.lastBackupAt = this.#attribution.date;
   }
 
-  /** Advances the time. An earlier time is ignored. */
+  /** Cluster time never moves backwards. */
   advanceTime(time: number): void {
     if (time > this.#time) this.#time = time;
   }
 
-  /** The level that the nodes of the cluster have agreed on (see `command-levels.ts`). */
+  /** The cluster's feature level (see `command-levels.ts`). */
   get level(): number {
     return this.#featureLevel;
   }
 
-  /** Raises the level. A lower one is ignored. */
   raiseFeatureLevel(featureLevel: number): void {
     if (featureLevel <= this.#featureLevel) return;
     this.#featureLevel = featureLevel;
     if (this.usesFastHash) this.#fastHashAfterRev = Math.min(this.#fastHashAfterRev, this.#keys.rev);
   }
 
-  /** Whether long texts that come now have the hash of `FEATURE_LEVEL.fastHash`. */
+  /** Whether long strings written from now on use the fast hash. */
   get usesFastHash(): boolean {
     return this.#featureLevel >= FEATURE_LEVEL.fastHash;
   }
 
-  /** The revision after which long values have the hash of `FEATURE_LEVEL.fastHash`; infinite before that level. */
+  /** Long values written after this revision use the fast hash. Infinite below `FEATURE_LEVEL.fastHash`. */
   get fastHashAfterRev(): number {
     return this.#fastHashAfterRev;
   }
 
   /**
-   * The revision of the latest change of rights. It is replicated state from the level of `FEATURE_LEVEL.fastHash` on. Some nodes do not
-   * know of changes from long before, so all count them as made when the cluster reached that level.
+   * The revision of the last permission change, which is replicated state from `FEATURE_LEVEL.fastHash` on. Nodes may
+   * not know of older changes, so all of them date those to the revision at which the cluster reached that level.
    */
   get permissionsRev(): number {
     return Math.max(this.#fastHashAfterRev, this.accessLog.rights.at(-1)?.rev ?? 0);
   }
 
   /**
-   * Lowers the level as far as the content allows, so that earlier versions can read the store. This is for a copy that
-   * leaves the cluster: the nodes of a cluster never lower their level. Retained results need no level here, since earlier
-   * versions hash them in any form, and a restore ends all sessions.
+   * Lowers the feature level as far as the content allows, so that older versions can restore a backup. A running
+   * cluster never lowers its level. Retained results do not count: older versions hash them in any form, and a restore
+   * closes all sessions.
    */
   downgradeForBackup(): void {
     const requiredLevels = [
@@ -246,7 +237,9 @@ export class Store {
     return this.#keys.get(key);
   }
 
-  /** An upper bound for the length of all values. It is not replicated state: it depends on when this node started. */
+  /**
+   * An upper bound for the length of any value. It depends on when this node started, so it is not replicated state.
+   */
   get maxValueLength(): number {
     return this.#maxValueLength;
   }
@@ -272,7 +265,7 @@ export class Store {
     for (const [key, { entry, owner }] of this.#keys.tree.entries()) yield [key, entry, owner];
   }
 
-  /** The revision that the current change will get, if it changes anything. */
+  /** The revision that the current write will get, if it changes anything. */
   get nextRev(): number {
     return this.#keys.nextRev;
   }
@@ -282,10 +275,7 @@ export class Store {
     return this.#pendingEvents.length > 0;
   }
 
-  /**
-   * Writes a key, with a lease or without one, as a part of the current change. From then on the key belongs to the user
-   * with the id `by`. Before the level that has owners, it belongs to nobody.
-   */
+  /** Writes a key as part of the current write. From `FEATURE_LEVEL.keyOwners` on, `userId` becomes its owner. */
   put(key: string, value: string, lease?: LeaseId, userId = 0): Entry {
     const owner = this.#featureLevel < FEATURE_LEVEL.keyOwners ? 0 : userId;
     return this.#keys.put(key, value, lease, (entry, before) => {
@@ -313,7 +303,7 @@ export class Store {
     });
   }
 
-  /** Removes the first keys of a lease, at most `most` of them, as a part of the current change. Returns their number. */
+  /** Deletes up to `limit` keys of a lease, and returns their number. */
   deleteFirstOfLease(lease: LeaseId, limit: number): number {
     const keys = this.leases.detachFirstKeys(lease, limit);
     let keyIndex = 0;
@@ -331,7 +321,7 @@ export class Store {
       this.#recordEvent({ key, entry: undefined, prev: before.entry }, before);
       return DELETE;
     };
-    // The keys of a lease are mostly neighbours. If many other keys are between them, a new search finds the next one.
+    // A lease's keys are usually adjacent. After a long gap, a new descent finds the next one.
     for (let key = keys[0]; key !== undefined; key = keys[keyIndex]) {
       skippedKeys = 0;
       this.#keys.tree.editRange(key, lastKey, true, visit);
@@ -339,7 +329,7 @@ export class Store {
     return keys.length;
   }
 
-  /** The number of keys in a range, or `most` if there are more. */
+  /** Counts the keys of a range, stopping at `limit`. */
   countUpTo(range: KeyRange, limit: number): number {
     let count = 0;
     for (const _ of this.entriesInRange(range)) {
@@ -356,7 +346,7 @@ export class Store {
     return { entry, high, low, owner };
   }
 
-  /** Adds a step. Most changes have only one, and a list of one item takes the least memory. */
+  /** Most writes have one event, and an array literal does not reserve spare capacity as `push` does. */
   #recordEvent(event: KeyEvent, replaced: HashedEntry | undefined): void {
     this.#replaced[this.#pendingEvents.length] = replaced;
     if (this.#pendingEvents.length === 0) this.#pendingEvents = [event];
@@ -365,16 +355,15 @@ export class Store {
     this.#pendingCharacters += this.history.charactersOf(event);
   }
 
-  /** Replaces the entry of a key. */
   #replaceEntry(key: string, before: HashedEntry | undefined, after: HashedEntry | undefined): void {
     if (after === undefined) this.#keys.tree.delete(key);
     else this.#keys.tree.set(key, after);
     this.#updateIndexes(key, before, after);
   }
 
-  /** Updates the digest, the counts and the leases after a change of the tree. */
+  /** Updates the digest, the usage counters and the lease attachments for one key. */
   #updateIndexes(key: string, before: HashedEntry | undefined, after: HashedEntry | undefined): void {
-    // Most changes replace the value of a key, and the key stays with its owner.
+    // Fast path: most writes overwrite a key without changing its owner.
     if (before !== undefined && after !== undefined && before.owner === after.owner) {
       const [newValue, oldValue] = [after.entry.value, before.entry.value];
       this.#characters += newValue.length - oldValue.length;
@@ -393,7 +382,6 @@ export class Store {
     }
   }
 
-  /** Adds the size of a key to the counts, or takes it away with -1. */
   #adjustUsage(key: string, { entry, owner }: HashedEntry, sign: 1 | -1): void {
     if (entry.value.length > this.#maxValueLength) this.#maxValueLength = entry.value.length;
     const { value } = entry;
@@ -401,9 +389,9 @@ export class Store {
     if (owner > 0) this.quotaUsage.addKeys(owner, sign, sign * (utf8Bytes(key) + utf8Bytes(value)));
   }
 
-  /** Ends the current change, and returns its revision. */
+  /** Completes the current write, and returns its revision. */
   commit(): number {
-    // Most changes are a single step, or remove keys, each of them once.
+    // Events need merging only if a key can occur twice.
     if (this.#pendingSetCount === 0 || this.#pendingEvents.length === 1)
       return this.#finishCommit(this.#pendingEvents);
     for (const steps = this.commitInSteps(); ; ) {
@@ -412,7 +400,7 @@ export class Store {
     }
   }
 
-  /** The same in steps, for a change with up to a million keys. Other requests can be handled between two steps. */
+  /** Like `commit`, but yields regularly, since a write can touch a million keys. */
   *commitInSteps(): Generator<void, number, void> {
     return this.#finishCommit(yield* mergeEventsByKey(this.#pendingEvents));
   }
@@ -424,16 +412,15 @@ export class Store {
     return this.#keys.rev;
   }
 
-  /** Begins a change. */
   #resetPending(): void {
     this.#pendingEvents = [];
     this.#pendingSetCount = 0;
     this.#pendingCharacters = 0;
-    // Most writes have one step and reuse the array.
+    // Most writes have one event and reuse the array.
     if (this.#replaced.length > 1) this.#replaced = [];
   }
 
-  /** Undoes the latest steps of the current change, at most `most` of them, and returns their number. */
+  /** Undoes up to `limit` of the pending events, newest first, and returns their number. */
   rollback(limit = Number.POSITIVE_INFINITY): number {
     let count = 0;
     for (; count < limit; count += 1) {
@@ -449,42 +436,40 @@ export class Store {
     return count;
   }
 
-  /** Restores the next key from an image, which has them in order. The keys are there after `finishRestore`. */
+  /** Adds a key from a snapshot. Keys must arrive in order, and become visible at `finishRestore`. */
   restore(key: string, entry: Entry, owner: number): void {
     const hashed = this.#hashEntry(key, entry, owner);
     this.#keys.order.registerKey(key);
     this.#restoreBuilder ??= new TreeBuilder(this.#keys.order.compare);
     if (!this.#restoreBuilder.add(key, hashed))
-      throw new Error(`the key ${truncateText(key)} is there already, or out of order`);
+      throw new Error(`duplicate or out-of-order key ${truncateText(key)}`);
     this.#digest.toggle(hashed);
     this.#adjustUsage(key, hashed, 1);
     if (entry.lease !== undefined) this.leases.attach(entry.lease, key);
   }
 
-  /** All keys of the image were restored. */
   finishRestore(): void {
     if (this.#restoreBuilder !== undefined) this.#keys.tree = this.#restoreBuilder.finish();
     this.#restoreBuilder = undefined;
   }
 
-  /** Restores the revision after which long values have the hash of `FEATURE_LEVEL.fastHash`, before the keys. */
+  /** Must be called before the keys are restored, since it determines their hashes. */
   restoreFastHashAfterRev(rev: number): void {
     this.#fastHashAfterRev = rev;
   }
 
-  /** Restores the revision and the time from an image, after everything else. */
+  /** Must be called after everything else is restored. */
   restoreRev(rev: number, time: number): void {
     this.#keys.rev = rev;
     this.#time = time;
   }
 
   /**
-   * Makes this the first state of a new cluster that continues from an earlier one. Clients may know revisions, leases and
-   * sessions of the earlier cluster that this state does not have. So none of those numbers is used again, and watches begin
-   * after them.
+   * Turns this into the initial state of a new cluster that succeeds an old one. Clients may have seen revisions, lease
+   * ids and session ids that this state lacks, so all three counters jump ahead, and watches must start after the jump.
    *
-   * Leases stay and are renewed, because their holders may still rely on them for the whole `ttl`. Sessions end, because the
-   * results of their latest changes may be lost.
+   * Leases are kept and renewed, because their holders may rely on them for a full TTL. Sessions are closed, because
+   * the results of their latest writes may be lost.
    */
   rebaseForNewCluster(): void {
     this.#keys.rev += NEW_CLUSTER_OFFSET;
@@ -499,7 +484,7 @@ export class Store {
     this.sessions.restoreLastId(lastId + NEW_CLUSTER_OFFSET);
   }
 
-  /** Takes over the content of another store, which must not be used afterwards. References to this store stay valid. */
+  /** Takes over the contents of `other`, which must not be used afterwards. References to this store stay valid. */
   replaceWith(other: Store): void {
     this.#keys = other.#keys;
     this.#maxValueLength = other.#maxValueLength;
@@ -520,25 +505,25 @@ export class Store {
     this.#characters = other.#characters;
   }
 
-  /** A checksum of the replicated state, including its revision. Equal stores have equal checksums. */
+  /** A checksum of the replicated state, including its revision. */
   get hash(): string {
     const combined = new Digest(this.#digest);
     combined.add(this.leases.digest);
     combined.add(this.sessions.digest);
     combined.add(this.access.digest);
     combined.toggle(hashOfNumbers(this.#time, this.leases.lastId, this.sessions.lastId));
-    // At level 1, the hash must equal that of earlier versions, which have no level.
+    // At level 1, the hash must match that of versions without feature levels.
     if (this.#featureLevel > 1) combined.toggle(hashOfNumbers(this.#featureLevel));
     return `${combined}-${this.#keys.rev}`;
   }
 }
 
 /**
- * Combines the steps of a change to one event for each key: a watch reports only the final state of a key in a revision. If a
- * key was set and removed again in one revision, there is still an event, because the revision exists.
+ * Merges the events of a write into one per key, since a watch reports only a key's final state in each revision. A key
+ * that was created and deleted in the same revision still gets an event.
  */
 function* mergeEventsByKey(steps: readonly KeyEvent[]): Generator<void, Revision, void> {
-  // Only a key that was set can appear twice. So the map has only these keys, and not a million removed ones.
+  // Only a key that was set can occur twice, so the map need not hold a million deleted keys.
   const positionBySetKey = new Map<string, number | undefined>();
   for (const { key, entry } of steps) if (entry !== undefined) positionBySetKey.set(key, undefined);
   const events: KeyEvent[] = [];

@@ -5,7 +5,7 @@ import type { Rejection } from '../wire/rejection.ts';
 import type { Store, Work } from './store.ts';
 import type { WorkMeter } from './work.ts';
 
-/** Whether all conditions of a transaction hold, or a rejection if checking them is too much work. */
+/** Whether all conditions of a transaction hold, or a rejection if they exceed the work limit. */
 export function* evaluateConditions(
   store: Store,
   conditions: readonly Condition[],

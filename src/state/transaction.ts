@@ -18,13 +18,9 @@ import type { Store, Work } from './store.ts';
 import { evaluateConditions } from './transaction-conditions.ts';
 import { WorkMeter } from './work.ts';
 
-/** Keys that one step restores. */
 const ROLLBACK_KEYS_PER_STEP = 256;
 
-/**
- * The most keys in the ranges that a transaction reads or has conditions about, all together. Each node goes through them
- * while it applies the entry, and other changes wait.
- */
+/** Limits the total size of a transaction's ranges, because later writes wait while each node scans them. */
 const MAX_RANGE_KEYS = 1_048_576;
 
 /** An operation takes about as long as visiting this many keys. */
@@ -39,18 +35,18 @@ interface Context {
   readonly meter: WorkMeter;
 }
 
-/** A transaction whose conditions are checked: what it will do. */
+/** The branch that a transaction will run, once its conditions are evaluated. */
 interface TxnPlan {
-  readonly op: 'decision';
+  readonly op: 'plan';
   /** Whether all conditions held, so that the operations are those of `then`. */
   readonly succeeded: boolean;
   readonly ops: readonly (SingleOp | TxnPlan)[];
 }
 
 /**
- * Carries out a transaction: the operations of `then` if all conditions hold, or else those of `else`. Each operation
- * sees what those before it changed, and all changes are one revision. If an operation fails, the results do not fit a
- * line, the work exceeds its bound, or the user then holds more than a role allows, everything is rolled back.
+ * Runs `then` if all conditions hold, and `else` otherwise. Each operation sees the effects of those before it, and all
+ * writes share one revision. Everything is rolled back if an operation fails, the results do not fit on a line, or the
+ * work limit or a quota is exceeded.
  */
 export function* transact(
   store: Store,
@@ -87,7 +83,7 @@ function keepsValue(op: SingleOp): boolean {
   return op.op === 'set' && (op.keep === 'value' || op.keep === 'both');
 }
 
-/** The ranges that a transaction reads or has conditions about, whatever the conditions say. */
+/** The ranges that a transaction reads or tests, in either branch. */
 export function rangesIn(txn: TxnBranches): KeyRange[] {
   const ranges: KeyRange[] = [];
   const addConditionRanges = (conditions: readonly Condition[] = []) => {
@@ -116,16 +112,13 @@ function checkRangeKeyLimit(store: Store, txn: TxnBranches): Rejection | undefin
   return undefined;
 }
 
-/** Undoes a transaction. `last` was the number of the last lease before it. */
+/** `lastId` is the last lease id from before the transaction. */
 function* rollBack(store: Store, lastId: number): Work<void> {
   while (store.rollback(ROLLBACK_KEYS_PER_STEP) > 0) yield;
   store.leases.rollBackTo(lastId);
 }
 
-/**
- * Checks the conditions of a transaction, and those of the inner transactions that it will carry out. So all of them see
- * the keys as they were before the first change.
- */
+/** Evaluates all conditions up front, so that nested transactions also see the state before the first write. */
 function* planTransaction(
   context: Context,
   { if: conditions, then, else: elseOps = [] }: TxnBranches,
@@ -134,21 +127,21 @@ function* planTransaction(
     conditions === undefined || (yield* evaluateConditions(context.store, conditions, context.meter));
   if (typeof succeeded !== 'boolean') return succeeded;
   const branch = succeeded ? then : elseOps;
-  if (branch.every(isSingle)) return { op: 'decision', succeeded, ops: branch };
+  if (branch.every(isSingle)) return { op: 'plan', succeeded, ops: branch };
   const ops: (SingleOp | TxnPlan)[] = [];
   for (const op of branch) {
     const planned = op.op === 'txn' ? yield* planTransaction(context, op) : op;
     if ('code' in planned) return planned;
     ops.push(planned);
   }
-  return { op: 'decision', succeeded, ops };
+  return { op: 'plan', succeeded, ops };
 }
 
 function isSingle(op: KeyOp): op is SingleOp {
   return op.op !== 'txn';
 }
 
-/** Carries out the operations in turn. Returns their results, or the rejection of the first that fails. */
+/** Returns the results of the operations, or the rejection of the first that fails. */
 function* executePlan(
   context: Context,
   { ops }: TxnPlan,
@@ -158,7 +151,7 @@ function* executePlan(
   let bytesLeft = maxBytes;
   for (const [index, op] of ops.entries()) {
     let result: object;
-    if (op.op === 'decision') {
+    if (op.op === 'plan') {
       const nestedResults = yield* executePlan(context, op, bytesLeft);
       if ('code' in nestedResults) return withOperationIndex(nestedResults, index);
       result = { succeeded: op.succeeded, results: nestedResults };

@@ -1,11 +1,11 @@
 import { Branch, BTree, Leaf, type Tree, type TreeNode } from '../kv/b-tree.ts';
 
-/** The most keys of a leaf, and the most children of a branch: the default of the package. */
+/** The default node size of sorted-btree. */
 const MAX_NODE_SIZE = 32;
 
 /**
- * Builds a tree from keys that come in order. It makes whole leaves, which takes a tenth of the time of `set` for each
- * key.
+ * Builds a tree bottom-up from sorted keys, which loads a snapshot faster than `set`. It assigns sorted-btree's private
+ * `_root`; docs/design/dependencies.md has the measurement that justifies this.
  */
 export class TreeBuilder<Key, Value> {
   readonly #compare: (a: Key, b: Key) => number;
@@ -18,7 +18,7 @@ export class TreeBuilder<Key, Value> {
     this.#compare = compare;
   }
 
-  /** Adds the next key. Returns false, and ignores the key, if it does not come after the one before. */
+  /** Returns false, and ignores the key, if it is not greater than the previous one. */
   add(key: Key, value: Value): boolean {
     if (this.#lastKey !== undefined && this.#compare(this.#lastKey, key) >= 0) return false;
     this.#lastKey = key;
@@ -34,7 +34,7 @@ export class TreeBuilder<Key, Value> {
     this.#values = [];
   }
 
-  /** The tree with all keys. The builder must not be used afterwards. */
+  /** The builder must not be used afterwards. */
   finish(): Tree<Key, Value> {
     if (this.#keys.length > 0) this.#flushLeaf();
     let level = this.#leaves;
@@ -46,7 +46,7 @@ export class TreeBuilder<Key, Value> {
   }
 }
 
-/** The nodes of the next level, each with about as many children. */
+/** Distributes the nodes evenly among as few parents as possible. */
 function buildParentLevel(nodes: readonly TreeNode[]): TreeNode[] {
   const count = Math.ceil(nodes.length / MAX_NODE_SIZE);
   return Array.from({ length: count }, (_, index) => {

@@ -36,7 +36,7 @@ describe('the error messages of the store', () => {
   it('the error says whether a connection never logged in or its login was revoked', () => {
     const message = (login?: number) => read(secured(), { op: 'get', key: '/a' }, login).error.message;
     expect(message()).to.include('has not logged in');
-    expect(message(99)).to.include('has ended');
+    expect(message(99)).to.include('no longer valid');
   });
 
   it('a quota error names the user, the role and the limit', () => {

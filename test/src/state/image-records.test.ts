@@ -21,12 +21,12 @@ describe('malformed records of a snapshot', () => {
   /** For each error, the records that cause it, and the valid ones before them. */
   const cases: [error: string, before: readonly unknown[], malformed: readonly unknown[]][] = [
     [
-      'the revision and the totals',
+      'malformed header record',
       [],
       [null, { ...HEAD, hash: 1 }, { ...HEAD, rev: -1 }, { ...HEAD, time: 0.5 }],
     ],
     [
-      'is not a key',
+      'malformed key record',
       [HEAD],
       [
         [1, 'x', 1, 1, 1],
@@ -37,14 +37,18 @@ describe('malformed records of a snapshot', () => {
         ['/a', 'x', 1, 1, 1, 1, 1, 1],
       ],
     ],
-    ['is incomplete', [HEAD], [{ access: [1] }, { access: [1, 1, 1] }, { access: '11' }, { lease: 'abc' }]],
     [
-      'a number is missing',
+      'wrong number of fields',
+      [HEAD],
+      [{ access: [1] }, { access: [1, 1, 1] }, { access: '11' }, { lease: 'abc' }],
+    ],
+    [
+      'not a non-negative integer',
       [HEAD, { history: 0 }],
       [{ lease: ['12', 1, 1] }, { lease: [[STRING_LEASE], 1, 1] }, { revision: 1, date: 'noon' }],
     ],
     [
-      'is not a result',
+      'malformed session result record',
       [HEAD, SESSION],
       [
         'abcde',
@@ -56,17 +60,17 @@ describe('malformed records of a snapshot', () => {
     ],
     ['there is no session 2', [HEAD, SESSION], [{ result: [2, 1, 0, 0, OK] }]],
     ['appears twice', [HEAD, SESSION, { result: [1, 1, 0, 0, OK] }], [{ result: [1, 1, 0, 0, OK] }]],
-    ['session 1 is there already', [HEAD, SESSION], [SESSION]],
-    ['lease 1 is there already', [HEAD, { lease: [1, 1, 1] }], [{ lease: [1, 1, 1] }]],
+    ['duplicate session 1', [HEAD, SESSION], [SESSION]],
+    ['duplicate lease 1', [HEAD, { lease: [1, 1, 1] }], [{ lease: [1, 1, 1] }]],
     ['revision 3 follows 1', [HEAD, ...REVISION, SET], [{ revision: 3 }]],
-    ['does not belong', [HEAD, ...REVISION], [null, { removed: 1 }, { prev: ['x', 1, 1, 1] }]],
-    ['does not belong', [HEAD, ...REVISION, SET], [{ prev: true }]],
+    ['unknown record type', [HEAD, ...REVISION], [null, { removed: 1 }, { prev: ['x', 1, 1, 1] }]],
+    ['unknown record type', [HEAD, ...REVISION, SET], [{ prev: true }]],
     [
-      'does not belong',
+      'unknown record type',
       [HEAD, ...REVISION, SET, { revision: 2 }, SET],
       [{ prev: 1 }, { other: true }, { other: [] }],
     ],
-    ['does not belong', [HEAD, ...REVISION, SET, SET, { revision: 2 }], [{ prev: true }]],
+    ['unknown record type', [HEAD, ...REVISION, SET, SET, { revision: 2 }], [{ prev: true }]],
   ];
   for (const [error, before, malformed] of cases) {
     it(`${JSON.stringify(malformed[0])} and similar records are rejected with "${error}"`, () => {
@@ -78,7 +82,7 @@ describe('malformed records of a snapshot', () => {
   }
 
   it('a snapshot without records, or whose history ends early, is rejected', () => {
-    expect(() => readerAfter([]).finish()).to.throw('there is no record');
+    expect(() => readerAfter([]).finish()).to.throw('the snapshot has no records');
     const records = [...serializeStore(storeAfter(set('/a')))].slice(0, -2);
     expect(() => readerAfter(records).finish()).to.throw('its history ends at 0 instead of 1');
   });

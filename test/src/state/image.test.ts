@@ -104,7 +104,7 @@ describe('the image of a store, as in snapshots and backups', () => {
     const store = new Store();
     apply(store, { op: 'set', key: '/a', value: 'x' });
     expect(() => read([...lines(store), { set: '/b' }])).to.throw('refers to a key');
-    expect(() => read([...lines(store), { prev: true }])).to.throw('does not belong');
+    expect(() => read([...lines(store), { prev: true }])).to.throw('unknown record type');
   });
 
   it('an image contains leases, sessions with their results, cluster time and the history', () => {
@@ -191,10 +191,10 @@ describe('the image of a store, as in snapshots and backups', () => {
     const [head, a, b, c] = lines(store) as [unknown, unknown[], unknown[], unknown[]];
     expect(() => read([head, a, b])).to.throw('2 keys');
     expect(() => read([head, a, b, ['/c', 'y', 1, 1, 1]])).to.throw('hash');
-    expect(() => read([head, a, b, b])).to.throw('already');
-    expect(() => read([head, a, b, ['/c', 'x', 1, 1]])).to.throw('not a key');
-    expect(() => read([head, a, b, 7])).to.throw('does not belong');
-    expect(() => read([a, b, c])).to.throw('revision');
+    expect(() => read([head, a, b, b])).to.throw('duplicate');
+    expect(() => read([head, a, b, ['/c', 'x', 1, 1]])).to.throw('malformed key record');
+    expect(() => read([head, a, b, 7])).to.throw('unknown record type');
+    expect(() => read([a, b, c])).to.throw('malformed header record');
     expect(() => read([])).to.throw('no record');
   });
 
